@@ -187,11 +187,13 @@ func TestUnreadableSegmentEndsTheNode(t *testing.T) {
 	r.Set("storage", "max_bytes", "64MiB").Start()
 	a := r.addBulkSource()
 	r.Storage.Down()
-	a.Burst(40)    // more than a delivery reads ahead
+	a.Burst(40)    // about four times as much as a delivery reads ahead
 	r.restartAll() // so that the leader reads the segment from disk, not from memory
 	leader := r.Leader()
-	first := leader.Segments()[0]
-	r.failSystemCalls(leader, "-P", first, "-e", "inject=pread64:error=EIO")
+	// The leader reads the first segments ahead, perhaps before strace is attached. It needs the last full one only after the outage.
+	segments := leader.Segments()
+	unread := segments[len(segments)-2]
+	r.failSystemCalls(leader, "-P", unread, "-e", "inject=pread64:error=EIO")
 	harness.Eventually(t, "the leader to lead with strace in it, or to have read already", func() error {
 		if !leader.Running() {
 			return nil
@@ -199,7 +201,7 @@ func TestUnreadableSegmentEndsTheNode(t *testing.T) {
 		return leader.TryLead()
 	})
 	r.Storage.Up()
-	leader.WaitEnd("wal: read", filepath.Base(first), "input/output error")
+	leader.WaitEnd("wal: read", filepath.Base(unread), "input/output error")
 	r.WaitDrained(r.Storage.Name)
 	leader.Start().WaitReady()
 	a.Burst(2)
