@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/cluster/transport"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Nodes start a new cluster only when all nodes of the join list answer and have the same list. Until then each node says why it waits, and
@@ -21,7 +22,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 			boxes := newRig(t).boxes(3)
 			started := edit(boxes)
 			startAll(started)
-			eventually(t, "n1 says why it is not ready", func() error {
+			expect.Eventually(t, "n1 says why it is not ready", func() error {
 				why := boxes[0].node.Ready()
 				return failIf(why == nil || !strings.Contains(why.Error(), want), "%v", why)
 			})
@@ -34,7 +35,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 }
 
 func TestListOfOnlyItselfIsAnError(t *testing.T) {
-	checkError(t, newRig(t).box("n1", "n1.test:6746").start().gone(), nil, "names only this node itself")
+	expect.Error(t, newRig(t).box("n1", "n1.test:6746").start().gone(), nil, "names only this node itself")
 }
 
 // refuseRaft makes boxes refuse Raft's connections, until the result is set to false.
@@ -85,7 +86,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	makeDir(t, founder.path, founder.name, func(id *Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" }) // the smallest: it starts the cluster
 	deaf := refuseRaft(boxes[1:]...)
 	startAll(boxes)
-	eventually(t, "founding", func() error { return failIf(!founder.dir.Identity().HasEntries, "nothing was founded") })
+	expect.Eventually(t, "founding", func() error { return failIf(!founder.dir.Identity().HasEntries, "nothing was founded") })
 	founder.kill()
 	ghost := rig.box("n1", founder.join...)
 	ghost.path, ghost.log, ghost.address = founder.path, founder.log, "ghost.test:6746"
@@ -96,7 +97,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	acked := rig.proposeBatches("a", 20, 10, boxes...)
 
 	ghost.start()
-	eventually(t, "the ghost asks for votes", func() error {
+	expect.Eventually(t, "the ghost asks for votes", func() error {
 		refused := valueOf(boxes[1].node.metrics.refused.WithLabelValues("identity"))
 		return failIf(refused < 6, "%v connections refused", refused)
 	})
@@ -112,8 +113,8 @@ func TestFirstEntryBindsTheNode(t *testing.T) {
 	_, one := startOne(t)
 	set := *one.node.bootstrap.resolved.Load()
 	err := one.node.bootstrap.servePromise(t.Context(), promiseRequest{Cluster: "other", Set: set})
-	checkError(t, err, errRefused, "holds entries")
-	checkError(t, one.dir.markHasEntries("other"), errMoved, "")
+	expect.Error(t, err, errRefused, "holds entries")
+	expect.Error(t, one.dir.markHasEntries("other"), errMoved, "")
 }
 
 func TestStandaloneOnANewDiskNoticesItsOldCluster(t *testing.T) {
@@ -123,7 +124,7 @@ func TestStandaloneOnANewDiskNoticesItsOldCluster(t *testing.T) {
 	lost.wipe()
 	lost.join = nil
 	lost.start()
-	eventually(t, "foreign dials noticed", func() error { return failIf(lost.node.ForeignDialed() == nil, "nothing noticed") })
+	expect.Eventually(t, "foreign dials noticed", func() error { return failIf(lost.node.ForeignDialed() == nil, "nothing noticed") })
 	rig.leader(boxes[:2]...)
 	alone := rig.box("n9").start()
 	rig.waitForCluster(alone)

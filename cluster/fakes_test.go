@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster/transport"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // memoryLog is a log in memory. It refuses gaps, and ignores deletions outside its range.
@@ -67,7 +68,7 @@ func (l *memoryLog) entries(t testing.TB) (all []raft.Log) {
 	last, _ := l.LastIndex()
 	for index := max(first, 1); index <= last; index++ {
 		var entry raft.Log
-		must(t, l.GetLog(index, &entry))
+		expect.NoError(t, l.GetLog(index, &entry))
 		all = append(all, entry)
 	}
 	return all

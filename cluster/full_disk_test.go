@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var errFull = errors.New("the disk is full")
@@ -85,10 +87,10 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 	}
 	const unwritten = "must not be in any log"
 	_, err := leader.propose(unwritten)
-	checkError(t, err, ErrNotLeader, "")
+	expect.Error(t, err, ErrNotLeader, "")
 	termsAfter := func(refusals int64) (terms [3]uint64) {
 		for i, b := range boxes {
-			eventually(t, "candidacies without room", func() error {
+			expect.Eventually(t, "candidacies without room", func() error {
 				refused := quotas[b].refused.Load()
 				return failIf(refused < refusals, "%d of %s", refused, b.name)
 			})
@@ -105,7 +107,7 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 		t.Error("somebody leads")
 	}
 	quotas[boxes[0]].set(plenty)
-	eventually(t, "the node with room is elected", func() error {
+	expect.Eventually(t, "the node with room is elected", func() error {
 		state := boxes[0].node.current.Load().raft.State()
 		return failIf(state != raft.Leader, "it is a %s", state)
 	})
@@ -134,7 +136,7 @@ func TestNodesChangeOnlyWithRoom(t *testing.T) {
 		}
 		return err
 	}
-	eventually(t, "a leader that refuses to change the nodes", func() error {
+	expect.Eventually(t, "a leader that refuses to change the nodes", func() error {
 		leader = rig.waitForCluster(boxes...)
 		err := remove(quotaReserve+quotaFrame, 3) // it leads on, as long as there is nothing to write
 		switch {
@@ -146,5 +148,5 @@ func TestNodesChangeOnlyWithRoom(t *testing.T) {
 		quotas[leader].set(plenty)
 		return err
 	})
-	must(t, remove(quotaReserve+3*quotaFrame, 2))
+	expect.NoError(t, remove(quotaReserve+3*quotaFrame, 2))
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/cluster/raftstore"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func openDir(t *testing.T, path, name string, rejoin bool) (*Dir, error) {
@@ -27,14 +28,14 @@ func openDir(t *testing.T, path, name string, rejoin bool) (*Dir, error) {
 func makeDir(t testing.TB, path, name string, edit func(*Identity)) Identity {
 	t.Helper()
 	d, err := OpenDir(path, name, false)
-	must(t, err)
-	must(t, d.changeIdentity(func(id *Identity) error { edit(id); return nil }), d.Close())
+	expect.NoError(t, err)
+	expect.NoError(t, d.changeIdentity(func(id *Identity) error { edit(id); return nil }), d.Close())
 	return d.Identity()
 }
 
 func TestDirectoriesThatAreRefused(t *testing.T) {
 	write := func(name, text string) func(string) {
-		return func(path string) { must(t, os.WriteFile(filepath.Join(path, name), []byte(text), 0o600)) }
+		return func(path string) { expect.NoError(t, os.WriteFile(filepath.Join(path, name), []byte(text), 0o600)) }
 	}
 	left := func(path string) { makeDir(t, path, "n1", func(id *Identity) { id.Left = true }) }
 	for name, test := range map[string]struct {
@@ -69,13 +70,13 @@ func TestIdentityDamageIsNoticed(t *testing.T) {
 	path := t.TempDir()
 	want := makeDir(t, path, "n1", func(id *Identity) { id.Cluster, id.Alone, id.HasEntries, id.Voter = "c", true, true, true })
 	d, err := OpenDir(path, "", false) // the directory knows its name
-	must(t, err)
+	expect.NoError(t, err)
 	if got := d.Identity(); !reflect.DeepEqual(got, want) {
 		t.Errorf("identity is %+v, was %+v", got, want)
 	}
-	must(t, d.Close())
+	expect.NoError(t, d.Close())
 	whole, err := os.ReadFile(filepath.Join(path, identityFile))
-	must(t, err)
+	expect.NoError(t, err)
 	refused := 0
 	try := func(damaged []byte) {
 		got, err := decodeIdentity(damaged)
@@ -102,10 +103,10 @@ func TestIdentityDamageIsNoticed(t *testing.T) {
 func TestIdentityHasRoomForItsNextChange(t *testing.T) {
 	path := t.TempDir()
 	d, err := openDir(t, path, "n1", false)
-	must(t, err)
+	expect.NoError(t, err)
 	stat := func(name string) (s unix.Stat_t) {
 		t.Helper()
-		must(t, unix.Stat(filepath.Join(path, name), &s))
+		expect.NoError(t, unix.Stat(filepath.Join(path, name), &s))
 		return s
 	}
 	for range 3 {
@@ -113,7 +114,7 @@ func TestIdentityHasRoomForItsNextChange(t *testing.T) {
 		if kept.Blocks*512 < identityBytesMax {
 			t.Fatalf("%d blocks are kept", kept.Blocks)
 		}
-		must(t, d.promiseTo("c", true))
+		expect.NoError(t, d.promiseTo("c", true))
 		if now := stat(identityFile); now.Ino != kept.Ino || now.Size > identityBytesMax {
 			t.Errorf("%+v was written, %+v was kept for it", now, kept)
 		}

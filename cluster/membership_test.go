@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster/transport"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // dyingLog is a log that fails when its node stores the entry that gives it a vote.
@@ -47,7 +48,7 @@ func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
 	lost.kill()
 	lost.wipe()
 	withOptions(func(o *Options) { o.Log = dyingLog{lost.log, o.Dir.Identity().UUID} })(lost)
-	checkError(t, lost.start().gone(), nil, "the new disk fails as well")
+	expect.Error(t, lost.start().gone(), nil, "the new disk fails as well")
 	acked = append(acked, rig.proposeBatches("b", 100, 20, others(boxes, lost)...)...)
 	lost.wipe()
 	lost.edit = nil
@@ -94,9 +95,9 @@ func TestEndedRequestChangesNoNodes(t *testing.T) {
 func TestLeavingNodeEndsAndIsRemoved(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 3)
 	acked := rig.proposeBatches("a", 50, 20, boxes...)
-	must(t, leader.node.Leave(patientContext(t)))
-	checkError(t, leader.gone(), ErrLeft, "")
-	checkError(t, leader.open(), ErrLeft, "cluster.rejoin")
+	expect.NoError(t, leader.node.Leave(patientContext(t)))
+	expect.Error(t, leader.gone(), ErrLeft, "")
+	expect.Error(t, leader.open(), ErrLeft, "cluster.rejoin")
 	rig.waitForCluster(others(boxes, leader)...).mustHold(acked)
 	leader.rejoin = true
 	leader.start()
@@ -124,8 +125,8 @@ func TestLeaveWhenTheAnswerIsLost(t *testing.T) {
 	removing := rig.waitForCluster(rest...)
 	rig.makeLeader(others(rest, removing)[0], rest...) // a leader that has never sent it anything
 	rig.network.reconnect(leaving.address)
-	must(t, <-left)
-	checkError(t, leaving.gone(), ErrLeft, "")
+	expect.NoError(t, <-left)
+	expect.Error(t, leaving.gone(), ErrLeft, "")
 }
 
 // A node is tried at all its possible addresses at once. It is found although two of them do not answer.
@@ -145,7 +146,7 @@ func TestNodeIsFoundBesideSilentAddresses(t *testing.T) {
 	silent := serveStrangers(t, func(conn net.Conn) { t.Cleanup(func() { _ = conn.Close() }) })
 	rig.network.place(boxes[1].address, silent)
 	rig.network.place(aliases[0], silent)
-	checkError(t, boxes[0].node.Remove(patientContext(t), "n2", false), errRefused, "alive")
+	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), errRefused, "alive")
 }
 
 // An operator can remove a node or make it the leader by name or UUID, on any node. A removed node that still runs notices it, ends, and
@@ -154,18 +155,18 @@ func TestRemoveAndTransfer(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 4)
 	asked, victim := others(boxes, leader)[0], others(boxes, leader)[1]
 	ctx := patientContext(t)
-	checkError(t, asked.node.Remove(ctx, "n7", false), ErrUnknownNode, "n1, n2, n3, n4")
-	checkError(t, asked.node.TransferLeadership(ctx, "nobody"), ErrUnknownNode, "n1, n2, n3, n4")
-	checkError(t, asked.node.Remove(ctx, victim.name, false), errRefused, "alive")
+	expect.Error(t, asked.node.Remove(ctx, "n7", false), ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.node.TransferLeadership(ctx, "nobody"), ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.node.Remove(ctx, victim.name, false), errRefused, "alive")
 	victim.kill()
-	must(t, asked.node.Remove(ctx, victim.dir.Identity().UUID, false))
+	expect.NoError(t, asked.node.Remove(ctx, victim.dir.Identity().UUID, false))
 	rest := others(boxes, victim)
 	rig.waitForCluster(rest...)
-	must(t, others(rest, asked)[0].node.TransferLeadership(ctx, asked.name))
+	expect.NoError(t, others(rest, asked)[0].node.TransferLeadership(ctx, asked.name))
 	rig.makeLeader(asked, rest...)
-	must(t, asked.node.TransferLeadership(ctx, asked.name), asked.node.Remove(ctx, asked.name, true)) // the leader itself
-	checkError(t, asked.gone(), errRemoved, "")
-	checkError(t, asked.open(), ErrLeft, "")
+	expect.NoError(t, asked.node.TransferLeadership(ctx, asked.name), asked.node.Remove(ctx, asked.name, true)) // the leader itself
+	expect.Error(t, asked.gone(), errRemoved, "")
+	expect.Error(t, asked.open(), ErrLeft, "")
 	rig.waitForCluster(others(rest, asked)...)
 }
 
@@ -173,10 +174,10 @@ func TestRemoveAndTransfer(t *testing.T) {
 func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 2)
 	other := others(boxes, leader)[0]
-	checkError(t, leader.node.Remove(patientContext(t), other.name, false), errRefused, "")
-	must(t, leader.node.Remove(patientContext(t), other.name, true))
+	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), errRefused, "")
+	expect.NoError(t, leader.node.Remove(patientContext(t), other.name, true))
 	rig.waitForCluster(leader)
-	checkError(t, leader.node.Leave(patientContext(t)), errRefused, "") // a cluster needs one node
+	expect.Error(t, leader.node.Leave(patientContext(t)), errRefused, "") // a cluster needs one node
 	rig.proposeBatches("a", 1, 1, leader)
 }
 
@@ -207,7 +208,7 @@ func TestNoBatchIsLostByAJoin(t *testing.T) {
 		o.HoldsBatches = func() bool {
 			if asked++; asked == 2 { // the last time before the node gives up its log
 				_, err := two.propose("late")
-				checkError(t, err, ErrNotLeader, "")
+				expect.Error(t, err, ErrNotLeader, "")
 			}
 			return false
 		}
@@ -226,7 +227,7 @@ func TestNoBatchIsLostByAJoin(t *testing.T) {
 // mustJoin joins the cluster by way of a node. It tries again if a handshake takes too long on an overloaded machine.
 func (b *box) mustJoin(via *box) {
 	b.rig.t.Helper()
-	eventually(b.rig.t, b.name+" to join", func() error { return b.node.Join(patientContext(b.rig.t), via.address) })
+	expect.Eventually(b.rig.t, b.name+" to join", func() error { return b.node.Join(patientContext(b.rig.t), via.address) })
 }
 
 func TestJoinIsRefused(t *testing.T) {
@@ -243,7 +244,7 @@ func TestJoinIsRefused(t *testing.T) {
 	}))
 	check := func(who *box, to, want string) {
 		t.Helper()
-		checkError(t, who.node.Join(patientContext(t), to), errRefused, want)
+		expect.Error(t, who.node.Join(patientContext(t), to), errRefused, want)
 	}
 	check(joiner, "nowhere.test:1", "no node answers at nowhere.test:1")
 	check(joiner, "ssh.test:22", "not a highlander cluster port")
@@ -262,7 +263,7 @@ func TestJoinIsRefused(t *testing.T) {
 func serveStrangers(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() { listener.Close() })
 	go func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {

@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func valueOf(c prometheus.Collector) float64 { return testutil.ToFloat64(c) }
@@ -38,7 +40,7 @@ func TestLostLeadershipIsUncertain(t *testing.T) {
 		b.lead = func(ctx context.Context) { <-ctx.Done(); causes <- context.Cause(ctx) }
 	})
 	var leader *box
-	eventually(t, "a proposal that a leader takes after it was cut off", func() error {
+	expect.Eventually(t, "a proposal that a leader takes after it was cut off", func() error {
 		leader = rig.waitForCluster(boxes...)
 		for len(causes) > 0 {
 			t.Logf("an earlier leadership ended: %v", <-causes)
@@ -49,11 +51,11 @@ func TestLostLeadershipIsUncertain(t *testing.T) {
 			rig.network.reconnect(leader.address)
 			return err
 		}
-		checkError(t, err, ErrUncertain, "")
+		expect.Error(t, err, ErrUncertain, "")
 		return nil
 	})
-	checkError(t, <-causes, errLeadershipLost, "")
-	checkError(t, leader.node.Leadership().Lease(), ErrNotLeader, "")
+	expect.Error(t, <-causes, errLeadershipLost, "")
+	expect.Error(t, leader.node.Leadership().Lease(), ErrNotLeader, "")
 	rig.proposeBatches("after", 5, 5, others(boxes, leader)...)
 	rig.network.reconnect(leader.address)
 	leader.waitForStateOf(rig.waitForCluster(boxes...))
@@ -125,7 +127,7 @@ func TestMetricsPassTheLinter(t *testing.T) {
 		t.Errorf("%v, %v", problems, err)
 	}
 	const want = "# HELP highlander_raft_leader 1 while this node leads the cluster, else 0.\n# TYPE highlander_raft_leader gauge\nhighlander_raft_leader 1\n"
-	must(t, testutil.GatherAndCompare(registry, strings.NewReader(want), "highlander_raft_leader"))
+	expect.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(want), "highlander_raft_leader"))
 }
 
 func TestWrapProposalError(t *testing.T) {
@@ -152,12 +154,12 @@ func TestConfirmFindsLostLeadership(t *testing.T) {
 		return errors.Join(err, failIf(after != before, "the question cost %d entries", after-before))
 	})
 	rig.network.isolate(leader.address)
-	checkError(t, token.Confirm(patientContext(t)), ErrNotLeader, "")
+	expect.Error(t, token.Confirm(patientContext(t)), ErrNotLeader, "")
 	rig.leader(others(boxes, leader)...)
 	rig.network.reconnect(leader.address)
 	rig.waitForCluster(boxes...)
 	rig.makeLeader(leader, boxes...)
-	checkError(t, token.Confirm(patientContext(t)), ErrNotLeader, "") // an earlier leadership
+	expect.Error(t, token.Confirm(patientContext(t)), ErrNotLeader, "") // an earlier leadership
 }
 
 // CLU-8: Confirm fails for a node that does not know yet that it was deposed, since another node already leads in a later term.
@@ -168,7 +170,7 @@ func TestConfirmNoticesLaterTerm(t *testing.T) {
 	rig.makeLeader(others(boxes, leader)[0], boxes...)
 	rig.makeLeader(leader, boxes...)
 	defer inst.leading.Store(inst.leading.Swap(late))
-	checkError(t, late.askVoters(), ErrNotLeader, "know of no later term")
+	expect.Error(t, late.askVoters(), ErrNotLeader, "know of no later term")
 }
 
 // Callers of Confirm that wait for the same question to the followers share its answer. A caller that comes after the question was sent
@@ -189,7 +191,7 @@ func TestWaitingCallersShareOneConfirmation(t *testing.T) {
 			go func() { l.questions <- answers }()
 		}
 		for _, want := range []string{"answer 1", "answer 2", "answer 2"} {
-			checkError(t, <-answers, nil, want)
+			expect.Error(t, <-answers, nil, want)
 		}
 		time.Sleep(time.Second)
 		if asked != 2 {

@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/cluster/raftstore"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func (b *box) recover(edit ...func(*RecoverOptions)) error {
 	b.rig.t.Helper()
 	dir, err := OpenDir(b.path, b.name, false)
-	must(b.rig.t, err)
+	expect.NoError(b.rig.t, err)
 	defer dir.Close()
 	opts := RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger, dialNet: b.rig.network.dialer(b.address)}
 	for _, edit := range edit {
@@ -34,12 +35,12 @@ func TestRecoverAsksTheOtherNodes(t *testing.T) {
 	second, alone := others(boxes, first)[0], others(boxes, first)[1]
 	first.kill()
 	second.kill()
-	eventually(t, "the last node to know no leader", func() error {
+	expect.Eventually(t, "the last node to know no leader", func() error {
 		leader, known := alone.node.Leader()
 		return failIf(known, "it knows %s", leader.Name)
 	})
-	checkError(t, first.recover(), nil, "other nodes answer ("+alone.name+") but have no leader: start this node")
-	must(t, first.recover(force))
+	expect.Error(t, first.recover(), nil, "other nodes answer ("+alone.name+") but have no leader: start this node")
+	expect.NoError(t, first.recover(force))
 	first.start()
 	rig.waitForCluster(first)
 	first.mustHold(acked)
@@ -62,13 +63,13 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 	}))
 	join := func(o *RecoverOptions) { o.Join = []string{lost.address} }
 	insecure := func(o *RecoverOptions) { o.Insecure = true }
-	checkError(t, left.recover(join), nil, "perhaps it speaks TLS, which this node does only with cluster.tls; give this command the configuration file or the flags")
-	checkError(t, left.recover(force), nil, "give this command the configuration file or the flags that the stopped node runs with")
-	checkError(t, left.recover(insecure), nil, "force the recovery if this is no node of the cluster")
+	expect.Error(t, left.recover(join), nil, "perhaps it speaks TLS, which this node does only with cluster.tls; give this command the configuration file or the flags")
+	expect.Error(t, left.recover(force), nil, "give this command the configuration file or the flags that the stopped node runs with")
+	expect.Error(t, left.recover(insecure), nil, "force the recovery if this is no node of the cluster")
 	hangs.Store(true)
-	must(t, left.recover())
+	expect.NoError(t, left.recover())
 	hangs.Store(false)
-	must(t, left.recover(join, insecure, force))
+	expect.NoError(t, left.recover(join, insecure, force))
 }
 
 // A cluster has lost its majority. After Recover the last node has all its entries, and new nodes get all of them, also those before a
@@ -81,7 +82,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	for _, b := range boxes {
 		b.kill()
 	}
-	must(t, left.recover())
+	expect.NoError(t, left.recover())
 	left.start()
 	rig.waitForCluster(left)
 	left.mustHold(acked)
@@ -91,7 +92,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	acked = append(acked, rig.proposeBatches("after", 20, 20, left)...)
 
 	gone[0].start() // with its old disk
-	eventually(t, "the old node is refused, and knows why", func() error {
+	expect.Eventually(t, "the old node is refused, and knows why", func() error {
 		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
 		return failIf(!told || valueOf(left.node.metrics.refused.WithLabelValues("identity")) == 0, "not yet")
 	})
@@ -103,7 +104,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	}
 	gone[0].kill()
 	beside := func(o *RecoverOptions) { o.Join = []string{left.address} }
-	checkError(t, gone[0].recover(beside), nil, "perhaps that was recovered already")
+	expect.Error(t, gone[0].recover(beside), nil, "perhaps that was recovered already")
 	for _, b := range gone {
 		b.wipe()
 		b.start()
@@ -116,7 +117,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 }
 
 func TestNothingToRecover(t *testing.T) {
-	checkError(t, newRig(t).box("n1").recover(), nil, "nothing to recover")
+	expect.Error(t, newRig(t).box("n1").recover(), nil, "nothing to recover")
 }
 
 // CLU-1: a node with entries does not start if its term and vote are missing, damaged, older than its log, or of another cluster, as after
@@ -135,9 +136,9 @@ func TestRecoverWithoutTermAndVote(t *testing.T) {
 		},
 	} {
 		one.stop()
-		must(t, spoil())
-		checkError(t, one.start().gone(), nil, want)
-		must(t, one.recover(), one.recover())
+		expect.NoError(t, spoil())
+		expect.Error(t, one.start().gone(), nil, want)
+		expect.NoError(t, one.recover(), one.recover())
 		one.start()
 		rig.waitForCluster(one)
 		one.mustHold(acked)

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster/transport"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // inspector is a Raft transport that checks the snapshots which a node sends.
@@ -86,7 +87,7 @@ func TestJoinersGetTheWholeBacklog(t *testing.T) {
 	rig.waitForCluster(one, two)
 	two.waitForStateOf(one)
 	two.mustHold(acked)
-	eventually(t, "a joiner that n2 brings up alone", func() error {
+	expect.Eventually(t, "a joiner that n2 brings up alone", func() error {
 		rig.makeLeader(two, one, two)
 		token, before := two.node.Leadership(), two.sent.Load()
 		three.start()
@@ -127,7 +128,7 @@ func TestControlStockStoresLoseTheBacklog(t *testing.T) {
 func TestRestartAndCompaction(t *testing.T) {
 	rig, one := startOne(t, audit)
 	acked := rig.proposeBatches("a", 300, 100, one)
-	eventually(t, "snapshots", func() error {
+	expect.Eventually(t, "snapshots", func() error {
 		s, unsaved := one.node.Stats(), one.node.current.Load().fsm.unsaved.Load()
 		return failIf(s.Snapshots == 0 || s.BaseIndex != 0 || unsaved >= 2<<10, "%+v, %d bytes applied since", s, unsaved)
 	})
@@ -143,14 +144,14 @@ func TestRestartAndCompaction(t *testing.T) {
 
 	rig.proposeBatches("b", 5, 5, one) // newer than every snapshot, and too few for another one
 	_, err := one.propose(fmt.Sprintf("cursor:%d", one.fsm.now().Applied))
-	must(t, err)
-	eventually(t, "shrinking", func() error {
+	expect.NoError(t, err)
+	expect.Eventually(t, "shrinking", func() error {
 		first, _ := one.log.FirstIndex()
 		s := one.node.Stats()
 		return failIf(first < 2 || first != min(s.BaseIndex, s.LastIndex), "log begins at %d; %+v", first, s)
 	})
 	one.node.Compact() // a snapshot above the base
-	eventually(t, "a snapshot on demand", func() error { return failIf(one.node.Stats().Snapshots < 2, "none") })
+	expect.Eventually(t, "a snapshot on demand", func() error { return failIf(one.node.Stats().Snapshots < 2, "none") })
 }
 
 // wipedVoter plays a scenario with three nodes. C is isolated while A and B acknowledge batches. B loses its disk and returns empty, A is
@@ -174,7 +175,7 @@ func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.P
 	rig.network.isolate(a.address)
 	b.start()
 	rig.network.reconnect(c.address)
-	eventually(t, "C asks B for its vote", func() error { return asked(c) })
+	expect.Eventually(t, "C asks B for its vote", func() error { return asked(c) })
 	rig.network.reconnect(a.address)
 	rig.eventuallyLed("A and C hold the same log", boxes, func(leader *box) error {
 		for _, x := range []*box{a, c} {

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -37,40 +38,12 @@ func TestMain(m *testing.M) {
 // patience is much longer than any step takes, also on an overloaded machine.
 const patience = 3 * time.Minute
 
-// eventually calls check again and again until it returns nil.
-func eventually(t testing.TB, what string, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // failIf returns an error with this text if failed is true.
 func failIf(failed bool, format string, args ...any) error {
 	if failed {
 		return fmt.Errorf(format, args...)
 	}
 	return nil
-}
-
-// must fails the test at once if there is an error.
-func must(t testing.TB, errs ...error) {
-	if err := errors.Join(errs...); err != nil {
-		t.Helper()
-		t.Fatal(err)
-	}
-}
-
-// checkError requires an error of this kind, unless kind is nil, and with this text.
-func checkError(t testing.TB, err, kind error, text string) {
-	t.Helper()
-	if err == nil || kind != nil && !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
-		t.Errorf("error %v, want %v with %q", err, kind, text)
-	}
 }
 
 func patientContext(t testing.TB) context.Context {
@@ -214,7 +187,7 @@ func (b *box) open() (err error) {
 
 func (b *box) start() *box {
 	b.rig.t.Helper()
-	must(b.rig.t, b.open())
+	expect.NoError(b.rig.t, b.open())
 	b.ended = make(chan error, 1)
 	go func() { b.ended <- b.node.Run(context.Background(), b.lead) }()
 	return b
@@ -225,7 +198,7 @@ func (b *box) stop() {
 	b.rig.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	must(b.rig.t, b.node.Shutdown(ctx), b.gone())
+	expect.NoError(b.rig.t, b.node.Shutdown(ctx), b.gone())
 }
 
 // kill isolates the node, then ends it.
@@ -286,7 +259,7 @@ func (b *box) mustHold(acked []string) {
 
 func (b *box) waitForStateOf(leader *box) {
 	b.rig.t.Helper()
-	eventually(b.rig.t, b.name+" catches up", func() error {
+	expect.Eventually(b.rig.t, b.name+" catches up", func() error {
 		got, want := b.fsm.now(), leader.fsm.now()
 		return failIf(got != want, "state %+v, want %+v", got, want)
 	})
@@ -304,7 +277,7 @@ func leaderOf(boxes ...*box) *box {
 // eventuallyLed calls check with the present leader, again and again until it returns nil. It returns the last leader.
 func (r *rig) eventuallyLed(what string, boxes []*box, check func(leader *box) error) (leader *box) {
 	r.t.Helper()
-	eventually(r.t, what, func() error {
+	expect.EventuallyWithin(r.t, patience, what, func() error {
 		if leader = leaderOf(boxes...); leader == nil {
 			return errors.New("nobody leads")
 		}

@@ -9,19 +9,21 @@ import (
 	"math/big"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // If a file has several certificates, the earliest expiry counts. Files that cannot be read are left out.
 func TestFirstExpiryOfCertificatesCounts(t *testing.T) {
 	began := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	noError(t, err)
+	expect.NoError(t, err)
 	dir := t.TempDir()
 	var chain []byte
 	for _, days := range []int{40, 20, 60} {
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: began.AddDate(0, 0, days)}
 		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-		noError(t, err)
+		expect.NoError(t, err)
 		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
 	file := write(t, dir+"/web.pem", string(chain))

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // full is a configuration file in which no key has its default value.
@@ -48,13 +50,6 @@ remote_write:
     max_backlog_bytes: 1GiB
     queue_config: {max_samples_per_send: 5, max_bytes_per_send: 1MiB, max_bytes_per_second: 2MB, max_shards: 4, min_backoff: 1s, max_backoff: 2s, sample_age_limit: 1h}
 `
-
-func noError(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func mustParse(t *testing.T, text string) Config {
 	t.Helper()
@@ -223,8 +218,8 @@ remote_write:
     url: http://y
     send_exemplars: true
 `))
-	noError(t, err)
-	noError(t, c.Validate())
+	expect.NoError(t, err)
+	expect.NoError(t, c.Validate())
 	if len(warnings) != 2 {
 		t.Fatalf("got %d warnings, want one for all keys and one for a value: %v", len(warnings), warnings)
 	}
@@ -276,7 +271,7 @@ remote_write:
   - {name: b, url: http://x, bearer_token_file: token}
 `)
 	c, _, err := Load(path)
-	noError(t, err)
+	expect.NoError(t, err)
 	tls, a, b := c.Cluster.TLS, c.RemoteWrite[0].HTTP, c.RemoteWrite[1].HTTP
 	got := []string{
 		c.Storage.Path, c.Web.ConfigFile, tls.CAFile, tls.CertFile, tls.KeyFile,
@@ -294,7 +289,7 @@ remote_write:
 // write writes a file and returns its path.
 func write(t *testing.T, path, text string) string {
 	t.Helper()
-	noError(t, os.WriteFile(path, []byte(text), 0o600))
+	expect.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // secretsAll is a configuration file with a secret in every place that may have one.
@@ -34,7 +36,7 @@ remote_write:
 func TestMarshalMasksSecrets(t *testing.T) {
 	c := mustParse(t, secretsAll)
 	out, err := c.Marshal()
-	noError(t, err)
+	expect.NoError(t, err)
 	if strings.Contains(string(out), "SECRET") {
 		t.Errorf("a secret is shown:\n%s", out)
 	}

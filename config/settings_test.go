@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // CFG-2: every scalar key of the configuration file has a setting, and so a flag of `run`.
@@ -42,7 +44,7 @@ func scalarKeys(t reflect.Type, prefix string) (list []string) {
 func TestSettingsKeepTheirValues(t *testing.T) {
 	c, byDefault := mustParse(t, strings.ReplaceAll(full, "password: p", "password_file: /p")), Default()
 	out, err := c.Marshal()
-	noError(t, err)
+	expect.NoError(t, err)
 	again, _, err := Parse(out)
 	if err != nil || again.Hash() != c.Hash() {
 		t.Fatalf("another configuration came back, %v:\n%s", err, out)
@@ -80,7 +82,7 @@ func TestDestinationsFromFlagsGetReservedNames(t *testing.T) {
 	before := c
 	c.AddRemoteWrite("http://a/?x=1,2", "--remote-write.url")
 	c.AddRemoteWrite("http://b", "--remote-write.url")
-	noError(t, c.Validate())
+	expect.NoError(t, c.Validate())
 	if len(before.RemoteWrite) != 1 || len(c.RemoteWrite) != 3 {
 		t.Fatalf("before %d, after %d", len(before.RemoteWrite), len(c.RemoteWrite))
 	}

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // CFG-3: each rule has a case here, and its error names the key, the line and the expected value.
@@ -84,11 +86,11 @@ func TestValidateAcceptsCorrectFiles(t *testing.T) {
 func TestFlagMayCorrectTheFile(t *testing.T) {
 	c := mustParse(t, "cluster:\n  bind_address: 10.0.0.1:6746\n")
 	before := c
-	noError(t, c.Set("cluster.insecure", "true", "--cluster.insecure"))
+	expect.NoError(t, c.Set("cluster.insecure", "true", "--cluster.insecure"))
 	if err := c.Validate(); err != nil {
 		t.Errorf("a flag does not mend the file: %v", err)
 	}
-	noError(t, c.Set("cluster.bind_address", "x", "--cluster.bind-address"))
+	expect.NoError(t, c.Set("cluster.bind_address", "x", "--cluster.bind-address"))
 	err := c.Validate()
 	if want := `--cluster.bind-address: cluster.bind_address: expected HOST:PORT or :PORT, for example :6745, got "x"`; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)

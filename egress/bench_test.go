@@ -13,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // backlog commits one batch of 2,000 samples n times. It returns the size of its body.
@@ -28,9 +29,7 @@ func backlog(b *testing.B, c *cluster, n int) (stored int) {
 		})
 	}
 	raw, err := req.Marshal()
-	if err != nil {
-		b.Fatal(err)
-	}
+	expect.NoError(b, err)
 	body := wire.Compress(nil, raw)
 	for range n {
 		c.stored("", body, wire.V1, wire.Counts{Series: 2000, Floats: 2000, MinTime: 1, MaxTime: 2})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
@@ -41,21 +42,19 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 // one.
 func TestDrainDeadEndpointThenAlive(t *testing.T) {
 	c := newCluster(t)
-	l := newLTS(t, nil)
+	l := newStorage(t, nil)
 	d := to("lts", l)
 	d.URL, d.PublicURL = "http://user:secret@127.0.0.1:1/", "http://127.0.0.1:1/"
 	e := c.egress(d)
 	c.lead(e)
-	eventually(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
+	expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
 	c.batch("", 1, "a")
-	eventually(t, "retrying", func() bool { return e.state("lts").State == Retrying })
+	expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
 	if s := e.state("lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
 		t.Errorf("status %+v", s)
 	}
 	d.URL, d.PublicURL = "http://user:secret@"+l.Listener.Addr().String()+"/api/v1/write", l.URL
-	if err := e.Reload([]Destination{d}); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, e.Reload([]Destination{d}))
 	if got := c.drained(t, "lts"); got.URL != l.URL {
 		t.Errorf("new url is not in the log: %q", got.URL)
 	}
@@ -63,7 +62,7 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 	if l.writes[0].header.Get("Authorization") == "" {
 		t.Error("credentials of the URL were not sent")
 	}
-	eventually(t, "up", func() bool { return e.state("lts").State == Up })
+	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
 }
 
 // EGR-7, EGR-8: a destination accepts nothing of two tenants. It gets one request at a time, and no sample is given up. Delivery goes on by
@@ -93,12 +92,12 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 			var log strings.Builder
 			e := c.egressWith(Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
 			stop := c.lead(e)
-			eventually(t, tt.state, func() bool { return e.state("lts").State == tt.state })
+			expect.EventuallyTrue(t, tt.state, func() bool { return e.state("lts").State == tt.state })
 			l.mu.Lock()
 			since, n := e.state("lts").Since, len(l.writes)
 			l.most = 0
 			l.mu.Unlock()
-			eventually(t, "probing", func() bool { return l.requests() > n+20 })
+			expect.EventuallyTrue(t, "probing", func() bool { return l.requests() > n+20 })
 			if s := e.state("lts"); s.State != tt.state || s.Since != since || !strings.Contains(s.Error, tt.says) {
 				t.Errorf("status %+v, want %s since %v", s, tt.state, since)
 			}
@@ -115,7 +114,7 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 				t.Error(outcome(got))
 			}
 			l.check(t, 1000)
-			eventually(t, "up", func() bool { return e.state("lts").State == Up })
+			expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
 			stop()
 			if n := strings.Count(log.String(), "state="+tt.state); n != 1 {
 				t.Errorf("the log says %d times that the destination is %s", n, tt.state)
@@ -168,7 +167,7 @@ func TestDrainUncertainCursorCommand(t *testing.T) {
 	})
 	tried := c.tried()
 	c.batch("", 100, "a")
-	eventually(t, "the command is lost", func() bool { return c.tried() == tried+1 })
+	expect.EventuallyTrue(t, "the command is lost", func() bool { return c.tried() == tried+1 })
 	c.onCursor(nil)
 	c.deposed.Store(false)
 	c.drained(t, "lts")
@@ -186,7 +185,7 @@ func TestDrainReadsNoFurtherThanTheNextRequest(t *testing.T) {
 		defer c.mu.Unlock()
 		return c.read
 	}
-	eventually(t, "one in flight, one prepared", func() bool { return l.requests() >= 1 && read() >= 22 })
+	expect.EventuallyTrue(t, "one in flight, one prepared", func() bool { return l.requests() >= 1 && read() >= 22 })
 	// Registration, twice ten batches, and one that found no place.
 	stays(t, "within two requests", func() bool { return read() <= 23 })
 }

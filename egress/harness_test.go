@@ -26,6 +26,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -48,18 +49,6 @@ func stays(t *testing.T, what string, ok func() bool) {
 			t.Fatalf("no longer: %s", what)
 		}
 		time.Sleep(time.Millisecond)
-	}
-}
-
-// eventually waits until ok returns true.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		time.Sleep(2 * time.Millisecond)
 	}
 }
 
@@ -164,9 +153,7 @@ func (c *cluster) barrier() {
 func (c *cluster) operate(command any) {
 	c.t.Helper()
 	entry, err := fsm.Encode(command)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	expect.NoError(c.t, err)
 	if err, bad := c.apply(entry).(error); bad {
 		c.t.Fatal(err)
 	}
@@ -249,9 +236,7 @@ func labelsOf(name string) []prompb.Label {
 func (c *cluster) write(tenant string, req interface{ Marshal() ([]byte, error) }) {
 	c.t.Helper()
 	raw, err := req.Marshal()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	expect.NoError(c.t, err)
 	p := wire.V1
 	if _, v2 := req.(*writev2.Request); v2 {
 		p = wire.V2
@@ -262,9 +247,7 @@ func (c *cluster) write(tenant string, req interface{ Marshal() ([]byte, error) 
 func (c *cluster) raw(tenant string, raw []byte, p wire.Protocol) {
 	c.t.Helper()
 	var r wire.Request
-	if err := r.Scan(raw, p, wire.Labels{}); err != nil {
-		c.t.Fatal(err)
-	}
+	expect.NoError(c.t, r.Scan(raw, p, wire.Labels{}))
 	c.stored(tenant, wire.Compress(nil, raw), p, r.Counts)
 }
 
@@ -315,9 +298,7 @@ func (c *cluster) egressWith(o Options, list ...Destination) *Egress {
 		o.Now = time.Now
 	}
 	e := New(o)
-	if err := e.Reload(list); err != nil {
-		c.t.Fatal(err)
-	}
+	expect.NoError(c.t, e.Reload(list))
 	return e
 }
 
@@ -339,7 +320,7 @@ func (c *cluster) destination(name string) fsm.Destination {
 // drained waits until a destination has no backlog, and checks that its counters add up.
 func (c *cluster) drained(t *testing.T, name string) fsm.Destination {
 	t.Helper()
-	eventually(t, "drained", func() bool { return c.destination(name).Backlog.Entries == 0 })
+	expect.EventuallyTrue(t, "drained", func() bool { return c.destination(name).Backlog.Entries == 0 })
 	d := c.destination(name)
 	if !d.Balanced() {
 		t.Fatalf("the counters do not add up: %+v", d)
@@ -375,7 +356,7 @@ type lts struct {
 	most     int // largest number of requests at one time
 }
 
-// write is one request as the LTS sees it.
+// write is one request as the storage sees it.
 type write struct {
 	lts      *lts
 	header   http.Header
@@ -403,9 +384,9 @@ type answer struct {
 
 var ok = answer{status: http.StatusNoContent}
 
-// newRig returns a cluster, and an LTS that is registered there as "lts".
+// newRig returns a cluster, and a storage that is registered there as "lts".
 func newRig(t testing.TB, fn func(*write) answer) (*cluster, *lts) {
-	c, l := newCluster(t), newLTS(t, fn)
+	c, l := newCluster(t), newStorage(t, fn)
 	c.register("lts", l.URL+"/api/v1/write")
 	return c, l
 }
@@ -417,7 +398,7 @@ func (c *cluster) deliver(t *testing.T, d Destination) fsm.Destination {
 	return c.drained(t, d.Name)
 }
 
-func newLTS(t testing.TB, fn func(*write) answer) *lts {
+func newStorage(t testing.TB, fn func(*write) answer) *lts {
 	l := &lts{t: t, answer: fn, last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
 	l.Server = httptest.NewServer(l)
 	t.Cleanup(l.Close)
@@ -567,7 +548,7 @@ func (l *lts) check(t *testing.T, samples int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.stored) != samples {
-		t.Errorf("the LTS has %d samples, want %d", len(l.stored), samples)
+		t.Errorf("the storage has %d samples, want %d", len(l.stored), samples)
 	}
 	if len(l.disorder) > 0 {
 		t.Errorf("samples came after newer ones of their series: %v", l.disorder)
@@ -599,9 +580,7 @@ func samplesOf(t *testing.T, letter fsm.StoredLetter) []point {
 	if err == nil {
 		err = w.readV1(raw)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return w.samples
 }
 

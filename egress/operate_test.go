@@ -15,6 +15,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // retryAll sends all dead letters again, and waits until they are delivered.
@@ -23,7 +24,7 @@ func (c *cluster) retryAll(t *testing.T) {
 	for _, info := range c.state.DeadLetters() {
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: info.ID, Time: 1})
 	}
-	eventually(t, "dead letters are delivered", func() bool { return len(c.state.DeadLetters()) == 0 })
+	expect.EventuallyTrue(t, "dead letters are delivered", func() bool { return len(c.state.DeadLetters()) == 0 })
 }
 
 // An operator sends dead letters again, while another leader than the one that has stored them is there. When the destination accepts one,
@@ -39,7 +40,7 @@ func TestDeadLettersAreSentAgain(t *testing.T) {
 
 	c.lead(c.egressWith(still, to("lts", l)))
 	c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID, Time: 1})
-	eventually(t, "refused again", func() bool { return c.destination("lts").DeadLetter == 1 })
+	expect.EventuallyTrue(t, "refused again", func() bool { return c.destination("lts").DeadLetter == 1 })
 	c.batch("one", 2, "bad", "a")
 	c.drained(t, "lts")
 
@@ -65,7 +66,7 @@ func TestRetryOfUncountedLetter(t *testing.T) {
 	release := l.hold()
 	c.batch("", 1, "a")
 	c.lead(c.egress(to("lts", l)))
-	eventually(t, "in flight", func() bool { return l.requests() == 1 })
+	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
 	c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2, Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
 	release()
 	c.drained(t, "lts")
@@ -96,7 +97,7 @@ func TestDeadLetterIsStoredOnce(t *testing.T) {
 	c.batch("", 1, "bad", "a", "b")
 	c.loseCursors()
 	stop := c.lead(c.egress(to("lts", l)))
-	eventually(t, "letter", func() bool { return len(c.state.DeadLetters()) == 1 })
+	expect.EventuallyTrue(t, "letter", func() bool { return len(c.state.DeadLetters()) == 1 })
 	c.depose(stop)
 	if d := c.deliver(t, to("lts", l)); d.DeadLetter != 1 || d.Delivered != 2 || len(c.state.DeadLetters()) != 1 {
 		t.Errorf("%s, %d letters", outcome(d), len(c.state.DeadLetters()))
@@ -107,13 +108,9 @@ func TestDeadLetterIsStoredOnce(t *testing.T) {
 func rules(t *testing.T, list ...string) []*relabel.Config {
 	t.Helper()
 	var out []*relabel.Config
-	if err := yaml.Unmarshal([]byte("["+strings.Join(list, ",")+"]"), &out); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, yaml.Unmarshal([]byte("["+strings.Join(list, ",")+"]"), &out))
 	for _, c := range out {
-		if err := c.Validate(model.UTF8Validation); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, c.Validate(model.UTF8Validation))
 	}
 	return out
 }
@@ -126,7 +123,7 @@ func TestSkip(t *testing.T) {
 		t.Errorf("on a follower: %v", err)
 	}
 	c.lead(e)
-	eventually(t, "in flight", func() bool { return l.requests() > 0 })
+	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() > 0 })
 	for _, step := range []struct {
 		name string
 		to   uint64
@@ -159,24 +156,20 @@ func TestPauseResumeForget(t *testing.T) {
 	c.batch("", 1, "a")
 	c.drained(t, "lts")
 	c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts", Time: 1})
-	eventually(t, "paused", func() bool { return e.state("lts").State == Paused })
+	expect.EventuallyTrue(t, "paused", func() bool { return e.state("lts").State == Paused })
 	c.batch("", 2, "a")
-	if err := e.Reload([]Destination{to("lts", l), to("other", l)}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
+	expect.NoError(t, e.Reload([]Destination{to("lts", l), to("other", l)}))
+	expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
 	if d := c.destination("lts"); d.Backlog.Samples != 1 || l.count() != 1 {
 		t.Errorf("sent while paused: %+v", d)
 	}
 	c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
 	c.drained(t, "lts")
 	l.check(t, 2)
-	eventually(t, "up", func() bool { return e.state("lts").State == Up })
+	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
 
-	if err := e.Reload([]Destination{to("other", l)}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "blocked", func() bool { return e.state("lts").State == Blocked })
+	expect.NoError(t, e.Reload([]Destination{to("other", l)}))
+	expect.EventuallyTrue(t, "blocked", func() bool { return e.state("lts").State == Blocked })
 	c.batch("", 3, "a")
 	c.drained(t, "other")
 	if d := c.destination("lts"); d.Backlog.Samples != 1 {
@@ -189,17 +182,17 @@ func TestPauseResumeForget(t *testing.T) {
 		t.Errorf("on a follower: %+v", s)
 	}
 	c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
-	eventually(t, "gone", func() bool { return len(e.Status()) == 1 })
+	expect.EventuallyTrue(t, "gone", func() bool { return len(e.Status()) == 1 })
 }
 
 func TestPositionalNameKeepsItsURL(t *testing.T) {
 	c := newCluster(t)
-	l := newLTS(t, nil)
+	l := newStorage(t, nil)
 	c.register("remote-0", "http://elsewhere.example/api/v1/write")
 	c.batch("", 1, "a")
 	e := c.egress(to("remote-0", l))
 	c.lead(e)
-	eventually(t, "blocked", func() bool {
+	expect.EventuallyTrue(t, "blocked", func() bool {
 		s := e.state("remote-0")
 		return s.State == Blocked && strings.Contains(s.Error, "elsewhere.example")
 	})
@@ -210,7 +203,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		t.Error("it could not be forgotten")
 	}
 	c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "remote-0", Time: 1})
-	eventually(t, "registered anew", func() bool {
+	expect.EventuallyTrue(t, "registered anew", func() bool {
 		d, ok := c.state.Destination("remote-0")
 		return ok && d.URL == l.URL+"/api/v1/write"
 	})
@@ -221,7 +214,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 
 func TestReloadOfABadFileChangesNothing(t *testing.T) {
 	c := newCluster(t)
-	l := newLTS(t, nil)
+	l := newStorage(t, nil)
 	e := c.egress(to("lts", l))
 	for name, change := range map[string]func(*Destination){
 		"twice":    func(d *Destination) { d.Name = "lts" },
@@ -251,9 +244,9 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 			d.RemoteTimeout, d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = time.Hour, 1, 1 // one batch, one stretch
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
-			eventually(t, "in flight, or delivered", func() bool { return hang && l.requests() == 1 || c.tried() > 0 })
+			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && l.requests() == 1 || c.tried() > 0 })
 			c.scrapes(deliveredMax+9, "b")
-			eventually(t, "as many as possible are delivered", func() bool { return hang || l.count() == deliveredMax+2 })
+			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || l.count() == deliveredMax+2 })
 			stop()
 			c.onCursor(nil)
 			l.program(nil)
@@ -270,7 +263,7 @@ func TestNothingIsSentWithoutTheLease(t *testing.T) {
 	e := c.egress(to("lts", l))
 	c.lead(e)
 	c.batch("", 1, "a")
-	eventually(t, "retrying", func() bool { return e.state("lts").State == Retrying })
+	expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
 	if l.requests() != 0 {
 		t.Fatal("sent without the lease")
 	}
@@ -284,16 +277,14 @@ func TestQuiesceFinishesRequestsAndCommitsCursor(t *testing.T) {
 	c.batch("", 1, "a")
 	e := c.egress(to("lts", l))
 	c.lead(e)
-	eventually(t, "in flight", func() bool { return l.requests() == 1 })
+	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
 	short, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := e.Quiesce(short); err == nil {
 		t.Error("finished although a request is in flight")
 	}
 	release()
-	if err := e.Quiesce(context.Background()); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, e.Quiesce(context.Background()))
 	if d := c.destination("lts"); d.Delivered != 1 || d.Cursor != 2 {
 		t.Errorf("not flushed: %+v", d)
 	}
@@ -310,7 +301,7 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 	c.reclaimed = true
 	e := c.egress(to("lts", l))
 	c.lead(e)
-	eventually(t, "blocked", func() bool {
+	expect.EventuallyTrue(t, "blocked", func() bool {
 		s := e.state("lts")
 		return s.State == Blocked && strings.Contains(s.Error, ErrReclaimed.Error())
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The storage and the log fail at random, and the leader changes. At the end every sample is stored or in a dead letter (EGR-1, EGR-2), in
@@ -102,7 +103,7 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 		}
 		before := c.destination("lts").Cursor
 		n := l.requests()
-		eventually(t, "some progress", func() bool { return c.destination("lts").Cursor > before || l.requests() > n+40 })
+		expect.EventuallyTrue(t, "some progress", func() bool { return c.destination("lts").Cursor > before || l.requests() > n+40 })
 		c.deposed.Store(own.IntN(2) == 0) // the leader is deposed, or it stops in order
 		stop()
 		c.deposed.Store(false)

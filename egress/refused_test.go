@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // poison returns the answers of a storage that refuses each request with one of these series.
@@ -23,7 +25,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 	e := c.egress(to("lts", l))
 	c.lead(e)
 	c.batch("", 1, "bad")
-	eventually(t, "undecided", func() bool { return e.state("lts").State == Retrying })
+	expect.EventuallyTrue(t, "undecided", func() bool { return e.state("lts").State == Retrying })
 	if d := c.destination("lts"); d.DeadLetter != 0 || d.Cursor != 1 {
 		t.Fatalf("decided with nothing to compare: %+v", d)
 	}
@@ -31,7 +33,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 	if d := c.drained(t, "lts"); d.Delivered != 1 || d.DeadLetter != 1 {
 		t.Fatal(outcome(d))
 	}
-	eventually(t, "up", func() bool { return e.state("lts").State == Up })
+	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
 }
 
 // While the log has little room, refused samples are dropped and counted instead of stored as dead letters. Delivery goes on.
@@ -39,9 +41,9 @@ func TestRefusedSamplesWithoutRoom(t *testing.T) {
 	c, l := newRig(t, poison("bad"))
 	c.batch("", 1, "bad", "good")
 	stop := c.lead(c.egressWith(Options{Sparing: func() bool { return true }}, to("lts", l)))
-	eventually(t, "the good sample", func() bool { return l.count() == 1 })
+	expect.EventuallyTrue(t, "the good sample", func() bool { return l.count() == 1 })
 	c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
-	eventually(t, "the next one", func() bool { return l.count() == 2 })
+	expect.EventuallyTrue(t, "the next one", func() bool { return l.count() == 2 })
 	stop() // which commits the cursor
 	if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != 1 {
 		t.Errorf("delivered %d, dead letters %d, dropped %v", got.Delivered, got.DeadLetter, got.Dropped)
@@ -56,7 +58,7 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 	c.scrapes(30, list...)
 	c.loseCursors()
 	stop := c.lead(c.egress(to("lts", l)))
-	eventually(t, "delivered", func() bool { return l.count() == 600 })
+	expect.EventuallyTrue(t, "delivered", func() bool { return l.count() == 600 })
 	c.depose(stop)
 	for i := range int64(30) {
 		c.batch("", i+31, list...)
@@ -80,7 +82,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 	}
 	l.program(nil)
 	at := int64(1)
-	eventually(t, "both are taken again", func() bool {
+	expect.EventuallyTrue(t, "both are taken again", func() bool {
 		at++
 		c.batch("", at, "bad_a", "bad_b", "a")
 		return len(e.state("lts").Refused) == 0

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // alone is a test that does not run beside others. Whether more requests are faster must not depend on what else this machine does.
 type alone struct{ testing.TB }
 
-// far is an LTS that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
+// far is a storage that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
 func far(l *lts, most int, then func(*write) answer) func(*write) answer {
 	reached := make(chan struct{})
 	var once sync.Once
@@ -78,7 +79,7 @@ func TestShardsFallBackToOnePointZero(t *testing.T) {
 	d.Protocol = wire.V2
 	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
 	c.lead(c.egress(d))
-	eventually(t, "the stretch behind the first is read", func() bool {
+	expect.EventuallyTrue(t, "the stretch behind the first is read", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.read >= 4
@@ -104,7 +105,7 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 			return answer{status: 504}
 		}
 		l.meanwhile(func() {
-			eventually(t, "the other request has failed", func() bool { return e.state("lts").State == Retrying || l.count() > 0 })
+			expect.EventuallyTrue(t, "the other request has failed", func() bool { return e.state("lts").State == Retrying || l.count() > 0 })
 		})
 		return ok
 	})
@@ -127,8 +128,8 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
 	e := c.egress(d)
 	c.lead(e)
-	eventually(t, "the endpoint has asked for a pause", func() bool { return e.state("lts").State == Retrying })
-	eventually(t, "all answered", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.inFlight == 0 })
+	expect.EventuallyTrue(t, "the endpoint has asked for a pause", func() bool { return e.state("lts").State == Retrying })
+	expect.EventuallyTrue(t, "all answered", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.inFlight == 0 })
 	n := l.requests()
 	stays(t, "no further request", func() bool { return l.requests() == n })
 }

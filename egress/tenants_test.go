@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // tenant is what a request names.
@@ -38,12 +40,12 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 				}
 			}
 			more(50)
-			eventually(t, "the others are delivered", func() bool { return l.count() == 150 })
-			eventually(t, "a cursor of its own", func() bool { return len(c.destination("lts").Tenants) == 1 })
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 150 })
+			expect.EventuallyTrue(t, "a cursor of its own", func() bool { return len(c.destination("lts").Tenants) == 1 })
 			more(50)
-			eventually(t, "the others are delivered", func() bool { return l.count() == 300 })
-			eventually(t, "only the tenant is behind", func() bool { return c.destination("lts").Backlog.Samples == 200 })
-			eventually(t, "status names it", func() bool {
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 300 })
+			expect.EventuallyTrue(t, "only the tenant is behind", func() bool { return c.destination("lts").Backlog.Samples == 200 })
+			expect.EventuallyTrue(t, "status names it", func() bool {
 				s := e.state("lts")
 				return s.State == Up && strings.Contains(s.Error, `tenant "bad"`)
 			})
@@ -53,7 +55,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			stop() // the next leader finds the tenant's cursor in the log
 			c.lead(c.egress(to("lts", l)))
 			more(10)
-			eventually(t, "the others are delivered", func() bool { return l.count() == 330 })
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 330 })
 
 			l.program(nil)
 			for i := 0; len(c.destination("lts").Tenants) > 0; i++ { // new samples come in all the time
@@ -98,8 +100,8 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 				c.batch("refused", i+2, "r")
 			}
 			c.lead(c.egress(to("lts", l)))
-			eventually(t, "the limited tenant is delivered", func() bool { return l.count() == 300*scrapes })
-			eventually(t, "only the refused tenant waits", func() bool {
+			expect.EventuallyTrue(t, "the limited tenant is delivered", func() bool { return l.count() == 300*scrapes })
+			expect.EventuallyTrue(t, "only the refused tenant waits", func() bool {
 				d := c.destination("lts")
 				return d.Backlog.Samples == d.Tenants["refused"].Backlog.Samples
 			})

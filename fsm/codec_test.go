@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func goldenBatch() *Batch {
@@ -59,12 +60,12 @@ func TestGoldenEntries(t *testing.T) {
 		t.Run(g.name, func(t *testing.T) {
 			want := []byte(g.entry)
 			entry, err := Encode(g.command)
-			noError(t, err)
+			expect.NoError(t, err)
 			if !bytes.Equal(entry, want) {
 				t.Fatalf("got\n%x %q\nwant\n%x %q", entry, entry, want, want)
 			}
 			_, command, err := Decode(want)
-			noError(t, err)
+			expect.NoError(t, err)
 			if !reflect.DeepEqual(command, g.command) {
 				t.Fatalf("got %+v, want %+v", command, g.command)
 			}

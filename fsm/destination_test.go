@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestDestinationStartsAtItsRegistration(t *testing.T) {
@@ -243,7 +244,7 @@ func TestFloorFollowsTheLowestCursor(t *testing.T) {
 	m := newMachine(t)
 	want := func(floor uint64) {
 		t.Helper()
-		equal(t, fmt.Sprint("floor at entry ", m.index), m.Floor(), floor)
+		expect.Equal(t, fmt.Sprint("floor at entry ", m.index), m.Floor(), floor)
 	}
 	want(1) // no destination yet: everything is kept
 	m.must(&ClusterOp{FeatureLevel: 1})
@@ -353,18 +354,18 @@ func TestRejectedBatchesAreKnownAboveFloor(t *testing.T) {
 	refused := map[uint64]bool{}
 	minute := time.Minute.Milliseconds()
 	for i := range int64(300) {
-		equal(t, "verdict", m.send(from("b"), at(i*minute)), NotCurrent)
+		expect.Equal(t, "verdict", m.send(from("b"), at(i*minute)), NotCurrent)
 		refused[m.index] = true
 		m.send(at(i * minute))
 	}
 	check := func() {
 		t.Helper()
 		for index := m.Floor(); index <= m.index; index++ {
-			equal(t, fmt.Sprintf("entry %d: not accepted", index), m.NotAccepted(index), refused[index])
+			expect.Equal(t, fmt.Sprintf("entry %d: not accepted", index), m.NotAccepted(index), refused[index])
 		}
 	}
 	check()
-	equal(t, "batches that are remembered below the cursor", len(m.state.notAccepted), 300)
+	expect.Equal(t, "batches that are remembered below the cursor", len(m.state.notAccepted), 300)
 	m.must(allDelivered(m.lts(), m.index))
 	check()
 	if n := len(m.state.notAccepted); n < 15 || n > 20 {

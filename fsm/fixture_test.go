@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var prod = GroupID{Name: "prod"}
@@ -45,7 +46,7 @@ func ready(t testing.TB) *machine {
 func (m *machine) apply(command any) any {
 	m.t.Helper()
 	entry, err := Encode(command)
-	noError(m.t, err)
+	expect.NoError(m.t, err)
 	m.index++
 	response := m.Apply(&raft.Log{Index: m.index, Type: raft.LogCommand, Data: entry})
 	if len(m.state.groups.byID) < 100 { // to look at more takes too long
@@ -99,20 +100,6 @@ func (m *machine) batch(change ...func(*Batch)) *Batch {
 	return b
 }
 
-func noError(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func equal[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Fatalf("%s: %+v, want %+v", what, got, want)
-	}
-}
-
 func (m *machine) group() Group {
 	m.t.Helper()
 	g, ok := m.Group(prod)
@@ -155,7 +142,7 @@ func (s *sink) Write(b []byte) (int, error) {
 func snapshotBytes(t testing.TB, f *FSM) []byte {
 	t.Helper()
 	snap, err := f.Snapshot()
-	noError(t, err)
+	expect.NoError(t, err)
 	defer snap.Release()
 	var s sink
 	if err := snap.Persist(&s); err != nil || !s.closed {
@@ -167,7 +154,7 @@ func snapshotBytes(t testing.TB, f *FSM) []byte {
 func restored(t testing.TB, data []byte) *FSM {
 	t.Helper()
 	f := New(Options{})
-	noError(t, f.Restore(io.NopCloser(bytes.NewReader(data))))
+	expect.NoError(t, f.Restore(io.NopCloser(bytes.NewReader(data))))
 	return f
 }
 

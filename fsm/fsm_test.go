@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func from(name string) func(*Batch)    { return func(b *Batch) { b.Source = name } }
@@ -24,10 +26,10 @@ func size(n int) func(*Batch)          { return func(b *Batch) { b.Body = make([
 
 func TestBatchesOfCurrentSourceAreAccepted(t *testing.T) {
 	m := newMachine(t)
-	equal(t, "without a destination", m.send(), NoDestination)
-	equal(t, "advice without a destination", m.PredictVerdict(*m.batch()), NoDestination)
+	expect.Equal(t, "without a destination", m.send(), NoDestination)
+	expect.Equal(t, "advice without a destination", m.PredictVerdict(*m.batch()), NoDestination)
 	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
-	equal(t, "of an unknown group", m.send(), NotCurrent)
+	expect.Equal(t, "of an unknown group", m.send(), NotCurrent)
 	m.must(&Switchover{Group: prod, To: "a", Reason: ReasonFirst})
 	tests := []struct {
 		name   string
@@ -45,9 +47,9 @@ func TestBatchesOfCurrentSourceAreAccepted(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			b := m.batch(test.change)
-			equal(t, "advice", m.PredictVerdict(*b), test.want)
-			equal(t, "verdict", m.apply(b), any(test.want))
-			equal(t, "remembered as not accepted", m.NotAccepted(m.index), test.want != Accepted)
+			expect.Equal(t, "advice", m.PredictVerdict(*b), test.want)
+			expect.Equal(t, "verdict", m.apply(b), any(test.want))
+			expect.Equal(t, "remembered as not accepted", m.NotAccepted(m.index), test.want != Accepted)
 			if v := m.PredictVerdict(*b); test.want == Accepted && v != Duplicate {
 				t.Fatalf("advice for the second copy: %d", v)
 			}
@@ -72,8 +74,8 @@ func TestRepeatedPartsAreDuplicates(t *testing.T) {
 		{"any part again", []func(*Batch){part(3, 3)}, Duplicate, true},
 		{"again, no longer current", []func(*Batch){part(1, 3), epoch(9)}, Duplicate, true},
 	} {
-		equal(t, s.name, m.send(append(s.change, withID(id))...), s.want)
-		equal(t, s.name+", advice: all parts are known", m.PredictVerdict(*m.batch(withID(id), part(1, 3))) == Duplicate, s.complete)
+		expect.Equal(t, s.name, m.send(append(s.change, withID(id))...), s.want)
+		expect.Equal(t, s.name+", advice: all parts are known", m.PredictVerdict(*m.batch(withID(id), part(1, 3))) == Duplicate, s.complete)
 	}
 	b := m.group().Samples
 	if b.Received != 60 || b.Accepted != 30 || b.Duplicate != 30 {
@@ -83,7 +85,7 @@ func TestRepeatedPartsAreDuplicates(t *testing.T) {
 		t.Fatalf("destination: %+v", d)
 	}
 	for range 2 {
-		equal(t, "without an id", m.send(withID(RequestID{})), Accepted)
+		expect.Equal(t, "without an id", m.send(withID(RequestID{})), Accepted)
 	}
 }
 
@@ -93,7 +95,7 @@ func TestRequestMemoryIsBounded(t *testing.T) {
 	first, second := m.next(), m.next()
 	want := func(id RequestID, v Verdict) {
 		t.Helper()
-		equal(t, "verdict", m.send(withID(id)), v)
+		expect.Equal(t, "verdict", m.send(withID(id)), v)
 	}
 	want(first, Accepted)
 	want(second, Accepted)
@@ -130,7 +132,7 @@ func TestWatermarkIgnoresFutureTimes(t *testing.T) {
 		{"all far ahead", []func(*Batch){samplesTo(math.MaxInt64), at(61_001), func(b *Batch) { b.Counts.MinTime = 200_000 }}, 61_500, 61_500},
 	}
 	for _, s := range steps {
-		equal(t, s.name, m.send(s.change...), Accepted)
+		expect.Equal(t, s.name, m.send(s.change...), Accepted)
 		g := m.group()
 		if g.Watermark != s.want || g.Sources[0].Newest != s.newest {
 			t.Fatalf("%s: watermark %d, newest %d; want %d, %d", s.name, g.Watermark, g.Sources[0].Newest, s.want, s.newest)
@@ -167,17 +169,17 @@ func TestSwitchoverNeedsPresentEpoch(t *testing.T) {
 	m.refuses(ErrOverruled, "", &Switchover{Group: prod, FromEpoch: 3, To: "b", Reason: ReasonLag})
 	m.must(&SourceOp{Op: OpPromote, Group: prod, Source: "b"})
 	switchTo(3, "c", ReasonWeight)
-	equal(t, "promoted, after a weight that crossed the promotion", m.group().Promoted, "b")
+	expect.Equal(t, "promoted, after a weight that crossed the promotion", m.group().Promoted, "b")
 	switchTo(4, "b", ReasonPromote)
-	equal(t, "promoted", m.group().Promoted, "b")
+	expect.Equal(t, "promoted", m.group().Promoted, "b")
 	switchTo(5, "a", ReasonSilence)
-	equal(t, "promoted, after a silence", m.group().Promoted, "")
+	expect.Equal(t, "promoted, after a silence", m.group().Promoted, "")
 
 	history := m.group().History
 	var turns []string
 	for i, c := range history {
 		turns = append(turns, c.From+">"+c.To+" "+c.Reason)
-		equal(t, "epoch", c.Epoch, uint64(i+1))
+		expect.Equal(t, "epoch", c.Epoch, uint64(i+1))
 	}
 	want := []string{">a first", "a>b silence", "b>a pin", "a>c weight", "c>b promote", "b>a silence"}
 	if !slices.Equal(turns, want) || history[5].Boundary != 1000 || history[5].At != 5 {
@@ -216,7 +218,7 @@ func TestSourceCommandsCheckNames(t *testing.T) {
 	m.must(&SourceOp{Op: OpPromote, Group: prod, Source: "a"})
 	m.must(&SourceOp{Op: OpUnpin, Group: prod})
 	m.must(&SourceOp{Op: OpWeight, Group: prod, Source: "a", Weight: 9})
-	equal(t, "weight", *m.group().Sources[0].AdminWeight, 9)
+	expect.Equal(t, "weight", *m.group().Sources[0].AdminWeight, 9)
 	m.must(&SourceOp{Op: OpForget, Group: prod, Source: "a"})
 	if g := m.group(); len(g.Sources) != 1 || g.Promoted != "" {
 		t.Fatalf("group %+v", g)
@@ -232,7 +234,7 @@ func TestSourcesAreBounded(t *testing.T) {
 	m.must(&Counters{Origin: "x", Seq: 1, Groups: []GroupCounters{{Group: prod, Standby: standbys}}})
 	for i := range 2 * SourcesMax {
 		name := fmt.Sprintf("pod-%03d", i)
-		equal(t, name, m.send(from(name), withoutSource, samplesTo(int64(i))), Accepted)
+		expect.Equal(t, name, m.send(from(name), withoutSource, samplesTo(int64(i))), Accepted)
 		if i == 0 {
 			m.must(&SourceOp{Op: OpWeight, Group: prod, Source: name, Weight: 1})
 		}
@@ -301,14 +303,14 @@ func TestCountersAreAddedOnce(t *testing.T) {
 	for i := range OriginsMax + 1 {
 		m.must(delta(fmt.Sprintf("n%d", i), 1))
 	}
-	equal(t, "leaderships that are remembered", len(m.state.origins), OriginsMax)
+	expect.Equal(t, "leaderships that are remembered", len(m.state.origins), OriginsMax)
 }
 
 func TestFeatureLevelNeverFalls(t *testing.T) {
 	m := newMachine(t)
 	m.must(&ClusterOp{FeatureLevel: 1})
 	m.must(&ClusterOp{FeatureLevel: 0})
-	equal(t, "feature level", m.FeatureLevel(), 1)
+	expect.Equal(t, "feature level", m.FeatureLevel(), 1)
 }
 
 // FSM-9: an entry that cannot be decoded changes nothing and is reported once. Nothing is applied after it.
@@ -382,7 +384,7 @@ func TestChangedReportsAppliedEntries(t *testing.T) {
 		}
 		change()
 		<-changed
-		equal(t, name+": applied", m.Applied(), m.index)
+		expect.Equal(t, name+": applied", m.Applied(), m.index)
 	}
 }
 
@@ -396,7 +398,7 @@ func TestUnknownSourceIsNotElectedInFullGroup(t *testing.T) {
 	}
 	g.findSource("a").AdminWeight = new(uint64)
 	for range 2 {
-		equal(t, "verdict", m.send(from("more"), withoutSource), Accepted)
+		expect.Equal(t, "verdict", m.send(from("more"), withoutSource), Accepted)
 	}
 	if s := m.group().Sources[0]; s.Name != "" || s.Received != 20 {
 		t.Fatalf("source %+v", s)

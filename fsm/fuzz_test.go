@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // FuzzApply applies arbitrary entries to goldenState. After each entry the counters balance, and a snapshot restores an equal state. An
@@ -25,7 +27,7 @@ func FuzzApply(f *testing.F) {
 	}
 	for _, c := range fitting {
 		entry, err := Encode(c)
-		noError(f, err)
+		expect.NoError(f, err)
 		f.Add(entry, entry)
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte) {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Readers may run at any time and change what they get. Entries give the same state one by one and in batches.
@@ -18,7 +20,7 @@ func TestReadersRunBesideApply(t *testing.T) {
 	w.f = shadow
 	for range 600 {
 		entry, err := Encode(w.command())
-		noError(t, err)
+		expect.NoError(t, err)
 		log := &raft.Log{Index: w.index, Type: raft.LogCommand, Data: entry}
 		logs, want = append(logs, log), append(want, shadow.Apply(log))
 	}

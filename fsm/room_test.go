@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // fill adds groups of a tenant until there are as many groups in all as given. It does not apply entries, to be fast.
@@ -24,7 +26,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	m.fill(GroupID{Tenant: "flood"}, GroupsMax-1, 2)
 	m.must(first("last")) // that fits
 	m.must(&SourceOp{Op: OpPin, Group: GroupID{"small", "g1"}, Source: "a"})
-	equal(t, "verdict", m.send(withoutSource, func(b *Batch) { b.Group.Name = "more" }), Accepted)
+	expect.Equal(t, "verdict", m.send(withoutSource, func(b *Batch) { b.Group.Name = "more" }), Accepted)
 	if g, ok := m.Group(GroupID{}); !ok || g.Samples.Accepted != 10 {
 		t.Fatalf("no room and not counted: %+v", g)
 	}
@@ -99,7 +101,7 @@ func TestLargestGroupsFitIntoBytes(t *testing.T) {
 	}
 	delete(m.state.groups.byID, prod)
 	one := m.state.groups.byID[GroupID{Name: "a"}].sizeAsText()
-	equal(t, "bytes of a group", one, 2*(lineBytes+len("a"))+len("long-name"))
+	expect.Equal(t, "bytes of a group", one, 2*(lineBytes+len("a"))+len("long-name"))
 	for _, tt := range []struct {
 		bytes int
 		want  string

@@ -10,6 +10,8 @@ import (
 	"os"
 	"testing"
 	"testing/iotest"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var writeGolden = flag.Bool("golden", false, "write the golden snapshot of the current version")
@@ -40,10 +42,10 @@ func TestGoldenSnapshot(t *testing.T) {
 	const file = "testdata/v1.snapshot"
 	got := snapshotBytes(t, goldenState(t).FSM)
 	if *writeGolden {
-		noError(t, os.WriteFile(file, got, 0o644))
+		expect.NoError(t, os.WriteFile(file, got, 0o644))
 	}
 	want, err := os.ReadFile(file)
-	noError(t, err)
+	expect.NoError(t, err)
 	if !bytes.Equal(got, want) {
 		t.Fatalf("got\n%q\nwant\n%q", got, want)
 	}
@@ -107,7 +109,7 @@ func TestSnapshotIgnoresLaterEntries(t *testing.T) {
 	m := goldenState(t)
 	want := snapshotBytes(t, m.FSM)
 	snap, err := m.Snapshot()
-	noError(t, err)
+	expect.NoError(t, err)
 	m.must(&DeadLetterOp{Op: OpPurge})
 	m.send()
 	var s sink

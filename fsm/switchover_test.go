@@ -1,22 +1,26 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+)
 
 func TestOpenSwitchover(t *testing.T) {
 	m := ready(t)
-	equal(t, "switchover that needs cutoffs, after the first election", m.group().OpenSwitchover, nil)
+	expect.Equal(t, "switchover that needs cutoffs, after the first election", m.group().OpenSwitchover, nil)
 	for range 3 {
 		m.send(at(1000))
 	}
 	m.must(&Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: ReasonSilence, Time: 2000, CutoffsFrom: 4})
-	equal(t, "switchover", *m.group().OpenSwitchover, OpenSwitchover{Epoch: 2, From: 4, Index: 6, Boundary: 1000})
+	expect.Equal(t, "switchover", *m.group().OpenSwitchover, OpenSwitchover{Epoch: 2, From: 4, Index: 6, Boundary: 1000})
 	// The next switchover follows while the first one is open: its cutoffs begin at the same index.
 	m.must(&Switchover{Group: prod, FromEpoch: 2, To: "c", Reason: ReasonSilence, Time: 3000, CutoffsFrom: 5})
-	equal(t, "next switchover", *m.group().OpenSwitchover, OpenSwitchover{Epoch: 3, From: 4, Index: 7, Boundary: 1000})
-	equal(t, "floor after a snapshot", restored(t, snapshotBytes(t, m.FSM)).Floor(), m.Floor())
+	expect.Equal(t, "next switchover", *m.group().OpenSwitchover, OpenSwitchover{Epoch: 3, From: 4, Index: 7, Boundary: 1000})
+	expect.Equal(t, "floor after a snapshot", restored(t, snapshotBytes(t, m.FSM)).Floor(), m.Floor())
 	m.refuses(ErrEpoch, "there are none", &SwitchoverEnd{Group: prod, Epoch: 2}) // an earlier one
 	m.must(&SwitchoverEnd{Group: prod, Epoch: 3})
-	equal(t, "switchover, after its end", m.group().OpenSwitchover, nil)
+	expect.Equal(t, "switchover, after its end", m.group().OpenSwitchover, nil)
 	m.refuses(ErrEpoch, "there are none", &SwitchoverEnd{Group: prod, Epoch: 3})
 }
 
@@ -29,7 +33,7 @@ func TestOpenSwitchoverHoldsFloor(t *testing.T) {
 		m.send(at(int64(1+i)*100_000), epoch(2), from("b"))
 	}
 	m.must(allDelivered(m.lts(), m.index))
-	equal(t, "floor, which the open switchover holds", m.Floor(), 3)
+	expect.Equal(t, "floor, which the open switchover holds", m.Floor(), 3)
 	m.must(&SwitchoverEnd{Group: prod, Epoch: 2})
 	if got := m.Floor(); got <= 4 {
 		t.Fatalf("floor %d after the switchover has ended", got)

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestLogUsageByTenantAndGroup(t *testing.T) {
@@ -50,6 +52,6 @@ func TestLogUsageOfATenantBehind(t *testing.T) {
 	lts := &Destination{Cursor: 80, Tenants: map[string]TenantCursor{"3": {Cursor: 20}}}
 	f := &FSM{state: state{usage: u, applied: 100, destinations: map[string]*Destination{"lts": lts}}}
 	usage := f.LogUsage()
-	equal(t, "batches of the tenant behind, from 21 to 80", usage[GroupID{Tenant: "3"}]/usageBytesMin, 60)
-	equal(t, "batches of another tenant, above 80", usage[GroupID{Tenant: "4", Name: "prod"}]/usageBytesMin, 2)
+	expect.Equal(t, "batches of the tenant behind, from 21 to 80", usage[GroupID{Tenant: "3"}]/usageBytesMin, 60)
+	expect.Equal(t, "batches of another tenant, above 80", usage[GroupID{Tenant: "4", Name: "prod"}]/usageBytesMin, 2)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func (n *node) refuseAll(reason string) {
@@ -32,7 +33,7 @@ func TestEveryStatusHasItsReason(t *testing.T) {
 	good, v2 := bodyV1(t, series(at, "__name__", "up")), encode(t, requestV2(at, 1))
 	bad := series(at, "instance", "no-name")
 	raw, err := snappy.Decode(nil, good)
-	noError(t, err)
+	expect.NoError(t, err)
 	for _, tt := range []struct {
 		name   string
 		body   []byte
@@ -153,7 +154,7 @@ func TestBodySizes(t *testing.T) {
 			}
 		}
 		w := c.nodes[1].expect(413, make([]byte, most+1), declaring(-1))
-		equal(t, "Connection, as the rest of the body is not the next request", w.Header().Get("Connection"), "close")
+		expect.Equal(t, "Connection, as the rest of the body is not the next request", w.Header().Get("Connection"), "close")
 		c.nodes[1].idle()
 	}, func(o *ingest.Options) { o.MaxBodyBytes = most })
 }
@@ -313,12 +314,12 @@ func TestWrittenHeaders(t *testing.T) {
 				{"a", 400, []byte("rubbish"), "0 0 0"},
 				{"a", 204, encode(t, &writev2.Request{Symbols: []string{""}}), "0 0 0"},
 			} {
-				equal(t, "written", written(n.expect(tt.status, tt.body, asV2, by("g", tt.source))), tt.want)
+				expect.Equal(t, "written", written(n.expect(tt.status, tt.body, asV2, by("g", tt.source))), tt.want)
 			}
-			equal(t, "written, for a 1.0 sender", written(n.expect(204, c.sample("__name__", "up"), by("g", "a"))), "")
+			expect.Equal(t, "written, for a 1.0 sender", written(n.expect(204, c.sample("__name__", "up"), by("g", "a"))), "")
 		}
 		c.fail(everything, errUnheard)
-		equal(t, "written", written(c.expect(503, encode(t, requestV2(c.now(), 6)), asV2, by("g", "a"))), "")
+		expect.Equal(t, "written", written(c.expect(503, encode(t, requestV2(c.now(), 6)), asV2, by("g", "a"))), "")
 	})
 }
 
@@ -336,8 +337,8 @@ func TestGoodSeriesAreStored(t *testing.T) {
 		want := "2 of 4 series rejected (3 samples): missing_name in 1, first: series 1: no label __name__; " +
 			"empty_name in 1, first: series 2: the label __name__ is empty; " +
 			"exemplars or metadata of 1 series rejected, first: series 3: an exemplar refers to symbol 7 of 5; the rest was taken\n"
-		equal(t, "reason", w.Body.String(), want)
-		equal(t, "written", written(w), "2 0 0")
+		expect.Equal(t, "reason", w.Body.String(), want)
+		expect.Equal(t, "written", written(w), "2 0 0")
 		c.expectStored(map[string][]string{"g/a": {"m", "m"}})
 		c.expectSamples("g", fsm.SampleCounters{Accepted: 2, Rejected: map[string]uint64{"empty_name": 2, "missing_name": 1}})
 	})

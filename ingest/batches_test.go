@@ -19,6 +19,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestBodyIsStoredAsItCame(t *testing.T) {
@@ -125,7 +126,7 @@ func TestRetriedRequestIsStoredOnce(t *testing.T) {
 		c.expect(503, body, by("g", "a"))
 		c.heal()
 		c.expect(204, body, by("g", "a"))
-		equal(t, "batches", len(c.batches()), 2)
+		expect.Equal(t, "batches", len(c.batches()), 2)
 	})
 	run(t, 1, func(c *cluster) {
 		body := c.large("replica", noise(1000))
@@ -164,7 +165,7 @@ func TestRequestEndsWithItsClient(t *testing.T) {
 			}
 			n.expect(503, c.sample("__name__", "up"), by("g", "a"), func(r *http.Request) { *r = *r.WithContext(ctx) })
 		}
-		equal(t, "batches", len(c.batches()), 1)
+		expect.Equal(t, "batches", len(c.batches()), 1)
 	})
 }
 
@@ -206,7 +207,7 @@ func TestLabelOrderDoesNotMatter(t *testing.T) {
 			c.expect(204, labelled(t, p, c.now(), sorted, otherwise), as(p), by("other", "a"))
 			c.expect(204, labelled(t, p, c.now(), []string{"job", "x", "__replica__", "a", "cluster", "g1", "__name__", "up"},
 				[]string{"job", "", "__replica__", "a", "cluster", "g2", "__name__", "up"}), as(p))
-			equal(t, "stored series", len(c.stored()), 6)
+			expect.Equal(t, "stored series", len(c.stored()), 6)
 		})
 	}
 }
@@ -243,11 +244,11 @@ func TestBadExemplars(t *testing.T) {
 			body := c.withExemplars(3, tt.ref)
 			for range 2 { // a second copy is answered like the first
 				w := c.expect(tt.status, body, asV2)
-				equal(c, "written", written(w), "3 0 2")
-				equal(c, "reason", w.Body.String(), tt.reason)
+				expect.Equal(c, "written", written(w), "3 0 2")
+				expect.Equal(c, "reason", w.Body.String(), tt.reason)
 			}
-			equal(c, "stored exemplars", c.storedCounts().Exemplars, 2)
-			equal(c, "rejected exemplars, one of each copy", c.leading().metric("highlander_ingest_exemplars_rejected_total"), 2)
+			expect.Equal(c, "stored exemplars", c.storedCounts().Exemplars, 2)
+			expect.Equal(c, "rejected exemplars, one of each copy", c.leading().metric("highlander_ingest_exemplars_rejected_total"), 2)
 			c.expectSamples("g", fsm.SampleCounters{Accepted: 3, Duplicate: 3})
 		})
 	}
@@ -257,7 +258,7 @@ func TestBadExemplars(t *testing.T) {
 		long.Samples, long.Exemplars = nil, []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: strings.Repeat("x", 121)}}}}
 		c.expect(204, bodyV1(t, long), by("g", "a"))
 		c.expect(400, bodyV1(t, long, series(c.now(), "no", "name")), by("g", "a"))
-		equal(t, "batches", len(c.batches()), 1)
+		expect.Equal(t, "batches", len(c.batches()), 1)
 		c.expect(204, bodyV1(t, long, series(c.now(), "__name__", "down")), by("g", "a"))
 		if n := c.storedCounts(); n.Floats != 2 || n.Exemplars != 0 {
 			t.Errorf("%+v is stored, want two samples", n)
@@ -283,7 +284,7 @@ func TestSharedSymbolsAreBounded(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		long := func(s *writev2.TimeSeries) { s.LabelsRefs = append(s.LabelsRefs, 3, 4) }
 		c.expect(204, encode(t, sharing(60, long)), by("g", "a"), asV2)
-		equal(t, "series in the log", len(c.stored()), 60)
+		expect.Equal(t, "series in the log", len(c.stored()), 60)
 		rq := sharing(6000, long)
 		most := (wire.WrittenOutMax+wire.WrittenOutFactor*rq.Size())/(200<<10) + 1
 		c.expectReason(400, "send smaller requests", encode(t, rq), by("g", "a"), asV2)
@@ -328,7 +329,7 @@ func TestBadRequestsOfAStandby(t *testing.T) {
 		c.expectStandby("g", fsm.StandbyCounters{Backfilled: 5, Discarded: 2})
 		rejected := map[string]uint64{"missing_name": 2, wire.ReasonSampleTooLong: 1}
 		c.expectSamples("g", fsm.SampleCounters{Accepted: 1 + 1 + 1 + 1 + 3, Rejected: rejected})
-		equal(t, "stored exemplars", c.storedCounts().Exemplars, 2)
+		expect.Equal(t, "stored exemplars", c.storedCounts().Exemplars, 2)
 		c.leading().idle()
 	}, func(o *ingest.Options) { o.MaxBodyBytes, o.MaxInflightBytes = 1<<20, 8<<20 })
 }

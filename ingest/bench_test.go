@@ -11,6 +11,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 const (
@@ -84,7 +85,7 @@ func BenchmarkHandler(b *testing.B) {
 // cpuTime is what the process has used of the processors: unlike the clock, it is not moved by others on the machine.
 func cpuTime(b *testing.B) time.Duration {
 	var used syscall.Rusage
-	noError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &used))
+	expect.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &used))
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 const (
@@ -85,7 +86,7 @@ func (c *cluster) sample(labels ...string) []byte { return bodyV1(c, series(c.no
 func encode(t testing.TB, m interface{ Marshal() ([]byte, error) }) []byte {
 	t.Helper()
 	raw, err := m.Marshal()
-	noError(t, err)
+	expect.NoError(t, err)
 	return snappy.Encode(nil, raw)
 }
 
@@ -166,7 +167,7 @@ func (c *cluster) stored() (all []storedSeries) {
 		if err == nil {
 			err = rq.Unmarshal(old)
 		}
-		noError(c, err)
+		expect.NoError(c, err)
 		holds := b.Counts
 		holds.Series, holds.Floats, holds.Histograms, holds.Exemplars = uint32(len(rq.Timeseries)), 0, 0, 0
 		for _, s := range rq.Timeseries {

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // ING-10: counters that are proposed several times are added once.
@@ -86,7 +87,7 @@ func TestSilentSourcesAreForgotten(t *testing.T) {
 		}
 		c.expectStandby("g", fsm.StandbyCounters{Discarded: 60})
 		pass(2 * time.Hour)
-		equal(t, "groups", c.leading().metric("highlander_ingest_groups"), 0)
+		expect.Equal(t, "groups", c.leading().metric("highlander_ingest_groups"), 0)
 	})
 }
 
@@ -138,7 +139,7 @@ func TestDeduplicatedIsCountedBeforeTheAnswer(t *testing.T) {
 				want.Received, want.Accepted, want.Deduplicated = 0, want.Accepted+1, want.Deduplicated+2
 				want.Rejected = map[string]uint64{"missing_name": 1}
 				c.expectSamples("g", want)
-				equal(t, "deduplicated samples in the history", c.group("g").History[1].Deduplicated-before.History[1].Deduplicated, 2)
+				expect.Equal(t, "deduplicated samples in the history", c.group("g").History[1].Deduplicated-before.History[1].Deduplicated, 2)
 				c.expect(400, mixed, by("g", "b")) // ING-6: another copy is a duplicate, except for what is deduplicated
 				want.Duplicate, want.Deduplicated, want.Rejected["missing_name"] = 1, want.Deduplicated+1, 2
 				c.expectSamples("g", want)
@@ -164,7 +165,7 @@ func TestLateCommitOfAnEarlierLeadership(t *testing.T) {
 		c.elect(0)
 		c.say("a")
 		close(again)
-		equal(t, "status of a request that the old leadership cannot count", <-code, 503)
+		expect.Equal(t, "status of a request that the old leadership cannot count", <-code, 503)
 		if buffered, counted := int64(c.leading().metric(bufferedHere)), c.group("g").Standby.Buffered; buffered != counted {
 			t.Errorf("%d requests are buffered, the counters say %d", buffered, counted)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // both returns a body that a source writes to two groups. If bad is true, it also has metadata and a bad series.
@@ -42,13 +43,13 @@ func TestMixedRequestIsDivided(t *testing.T) {
 			[]string{"__name__", "six", "__replica__", "a", "cluster", "g1"},
 			[]string{"__name__", "seven", "__replica__", "b", "cluster", "g1"}, // a standby's
 		), asV2, from("10.0.0.7:1234"))
-		equal(t, "written", written(w), "7 0 0") // a standby's series count as well: Prometheus compares the sums
+		expect.Equal(t, "written", written(w), "7 0 0") // a standby's series count as well: Prometheus compares the sums
 		c.expectStored(map[string][]string{
 			"g1/a":             {"first", "one", "six"},
 			"g2/b":             {"first", "three"},
 			"default/10.0.0.7": {"first", "four"}, // five names no group either: c is a standby in this one
 		})
-		equal(t, "ING-2: confirmations for the series of three standbys", c.confirms.Load(), 3)
+		expect.Equal(t, "ING-2: confirmations for the series of three standbys", c.confirms.Load(), 3)
 		for _, name := range []string{"g1", "g2", "default"} {
 			c.expectStandby(name, fsm.StandbyCounters{Buffered: 1})
 		}
@@ -62,7 +63,7 @@ func TestManySourcesInOneRequest(t *testing.T) {
 			good = append(good, series(c.now(), "__name__", "m", "__replica__", "r", "cluster", fmt.Sprint("g", i)))
 		}
 		c.expect(204, bodyV1(t, good...))
-		equal(t, "sources", len(c.batches()), 300)
+		expect.Equal(t, "sources", len(c.batches()), 300)
 		// A bad series of each of very many invented sources does not fill the counters, nor the log, with their names.
 		for i := range 5000 {
 			bad = append(bad, series(c.now(), "x", "nameless", "__replica__", fmt.Sprint("invented-", i), "cluster", "g"))
@@ -90,7 +91,7 @@ func TestRetryOfADividedRequest(t *testing.T) {
 		c.expect(400, body)
 		c.expectSamples("g1", fsm.SampleCounters{Accepted: 1, Duplicate: 2})
 		c.expectSamples("g2", fsm.SampleCounters{Accepted: 1, Duplicate: 1, Rejected: map[string]uint64{"missing_name": 2}})
-		equal(t, "stored metadata", c.storedCounts().Metadata, 1)
+		expect.Equal(t, "stored metadata", c.storedCounts().Metadata, 1)
 	})
 }
 
@@ -121,9 +122,9 @@ func TestMetadataWithoutSourceIsStoredOnce(t *testing.T) {
 		c.expect(204, metadataV1(t, "m4"))
 		c.expect(204, one, set("X-Scope-OrgID", "t"))
 		raw, err := snappy.Decode(nil, metadataV1(t, "m5"))
-		noError(t, err)
+		expect.NoError(t, err)
 		c.expect(204, snappy.Encode(nil, append([]byte{12 << 3, 7}, raw...))) // behind an unknown field
-		equal(t, "batches: other content and other tenants pass", len(c.batches()), 4)
+		expect.Equal(t, "batches: other content and other tenants pass", len(c.batches()), 4)
 		c.current("default", "")
 	})
 }
@@ -179,6 +180,6 @@ func TestReturnedRequestsOfForgottenSourceAreDropped(t *testing.T) {
 			t.Fatal("nothing has returned")
 		}
 		c.live(2*time.Minute, "a", "c", "d")
-		equal(t, "buffered requests of b", buffered(), 0)
+		expect.Equal(t, "buffered requests of b", buffered(), 0)
 	}, func(o *ingest.Options) { o.MaxSources, o.ForgetAfter = 3, time.Minute })
 }

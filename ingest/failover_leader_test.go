@@ -12,6 +12,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The leader dies during a backfill. The next leader does not write again what is already in the log.
@@ -95,8 +96,8 @@ func TestEarlierLeadershipForgetsNoSource(t *testing.T) {
 		c.live(time.Second, "a", "b", "c")
 		buffered := c.leading().metric(bufferedHere)
 		_, _ = sender.Write(body[1:])
-		equal(t, "status of a source without room", <-status, http.StatusServiceUnavailable)
-		equal(t, "buffered requests", c.leading().metric(bufferedHere), buffered)
+		expect.Equal(t, "status of a source without room", <-status, http.StatusServiceUnavailable)
+		expect.Equal(t, "buffered requests", c.leading().metric(bufferedHere), buffered)
 	}, func(o *ingest.Options) { o.MaxSources = 3 })
 }
 

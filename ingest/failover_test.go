@@ -14,6 +14,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The current source dies. Its standby continues exactly where the last delivered sample was.
@@ -31,7 +32,7 @@ func TestStandbyContinuesWhereSourceStopped(t *testing.T) {
 			if g := c.group("g"); g.Standby.Backfilled == 0 || g.Samples.Deduplicated == 0 {
 				c.Errorf("counters: %+v %+v", g.Standby, g.Samples)
 			}
-			equal(c, "lines about switchovers in the log", c.logged("current source changed"), 2)
+			expect.Equal(c, "lines about switchovers in the log", c.logged("current source changed"), 2)
 			c.run(2*time.Minute, a, b)
 			if c.group("g").OpenSwitchover != nil {
 				c.Error("the cutoffs have not ended")
@@ -153,14 +154,14 @@ func TestLiveRequestsWaitForBackfill(t *testing.T) {
 			before, code := len(c.batches()), make(chan int)
 			go func() { code <- c.leading().post(c.sample("__name__", "live"), by("g", "b")).Code }()
 			pass(3 * time.Second)
-			equal(c, "batches before the buffered ones", len(c.batches()), before)
+			expect.Equal(c, "batches before the buffered ones", len(c.batches()), before)
 			if replaced {
 				c.promote("a")
-				equal(c, "status", <-code, 202)
+				expect.Equal(c, "status", <-code, 202)
 				return
 			}
 			c.heal()
-			equal(c, "status", <-code, 204)
+			expect.Equal(c, "status", <-code, 204)
 			list := c.batches()[before:]
 			for i, b := range list {
 				if isLast := i == len(list)-1; isLast != (b.Flags&fsm.FlagBackfill == 0) {
@@ -204,12 +205,12 @@ func TestCutoffsEqualDeliveredSamples(t *testing.T) {
 				send("b", name, cutoff)
 			}
 		}
-		equal(t, "deduplicated samples at their cutoffs", c.group("g").Samples.Deduplicated-before.Deduplicated, 2*3)
+		expect.Equal(t, "deduplicated samples at their cutoffs", c.group("g").Samples.Deduplicated-before.Deduplicated, 2*3)
 		for name, cutoff := range cutoffs {
 			send("b", name, cutoff+time.Millisecond)
 		}
-		equal(t, "accepted samples above their cutoffs", c.group("g").Samples.Accepted-before.Accepted, 3)
-		equal(t, "unreadable batches of which three leaders tell", c.logged("a batch of the log cannot be read"), 3*2)
+		expect.Equal(t, "accepted samples above their cutoffs", c.group("g").Samples.Accepted-before.Accepted, 3)
+		expect.Equal(t, "unreadable batches of which three leaders tell", c.logged("a batch of the log cannot be read"), 3*2)
 	})
 }
 
@@ -260,7 +261,7 @@ func TestFailingBackfillDelaysNoOtherGroup(t *testing.T) {
 		c.fail(isBatchOf(groups[:5]...), errLost)
 		for _, group := range groups {
 			id := fsm.GroupID{Name: group}
-			noError(t, c.leading().AddSourceToState(c.Context(), id, "b"))
+			expect.NoError(t, c.leading().AddSourceToState(c.Context(), id, "b"))
 			c.commit(&fsm.SourceOp{Op: fsm.OpPromote, Group: id, Source: "b", Time: c.now().UnixMilli()})
 			pass(time.Second)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // FuzzServeHTTP sends arbitrary bodies. The status is one of the documented ones and never 5xx, since the node is healthy. All series that
@@ -28,7 +29,7 @@ func FuzzServeHTTP(f *testing.F) {
 	f.Add(metadataV1(f, "m", "n"), false, "", false)
 	f.Add(encode(f, requestV2(at, 3, "cluster", "g", "__replica__", "b")), true, "", false)
 	raw, err := requestV2(at, 2).Marshal()
-	noError(f, err)
+	expect.NoError(f, err)
 	f.Add(raw, true, "", true)
 	f.Add(raw, false, "highlander_source=b", true)
 	f.Add([]byte{}, false, "", false)
@@ -51,7 +52,7 @@ func FuzzServeHTTP(f *testing.F) {
 				t.Errorf("status %d: %s", w.Code, w.Body)
 			}
 			for range 2 {
-				equal(t, "status of another copy", c.leading().post(body, change...).Code, w.Code)
+				expect.Equal(t, "status of another copy", c.leading().post(body, change...).Code, w.Code)
 			}
 			_ = c.leading().AddSourceToState(c.Context(), fsm.GroupID{}, "") // which commits the counters
 			for _, g := range c.Groups() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // This table says to which tenant, group and source a request belongs, or why it is rejected.
@@ -80,7 +81,7 @@ func TestSourceOfEachRequest(t *testing.T) {
 			}
 			c.expect(204, body, tt.change)
 			b := c.stored()[0]
-			equal(c, "source", b.Group.Tenant+"/"+b.Group.Name+"/"+b.Source, tt.want)
+			expect.Equal(c, "source", b.Group.Tenant+"/"+b.Group.Name+"/"+b.Source, tt.want)
 			if s := c.leading().Sources(b.Group); len(s) != 1 || s[0].Weight != tt.weight {
 				c.Errorf("weight: %+v, want %d", s, tt.weight)
 			}
@@ -112,7 +113,7 @@ func TestRequestsWithoutSourceName(t *testing.T) {
 				t.Error("a batch without the flag")
 			}
 		}
-		equal(t, "batches", len(c.batches()), 2)
+		expect.Equal(t, "batches", len(c.batches()), 2)
 		c.current("default", "")
 	}, func(o *ingest.Options) { o.Unidentified = ingest.Pass })
 	run(t, 1, func(c *cluster) {

@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The memory that an exceptionally large request needed is freed, and not kept for later requests.
@@ -18,9 +19,7 @@ func TestExceptionalScanIsFreed(t *testing.T) {
 	l.budget.max.Store(o.MaxInflightBytes)
 	for range 3 {
 		many := &request{options: &o, protocol: wire.V1, body: snappy.Encode(nil, bytes.Repeat([]byte{0x0a, 0}, 524288))}
-		if err := l.scanBody(many); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, l.scanBody(many))
 		many.releaseScan()
 	}
 	for range 100 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var groupG = fsm.GroupID{Name: "g"}
@@ -41,7 +42,7 @@ func TestForgetSilentSourceWithBuffer(t *testing.T) {
 		}
 		b.kill()
 		c.run(16*time.Second, a, b)
-		noError(t, c.forget("b"))
+		expect.NoError(t, c.forget("b"))
 		pass(toldAfter)
 		c.expectCopies(0)
 		if g := c.group("g"); len(g.Sources) != 1 || g.Standby.Buffered != 0 || g.Standby.Discarded == 0 || len(c.leading().Sources(groupG)) != 1 {
@@ -86,7 +87,7 @@ func TestSourceReturnsWhileItIsForgotten(t *testing.T) {
 			c.run(16*time.Second, a)
 			body := c.sample("__name__", "m", "s", "back")
 			c.nodes[1].onTheWay(func() { c.nodes[1].expect(202, body, by("g", "b")) })
-			noError(c, c.leading().ForgetSource(c.Context(), groupG, "b"))
+			expect.NoError(c, c.leading().ForgetSource(c.Context(), groupG, "b"))
 			pass(toldAfter)
 			c.expectCopies(1)
 			c.run(3*time.Minute, a)
@@ -128,7 +129,7 @@ func TestForgottenSourceReturnsToUninformedNode(t *testing.T) {
 		c.run(14*time.Second, a)
 		c.nodes[1].down.Store(true)
 		c.run(2*time.Second, a)
-		noError(t, c.leading().ForgetSource(c.Context(), groupG, "b"))
+		expect.NoError(t, c.leading().ForgetSource(c.Context(), groupG, "b"))
 		c.nodes[1].down.Store(false)
 		c.nodes[1].expect(202, body, by("g", "b"))
 		c.run(time.Minute, a)

@@ -26,6 +26,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -418,7 +419,7 @@ func (c *cluster) batches() (list []fsm.Batch) {
 			continue
 		}
 		b, err := fsm.DecodeBatch(entry)
-		noError(c, err)
+		expect.NoError(c, err)
 		list = append(list, b)
 	}
 	return list
@@ -428,7 +429,7 @@ func (c *cluster) batches() (list []fsm.Batch) {
 func (c *cluster) commit(command any) {
 	c.Helper()
 	entry, err := fsm.Encode(command)
-	noError(c, err)
+	expect.NoError(c, err)
 	if response := c.apply(entry).response; response != nil {
 		c.Fatal(response)
 	}
@@ -445,7 +446,7 @@ func (c *cluster) operate(op, source string, weight ...uint64) {
 	if len(weight) > 0 {
 		o.Weight = weight[0]
 	}
-	noError(c, c.leading().AddSourceToState(c.Context(), o.Group, source))
+	expect.NoError(c, c.leading().AddSourceToState(c.Context(), o.Group, source))
 	c.commit(o)
 }
 
@@ -460,7 +461,7 @@ func (c *cluster) promote(source string) {
 // group returns the replicated state of a group, after the leader has committed all its counters.
 func (c *cluster) group(name string) fsm.Group {
 	c.Helper()
-	noError(c, c.leading().AddSourceToState(context.Background(), fsm.GroupID{}, ""))
+	expect.NoError(c, c.leading().AddSourceToState(context.Background(), fsm.GroupID{}, ""))
 	g, ok := c.Group(fsm.GroupID{Name: name})
 	if !ok {
 		c.Fatalf("no group %q", name)
@@ -491,7 +492,7 @@ func (c *cluster) expectStandby(group string, want fsm.StandbyCounters) {
 		c.Errorf("buffered requests of group %s and their bytes contradict each other: %+v", group, got)
 	}
 	want.Requests, want.BufferedBytes = uint64(want.Buffered)+want.Discarded+want.Backfilled, got.BufferedBytes
-	equal(c, "standby requests of group "+group, got, want)
+	expect.Equal(c, "standby requests of group "+group, got, want)
 }
 
 func (c *cluster) current(group, want string) {
@@ -512,20 +513,6 @@ func (c *cluster) lastSwitchover() fsm.PastSwitchover {
 func (c *cluster) logged(text string) int {
 	synctest.Wait()
 	return strings.Count(c.logs.String(), text)
-}
-
-func noError(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func equal[T comparable](t testing.TB, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: %v, want %v", what, got, want)
-	}
 }
 
 // post sends one request to the node and returns the answer. Every error must have a reason of one line, and every 503 a Retry-After.
@@ -582,14 +569,14 @@ func (c *cluster) say(source string) int {
 // says sends one present sample of a source, and requires this status.
 func (c *cluster) says(source string, status int) {
 	c.Helper()
-	equal(c, "status of source "+source, c.say(source), status)
+	expect.Equal(c, "status of source "+source, c.say(source), status)
 }
 
 // metric returns the value of a counter or gauge of the node.
 func (n *node) metric(name string) float64 {
 	n.cluster.Helper()
 	families, err := n.registry.Gather()
-	noError(n.cluster, err)
+	expect.NoError(n.cluster, err)
 	for _, f := range families {
 		if f.GetName() == name {
 			m := f.GetMetric()[0]

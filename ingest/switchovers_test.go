@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func (c *cluster) expectSwitchovers(n int) {
@@ -135,7 +136,7 @@ func TestWhichSourceIsCurrent(t *testing.T) {
 					c.run(p.lasts, servers...)
 					c.current("g", p.current)
 				}
-				equal(c, "reason", c.lastSwitchover().Reason, tt.reason)
+				expect.Equal(c, "reason", c.lastSwitchover().Reason, tt.reason)
 			})
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestAsynchronousSync(t *testing.T) {
@@ -16,7 +18,7 @@ func TestAsynchronousSync(t *testing.T) {
 		t.Skip("the kernel offers no asynchronous I/O here; files are synced the plain way")
 	}
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
-	must(t, err)
+	expect.NoError(t, err)
 	var all errgroup.Group
 	for range 4 { // one takes the asynchronous way at a time, the others the plain one
 		all.Go(func() (err error) {
@@ -27,13 +29,13 @@ func TestAsynchronousSync(t *testing.T) {
 			return err
 		})
 	}
-	must(t, all.Wait())
-	must(t, f.Close())
+	expect.NoError(t, all.Wait())
+	expect.NoError(t, f.Close())
 	if err := syncData(f); err == nil {
 		t.Fatal("a closed file was synced")
 	}
 	r, w, err := os.Pipe()
-	must(t, err)
+	expect.NoError(t, err)
 	defer r.Close()
 	defer w.Close()
 	if err := syncData(w); !errors.Is(err, unix.EINVAL) {
@@ -41,9 +43,9 @@ func TestAsynchronousSync(t *testing.T) {
 	}
 	// After an error the asynchronous way still works.
 	g, err := os.Create(filepath.Join(t.TempDir(), "file"))
-	must(t, err)
+	expect.NoError(t, err)
 	defer g.Close()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	must(t, a.sync(g))
+	expect.NoError(t, a.sync(g))
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func benchLogs(n, size int) []*raft.Log {
@@ -48,10 +50,10 @@ func store(b *testing.B, w *WAL, n, size int) {
 			logs[i] = &fresh[i]
 			next++
 		}
-		must(b, w.StoreLogs(logs))
+		expect.NoError(b, w.StoreLogs(logs))
 		if next-compacted > 2*keep {
 			compacted = next - keep
-			must(b, w.DeleteRange(1, compacted))
+			expect.NoError(b, w.DeleteRange(1, compacted))
 		}
 	}
 }
@@ -72,7 +74,7 @@ func BenchmarkRead(b *testing.B) {
 				for i, l := range logs {
 					l.Index = from + uint64(i)
 				}
-				must(b, w.StoreLogs(logs))
+				expect.NoError(b, w.StoreLogs(logs))
 			}
 			b.SetBytes(size)
 			b.ReportAllocs()
@@ -92,7 +94,7 @@ func BenchmarkRead(b *testing.B) {
 				} else {
 					_, err = r.Next(count)
 				}
-				must(b, err)
+				expect.NoError(b, err)
 			}
 		})
 	}
@@ -109,7 +111,7 @@ func BenchmarkOpen(b *testing.B) {
 			l.Index = next
 			next++
 		}
-		must(b, w.StoreLogs(logs))
+		expect.NoError(b, w.StoreLogs(logs))
 		w.cache.clear()
 		for i, l := range logs {
 			fresh := *l

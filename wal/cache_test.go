@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The cache has the newest entries, and as many as fit into its size.
@@ -64,9 +66,9 @@ func TestCacheHoldsNewestEntries(t *testing.T) {
 		}
 	}
 	logs := sized(1, 50, 1000, 1)
-	must(t, w.StoreLogs(logs))
+	expect.NoError(t, w.StoreLogs(logs))
 	for index := uint64(1); index <= 50; index++ {
-		must(t, w.GetLog(index, new(raft.Log)))
+		expect.NoError(t, w.GetLog(index, new(raft.Log)))
 	}
 	check(47, 50)
 	var l raft.Log
@@ -76,6 +78,6 @@ func TestCacheHoldsNewestEntries(t *testing.T) {
 	if e, err := w.Reader(50).Next(50); err != nil || &e.Data[0] != &logs[49].Data[0] {
 		t.Errorf("reader: copied, or %v", err)
 	}
-	must(t, w.DeleteRange(49, 50))
+	expect.NoError(t, w.DeleteRange(49, 50))
 	check(47, 48)
 }

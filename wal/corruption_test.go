@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // storedLog returns a log of several segments that was closed properly, and the entries that it must hold.
@@ -96,7 +98,7 @@ func TestCutTailOfKilledNodeIsNoticed(t *testing.T) {
 	fsys := newMemFS()
 	w := mustOpen(t, inPlace(fsys))
 	for index := uint64(1); index <= 40; index++ {
-		must(t, w.StoreLog(&raft.Log{Index: index, Data: make([]byte, 1000)}))
+		expect.NoError(t, w.StoreLog(&raft.Log{Index: index, Data: make([]byte, 1000)}))
 	}
 	tail := w.view.Load().tail
 	for _, at := range []int64{frameStart, tail.end - 1, tail.end - 900, tail.size.Load() - 1} {
@@ -171,7 +173,7 @@ func damageDeletedEntries(t *testing.T, fsys *memFS, m model) {
 	end := frameStart // offset behind the deleted entries
 	for {
 		f, n, err := decodeFrame(frameSeed(segment.id), fsys.names[path].data[end:])
-		must(t, err)
+		expect.NoError(t, err)
 		if f.index == m.first() {
 			break
 		}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The power fails at each disk operation of a workload in turn. Data that was not synced is lost, stays, or is torn sector by sector. The
@@ -112,7 +114,7 @@ func tearTwice(t *testing.T, full bool) {
 		return logs
 	}
 	before := step{store: []*raft.Log{{Index: 1, Data: make([]byte, fsys.sector-frameHeaderBytes)}}}
-	must(t, before.run(w))
+	expect.NoError(t, before.run(w))
 	for round, keepFirst := range []bool{false, true, true} {
 		if err := fsys.SyncDir(OpRollSyncDir, "/wal"); err != nil { // so that the crash can undo no names, only sectors
 			t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var errDisk = errors.New("input/output error")
@@ -82,12 +84,12 @@ func TestFullDisk(t *testing.T) {
 		}
 		return err
 	}
-	must(t, store())
+	expect.NoError(t, store())
 	fsys.limited, fsys.space = true, 0
 	for range 300 {
-		must(t, store())
+		expect.NoError(t, store())
 		if last > 8 {
-			must(t, w.DeleteRange(1, last-7))
+			expect.NoError(t, w.DeleteRange(1, last-7))
 		}
 	}
 	var err error
@@ -116,7 +118,7 @@ func TestHangingDiskIsFatal(t *testing.T) {
 				fatal := make(chan error, 2)
 				o.Fatal = func(err error) { fatal <- err }
 				w := mustOpen(t, o)
-				must(t, w.StoreLog(&raft.Log{Index: 1}))
+				expect.NoError(t, w.StoreLog(&raft.Log{Index: 1}))
 				hang = 6 * time.Second
 				began := time.Now()
 				stored := make(chan error)

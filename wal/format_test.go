@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 var updateGolden = flag.Bool("update", false, "write the golden files of the current format version")
@@ -54,9 +56,9 @@ func TestFormatV1NeverChanges(t *testing.T) {
 	mustClose(t, w)
 	written := contents(t, dir)
 	if *updateGolden {
-		must(t, os.MkdirAll(goldenDir, 0o755))
+		expect.NoError(t, os.MkdirAll(goldenDir, 0o755))
 		for name, data := range written {
-			must(t, os.WriteFile(filepath.Join(goldenDir, name), data, 0o644))
+			expect.NoError(t, os.WriteFile(filepath.Join(goldenDir, name), data, 0o644))
 		}
 	}
 	golden := contents(t, goldenDir)
@@ -70,25 +72,25 @@ func TestFormatV1NeverChanges(t *testing.T) {
 	}
 	o.Dir = t.TempDir()
 	for name, data := range golden {
-		must(t, os.WriteFile(filepath.Join(o.Dir, name), data, 0o644))
+		expect.NoError(t, os.WriteFile(filepath.Join(o.Dir, name), data, 0o644))
 	}
 	w = mustOpen(t, o)
 	defer mustClose(t, w)
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 }
 
 // contents returns the files of a directory, without spares.
 func contents(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	names, err := os.ReadDir(dir)
-	must(t, err)
+	expect.NoError(t, err)
 	files := map[string][]byte{}
 	for _, e := range names {
 		if filepath.Ext(e.Name()) == ".spare" {
 			continue
 		}
 		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		must(t, err)
+		expect.NoError(t, err)
 		files[e.Name()] = data
 	}
 	return files
@@ -168,14 +170,14 @@ func checkDecode(t *testing.T, b []byte) {
 func FuzzOpen(f *testing.F) {
 	base := newMemFS()
 	w, err := Open(inPlace(base))
-	must(f, err)
+	expect.NoError(f, err)
 	s := newScript(1, 100)
 	for index := range uint64(4) {
-		must(f, w.StoreLog(s.entry(index+1)))
+		expect.NoError(f, w.StoreLog(s.entry(index+1)))
 	}
 	path := filepath.Join("/wal", segmentName{1, 1}.String())
 	end := w.view.Load().tail.end
-	must(f, w.Close())
+	expect.NoError(f, w.Close())
 	f.Add(base.names[path].data[frameStart:end])
 	f.Add(base.names[path].data[frameStart : end-7])
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -196,9 +198,9 @@ func FuzzOpen(f *testing.F) {
 		first, _ := w.FirstIndex()
 		last, _ := w.LastIndex()
 		for index := first; index <= last && last > 0; index++ {
-			must(t, w.GetLog(index, new(raft.Log)))
+			expect.NoError(t, w.GetLog(index, new(raft.Log)))
 		}
-		must(t, w.StoreLog(&raft.Log{Index: last + 1}))
+		expect.NoError(t, w.StoreLog(&raft.Log{Index: last + 1}))
 		mustClose(t, w)
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // FuzzInspect inspects directories with arbitrary content whose checksums are right. Inspect and Verify never panic, and they report
@@ -27,7 +29,7 @@ func FuzzInspect(f *testing.F) {
 	f.Fuzz(func(t *testing.T, sealed, tail []byte, first, last uint64, commits uint32) {
 		dir := t.TempDir()
 		write := func(name string, data []byte) {
-			must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+			expect.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 		}
 		write(segmentName{1, 1}.String(), segmentImage(1, 1, sealed))
 		write(segmentName{2, 5}.String(), append(segmentImage(2, 5, tail), make([]byte, 256)...))
@@ -48,7 +50,7 @@ func checkInspect(t *testing.T, dir string) {
 		return err != nil
 	}
 	report, err := Verify(dir)
-	must(t, err)
+	expect.NoError(t, err)
 	for _, p := range report.Problems {
 		damaged(p.Err)
 	}

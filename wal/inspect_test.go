@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // onDisk returns the directory of a log with several segments, and its entries.
@@ -27,7 +29,7 @@ func onDisk(t *testing.T) (string, model) {
 		m = st.do(t, w, m)
 	}
 	st := step{low: 1, high: 5}
-	must(t, st.run(w))
+	expect.NoError(t, st.run(w))
 	return dir, st.apply(m)
 }
 
@@ -35,7 +37,7 @@ func TestInspectDescribesEachSegment(t *testing.T) {
 	dir, m := onDisk(t)
 	before := contents(t, dir)
 	l, err := Inspect(dir)
-	must(t, err)
+	expect.NoError(t, err)
 	if l.FirstIndex != m.first() || l.LastIndex != m.last() || l.Segments != len(l.Files) || l.Segments < 3 || l.Spares < 1 || l.TornIndex != 0 {
 		t.Errorf("got %+v for %d..%d", l, m.first(), m.last())
 	}
@@ -99,13 +101,13 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 		t.Fatalf("%d..%d: got %+v, %v", m.first(), m.last(), r, err)
 	}
 	l, err := Inspect(dir)
-	must(t, err)
+	expect.NoError(t, err)
 	tail := l.Files[len(l.Files)-1]
 	flip(t, l.Files[1].Path, frameStart+frameHeaderBytes+1)
 	flip(t, l.Files[2].Path, 30)
 	flip(t, tail.Path, frameStart+frameHeaderBytes+1) // a later group commit follows
 	r, err = Verify(dir)
-	must(t, err)
+	expect.NoError(t, err)
 	var got [][4]any
 	for _, p := range r.Problems {
 		var bad *CorruptError
@@ -125,7 +127,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	if err := Dump(dir, 0, 0, func(Entry) error { n++; return nil }); err == nil || n != l.Files[0].Last-m.first()+1 {
 		t.Errorf("dump shows %d entries, then %v", n, err)
 	}
-	must(t, os.Remove(l.Files[0].Path))
+	expect.NoError(t, os.Remove(l.Files[0].Path))
 	if r, err = Verify(dir); err != nil || len(r.Problems) != 1 {
 		t.Errorf("lowest segment missing: got %+v, %v", r, err)
 	}
@@ -137,7 +139,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 func flip(t *testing.T, path string, off int64) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
+	expect.NoError(t, err)
 	defer f.Close()
 	b := make([]byte, 1)
 	if _, err := f.ReadAt(b, off); err != nil {
@@ -176,7 +178,7 @@ func TestInspectBesideAWriter(t *testing.T) {
 			return err
 		}
 		for last < test.long {
-			must(t, write())
+			expect.NoError(t, write())
 		}
 		stop := writeBeside(t, write)
 		for range test.rounds {
@@ -208,6 +210,6 @@ func writeBeside(t *testing.T, write func() error) (stop func()) {
 	}()
 	return func() {
 		stopped.Store(true)
-		must(t, <-written)
+		expect.NoError(t, <-written)
 	}
 }

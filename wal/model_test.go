@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // model holds the entries that a log must have: none, or entries without a gap.
@@ -119,7 +121,7 @@ func equalLogs(a, b *raft.Log) bool {
 // do runs a step on the log and on its model, and returns the new model.
 func (s step) do(t testing.TB, w *WAL, m model) model {
 	t.Helper()
-	must(t, s.run(w))
+	expect.NoError(t, s.run(w))
 	return s.apply(m)
 }
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestReaderReturnsEntriesUpToLimit(t *testing.T) {
@@ -25,33 +27,33 @@ func TestReaderReturnsEntriesUpToLimit(t *testing.T) {
 			}
 			r := w.Reader(10)
 			defer r.Close()
-			expect := func(limit, want uint64, wantErr error) {
+			checkNext := func(limit, want uint64, wantErr error) {
 				t.Helper()
 				e, err := r.Next(limit)
 				if !errors.Is(err, wantErr) || (wantErr != nil && err != wantErr) || (err == nil && e.Index != want) {
 					t.Fatalf("limit %d: want %d, %v; got %d, %v", limit, want, wantErr, e.Index, err)
 				}
 			}
-			expect(99, 0, io.EOF) // empty log
-			must(t, w.StoreLogs(entries(10, 13)))
-			expect(9, 0, io.EOF)
-			expect(10, 10, nil)
-			expect(10, 0, io.EOF)
-			expect(12, 11, nil)
+			checkNext(99, 0, io.EOF) // empty log
+			expect.NoError(t, w.StoreLogs(entries(10, 13)))
+			checkNext(9, 0, io.EOF)
+			checkNext(10, 10, nil)
+			checkNext(10, 0, io.EOF)
+			checkNext(12, 11, nil)
 			// Above the limit may be replaced, and the reader must not have kept the old one.
-			must(t, w.DeleteRange(12, 13))
-			expect(13, 0, io.EOF)
-			must(t, w.StoreLogs([]*raft.Log{{Index: 12, Term: 9, Data: []byte("new")}}))
+			expect.NoError(t, w.DeleteRange(12, 13))
+			checkNext(13, 0, io.EOF)
+			expect.NoError(t, w.StoreLogs([]*raft.Log{{Index: 12, Term: 9, Data: []byte("new")}}))
 			e, err := r.Next(12)
 			if err != nil || e.Term != 9 || string(e.Data) != "new" {
 				t.Fatalf("want the replacement, got %+v, %v", e, err)
 			}
-			must(t, w.StoreLogs(entries(13, 20)))
-			must(t, w.DeleteRange(1, 15))
-			expect(20, 0, ErrReclaimed)
-			must(t, w.DeleteRange(1, 20))
-			must(t, w.StoreLogs(entries(100, 101)))
-			expect(20, 0, ErrReclaimed)
+			expect.NoError(t, w.StoreLogs(entries(13, 20)))
+			expect.NoError(t, w.DeleteRange(1, 15))
+			checkNext(20, 0, ErrReclaimed)
+			expect.NoError(t, w.DeleteRange(1, 20))
+			expect.NoError(t, w.StoreLogs(entries(100, 101)))
+			checkNext(20, 0, ErrReclaimed)
 		})
 	}
 }
@@ -180,7 +182,7 @@ func churn(t *testing.T, w *WAL, committed *atomic.Uint64, rounds uint64) {
 		if first, _ := w.FirstIndex(); round%11 == 0 && committed.Load() > first+60 {
 			err = errors.Join(err, w.DeleteRange(first, committed.Load()-60))
 		}
-		must(t, err)
+		expect.NoError(t, err)
 	}
 }
 
@@ -241,17 +243,17 @@ func TestSequentialReadsAreCheap(t *testing.T) {
 	o.SegmentBytes = 1 << 20
 	w := mustOpen(t, o)
 	for index := uint64(1); index <= 400; index++ {
-		must(t, w.StoreLog(&raft.Log{Index: index, Data: make([]byte, 10<<10)}))
+		expect.NoError(t, w.StoreLog(&raft.Log{Index: index, Data: make([]byte, 10<<10)}))
 	}
 	total := int(w.Info().Bytes)
-	get := func(index uint64) { must(t, w.GetLog(index, new(raft.Log))) }
+	get := func(index uint64) { expect.NoError(t, w.GetLog(index, new(raft.Log))) }
 	for name, read := range map[string]func(){
 		"reader": func() {
 			r := w.Reader(1)
 			defer r.Close()
 			for range 400 {
 				_, err := r.Next(400)
-				must(t, err)
+				expect.NoError(t, err)
 			}
 		},
 		"get": func() {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // roomy fills the disk, and stores entries until Room returns false. It returns the last index.
@@ -38,7 +40,7 @@ func TestRoomSaysWhetherEntriesFit(t *testing.T) {
 	for _, shape := range []struct{ group, size int }{{1, 100}, {1, 3000}, {7, 900}, {1, 40000}, {64, 2000}} {
 		fsys := newMemFS()
 		w := openSound(t, fsys)
-		must(t, w.StoreLogs(sized(1, 1, 100, 1)))
+		expect.NoError(t, w.StoreLogs(sized(1, 1, 100, 1)))
 		fsys.limited, fsys.space = true, 0
 		last := roomy(t, fsys, w, shape.group, shape.size)
 
@@ -76,7 +78,7 @@ func TestReplacementNeedsNoMoreSpace(t *testing.T) {
 	fsys := newMemFS()
 	w := openSound(t, fsys)
 	defer mustClose(t, w)
-	must(t, w.StoreLogs(sized(1, 3, 100, 1)))
+	expect.NoError(t, w.StoreLogs(sized(1, 3, 100, 1)))
 	fsys.limited, fsys.space = true, 64<<10
 	logs := sized(2, 20, 2000, 2)
 	if !w.Room(logs, 0) {
@@ -102,11 +104,11 @@ func TestFreedSegmentsReturnToShortDisk(t *testing.T) {
 		}
 		for range 40 {
 			last, _ := w.LastIndex()
-			must(t, w.StoreLogs(sized(last+1, 1, 3000, 1)))
+			expect.NoError(t, w.StoreLogs(sized(last+1, 1, 3000, 1)))
 		}
 		first, _ := w.FirstIndex()
 		last, _ := w.LastIndex()
-		must(t, w.DeleteRange(first, last-1))
+		expect.NoError(t, w.DeleteRange(first, last-1))
 		if n := w.Info().Spares; n != tt.want {
 			t.Errorf("short %v: %d spares after a compaction, want %d", tt.short, n, tt.want)
 		}
@@ -118,7 +120,7 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 	for _, leave := range []int64{0, 500, 4000, 11000} {
 		fsys := newMemFS()
 		w := openSound(t, fsys)
-		must(t, w.StoreLogs(sized(1, 1, 100, 1)))
+		expect.NoError(t, w.StoreLogs(sized(1, 1, 100, 1)))
 		if w.Scarce(1 << 40) {
 			t.Errorf("leave %d: scarce with a spare", leave)
 		}
@@ -130,7 +132,7 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 				if !w.Room(logs, leave) {
 					return stored
 				}
-				must(t, w.StoreLogs(logs))
+				expect.NoError(t, w.StoreLogs(logs))
 				stored += frameBytes(logs[0])
 			}
 		}
@@ -177,7 +179,7 @@ func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 	if n := storeMost(10); n == 10 || storeMost(1) > 0 {
 		t.Fatalf("%d entries and more were stored without a name for a segment", n)
 	}
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 	fsys.fail = nil
 	if storeMost(1) == 0 {
 		t.Fatal("the spare is gone")
@@ -192,7 +194,7 @@ func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 	mustClose(t, w)
 	w = openSound(t, fsys)
 	defer mustClose(t, w)
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 }
 
 // The directory has no space left when the name of a new segment is synced. The next start may find that segment or not, so the log must end.

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func entries(from, to uint64) []*raft.Log {
@@ -28,7 +30,7 @@ func TestRangesThatDeleteNothing(t *testing.T) {
 		if err := w.DeleteRange(r[0], r[1]); (err != nil) != (r[0] == 12) {
 			t.Errorf("delete %v: %v", r, err)
 		}
-		must(t, diff(w, m))
+		expect.NoError(t, diff(w, m))
 	}
 }
 
@@ -50,7 +52,7 @@ func TestCallsOnAnEmptyLog(t *testing.T) {
 		t.Errorf("index 0: want ErrGap, got %v", err)
 	}
 	// As after a snapshot was installed.
-	must(t, w.StoreLogs(entries(5000, 5002)))
+	expect.NoError(t, w.StoreLogs(entries(5000, 5002)))
 	if info := w.Info(); info.FirstIndex != 5000 || info.LastIndex != 5002 || info.Segments != 1 {
 		t.Errorf("got %+v", info)
 	}
@@ -60,14 +62,14 @@ func TestCallsOnAnEmptyLog(t *testing.T) {
 func TestGapIsRefused(t *testing.T) {
 	w := openSound(t, newMemFS())
 	defer mustClose(t, w)
-	must(t, w.StoreLogs(entries(1, 3)))
+	expect.NoError(t, w.StoreLogs(entries(1, 3)))
 	inside := append(entries(4, 5), entries(7, 7)...)
 	for _, logs := range [][]*raft.Log{entries(5, 6), entries(3, 4), entries(1, 1), inside} {
 		if err := w.StoreLogs(logs); !errors.Is(err, ErrGap) {
 			t.Errorf("%d after 3: want ErrGap, got %v", logs[0].Index, err)
 		}
 	}
-	must(t, w.StoreLogs(entries(4, 5)))
+	expect.NoError(t, w.StoreLogs(entries(4, 5)))
 }
 
 // Each call of StoreLogs writes once and syncs once, whatever it stores.
@@ -76,7 +78,7 @@ func TestOneSyncPerGroupCommit(t *testing.T) {
 	w := mustOpen(t, inPlace(fsys))
 	defer mustClose(t, w)
 	for i := range uint64(5) {
-		must(t, w.StoreLogs(entries(1+i*10, 10+i*10)))
+		expect.NoError(t, w.StoreLogs(entries(1+i*10, 10+i*10)))
 	}
 	if writes, syncs := fsys.trace[OpAppendWrite], fsys.trace[OpAppendSync]; writes != 5 || syncs != 5 {
 		t.Fatalf("5 group commits: %d writes, %d syncs", writes, syncs)
@@ -101,14 +103,14 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	} {
 		m = st.do(t, w, m)
 	}
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 	if n := w.Info().Segments; n != segments+1 {
 		t.Fatalf("%d segments, want %d", n, segments+1)
 	}
 	mustClose(t, w)
 	w = mustOpen(t, o)
 	defer mustClose(t, w)
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 }
 
 // Segments that compaction frees become spares, and are used again. The number of spares is limited, and old entries in them never reappear
@@ -127,7 +129,7 @@ func TestSegmentsAreRecycled(t *testing.T) {
 		if n := len(m.logs); n > 20 {
 			run(step{low: m.first(), high: m.logs[n-20].Index})
 		}
-		must(t, diff(w, m))
+		expect.NoError(t, diff(w, m))
 	}
 	if made := fsys.trace[OpSpareCreate]; made > sparesMax+2 {
 		t.Errorf("%d files made although segments are recycled", made)
@@ -160,7 +162,7 @@ func TestOpenReadsLittle(t *testing.T) {
 	if most := 23*headerBytes + segmentBytesMin; fsys.readBytes > most {
 		t.Errorf("opening read %d bytes, want at most %d", fsys.readBytes, most)
 	}
-	must(t, diff(w, m))
+	expect.NoError(t, diff(w, m))
 }
 
 func TestUnknownVersionIsRefused(t *testing.T) {
@@ -191,7 +193,7 @@ func TestMetricsDescribeTheLog(t *testing.T) {
 	o.Registerer = reg
 	w := mustOpen(t, o)
 	defer mustClose(t, w)
-	must(t, w.StoreLogs(entries(1, 9)))
+	expect.NoError(t, w.StoreLogs(entries(1, 9)))
 	if problems, err := testutil.GatherAndLint(reg); err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v %v", problems, err)
 	}
@@ -200,7 +202,7 @@ func TestMetricsDescribeTheLog(t *testing.T) {
 # TYPE highlander_wal_last_index gauge
 highlander_wal_last_index 9
 `
-	must(t, testutil.GatherAndCompare(reg, strings.NewReader(want), "highlander_wal_last_index"))
+	expect.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(want), "highlander_wal_last_index"))
 	if n := testutil.CollectAndCount(w.metrics.fsync); n != 1 {
 		t.Errorf("%d histograms", n)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -69,11 +70,11 @@ func newBench(t *testing.T, steps ...step) *bench {
 		CheckLeaderRoom: func([]*raft.Log) error { return b.full },
 		Fatal:           func(err error) { b.fatal = append(b.fatal, err) }, Logger: slog.New(slog.DiscardHandler),
 	})
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() { b.Term.Close() })
 	b.NoteRestored()
 	for _, take := range steps {
-		must(t, take(b))
+		expect.NoError(t, take(b))
 	}
 	return b
 }
@@ -266,7 +267,7 @@ func TestFilesAfterACrashAreReconciled(t *testing.T) {
 				}
 			}
 			if test.want == [2]uint64{} && err == nil {
-				must(t, logged(41, 41, 2)(b))
+				expect.NoError(t, logged(41, 41, 2)(b))
 				b.checkExtent(t, [2]uint64{41, 41})
 			}
 		})
@@ -300,7 +301,7 @@ func TestReceivedSnapshotIsNotSentTooEarly(t *testing.T) {
 	check := func(what string, want ...uint64) {
 		t.Helper()
 		listed, err := b.List()
-		must(t, err)
+		expect.NoError(t, err)
 		var got []uint64
 		for _, meta := range listed {
 			got = append(got, meta.Index)
@@ -318,7 +319,7 @@ func TestReceivedSnapshotIsNotSentTooEarly(t *testing.T) {
 	check("a snapshot at the floor", 10)
 	b.floor = 5
 	check("everything above the floor but index 1, whose term would look like the first entry")
-	must(t, errors.Join(saved(90, 2)(b), b.DeleteRange(1, 30)))
+	expect.NoError(t, errors.Join(saved(90, 2)(b), b.DeleteRange(1, 30)))
 	b.floor = 50
 	check("installed at 90, floor 50")
 	b.floor = 91
@@ -340,7 +341,7 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 		{200, 95, 91, []uint64{95}}, // the last entries stay for followers a little behind
 	} {
 		b.floor = test.floor
-		must(t, b.Reclaim())
+		expect.NoError(t, b.Reclaim())
 		b.checkExtent(t, [2]uint64{test.first, 100})
 		base, _ := b.Snapshots()
 		if got := indicesOf(b.listSnapshots()); base != test.base || !slices.Equal(got, test.snapshots) {
@@ -350,14 +351,6 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 }
 
 func TestMain(m *testing.M) { leaks.Main(m) }
-
-// must fails the test at once if there is an error.
-func must(t testing.TB, err error) {
-	if err != nil {
-		t.Helper()
-		t.Fatal(err)
-	}
-}
 
 // readSnapshot returns the metadata and the state of a snapshot, without the fields that Raft does not use.
 func readSnapshot(files *snapshotDir, id string) (meta raft.SnapshotMeta, state string, err error) {
@@ -383,17 +376,17 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 	}
 	reopen := func() (found *snapshotDir, noticed bool) {
 		found, err := openSnapshots(b.Dir)
-		must(t, err)
+		expect.NoError(t, err)
 		return found, len(found.damaged) == 1 && len(found.listSnapshots()) == 0 && found.damaged[0].index >= 12 && found.damaged[0].term == 3
 	}
 	for name, noticedMin := range map[string]int{"state.bin": 100, "meta.json": 70} { // percent; white space and the like may change
 		file := filepath.Join(b.pathOf(id), name)
 		whole, err := os.ReadFile(file)
-		must(t, err)
+		expect.NoError(t, err)
 		count, tried := 0, 0
 		try := func(damaged []byte) {
 			tried++
-			must(t, os.WriteFile(file, damaged, 0o600))
+			expect.NoError(t, os.WriteFile(file, damaged, 0o600))
 			if found, noticed := reopen(); noticed {
 				count++
 			} else if meta, state, err := readSnapshot(found, id); err != nil || state != wantState || !reflect.DeepEqual(meta, wantMeta) {
@@ -409,17 +402,17 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 		if count*100 < tried*noticedMin {
 			t.Errorf("%s: %d of %d changes were noticed", name, count, tried)
 		}
-		must(t, os.WriteFile(file, whole, 0o600))
+		expect.NoError(t, os.WriteFile(file, whole, 0o600))
 	}
 	half := b.pathOf("half" + TemporarySuffix)
-	must(t, errors.Join(os.Mkdir(half, 0o700), os.Rename(b.pathOf(id), b.pathOf("3-13-0"))))
+	expect.NoError(t, errors.Join(os.Mkdir(half, 0o700), os.Rename(b.pathOf(id), b.pathOf("3-13-0"))))
 	if _, noticed := reopen(); !noticed {
 		t.Error("a snapshot passes for the one whose name it has")
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a leftover is there: %v", err)
 	}
-	must(t, errors.Join(os.Rename(b.pathOf("3-13-0"), b.pathOf(id)), os.Remove(filepath.Join(b.pathOf(id), "state.bin"))))
+	expect.NoError(t, errors.Join(os.Rename(b.pathOf("3-13-0"), b.pathOf(id)), os.Remove(filepath.Join(b.pathOf(id), "state.bin"))))
 	if _, noticed := reopen(); !noticed {
 		t.Error("a snapshot without its state is taken")
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // newTerms makes a store in a new directory. The node has voted in term 7.
@@ -19,9 +21,9 @@ func newTerms(t *testing.T) (s *TermStore, path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), TermFile)
 	s, err := createTermStore(path, "c", 0)
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(func() { s.Close() })
-	must(t, errors.Join(s.SetUint64(keyTerm, 7), s.SetUint64(keyVoteTerm, 7), s.Set(keyVoteCandidate, []byte("n2"))))
+	expect.NoError(t, errors.Join(s.SetUint64(keyTerm, 7), s.SetUint64(keyVoteTerm, 7), s.Set(keyVoteCandidate, []byte("n2"))))
 	return s, path
 }
 
@@ -41,9 +43,9 @@ func TestTermAndVoteAreKept(t *testing.T) {
 	if _, err := s.Get([]byte("unknown")); err == nil || err.Error() != "not found" {
 		t.Errorf("Raft compares the text: %v", err)
 	}
-	must(t, s.Close())
+	expect.NoError(t, s.Close())
 	s, err := openTermStore(path)
-	must(t, err)
+	expect.NoError(t, err)
 	defer s.Close()
 	if cluster, err := s.Get(keyCluster); err != nil || string(cluster) != "c" || voteOf(s) != `7, 7 for "n2"` {
 		t.Errorf("%s in cluster %q, %v", voteOf(s), cluster, err)
@@ -54,20 +56,20 @@ func TestTermAndVoteAreKept(t *testing.T) {
 // There is one known exception: damage to bolt's newest meta page alone brings the value before it back.
 func TestDamagedTermAndVote(t *testing.T) {
 	s, path := newTerms(t)
-	must(t, s.Close())
+	expect.NoError(t, s.Close())
 	whole, err := os.ReadFile(path)
-	must(t, err)
+	expect.NoError(t, err)
 	refused, kept, before := 0, 0, 0
 	try := func(at int, damaged []byte) {
 		t.Helper()
 		copied := filepath.Join(t.TempDir(), TermFile)
-		must(t, os.WriteFile(copied, damaged, 0o600))
+		expect.NoError(t, os.WriteFile(copied, damaged, 0o600))
 		s, err := openTermStore(copied)
 		if errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), copied) {
 			refused++
 			return
 		}
-		must(t, err)
+		expect.NoError(t, err)
 		switch vote := voteOf(s); {
 		case vote == `7, 7 for "n2"`:
 			kept++
@@ -76,7 +78,7 @@ func TestDamagedTermAndVote(t *testing.T) {
 		default:
 			t.Errorf("byte %d: %s", at, vote)
 		}
-		must(t, s.Close())
+		expect.NoError(t, s.Close())
 	}
 	used := bytes.TrimRight(whole, "\x00")
 	for at := range used {
@@ -112,14 +114,14 @@ func TestDamagedTermAndVote(t *testing.T) {
 // bolt's locks.
 func TestUnreadablePageIsAnError(t *testing.T) {
 	s, path := newTerms(t)
-	must(t, os.Truncate(path, 0))
+	expect.NoError(t, os.Truncate(path, 0))
 	if err := s.SetUint64(keyTerm, 8); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
 		t.Errorf("error %v", err)
 	}
 	if err := s.SetUint64(keyTerm, 9); !errors.Is(err, ErrDamaged) {
 		t.Errorf("after a failed change: %v", err)
 	}
-	must(t, s.Close())
+	expect.NoError(t, s.Close())
 }
 
 // New terms and votes need no more space than the file got when it was made.
@@ -127,7 +129,7 @@ func TestVotesNeedNoSpace(t *testing.T) {
 	s, path := newTerms(t)
 	stat := func() (s unix.Stat_t) {
 		t.Helper()
-		must(t, unix.Stat(path, &s))
+		expect.NoError(t, unix.Stat(path, &s))
 		return s
 	}
 	before := stat()
@@ -135,7 +137,7 @@ func TestVotesNeedNoSpace(t *testing.T) {
 		t.Fatalf("%d bytes in %d blocks", before.Size, before.Blocks)
 	}
 	for term := range uint64(300) {
-		must(t, errors.Join(s.SetUint64(keyTerm, term), s.SetUint64(keyVoteTerm, term), s.Set(keyVoteCandidate, bytes.Repeat([]byte("n"), 200))))
+		expect.NoError(t, errors.Join(s.SetUint64(keyTerm, term), s.SetUint64(keyVoteTerm, term), s.Set(keyVoteCandidate, bytes.Repeat([]byte("n"), 200))))
 		if now := stat(); now.Size != before.Size || now.Blocks != before.Blocks {
 			t.Fatalf("term %d: %d bytes in %d blocks, before %d in %d", term, now.Size, now.Blocks, before.Size, before.Blocks)
 		}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 const strangerEnv = "CLUSTER_TEST_STRANGER" // what the process of another user is to knock at
@@ -32,7 +34,7 @@ func TestAnotherUserAtThePort(t *testing.T) {
 		t.Skip("only root can start a process of another user")
 	}
 	port := listen(t, nil)
-	must(t, errors.Join(os.Chmod(filepath.Dir(port.key.dir), 0o755), os.Chmod(port.key.dir, 0o755)))
+	expect.NoError(t, errors.Join(os.Chmod(filepath.Dir(port.key.dir), 0o755), os.Chmod(port.key.dir, 0o755)))
 	for _, uid := range []uint32{0, 65534} {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestAnotherUserAtThePort$")
 		cmd.Env = []string{"TMPDIR=/tmp", strangerEnv + "=" + port.BoundAddress()}
@@ -70,9 +72,9 @@ func TestProofsWithoutTheKeyAreRefused(t *testing.T) {
 		"":                   forge(port.key.text, roleDialling, honest),
 	} {
 		conn, err := net.Dial("tcp", port.BoundAddress())
-		must(t, err)
+		expect.NoError(t, err)
 		theirs, err := exchangeFrames(conn, "port", proof{Stream: streamProof, Nonce: "mine", Dir: own.dir})
-		must(t, err)
+		expect.NoError(t, err)
 		s := session{"mine", theirs.Proof.Nonce, conn.LocalAddr(), conn.RemoteAddr()}
 		a, err := exchangeFrames(conn, "port", proof{MAC: makeProof(s)})
 		if name == "" && (err != nil || a.Proof.MAC == nil) || name != "" && (err == nil || !strings.Contains(err.Error(), "wrong proof") || a.Proof.MAC != nil) {
@@ -95,7 +97,7 @@ func TestStrangerCannotPassForANode(t *testing.T) {
 			_ = readFrame(there, &second)
 			_ = writeFrame(there, answer{Proof: second}) // what else
 		}()
-		checkError(t, own.key.proveTo(here, "there"), "wrong proof")
+		expect.Error(t, own.key.proveTo(here, "there"), nil, "wrong proof")
 		here.Close()
 	}
 }
@@ -104,9 +106,9 @@ func TestStrangerCannotPassForANode(t *testing.T) {
 // directory. A node replaces any other file in its own directory by a new key, and keeps a good one.
 func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 	good, err := loadKey(t.TempDir())
-	must(t, err)
+	expect.NoError(t, err)
 	again, err := loadKey(good.dir)
-	must(t, err)
+	expect.NoError(t, err)
 	if text, err := readKey(good.dir); err != nil || !bytes.Equal(text, good.text) || !bytes.Equal(again.text, good.text) {
 		t.Errorf("%q, %q, %v", text, again.text, err)
 	}
@@ -127,12 +129,12 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 		},
 	} {
 		dir := t.TempDir()
-		must(t, spoil(filepath.Join(dir, keyFile)))
+		expect.NoError(t, spoil(filepath.Join(dir, keyFile)))
 		if text, err := readKey(dir); err == nil {
 			t.Errorf("%s: read %q", name, text)
 		}
 		made, err := loadKey(dir)
-		must(t, err)
+		expect.NoError(t, err)
 		if text, err := readKey(dir); err != nil || !bytes.Equal(text, made.text) || bytes.Equal(text, good.text) {
 			t.Errorf("%s was replaced by %q, %v", name, text, err)
 		}
@@ -148,6 +150,6 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 func TestNodesThatGiveNoProof(t *testing.T) {
 	insecure := newTestDialer(t, func(o *DialOptions) { o.Insecure = true })
 	open := listen(t, func(o *Options) { o.Insecure = true })
-	checkError(t, greet(t, newTestDialer(t, nil), open.BoundAddress(), Greeting{Stream: StreamHTTP}), "refused the connection: this node has cluster.insecure and takes no proof: set it on all nodes or on none")
-	checkError(t, greet(t, insecure, listen(t, nil).BoundAddress(), Greeting{Stream: StreamHTTP}), "configure cluster.tls, or cluster.insecure")
+	expect.Error(t, greet(t, newTestDialer(t, nil), open.BoundAddress(), Greeting{Stream: StreamHTTP}), nil, "refused the connection: this node has cluster.insecure and takes no proof: set it on all nodes or on none")
+	expect.Error(t, greet(t, insecure, listen(t, nil).BoundAddress(), Greeting{Stream: StreamHTTP}), nil, "configure cluster.tls, or cluster.insecure")
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -36,7 +37,7 @@ func listen(t *testing.T, edit func(*Options)) *Port {
 		edit(&opts)
 	}
 	port, err := Listen(t.Context(), opts)
-	must(t, err)
+	expect.NoError(t, err)
 	t.Cleanup(port.Close)
 	port.Serve()
 	return port
@@ -50,7 +51,7 @@ func newTestDialer(t *testing.T, edit func(*DialOptions)) *Dialer {
 		edit(&opts)
 	}
 	d, err := NewDialer(opts)
-	must(t, err)
+	expect.NoError(t, err)
 	return d
 }
 
@@ -98,10 +99,10 @@ func TestBindAndAdvertiseAddresses(t *testing.T) {
 			BindAddress: test.bind, AdvertiseAddress: test.advertise, Logger: slog.New(slog.DiscardHandler),
 		})
 		if test.fails {
-			checkError(t, err, test.want)
+			expect.Error(t, err, nil, test.want)
 			continue
 		}
-		must(t, err)
+		expect.NoError(t, err)
 		if !strings.HasPrefix(port.Address(), test.want) {
 			t.Errorf("%s, %s: address %s, want %s", test.bind, test.advertise, port.Address(), test.want)
 		}
@@ -114,9 +115,9 @@ func TestStrangersAtThePort(t *testing.T) {
 	port := listen(t, func(o *Options) { o.Insecure = true })
 	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", `{"highlander":1,"message":]`, `{"message":"` + strings.Repeat("x", frameBytesMax), `{"highlander":7}`} {
 		conn, err := net.Dial("tcp", port.BoundAddress())
-		must(t, err)
+		expect.NoError(t, err)
 		_, err = io.WriteString(conn, text)
-		must(t, err)
+		expect.NoError(t, err)
 		_ = conn.(*net.TCPConn).CloseWrite()
 		answer, _ := io.ReadAll(conn)
 		if strings.HasSuffix(text, ":7}") != strings.Contains(string(answer), "unknown handshake version 7, want 1") {
@@ -124,7 +125,7 @@ func TestStrangersAtThePort(t *testing.T) {
 		}
 		conn.Close()
 	}
-	must(t, greet(t, newTestDialer(t, func(o *DialOptions) { o.Insecure = true }), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
+	expect.NoError(t, greet(t, newTestDialer(t, func(o *DialOptions) { o.Insecure = true }), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
 }
 
 // TRA-1: a node is tried at all possible addresses. If it refuses the connection itself, the error says why, and answers from other
@@ -156,7 +157,7 @@ func TestNodeIsFoundByTheJoinList(t *testing.T) {
 	target.Cluster = self.Cluster
 	dialled.Store(0)
 	conn, err := d.Dial(t.Context(), target, StreamHTTP)
-	must(t, err)
+	expect.NoError(t, err)
 	conn.Close()
 	if n := dialled.Load(); n != 1 {
 		t.Errorf("dialled %d times, want 1", n)
@@ -167,7 +168,7 @@ func TestNodeIsFoundByTheJoinList(t *testing.T) {
 func TestDialWithoutAnAddress(t *testing.T) {
 	port := listen(t, nil)
 	_, err := port.Dial(t.Context(), Peer{UUID: "lost", Address: port.Address()}, StreamRaft)
-	checkError(t, err, "no address is known for node lost")
+	expect.Error(t, err, nil, "no address is known for node lost")
 }
 
 // TRA-4: a closed stream layer has closed all its connections, and opens and accepts no new ones. The next layer works.
@@ -177,10 +178,10 @@ func TestClosedStreamLayerHasNoConnections(t *testing.T) {
 	for range 2 {
 		layer := port.NewStreamLayer(self.UUID, self.Cluster)
 		out, err := newTestDialer(t, nil).Dial(t.Context(), target, StreamRaft)
-		must(t, err)
+		expect.NoError(t, err)
 		in, err := layer.Accept()
-		must(t, err)
-		must(t, layer.Close())
+		expect.NoError(t, err)
+		expect.NoError(t, layer.Close())
 		if _, err := in.Write([]byte("x")); err == nil {
 			t.Error("wrote after the end")
 		}
@@ -203,32 +204,16 @@ func TestPendingConnectionsAreBounded(t *testing.T) {
 	var silent []net.Conn
 	for range pendingMax + 2 {
 		conn, err := net.Dial("tcp", port.BoundAddress())
-		must(t, err)
+		expect.NoError(t, err)
 		defer conn.Close()
 		silent = append(silent, conn)
 	}
-	must(t, greet(t, newTestDialer(t, nil), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
+	expect.NoError(t, greet(t, newTestDialer(t, nil), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
 	for i, conn := range silent[:4] {
 		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) // a closed connection answers at once
 		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) != (i == 3) {
 			t.Errorf("connection %d: %v", i, err)
 		}
-	}
-}
-
-// checkError requires an error with this text.
-func checkError(t testing.TB, err error, text string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Errorf("error %v, want %q", err, text)
-	}
-}
-
-// must fails the test at once if there is an error.
-func must(t testing.TB, err error) {
-	if err != nil {
-		t.Helper()
-		t.Fatal(err)
 	}
 }
 
@@ -273,7 +258,7 @@ func FuzzReadFrame(f *testing.F) {
 		proof{Stream: streamProof, Nonce: "n", Dir: "/d"},
 	} {
 		var text bytes.Buffer
-		must(f, writeFrame(&text, message))
+		expect.NoError(f, writeFrame(&text, message))
 		f.Add(text.Bytes())
 	}
 	f.Add([]byte(`{"highlander":2,"message":{}}`))
@@ -284,9 +269,9 @@ func FuzzReadFrame(f *testing.F) {
 			}
 			var first, second bytes.Buffer
 			again := reflect.New(reflect.TypeOf(message).Elem()).Interface()
-			must(t, writeFrame(&first, message))
-			must(t, readFrame(bytes.NewReader(first.Bytes()), again))
-			must(t, writeFrame(&second, again))
+			expect.NoError(t, writeFrame(&first, message))
+			expect.NoError(t, readFrame(bytes.NewReader(first.Bytes()), again))
+			expect.NoError(t, writeFrame(&second, again))
 			if !bytes.Equal(first.Bytes(), second.Bytes()) {
 				t.Fatalf("%s, and again %s", &first, &second)
 			}

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // authority signs certificates for tests.
@@ -38,17 +40,17 @@ func newAuthority(t *testing.T) *authority {
 func (a *authority) issue(template *x509.Certificate, certFile, keyFile string) ed25519.PrivateKey {
 	a.t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)
-	must(a.t, err)
+	expect.NoError(a.t, err)
 	signer := a.key
 	if signer == nil {
 		signer = private
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, public, signer)
-	must(a.t, err)
+	expect.NoError(a.t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
-	must(a.t, err)
-	must(a.t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
-	must(a.t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
+	expect.NoError(a.t, err)
+	expect.NoError(a.t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	expect.NoError(a.t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 	return private
 }
 
@@ -97,23 +99,23 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 		for _, g := range everyGreeting() {
 			err := greet(t, stranger, port.BoundAddress(), g)
 			if test.want == "" {
-				must(t, err)
+				expect.NoError(t, err)
 				continue
 			}
-			checkError(t, err, "refuses this node's certificate")
-			checkError(t, <-refused, test.want)
+			expect.Error(t, err, nil, "refuses this node's certificate")
+			expect.Error(t, <-refused, nil, test.want)
 		}
 		port = listen(t, func(o *Options) { withTLS(&o.DialOptions) })
 		presentCertificate(t, port.Dialer, test.files)
 		if err := greet(t, newTestDialer(t, withTLS), port.BoundAddress(), Greeting{Stream: StreamHTTP}); test.want != "" {
-			checkError(t, err, test.want)
+			expect.Error(t, err, nil, test.want)
 		} else {
-			must(t, err)
+			expect.NoError(t, err)
 		}
 	}
 	port, plain := listen(t, func(o *Options) { withTLS(&o.DialOptions) }), newTestDialer(t, func(o *DialOptions) { o.Insecure = true })
 	for _, g := range everyGreeting() {
-		checkError(t, greet(t, plain, port.BoundAddress(), g), "only with cluster.tls")
+		expect.Error(t, greet(t, plain, port.BoundAddress(), g), nil, "only with cluster.tls")
 	}
 }
 
@@ -121,9 +123,9 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 func presentCertificate(t *testing.T, d *Dialer, files TLSFiles) {
 	t.Helper()
 	own, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
-	must(t, err)
+	expect.NoError(t, err)
 	config, err := d.tls.currentConfig()
-	must(t, err)
+	expect.NoError(t, err)
 	config.Certificates = []tls.Certificate{own}
 }
 
@@ -135,12 +137,12 @@ func TestCertificatesAreReadWhenTheyChange(t *testing.T) {
 	port := listen(t, func(o *Options) { o.TLS = files })
 	dialer := newTestDialer(t, func(o *DialOptions) { o.TLS = ca.node(time.Now().Add(time.Hour)) })
 	hello := Greeting{Stream: StreamHTTP}
-	checkError(t, greet(t, dialer, port.BoundAddress(), hello), "certificate has expired")
+	expect.Error(t, greet(t, dialer, port.BoundAddress(), hello), nil, "certificate has expired")
 	renewed := ca.node(time.Now().Add(time.Hour))
-	must(t, errors.Join(os.Rename(renewed.CertFile, files.CertFile), os.Rename(renewed.KeyFile, files.KeyFile)))
-	must(t, greet(t, dialer, port.BoundAddress(), hello))
+	expect.NoError(t, errors.Join(os.Rename(renewed.CertFile, files.CertFile), os.Rename(renewed.KeyFile, files.KeyFile)))
+	expect.NoError(t, greet(t, dialer, port.BoundAddress(), hello))
 	first, err := port.tls.currentConfig()
-	must(t, err)
+	expect.NoError(t, err)
 	if second, err := port.tls.currentConfig(); err != nil || first != second {
 		t.Errorf("files that have not changed were parsed again; error %v", err)
 	}
@@ -160,7 +162,7 @@ func TestTLSFilesMustBeWhole(t *testing.T) {
 		}
 	}
 	c, err := loadCertificates(good)
-	must(t, err)
+	expect.NoError(t, err)
 	if c.config.MinVersion < tls.VersionTLS13 {
 		t.Errorf("TLS from version %x on", c.config.MinVersion)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // fakeAdmin is a fake admin socket of a node. It records the requests that it gets.
@@ -34,10 +35,10 @@ type fakeAdmin struct {
 
 func newFakeAdmin(t *testing.T) *fakeAdmin {
 	t.Helper()
-	dir := must(os.MkdirTemp("", "hl")) // a socket's path is short
+	dir := expect.Value(os.MkdirTemp("", "hl")) // a socket's path is short
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	a := &fakeAdmin{dir: dir, status: http.StatusOK, answers: map[string]any{}}
-	listener := must(net.Listen("unix", filepath.Join(dir, "admin.sock")))
+	listener := expect.Value(net.Listen("unix", filepath.Join(dir, "admin.sock")))
 	s := &httptest.Server{Listener: listener, Config: &http.Server{Handler: a}}
 	s.Start()
 	t.Cleanup(s.Close)
@@ -257,9 +258,7 @@ func TestStatusJSON(t *testing.T) {
 	a.answers["GET /v1/status"] = json.RawMessage(`{"node":{"id":"n1","future":[1,2]},"new":"é"}`)
 	_, out, _ := a.do("status", "--output", "json")
 	var compact bytes.Buffer
-	if err := json.Compact(&compact, []byte(out)); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, json.Compact(&compact, []byte(out)))
 	if compact.String() != `{"node":{"id":"n1","future":[1,2]},"new":"é"}` {
 		t.Errorf("got %s", out)
 	}

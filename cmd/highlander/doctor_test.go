@@ -17,6 +17,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // fakeStorage accepts remote write 1.0 and 2.0. Its answers depend on the age of the sample.
@@ -73,9 +74,9 @@ func TestDoctor(t *testing.T) {
 		w.Header().Set("Date", time.Now().Add(-5*time.Minute).UTC().Format(http.TimeFormat))
 	}))
 	defer late.Close()
-	other := must(net.Listen("tcp", "127.0.0.1:0"))
+	other := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	defer other.Close()
-	gone := must(net.Listen("tcp", "127.0.0.1:0"))
+	gone := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	gone.Close()
 	a := newFakeAdmin(t)
 	file := filepath.Join(t.TempDir(), "h.yml")
@@ -111,7 +112,7 @@ func TestDoctor(t *testing.T) {
 	}
 	byFlag := config.Default()
 	byFlag.AddRemoteWrite(good.URL+push, "--remote-write.url")
-	text := must(byFlag.Marshal())
+	text := expect.Value(byFlag.Marshal())
 	a.answers["GET /v1/config"] = server.ConfigInForce{YAML: string(text)}
 	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ remote-0 takes samples, also old ones") || strings.Contains(out, "! ") {
 		t.Errorf("a node without a file: status %d, %s", status, out)

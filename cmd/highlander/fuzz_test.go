@@ -13,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/wal"
 )
 
@@ -26,9 +27,7 @@ func FuzzDumpEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind byte, data []byte) {
 		entry := describeEntry(wal.Entry{Index: 7, Term: 2, Type: raft.LogType(kind), Data: data})
 		var line, text bytes.Buffer
-		if err := printEntry(&line, entry); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, printEntry(&line, entry))
 		shown, ended := strings.CutSuffix(line.String(), "\n")
 		if !ended || !utf8.ValidString(shown) || strings.IndexFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) }) >= 0 {
 			t.Fatalf("not a line: %q", line.String())

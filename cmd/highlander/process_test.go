@@ -10,12 +10,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // newProcess returns a command that runs the program in a process of its own.
 func newProcess(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.Command(must(os.Executable()), args...)
+	cmd := exec.Command(expect.Value(os.Executable()), args...)
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(os.Environ(), asProgram+"=1", "HIGHLANDER_YES=1")
 	return cmd
@@ -43,16 +45,14 @@ func TestExitStatus(t *testing.T) {
 // SIGTERM, and requires exit status 0.
 func startNode(t *testing.T) (dir string, stop func()) {
 	t.Helper()
-	dir = must(os.MkdirTemp("", "hl")) // the path of a socket is short
+	dir = expect.Value(os.MkdirTemp("", "hl")) // the path of a socket is short
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	cmd := newProcess(t, "run", "--storage.path", dir, "--web.listen-address", "127.0.0.1:0", "--cluster.bind-address", "127.0.0.1:0",
 		"--remote-write.url", "http://127.0.0.1:1/?a=1,2")
 	cmd.Stderr = t.Output()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
-	eventually(t, func() bool {
+	expect.EventuallyTrue(t, "the node to answer", func() bool {
 		out, err := newProcess(t, "destination", "list", "--storage.path", dir).Output()
 		return err == nil && strings.Contains(string(out), "remote-0")
 	})
@@ -84,29 +84,17 @@ func TestStandaloneProcess(t *testing.T) {
 func TestSecondSignal(t *testing.T) {
 	cmd := newProcess(t, "run")
 	cmd.Env = append(os.Environ(), asProgram+"="+hanging)
-	out := must(cmd.StdoutPipe())
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	out := expect.Value(cmd.StdoutPipe())
+	expect.NoError(t, cmd.Start())
 	if _, err := out.Read(make([]byte, 100)); err != nil { // it says that it opens its node
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { // the first signal does not end it, and the next one may come too soon
+	expect.EventuallyTrue(t, "the process to end", func() bool { // the first signal does not end it, and the next one may come too soon
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		var state syscall.WaitStatus
 		pid, err := syscall.Wait4(cmd.Process.Pid, &state, syscall.WNOHANG, nil)
 		return err == nil && pid != 0 && state.Signal() == syscall.SIGTERM
 	})
-}
-
-// eventually polls for something that another process does.
-func eventually(t *testing.T, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("it did not happen")
-		}
-	}
 }
 
 // Another node answers, but its certificate has expired. It may have a leader, so `cluster recover` refuses, also with --force.
@@ -120,8 +108,8 @@ func TestRecoverBesideAnExpiredCertificate(t *testing.T) {
 		p.now = func() time.Time { return time.Now().Add(-made.age) }
 		p.check(t, made.line+" --dir "+files, exitDone)
 	}
-	expired := must(tls.LoadX509KeyPair(filepath.Join(files, "expired.crt"), filepath.Join(files, "expired.key")))
-	other := must(tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{expired}}))
+	expired := expect.Value(tls.LoadX509KeyPair(filepath.Join(files, "expired.crt"), filepath.Join(files, "expired.key")))
+	other := expect.Value(tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{expired}}))
 	defer other.Close()
 	go func() {
 		for {
@@ -138,8 +126,6 @@ func TestRecoverBesideAnExpiredCertificate(t *testing.T) {
 	recoverLine := "cluster recover --force --storage.path " + dir + " --cluster.join " + other.Addr().String() + " --cluster.tls.ca-file " + files + "/ca.crt" +
 		" --cluster.tls.cert-file " + files + "/own.crt --cluster.tls.key-file " + files + "/own.key"
 	checkProcess(t, recoverLine, exitFailed, "renew the certificate with `highlander tls node`")
-	if err := other.Close(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, other.Close())
 	checkProcess(t, recoverLine, exitDone) // the other node is stopped
 }

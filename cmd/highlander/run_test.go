@@ -16,6 +16,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // configured runs a command line of `run`, and returns the options with which the node would be opened.
@@ -37,9 +38,7 @@ func configured(t *testing.T, env map[string]string, line ...string) server.Opti
 
 func write(t *testing.T, path, text string) string {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -82,12 +81,8 @@ func TestFlagsWinAfterReload(t *testing.T) {
 	write(t, file, "remote_write: [{name: a, url: http://a}, {name: b, url: http://b}]\nstorage: {when_full: reject}\nsources: {max_lag: 9m}\n")
 	for range 2 {
 		next, _, err := config.Load(o.ConfigFile)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := o.Overrides(&next); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
+		expect.NoError(t, o.Overrides(&next))
 		var names []string
 		for _, r := range next.RemoteWrite {
 			names = append(names, r.Name)
@@ -127,9 +122,7 @@ func TestEverySettingAsFlagAndVariable(t *testing.T) {
 			if !ok {
 				t.Fatalf("no sample for %s", key)
 			}
-			if err := want.Set(key, value, ""); err != nil {
-				t.Fatal(err)
-			}
+			expect.NoError(t, want.Set(key, value, ""))
 			flag := strings.NewReplacer("config_file", "config.file", "_", "-").Replace(key)
 			env[config.EnvName(flag)] = value
 			before = append(before, "--"+flag+"="+value)
@@ -151,7 +144,7 @@ func TestEverySettingAsFlagAndVariable(t *testing.T) {
 
 func asText(t *testing.T, c config.Config) string {
 	t.Helper()
-	text := must(c.Marshal())
+	text := expect.Value(c.Marshal())
 	return string(text)
 }
 
@@ -222,9 +215,7 @@ func (n *fakeNode) Reload() error {
 // send sends a signal to this process. A command must be listening.
 func send(t *testing.T, s syscall.Signal) {
 	t.Helper()
-	if err := syscall.Kill(os.Getpid(), s); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, syscall.Kill(os.Getpid(), s))
 }
 
 func TestSignals(t *testing.T) {

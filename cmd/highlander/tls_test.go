@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // checkNow runs a command with the real time.
@@ -33,8 +35,8 @@ func makeCluster(t *testing.T) string {
 
 func tlsConfig(t *testing.T, dir, name string) *tls.Config {
 	t.Helper()
-	pair := must(tls.LoadX509KeyPair(filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")))
-	text := must(os.ReadFile(filepath.Join(dir, "ca.crt")))
+	pair := expect.Value(tls.LoadX509KeyPair(filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")))
+	text := expect.Value(os.ReadFile(filepath.Join(dir, "ca.crt")))
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
 		t.Fatal("no CA")
@@ -135,9 +137,7 @@ func TestNodeCertificateSignsNothing(t *testing.T) {
 		t.Errorf("a node is valid until %v, its CA until %v", n9.NotAfter, ca.NotAfter)
 	}
 	for _, end := range []string{".crt", ".key"} {
-		if err := os.Rename(filepath.Join(dir, "n1"+end), filepath.Join(dir, "ca"+end)); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, os.Rename(filepath.Join(dir, "n1"+end), filepath.Join(dir, "ca"+end)))
 	}
 	checkNow(t, "tls node n2 --force --dir "+dir, exitFailed, "ca.crt may not sign certificates")
 }

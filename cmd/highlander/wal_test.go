@@ -14,6 +14,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/wal"
 )
 
@@ -21,7 +22,7 @@ import (
 func sampleEntries(t testing.TB) []*raft.Log {
 	t.Helper()
 	encode := func(command any) []byte {
-		entry := must(fsm.Encode(command))
+		entry := expect.Value(fsm.Encode(command))
 		return entry
 	}
 	at := testNow.UnixMilli()
@@ -59,16 +60,12 @@ func sampleEntries(t testing.TB) []*raft.Log {
 func sampleLog(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	log := must(wal.Open(wal.Options{Dir: filepath.Join(dir, "wal"), SegmentBytes: 16 << 10}))
+	log := expect.Value(wal.Open(wal.Options{Dir: filepath.Join(dir, "wal"), SegmentBytes: 16 << 10}))
 	entries := sampleEntries(t)
 	for _, commit := range [][]*raft.Log{entries[:5], entries[5:]} {
-		if err := log.StoreLogs(commit); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, log.StoreLogs(commit))
 	}
-	if err := log.Close(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, log.Close())
 	return dir
 }
 
@@ -123,10 +120,10 @@ func TestWALCommandsReportMissingLog(t *testing.T) {
 // Damage inside the log gives exit status 1, and the output names the place.
 func TestWALVerifyFindsDamage(t *testing.T) {
 	dir := sampleLog(t)
-	paths := must(filepath.Glob(filepath.Join(dir, "wal", "*")))
+	paths := expect.Value(filepath.Glob(filepath.Join(dir, "wal", "*")))
 	damaged := false
 	for _, path := range paths {
-		data := must(os.ReadFile(path))
+		data := expect.Value(os.ReadFile(path))
 		if i := bytes.Index(data, []byte("http://lts")); i >= 0 {
 			data[i] ^= 1
 			damaged = os.WriteFile(path, data, 0o600) == nil

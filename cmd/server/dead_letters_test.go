@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// newRefusingLTS returns the URL of a storage that refuses series with "crowded" or "long" in their names.
-func newRefusingLTS(t *testing.T) string {
-	return newLTS(t, "crowded", "Too many series", "long", "label value too long").URL
+// newRefusingStorage returns the URL of a storage that refuses series with "crowded" or "long" in their names.
+func newRefusingStorage(t *testing.T) string {
+	return newStorage(t, "crowded", "Too many series", "long", "label value too long").URL
 }
 
 // writeSeries writes a sample of now for each name.
@@ -31,7 +31,7 @@ func (n *node) writeSeries(names ...string) {
 
 // An operator can retry or purge all dead letters of a destination, or those with a certain answer. The reply says how many there were.
 func TestDeadLettersAreSelectedByAnswer(t *testing.T) {
-	n := start(t, withDestination(newRefusingLTS(t)))
+	n := start(t, withDestination(newRefusingStorage(t)))
 	letters := func(want int) {
 		t.Helper()
 		n.eventually("as many dead letters as refused", func() bool {

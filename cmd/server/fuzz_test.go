@@ -14,6 +14,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // FuzzAdmin sends arbitrary commands to the admin socket of a running node. Each answer has one JSON value and a documented status. No
@@ -32,7 +33,7 @@ func FuzzAdmin(f *testing.F) {
 		f.Add(seed.path, seed.body, "group=g&tenant=")
 	}
 	f.Add(byte(0), `{}`, "group=%zz;tenant=\xff")
-	n := start(f, withDestination(newLTS(f).URL))
+	n := start(f, withDestination(newStorage(f).URL))
 	for _, source := range []string{"a", "b"} {
 		n.write("?highlander_group=g&highlander_source="+source, time.Now().UnixMilli())
 	}
@@ -71,9 +72,7 @@ func FuzzLetterSeries(f *testing.F) {
 	raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
 		Labels: []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "a", Value: "b\n"}}, Samples: []prompb.Sample{{Value: 1, Timestamp: 2}},
 	}}}).Marshal()
-	if err != nil {
-		f.Fatal(err)
-	}
+	expect.NoError(f, err)
 	f.Add(raw, byte(wire.V1))
 	f.Add([]byte("\x22\x00\x22\x08__name__\x22\x02up\x2a\x04\x0a\x02\x01\x02\x2a\x04\x0a\x02\x01\x09\x2a\x03\x0a\x01\x01"), byte(wire.V2))
 	f.Fuzz(func(t *testing.T, raw []byte, protocol byte) {

@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestOldestAreDroppedOnceUntilCompaction(t *testing.T) {
@@ -93,9 +94,7 @@ func TestRefusedTenantIsChargedForTheLog(t *testing.T) {
 	index, now := uint64(0), time.Now()
 	apply := func(entry []byte, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		index++
 		if err, failed := s.state.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: entry}).(error); failed {
 			t.Fatal(err)

@@ -7,12 +7,14 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // sums returns the sum of all series of each counter and gauge of the node.
 func (n *node) sums() map[string]float64 {
 	n.t.Helper()
-	answer := must(http.Get("http://" + n.web.Address() + "/metrics"))
+	answer := expect.Value(http.Get("http://" + n.web.Address() + "/metrics"))
 	defer answer.Body.Close()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(answer.Body)
@@ -31,7 +33,7 @@ func (n *node) sums() map[string]float64 {
 
 // The samples of a forgotten source stay in the metrics, so that the counters still add up.
 func TestMetricsBalanceAfterForget(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	now := time.Now().UnixMilli()
 	n.write("?highlander_group=g&highlander_source=a", now, now+1)
 	n.write("?highlander_group=g&highlander_source=b", now, now+1)
@@ -59,7 +61,7 @@ func TestMetricsBalanceAfterForget(t *testing.T) {
 }
 
 func TestMetricsDescribeTheCluster(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	sums := n.sums()
 	for name, want := range map[string]float64{
 		"highlander_cluster_node_reachable": 1, "highlander_cluster_failures_tolerated": 0, "highlander_config_info": 1,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The first override in sources.overrides that matches a group applies to it. Settings that are not in the override keep their general
@@ -20,9 +21,7 @@ sources:
     - {groups: ["edge-1", "*-slow"], failover_timeout: 7m, max_lag: 9m, preempt_after: 0s}
     - {tenants: [b], max_lag: 3m}
 `))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	o := ingestOptions(&c)
 	for _, tt := range []struct {
 		tenant, group          string

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The status page shows every name of a source as text, and never as HTML or script.
 func TestPageEscapesNames(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	name := `<script>alert(1)</script>`
 	for _, source := range []string{"a", name} {
 		n.write("?highlander_group="+url.QueryEscape(name)+"&highlander_source="+url.QueryEscape(source), time.Now().UnixMilli())
@@ -28,7 +30,7 @@ func TestPageEscapesNames(t *testing.T) {
 
 // With many groups the status page has a search, which works without scripts.
 func TestPageSearches(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	for i := range searchFrom {
 		if _, page := n.get("/"); strings.Contains(page, `type="search"`) {
 			t.Fatalf("%d groups have a search", i)
@@ -43,7 +45,7 @@ func TestPageSearches(t *testing.T) {
 
 // The status page hides long parts until the reader opens them: problems after the first ones, and groups without a problem.
 func TestPageFolds(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	var document Document
 	document.Cluster.Nodes = []MemberStatus{{ID: "n1"}}
 	for i := range 50 {
@@ -59,9 +61,7 @@ func TestPageFolds(t *testing.T) {
 		text string
 	}{{false, 30, "Show 20 more groups"}, {true, 50, "10 more problems"}} {
 		var out strings.Builder
-		if err := page.Execute(&out, n.webHandler.newPageData(document, "", test.all)); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, page.Execute(&out, n.webHandler.newPageData(document, "", test.all)))
 		text := out.String()
 		if strings.Count(text, `class="line"`) != test.rows || strings.Count(text, "is behind</b>") != 20 || !strings.Contains(text, test.text) ||
 			strings.Index(text, `</span>g30</td>`) > strings.Index(text, `>g00</td>`) {
@@ -72,7 +72,7 @@ func TestPageFolds(t *testing.T) {
 
 // A node that has known no leader since its start knows no destinations. The status page does not claim that none is configured.
 func TestPageWithoutState(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	var out strings.Builder
 	if err := page.Execute(&out, n.webHandler.newPageData(Document{Stale: true}, "", false)); err != nil || strings.Contains(out.String(), "No destination") {
 		t.Errorf("%v\n%s", err, out.String())

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // `cluster recover` on a damaged data directory does not advise to get the data from other nodes, since no other node may have it.
@@ -15,9 +16,7 @@ func TestRecoverExplainsDamagedDirectory(t *testing.T) {
 	c := config.Config{}
 	c.Storage.Path = t.TempDir()
 	c.Cluster.Join = []string{"10.0.0.1:6746", "10.0.0.2:6746"}
-	if err := os.WriteFile(filepath.Join(c.Storage.Path, "node.json"), []byte("{"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(filepath.Join(c.Storage.Path, "node.json"), []byte("{"), 0o600))
 	err := Recover(t.Context(), c, false, slog.New(slog.DiscardHandler))
 	if err == nil || strings.Contains(err.Error(), "from the other nodes") || !strings.Contains(err.Error(), "no other node has") {
 		t.Errorf("error %v", err)

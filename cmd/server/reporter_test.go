@@ -32,7 +32,7 @@ func TestDestinationThatCannotBeRegistered(t *testing.T) {
 
 // Metadata without a source name belongs to no group, so the status shows none for it.
 func TestNoGroupForMetadata(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	n.eventually("taken", func() bool {
 		return n.writeRequest("", &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up"}}}) == http.StatusNoContent
 	})
@@ -44,7 +44,7 @@ func TestNoGroupForMetadata(t *testing.T) {
 // A new leader has not heard every source yet. For such a source it shows the weight that an operator has set, and not an older one from
 // the last leader.
 func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	weight, id := uint64(8), fsm.GroupID{Name: "prod"}
 	n.reporter.view.Store(newView([]GroupStatus{{Name: "prod", Sources: []SourceStatus{{Name: "b", State: "standby"}}}}, nil, nil))
 	sources := n.reporter.sourceStatus(fsm.Group{ID: id, Sources: []fsm.Source{{Name: "b", AdminWeight: &weight}}})

@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // lts is a fake storage that counts the samples that it accepts.
@@ -32,8 +33,8 @@ type lts struct {
 	samples atomic.Int64
 }
 
-// newLTS starts a storage. It refuses requests that contain certain texts. Each text is followed by the answer.
-func newLTS(t testing.TB, refused ...string) *lts {
+// newStorage starts a storage. It refuses requests that contain certain texts. Each text is followed by the answer.
+func newStorage(t testing.TB, refused ...string) *lts {
 	l := new(lts)
 	l.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		compressed, err := io.ReadAll(r.Body)
@@ -76,13 +77,9 @@ type node struct {
 
 func (n *node) configure(text string) config.Config {
 	n.t.Helper()
-	if err := os.WriteFile(n.file, []byte(text), 0o600); err != nil {
-		n.t.Fatal(err)
-	}
+	expect.NoError(n.t, os.WriteFile(n.file, []byte(text), 0o600))
 	c, _, err := config.Load(n.file)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	expect.NoError(n.t, err)
 	return c
 }
 
@@ -101,9 +98,7 @@ func start(t testing.TB, text string) *node {
 		Config: c, ConfigFile: n.file, Overrides: overrides, Version: "test", Logger: slog.New(slog.DiscardHandler),
 		Fatal: func(err error) { panic(err) },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	n.Server = server
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(context.Background())
@@ -122,13 +117,9 @@ func (n *node) end() {
 }
 
 func (n *node) eventually(what string, is func() bool) {
-	n.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !is() {
-		if time.Now().After(deadline) {
-			n.t.Fatalf("not %s in time; status: %+v", what, n.Status(n.t.Context()))
-		}
-		time.Sleep(10 * time.Millisecond)
+	if expect.Poll(expect.Patience, func() error { return expect.ErrorUnless(is(), "not yet") }) != nil {
+		n.t.Helper()
+		n.t.Fatalf("not %s in time; status: %+v", what, n.Status(n.t.Context()))
 	}
 }
 
@@ -144,17 +135,17 @@ func (n *node) write(query string, times ...int64) int {
 
 func (n *node) writeRequest(query string, request *prompb.WriteRequest) int {
 	n.t.Helper()
-	raw := must(request.Marshal())
-	answer := must(http.Post("http://"+n.web.Address()+"/api/v1/write"+query, "application/x-protobuf", bytes.NewReader(snappy.Encode(nil, raw))))
+	raw := expect.Value(request.Marshal())
+	answer := expect.Value(http.Post("http://"+n.web.Address()+"/api/v1/write"+query, "application/x-protobuf", bytes.NewReader(snappy.Encode(nil, raw))))
 	defer answer.Body.Close()
 	return answer.StatusCode
 }
 
 func (n *node) get(path string) (int, string) {
 	n.t.Helper()
-	answer := must(http.Get("http://" + n.web.Address() + path))
+	answer := expect.Value(http.Get("http://" + n.web.Address() + path))
 	defer answer.Body.Close()
-	body := must(io.ReadAll(answer.Body))
+	body := expect.Value(io.ReadAll(answer.Body))
 	return answer.StatusCode, string(body)
 }
 
@@ -164,11 +155,11 @@ func (n *node) admin(method, path string, arguments any) (int, string) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", AdminSocket(n.Config().Storage.Path))
 	}}}
-	body := must(json.Marshal(arguments))
-	request := must(http.NewRequestWithContext(n.t.Context(), method, "http://node"+path, bytes.NewReader(body)))
-	answer := must(client.Do(request))
+	body := expect.Value(json.Marshal(arguments))
+	request := expect.Value(http.NewRequestWithContext(n.t.Context(), method, "http://node"+path, bytes.NewReader(body)))
+	answer := expect.Value(client.Do(request))
 	defer answer.Body.Close()
-	text := must(io.ReadAll(answer.Body))
+	text := expect.Value(io.ReadAll(answer.Body))
 	return answer.StatusCode, string(text)
 }
 
@@ -177,7 +168,7 @@ func withDestination(url string) string {
 }
 
 func TestWrittenSamplesReachTheStorage(t *testing.T) {
-	l := newLTS(t)
+	l := newStorage(t)
 	n := start(t, withDestination(l.URL))
 	now := time.Now().UnixMilli()
 	if got := n.write("?highlander_group=g&highlander_source=a", now, now+1); got != http.StatusNoContent {
@@ -203,7 +194,7 @@ func TestWrittenSamplesReachTheStorage(t *testing.T) {
 	if code != http.StatusOK || !strings.Contains(metrics, `highlander_source_samples_received_total{group="g",source="a",tenant=""} 2`) {
 		t.Fatalf("metrics: %d %s", code, metrics)
 	}
-	problems := must(promlint.New(strings.NewReader(metrics)).Lint())
+	problems := expect.Value(promlint.New(strings.NewReader(metrics)).Lint())
 	for _, problem := range problems {
 		if strings.HasPrefix(problem.Metric, "highlander_") {
 			t.Errorf("%s: %s", problem.Metric, problem.Text)
@@ -217,10 +208,8 @@ func TestNodeWithoutDestinationsRejectsWrites(t *testing.T) {
 	if got := n.write("?highlander_source=a", 1); got != http.StatusServiceUnavailable {
 		t.Fatalf("status %d, want 503 until a destination is registered", got)
 	}
-	n.configure(withDestination(newLTS(t).URL))
-	if err := n.Reload(); err != nil {
-		t.Fatal(err)
-	}
+	n.configure(withDestination(newStorage(t).URL))
+	expect.NoError(t, n.Reload())
 	n.eventually("ready", func() bool { return n.gate.Ready() == nil })
 	if got := n.write("?highlander_source=a", 1); got != http.StatusNoContent {
 		t.Errorf("status %d, want 204 as soon as the node is ready", got)
@@ -258,9 +247,9 @@ func TestReadyTakesWritesForAllDestinations(t *testing.T) {
 
 // If a step of Open fails, everything that earlier steps have opened is closed again.
 func TestFailedOpenLeavesNothingOpen(t *testing.T) {
-	busy := must(net.Listen("tcp", "127.0.0.1:0"))
+	busy := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	defer busy.Close()
-	free := must(net.Listen("tcp", "127.0.0.1:0"))
+	free := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	free.Close()
 	c := config.Default()
 	c.Storage.Path, c.Web.ListenAddress, c.Cluster.BindAddress = t.TempDir(), busy.Addr().String(), free.Addr().String()
@@ -272,7 +261,7 @@ func TestFailedOpenLeavesNothingOpen(t *testing.T) {
 }
 
 func TestAdminCommands(t *testing.T) {
-	l := newLTS(t)
+	l := newStorage(t)
 	n := start(t, withDestination(l.URL))
 	for _, source := range []string{"a", "b"} {
 		n.write("?highlander_group=g&highlander_source="+source, time.Now().UnixMilli())
@@ -341,14 +330,12 @@ func TestReloadKeepsSettingsOfTheStart(t *testing.T) {
 }
 
 func TestReload(t *testing.T) {
-	first, second := newLTS(t), newLTS(t)
+	first, second := newStorage(t), newStorage(t)
 	n := start(t, withDestination(first.URL))
 	hash := n.Config().Hash()
 
 	n.configure("{}")
-	if err := os.WriteFile(n.file, []byte("remote_wride: []\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(n.file, []byte("remote_wride: []\n"), 0o600))
 	if err := n.Reload(); err == nil || !strings.Contains(err.Error(), "remote_wride") {
 		t.Fatalf("a bad file was taken: %v", err)
 	}
@@ -357,9 +344,7 @@ func TestReload(t *testing.T) {
 	}
 
 	n.configure("remote_write: [{name: lts, url: '" + first.URL + "'}, {name: two, url: '" + second.URL + "'}]\n")
-	if err := n.Reload(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, n.Reload())
 	n.eventually("registered", func() bool { _, known := n.state.Destination("two"); return known })
 	n.write("?highlander_source=a", time.Now().UnixMilli())
 	n.eventually("delivered to both", func() bool { return first.samples.Load() == 1 && second.samples.Load() == 1 })
@@ -368,9 +353,7 @@ func TestReload(t *testing.T) {
 	before := n.Config().Standby
 	n.configure(withDestination(first.URL) + "standby: {margin: 10m, buffer_bytes: 16MiB}\n")
 	for range 2 {
-		if err := n.Reload(); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, n.Reload())
 		if got := n.Config(); got.Standby != before || len(got.RemoteWrite) != 1 {
 			t.Fatalf("after a reload: standby %+v, want %+v; %d destinations, want 1", got.Standby, before, len(got.RemoteWrite))
 		}
@@ -392,14 +375,10 @@ func TestDerivedLimit(t *testing.T) {
 		file := writeFile(t, filepath.Join(dir, "highlander.yml"), fmt.Sprintf(
 			"storage: {path: %s/data, max_bytes: %s}\nweb: {listen_address: '127.0.0.1:0'}\ncluster: {bind_address: '127.0.0.1:0'}\n", dir, tt.set))
 		c, _, err := config.Load(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		var log bytes.Buffer
 		s, err := Open(t.Context(), Options{Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) }})
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		limit := int64(s.Config().Storage.MaxBytes)
 		if tt.set == 0 && limit < derivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
 			t.Errorf("max_bytes: %s: the limit is %d", tt.set, limit)
@@ -415,12 +394,4 @@ func TestDerivedLimit(t *testing.T) {
 			t.Errorf("max_bytes: %s: want %d lines about a derived limit, and none about a restart:\n%s", tt.set, tt.derived, text)
 		}
 	}
-}
-
-// must returns a value that a test needs. An error is no result of the test.
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/wal"
 )
 
@@ -35,17 +36,13 @@ func disk(t *testing.T, maxBytes, minFreeBytes int64) (s *storage, wal *int64, b
 		backlogBytes: func() uint64 { return *backlog }, neededBytes: func() uint64 { return *backlog },
 		logger: slog.New(slog.DiscardHandler),
 	}
-	if err := s.Open(time.Unix(1000, 0)); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, s.Open(time.Unix(1000, 0)))
 	return s, wal, backlog
 }
 
 func lookAgain(t *testing.T, s *storage, at int64) diskState {
 	t.Helper()
-	if err := s.checkDisk(time.Unix(at, 0)); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, s.checkDisk(time.Unix(at, 0)))
 	return s.State()
 }
 
@@ -79,7 +76,7 @@ func TestStorageFull(t *testing.T) {
 // A log above storage.max_bytes takes writes, if the destinations have everything in it. It still holds the last 128 entries, and could
 // never get rid of them without new ones.
 func TestSmallLogWithoutBacklog(t *testing.T) {
-	l := newLTS(t)
+	l := newStorage(t)
 	n := start(t, "storage: {max_bytes: 2MiB}\n"+withDestination(l.URL))
 	const samples = 50_000
 	values := rand.New(rand.NewPCG(1, 2))
@@ -137,13 +134,9 @@ func TestDeriveMaxBytes(t *testing.T) {
 func TestResolveMaxBytes(t *testing.T) {
 	c := config.Storage{Path: t.TempDir()}
 	diskBytes, _, err := statDisk(c.Path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	segment := filepath.Join(c.Path, "wal", "1.wal")
-	if err := errors.Join(os.Mkdir(filepath.Dir(segment), 0o700), os.WriteFile(segment, nil, 0o600), os.Truncate(segment, diskBytes)); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, errors.Join(os.Mkdir(filepath.Dir(segment), 0o700), os.WriteFile(segment, nil, 0o600), os.Truncate(segment, diskBytes)))
 	if got, err := resolveMaxBytes(c); err != nil || int64(got) != deriveMaxBytes(diskBytes, diskBytes, 0) {
 		t.Errorf("%s, %v; want 80 %% of a disk of %s", got, err, config.Bytes(diskBytes))
 	}
@@ -201,9 +194,7 @@ func TestSpareFile(t *testing.T) {
 	path := filepath.Join(s.dir, "spare")
 	allocated := func() int64 {
 		var stat unix.Stat_t
-		if err := unix.Stat(path, &stat); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, unix.Stat(path, &stat))
 		return stat.Blocks * 512
 	}
 	if got, want := allocated(), s.spareBytes(); got < want {
@@ -225,9 +216,7 @@ func TestSpareFile(t *testing.T) {
 
 func TestErrorNamesMissingStorageDirectory(t *testing.T) {
 	s, _, _ := disk(t, math.MaxInt64, 0)
-	if err := os.RemoveAll(s.dir); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.RemoveAll(s.dir))
 	if err := s.checkDisk(time.Unix(1001, 0)); err == nil || !strings.Contains(err.Error(), s.dir) {
 		t.Fatalf("got %v, want an error that names %s", err, s.dir)
 	}

@@ -4,13 +4,15 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A destination that is no longer in the configuration is forgotten after a day. It stays while it has a backlog or dead letters, since
 // nobody else has these samples.
 func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
-	l := newLTS(t)
-	n := start(t, "remote_write: [{name: letters, url: '"+newRefusingLTS(t)+"'}, {name: lts, url: '"+l.URL+"'}]\n")
+	l := newStorage(t)
+	n := start(t, "remote_write: [{name: letters, url: '"+newRefusingStorage(t)+"'}, {name: lts, url: '"+l.URL+"'}]\n")
 	n.writeSeries("crowded", "fine")
 	n.eventually("a dead letter and no backlog", func() bool {
 		d, _ := n.state.Destination("letters")
@@ -18,9 +20,7 @@ func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
 	})
 	for _, configured := range []string{"remote_write: [{name: old, url: '" + l.URL + "'}, {name: lts, url: '" + l.URL + "'}]\n", withDestination(l.URL)} {
 		n.configure(configured)
-		if err := n.Reload(); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, n.Reload())
 		n.eventually("registered", func() bool { _, known := n.state.Destination("old"); return known })
 	}
 	for _, subject := range []string{"letters", "old"} {

@@ -21,6 +21,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // webUsers have the passwords right-a and right-b.
@@ -31,23 +33,21 @@ const webUsers = `basic_auth_users:
 
 func writeFile(t *testing.T, path, text string) string {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
 // selfSigned writes a self-signed certificate that a server and a client can use.
 func selfSigned(t *testing.T, name string) (certFile, keyFile string) {
 	t.Helper()
-	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := expect.Value(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
-	certificate := must(x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key))
-	private := must(x509.MarshalPKCS8PrivateKey(key))
+	certificate := expect.Value(x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key))
+	private := expect.Value(x509.MarshalPKCS8PrivateKey(key))
 	dir := t.TempDir()
 	return writeFile(t, filepath.Join(dir, "cert.pem"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}))),
 		writeFile(t, filepath.Join(dir, "key.pem"), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
@@ -57,18 +57,16 @@ func TestWebPermissions(t *testing.T) {
 	cert, key := selfSigned(t, "agent.team-c.example")
 	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), webUsers+
 		"tls_server_config: {cert_file: "+cert+", key_file: "+key+", client_ca_file: "+cert+", client_auth_type: VerifyClientCertIfGiven}\n")
-	n := start(t, withDestination(newLTS(t).URL)+"web:\n  config_file: "+web+`
+	n := start(t, withDestination(newStorage(t).URL)+"web:\n  config_file: "+web+`
   permissions:
   - {certificates: ["*.team-c.example"], groups: [c]}
   - {users: [team-a], groups: ["a-*"]}
 `)
-	pair := must(tls.LoadX509KeyPair(cert, key))
+	pair := expect.Value(tls.LoadX509KeyPair(cert, key))
 	body, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
 		Labels: []prompb.Label{{Name: "__name__", Value: "m"}}, Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli()}},
 	}}}).Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	for _, tt := range []struct {
 		user, password string
 		certificate    bool
@@ -89,7 +87,7 @@ func TestWebPermissions(t *testing.T) {
 		}
 		transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
 		for range 2 { // the second time without a check of the password
-			r := must(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.web.Address()+tt.path, bytes.NewReader(snappy.Encode(nil, body))))
+			r := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.web.Address()+tt.path, bytes.NewReader(snappy.Encode(nil, body))))
 			if tt.path == "/metrics" {
 				r.Method, r.Body, r.ContentLength = http.MethodGet, nil, 0
 			}
@@ -98,7 +96,7 @@ func TestWebPermissions(t *testing.T) {
 			}
 			r.Header.Set("Content-Type", "application/x-protobuf")
 			r.Header.Set("Content-Encoding", "snappy")
-			answer := must(transport.RoundTrip(r))
+			answer := expect.Value(transport.RoundTrip(r))
 			text, _ := io.ReadAll(answer.Body)
 			answer.Body.Close()
 			if answer.StatusCode != tt.want || answer.ProtoMajor != 2 {
@@ -112,7 +110,7 @@ func TestWebPermissions(t *testing.T) {
 // A request declares a body and never sends it. It is answered, and then its connection is closed.
 func TestMissingBodyKeepsNoConnection(t *testing.T) {
 	n := start(t, "")
-	inner := must(net.Listen("tcp", "127.0.0.1:0"))
+	inner := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	server := n.webServer()
 	if server.ReadTimeout == 0 {
 		t.Fatal("a body has for ever to arrive")
@@ -125,7 +123,7 @@ func TestMissingBodyKeepsNoConnection(t *testing.T) {
 		{"POST /-/ready HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n", " 405 "},
 		{"POST /api/v1/write HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 10\r\n\r\n", " 415 "},
 	} {
-		conn := must(net.Dial("tcp", inner.Addr().String()))
+		conn := expect.Value(net.Dial("tcp", inner.Addr().String()))
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		_, _ = io.WriteString(conn, c.request)
@@ -138,7 +136,7 @@ func TestMissingBodyKeepsNoConnection(t *testing.T) {
 
 // /-/leader answers 200 on the leader, and /-/current answers 200 for the current source. Every other answer has a reason.
 func TestHealthChecksOfLoadBalancers(t *testing.T) {
-	n := start(t, withDestination(newLTS(t).URL))
+	n := start(t, withDestination(newStorage(t).URL))
 	n.write("?highlander_group=g&highlander_source=a", time.Now().UnixMilli())
 	n.write("?highlander_group=g&highlander_source=b", time.Now().UnixMilli())
 	for _, test := range []struct {

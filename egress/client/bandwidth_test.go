@@ -5,23 +5,21 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // After a pause, the bytes of one second can be sent at once. Then requests wait, so that the limit is kept.
 func TestBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(Options{URL: "http://storage", BytesPerSecond: 1000})
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		began := time.Now()
 		for i, tt := range []struct {
 			bytes int
 			after time.Duration
 		}{{400, 0}, {600, 0}, {500, 500 * time.Millisecond}, {3500, 4 * time.Second}, {0, 4 * time.Second}} {
-			if err := c.waitForBandwidth(t.Context(), tt.bytes); err != nil {
-				t.Fatal(err)
-			}
+			expect.NoError(t, c.waitForBandwidth(t.Context(), tt.bytes))
 			if got := time.Since(began).Round(time.Millisecond); got != tt.after {
 				t.Errorf("request %d of %d bytes leaves after %v, want %v", i, tt.bytes, got, tt.after)
 			}

@@ -18,14 +18,13 @@ import (
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func open(t *testing.T, o client.Options) *client.Client {
 	t.Helper()
 	c, err := client.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c
 }
@@ -125,15 +124,11 @@ func TestMissingAnswerIsExplained(t *testing.T) {
 		<-r.Context().Done()
 	})
 	deaf, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and never shakes hands
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	defer deaf.Close()
 	gone := serve(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	closed.Close()
 	for _, tt := range []struct {
 		url  string

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/common/config"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // No text shows credentials. Some servers repeat the request in their errors, and some libraries repeat the configuration.
@@ -21,14 +22,10 @@ func TestErrorsShowNoSecret(t *testing.T) {
 		http.Error(w, fmt.Sprint("who is ", r.URL, r.Header, password, r.Form), http.StatusForbidden)
 	})
 	file := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(file, []byte("hidden-in-a-file"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(file, []byte("hidden-in-a-file"), 0o600))
 	proxied := func(raw string) config.HTTPClientConfig {
 		var c config.HTTPClientConfig
-		if err := c.ProxyURL.UnmarshalYAML(func(v any) error { *v.(*string) = raw; return nil }); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, c.ProxyURL.UnmarshalYAML(func(v any) error { *v.(*string) = raw; return nil }))
 		return c
 	}
 	tokens := func(url string) config.HTTPClientConfig {

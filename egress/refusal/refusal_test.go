@@ -13,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/refusal"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // storage is a fake storage. It refuses a whole request for one bad sample, as Prometheus does, or stores the good samples of a refused
@@ -122,9 +123,7 @@ func (s *storage) find(t *testing.T, records []refusal.Record, budget int) (refu
 		}
 		return 0, 0
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	reasons := map[int32]client.Reason{}
 	for _, p := range parts {
 		for _, i := range p.Records {

@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/test/expect"
+
 	"pgregory.net/rapid"
 )
 
@@ -54,15 +56,8 @@ func request(p Protocol, series ...[]string) []byte {
 func scanned(t rapid.TB, raw []byte, p Protocol, l Labels) *Request {
 	t.Helper()
 	r := new(Request)
-	noError(t, r.Scan(raw, p, l))
+	expect.NoError(t, r.Scan(raw, p, l))
 	return r
-}
-
-func noError(t rapid.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // encodeAs encodes a request in either protocol. In 2.0 each series has the metadata.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"pgregory.net/rapid"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // checkBody checks the results of this package for one body against those of the reference. Fuzzing and the random tests call it.
@@ -158,7 +160,7 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 	t.Helper()
 	var again Request
 	for _, l := range []Labels{pairs, {Pairs: []Pair{pairs.Pairs[1], pairs.Pairs[0]}}, others, {}} {
-		noError(t, again.Scan(r.raw, r.Protocol, l))
+		expect.NoError(t, again.Scan(r.raw, r.Protocol, l))
 		hashes, keys := map[string]uint64{}, map[uint64]string{}
 		counts := make([]int, len(again.Identities))
 		for i := range all.series {
@@ -359,7 +361,7 @@ func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
 		}
 		want = append(want, decoded(t, raw, p).accepted(&r))
 		parts, err := r.Parts(nil, false, true, 0)
-		noError(t, err)
+		expect.NoError(t, err)
 		for _, part := range parts {
 			bodies = append(bodies, part.Body)
 		}
@@ -368,7 +370,7 @@ func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
 		return
 	}
 	merged, err := merges[p](nil, bodies...)
-	noError(t, err)
+	expect.NoError(t, err)
 	if _, got := unpack(t, merged, p); contentsOf(Labels{}, got) != contentsOf(Labels{}, want...) {
 		t.Fatalf("merged to %+v, expected %+v", got, want)
 	}
@@ -378,7 +380,7 @@ func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
 func checkToV1(t rapid.TB, r *Request, all *reference) {
 	t.Helper()
 	out, err := ToV1(nil, r.raw)
-	noError(t, err)
+	expect.NoError(t, err)
 	if r.Bad == 0 && len(out) > len(r.raw)+2*int(r.Counts.Texts) { // metadata repeats the name
 		t.Fatalf("%d bytes became %d, the scan says %d", len(r.raw), len(out), r.Counts.Texts)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 const hostileBytesMax = 1 << 20
@@ -132,7 +134,7 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 		t.Fatalf("%d bytes are remembered of %d", r.Memory(), len(raw))
 	}
 	parts, err := r.Parts(nil, true, true, 0)
-	noError(t, err)
+	expect.NoError(t, err)
 	step := func(what string, fn func() error) {
 		t.Helper()
 		if err := within(what, outMax, fn); err != nil {
@@ -142,7 +144,7 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 	stored, sent := 0, 0
 	for _, part := range parts {
 		entry, err := Decompress(nil, part.Body, 1<<30)
-		noError(t, err)
+		expect.NoError(t, err)
 		old, again := entry, Request{MaxStored: Unbounded}
 		if p == V2 {
 			step("convert", func() (err error) { old, err = ToV1(nil, entry); return err })

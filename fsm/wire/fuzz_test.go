@@ -9,6 +9,8 @@ import (
 	"github.com/golang/snappy"
 	"github.com/klauspost/compress/s2"
 	"pgregory.net/rapid"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func FuzzV1(f *testing.F) { fuzzBody(f, V1) }
@@ -89,7 +91,7 @@ func FuzzBlocks(f *testing.F) {
 			parts = append(parts, raw)
 		}
 		joined, err := MergeV1(nil, one, two)
-		noError(t, err)
+		expect.NoError(t, err)
 		if raw, err := Decompress(nil, joined, 2*limit); err != nil || !bytes.Equal(raw, slices.Concat(parts...)) {
 			t.Fatalf("joined to %d bytes, %v", len(raw), err)
 		}

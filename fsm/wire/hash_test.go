@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A series has one hash, and no other series has it: whatever the source, the protocol, the order of labels, and the body before.
@@ -23,7 +25,7 @@ func TestSeriesHash(t *testing.T) {
 			{"__name__", "up", "cluster", "x", "j", "job"},
 			{"__name__", "up", "cluster", "xj", "job", ""},
 		} {
-			noError(t, r.Scan(request(p, labels), p, pairs))
+			expect.NoError(t, r.Scan(request(p, labels), p, pairs))
 			key, hash := keyOf(r.Labels(0, nil), pairs), r.SeriesHash(0, pairs)
 			if h, known := hashes[key]; known && h != hash || keys[hash] != "" && keys[hash] != key {
 				t.Errorf("%s: %s has the hash %x; before, it had %x, and %s had this one", p, key, hash, h, keys[hash])
@@ -43,7 +45,7 @@ func TestSeriesHashesDiffer(t *testing.T) {
 		for j := range 1000 {
 			series = append(series, []string{"__name__", fmt.Sprintf("m%d", j%10), "a", fmt.Sprint(i), "b", fmt.Sprint(j)})
 		}
-		noError(t, r.Scan(request(V2, series...), V2, pairs))
+		expect.NoError(t, r.Scan(request(V2, series...), V2, pairs))
 		for j := range r.Series {
 			h := r.SeriesHash(j, pairs)
 			if before, ok := seen[h]; ok {
@@ -69,7 +71,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		line := func(hash uint64) (int64, bool) { return testTime + int64(hash%4)*1000, hash%8 > 0 }
 		seen := func(_ uint64, first int64) { newest = max(newest, first) }
 		pass := func() {
-			noError(t, r.Scan(raw, p, pairs))
+			expect.NoError(t, r.Scan(raw, p, pairs))
 			for i := range r.Series {
 				r.SeriesHash(i, pairs)
 				r.Times(i, func(ms int64) { newest = max(newest, ms) })

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestJoinExemplars(t *testing.T) {
@@ -27,10 +29,10 @@ func TestJoinExemplars(t *testing.T) {
 	series(2, []int64{2})
 	series(3, []int64{3})
 	raw, err := req.Marshal()
-	noError(t, err)
+	expect.NoError(t, err)
 	r := scanned(t, raw, V2, Labels{})
 	var got writev2.Request
-	noError(t, got.Unmarshal(r.JoinExemplars(nil)))
+	expect.NoError(t, got.Unmarshal(r.JoinExemplars(nil)))
 	var all []string
 	for _, ts := range got.Timeseries {
 		text := got.Symbols[ts.LabelsRefs[1]]

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestMergeV1Refuses(t *testing.T) {
@@ -54,7 +56,7 @@ func TestFamilyOf(t *testing.T) {
 // Metadata of all series of a family becomes one entry.
 func TestToV1Metadata(t *testing.T) {
 	out, err := ToV1(nil, typical(V2, 80))
-	noError(t, err)
+	expect.NoError(t, err)
 	family := prompb.MetricMetadata{MetricFamilyName: "http_request_duration_seconds_1", Help: "How long requests took.", Type: 1}
 	if got := decoded(t, out, V1); len(got.series) != 80 || len(got.metadata) != 2 || got.metadata[1] != encoded(&family) {
 		t.Fatalf("%d series, metadata %q", len(got.series), got.metadata)

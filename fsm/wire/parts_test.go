@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // noisyV1 is a request that hardly compresses: one series with many samples, then many with one.
@@ -76,7 +78,7 @@ func TestPartsFailOnlyForSmallerSize(t *testing.T) {
 	if _, err := r.Parts(nil, false, true, 10); !errors.Is(err, ErrUncuttable) {
 		t.Fatal(err)
 	}
-	noError(t, r.Scan([]byte{requestMetadata<<3 | typeBytes, 4, 0x12, 2, 'u', 'p'}, V1, pairs))
+	expect.NoError(t, r.Scan([]byte{requestMetadata<<3 | typeBytes, 4, 0x12, 2, 'u', 'p'}, V1, pairs))
 	if _, err := r.Parts(nil, false, true, 3); !errors.Is(err, ErrUncuttable) {
 		t.Fatal(err)
 	}
@@ -86,7 +88,7 @@ func TestPartsFailOnlyForSmallerSize(t *testing.T) {
 func TestExemplarsAreNotAlone(t *testing.T) {
 	raw := encodeAs(V2, noisyV1(200, 0), writev2.Metadata{}, "")
 	r := Request{MaxStored: 1000}
-	noError(t, r.Scan(raw, V2, pairs))
+	expect.NoError(t, r.Scan(raw, V2, pairs))
 	parts := checkParts(t, &r, decoded(t, raw, V2), true, 1000)
 	for i, p := range parts {
 		if p.Counts.Samples() == 0 || len(parts) < 3 {

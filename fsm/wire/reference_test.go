@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/test/expect"
+
 	"pgregory.net/rapid"
 )
 
@@ -334,7 +336,7 @@ func isCanonical(labels []Label) bool {
 func unpack(t rapid.TB, stored []byte, p Protocol) (raw []byte, q *reference) {
 	t.Helper()
 	raw, err := Decompress(nil, stored, 1<<30)
-	noError(t, err)
+	expect.NoError(t, err)
 	q = decoded(t, raw, p)
 	for i, s := range q.series {
 		if !isCanonical(s.labels) || s.badRefs || s.mixed || s.told {
@@ -351,7 +353,7 @@ func unpack(t rapid.TB, stored []byte, p Protocol) (raw []byte, q *reference) {
 func checkSymbols(t rapid.TB, raw []byte) {
 	t.Helper()
 	var req writev2.Request
-	noError(t, req.Unmarshal(raw))
+	expect.NoError(t, req.Unmarshal(raw))
 	used := map[uint32]bool{0: true}
 	for _, ts := range req.Timeseries {
 		refs := append(ts.LabelsRefs, ts.Metadata.HelpRef, ts.Metadata.UnitRef)

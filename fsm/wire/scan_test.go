@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The random tests check the reasons. Here are their texts for people, which stay short.
@@ -95,7 +97,7 @@ func TestDamageNamesPlaceAndExpectation(t *testing.T) {
 // Positions have 32 bits. The memory is only reserved, never touched.
 func TestTooLargeForPositions(t *testing.T) {
 	raw, err := syscall.Mmap(-1, 0, 1<<31, syscall.PROT_READ, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
-	noError(t, err)
+	expect.NoError(t, err)
 	defer func() { _ = syscall.Munmap(raw) }()
 	if err := new(Request).Scan(raw, V1, Labels{}); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)

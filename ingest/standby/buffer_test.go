@@ -14,6 +14,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A source becomes current. The buffer returns its requests in the order of their arrival.
@@ -128,9 +129,7 @@ func TestFailedDiskKeepsBufferedRequests(t *testing.T) {
 		if err := n.add("b", "1"); err == nil {
 			t.Error("a request was buffered without a file")
 		}
-		if err := os.Remove(dir); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, os.Remove(dir))
 		n.mustAdd("b", "1")
 		n.set(func(n *node) { n.short = errors.New("10 bytes are free") })
 		if err := n.add("b", "2"); err == nil || !strings.Contains(err.Error(), "10 bytes are free") {

@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func (d *disk) mustWrite(t *testing.T, body []byte) bodyPosition {
 	t.Helper()
 	p, err := d.write(body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return p
 }
 
@@ -23,13 +23,9 @@ func TestSpaceIsGivenBack(t *testing.T) {
 	bodyOf := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 10_000) } // three blocks
 	expectBlocks := func(least, most int64) {
 		t.Helper()
-		if err := d.tail.Sync(); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, d.tail.Sync())
 		info, err := d.tail.Stat()
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		if n := info.Sys().(*syscall.Stat_t).Blocks * 512 / blockBytes; n < least || n > most {
 			t.Fatalf("%d blocks are taken, want %d to %d", n, least, most)
 		}

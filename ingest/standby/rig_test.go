@@ -23,6 +23,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -199,9 +200,7 @@ func (n *node) texts(name string) (texts []string) {
 	n.c.Helper()
 	for _, it := range n.List(source(name)) {
 		text, err := n.Read(it)
-		if err != nil {
-			n.c.Fatal(err)
-		}
+		expect.NoError(n.c, err)
 		texts = append(texts, string(text))
 	}
 	n.DropBefore(source(name), 0) // so that reading does not count as a backfill
@@ -218,9 +217,7 @@ func (n *node) mustHave(name string, want ...string) {
 func (n *node) expectMetric(name string, want float64) {
 	n.c.Helper()
 	families, err := n.metrics.Gather()
-	if err != nil {
-		n.c.Fatal(err)
-	}
+	expect.NoError(n.c, err)
 	for _, f := range families {
 		if m := f.GetMetric()[0]; f.GetName() == name && m.GetGauge().GetValue()+m.GetCounter().GetValue() != want {
 			n.c.Errorf("%s is %v, want %v", name, m, want)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // scraper sends the samples of `up` like a Prometheus server, in one request every five seconds.
@@ -115,9 +116,7 @@ func TestNameConflicts(t *testing.T) {
 				for i := range tt.servers {
 					if scrapes := tt.servers[i].request(passed, random); len(scrapes) > 0 {
 						s, err := r.arrive("", "g", "a")
-						if err != nil {
-							t.Fatal(err)
-						}
+						expect.NoError(t, err)
 						s.NoteDelivered(1, wire.Counts{}, scrapes, tt.servers[i].hosts[random.IntN(len(tt.servers[i].hosts))])
 					}
 				}
@@ -158,9 +157,7 @@ func TestShortNameConflictEnds(t *testing.T) {
 	r := newRig()
 	for range 8 {
 		s, err := r.NoteArrival(Request{Group: fsm.GroupID{Name: "g"}, Source: "h1", Unnamed: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		s.NoteDelivered(1, wire.Counts{}, []Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
 		s.NoteDelivered(1, wire.Counts{}, []Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
 		r.clock = r.clock.Add(100 * time.Millisecond)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -153,9 +154,7 @@ func TestOverrideOfFailoverTimeout(t *testing.T) {
 		r.clock = r.clock.Add(step.pause)
 		for group, want := range map[string]bool{"fast": step.fast, "slow": step.slow} {
 			s, err := r.arrive("", group, "b")
-			if err != nil {
-				t.Fatal(err)
-			}
+			expect.NoError(t, err)
 			s.NoteCounts(wire.Counts{Series: 1, Floats: 1, MinTime: r.clock.UnixMilli(), MaxTime: r.clock.UnixMilli()}, 100)
 			if _, got := r.DecideSwitchover(fsm.GroupID{Name: group}, func(string) (int64, bool) { return 0, false }); got != want {
 				t.Errorf("%s, after %v of silence: a switchover %v, want %v", group, r.clock.Sub(start), got, want)

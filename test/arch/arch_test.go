@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 const module = "github.com/highlander-io/highlander/"
@@ -60,8 +62,8 @@ func violation(from, to string) string {
 	return ""
 }
 
-// leaks is a package that the tests of every package may import.
-const leaks = module + "test/leaks"
+// forAllTests lists the packages that the tests of every package may import.
+var forAllTests = []string{module + "test/expect", module + "test/leaks"}
 
 // All imports between packages follow the drawing of the package comment.
 func TestImportsFollowTheDrawing(t *testing.T) {
@@ -70,9 +72,7 @@ func TestImportsFollowTheDrawing(t *testing.T) {
 		"./...")
 	cmd.Dir = filepath.Join("..", "..")
 	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	seen := map[string]bool{}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
@@ -81,7 +81,7 @@ func TestImportsFollowTheDrawing(t *testing.T) {
 		}
 		from, to, forTests := fields[0], fields[1], len(fields) > 2
 		seen[areaOf(from)] = true
-		if v := violation(from, to); v != "" && !(forTests && to == leaks) {
+		if v := violation(from, to); v != "" && !(forTests && (to == from || slices.Contains(forAllTests, to))) {
 			t.Error(v)
 		}
 	}

@@ -6,15 +6,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Every test that test/README.md names exists: `egress.TestSeveralRequestsKeepOrderOfSeries`, or for several tests with the same beginning
 // `faults.TestControl…`.
 func TestREADMENamesExistingTests(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	functions := map[string]string{} // by package, the names of its tests
 	test := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)`)
 	err = filepath.WalkDir(filepath.Join("..", ".."), func(path string, entry os.DirEntry, err error) error {
@@ -30,9 +30,7 @@ func TestREADMENamesExistingTests(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	named := regexp.MustCompile("`([a-z]+)\\.((?:Test|Fuzz)\\w+)(…?)`").FindAllStringSubmatch(string(text), -1)
 	for _, name := range named {
 		want := " " + name[2]

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -80,7 +81,7 @@ func (k *sink) drain(s *harness.Stage, p *harness.Process, check func() error) d
 	processes := []*harness.Process{p}
 	before, up := cpuSeconds(s, processes), time.Now()
 	k.refuse(false)
-	harness.EventuallyWithin(s, 20*time.Minute, "an empty backlog of "+p.Name, check)
+	expect.EventuallyWithin(s, 20*time.Minute, "an empty backlog of "+p.Name, check)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return drainResult{
@@ -98,7 +99,7 @@ func drainVMAgent(s *harness.Stage, o options, t *traffic, requests int, restart
 	sendRequests(s, write, o.connections, requests, 0, t.body)
 	if restart {
 		_ = p.Signal(syscall.SIGTERM)
-		if _, err := p.WaitExit(harness.Patience); err != nil {
+		if _, err := p.WaitExit(expect.Patience); err != nil {
 			s.Fatal(err)
 		}
 		p, write = harness.StartVMAgent(s, to.url(), "-remoteWrite.tmpDataPath="+dir)
@@ -153,13 +154,11 @@ func measureJoiner(s *harness.Stage, o options) {
 		n.Wipe()
 		leader := c.Leader()
 		status, err := leader.Status()
-		if err != nil {
-			s.Fatal(err)
-		}
+		expect.NoError(s, err)
 		want := status.Storage.LastIndex
 		started := time.Now()
 		n.Start()
-		harness.EventuallyWithin(s, 20*time.Minute, "the joiner's vote", func() error {
+		expect.EventuallyWithin(s, 20*time.Minute, "the joiner's vote", func() error {
 			status, err := leader.Status()
 			if err != nil {
 				return err
@@ -188,9 +187,7 @@ func fillBacklog(s *harness.Stage, n *harness.Node, t *traffic, connections int,
 		sendRequests(s, n.WriteURL()+sourceAQuery, connections, step, 0, func(i int) []byte { return t.body(done + i) })
 		done += step
 		status, err := n.Status()
-		if err != nil {
-			s.Fatal(err)
-		}
+		expect.NoError(s, err)
 		if d, _ := status.Destination("sink"); int64(d.Backlog.Bytes) >= bytes {
 			return done
 		}

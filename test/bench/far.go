@@ -8,6 +8,7 @@ import (
 	"github.com/golang/snappy"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -57,7 +58,7 @@ func measureDelay(s *harness.Stage, o options, program func(*sink)) {
 				to.arrivals.sent[i] = time.Now()
 				return t.body(i)
 			})
-			harness.Eventually(s, "the sink to be left alone", func() error {
+			expect.Eventually(s, "the sink to be left alone", func() error {
 				to.mu.Lock()
 				defer to.mu.Unlock()
 				return errorUnless(time.Since(to.last) > 2*time.Second, "the last request came %v ago", time.Since(to.last))

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -39,7 +40,7 @@ func measureLastingPair(s *harness.Stage, o options) {
 						took = append(took, time.Since(began))
 					}
 					mu.Unlock()
-					if err == nil || time.Since(began) > harness.Patience {
+					if err == nil || time.Since(began) > expect.Patience {
 						return
 					}
 					time.Sleep(time.Second)
@@ -59,9 +60,7 @@ func measureLastingPair(s *harness.Stage, o options) {
 		var rss, bytes, held []string
 		for _, n := range c.Nodes {
 			m, err := n.Metrics()
-			if err != nil {
-				s.Fatal(err)
-			}
+			expect.NoError(s, err)
 			rss = append(rss, fmt.Sprint(resident(s, n.Process)>>20))
 			bytes = append(bytes, fmt.Sprint(int64(m.Sum("highlander_standby_buffer_bytes"))>>20))
 			held = append(held, fmt.Sprint(m.Sum("highlander_standby_buffer_requests")))
@@ -75,12 +74,8 @@ func measureLastingPair(s *harness.Stage, o options) {
 // resident returns the resident memory of a process in bytes.
 func resident(s *harness.Stage, p *harness.Process) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.PID()))
-	if err != nil {
-		s.Fatal(err)
-	}
+	expect.NoError(s, err)
 	pages, err := strconv.ParseInt(strings.Fields(string(text))[1], 10, 64)
-	if err != nil {
-		s.Fatal(err)
-	}
+	expect.NoError(s, err)
 	return pages * int64(os.Getpagesize())
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -45,9 +46,7 @@ func main() {
 	flag.Parse()
 	os.Exit(harness.OnStage(func(s *harness.Stage) {
 		if binary != "" {
-			if err := os.Setenv("HIGHLANDER_BINARY", binary); err != nil {
-				s.Fatal(err)
-			}
+			expect.NoError(s, os.Setenv("HIGHLANDER_BINARY", binary))
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair}[scenario]
@@ -105,9 +104,7 @@ func startVMAgent(drop bool) func(*harness.Stage, *sink) system {
 
 func writeRelabelFile(s *harness.Stage) string {
 	file := s.TempDir() + "/relabel.yml"
-	if err := os.WriteFile(file, []byte("- action: labeldrop\n  regex: __replica__\n"), 0o644); err != nil {
-		s.Fatal(err)
-	}
+	expect.NoError(s, os.WriteFile(file, []byte("- action: labeldrop\n  regex: __replica__\n"), 0o644))
 	return file
 }
 
@@ -201,7 +198,7 @@ func measureCompetitor(s *harness.Stage, c competitor, o options, round int) fig
 	started := time.Now()
 	sendRequests(s, sys.write+sourceAQuery, o.connections, len(bodies), 0, func(i int) []byte { return bodies[i] })
 	want := int64(o.requests * seriesPerRequest)
-	harness.Eventually(s, "every sample at the sink", func() error {
+	expect.Eventually(s, "every sample at the sink", func() error {
 		if got := to.samples(); got < want {
 			return fmt.Errorf("%d of %d samples", got, want)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -34,15 +35,11 @@ func peakRSS(s *harness.Stage, processes []*harness.Process) int64 {
 	var peak int64
 	for _, p := range processes {
 		data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
-		if err != nil {
-			s.Fatal(err)
-		}
+		expect.NoError(s, err)
 		for line := range strings.Lines(string(data)) {
 			if rest, ok := strings.CutPrefix(line, "VmHWM:"); ok {
 				kib, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(rest), "kB")), 10, 64)
-				if err != nil {
-					s.Fatal(err)
-				}
+				expect.NoError(s, err)
 				peak = max(peak, kib<<10)
 			}
 		}

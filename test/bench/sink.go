@@ -10,6 +10,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -34,9 +35,7 @@ type sink struct {
 func newSink(s *harness.Stage) *sink {
 	k := &sink{address: harness.Address(harness.FreePort())}
 	l, err := net.Listen("tcp", k.address)
-	if err != nil {
-		s.Fatal(err)
-	}
+	expect.NoError(s, err)
 	server := &http.Server{Handler: k}
 	go func() { _ = server.Serve(l) }()
 	s.Cleanup(func() { _ = server.Close() })

@@ -15,6 +15,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -130,7 +131,7 @@ func runAtPace(connections, n, pace int, request func(i int)) {
 // sendUntilTaken sends one request again and again, until it is accepted or a minute has passed.
 func sendUntilTaken(s *harness.Stage, address string, body []byte) {
 	var last error
-	for deadline := time.Now().Add(harness.Patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(expect.Patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if last = sendOnce(address, body); last == nil {
 			return
 		}

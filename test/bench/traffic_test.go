@@ -8,18 +8,16 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func decode(t *testing.T, body []byte) prompb.WriteRequest {
 	t.Helper()
 	raw, err := snappy.Decode(nil, body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	var req prompb.WriteRequest
-	if err := req.Unmarshal(raw); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, req.Unmarshal(raw))
 	return req
 }
 

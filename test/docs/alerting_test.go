@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -43,9 +44,7 @@ func replaceTexts(t *testing.T, text string, pairs ...string) string {
 func writeTempFile(t *testing.T, name, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(file, []byte(text), 0o644))
 	return file
 }
 
@@ -138,7 +137,7 @@ const resendDelay = 3 * time.Second
 func TestAlertsArriveOnce(t *testing.T) {
 	t.Parallel()
 	p := startAlertingPair(t)
-	harness.Eventually(t, "a notification", func() error { return harness.ErrorUnless(len(p.hook.notified()) > 0, "none yet") })
+	expect.Eventually(t, "a notification", func() error { return expect.ErrorUnless(len(p.hook.notified()) > 0, "none yet") })
 	first := p.cluster.WaitGroup("prod", "to have two sources", func(g harness.Group) bool { return len(g.Sources) == 2 }).Current
 	second := map[string]string{"a": "b", "b": "a"}[first]
 	p.servers[first].Kill()
@@ -159,13 +158,13 @@ func TestAlertsArriveOnce(t *testing.T) {
 func TestAlertsArriveTwiceWithoutRelabelling(t *testing.T) {
 	t.Parallel()
 	p := startAlertingPair(t, "regex: __replica__", "regex: nothing")
-	harness.Eventually(t, "two alerts", func() error {
+	expect.Eventually(t, "two alerts", func() error {
 		replicas := 0
 		for _, alert := range p.hook.notified() {
 			if strings.Contains(alert, "__replica__:a") || strings.Contains(alert, "__replica__:b") {
 				replicas++
 			}
 		}
-		return harness.ErrorUnless(replicas >= 2, "notified %q", p.hook.notified())
+		return expect.ErrorUnless(replicas >= 2, "notified %q", p.hook.notified())
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -30,9 +31,7 @@ func readAlerts(t *testing.T) (list []alert) {
 	var file struct {
 		Groups []struct{ Rules []alert }
 	}
-	if err := yaml.Unmarshal([]byte(readPage(t, "docs/alerts.yml")), &file); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, yaml.Unmarshal([]byte(readPage(t, "docs/alerts.yml")), &file))
 	for _, g := range file.Groups {
 		list = append(list, g.Rules...)
 	}
@@ -98,7 +97,7 @@ func checkAlerts(t *testing.T, r *harness.Rig, prometheus string) {
 	evaluated := func() {
 		waitSeries(t, prometheus, fmt.Sprintf("timestamp(up == 1) > %.3f", float64(time.Now().UnixMilli())/1000), len(r.Nodes))
 		since := time.Now()
-		harness.Eventually(t, "every rule to be evaluated", func() error {
+		expect.Eventually(t, "every rule to be evaluated", func() error {
 			answer, err := harness.Get(prometheus + "/api/v1/rules")
 			var loaded struct {
 				Data struct {
@@ -121,7 +120,7 @@ func checkAlerts(t *testing.T, r *harness.Rig, prometheus string) {
 					}
 				}
 			}
-			return harness.ErrorUnless(n == len(readAlerts(t)), "%d rules are loaded", n)
+			return expect.ErrorUnless(n == len(readAlerts(t)), "%d rules are loaded", n)
 		})
 	}
 	evaluated()
@@ -139,9 +138,9 @@ func checkAlerts(t *testing.T, r *harness.Rig, prometheus string) {
 
 // waitSeries waits until the answer to a query has this number of series.
 func waitSeries(t *testing.T, server, query string, want int) {
-	harness.Eventually(t, query, func() error {
+	expect.Eventually(t, query, func() error {
 		series, err := harness.Query(server, query)
-		return errors.Join(err, harness.ErrorUnless(len(series) == want, "%v, want %d series", series, want))
+		return errors.Join(err, expect.ErrorUnless(len(series) == want, "%v, want %d series", series, want))
 	})
 }
 

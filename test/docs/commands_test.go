@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -130,7 +131,7 @@ func TestRunbookExplainsEveryProblem(t *testing.T) {
 	kinds := 0
 	node := harness.NewNode(t, "n1", harness.DestinationAt("lts", "http://"+harness.Address(harness.FreePort())))
 	node.Start().WaitUp()
-	harness.Eventually(t, "the metric of problems", func() error {
+	expect.Eventually(t, "the metric of problems", func() error {
 		all, err := node.Metrics()
 		for _, m := range all {
 			if kind := m.Labels["kind"]; m.Name == "highlander_problem" {
@@ -140,7 +141,7 @@ func TestRunbookExplainsEveryProblem(t *testing.T) {
 				}
 			}
 		}
-		return errors.Join(err, harness.ErrorUnless(kinds > 0, "none yet"))
+		return errors.Join(err, expect.ErrorUnless(kinds > 0, "none yet"))
 	})
 	for _, found := range runbookLinks.FindAllStringSubmatch(readPage(t, "docs/alerts.yml"), -1) {
 		if !has[found[1]] {

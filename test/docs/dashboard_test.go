@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-jsonnet"
 	"gopkg.in/yaml.v3"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -20,9 +21,7 @@ const dashboard = "docs/mixin/dashboards_out/highlander.json"
 func renderMixinFile(t *testing.T, file string) []byte {
 	t.Helper()
 	text, err := jsonnet.MakeVM().EvaluateFile(repositoryPath(file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return []byte(text)
 }
 
@@ -79,9 +78,7 @@ type panel struct {
 // what that means.
 func checkDashboardQueries(t *testing.T, prometheus string) {
 	var board struct{ Panels []panel }
-	if err := json.Unmarshal([]byte(readPage(t, dashboard)), &board); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, json.Unmarshal([]byte(readPage(t, dashboard)), &board))
 	variables := strings.NewReplacer("$job", "highlander", "$__rate_interval", "10s")
 	queries, empty := 0, 0
 	for _, panel := range board.Panels {
@@ -89,12 +86,12 @@ func checkDashboardQueries(t *testing.T, prometheus string) {
 			query := variables.Replace(target.Expr)
 			queries++
 			mayBeEmpty := panel.FieldConfig.Defaults.NoValue != ""
-			harness.Eventually(t, panel.Title+": "+query, func() error {
+			expect.Eventually(t, panel.Title+": "+query, func() error {
 				series, err := harness.Query(prometheus, query)
 				if len(series) == 0 && mayBeEmpty {
 					empty++
 				}
-				return errors.Join(err, harness.ErrorUnless(len(series) > 0 || mayBeEmpty, "no answer"))
+				return errors.Join(err, expect.ErrorUnless(len(series) > 0 || mayBeEmpty, "no answer"))
 			})
 		}
 	}

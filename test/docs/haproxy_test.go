@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -28,11 +29,11 @@ func TestWritesGoToTheLeader(t *testing.T) {
 		return sum
 	}
 	direct := func() {
-		harness.Eventually(t, "writes that reach the leader without a hop", func() error {
+		expect.Eventually(t, "writes that reach the leader without a hop", func() error {
 			before := forwarded()
 			a.WaitAccepted(20)
 			now := forwarded()
-			return harness.ErrorUnless(now == before, "%v of 20 requests were forwarded", now-before)
+			return expect.ErrorUnless(now == before, "%v of 20 requests were forwarded", now-before)
 		})
 	}
 	direct()
@@ -88,7 +89,7 @@ func TestQueriesGoToTheCurrentServer(t *testing.T) {
 		})
 	}
 	current := func(want string) {
-		harness.Eventually(t, want+" to be current", func() error {
+		expect.Eventually(t, want+" to be current", func() error {
 			_, err := harness.Get(node.URL("/-/current?group=prod&source=" + want))
 			return err
 		})
@@ -117,9 +118,9 @@ func TestQueriesGoToTheCurrentServer(t *testing.T) {
 	// steady waits until a server answers queries, and then requires that it answers all queries for five seconds.
 	steady := func(want string) {
 		t.Helper()
-		harness.Eventually(t, "queries at "+want, func() error {
+		expect.Eventually(t, "queries at "+want, func() error {
 			got := answeredBy()
-			return harness.ErrorUnless(got == want, "%s answers", got)
+			return expect.ErrorUnless(got == want, "%s answers", got)
 		})
 		for range 50 {
 			if got := answeredBy(); got != want {
@@ -148,7 +149,7 @@ func TestEachGroupStaysAtOneCluster(t *testing.T) {
 	file := writeTempFile(t, "haproxy.cfg", "defaults\n\tmode http\n\ttimeout connect 5s\n\ttimeout client 60s\n\ttimeout server 60s\n"+blockAfterMark(t, "docs/scaling.md", "haproxy"))
 	address := harness.StartHAProxy(t, file, env...)
 	ask := func(group int) (cluster string) {
-		harness.Eventually(t, "an answer", func() (err error) {
+		expect.Eventually(t, "an answer", func() (err error) {
 			cluster, err = harness.Get(fmt.Sprintf("http://%s/api/v1/write?highlander_group=team-%d&highlander_source=a", address, group))
 			return err
 		})

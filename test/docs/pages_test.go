@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -27,9 +28,7 @@ func repositoryPath(name string) string {
 func readPage(t *testing.T, name string) string {
 	t.Helper()
 	data, err := os.ReadFile(repositoryPath(name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return string(data)
 }
 
@@ -49,9 +48,7 @@ func checkGeneratedPart(t *testing.T, name, after, before, want string, facts fu
 		}
 		return
 	}
-	if err := os.WriteFile(repositoryPath(name), []byte(head+after+want+before+tail), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.WriteFile(repositoryPath(name), []byte(head+after+want+before+tail), 0o644))
 }
 
 // difference returns the lines that only one of two texts has.
@@ -77,12 +74,12 @@ var lastColumn = regexp.MustCompile(`(?m)[^|]*\|$`)
 // checkMetricsPage requires that the page about metrics lists all metrics of a node, with their types and labels.
 func checkMetricsPage(t *testing.T, c *harness.Cluster) {
 	var table strings.Builder
-	harness.Eventually(t, "all metrics", func() error {
+	expect.Eventually(t, "all metrics", func() error {
 		_, page, err := c.Leader().Get("/metrics")
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err2 := parser.TextToMetricFamilies(strings.NewReader(page))
 		for _, last := range []string{"highlander_group_samples_rejected_total", "highlander_destination_samples_dropped_total", "highlander_destination_refused_series"} {
-			err = errors.Join(err, harness.ErrorUnless(families[last] != nil, "no %s", last))
+			err = errors.Join(err, expect.ErrorUnless(families[last] != nil, "no %s", last))
 		}
 		table.Reset()
 		for _, name := range slices.Sorted(maps.Keys(families)) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -42,7 +43,7 @@ func replaceNodeAfterSnapshots(t *testing.T, seams []string) *rig {
 		r.wire.SetBetween([]string{n.ID}, []string{"lts"}, Link{Cut: true})
 	}
 	r.Storage.Up()
-	harness.Eventually(t, lost.ID+" to lead, and the end of the backlog", func() error {
+	expect.Eventually(t, lost.ID+" to lead, and the end of the backlog", func() error {
 		if err := lost.TryLead(); err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ func askWipedNodeForVote(t *testing.T, seams []string) (r *rig, elected bool) {
 	r.wire.Split(a.ID)
 	r.wire.SetBetween([]string{c.ID}, []string{b.ID, "lts", "a", "b"}, Link{}) // A and C never reach each other
 	b.Start().WaitUp()
-	harness.Eventually(t, "C to lead, or to be refused again and again", func() error {
+	expect.Eventually(t, "C to lead, or to be refused again and again", func() error {
 		s, err := c.Status()
 		if err != nil {
 			return err
@@ -95,11 +96,11 @@ func askWipedNodeForVote(t *testing.T, seams []string) (r *rig, elected bool) {
 			return c.Ready() // until C is ready it has committed nothing, and A could still lead instead
 		}
 		refused, err := b.Metric(`highlander_cluster_connections_refused_total{reason="identity"}`)
-		return harness.ErrorUnless(err == nil && refused >= 20, "%s is %s, %v refused, %v", c.ID, s.Node.Role, refused, err)
+		return expect.ErrorUnless(err == nil && refused >= 20, "%s is %s, %v refused, %v", c.ID, s.Node.Role, refused, err)
 	})
 	r.wire.Heal()
 	r.Storage.Up()
-	harness.Eventually(t, "the end of the backlog", func() error { return r.checkBacklogEnded(r.Leader()) })
+	expect.Eventually(t, "the end of the backlog", func() error { return r.checkBacklogEnded(r.Leader()) })
 	return r, elected
 }
 
@@ -117,7 +118,7 @@ func newRigWithSeams(t *testing.T, seams []string) *rig {
 // checkBacklogEnded returns an error while a node can still deliver: it shows a backlog, and the storage is not blocked.
 func (r *rig) checkBacklogEnded(n *harness.Node) error {
 	d, err := n.Destination(r.Storage.Name)
-	return errors.Join(err, harness.ErrorUnless(d.Backlog.Samples == 0 || d.State == "blocked", "%+v", d))
+	return errors.Join(err, expect.ErrorUnless(d.Backlog.Samples == 0 || d.State == "blocked", "%+v", d))
 }
 
 // checkSamplesAreLost fails the test unless the checker finds that acknowledged samples are missing at the storage.
@@ -136,9 +137,7 @@ func TestShippedBinaryHasNoSeams(t *testing.T) {
 	harness.OnlyForRelease(t)
 	for path, want := range map[string]bool{harness.Binary(t): false, harness.SeamsBinary(t): true} {
 		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		for _, word := range []string{"HIGHLANDER_SEAMS", "this is a build for tests"} {
 			if bytes.Contains(data, []byte(word)) != want {
 				t.Errorf("%s: contains %q is %v, want %v", path, word, !want, want)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -67,9 +68,7 @@ func (v *damager) damageAndRestart(round int, kind fileKind) {
 		n.Stop()
 	}
 	files, err := filepath.Glob(filepath.Join(n.Dir, kind.pattern))
-	if err != nil {
-		v.T.Fatal(err)
-	}
+	expect.NoError(v.T, err)
 	what := "nothing"
 	if len(files) > 0 {
 		slices.Sort(files)
@@ -99,9 +98,7 @@ func (v *damager) damageAndRestart(round int, kind fileKind) {
 func (v *damager) damageFile(n *harness.Node, file string) string {
 	v.T.Helper()
 	data, err := os.ReadFile(file)
-	if err != nil {
-		v.T.Fatal(err)
-	}
+	expect.NoError(v.T, err)
 	used := len(data)
 	for used > 1 && data[used-1] == 0 {
 		used-- // the zeros at the end are preallocated space: no data to damage
@@ -112,16 +109,12 @@ func (v *damager) damageFile(n *harness.Node, file string) string {
 	}
 	name, _ := filepath.Rel(n.Dir, file)
 	if v.rand.IntN(3) == 0 {
-		if err := os.Truncate(file, int64(at)); err != nil {
-			v.T.Fatal(err)
-		}
+		expect.NoError(v.T, os.Truncate(file, int64(at)))
 		return fmt.Sprintf("%s cut from %d to %d bytes (%d used)", name, len(data), at, used)
 	}
 	bit := v.rand.IntN(8)
 	data[at] ^= 1 << bit
-	if err := os.WriteFile(file, data, 0o600); err != nil {
-		v.T.Fatal(err)
-	}
+	expect.NoError(v.T, os.WriteFile(file, data, 0o600))
 	return fmt.Sprintf("bit %d of byte %d of %s flipped (%d used)", bit, at, name, used)
 }
 
@@ -160,7 +153,7 @@ var crashOutput = regexp.MustCompile("panic|goroutine |SIGBUS|fatal error")
 func (v *damager) startDamagedNode(n *harness.Node, what string) string {
 	v.T.Helper()
 	n.Start()
-	err := harness.Poll(harness.Patience, func() error {
+	err := expect.Poll(expect.Patience, func() error {
 		if !n.Running() {
 			return nil
 		}
@@ -190,9 +183,7 @@ func (v *damager) rejoinWithEmptyDisk(n *harness.Node, what string) {
 // replaceDisk starts a stopped node with an empty data directory, and waits until the node has a vote again.
 func (v *damager) replaceDisk(n *harness.Node) {
 	v.T.Helper()
-	if err := os.Rename(n.Dir, fmt.Sprintf("%s.damaged-%d", n.Dir, v.rand.Uint32())); err != nil {
-		v.T.Fatal(err)
-	}
+	expect.NoError(v.T, os.Rename(n.Dir, fmt.Sprintf("%s.damaged-%d", n.Dir, v.rand.Uint32())))
 	n.Start().WaitReady()
 	v.WaitVoters(3)
 }
@@ -200,7 +191,7 @@ func (v *damager) replaceDisk(n *harness.Node) {
 // deliverFrom makes the damaged node the leader, so that the storage gets the samples from this node's log.
 func (v *damager) deliverFrom(n *harness.Node, what string) {
 	v.T.Helper()
-	harness.Eventually(v.T, what+": "+n.ID+" to lead, or to end of what it reads", func() error {
+	expect.Eventually(v.T, what+": "+n.ID+" to lead, or to end of what it reads", func() error {
 		if !n.Running() {
 			return nil
 		}
@@ -209,7 +200,7 @@ func (v *damager) deliverFrom(n *harness.Node, what string) {
 	v.Storage.Up()
 	v.WaitArrived(v.Storage.Name)
 	if strings.Contains(n.Process.Output(), fatalMessage) { // another leader may have delivered before this process has ended
-		if _, err := n.Process.WaitExit(harness.Patience); err != nil {
+		if _, err := n.Process.WaitExit(expect.Patience); err != nil {
 			v.T.Errorf("%s: %v", what, err)
 		}
 	}

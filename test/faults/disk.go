@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/highlander-io/highlander/test/harness"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // ownMounts is the environment variable that marks a test process with a mount namespace of its own.
@@ -60,9 +60,7 @@ func (d *Disk) Break() { d.fatalIf(fillFileSystem(filepath.Join(d.store, "ballas
 
 func (d *Disk) fatalIf(err error) {
 	d.t.Helper()
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	expect.NoError(d.t, err)
 }
 
 // Mend ends Break as an administrator would: it checks and repairs the file system. No process may use the disk.
@@ -82,7 +80,7 @@ func (d *Disk) unmount() error {
 	if err := unix.Unmount(d.Dir, 0); err != nil {
 		return err
 	}
-	return harness.Poll(harness.Patience, func() error {
+	return expect.Poll(expect.Patience, func() error {
 		files, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
 		for _, file := range files {
 			if backing, err := os.ReadFile(file); err == nil && strings.TrimSpace(string(backing)) == d.image() {

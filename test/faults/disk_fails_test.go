@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -30,13 +31,13 @@ func (r *rig) freezeDisk(n *harness.Node) (thaw func()) {
 
 // freezeDiskOfLeader makes a node the leader, and then makes its disk hang.
 func (r *rig) freezeDiskOfLeader(n *harness.Node) (thaw func()) {
-	harness.Eventually(r.T, n.ID+" to lead when its disk hangs", func() error {
+	expect.Eventually(r.T, n.ID+" to lead when its disk hangs", func() error {
 		if err := n.TryLead(); err != nil {
 			return err
 		}
 		thaw = r.freezeDisk(n)
 		s, err := n.Status()
-		if err = errors.Join(err, harness.ErrorUnless(s.Node.Role == "leader", "it is %s", s.Node.Role)); err != nil {
+		if err = errors.Join(err, expect.ErrorUnless(s.Node.Role == "leader", "it is %s", s.Node.Role)); err != nil {
 			thaw()
 		}
 		return err
@@ -49,7 +50,7 @@ func (r *rig) freezeDiskOfLeader(n *harness.Node) (thaw func()) {
 func (r *rig) waitEndOfHangingNode(n *harness.Node, thaw func()) {
 	n.Process.WaitOutput(r.T, "the disk hangs")
 	thaw()
-	if code, err := n.Process.WaitExit(harness.Patience); err != nil || code != 1 {
+	if code, err := n.Process.WaitExit(expect.Patience); err != nil || code != 1 {
 		r.T.Errorf("node %s with a hanging disk: status %d, %v; want 1", n.ID, code, err)
 	}
 }
@@ -77,7 +78,7 @@ func TestHangingDiskEndsTheNode(t *testing.T) {
 	}
 	r.WaitAnswered(10, b)
 
-	harness.Eventually(t, "a disk that hangs no longer than a node bears", func() error {
+	expect.Eventually(t, "a disk that hangs no longer than a node bears", func() error {
 		leader := r.Leader()
 		froze := time.Now()
 		thaw := r.freezeDisk(leader)
@@ -110,7 +111,7 @@ func (r *rig) startSourceOf(n *harness.Node) *harness.Source {
 // checkNothingAcknowledged waits for a request that a node with a hanging disk does not answer. Since the disk hangs, the node may have
 // acknowledged only what was on its disk by then: one request of each shard.
 func (r *rig) checkNothingAcknowledged(s *harness.Source, accepted, failed int64) {
-	harness.Eventually(r.T, "unanswered requests of "+s.Name, func() error { return harness.ErrorUnless(s.Failed.Load() > failed, "%s", s.Summary()) })
+	expect.Eventually(r.T, "unanswered requests of "+s.Name, func() error { return expect.ErrorUnless(s.Failed.Load() > failed, "%s", s.Summary()) })
 	if now := s.Accepted.Load(); now > accepted+int64(s.Shards) {
 		r.T.Errorf("with a hanging disk %d requests were acknowledged", now-accepted)
 	}
@@ -142,11 +143,11 @@ func TestBrokenDiskEndsTheNode(t *testing.T) {
 func (r *rig) failSystemCalls(n *harness.Node, args ...string) {
 	args = append([]string{"-f", "-o", "/dev/null", "-p", fmt.Sprint(n.Process.PID())}, args...)
 	p := harness.Start(r.T, "strace-"+n.ID, harness.Debian(r.T, "strace", "strace"), args...)
-	harness.Eventually(r.T, "strace of "+n.ID, func() error {
+	expect.Eventually(r.T, "strace of "+n.ID, func() error {
 		if !p.Running() {
 			r.T.Skipf("NOT TESTED: no ptrace here: %s", p.Output())
 		}
-		return harness.ErrorUnless(strings.Contains(p.Output(), "attached"), "%s", p.Output())
+		return expect.ErrorUnless(strings.Contains(p.Output(), "attached"), "%s", p.Output())
 	})
 }
 
@@ -171,7 +172,7 @@ func (r *rig) beginNewTerm(n *harness.Node) {
 		return
 	}
 	// It was elected meanwhile, perhaps before its term could fail: the next leader begins another term.
-	harness.Eventually(r.T, n.ID+" to end", func() error {
+	expect.Eventually(r.T, n.ID+" to end", func() error {
 		if !n.Running() {
 			return nil
 		}
@@ -194,7 +195,7 @@ func TestUnreadableSegmentEndsTheNode(t *testing.T) {
 	segments := leader.Segments()
 	unread := segments[len(segments)-2]
 	r.failSystemCalls(leader, "-P", unread, "-e", "inject=pread64:error=EIO")
-	harness.Eventually(t, "the leader to lead with strace in it, or to have read already", func() error {
+	expect.Eventually(t, "the leader to lead with strace in it, or to have read already", func() error {
 		if !leader.Running() {
 			return nil
 		}
@@ -217,17 +218,15 @@ func TestFailedSnapshotsStopNothing(t *testing.T) {
 		t.Skipf("NOT TESTED: no immutable directories here: %v", err)
 	}
 	a := r.addBulkSource()
-	harness.Eventually(t, "a failed snapshot", func() error {
+	expect.Eventually(t, "a failed snapshot", func() error {
 		a.Burst(4)
-		return harness.ErrorUnless(strings.Contains(leader.Process.Output(), "snapshot failed"), "none yet")
+		return expect.ErrorUnless(strings.Contains(leader.Process.Output(), "snapshot failed"), "none yet")
 	})
 	r.checkAllRun()
-	if err := runProgram("chattr", "-i", dir); err != nil {
-		t.Fatal(err)
-	}
-	harness.Eventually(t, "a snapshot", func() error {
+	expect.NoError(t, runProgram("chattr", "-i", dir))
+	expect.Eventually(t, "a snapshot", func() error {
 		files, err := os.ReadDir(dir)
-		return errors.Join(err, harness.ErrorUnless(len(files) > 0, "none yet"))
+		return errors.Join(err, expect.ErrorUnless(len(files) > 0, "none yet"))
 	})
 	r.Finish()
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -33,22 +34,22 @@ const timeToFull = "highlander_storage_time_to_full_seconds"
 
 // fillDisk fills a node's disk completely: even the spare file, which the node keeps for such a case, has been used up.
 func (r *rig) fillDisk(n *harness.Node) {
-	harness.Eventually(r.T, "a full disk of "+n.ID, func() error {
+	expect.Eventually(r.T, "a full disk of "+n.ID, func() error {
 		spare, err := os.Stat(filepath.Join(n.Dir, "spare"))
 		if err := errors.Join(err, r.disks[n].Fill(0)); err != nil {
 			return err
 		}
 		free := r.disks[n].FreeBytes()
-		return harness.ErrorUnless(spare.Size() == 0 && free < 4096, "%d bytes are free, the spare has %d", free, spare.Size())
+		return expect.ErrorUnless(spare.Size() == 0 && free < 4096, "%d bytes are free, the spare has %d", free, spare.Size())
 	})
 }
 
 // waitFull waits until a node's status and metrics say that its storage is full (true), or that it is not (false).
 func (r *rig) waitFull(n *harness.Node, full bool) {
-	harness.Eventually(r.T, fmt.Sprintf("full %v of %s", full, n.ID), func() error {
+	expect.Eventually(r.T, fmt.Sprintf("full %v of %s", full, n.ID), func() error {
 		s, err := n.Status()
 		seconds, err2 := n.Metric(timeToFull)
-		return errors.Join(err, err2, harness.ErrorUnless(s.Storage.Full == full && (seconds == 0) == full, "full %v, %s %v", s.Storage.Full, timeToFull, seconds))
+		return errors.Join(err, err2, expect.ErrorUnless(s.Storage.Full == full && (seconds == 0) == full, "full %v, %s %v", s.Storage.Full, timeToFull, seconds))
 	})
 }
 
@@ -64,7 +65,7 @@ func (r *rig) checkNothingAccepted(full *harness.Node, sources ...*harness.Sourc
 		}
 		return good, refused, shards
 	}
-	harness.Eventually(r.T, "one leader that reaches "+full.ID+" all the time", func() error {
+	expect.Eventually(r.T, "one leader that reaches "+full.ID+" all the time", func() error {
 		term, err := r.termIfReachable(full)
 		if err != nil {
 			return err
@@ -73,7 +74,7 @@ func (r *rig) checkNothingAccepted(full *harness.Node, sources ...*harness.Sourc
 		var before int64
 		var changed error
 		looked := time.Now()
-		err = harness.Poll(harness.Patience, func() error {
+		err = expect.Poll(expect.Patience, func() error {
 			now, err := r.termIfReachable(full)
 			if late := time.Since(looked); err != nil || now != term || late > time.Second {
 				changed = fmt.Errorf("term %d, then %d, after %v: %v", term, now, late, err)
@@ -87,7 +88,7 @@ func (r *rig) checkNothingAccepted(full *harness.Node, sources ...*harness.Sourc
 			case good > before+shards:
 				r.T.Fatalf("%d requests were answered 2xx while the disk of a node was full", good-before)
 			}
-			return harness.ErrorUnless(refused >= from+25, "%s", r.Sources[0].Summary())
+			return expect.ErrorUnless(refused >= from+25, "%s", r.Sources[0].Summary())
 		})
 		return errors.Join(err, changed)
 	})
@@ -97,7 +98,7 @@ func (r *rig) checkNothingAccepted(full *harness.Node, sources ...*harness.Sourc
 func (r *rig) termIfReachable(n *harness.Node) (term uint64, err error) {
 	s, err := r.waitLeaderAmong(r.Nodes...).Status()
 	m, _ := s.FindNode(n.ID)
-	return s.Cluster.Term, errors.Join(err, harness.ErrorUnless(m.Reachable && !s.Stale, "%s is out of reach of %s", n.ID, s.Node.ID))
+	return s.Cluster.Term, errors.Join(err, expect.ErrorUnless(m.Reachable && !s.Stale, "%s is out of reach of %s", n.ID, s.Node.ID))
 }
 
 // One node's disk has no free byte. The cluster rejects writes and delivers its backlog; the full node still votes, leads and starts again.
@@ -192,9 +193,9 @@ func TestFullLogDropsOldestSamples(t *testing.T) {
 	for _, n := range r.Nodes {
 		n.WaitMetric(timeToFull, func(seconds float64) bool { return seconds > 0 && !math.IsInf(seconds, 1) })
 	}
-	harness.Eventually(t, "dropped samples", func() error {
+	expect.Eventually(t, "dropped samples", func() error {
 		a.Burst(3)
-		return harness.ErrorUnless(r.dropped() > 0, "%s", a.Summary())
+		return expect.ErrorUnless(r.dropped() > 0, "%s", a.Summary())
 	})
 	a.Burst(3)
 	r.Storage.Up()
@@ -215,20 +216,20 @@ func TestShortDiskDropsOldestSamples(t *testing.T) {
 	r.restartAll()
 	a, disk := r.addBulkSource(), r.disks[n]
 	r.Storage.Down()
-	harness.Eventually(t, "7 MiB in the log of "+n.ID, func() error {
+	expect.Eventually(t, "7 MiB in the log of "+n.ID, func() error {
 		a.Burst(8)
 		s, err := n.Status()
-		return errors.Join(err, harness.ErrorUnless(s.Storage.WALBytes >= 7<<20, "%+v", s.Storage))
+		return errors.Join(err, expect.ErrorUnless(s.Storage.WALBytes >= 7<<20, "%+v", s.Storage))
 	})
 	if err := disk.Fill(7<<20 + 512<<10); err != nil { // a little less than storage.min_free_bytes
 		t.Fatal(err)
 	}
-	harness.Eventually(t, "batches to be dropped", func() error { return harness.ErrorUnless(r.dropped() > 0, "%s", a.Summary()) })
+	expect.Eventually(t, "batches to be dropped", func() error { return expect.ErrorUnless(r.dropped() > 0, "%s", a.Summary()) })
 	r.waitFull(n, false)
 	a.Burst(3)
-	harness.Eventually(t, "the reserve of "+n.ID, func() error { // the last requests may have taken some of it
+	expect.Eventually(t, "the reserve of "+n.ID, func() error { // the last requests may have taken some of it
 		free := disk.FreeBytes()
-		return harness.ErrorUnless(free >= 8<<20, "%d bytes are free", free)
+		return expect.ErrorUnless(free >= 8<<20, "%d bytes are free", free)
 	})
 	dropped := r.dropped()
 	if total := a.Accepted.Load() * int64(a.Series/a.Shards); dropped > uint64(total)*3/4 {
@@ -267,9 +268,9 @@ func TestFullNodeCatchesUpWithSpace(t *testing.T) {
 	old := r.waitLeaderAmong(others...)
 	before := r.Status().Cluster.Term
 	old.Kill()
-	harness.Eventually(t, "a full node to elect another", func() error {
+	expect.Eventually(t, "a full node to elect another", func() error {
 		s, err := full.Status()
-		return errors.Join(err, harness.ErrorUnless(s.Cluster.Term > before && s.Node.Role == "follower", "%+v", s))
+		return errors.Join(err, expect.ErrorUnless(s.Cluster.Term > before && s.Node.Role == "follower", "%+v", s))
 	})
 	old.Start().WaitUp()
 	r.Leader()
@@ -285,7 +286,7 @@ func TestFullNodeCatchesUpWithSpace(t *testing.T) {
 // commandUntilRejected sends an admin command, which needs space in the log, again and again. It returns when the node answers 503 with
 // this reason. Meanwhile it fills the disk again. It returns an error if the node loses the leadership.
 func (r *rig) commandUntilRejected(n *harness.Node, path string, command any, reason string) (deposed error) {
-	ctx, cancel := context.WithTimeout(r.T.Context(), 3*harness.Patience)
+	ctx, cancel := context.WithTimeout(r.T.Context(), 3*expect.Patience)
 	defer cancel()
 	var mu sync.Mutex
 	var workers sync.WaitGroup
@@ -332,7 +333,7 @@ var longName = strings.Repeat("<", 256)
 // commands that can wait, and goes on leading. When there is no space for cursors either, it gives the leadership up. If another node is
 // elected too early, all begins again.
 func (r *rig) useUpReservedSpace(n *harness.Node) {
-	harness.Eventually(r.T, n.ID+" to refuse what can wait, and to lead on", func() error {
+	expect.Eventually(r.T, n.ID+" to refuse what can wait, and to lead on", func() error {
 		if err := n.TryLead(); err != nil {
 			return err
 		}
@@ -341,7 +342,7 @@ func (r *rig) useUpReservedSpace(n *harness.Node) {
 		err := r.commandUntilRejected(n, "/v1/source", order, "reserved for delivery")
 		if err == nil {
 			s, failed := n.Status()
-			err = errors.Join(failed, harness.ErrorUnless(s.Node.Role == "leader" && !s.Stale, "%+v", s.Node))
+			err = errors.Join(failed, expect.ErrorUnless(s.Node.Role == "leader" && !s.Stale, "%+v", s.Node))
 		}
 		if err != nil {
 			r.disks[n].MakeRoom()
@@ -360,7 +361,7 @@ func (r *rig) useUpLastBytes(n *harness.Node) {
 // the last bytes whenever the node leads again.
 func (r *rig) waitEndOfLeadership(n *harness.Node) {
 	var since uint64 // the last term in which the node led
-	harness.Eventually(r.T, n.ID+" to lead no more", func() error {
+	expect.Eventually(r.T, n.ID+" to lead no more", func() error {
 		s, err := n.Status()
 		if err != nil {
 			return err
@@ -370,7 +371,7 @@ func (r *rig) waitEndOfLeadership(n *harness.Node) {
 			since = s.Cluster.Term
 		}
 		another := s.Cluster.Leader != "" && s.Cluster.Leader != n.ID
-		return harness.ErrorUnless(s.Node.Role != "leader" && (another || s.Cluster.Term >= since+3), "%+v", s.Cluster)
+		return expect.ErrorUnless(s.Node.Role != "leader" && (another || s.Cluster.Term >= since+3), "%+v", s.Cluster)
 	})
 }
 
@@ -388,9 +389,9 @@ func (r *rig) checkAnswersWithoutLeader(n *harness.Node) {
 			r.T.Errorf("%s: highlander %v: exit status %d: %s", n.ID, args, answer.Code, answer.Stderr)
 		}
 	}
-	harness.Eventually(r.T, "503 of "+n.ID, func() error {
+	expect.Eventually(r.T, "503 of "+n.ID, func() error {
 		code, answer, err := n.Post("/api/v1/write?highlander_group=g&highlander_source=c", harness.ContentV1, []byte{0})
-		return errors.Join(err, harness.ErrorUnless(code == http.StatusServiceUnavailable, "%d %s", code, answer))
+		return errors.Join(err, expect.ErrorUnless(code == http.StatusServiceUnavailable, "%d %s", code, answer))
 	})
 	r.checkAllRun()
 }
@@ -445,9 +446,9 @@ func TestLeaderWithoutRoomIsReplaced(t *testing.T) {
 	r.waitLeaderAmong(r.Others(full)...)
 	r.checkAnswersWithoutLeader(full)
 	r.Storage.Release()
-	harness.Eventually(t, "delivery by another leader", func() error {
+	expect.Eventually(t, "delivery by another leader", func() error {
 		d, err := r.waitLeaderAmong(r.Others(full)...).Destination(r.Storage.Name)
-		return errors.Join(err, harness.ErrorUnless(d.Backlog.Samples == 0, "%+v", d))
+		return errors.Join(err, expect.ErrorUnless(d.Backlog.Samples == 0, "%+v", d))
 	})
 	r.checkAnswersWithoutLeader(full)
 	r.disks[full].MakeRoom()

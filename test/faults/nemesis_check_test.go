@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -109,7 +110,7 @@ func (n *nemesis) checkUsage(v *harness.Node) {
 	for name, most := range map[string]float64{
 		"process_resident_memory_bytes": residentMax, "go_goroutines": goroutinesMax, "highlander_wal_bytes": logMax,
 	} {
-		if err := harness.Poll(harness.Patience, func() error {
+		if err := expect.Poll(expect.Patience, func() error {
 			value, err := v.Metric(name)
 			if err == nil && value > most {
 				err = fmt.Errorf("%v is more than %v", value, most)

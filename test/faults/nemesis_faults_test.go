@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -125,14 +126,14 @@ func (n *nemesis) leaveAndRejoin() {
 	if n.hasLastCopies(v) {
 		return
 	}
-	harness.Eventually(n.T, v.ID+" to leave", func() error { // a node may not leave while another node does not answer
+	expect.Eventually(n.T, v.ID+" to leave", func() error { // a node may not leave while another node does not answer
 		if !v.Running() {
 			return nil
 		}
 		status, answer, err := sendCommand(v, "/v1/cluster/leave", struct{}{})
 		return fmt.Errorf("%d %s, %v", status, answer, err)
 	})
-	if code, err := v.Process.WaitExit(harness.Patience); err != nil || code != 0 {
+	if code, err := v.Process.WaitExit(expect.Patience); err != nil || code != 0 {
 		n.T.Fatalf("node %s was to leave and ended with status %d, %v", v.ID, code, err)
 	}
 	n.waitRandomly(0, 1000)
@@ -180,9 +181,9 @@ func (n *nemesis) killLeaderInSwitchover() {
 // waitEpoch waits until a node shows a later epoch than the given one, and a moment longer. It gives up after five seconds, as a pin may
 // prevent the switchover.
 func (n *nemesis) waitEpoch(v *harness.Node, epoch uint64) {
-	_ = harness.Poll(5*time.Second, func() error {
+	_ = expect.Poll(5*time.Second, func() error {
 		g, err := groupAtOnce(v)
-		return errors.Join(err, harness.ErrorUnless(g.Epoch > epoch, "epoch %d", g.Epoch))
+		return errors.Join(err, expect.ErrorUnless(g.Epoch > epoch, "epoch %d", g.Epoch))
 	})
 	n.waitRandomly(0, 100)
 }
@@ -200,7 +201,7 @@ func groupAtOnce(v *harness.Node) (harness.Group, error) {
 		return harness.Group{}, err
 	}
 	g, ok := s.Group("g")
-	return g, harness.ErrorUnless(ok, "node %s knows no group g", v.ID)
+	return g, expect.ErrorUnless(ok, "node %s knows no group g", v.ID)
 }
 
 // collectMax is longer than a new leader waits for the standby requests that other nodes have buffered.
@@ -214,14 +215,14 @@ func (n *nemesis) waitCopies() {
 	}
 	var term uint64
 	since := time.Now()
-	harness.Eventually(n.T, "two copies of everything in the standby buffer", func() error {
+	expect.Eventually(n.T, "two copies of everything in the standby buffer", func() error {
 		s, leader, err := n.leaderOfAllNodes()
 		if err != nil || s.Cluster.Term != term {
 			term, since = s.Cluster.Term, time.Now()
 			return errors.Join(err, fmt.Errorf("term %d has just been seen", term))
 		}
 		single, err := leader.Metric("highlander_standby_buffer_single_copy_requests")
-		return errors.Join(err, harness.ErrorUnless(single == 0 && time.Since(since) > collectMax, "%v requests are on one node", single))
+		return errors.Join(err, expect.ErrorUnless(single == 0 && time.Since(since) > collectMax, "%v requests are on one node", single))
 	})
 	n.lost = nil
 }

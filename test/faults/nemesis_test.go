@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -109,14 +110,14 @@ func (n *nemesis) startPair() {
 // waitForBothSources waits until the storage has a sample of every series from a time when both sources were running. Earlier samples exist
 // on the first source alone, so the second one could not replace them.
 func (n *nemesis) waitForBothSources(from int64, series int) {
-	harness.Eventually(n.T, "samples of both sources", func() error {
+	expect.Eventually(n.T, "samples of both sources", func() error {
 		reached := map[string]bool{}
 		for _, s := range n.Log.History().Received {
 			if s.Time >= from {
 				reached[s.Series] = true
 			}
 		}
-		return harness.ErrorUnless(len(reached) == series, "%d of %d series", len(reached), series)
+		return expect.ErrorUnless(len(reached) == series, "%d of %d series", len(reached), series)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -24,10 +25,10 @@ func TestDeposedLeaderAcknowledgesNothing(t *testing.T) {
 		t.Log("n4 had a vote before it was stopped: again, without it")
 		fourth.Kill()
 		fourth.Wipe()
-		harness.Eventually(t, "the end of n4", func() error {
+		expect.Eventually(t, "the end of n4", func() error {
 			answer := leader.Command("cluster", "remove", "n4", "--force")
 			s := r.Status()
-			return harness.ErrorUnless(len(s.Cluster.Nodes) == 3, "%+v; %+v", s.Cluster.Nodes, answer)
+			return expect.ErrorUnless(len(s.Cluster.Nodes) == 3, "%+v; %+v", s.Cluster.Nodes, answer)
 		})
 	}
 	r.checkDeposedLeader(leader, fourth)
@@ -38,11 +39,11 @@ func TestDeposedLeaderAcknowledgesNothing(t *testing.T) {
 
 // waitNode waits until node v lists another node as a member of the cluster.
 func (r *rig) waitNode(v *harness.Node, id string) (m harness.NodeStatus) {
-	harness.Eventually(r.T, "node "+id, func() error {
+	expect.Eventually(r.T, "node "+id, func() error {
 		s, err := v.Status()
 		found := false
 		m, found = s.FindNode(id)
-		return errors.Join(err, harness.ErrorUnless(found, "nodes %+v", s.Cluster.Nodes))
+		return errors.Join(err, expect.ErrorUnless(found, "nodes %+v", s.Cluster.Nodes))
 	})
 	return m
 }
@@ -56,9 +57,9 @@ func (r *rig) startNonvoter(leader, n *harness.Node) bool {
 	n.Pause()
 	r.wire.Split(n.ID) // its last messages must not arrive either
 	var m harness.NodeStatus
-	harness.Eventually(r.T, n.ID+" out of reach", func() error {
+	expect.Eventually(r.T, n.ID+" out of reach", func() error {
 		m = r.waitNode(leader, n.ID)
-		return harness.ErrorUnless(!m.Reachable, "%+v", m)
+		return expect.ErrorUnless(!m.Reachable, "%+v", m)
 	})
 	return !m.Voter
 }
@@ -94,7 +95,7 @@ func (r *rig) checkDeposedLeader(old *harness.Node, companions ...*harness.Node)
 	standby.Start()
 	elsewhere.Start()
 	var shown harness.Status
-	harness.Eventually(r.T, "the status of "+old.ID, func() (err error) {
+	expect.Eventually(r.T, "the status of "+old.ID, func() (err error) {
 		shown, err = old.Status()
 		return err
 	})

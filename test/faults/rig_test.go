@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -87,7 +88,7 @@ type rig struct {
 const (
 	webPort     = 6745
 	clusterPort = 6746
-	ltsPort     = 8428
+	storagePort = 8428
 )
 
 // newRig prepares the nodes, n1 to n3 unless others are named, and starts the fake storage alone. Its rules allow that samples come twice
@@ -100,7 +101,7 @@ func newRig(t *testing.T, ids ...string) *rig {
 	r := &rig{seed: randomSeed(t), disks: map[*harness.Node]*Disk{}}
 	r.wire = NewWire(t, r.seed, append(slices.Clone(ids), "lts", "a", "b")...)
 	at := r.wire.Space("lts")
-	lts := harness.NewLTSAt(t, "lts", &history.Log{}, at.AddressOf(ltsPort), at.Listen)
+	lts := harness.NewStorageAt(t, "lts", &history.Log{}, at.AddressOf(storagePort), at.Listen)
 	lts.Timeout = "5s" // a cut link gives no error, so only this timeout ends a request
 	var nodes []*harness.Node
 	for _, id := range ids {
@@ -150,9 +151,9 @@ func (r *rig) waitGroupAccepted(s *harness.Source) {
 		return n, answers
 	}
 	from, _ := accepted()
-	harness.Eventually(r.T, "accepted requests of group "+s.Group, func() error {
+	expect.Eventually(r.T, "accepted requests of group "+s.Group, func() error {
 		n, answers := accepted()
-		return harness.ErrorUnless(n >= from+10, "%s", answers)
+		return expect.ErrorUnless(n >= from+10, "%s", answers)
 	})
 }
 
@@ -168,7 +169,7 @@ func (r *rig) pauseSource(s *harness.Source) {
 
 // waitLeaderAmong waits until one of the given nodes leads, and returns it.
 func (r *rig) waitLeaderAmong(nodes ...*harness.Node) (leader *harness.Node) {
-	harness.Eventually(r.T, "a leader", func() error {
+	expect.Eventually(r.T, "a leader", func() error {
 		for _, n := range nodes {
 			if s, err := n.Status(); err == nil && s.Node.Role == "leader" {
 				leader = n

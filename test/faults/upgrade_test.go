@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -52,7 +53,7 @@ func TestRollingUpgrade(t *testing.T) {
 // waitLevel waits until all nodes show this feature level.
 func (r *rig) waitLevel(want uint64) {
 	r.WaitEverywhere(fmt.Sprintf("feature level %d", want), func(s harness.Status) error {
-		return harness.ErrorUnless(s.Cluster.FeatureLevel == want, "it is %d", s.Cluster.FeatureLevel)
+		return expect.ErrorUnless(s.Cluster.FeatureLevel == want, "it is %d", s.Cluster.FeatureLevel)
 	})
 }
 
@@ -72,12 +73,12 @@ func (r *rig) waitStandbyCounted(standby *harness.Source) {
 func (r *rig) checkNewKindFollowsLevel(index uint64) {
 	r.T.Helper()
 	for _, n := range r.Nodes {
-		harness.Eventually(r.T, "an entry of the new kind on "+n.ID, func() error {
+		expect.Eventually(r.T, "an entry of the new kind on "+n.ID, func() error {
 			raised, added := findNewKind(n)
 			if raised <= index || added != 0 && added <= raised {
 				r.T.Fatalf("%s: the last old node was there until entry %d, the level rose with entry %d, the new kind begins at %d", n.ID, index, raised, added)
 			}
-			return harness.ErrorUnless(added != 0, "there is none")
+			return expect.ErrorUnless(added != 0, "there is none")
 		})
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Link describes the faults of the connection from one space to another, in this direction only.
@@ -51,9 +53,7 @@ func NewWire(t testing.TB, seed uint64, names ...string) *Wire {
 	t.Cleanup(w.close)
 	for i, name := range names {
 		s, err := newSpace(name, netip.AddrFrom4([4]byte{10, 77, 0, byte(i + 1)}), i)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		w.spaces = append(w.spaces, s)
 	}
 	for range names {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Root returns the directory of the repository. The program must have been started in it or below it, as `go test` does.
@@ -77,9 +79,7 @@ func OnlyForRelease(t testing.TB) {
 func pathOf(t testing.TB, build func() (string, error)) string {
 	t.Helper()
 	path, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return path
 }
 

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Cluster is a set of nodes that know each other by the same join list.
@@ -116,7 +118,7 @@ func (c *Cluster) Node(id string) *Node {
 
 // Leader waits until all running nodes agree on the leader, and returns it.
 func (c *Cluster) Leader() (leader *Node) {
-	Eventually(c.T, "a leader", func() (err error) {
+	expect.Eventually(c.T, "a leader", func() (err error) {
 		leader, err = c.agreedLeader()
 		return err
 	})
@@ -137,12 +139,12 @@ func (c *Cluster) agreedLeader() (leader *Node, err error) {
 			return nil, fmt.Errorf("%s is %s and sees leader %q, as others may not", n.ID, s.Node.Role, s.Cluster.Leader)
 		}
 	}
-	return leader, ErrorUnless(leader != nil, "no node runs")
+	return leader, expect.ErrorUnless(leader != nil, "no node runs")
 }
 
 // MakeLeader transfers the leadership to a node. It tries again until all nodes agree that this node leads.
 func (c *Cluster) MakeLeader(n *Node) {
-	Eventually(c.T, n.ID+" to lead", func() error {
+	expect.Eventually(c.T, n.ID+" to lead", func() error {
 		if err := n.TryLead(); err != nil {
 			return err
 		}
@@ -172,7 +174,7 @@ func (c *Cluster) Status() Status {
 
 // WaitStatus waits until check accepts the leader's status, and returns the status.
 func (c *Cluster) WaitStatus(what string, check func(Status) error) (s Status) {
-	Eventually(c.T, what, func() error {
+	expect.Eventually(c.T, what, func() error {
 		var failed error
 		for _, n := range c.Running() {
 			var err error
@@ -188,7 +190,7 @@ func (c *Cluster) WaitStatus(what string, check func(Status) error) (s Status) {
 
 // WaitEverywhere waits until check accepts the status of every running node.
 func (c *Cluster) WaitEverywhere(what string, check func(Status) error) {
-	Eventually(c.T, what+" on every node", func() error {
+	expect.Eventually(c.T, what+" on every node", func() error {
 		for _, n := range c.Running() {
 			s, err := n.Status()
 			if err == nil {
@@ -205,7 +207,7 @@ func (c *Cluster) WaitEverywhere(what string, check func(Status) error) {
 // WaitMetrics waits until check accepts the metrics of every running node.
 func (c *Cluster) WaitMetrics(what string, check func(Metrics) error) {
 	for _, n := range c.Running() {
-		Eventually(c.T, what+" on "+n.ID, func() error {
+		expect.Eventually(c.T, what+" on "+n.ID, func() error {
 			m, err := n.Metrics()
 			if err != nil {
 				return err
@@ -219,7 +221,7 @@ func (c *Cluster) WaitMetrics(what string, check func(Metrics) error) {
 func (c *Cluster) WaitSameCluster() {
 	uuid := c.Status().Cluster.UUID
 	c.WaitEverywhere("one cluster UUID", func(s Status) error {
-		return ErrorUnless(uuid != "" && s.Cluster.UUID == uuid, "%q and %q", s.Cluster.UUID, uuid)
+		return expect.ErrorUnless(uuid != "" && s.Cluster.UUID == uuid, "%q and %q", s.Cluster.UUID, uuid)
 	})
 }
 
@@ -227,7 +229,7 @@ func (c *Cluster) WaitSameCluster() {
 func (c *Cluster) WaitSameLog() {
 	index := c.Status().Storage.LastIndex
 	c.WaitEverywhere("the whole log", func(s Status) error {
-		return ErrorUnless(s.Storage.LastIndex >= index, "its log ends at %d, the leader's at %d", s.Storage.LastIndex, index)
+		return expect.ErrorUnless(s.Storage.LastIndex >= index, "its log ends at %d, the leader's at %d", s.Storage.LastIndex, index)
 	})
 }
 
@@ -235,7 +237,7 @@ func (c *Cluster) WaitSameLog() {
 func (c *Cluster) WaitVoters(n int) {
 	c.WaitStatus(fmt.Sprintf("%d voters", n), func(s Status) error {
 		idle := slices.ContainsFunc(s.Cluster.Nodes, func(m NodeStatus) bool { return !m.Voter })
-		return ErrorUnless(len(s.Cluster.Nodes) == n && !idle, "nodes %+v", s.Cluster.Nodes)
+		return expect.ErrorUnless(len(s.Cluster.Nodes) == n && !idle, "nodes %+v", s.Cluster.Nodes)
 	})
 }
 
@@ -243,7 +245,7 @@ func (c *Cluster) WaitVoters(n int) {
 func (c *Cluster) WaitGroup(name, what string, is func(Group) bool) (g Group) {
 	c.WaitStatus("group "+name+" "+what, func(s Status) error {
 		g, _ = s.Group(name)
-		return ErrorUnless(is(g), "%+v", g)
+		return expect.ErrorUnless(is(g), "%+v", g)
 	})
 	return g
 }
@@ -258,7 +260,7 @@ func (c *Cluster) WaitDestination(name, what string, is func(Destination) bool) 
 	c.WaitStatus("destination "+name+" "+what, func(s Status) error {
 		found := false
 		d, found = s.Destination(name)
-		return ErrorUnless(found && is(d), "%+v among %d", d, len(s.Destinations))
+		return expect.ErrorUnless(found && is(d), "%+v among %d", d, len(s.Destinations))
 	})
 	return d
 }
@@ -283,7 +285,7 @@ func (c *Cluster) WaitArrived(destination string) {
 // WaitCounters waits until the replicated counters add up and are the same on every running node. It reads them from each node's metrics,
 // since a follower shows the leader's status document.
 func (c *Cluster) WaitCounters() {
-	Eventually(c.T, "counters that add up, the same on every node", func() error {
+	expect.Eventually(c.T, "counters that add up, the same on every node", func() error {
 		first := ""
 		for i, n := range c.Running() {
 			m, err := n.Metrics()
@@ -306,8 +308,8 @@ func (c *Cluster) WaitCounters() {
 // CommandUntilDone runs an admin command on a running node until it succeeds. At first it may fail, since there is no leader, or the leader
 // does not know a source yet.
 func (c *Cluster) CommandUntilDone(args ...string) {
-	Eventually(c.T, fmt.Sprintf("highlander %v", args), func() error {
+	expect.Eventually(c.T, fmt.Sprintf("highlander %v", args), func() error {
 		result := c.Running()[0].Command(args...)
-		return ErrorUnless(result.Code == 0, "exit status %d: %s", result.Code, result.Stderr)
+		return expect.ErrorUnless(result.Code == 0, "exit status %d: %s", result.Code, result.Stderr)
 	})
 }

@@ -1,12 +1,12 @@
 // Package harness runs the built highlander binary and the programs around it, as an operator would.
 //
-//	sources ─▶ Cluster of Nodes (real processes) ─▶ LTS, the fake storage
+//	sources ─▶ Cluster of Nodes (real processes) ─▶ Storage, the fake storage
 //	   │                                              │
 //	   └── requests and answers ─▶ history.Log ◀── what arrived
 //
 // A Rig has one of each, and most tests are written with it: Pair starts a current source and a standby, and Finish checks history and
-// counters. Eventually is the only way to wait. When it gives up, it lists the lines that led to it, so a function that only waits needs no
-// t.Helper. Prometheus, VictoriaMetrics, vmagent and HAProxy are started from Debian's packages where a test wants the real program.
+// counters. expect.Eventually is the only way to wait. When it gives up, it lists the lines that led to it, so a function that only waits
+// needs no t.Helper. Prometheus, VictoriaMetrics, vmagent and HAProxy come from Debian's packages.
 //
 // Invariants:
 //

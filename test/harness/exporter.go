@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Exporter is a scrape target for real Prometheus servers. All its series have one value: 16 times the milliseconds since the exporter
@@ -50,13 +52,13 @@ func (e *Exporter) StopAnswering(scraper int) {
 // WaitScrapes waits until the server with this number has scraped n more times.
 func (e *Exporter) WaitScrapes(scraper, n int) {
 	want := -1
-	Eventually(e.t, fmt.Sprintf("%d scrapes by server %d", n, scraper), func() error {
+	expect.Eventually(e.t, fmt.Sprintf("%d scrapes by server %d", n, scraper), func() error {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if want < 0 {
 			want = e.scrape[scraper] + n
 		}
-		return ErrorUnless(e.scrape[scraper] >= want, "%d of %d", e.scrape[scraper], want)
+		return expect.ErrorUnless(e.scrape[scraper] >= want, "%d of %d", e.scrape[scraper], want)
 	})
 }
 

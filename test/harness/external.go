@@ -10,15 +10,17 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // patientClient waits for one answer as long as other calls of this package repeat a request.
-var patientClient = &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true}}
+var patientClient = &http.Client{Timeout: expect.Patience, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // Get returns the body of an HTTP answer, or an error if its status is not 200.
 func Get(address string) (string, error) {
 	status, body, err := readAnswer(patientClient.Get(address))
-	return body, errors.Join(err, ErrorUnless(err != nil || status == http.StatusOK, "%s answers %d: %s", address, status, body))
+	return body, errors.Join(err, expect.ErrorUnless(err != nil || status == http.StatusOK, "%s answers %d: %s", address, status, body))
 }
 
 // series is one series in an answer of Prometheus' query API: with one value, or with all values of a time range. Each value is a pair of
@@ -58,7 +60,7 @@ func CountSamples(server, selector string) (n int, err error) {
 func StartServer(t testing.TB, name, ready string, env []string, program string, args ...string) *Process {
 	t.Helper()
 	p := StartEnv(t, name, env, program, args...)
-	Eventually(t, name+" ready", func() error {
+	expect.Eventually(t, name+" ready", func() error {
 		if !p.Running() {
 			t.Fatalf("%s has ended:\n%s", name, p.Output())
 		}

@@ -9,15 +9,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
-func newStorageAndSource(t *testing.T) (*LTS, *Source, *history.Log) {
+func newStorageAndSource(t *testing.T) (*Storage, *Source, *history.Log) {
 	log := &history.Log{}
-	lts := NewLTS(t, "lts", log)
+	lts := NewStorage(t, "lts", log)
 	return lts, &Source{T: t, Group: "g", Name: "a", URLs: []string{lts.URL()}, Log: log}, log
 }
 
@@ -29,7 +30,7 @@ func checkHistory(t *testing.T, log *history.Log, rules history.Rules) {
 }
 
 // answerNextRequests gives the storage's replies to its next requests, in order. The storage takes all requests after them.
-func answerNextRequests(lts *LTS, replies ...Reply) {
+func answerNextRequests(lts *Storage, replies ...Reply) {
 	lts.Refuse(func(*Received) *Reply {
 		if len(replies) == 0 {
 			return nil
@@ -91,7 +92,7 @@ func TestKilledSourceLeavesRequestUncertain(t *testing.T) {
 	lts, source, log := newStorageAndSource(t)
 	lts.Hang()
 	source.Start()
-	Eventually(t, "a request in flight", func() error { return ErrorUnless(len(log.History().Requests) > 0, "not yet") })
+	expect.Eventually(t, "a request in flight", func() error { return expect.ErrorUnless(len(log.History().Requests) > 0, "not yet") })
 	source.Kill()
 	checkHistory(t, log, history.Rules{})
 }
@@ -114,15 +115,13 @@ func TestStorageRefusesWrongProtocol(t *testing.T) {
 		{"no snappy", ContentV1, "0.1.0", "snappy", []byte("hello"), 400},
 	}
 	for _, tt := range tests {
-		lts := NewLTS(t, "lts", &history.Log{})
+		lts := NewStorage(t, "lts", &history.Log{})
 		req, _ := http.NewRequest(http.MethodPost, lts.URL(), strings.NewReader(string(tt.body)))
 		req.Header.Set("Content-Type", tt.content)
 		req.Header.Set("Content-Encoding", tt.encoding)
 		req.Header.Set("X-Prometheus-Remote-Write-Version", tt.version)
 		resp, err := webClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		resp.Body.Close()
 		if resp.StatusCode != tt.status || (len(lts.Problems()) == 1) != (tt.status == 400) {
 			t.Errorf("%s: answered %d, problems %v; want %d", tt.name, resp.StatusCode, lts.Problems(), tt.status)
@@ -203,9 +202,7 @@ func TestMetricsWithMissingSampleAreFound(t *testing.T) {
 		m("highlander_destination_samples_delivered_total", 9, "destination", "other"), m(accepted, 9, "destination", "other"),
 		m(standby, 4, "tenant", "x", "group", "g", "source", "b"), m("highlander_group_standby_requests_buffered", 4, "tenant", "x", "group", "g"),
 	}
-	if err := balanced.CheckBalance(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, balanced.CheckBalance())
 	for i := range balanced {
 		planted := append(Metrics(nil), balanced...)
 		planted[i].Value++

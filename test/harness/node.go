@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Map is a section of a YAML configuration file.
@@ -102,9 +104,7 @@ func (n *Node) WriteConfig() { writeYAML(n.t, n.ConfigFile(), n.Config) }
 func writeYAML(t testing.TB, file string, config Map) {
 	t.Helper()
 	data, err := yaml.Marshal(config)
-	if err := errors.Join(err, os.WriteFile(file, data, 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, errors.Join(err, os.WriteFile(file, data, 0o644)))
 }
 
 // Start writes the configuration and starts the process, without waiting for it.
@@ -141,7 +141,7 @@ func (n *Node) Kill() { n.Process.Kill() }
 func (n *Node) Stop() {
 	n.t.Helper()
 	_ = n.Process.Signal(syscall.SIGTERM)
-	code, err := n.Process.WaitExit(Patience)
+	code, err := n.Process.WaitExit(expect.Patience)
 	if err != nil || code != 0 {
 		n.t.Fatalf("node %s: SIGTERM: exit status %d, %v; want 0", n.ID, code, err)
 	}
@@ -159,9 +159,7 @@ func (n *Node) Wipe() {
 	if n.Running() {
 		n.t.Fatalf("BUG: node %s still runs", n.ID)
 	}
-	if err := os.RemoveAll(n.Dir); err != nil {
-		n.t.Fatal(err)
-	}
+	expect.NoError(n.t, os.RemoveAll(n.Dir))
 }
 
 // Segments returns the paths of the node's log segments, oldest first.
@@ -178,7 +176,7 @@ func (n *Node) Segments() []string {
 // WaitEnd waits until the node has ended by itself with status 1. It requires that the node's output has these texts and no panic.
 func (n *Node) WaitEnd(why ...string) {
 	n.t.Helper()
-	code, err := n.Process.WaitExit(Patience)
+	code, err := n.Process.WaitExit(expect.Patience)
 	if err != nil || code != 1 {
 		n.t.Fatalf("node %s: status %d, %v; want 1\n%s", n.ID, code, err, n.Process.Output())
 	}
@@ -224,7 +222,7 @@ func readAnswer(resp *http.Response, err error) (status int, body string, _ erro
 // getPage returns the body of a page, or an error if the status of the answer is not 200.
 func (n *Node) getPage(path string) (string, error) {
 	code, body, err := n.Get(path)
-	return body, errors.Join(err, ErrorUnless(err != nil || code == http.StatusOK, "node %s: %s answers %d: %s", n.ID, path, code, body))
+	return body, errors.Join(err, expect.ErrorUnless(err != nil || code == http.StatusOK, "node %s: %s answers %d: %s", n.ID, path, code, body))
 }
 
 // Post sends a POST request to the node's web port.
@@ -248,14 +246,14 @@ func (n *Node) Destination(name string) (Destination, error) {
 		return Destination{}, err
 	}
 	d, ok := s.Destination(name)
-	return d, ErrorUnless(ok, "node %s knows no destination %s", n.ID, name)
+	return d, expect.ErrorUnless(ok, "node %s knows no destination %s", n.ID, name)
 }
 
 // WaitMetric waits until the function accepts the value of a metric, and returns the value.
 func (n *Node) WaitMetric(series string, is func(float64) bool) (value float64) {
-	Eventually(n.t, series+" of "+n.ID, func() (err error) {
+	expect.Eventually(n.t, series+" of "+n.ID, func() (err error) {
 		value, err = n.Metric(series)
-		return errors.Join(err, ErrorUnless(is(value), "it is %v", value))
+		return errors.Join(err, expect.ErrorUnless(is(value), "it is %v", value))
 	})
 	return value
 }
@@ -287,7 +285,7 @@ func (n *Node) WaitUp() *Node {
 // waitWhileRunning waits until check returns nil. It fails the test at once if the node's process ends.
 func (n *Node) waitWhileRunning(what string, check func() error) {
 	n.t.Helper()
-	Eventually(n.t, "node "+n.ID+" "+what, func() error {
+	expect.Eventually(n.t, "node "+n.ID+" "+what, func() error {
 		if !n.Process.Running() {
 			code, _ := n.Process.WaitExit(time.Second)
 			n.t.Fatalf("node %s ended with status %d while it was to become %s", n.ID, code, what)
@@ -306,7 +304,7 @@ type Result struct {
 func Run(t testing.TB, args ...string) Result {
 	t.Helper()
 	binary := Binary(t) // may have to be built first, which takes longer than a command may
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), expect.Patience)
 	defer cancel()
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
@@ -340,7 +338,7 @@ var electionMessages = []string{"the cluster has no leader", "not possible at th
 
 // CommandAfterElection runs an admin command on this node, again if it fails because of an election.
 func (n *Node) CommandAfterElection(args ...string) (r Result) {
-	_ = Poll(Patience, func() error {
+	_ = expect.Poll(expect.Patience, func() error {
 		r = n.Command(args...)
 		says := func(text string) bool { return strings.Contains(r.Stderr, text) }
 		if r.Code != 0 && slices.ContainsFunc(electionMessages, says) {
@@ -406,7 +404,5 @@ func (n *Node) Reload() {
 func (n *Node) ReloadBySignal() {
 	n.t.Helper()
 	n.WriteConfig()
-	if err := n.Process.Signal(syscall.SIGHUP); err != nil {
-		n.t.Fatal(err)
-	}
+	expect.NoError(n.t, n.Process.Signal(syscall.SIGHUP))
 }

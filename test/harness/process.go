@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Process is a program that a test has started. Its output goes to a file, and a failed test shows the end of it.
@@ -34,9 +36,7 @@ func StartEnv(t testing.TB, name string, env []string, path string, args ...stri
 	t.Helper()
 	p := &Process{Name: name, log: filepath.Join(logDir(t), name+".log"), done: make(chan struct{})}
 	out, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	defer out.Close()
 	if info, err := out.Stat(); err == nil {
 		p.from = info.Size()
@@ -107,7 +107,7 @@ func (p *Process) Signal(sig syscall.Signal) error { return p.cmd.Process.Signal
 func (p *Process) Terminate(t testing.TB) {
 	t.Helper()
 	_ = p.Signal(syscall.SIGTERM)
-	if _, err := p.WaitExit(Patience); err != nil {
+	if _, err := p.WaitExit(expect.Patience); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -144,8 +144,8 @@ func (p *Process) WaitExit(patience time.Duration) (int, error) {
 
 // WaitOutput waits until the process has written this text.
 func (p *Process) WaitOutput(t testing.TB, text string) {
-	Eventually(t, fmt.Sprintf("%q from %s", text, p.Name), func() error {
-		return ErrorUnless(strings.Contains(p.Output(), text), "%s", p.Output())
+	expect.Eventually(t, fmt.Sprintf("%q from %s", text, p.Name), func() error {
+		return expect.ErrorUnless(strings.Contains(p.Output(), text), "%s", p.Output())
 	})
 }
 

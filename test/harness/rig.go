@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
 )
 
@@ -13,7 +14,7 @@ import (
 type Rig struct {
 	*Cluster
 	Log     *history.Log
-	Storage *LTS
+	Storage *Storage
 	Sources []*Source
 	// Base is the time of sample 0 of every source. All sources have the same times, as servers that scrape the same targets do.
 	Base time.Time
@@ -31,14 +32,14 @@ type Rig struct {
 // NewRig prepares n nodes, n1 to nN, and starts the fake storage. From here on the test runs side by side with others.
 func NewRig(t *testing.T, n int) *Rig {
 	t.Parallel()
-	lts := NewLTS(t, "lts", &history.Log{})
+	lts := NewStorage(t, "lts", &history.Log{})
 	// No source counts as silent by mistake: on a slow machine more than the default of 15 s may pass between two bursts. A test that needs
 	// a silent source sets a shorter timeout.
 	return RigOf(lts, NewCluster(t, n, lts.Destination())).Set("sources", "failover_timeout", "10m")
 }
 
 // RigOf makes a rig with an existing storage and cluster.
-func RigOf(lts *LTS, cluster *Cluster) *Rig {
+func RigOf(lts *Storage, cluster *Cluster) *Rig {
 	return &Rig{Cluster: cluster, Log: lts.Log, Storage: lts, Base: time.Now().Truncate(time.Second)}
 }
 
@@ -89,17 +90,17 @@ func (r *Rig) Write(n *Node, group, source string, points ...Point) (status int,
 		samples = append(samples, p.sample())
 	}
 	sent := r.Log.Send(source, samples)
-	Eventually(r.T, "an answer but 503", func() (err error) {
+	expect.Eventually(r.T, "an answer but 503", func() (err error) {
 		status, answer, err = n.Post("/api/v1/write?highlander_group="+group+"&highlander_source="+source, ContentV1, EncodeV1(points))
 		sent.Answered(status)
-		return errors.Join(err, ErrorUnless(status != http.StatusServiceUnavailable, "%s", answer))
+		return errors.Join(err, expect.ErrorUnless(status != http.StatusServiceUnavailable, "%s", answer))
 	})
 	return status, answer
 }
 
 // WaitStandby waits until one of these sources has been answered 202. Usually this is the source that started last.
 func (r *Rig) WaitStandby(sources ...*Source) {
-	Eventually(r.T, "202 for a standby", func() error {
+	expect.Eventually(r.T, "202 for a standby", func() error {
 		text := ""
 		for _, s := range sources {
 			if s.Standby.Load() > 0 {
@@ -118,7 +119,7 @@ func (r *Rig) WaitAnswered(n int64, sources ...*Source) {
 		want[s] = s.Answered() + n
 	}
 	for _, s := range sources {
-		Eventually(r.T, "answers to "+s.Name, func() error { return ErrorUnless(s.Answered() >= want[s], "%s", s.Summary()) })
+		expect.Eventually(r.T, "answers to "+s.Name, func() error { return expect.ErrorUnless(s.Answered() >= want[s], "%s", s.Summary()) })
 	}
 }
 
@@ -147,7 +148,7 @@ func (r *Rig) Finish() {
 func (r *Rig) LeaderChanged() bool { return r.Status().Cluster.Term != r.term }
 
 // Check compares the answers to the sources with the samples at a fake storage, and fails the test for each violation.
-func (r *Rig) Check(lts *LTS) {
+func (r *Rig) Check(lts *Storage) {
 	r.T.Helper()
 	h, rules := r.Log.History(), r.Rules
 	h.Received = lts.Log.History().Received

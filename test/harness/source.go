@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
 )
 
@@ -120,7 +121,7 @@ func orDefault[T comparable](v, otherwise T) T {
 // Burst sends n samples of every series as fast as they are answered. Each request has one sample of each series of a shard.
 func (s *Source) Burst(n int) {
 	s.setDefaults()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*expect.Patience)
 	defer cancel()
 	first := s.Next
 	s.Next += n
@@ -130,7 +131,7 @@ func (s *Source) Burst(n int) {
 		}
 	})
 	if ctx.Err() != nil {
-		s.T.Fatalf("source %s: burst is not answered in %v: %s", s.Name, 2*Patience, s.Summary())
+		s.T.Fatalf("source %s: burst is not answered in %v: %s", s.Name, 2*expect.Patience, s.Summary())
 	}
 }
 
@@ -183,9 +184,9 @@ func (s *Source) Stop() {
 	s.stop()
 	select {
 	case <-s.done:
-	case <-time.After(Patience):
+	case <-time.After(expect.Patience):
 		s.Kill()
-		s.T.Fatalf("source %s: last request is not answered in %v: %s", s.Name, Patience, s.Summary())
+		s.T.Fatalf("source %s: last request is not answered in %v: %s", s.Name, expect.Patience, s.Summary())
 	}
 }
 
@@ -209,13 +210,13 @@ func (s *Source) WaitFailed(n int64) { s.waitForMore(n, "failed attempts", &s.Fa
 
 func (s *Source) waitForMore(n int64, what string, count *atomic.Int64) {
 	want := count.Load() + n
-	Eventually(s.T, fmt.Sprintf("%d more %s of %s", n, what, s.Name), func() error { return ErrorUnless(count.Load() >= want, "%s", s.Summary()) })
+	expect.Eventually(s.T, fmt.Sprintf("%d more %s of %s", n, what, s.Name), func() error { return expect.ErrorUnless(count.Load() >= want, "%s", s.Summary()) })
 }
 
 // WaitAnswer waits until the last failed attempt of the source was answered with this text.
 func (s *Source) WaitAnswer(text string) {
-	Eventually(s.T, fmt.Sprintf("%q for %s", text, s.Name), func() error {
-		return ErrorUnless(strings.Contains(s.Summary(), text), "%s", s.Summary())
+	expect.Eventually(s.T, fmt.Sprintf("%q for %s", text, s.Name), func() error {
+		return expect.ErrorUnless(strings.Contains(s.Summary(), text), "%s", s.Summary())
 	})
 }
 

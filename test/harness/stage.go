@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Stage stands in for testing.T, so that a program that is no test can use this package. It prints instead of logging, and cleans up when
@@ -52,9 +54,7 @@ func (s *Stage) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
 // TempDir makes a directory that is removed when the stage ends.
 func (s *Stage) TempDir() string {
 	dir, err := os.MkdirTemp("", "highlander-stage-")
-	if err != nil {
-		s.Fatal(err)
-	}
+	expect.NoError(s, err)
 	s.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -34,15 +35,13 @@ func newMachine(t testing.TB) *machine {
 	runProgram(t, "mount", "-t", "overlay", "overlay", "-o", "lowerdir=/,upperdir="+upper+",workdir="+work, m.root)
 	runProgram(t, "mkdir", m.hostPath("/run"), m.hostPath("/tmp"))
 	enabled, err := filepath.Glob(m.hostPath("/etc/systemd/system/*.wants"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	runProgram(t, "rm", append([]string{"-rf"}, enabled...)...) // no service of this machine runs in the container
 
 	// systemd mounts what ProtectSystem= and the like need.
 	system := m.podman.start("machine", "--systemd", "always", "--network", "host", "--cap-add", "sys_admin", "--security-opt", "seccomp=unconfined",
 		"--rootfs", m.root, "/lib/systemd/systemd", "--unit=multi-user.target")
-	harness.Eventually(t, "systemd", func() error {
+	expect.Eventually(t, "systemd", func() error {
 		if !system.Running() {
 			t.Fatalf("systemd has ended:\n%s", system.Output())
 		}
@@ -74,9 +73,7 @@ func (m *machine) dpkg(flag, what string) {
 
 func (m *machine) writeFile(path, text string) {
 	m.t.Helper()
-	if err := os.WriteFile(m.hostPath(path), []byte(text), 0o644); err != nil {
-		m.t.Fatal(err)
-	}
+	expect.NoError(m.t, os.WriteFile(m.hostPath(path), []byte(text), 0o644))
 }
 
 func (m *machine) checkExists(path string, want bool) {
@@ -89,7 +86,7 @@ func (m *machine) checkExists(path string, want bool) {
 // waitVersion waits until a node is ready and runs this version.
 func (m *machine) waitVersion(address, version string) {
 	m.t.Helper()
-	harness.Eventually(m.t, address+" ready with version "+version, func() error {
+	expect.Eventually(m.t, address+" ready with version "+version, func() error {
 		if _, err := harness.Get("http://" + address + "/-/ready"); err != nil {
 			return err
 		}
@@ -105,7 +102,7 @@ func (m *machine) waitVersion(address, version string) {
 func TestDebInstallUpgradeAndRemove(t *testing.T) {
 	harness.OnlyForRelease(t)
 	log := &history.Log{}
-	lts := harness.NewLTS(t, "lts", log)
+	lts := harness.NewStorage(t, "lts", log)
 	lts.Down()
 	m := newMachine(t)
 	m.install(first)

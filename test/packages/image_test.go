@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -24,9 +25,7 @@ type podman struct {
 func newPodman(t testing.TB) *podman {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "podman") // podman allows 50 characters for --runroot, and t.TempDir has the name of the test in it
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	p := &podman{t: t, args: []string{"--root", filepath.Join(dir, "root"), "--runroot", filepath.Join(dir, "run"), "--runtime", "runc"}}
 	t.Cleanup(func() { p.run("system", "reset", "--force") })
@@ -66,9 +65,7 @@ func (p *podman) startImage(name string, options []string, args ...string) *harn
 func newDataDirectory(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.Chown(dir, imageUser, imageUser); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, os.Chown(dir, imageUser, imageUser))
 	return dir
 }
 
@@ -81,15 +78,13 @@ func TestImageRunsWithFewRights(t *testing.T) {
 		User   string
 		Labels map[string]string
 	}
-	if err := json.Unmarshal([]byte(p.run("image", "inspect", "--format", "{{json .Config}}", "highlander:"+first)), &config); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, json.Unmarshal([]byte(p.run("image", "inspect", "--format", "{{json .Config}}", "highlander:"+first)), &config))
 	if config.User != fmt.Sprintf("%d:%[1]d", imageUser) || config.Labels["org.opencontainers.image.version"] != first || config.Labels["org.opencontainers.image.revision"] == "" {
 		t.Errorf("user and labels: %+v", config)
 	}
 
 	process := p.startImage("highlander", []string{"--network", "host", "--memory", "300m", "--volume", newDataDirectory(t) + ":/data"})
-	harness.Eventually(t, "a healthy container", func() error {
+	expect.Eventually(t, "a healthy container", func() error {
 		if !process.Running() {
 			t.Fatalf("the container has ended:\n%s", process.Output())
 		}
@@ -101,7 +96,7 @@ func TestImageRunsWithFewRights(t *testing.T) {
 		t.Errorf("%s is not in\n%s", limited, process.Output())
 	}
 	p.run("stop", "highlander")
-	if code, err := process.WaitExit(harness.Patience); err != nil || code != 0 {
+	if code, err := process.WaitExit(expect.Patience); err != nil || code != 0 {
 		t.Errorf("stop: status %d, %v", code, err)
 	}
 }

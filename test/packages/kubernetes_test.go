@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 	"sigs.k8s.io/yaml"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -34,9 +35,7 @@ type manifests struct {
 func renderManifests(t testing.TB) *manifests {
 	t.Helper()
 	rendered, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), filepath.Join(harness.Root(), "scripts", "kubernetes"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	m := &manifests{}
 	types := map[string]any{
 		"StatefulSet": &m.set, "PodDisruptionBudget": &m.budget, "PodMonitor": &m.scrape, "ConfigMap": &m.config,
@@ -48,9 +47,7 @@ func renderManifests(t testing.TB) *manifests {
 			id += " " + resource.GetName()
 		}
 		text, err := resource.AsYAML()
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		into, known := types[id]
 		if !known {
 			t.Fatalf("unexpected or second %s", id)
@@ -173,9 +170,7 @@ func TestPodsFormACluster(t *testing.T) {
 	harness.OnlyForRelease(t)
 	p := &pods{t: t, podman: newPodman(t).loadImage(), m: renderManifests(t), config: t.TempDir(), secret: t.TempDir()}
 	for name, text := range p.m.config.Data {
-		if err := os.WriteFile(filepath.Join(p.config, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, os.WriteFile(filepath.Join(p.config, name), []byte(text), 0o644))
 	}
 	for _, args := range [][]string{{"tls", "ca"}, {"tls", "node", "tls"}} { // the commands of scripts/kubernetes/README.md
 		harness.MustRun(t, append(args, "--dir", p.secret)...)
@@ -183,7 +178,7 @@ func TestPodsFormACluster(t *testing.T) {
 	runProgram(t, "chown", "-R", fmt.Sprint(imageUser), p.secret)
 	p.createNetwork("victoria-metrics")
 	log := &history.Log{}
-	lts := harness.NewLTSAt(t, "lts", log, "10.6.0.254:8428", net.Listen)
+	lts := harness.NewStorageAt(t, "lts", log, "10.6.0.254:8428", net.Listen)
 
 	container := p.m.set.Spec.Template.Spec.Containers[0]
 	var urls []string
@@ -193,7 +188,7 @@ func TestPodsFormACluster(t *testing.T) {
 	}
 	for i := range urls {
 		for _, probe := range []*core.Probe{container.StartupProbe, container.LivenessProbe, container.ReadinessProbe} {
-			harness.Eventually(t, p.name(i)+": "+probe.HTTPGet.Path, func() error { return p.sendProbe(i, probe) })
+			expect.Eventually(t, p.name(i)+": "+probe.HTTPGet.Path, func() error { return p.sendProbe(i, probe) })
 		}
 	}
 	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: urls, Log: log}

@@ -35,6 +35,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -47,9 +48,7 @@ func openDB(t testing.TB, dir string) *tsdb.DB {
 	opts.MaxExemplars = 100_000
 	opts.EnableMetadataWALRecords = true
 	db, err := tsdb.Open(dir, slog.New(slog.DiscardHandler), nil, opts, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	return db
 }
@@ -74,11 +73,9 @@ func newSender(t testing.TB, protocol remoteapi.WriteMessageType, external label
 	for i, address := range addresses {
 		cfg.RemoteWriteConfigs = append(cfg.RemoteWriteConfigs, writeConfig(t, fmt.Sprint("queue", i), address, protocol))
 	}
-	if err := queue.ApplyConfig(cfg); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, queue.ApplyConfig(cfg))
 	t.Cleanup(func() { _ = queue.Close() })
-	harness.Eventually(t, "queues that read the log", func() error {
+	expect.Eventually(t, "queues that read the log", func() error {
 		if n := begun.queues.Load(); n < int64(len(addresses)) {
 			return fmt.Errorf("%d of %d", n, len(addresses))
 		}
@@ -107,9 +104,7 @@ func (b *startedQueues) Handle(_ context.Context, r slog.Record) error {
 func writeConfig(t testing.TB, name, address string, protocol remoteapi.WriteMessageType) *config.RemoteWriteConfig {
 	t.Helper()
 	u, err := url.Parse(address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	write := config.DefaultRemoteWriteConfig
 	write.Name, write.URL, write.ProtobufMessage = name, &commonconfig.URL{URL: u}, protocol
 	write.RemoteTimeout = model.Duration(5 * time.Second)
@@ -130,9 +125,7 @@ func (s *sender) appendSamples(t testing.TB, base time.Time, from, n int) {
 		app := s.db.Appender(context.Background())
 		add := func(_ storage.SeriesRef, err error) {
 			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
+			expect.NoError(t, err)
 		}
 		for series := range 20 {
 			ls := labels.FromStrings("__name__", "requests_total", "job", "peer", "series", string(rune('a'+series)))
@@ -164,9 +157,7 @@ func (s *sender) appendSamples(t testing.TB, base time.Time, from, n int) {
 		h("exponential_float", nil, tsdbutil.GenerateTestFloatHistogram(int64(i)))
 		h("custom", tsdbutil.GenerateTestCustomBucketsHistogram(int64(i)), nil)
 		h("custom_float", nil, tsdbutil.GenerateTestCustomBucketsFloatHistogram(int64(i)))
-		if err := app.Commit(); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, app.Commit())
 	}
 }
 
@@ -184,9 +175,7 @@ func newReceiver(t testing.TB, accepted ...remoteapi.WriteMessageType) *receiver
 	r := &receiver{db: openDB(t, t.TempDir())}
 	handler := remote.NewWriteHandler(slog.New(slog.DiscardHandler), prometheus.NewRegistry(), r.db, accepted, false, false, true)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	r.address = listener.Addr().String()
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		body, _ := io.ReadAll(req.Body)
@@ -216,7 +205,7 @@ func (r *receiver) url() string { return "http://" + r.address + "/api/v1/write"
 func (r *receiver) destination(protocol remoteapi.WriteMessageType) harness.Map {
 	to := harness.DestinationAt("lts", r.url())
 	to["protobuf_message"] = string(protocol)
-	to["remote_timeout"] = harness.Patience.String() // long, since the receiver refuses samples that come again
+	to["remote_timeout"] = expect.Patience.String() // long, since the receiver refuses samples that come again
 	return to
 }
 
@@ -238,18 +227,14 @@ func readDatabase(t testing.TB, db *tsdb.DB) databaseContent {
 	t.Helper()
 	out := databaseContent{}
 	q, err := db.Querier(math.MinInt64, math.MaxInt64)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	defer q.Close()
 	set := q.Select(context.Background(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
 	for set.Next() {
 		name := set.At().Labels().String()
 		readSeries(t, out, name, set.At().Iterator(nil))
 	}
-	if err := set.Err(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, set.Err())
 	readExemplars(t, db, out)
 	return out
 }
@@ -269,21 +254,15 @@ func readSeries(t testing.TB, out databaseContent, name string, it chunkenc.Iter
 			out[entryKey(name, ts)] = "float histogram " + h.String() + formatFloats(h.CustomValues) + " sum " + formatBits(h.Sum)
 		}
 	}
-	if err := it.Err(); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, it.Err())
 }
 
 func readExemplars(t testing.TB, db *tsdb.DB, out databaseContent) {
 	t.Helper()
 	q, err := db.ExemplarQuerier(context.Background())
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	found, err := q.Select(math.MinInt64, math.MaxInt64, []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	for _, f := range found {
 		name := f.SeriesLabels.String()
 		for _, e := range f.Exemplars {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -23,7 +24,7 @@ const (
 // refuses those. highlander joins them to the samples.
 func waitEqualContent(t *testing.T, entries int, want func() databaseContent, exemplars int, r *receiver) {
 	t.Helper()
-	harness.Eventually(t, "equal databases", func() error {
+	expect.Eventually(t, "equal databases", func() error {
 		want := want()
 		if len(want) != entries {
 			return fmt.Errorf("%d entries to compare with, want %d", len(want), entries)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -78,7 +79,7 @@ func (r *rig) checkOrder(c *comparison, received []history.Sample, servers []dat
 
 // countRefusedByReceiver returns how many samples and whole requests the receiver has refused so far.
 func (r *rig) countRefusedByReceiver() (sum float64) {
-	harness.Eventually(r.T, "metrics of the receiver", func() error {
+	expect.Eventually(r.T, "metrics of the receiver", func() error {
 		m, err := r.receiver.Metrics()
 		sum = m.Sum("prometheus_http_requests_total", "code", "400", "handler", "/api/v1/write")
 		for _, why := range []string{"out_of_order", "too_old", "out_of_bound"} {
@@ -92,9 +93,9 @@ func (r *rig) countRefusedByReceiver() (sum float64) {
 // checkReceiverIsComplete requires that the receiver has the same number of samples as the fake storage, which is live.
 func (r *rig) checkReceiverIsComplete(live int) {
 	r.T.Helper()
-	harness.Eventually(r.T, "SWO-5: as many samples at the receiver as at the fake storage", func() error {
+	expect.Eventually(r.T, "SWO-5: as many samples at the receiver as at the fake storage", func() error {
 		stored, err := harness.CountSamples("http://"+r.receiver.Web, fmt.Sprintf(`{cluster=%q}`, group))
-		return errors.Join(err, harness.ErrorUnless(stored == live, "%d, want %d", stored, live))
+		return errors.Join(err, expect.ErrorUnless(stored == live, "%d, want %d", stored, live))
 	})
 	tsdb := r.Destination("tsdb").Samples
 	if repeated := tsdb.Dropped["duplicate"] + tsdb.Dropped["out_of_order"]; tsdb.DeadLetter > 0 || repeated > 0 && !r.LeaderChanged() {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -30,8 +31,6 @@ func TestSwitchoverOfAMillionSeries(t *testing.T) {
 	all := time.Since(began)
 	cutoffs, err := leader.Metric("highlander_ingest_cutoffs_build_duration_seconds_sum")
 	change, err2 := leader.Metric("highlander_ingest_switchover_duration_seconds_sum")
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, errors.Join(err, err2))
 	t.Logf("FIGURES %s: live requests waited %.1f s, of it for the cutoffs %.1f s; all is counted after %s", t.Name(), change, cutoffs, formatSeconds(all))
 }

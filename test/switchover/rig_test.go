@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -154,13 +155,13 @@ func (r *rig) waitDelivered(s *server) {
 	p := &r.parts[len(r.parts)-1]
 	p.took = time.Since(p.begun)
 	now := r.target.Clock(s.number)
-	harness.Eventually(r.T, "present samples of "+s.Name+" at the storage", func() error {
+	expect.Eventually(r.T, "present samples of "+s.Name+" at the storage", func() error {
 		arrived := map[string]bool{}
 		for _, sample := range r.Log.History().Received[p.from:] {
 			if strings.HasPrefix(sample.Series, counterPrefix) && sample.Value > now && scraperNumber(sample.Value) == s.number {
 				arrived[sample.Series] = true
 			}
 		}
-		return harness.ErrorUnless(len(arrived) >= counterSeries, "%d series have arrived", len(arrived))
+		return expect.ErrorUnless(len(arrived) >= counterSeries, "%d series have arrived", len(arrived))
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/golang/snappy"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -31,7 +32,7 @@ func TestTooManyConnectionsCloseIdleOnes(t *testing.T) {
 	for range 300 {
 		held = append(held, openConnection(t, n.Web))
 	}
-	_ = held[0].SetReadDeadline(time.Now().Add(harness.Patience))
+	_ = held[0].SetReadDeadline(time.Now().Add(expect.Patience))
 	if _, err := held[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the first idle one of 300 connections where 128 fit: %v, want it closed", err)
 	}
@@ -49,9 +50,7 @@ func TestTooManyConnectionsCloseIdleOnes(t *testing.T) {
 func openConnection(t *testing.T, address string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -62,7 +61,7 @@ func openConnection(t *testing.T, address string) net.Conn {
 func TestForeignConnectionsCostNoElection(t *testing.T) {
 	r := harness.NewRig(t, 3).Start()
 	a, _ := r.Pair()
-	harness.Eventually(t, "strangers who cost no leader its place", func() error {
+	expect.Eventually(t, "strangers who cost no leader its place", func() error {
 		follower := r.Followers()[0]
 		follower.Kill()
 		term := r.Status().Cluster.Term
@@ -78,7 +77,7 @@ func TestForeignConnectionsCostNoElection(t *testing.T) {
 		follower.Start().WaitReady()
 		a.WaitAccepted(10)
 		now := r.Status().Cluster.Term
-		return harness.ErrorUnless(now == term, "term %d, it was %d before they came", now, term)
+		return expect.ErrorUnless(now == term, "term %d, it was %d before they came", now, term)
 	})
 	r.Finish()
 }
@@ -113,9 +112,9 @@ func TestGreedyClientsBlockNoOthers(t *testing.T) {
 		for i := first; i < first+each; i++ {
 			points = append(points, harness.NewPoint("__name__", "many", "__replica__", "a", "cluster", fmt.Sprintf("c%d", i)))
 		}
-		harness.Eventually(t, "204", func() error {
+		expect.Eventually(t, "204", func() error {
 			status, answer, err := n.Post("/api/v1/write", harness.ContentV1, harness.EncodeV1(points))
-			return errors.Join(err, harness.ErrorUnless(status == 204, "%v %v", status, answer))
+			return errors.Join(err, expect.ErrorUnless(status == 204, "%v %v", status, answer))
 		})
 	}
 	r.WaitDrained(r.Storage.Name)

@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
 
 // waitCountersMatchStorage waits until the counters add up and are the same on every node. The delivered samples of each destination must
 // equal the samples that its storage has. The text after names the last event for error messages.
-func waitCountersMatchStorage(r *harness.Rig, after string, destinations ...*harness.LTS) {
+func waitCountersMatchStorage(r *harness.Rig, after string, destinations ...*harness.Storage) {
 	r.T.Helper()
 	for _, lts := range destinations {
 		r.WaitDrained(lts.Name)
@@ -99,7 +100,7 @@ func TestCountersAddUpOnEveryNode(t *testing.T) {
 func replaceNodeBySnapshot(r *harness.Rig, meanwhile func()) {
 	r.T.Helper()
 	noise := newNoiseSource(r)
-	harness.Eventually(r.T, "a log that was cut", func() error {
+	expect.Eventually(r.T, "a log that was cut", func() error {
 		noise.Burst(10)
 		for _, n := range r.Nodes { // any of them may lead when the node joins
 			s, err := n.Status()

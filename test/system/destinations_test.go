@@ -7,14 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
 
 // newRigWithSecondStorage prepares nodes that write to the rig's storage and to a second one. The key, if not empty, is an additional
 // setting of the second destination.
-func newRigWithSecondStorage(t *testing.T, nodes int, key, value string) (*harness.Rig, *harness.LTS) {
-	r, second := harness.NewRig(t, nodes), harness.NewLTS(t, "second", &history.Log{})
+func newRigWithSecondStorage(t *testing.T, nodes int, key, value string) (*harness.Rig, *harness.Storage) {
+	r, second := harness.NewRig(t, nodes), harness.NewStorage(t, "second", &history.Log{})
 	to := second.Destination()
 	if key != "" {
 		to[key] = value
@@ -27,7 +28,7 @@ func newRigWithSecondStorage(t *testing.T, nodes int, key, value string) (*harne
 func waitDestinationState(r *harness.Rig, name, state string) (d harness.Destination) {
 	r.WaitEverywhere("destination "+name+" "+state, func(s harness.Status) error {
 		d, _ = s.Destination(name)
-		return harness.ErrorUnless(d.State == state && !s.Stale, "it shows %+v, stale %v", d, s.Stale)
+		return expect.ErrorUnless(d.State == state && !s.Stale, "it shows %+v, stale %v", d, s.Stale)
 	})
 	return d
 }
@@ -43,7 +44,7 @@ func TestMaxBacklogRejectsWrites(t *testing.T) {
 	const why = "the backlog of destination second is at its max_backlog_bytes"
 	a.WaitAnswer(why)
 	r.WaitStatus("a problem", func(s harness.Status) error {
-		return harness.ErrorUnless(strings.Contains(s.Problem("destination_behind").Text, why), "%+v", s.Problems)
+		return expect.ErrorUnless(strings.Contains(s.Problem("destination_behind").Text, why), "%+v", s.Problems)
 	})
 	r.WaitDrained(r.Storage.Name) // the other destination gets all accepted samples
 	if out := r.Nodes[0].Must("status"); !strings.Contains(out, why) {
@@ -150,7 +151,7 @@ func TestDestinationCommandsSurviveRestart(t *testing.T) {
 	waitCountersMatchStorage(r, "forget", r.Storage)
 
 	// A new destination with the old name gets only samples that are accepted from now on, and its counters begin at 0.
-	fresh := harness.NewLTS(t, "second", &history.Log{})
+	fresh := harness.NewStorage(t, "second", &history.Log{})
 	reloadDestinations(r, r.Storage.Destination(), fresh.Destination())
 	waitDestinations(r, "lts", "second")
 	a.Burst(5)
@@ -168,11 +169,11 @@ func TestSamplesTooOldForStorageAreDropped(t *testing.T) {
 	p := harness.StartPrometheus(t, harness.PrometheusOptions{
 		Name: "storage", Targets: []string{harness.StartExporter(t, 3).Address},
 	})
-	r := harness.RigOf(&harness.LTS{Name: "lts", Log: &history.Log{}}, harness.NewCluster(t, 1, harness.DestinationAt("lts", p.ReceiveURL())))
+	r := harness.RigOf(&harness.Storage{Name: "lts", Log: &history.Log{}}, harness.NewCluster(t, 1, harness.DestinationAt("lts", p.ReceiveURL())))
 	r.Set("sources", "failover_timeout", "10m").Start()
-	harness.Eventually(t, "the storage to scrape", func() error {
+	expect.Eventually(t, "the storage to scrape", func() error {
 		n, err := harness.CountSamples("http://"+p.Web, "clock_total")
-		return errors.Join(err, harness.ErrorUnless(n > 0, "not yet"))
+		return errors.Join(err, expect.ErrorUnless(n > 0, "not yet"))
 	})
 	node := r.Nodes[0]
 	node.Must("destination", "pause", "lts")

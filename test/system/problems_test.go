@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -17,11 +18,11 @@ import (
 func waitProblem(r *harness.Rig, kind string, there bool) (p harness.Problem) {
 	r.WaitEverywhere(fmt.Sprintf("problem %s: %t", kind, there), func(s harness.Status) error {
 		p = s.Problem(kind)
-		return harness.ErrorUnless((p.Kind != "") == there, "problems %+v", s.Problems)
+		return expect.ErrorUnless((p.Kind != "") == there, "problems %+v", s.Problems)
 	})
 	r.WaitMetrics(fmt.Sprintf("problem %s: %t", kind, there), func(m harness.Metrics) error {
 		count := m.Sum("highlander_problem", "kind", kind)
-		return harness.ErrorUnless((count > 0) == there, "%v of them are counted", count)
+		return expect.ErrorUnless((count > 0) == there, "%v of them are counted", count)
 	})
 	return p
 }
@@ -46,13 +47,13 @@ func TestEveryNodeShowsTheSameProblems(t *testing.T) {
 	if before.Severity != "warning" || before.Action == "" || time.Since(before.Since) > time.Hour {
 		t.Errorf("%+v", before)
 	}
-	harness.Eventually(t, "one line in all logs", func() error {
+	expect.Eventually(t, "one line in all logs", func() error {
 		const line = `component=server kind=configuration_differs action=`
 		count := 0
 		for _, n := range r.Nodes {
 			count += strings.Count(n.Process.Output(), line)
 		}
-		return harness.ErrorUnless(count == 1 || count > 1 && r.LeaderChanged(), "%d times %q", count, line)
+		return expect.ErrorUnless(count == 1 || count > 1 && r.LeaderChanged(), "%d times %q", count, line)
 	})
 	first.Kill()
 	r.Status()
@@ -82,9 +83,9 @@ func TestUnnamedServersBehindOneAddressAreReported(t *testing.T) {
 	// another moment.
 	one, two := server("one", ""), server("two", "")
 	for _, name := range []string{"three", "four", "five"} {
-		if harness.Poll(harness.Patience/3, func() error {
+		if expect.Poll(expect.Patience/3, func() error {
 			s, err := n.Status()
-			return errors.Join(err, harness.ErrorUnless(s.Problem("source_unnamed").Kind != "", "none yet"))
+			return errors.Join(err, expect.ErrorUnless(s.Problem("source_unnamed").Kind != "", "none yet"))
 		}) == nil {
 			break
 		}
@@ -102,6 +103,6 @@ func TestUnnamedServersBehindOneAddressAreReported(t *testing.T) {
 	waitProblem(r, "source_unnamed", false)
 	r.WaitStatus("a pair", func(s harness.Status) error {
 		g, _ := s.Group("g")
-		return harness.ErrorUnless(len(g.Sources) == 2 && len(s.Problems) == 0, "%+v %+v", g, s.Problems)
+		return expect.ErrorUnless(len(g.Sources) == 2 && len(s.Problems) == 0, "%+v %+v", g, s.Problems)
 	})
 }

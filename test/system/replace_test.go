@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -43,15 +44,11 @@ func damageLog(t *testing.T, n *harness.Node) {
 	t.Helper()
 	for _, file := range n.Segments() {
 		data, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		middle := len(strings.TrimRight(string(data), "\x00")) / 2
 		if at := strings.Index(string(data[middle:]), "numbered_total"); at >= 0 {
 			data[middle+at] ^= 0x40
-			if err := os.WriteFile(file, data, 0o644); err != nil {
-				t.Fatal(err)
-			}
+			expect.NoError(t, os.WriteFile(file, data, 0o644))
 			return
 		}
 	}
@@ -137,10 +134,10 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 	b.Next = a.Next
 	first.Must("cluster", "leave")
 	r.WaitStatus("two nodes", func(s harness.Status) error {
-		return harness.ErrorUnless(len(s.Cluster.Nodes) == 2 && s.Cluster.Leader != "n1", "%+v", s.Cluster)
+		return expect.ErrorUnless(len(s.Cluster.Nodes) == 2 && s.Cluster.Leader != "n1", "%+v", s.Cluster)
 	})
 	// A node that has left ends by itself.
-	if code, err := first.Process.WaitExit(harness.Patience); err != nil || code != 0 {
+	if code, err := first.Process.WaitExit(expect.Patience); err != nil || code != 0 {
 		t.Errorf("the node that left ended with status %d, %v", code, err)
 	}
 	first.Start().WaitEnd("--cluster.rejoin")
@@ -157,7 +154,7 @@ func TestReloadChangesDestinations(t *testing.T) {
 	r := harness.NewRig(t, 3).Start()
 	a, _ := r.Pair()
 	checkBadFileIsRejected(r, r.Nodes[0])
-	second := harness.NewLTS(t, "second", &history.Log{})
+	second := harness.NewStorage(t, "second", &history.Log{})
 	reloadDestinations(r, r.Storage.Destination(), second.Destination())
 	waitDestinations(r, "lts", "second")
 	a.WaitAccepted(10)
@@ -166,7 +163,7 @@ func TestReloadChangesDestinations(t *testing.T) {
 	poor := r.Nodes[2]
 	poor.SetDestinations(r.Storage.Destination())
 	poor.Reload()
-	harness.Eventually(t, "a destination that the leader does not know", func() error {
+	expect.Eventually(t, "a destination that the leader does not know", func() error {
 		r.MakeLeader(poor)
 		const why = "not in the leader's configuration"
 		for _, n := range r.Nodes {
@@ -175,7 +172,7 @@ func TestReloadChangesDestinations(t *testing.T) {
 			}
 		}
 		s := r.Status()
-		return harness.ErrorUnless(s.Problem("configuration_differs").Text != "" && s.Problem("destination_unconfigured").Subject == "second", "%+v", s.Problems)
+		return expect.ErrorUnless(s.Problem("configuration_differs").Text != "" && s.Problem("destination_unconfigured").Subject == "second", "%+v", s.Problems)
 	})
 	a.WaitAccepted(10)
 	r.MakeLeader(r.Nodes[0])
@@ -186,7 +183,7 @@ func TestReloadChangesDestinations(t *testing.T) {
 	a.Start().WaitAccepted(10)
 
 	// A rename: "second" is gone from the files, "third" has its URL.
-	third := harness.NewLTS(t, "third", &history.Log{})
+	third := harness.NewStorage(t, "third", &history.Log{})
 	reloadDestinations(r, r.Storage.Destination(), harness.DestinationAt("third", third.URL()))
 	waitDestinations(r, "lts", "second", "third")
 	second.Down()
@@ -205,7 +202,7 @@ func TestReloadChangesDestinations(t *testing.T) {
 	waitDestinations(r, "lts", "third")
 
 	// The destination gets a new URL and keeps its name: no sample is lost or repeated.
-	moved := harness.NewLTS(t, "lts", r.Log)
+	moved := harness.NewStorage(t, "lts", r.Log)
 	r.Storage.Down()
 	r.WaitBacklog(200)
 	reloadDestinations(r, harness.DestinationAt("lts", moved.URL()), harness.DestinationAt("third", third.URL()))
@@ -261,13 +258,13 @@ func waitDestinations(r *harness.Rig, names ...string) {
 		for _, d := range s.Destinations {
 			have = append(have, d.Name)
 		}
-		return harness.ErrorUnless(slices.Equal(have, names), "it shows %v", have)
+		return expect.ErrorUnless(slices.Equal(have, names), "it shows %v", have)
 	})
 }
 
 // checkCompleteSinceFirst checks a storage that was added later: from the first sample of each series that it has, no accepted sample may
 // be missing.
-func checkCompleteSinceFirst(r *harness.Rig, lts *harness.LTS) {
+func checkCompleteSinceFirst(r *harness.Rig, lts *harness.Storage) {
 	first := map[string]int64{}
 	for _, s := range lts.Log.History().Received {
 		if t, ok := first[s.Series]; !ok || s.Time < t {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -35,14 +36,14 @@ func TestEachIdentityAndProtocolArrives(t *testing.T) {
 		standbys[i].WaitStandby(10)
 	}
 	r.WaitMetrics("the leader's knowledge", func(m harness.Metrics) error {
-		return harness.ErrorUnless(m.Sum("highlander_source_last_request_timestamp_seconds") > 0 && m.Sum("highlander_source_coverage_ratio") > 0 &&
+		return expect.ErrorUnless(m.Sum("highlander_source_last_request_timestamp_seconds") > 0 && m.Sum("highlander_source_coverage_ratio") > 0 &&
 			m.Sum("highlander_cluster_failures_tolerated") == 1, "it lacks something")
 	})
 	r.Finish()
 	r.WaitDrained(second.Name)
 	r.Check(second)
 	// Requests of 2.0 reach the second storage as 2.0. All others are 1.0.
-	for _, lts := range []*harness.LTS{r.Storage, second} {
+	for _, lts := range []*harness.Storage{r.Storage, second} {
 		for _, got := range lts.Requests() {
 			for _, s := range got.Samples {
 				want := 1
@@ -69,7 +70,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 	all := first.Config["cluster"].(harness.Map)["join"].([]any)
 	waits := func(why string) {
 		r.WaitEverywhere("a reason to wait", func(s harness.Status) error {
-			return harness.ErrorUnless(strings.Contains(s.Problem("no_majority").Text, "does not belong to a cluster yet: "+why), "problems %+v", s.Problems)
+			return expect.ErrorUnless(strings.Contains(s.Problem("no_majority").Text, "does not belong to a cluster yet: "+why), "problems %+v", s.Problems)
 		})
 	}
 	first.Start().WaitUp()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -22,7 +23,7 @@ func TestUpgradeFromLastRelease(t *testing.T) {
 	r.Start()
 	a, _ := r.Pair()
 	level := r.WaitStatus("a feature level", func(s harness.Status) error {
-		return harness.ErrorUnless(s.Cluster.FeatureLevel > 0, "there is none")
+		return expect.ErrorUnless(s.Cluster.FeatureLevel > 0, "there is none")
 	}).Cluster.FeatureLevel
 	replaceAll := func(program string) {
 		for _, n := range r.Nodes {

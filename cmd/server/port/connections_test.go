@@ -9,6 +9,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // If there are too many connections, a new one replaces the one that has been idle for longest. If all are busy, the new one is closed and
@@ -16,9 +18,7 @@ import (
 func TestConnectionsAreBounded(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		inner, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		arrived, leave := make(chan struct{}), make(chan struct{})
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {

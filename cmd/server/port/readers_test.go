@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The number of reading requests is limited. A request's place is free as soon as its answer is written, even if its body has not come yet.
@@ -21,9 +23,7 @@ func TestReaderPlaceIsFreeAfterTheAnswer(t *testing.T) {
 	}))
 	defer server.Close()
 	conn, err := net.Dial("tcp", server.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	defer conn.Close()
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n")
 	select {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
 )
 
@@ -29,9 +30,9 @@ type Received struct {
 	Samples  []history.Sample
 }
 
-// LTS is the fake long-term storage: a remote-write receiver in the test's process. It records the samples that it takes, and has faults
+// Storage is the fake long-term storage: a remote-write receiver in the test's process. It records the samples that it takes, and has faults
 // when a test asks for them. Its address stays the same while it is down.
-type LTS struct {
+type Storage struct {
 	Name string
 	Log  *history.Log
 	// Timeout is the remote_timeout of the destination: after this time highlander gives a request up, and sends the same samples again.
@@ -51,14 +52,14 @@ type LTS struct {
 	problems   []string
 }
 
-// NewLTS starts a fake storage that records its samples in log.
-func NewLTS(t testing.TB, name string, log *history.Log) *LTS {
-	return NewLTSAt(t, name, log, Address(FreePort()), net.Listen)
+// NewStorage starts a fake storage that records its samples in log.
+func NewStorage(t testing.TB, name string, log *history.Log) *Storage {
+	return NewStorageAt(t, name, log, Address(FreePort()), net.Listen)
 }
 
-// NewLTSAt is NewLTS for a storage at a given address. The function listen opens the port, for instance in a network namespace.
-func NewLTSAt(t testing.TB, name string, log *history.Log, address string, listen func(network, address string) (net.Listener, error)) *LTS {
-	l := &LTS{Name: name, Log: log, Timeout: "10m", t: t, address: address, listen: listen}
+// NewStorageAt is NewStorage for a storage at a given address. The function listen opens the port, for instance in a network namespace.
+func NewStorageAt(t testing.TB, name string, log *history.Log, address string, listen func(network, address string) (net.Listener, error)) *Storage {
+	l := &Storage{Name: name, Log: log, Timeout: "10m", t: t, address: address, listen: listen}
 	l.Up()
 	t.Cleanup(func() {
 		l.Release()
@@ -68,23 +69,23 @@ func NewLTSAt(t testing.TB, name string, log *history.Log, address string, liste
 }
 
 // URL returns the URL to which highlander writes.
-func (l *LTS) URL() string { return "http://" + l.address + "/api/v1/write" }
+func (l *Storage) URL() string { return "http://" + l.address + "/api/v1/write" }
 
 // Destination returns the configuration of a destination that writes to this storage.
-func (l *LTS) Destination() Map {
+func (l *Storage) Destination() Map {
 	to := DestinationAt(l.Name, l.URL())
 	to["remote_timeout"] = l.Timeout
 	return to
 }
 
 // Up opens the storage's port.
-func (l *LTS) Up() {
+func (l *Storage) Up() {
 	var listener net.Listener
-	Eventually(l.t, "the port of storage "+l.Name, func() (err error) {
+	expect.Eventually(l.t, "the port of storage "+l.Name, func() (err error) {
 		listener, err = l.listen("tcp", l.address)
 		return err
 	})
-	server := &http.Server{Handler: l, ReadHeaderTimeout: Patience}
+	server := &http.Server{Handler: l, ReadHeaderTimeout: expect.Patience}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.server = server
@@ -92,7 +93,7 @@ func (l *LTS) Up() {
 }
 
 // Down closes the storage's port and all connections. Requests that are under way get no answer.
-func (l *LTS) Down() {
+func (l *Storage) Down() {
 	l.mu.Lock()
 	server := l.server
 	l.server, l.answerLost = nil, true
@@ -104,18 +105,18 @@ func (l *LTS) Down() {
 
 // Refuse lets a function decide about every request: the storage takes a request for which decide returns nil. Refuse(nil) takes all
 // requests again.
-func (l *LTS) Refuse(decide func(*Received) *Reply) {
+func (l *Storage) Refuse(decide func(*Received) *Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refuse = decide
 }
 
-// Always returns a function for LTS.Refuse that gives every request the same reply.
+// Always returns a function for Storage.Refuse that gives every request the same reply.
 func Always(reply Reply) func(*Received) *Reply {
 	return func(*Received) *Reply { return &reply }
 }
 
-// IfSeries returns a function for LTS.Refuse. It gives the reply to requests that have a series with this text in its labels, and takes all
+// IfSeries returns a function for Storage.Refuse. It gives the reply to requests that have a series with this text in its labels, and takes all
 // others.
 func IfSeries(text string, reply Reply) func(*Received) *Reply {
 	return func(got *Received) *Reply {
@@ -127,7 +128,7 @@ func IfSeries(text string, reply Reply) func(*Received) *Reply {
 }
 
 // Hang leaves requests without an answer until Release is called, or the sender gives up.
-func (l *LTS) Hang() {
+func (l *Storage) Hang() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hang == nil {
@@ -136,7 +137,7 @@ func (l *LTS) Hang() {
 }
 
 // Release ends Hang.
-func (l *LTS) Release() {
+func (l *Storage) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hang != nil {
@@ -146,30 +147,30 @@ func (l *LTS) Release() {
 }
 
 // Requests returns all requests that the storage has received, also those without an answer.
-func (l *LTS) Requests() []Received {
+func (l *Storage) Requests() []Received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.requests)
 }
 
 // WaitTaken waits until the storage has taken n samples. A sample that came twice counts twice.
-func (l *LTS) WaitTaken(n int) {
-	Eventually(l.t, fmt.Sprintf("%d samples at %s", n, l.Name), func() error {
+func (l *Storage) WaitTaken(n int) {
+	expect.Eventually(l.t, fmt.Sprintf("%d samples at %s", n, l.Name), func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return ErrorUnless(l.taken >= n, "%d so far", l.taken)
+		return expect.ErrorUnless(l.taken >= n, "%d so far", l.taken)
 	})
 }
 
 // Problems returns the faults in highlander's requests: bodies that cannot be decoded, wrong headers, broken symbol tables.
-func (l *LTS) Problems() []string {
+func (l *Storage) Problems() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.problems)
 }
 
 // ServeHTTP answers one request.
-func (l *LTS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *Storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !l.waitRelease(r.Context()) {
 		return
 	}
@@ -208,7 +209,7 @@ func (l *LTS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // waitRelease waits while the storage hangs. It returns false if the sender gives up before.
-func (l *LTS) waitRelease(ctx context.Context) bool {
+func (l *Storage) waitRelease(ctx context.Context) bool {
 	l.mu.Lock()
 	hang := l.hang
 	l.mu.Unlock()
@@ -224,7 +225,7 @@ func (l *LTS) waitRelease(ctx context.Context) bool {
 }
 
 // recordRequest records a request, and returns the reply to it; nil means that the storage takes the request.
-func (l *LTS) recordRequest(got Received) (reply *Reply) {
+func (l *Storage) recordRequest(got Received) (reply *Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.refuse != nil {

@@ -1,27 +1,32 @@
-package harness
+package expect
 
 import (
 	"fmt"
 	"path/filepath"
 	"runtime"
 	"strings"
-	"testing"
 	"time"
 )
 
 // Patience is the longest time for which a test waits for a condition. An idle machine needs far less for any step.
 const Patience = 60 * time.Second
 
-const pollEvery = 20 * time.Millisecond
+// pauseMax is the longest pause between two checks. The first pauses are shorter, because most conditions come true at once.
+const pauseMax = 20 * time.Millisecond
 
 // Eventually calls check again and again until it returns nil. After a minute it fails the test with the last error, and with the lines of
 // the test that led to this call.
-func Eventually(t testing.TB, what string, check func() error) {
+func Eventually(t T, what string, check func() error) {
 	EventuallyWithin(t, Patience, what, check)
 }
 
+// EventuallyTrue is Eventually for a condition that cannot say why it is false.
+func EventuallyTrue(t T, what string, isTrue func() bool) {
+	Eventually(t, what, func() error { return ErrorUnless(isTrue(), "it did not happen") })
+}
+
 // EventuallyWithin is Eventually with another limit than a minute.
-func EventuallyWithin(t testing.TB, patience time.Duration, what string, check func() error) {
+func EventuallyWithin(t T, patience time.Duration, what string, check func() error) {
 	if err := Poll(patience, check); err != nil {
 		t.Fatalf("waited %v for %s: %v%s", patience, what, err, testLines())
 	}
@@ -32,7 +37,7 @@ func testLines() (lines string) {
 	stack := make([]uintptr, 50)
 	frames := runtime.CallersFrames(stack[:runtime.Callers(3, stack)])
 	for frame, more := frames.Next(); more; frame, more = frames.Next() {
-		if strings.Contains(frame.File, "/test/") && !strings.HasSuffix(frame.File, "/wait.go") {
+		if strings.Contains(frame.Function, "/highlander/") && !strings.HasSuffix(frame.File, "/wait.go") {
 			lines += fmt.Sprintf("\n\tat %s:%d", filepath.Base(frame.File), frame.Line)
 		}
 	}
@@ -42,12 +47,12 @@ func testLines() (lines string) {
 // Poll calls check again and again until it returns nil. After the time patience it returns the last error.
 func Poll(patience time.Duration, check func() error) error {
 	deadline := time.Now().Add(patience)
-	for {
+	for pause := time.Millisecond; ; pause = min(pause+pause/8, pauseMax) {
 		err := check()
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
-		time.Sleep(pollEvery)
+		time.Sleep(pause)
 	}
 }
 
