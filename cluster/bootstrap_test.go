@@ -24,7 +24,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 			startAll(started)
 			expect.Eventually(t, "n1 says why it is not ready", func() error {
 				why := boxes[0].node.Ready()
-				return failIf(why == nil || !strings.Contains(why.Error(), want), "%v", why)
+				return expect.ErrorUnless(why != nil && strings.Contains(why.Error(), want), "%v", why)
 			})
 			if b := leaderOf(started...); b != nil {
 				t.Errorf("%s leads", b.name)
@@ -86,7 +86,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	makeDir(t, founder.path, founder.name, func(id *Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" }) // the smallest: it starts the cluster
 	deaf := refuseRaft(boxes[1:]...)
 	startAll(boxes)
-	expect.Eventually(t, "founding", func() error { return failIf(!founder.dir.Identity().HasEntries, "nothing was founded") })
+	expect.EventuallyTrue(t, "founding", func() bool { return founder.dir.Identity().HasEntries })
 	founder.kill()
 	ghost := rig.box("n1", founder.join...)
 	ghost.path, ghost.log, ghost.address = founder.path, founder.log, "ghost.test:6746"
@@ -99,7 +99,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	ghost.start()
 	expect.Eventually(t, "the ghost asks for votes", func() error {
 		refused := valueOf(boxes[1].node.metrics.refused.WithLabelValues("identity"))
-		return failIf(refused < 6, "%v connections refused", refused)
+		return expect.ErrorUnless(refused >= 6, "%v connections refused", refused)
 	})
 	if ghost.node.IsLeader() || ghost.cluster() == leader.cluster() {
 		t.Error("the old founder has followers")
@@ -124,7 +124,7 @@ func TestStandaloneOnANewDiskNoticesItsOldCluster(t *testing.T) {
 	lost.wipe()
 	lost.join = nil
 	lost.start()
-	expect.Eventually(t, "foreign dials noticed", func() error { return failIf(lost.node.ForeignDialed() == nil, "nothing noticed") })
+	expect.EventuallyTrue(t, "foreign dials noticed", func() bool { return lost.node.ForeignDialed() != nil })
 	rig.leader(boxes[:2]...)
 	alone := rig.box("n9").start()
 	rig.waitForCluster(alone)

@@ -92,7 +92,7 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 		for i, b := range boxes {
 			expect.Eventually(t, "candidacies without room", func() error {
 				refused := quotas[b].refused.Load()
-				return failIf(refused < refusals, "%d of %s", refused, b.name)
+				return expect.ErrorUnless(refused >= refusals, "%d of %s", refused, b.name)
 			})
 			terms[i] = b.node.Stats().Term
 		}
@@ -109,7 +109,7 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 	quotas[boxes[0]].set(plenty)
 	expect.Eventually(t, "the node with room is elected", func() error {
 		state := boxes[0].node.current.Load().raft.State()
-		return failIf(state != raft.Leader, "it is a %s", state)
+		return expect.ErrorUnless(state == raft.Leader, "it is a %s", state)
 	})
 	quotas[boxes[1]].set(plenty)
 	acked = append(acked, rig.proposeBatches("after", 20, 100, boxes...)...)

@@ -29,7 +29,8 @@ func TestProposeTellsTheResponseAndTheIndex(t *testing.T) {
 		follower := others(boxes, leader)[0]
 		_, err = follower.propose("x")
 		confirmed := follower.node.Leadership().Confirm(patientContext(t))
-		return failIf(!errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUncertain) || !errors.Is(confirmed, ErrNotLeader), "on a follower: %v, %v", err, confirmed)
+		certain := errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrUncertain)
+		return expect.ErrorUnless(certain && errors.Is(confirmed, ErrNotLeader), "on a follower: %v, %v", err, confirmed)
 	})
 }
 
@@ -151,7 +152,7 @@ func TestConfirmFindsLostLeadership(t *testing.T) {
 		leadership := leader.node.Leadership()
 		err := errors.Join(leadership.Confirm(patientContext(t)), leadership.Lease())
 		after, _ := leader.log.LastIndex()
-		return errors.Join(err, failIf(after != before, "the question cost %d entries", after-before))
+		return errors.Join(err, expect.ErrorUnless(after == before, "the question cost %d entries", after-before))
 	})
 	rig.network.isolate(leader.address)
 	expect.Error(t, token.Confirm(patientContext(t)), ErrNotLeader, "")

@@ -37,7 +37,7 @@ func TestRecoverAsksTheOtherNodes(t *testing.T) {
 	second.kill()
 	expect.Eventually(t, "the last node to know no leader", func() error {
 		leader, known := alone.node.Leader()
-		return failIf(known, "it knows %s", leader.Name)
+		return expect.ErrorUnless(!known, "it knows %s", leader.Name)
 	})
 	expect.Error(t, first.recover(), nil, "other nodes answer ("+alone.name+") but have no leader: start this node")
 	expect.NoError(t, first.recover(force))
@@ -94,7 +94,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	gone[0].start() // with its old disk
 	expect.Eventually(t, "the old node is refused, and knows why", func() error {
 		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
-		return failIf(!told || valueOf(left.node.metrics.refused.WithLabelValues("identity")) == 0, "not yet")
+		return expect.ErrorUnless(told && valueOf(left.node.metrics.refused.WithLabelValues("identity")) > 0, "not yet")
 	})
 	if len(left.members()) != 1 || !left.node.IsLeader() {
 		t.Errorf("nodes: %v", left.members())

@@ -53,14 +53,14 @@ func (r *rig) buildBacklog(boxes ...*box) (acked []string) {
 		r.proposeBatches("drained", 50, 100, boxes...)
 		_, err := leader.propose(fmt.Sprintf("cursor:%d", leader.fsm.now().Applied))
 		s := leader.node.Stats()
-		return errors.Join(err, failIf(s.BaseIndex < 20, "%+v", s))
+		return errors.Join(err, expect.ErrorUnless(s.BaseIndex >= 20, "%+v", s))
 	})
 	for i := range 5 {
 		acked = append(acked, r.proposeBatches(fmt.Sprintf("kept%d", i), 60, 100, boxes...)...)
 	}
 	r.eventuallyLed("compaction", boxes, func(leader *box) error {
 		first, _ := leader.log.FirstIndex()
-		return failIf(first < 20, "log begins at %d", first)
+		return expect.ErrorUnless(first >= 20, "log begins at %d", first)
 	})
 	return acked
 }
@@ -130,7 +130,7 @@ func TestRestartAndCompaction(t *testing.T) {
 	acked := rig.proposeBatches("a", 300, 100, one)
 	expect.Eventually(t, "snapshots", func() error {
 		s, unsaved := one.node.Stats(), one.node.current.Load().fsm.unsaved.Load()
-		return failIf(s.Snapshots == 0 || s.BaseIndex != 0 || unsaved >= 2<<10, "%+v, %d bytes applied since", s, unsaved)
+		return expect.ErrorUnless(s.Snapshots > 0 && s.BaseIndex == 0 && unsaved < 2<<10, "%+v, %d bytes applied since", s, unsaved)
 	})
 	before := one.fsm
 	one.stop()
@@ -148,10 +148,10 @@ func TestRestartAndCompaction(t *testing.T) {
 	expect.Eventually(t, "shrinking", func() error {
 		first, _ := one.log.FirstIndex()
 		s := one.node.Stats()
-		return failIf(first < 2 || first != min(s.BaseIndex, s.LastIndex), "log begins at %d; %+v", first, s)
+		return expect.ErrorUnless(first >= 2 && first == min(s.BaseIndex, s.LastIndex), "log begins at %d; %+v", first, s)
 	})
 	one.node.Compact() // a snapshot above the base
-	expect.Eventually(t, "a snapshot on demand", func() error { return failIf(one.node.Stats().Snapshots < 2, "none") })
+	expect.EventuallyTrue(t, "a snapshot on demand", func() bool { return one.node.Stats().Snapshots >= 2 })
 }
 
 // wipedVoter plays a scenario with three nodes. C is isolated while A and B acknowledge batches. B loses its disk and returns empty, A is

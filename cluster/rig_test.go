@@ -38,14 +38,6 @@ func TestMain(m *testing.M) {
 // patience is much longer than any step takes, also on an overloaded machine.
 const patience = 3 * time.Minute
 
-// failIf returns an error with this text if failed is true.
-func failIf(failed bool, format string, args ...any) error {
-	if failed {
-		return fmt.Errorf(format, args...)
-	}
-	return nil
-}
-
 func patientContext(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -261,7 +253,7 @@ func (b *box) waitForStateOf(leader *box) {
 	b.rig.t.Helper()
 	expect.Eventually(b.rig.t, b.name+" catches up", func() error {
 		got, want := b.fsm.now(), leader.fsm.now()
-		return failIf(got != want, "state %+v, want %+v", got, want)
+		return expect.ErrorUnless(got == want, "state %+v, want %+v", got, want)
 	})
 }
 
