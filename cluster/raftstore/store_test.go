@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -19,38 +20,6 @@ import (
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
-func snapshotsAt(indices ...uint64) (list []snapshot) {
-	for _, index := range indices {
-		list = append(list, snapshot{index: index, term: 1})
-	}
-	return list
-}
-
-func indicesOf(list []snapshot) (indices []uint64) {
-	for _, have := range list {
-		indices = append(indices, have.index)
-	}
-	return indices
-}
-
-// The number of kept snapshots is limited, however long a backlog grows. The newest snapshot always stays.
-func TestSnapshotsForRestartsAreBounded(t *testing.T) {
-	grow := func() (retained []uint64) {
-		for index := uint64(10); index < 20000; index += 10 {
-			retained = append(retained, index)
-			surplus := indicesOf(surplusSnapshots(snapshotsAt(retained...), 0, restartSnapshotsMax))
-			retained = slices.DeleteFunc(retained, func(i uint64) bool { return slices.Contains(surplus, i) })
-			if n := len(retained); n > restartSnapshotsMax+1 || n < min(int(index/10), restartSnapshotsMax/2) || retained[n-1] != index {
-				t.Fatalf("after index %d: %v", index, retained)
-			}
-		}
-		return retained
-	}
-	if one, two := grow(), grow(); !slices.Equal(one, two) {
-		t.Errorf("%v and %v", one, two)
-	}
-}
-
 // bench is a store without a node.
 type bench struct {
 	*Store
@@ -58,9 +27,12 @@ type bench struct {
 	floor uint64
 	full  error // of CheckLeaderRoom
 	fatal []error
+
+	lastSaved string   // ID of the snapshot that was written last
+	truncated []string // paths of the snapshots that the step damaged has cut short
 }
 
-// newBench makes an empty store, and applies the steps to it.
+// newBench makes an empty store of a node that has voted in term 7, and applies the steps to it.
 func newBench(t *testing.T, steps ...step) *bench {
 	t.Helper()
 	b := &bench{log: &testLog{InmemStore: raft.NewInmemStore()}}
@@ -73,10 +45,36 @@ func newBench(t *testing.T, steps ...step) *bench {
 	expect.NoError(t, err)
 	t.Cleanup(func() { b.Term.Close() })
 	b.NoteRestored()
+	expect.NoError(t, vote(b.Term, 7, "n2"))
 	for _, take := range steps {
 		expect.NoError(t, take(b))
 	}
 	return b
+}
+
+// reopen closes the store and opens it again, as a node with entries does at a restart.
+func (b *bench) reopen() error {
+	opts := b.Options
+	opts.HasEntries = true
+	if err := b.Term.Close(); err != nil {
+		return err
+	}
+	store, err := Open(opts)
+	if err == nil {
+		b.Store = store
+	}
+	return err
+}
+
+func (b *bench) snapshotPath(id string) string { return filepath.Join(b.Dir, SnapshotsDir, id) }
+
+// snapshotsOnDisk returns the sorted indices in the names of the snapshots.
+func (b *bench) snapshotsOnDisk() (indices []uint64) {
+	for _, entry := range expect.Value(os.ReadDir(b.snapshotPath(""))) {
+		indices = append(indices, expect.Value(strconv.ParseUint(strings.Split(entry.Name(), "-")[1], 10, 64)))
+	}
+	slices.Sort(indices)
+	return indices
 }
 
 // step changes a store, for instance by appending entries.
@@ -101,18 +99,17 @@ func saved(index, term uint64) step {
 		if err != nil {
 			return err
 		}
+		b.lastSaved = sink.ID()
 		_, err = io.WriteString(sink, "state")
 		return errors.Join(err, sink.Close())
 	}
 }
 
 // damaged is a step that cuts the newest snapshot short. The store finds that when it is opened again.
-func damaged(b *bench) (err error) {
-	err = os.Truncate(filepath.Join(b.pathOf(b.newestSnapshot().id), "state.bin"), 7)
-	if err == nil {
-		b.snapshotDir, err = openSnapshots(b.Dir)
-	}
-	return err
+func damaged(b *bench) error {
+	path := b.snapshotPath(b.lastSaved)
+	b.truncated = append(b.truncated, path)
+	return os.Truncate(filepath.Join(path, "state.bin"), 7)
 }
 
 // lost returns a step that removes entries from the log without the store.
@@ -137,18 +134,15 @@ func (l *testLog) StoreLogs(entries []*raft.Log) error {
 }
 
 func (l *testLog) DeleteRange(lowest, highest uint64) error {
-	if first, last, _ := firstAndLastIndex(l); highest < first || lowest > last {
+	if extent := l.extent(); highest < extent[0] || lowest > extent[1] {
 		return nil
 	}
 	return l.InmemStore.DeleteRange(lowest, highest)
 }
 
-// checkExtent requires this first and last index of the log.
-func (b *bench) checkExtent(t *testing.T, want [2]uint64) {
-	t.Helper()
-	if first, last, err := firstAndLastIndex(b.log); err != nil || want != [2]uint64{first, last} {
-		t.Errorf("log is %d to %d, want %v; error %v", first, last, want, err)
-	}
+// extent returns the first and the last index.
+func (l *testLog) extent() [2]uint64 {
+	return [2]uint64{expect.Value(l.FirstIndex()), expect.Value(l.LastIndex())}
 }
 
 // STO-2: Raft may delete conflicting entries or the whole log, but no committed entry.
@@ -178,7 +172,7 @@ func TestDeleteRange(t *testing.T) {
 			if (err != nil) != test.fatal || (len(b.fatal) > 0) != test.fatal {
 				t.Errorf("error %v, fatal %v", err, b.fatal)
 			}
-			b.checkExtent(t, test.want)
+			expect.Equal(t, "log", b.log.extent(), test.want)
 		})
 	}
 }
@@ -220,14 +214,12 @@ func TestEntriesThatCannotBeStored(t *testing.T) {
 		"no room for a change of nodes":  {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}, &change}, ErrNoRoom, 1},
 	} {
 		b := newBench(t, test.before...)
-		_, before, _ := firstAndLastIndex(b.log)
+		before := b.log.extent()
 		b.log.failure, b.full = test.failure, test.full
 		if err := b.StoreLogs(test.entries); err == nil || test.want != nil && !errors.Is(err, test.want) || len(b.fatal) != test.fatal {
 			t.Errorf("%s: error %v, fatal %v", name, err, b.fatal)
 		}
-		if _, last, _ := firstAndLastIndex(b.log); last != before {
-			t.Errorf("%s: the log ends at %d, before at %d", name, last, before)
-		}
+		expect.Equal(t, name+": log", b.log.extent(), before)
 	}
 }
 
@@ -256,19 +248,19 @@ func TestFilesAfterACrashAreReconciled(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			b := newBench(t, test.before...)
-			err := b.completeInstallation()
+			err := b.reopen()
 			if errors.Is(err, ErrDamaged) != (test.err != "") || err != nil && !strings.Contains(err.Error(), test.err) {
 				t.Errorf("error %v, want %q", err, test.err)
 			}
-			b.checkExtent(t, test.want)
-			for _, spoilt := range b.damaged {
-				if _, gone := os.Stat(b.pathOf(spoilt.id)); errors.Is(gone, os.ErrNotExist) != (err == nil) {
-					t.Errorf("after completeInstallation: %v", gone)
+			expect.Equal(t, "log", b.log.extent(), test.want)
+			for _, path := range b.truncated {
+				if _, gone := os.Stat(path); errors.Is(gone, os.ErrNotExist) != (err == nil) {
+					t.Errorf("the damaged snapshot after the start: %v", gone)
 				}
 			}
 			if test.want == [2]uint64{} && err == nil {
 				expect.NoError(t, logged(41, 41, 2)(b))
-				b.checkExtent(t, [2]uint64{41, 41})
+				expect.Equal(t, "log", b.log.extent(), [2]uint64{41, 41})
 			}
 		})
 	}
@@ -310,16 +302,16 @@ func TestReceivedSnapshotIsNotSentTooEarly(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, got, want)
 		}
 	}
-	b.restored.Store(false)
+	expect.NoError(t, b.reopen())
 	check("while restoring", 30)
-	b.restored.Store(true)
+	b.NoteRestored()
 	b.floor = 21
 	check("serving", 20)
 	b.floor = 20
 	check("a snapshot at the floor", 10)
 	b.floor = 5
 	check("everything above the floor but index 1, whose term would look like the first entry")
-	expect.NoError(t, errors.Join(saved(90, 2)(b), b.DeleteRange(1, 30)))
+	expect.NoError(t, saved(90, 2)(b), b.DeleteRange(1, 30))
 	b.floor = 50
 	check("installed at 90, floor 50")
 	b.floor = 91
@@ -342,9 +334,9 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 	} {
 		b.floor = test.floor
 		expect.NoError(t, b.Reclaim())
-		b.checkExtent(t, [2]uint64{test.first, 100})
+		expect.Equal(t, "log", b.log.extent(), [2]uint64{test.first, 100})
 		base, _ := b.Snapshots()
-		if got := indicesOf(b.listSnapshots()); base != test.base || !slices.Equal(got, test.snapshots) {
+		if got := b.snapshotsOnDisk(); base != test.base || !slices.Equal(got, test.snapshots) {
 			t.Errorf("floor %d: base %d, snapshots %v; want %+v", test.floor, base, got, test)
 		}
 	}
@@ -353,8 +345,8 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // readSnapshot returns the metadata and the state of a snapshot, without the fields that Raft does not use.
-func readSnapshot(files *snapshotDir, id string) (meta raft.SnapshotMeta, state string, err error) {
-	found, r, err := files.Open(id)
+func (b *bench) readSnapshot(id string) (meta raft.SnapshotMeta, state string, err error) {
+	found, r, err := b.Open(id)
 	if err != nil {
 		return meta, "", err
 	}
@@ -368,28 +360,29 @@ func readSnapshot(files *snapshotDir, id string) (meta raft.SnapshotMeta, state 
 // STO-7: a snapshot with a flipped bit, a missing end, a missing file or another name is never read as another snapshot. A snapshot that a
 // crash left incomplete is deleted.
 func TestSnapshotDamageIsNoticed(t *testing.T) {
-	b := newBench(t, saved(12, 3))
-	id := b.newestSnapshot().id
-	wantMeta, wantState, err := readSnapshot(b.snapshotDir, id)
+	b := newBench(t, logged(1, 11, 2), logged(12, 13, 3), saved(12, 3))
+	id := b.lastSaved
+	wantMeta, wantState, err := b.readSnapshot(id)
 	if err != nil || wantState != "state" || wantMeta.Size != 5 || wantMeta.Index != 12 || wantMeta.Term != 3 || wantMeta.ConfigurationIndex != 1 || len(wantMeta.Configuration.Servers) != 1 {
 		t.Fatalf("%q, %+v, %v", wantState, wantMeta, err)
 	}
-	reopen := func() (found *snapshotDir, noticed bool) {
-		found, err := openSnapshots(b.Dir)
-		expect.NoError(t, err)
-		return found, len(found.damaged) == 1 && len(found.listSnapshots()) == 0 && found.damaged[0].index >= 12 && found.damaged[0].term == 3
+	// isSetAside reports whether a restart sets the snapshot aside, and puts it back for the next attempt.
+	isSetAside := func(id string) bool {
+		expect.NoError(t, b.reopen())
+		_, count := b.Snapshots()
+		return count == 0 && os.Rename(filepath.Join(b.Dir, id+".damaged"), b.snapshotPath(id)) == nil
 	}
 	for name, noticedMin := range map[string]int{"state.bin": 100, "meta.json": 70} { // percent; white space and the like may change
-		file := filepath.Join(b.pathOf(id), name)
+		file := filepath.Join(b.snapshotPath(id), name)
 		whole, err := os.ReadFile(file)
 		expect.NoError(t, err)
 		count, tried := 0, 0
 		try := func(damaged []byte) {
 			tried++
 			expect.NoError(t, os.WriteFile(file, damaged, 0o600))
-			if found, noticed := reopen(); noticed {
+			if isSetAside(id) {
 				count++
-			} else if meta, state, err := readSnapshot(found, id); err != nil || state != wantState || !reflect.DeepEqual(meta, wantMeta) {
+			} else if meta, state, err := b.readSnapshot(id); err != nil || state != wantState || !reflect.DeepEqual(meta, wantMeta) {
 				t.Errorf("%s: %q passes for %+v, %q, %v", name, damaged, meta, state, err)
 			}
 		}
@@ -404,16 +397,17 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 		}
 		expect.NoError(t, os.WriteFile(file, whole, 0o600))
 	}
-	half := b.pathOf("half" + TemporarySuffix)
-	expect.NoError(t, errors.Join(os.Mkdir(half, 0o700), os.Rename(b.pathOf(id), b.pathOf("3-13-0"))))
-	if _, noticed := reopen(); !noticed {
+	half := b.snapshotPath("half" + TemporarySuffix)
+	expect.NoError(t, os.Mkdir(half, 0o700), os.Rename(b.snapshotPath(id), b.snapshotPath("3-13-0")))
+	if !isSetAside("3-13-0") {
 		t.Error("a snapshot passes for the one whose name it has")
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a leftover is there: %v", err)
 	}
-	expect.NoError(t, errors.Join(os.Rename(b.pathOf("3-13-0"), b.pathOf(id)), os.Remove(filepath.Join(b.pathOf(id), "state.bin"))))
-	if _, noticed := reopen(); !noticed {
+	expect.NoError(t, os.Rename(b.snapshotPath("3-13-0"), b.snapshotPath(id)))
+	expect.NoError(t, os.Remove(filepath.Join(b.snapshotPath(id), "state.bin")))
+	if !isSetAside(id) {
 		t.Error("a snapshot without its state is taken")
 	}
 }

@@ -1,0 +1,6 @@
+package raftstore
+
+const (
+	PageBytes     = pageBytes
+	TermFileBytes = termFileBytes
+)
