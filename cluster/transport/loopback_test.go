@@ -2,7 +2,9 @@ package transport
 
 import (
 	"bytes"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -22,10 +24,10 @@ const strangerEnv = "CLUSTER_TEST_STRANGER" // what the process of another user 
 // The same program has full access when it runs as the node's user.
 func TestAnotherUserAtThePort(t *testing.T) {
 	if at := os.Getenv(strangerEnv); at != "" {
-		keyless := newTestDialer(t, func(o *DialOptions) { o.Insecure = true })
+		keyless := newTestDialer(t, insecure)
 		for _, g := range everyGreeting() {
 			for _, d := range []*Dialer{newTestDialer(t, nil), keyless} {
-				fmt.Printf("%s, key %v: %v\n", g.Stream, d.key != nil, greet(t, d, at, g))
+				fmt.Printf("%s, key %v: %v\n", g.Stream, d != keyless, greet(t, d, at, g))
 			}
 		}
 		return
@@ -33,8 +35,9 @@ func TestAnotherUserAtThePort(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can start a process of another user")
 	}
-	port := listen(t, nil)
-	expect.NoError(t, errors.Join(os.Chmod(filepath.Dir(port.key.dir), 0o755), os.Chmod(port.key.dir, 0o755)))
+	dir := t.TempDir()
+	port := listen(t, func(o *Options) { o.Dir = dir })
+	expect.NoError(t, os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755))
 	for _, uid := range []uint32{0, 65534} {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestAnotherUserAtThePort$")
 		cmd.Env = []string{"TMPDIR=/tmp", strangerEnv + "=" + port.BoundAddress()}
@@ -51,105 +54,133 @@ func TestAnotherUserAtThePort(t *testing.T) {
 	}
 }
 
+// dialerIn returns a dialer with this data directory, and the key that the directory holds afterwards.
+func dialerIn(t *testing.T, dir string) (d *Dialer, key []byte) {
+	d = newTestDialer(t, func(o *DialOptions) { o.Dir = dir })
+	return d, expect.Value(os.ReadFile(filepath.Join(dir, KeyFile)))
+}
+
+// proofInput has all values that a proof depends on.
+type proofInput struct {
+	key                               []byte
+	role, diallingNonce, dialledNonce string
+	diallingEnd, dialledEnd           net.Addr
+}
+
+func (p proofInput) mac() []byte {
+	h := hmac.New(sha256.New, p.key)
+	fmt.Fprintf(h, "%s %s %s %s %s", p.role, p.diallingNonce, p.dialledNonce, p.diallingEnd, p.dialledEnd)
+	return h.Sum(nil)
+}
+
 // The port refuses every proof that a stranger can send without reading the key.
 func TestProofsWithoutTheKeyAreRefused(t *testing.T) {
-	port := listen(t, nil)
-	own := newTestDialer(t, nil).key
-	forge := func(key []byte, role string, edit func(*session)) func(session) []byte {
-		return func(s session) []byte {
-			edit(&s)
-			return s.makeProof(key, role)
-		}
+	portDir, ownDir := t.TempDir(), t.TempDir()
+	_, portKey := dialerIn(t, portDir)
+	_, ownKey := dialerIn(t, ownDir)
+	port := listen(t, func(o *Options) { o.Dir = portDir })
+	prove := func(makeProof func(proofInput) []byte) wireMessage {
+		conn := expect.Value(net.Dial("tcp", port.BoundAddress()))
+		defer conn.Close()
+		send(conn, wireMessage{Stream: "proof", Nonce: "mine", Dir: ownDir})
+		theirs := receive(conn).Proof
+		expect.Equal(t, "the port begins its proof", theirs != nil, true)
+		send(conn, wireMessage{MAC: makeProof(proofInput{portKey, "dialling", "mine", theirs.Nonce, conn.LocalAddr(), conn.RemoteAddr()})})
+		return receive(conn)
 	}
-	honest := func(*session) {}
-	for name, makeProof := range map[string]func(session) []byte{
-		"nothing":            func(session) []byte { return nil },
-		"another key":        forge(own.text, roleDialling, honest),
-		"no key":             forge(nil, roleDialling, honest),
-		"the other role":     forge(port.key.text, roleDialled, honest),
-		"an old nonce":       forge(port.key.text, roleDialling, func(s *session) { s.dialledNonce = rand.Text() }),
-		"another connection": forge(port.key.text, roleDialling, func(s *session) { s.diallingEnd = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }),
-		"":                   forge(port.key.text, roleDialling, honest),
+	if a := prove(proofInput.mac); a.Refusal != "" || a.Proof == nil || a.Proof.MAC == nil {
+		t.Errorf("the right proof: answer %+v", a)
+	}
+	elsewhere := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
+	for name, forge := range map[string]func(proofInput) []byte{
+		"nothing":            func(proofInput) []byte { return nil },
+		"another key":        func(p proofInput) []byte { p.key = ownKey; return p.mac() },
+		"no key":             func(p proofInput) []byte { p.key = nil; return p.mac() },
+		"the other role":     func(p proofInput) []byte { p.role = "dialled"; return p.mac() },
+		"an old nonce":       func(p proofInput) []byte { p.dialledNonce = rand.Text(); return p.mac() },
+		"another connection": func(p proofInput) []byte { p.diallingEnd = elsewhere; return p.mac() },
 	} {
-		conn, err := net.Dial("tcp", port.BoundAddress())
-		expect.NoError(t, err)
-		theirs, err := exchangeFrames(conn, "port", proof{Stream: streamProof, Nonce: "mine", Dir: own.dir})
-		expect.NoError(t, err)
-		s := session{"mine", theirs.Proof.Nonce, conn.LocalAddr(), conn.RemoteAddr()}
-		a, err := exchangeFrames(conn, "port", proof{MAC: makeProof(s)})
-		if name == "" && (err != nil || a.Proof.MAC == nil) || name != "" && (err == nil || !strings.Contains(err.Error(), "wrong proof") || a.Proof.MAC != nil) {
-			t.Errorf("%q: answer %+v, error %v", name, a, err)
+		if a := prove(forge); !strings.Contains(a.Refusal, "wrong proof") || a.Proof != nil {
+			t.Errorf("%s: answer %+v", name, a)
 		}
-		conn.Close()
 	}
+}
+
+// greetImpostor dials a stranger that names dir as its directory and sends the dialer's proof back. usedKey says whether key made that
+// proof.
+func greetImpostor(t *testing.T, d *Dialer, dir string, key []byte) (usedKey bool, err error) {
+	err = greetStranger(t, d, func(conn net.Conn) {
+		nonce := receive(conn).Nonce
+		send(conn, wireMessage{Proof: &wireMessage{Nonce: nonce, Dir: dir}})
+		theirs := receive(conn)
+		send(conn, wireMessage{Proof: &theirs})
+		usedKey = bytes.Equal(theirs.MAC, proofInput{key, "dialling", nonce, nonce, conn.RemoteAddr(), conn.LocalAddr()}.mac())
+	})
+	return usedKey, err
 }
 
 // A stranger listens on the address of a node. The dialer refuses its answer, whatever directory the stranger names.
 func TestStrangerCannotPassForANode(t *testing.T) {
-	own, other := newTestDialer(t, nil), newTestDialer(t, nil)
-	for _, dir := range []string{own.key.dir, other.key.dir} {
-		here, there := net.Pipe()
-		go func() {
-			defer there.Close()
-			var first, second proof
-			_ = readFrame(there, &first)
-			_ = writeFrame(there, answer{Proof: proof{Nonce: first.Nonce, Dir: dir}})
-			_ = readFrame(there, &second)
-			_ = writeFrame(there, answer{Proof: second}) // what else
-		}()
-		expect.Error(t, own.key.proveTo(here, "there"), nil, "wrong proof")
-		here.Close()
+	ownDir, otherDir := t.TempDir(), t.TempDir()
+	d, _ := dialerIn(t, ownDir)
+	dialerIn(t, otherDir)
+	for _, dir := range []string{ownDir, otherDir} {
+		_, err := greetImpostor(t, d, dir, nil)
+		expect.Error(t, err, nil, "wrong proof")
 	}
 }
 
-// The other side names the directory of the key, and may be a stranger. So readKey accepts only a regular key file in an absolute
+// The other side names the directory of the key, and may be a stranger. So a node reads only a regular key file in an absolute
 // directory. A node replaces any other file in its own directory by a new key, and keeps a good one.
 func TestOnlyValidKeyFilesAreRead(t *testing.T) {
-	good, err := loadKey(t.TempDir())
-	expect.NoError(t, err)
-	again, err := loadKey(good.dir)
-	expect.NoError(t, err)
-	if text, err := readKey(good.dir); err != nil || !bytes.Equal(text, good.text) || !bytes.Equal(again.text, good.text) {
-		t.Errorf("%q, %q, %v", text, again.text, err)
+	goodDir := t.TempDir()
+	d, good := dialerIn(t, goodDir)
+	checkRefused := func(t *testing.T, dir string) {
+		_, err := greetImpostor(t, d, dir, nil)
+		expect.Error(t, err, nil, "cannot read the key of the node there")
 	}
+	// startIn starts a node in a directory. It requires that both sides use the key in the file, and returns that key.
+	startIn := func(t *testing.T, dir string) string {
+		owner, key := dialerIn(t, dir)
+		expect.NoError(t, greet(t, owner, listen(t, nil).BoundAddress(), hello))
+		usedKey, _ := greetImpostor(t, d, dir, key)
+		expect.Equal(t, "another node uses the key", usedKey, true)
+		return string(key)
+	}
+	expect.Equal(t, "key after a restart", startIn(t, goodDir), string(good))
 	write := func(text []byte, mode os.FileMode) func(string) error {
 		return func(path string) error { return os.WriteFile(path, text, mode) }
 	}
 	for name, spoil := range map[string]func(path string) error{
 		"none":     func(string) error { return nil },
 		"a pipe":   func(path string) error { return syscall.Mkfifo(path, 0o600) },
-		"a link":   func(path string) error { return os.Symlink(filepath.Join(good.dir, keyFile), path) },
+		"a link":   func(path string) error { return os.Symlink(filepath.Join(goodDir, KeyFile), path) },
 		"a folder": func(path string) error { return os.Mkdir(path, 0o700) },
-		"a secret": write(bytes.Repeat([]byte("s"), keyBytes), 0o600),
+		"a secret": write(bytes.Repeat([]byte("s"), len(good)), 0o600),
 		"empty":    write(nil, 0o600),
-		"longer":   write(append(good.text, '\n'), 0o600),
-		"public":   write(good.text, 0o644),
+		"longer":   write(append(good, '\n'), 0o600),
+		"public":   write(good, 0o644),
 		"enormous": func(path string) error {
-			return errors.Join(os.WriteFile(path, good.text, 0o600), os.Truncate(path, 1<<40))
+			return errors.Join(os.WriteFile(path, good, 0o600), os.Truncate(path, 1<<40))
 		},
 	} {
-		dir := t.TempDir()
-		expect.NoError(t, spoil(filepath.Join(dir, keyFile)))
-		if text, err := readKey(dir); err == nil {
-			t.Errorf("%s: read %q", name, text)
-		}
-		made, err := loadKey(dir)
-		expect.NoError(t, err)
-		if text, err := readKey(dir); err != nil || !bytes.Equal(text, made.text) || bytes.Equal(text, good.text) {
-			t.Errorf("%s was replaced by %q, %v", name, text, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			expect.NoError(t, spoil(filepath.Join(dir, KeyFile)))
+			checkRefused(t, dir)
+			expect.Equal(t, "the key is new", startIn(t, dir) != string(good), true)
+		})
 	}
-	for _, dir := range []string{".", ""} {
-		if text, err := readKey(dir); err == nil {
-			t.Errorf("%q: read %q", dir, text)
-		}
-	}
+	t.Chdir(goodDir)
+	checkRefused(t, ".")
+	checkRefused(t, "")
 }
 
 // Two nodes cannot prove their identity to each other. The errors on both nodes say what to configure.
 func TestNodesThatGiveNoProof(t *testing.T) {
-	insecure := newTestDialer(t, func(o *DialOptions) { o.Insecure = true })
 	open := listen(t, func(o *Options) { o.Insecure = true })
-	expect.Error(t, greet(t, newTestDialer(t, nil), open.BoundAddress(), Greeting{Stream: StreamHTTP}), nil, "refused the connection: this node has cluster.insecure and takes no proof: set it on all nodes or on none")
-	expect.Error(t, greet(t, insecure, listen(t, nil).BoundAddress(), Greeting{Stream: StreamHTTP}), nil, "configure cluster.tls, or cluster.insecure")
+	err := greet(t, newTestDialer(t, nil), open.BoundAddress(), hello)
+	expect.Error(t, err, nil, "refused the connection: this node has cluster.insecure and takes no proof: set it on all nodes or on none")
+	err = greet(t, newTestDialer(t, insecure), listen(t, nil).BoundAddress(), hello)
+	expect.Error(t, err, nil, "configure cluster.tls, or cluster.insecure")
 }

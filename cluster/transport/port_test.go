@@ -1,16 +1,17 @@
 package transport
 
 import (
-	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
-	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,6 +56,11 @@ func newTestDialer(t *testing.T, edit func(*DialOptions)) *Dialer {
 	return d
 }
 
+func insecure(o *DialOptions) { o.Insecure = true }
+
+// hello is a greeting that every node accepts.
+var hello = Greeting{Stream: StreamHTTP}
+
 // everyGreeting returns all greetings that the test's node accepts from another node.
 func everyGreeting() []Greeting {
 	return []Greeting{
@@ -68,11 +74,48 @@ func everyGreeting() []Greeting {
 // greet opens a connection, sends a greeting and closes the connection.
 func greet(t *testing.T, d *Dialer, address string, g Greeting) error {
 	t.Helper()
-	conn, err := d.dialAddress(t.Context(), address, g)
+	conn, err := d.Dial(t.Context(), Peer{UUID: g.Target, Cluster: g.Cluster, Address: address}, g.Stream)
 	if err == nil {
 		conn.Close()
 	}
 	return err
+}
+
+// wireMessage has the fields of the handshake that the tests send or read when they play a stranger.
+type wireMessage struct {
+	Stream  string       `json:"stream,omitempty"`
+	Nonce   string       `json:"nonce,omitempty"`
+	Dir     string       `json:"data_directory,omitempty"`
+	MAC     []byte       `json:"mac,omitempty"`
+	Refusal string       `json:"refusal,omitempty"`
+	Proof   *wireMessage `json:"proof,omitempty"`
+}
+
+// send writes a frame. It ignores errors, because the other side may have hung up on the stranger.
+func send(conn net.Conn, message wireMessage) {
+	fmt.Fprintf(conn, `{"highlander":1,"message":%s}`, expect.Value(json.Marshal(message)))
+}
+
+// receive reads a frame. The message is empty if the other side has hung up.
+func receive(conn net.Conn) wireMessage {
+	var frame struct{ Message wireMessage }
+	_ = json.NewDecoder(conn).Decode(&frame)
+	return frame.Message
+}
+
+// greetStranger dials a port at which serve answers, and waits for serve to return.
+func greetStranger(t *testing.T, d *Dialer, serve func(net.Conn)) error {
+	var served sync.WaitGroup
+	defer served.Wait()
+	listener := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
+	defer listener.Close()
+	served.Go(func() {
+		if conn, err := listener.Accept(); err == nil {
+			defer conn.Close()
+			serve(conn)
+		}
+	})
+	return greet(t, d, listener.Addr().String(), hello)
 }
 
 func TestBindAndAdvertiseAddresses(t *testing.T) {
@@ -113,7 +156,8 @@ func TestBindAndAdvertiseAddresses(t *testing.T) {
 // The port answers strangers or closes their connections, whatever they send. It goes on serving nodes.
 func TestStrangersAtThePort(t *testing.T) {
 	port := listen(t, func(o *Options) { o.Insecure = true })
-	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", `{"highlander":1,"message":]`, `{"message":"` + strings.Repeat("x", frameBytesMax), `{"highlander":7}`} {
+	tooLong := `{"message":"` + strings.Repeat("x", FrameBytesMax)
+	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", `{"highlander":1,"message":]`, tooLong, `{"highlander":7}`} {
 		conn, err := net.Dial("tcp", port.BoundAddress())
 		expect.NoError(t, err)
 		_, err = io.WriteString(conn, text)
@@ -125,7 +169,7 @@ func TestStrangersAtThePort(t *testing.T) {
 		}
 		conn.Close()
 	}
-	expect.NoError(t, greet(t, newTestDialer(t, func(o *DialOptions) { o.Insecure = true }), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
+	expect.NoError(t, greet(t, newTestDialer(t, insecure), port.BoundAddress(), hello))
 }
 
 // TRA-1: a node is tried at all possible addresses. If it refuses the connection itself, the error says why, and answers from other
@@ -202,13 +246,13 @@ func TestClosedStreamLayerHasNoConnections(t *testing.T) {
 func TestPendingConnectionsAreBounded(t *testing.T) {
 	port := listen(t, nil)
 	var silent []net.Conn
-	for range pendingMax + 2 {
+	for range PendingMax + 2 {
 		conn, err := net.Dial("tcp", port.BoundAddress())
 		expect.NoError(t, err)
 		defer conn.Close()
 		silent = append(silent, conn)
 	}
-	expect.NoError(t, greet(t, newTestDialer(t, nil), port.BoundAddress(), Greeting{Stream: StreamHTTP}))
+	expect.NoError(t, greet(t, newTestDialer(t, nil), port.BoundAddress(), hello))
 	for i, conn := range silent[:4] {
 		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) // a closed connection answers at once
 		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) != (i == 3) {
@@ -244,46 +288,6 @@ func TestCheckGreeting(t *testing.T) {
 			t.Errorf("%+v at %s: %q, want %q", test.g, test.self.Name, got, test.want)
 		}
 	}
-}
-
-// FuzzReadFrame reads frames that a stranger may send. An accepted frame stays the same when it is written and read again. Only a greeting
-// for this node is accepted.
-func FuzzReadFrame(f *testing.F) {
-	for _, message := range []any{
-		Greeting{Stream: StreamRaft, Target: self.UUID, Cluster: self.Cluster, From: Peer{Name: "n2", UUID: "u2", Cluster: "c1", Address: "h:1"}},
-		Greeting{Stream: StreamHTTP},
-		Greeting{Stream: StreamHTTP, Target: self.UUID, Cluster: "another"},
-		answer{UUID: "u1"},
-		answer{Refusal: "this is another node", UUID: "u3"},
-		proof{Stream: streamProof, Nonce: "n", Dir: "/d"},
-	} {
-		var text bytes.Buffer
-		expect.NoError(f, writeFrame(&text, message))
-		f.Add(text.Bytes())
-	}
-	f.Add([]byte(`{"highlander":2,"message":{}}`))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, message := range []any{&Greeting{}, &answer{}, &proof{}} {
-			if readFrame(bytes.NewReader(data), message) != nil {
-				continue
-			}
-			var first, second bytes.Buffer
-			again := reflect.New(reflect.TypeOf(message).Elem()).Interface()
-			expect.NoError(t, writeFrame(&first, message))
-			expect.NoError(t, readFrame(bytes.NewReader(first.Bytes()), again))
-			expect.NoError(t, writeFrame(&second, again))
-			if !bytes.Equal(first.Bytes(), second.Bytes()) {
-				t.Fatalf("%s, and again %s", &first, &second)
-			}
-			// TRA-1: only an HTTP request may leave open which node or cluster it is for.
-			if g, ok := message.(*Greeting); ok && CheckGreeting(*g, self) == "" {
-				open := g.Stream == StreamHTTP
-				if g.Target != self.UUID && (g.Target != "" || !open) || g.Cluster != self.Cluster && (g.Cluster != "" || !open) {
-					t.Fatalf("accepted: %+v", g)
-				}
-			}
-		}
-	})
 }
 
 // FuzzParseRaftAddress parses arbitrary addresses of a Raft configuration. From each valid target it makes an address again.

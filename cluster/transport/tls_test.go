@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"bytes"
+	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -8,9 +10,12 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"math/big"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -60,7 +65,7 @@ func (a *authority) node(notAfter time.Time, usages ...x509.ExtKeyUsage) TLSFile
 	dir := a.t.TempDir()
 	files := TLSFiles{CAFile: a.caFile, CertFile: filepath.Join(dir, "node.pem"), KeyFile: filepath.Join(dir, "node.key")}
 	if usages == nil {
-		usages = nodeUsages
+		usages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
 	a.issue(&x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"}, ExtKeyUsage: usages,
@@ -72,6 +77,7 @@ func (a *authority) node(notAfter time.Time, usages ...x509.ExtKeyUsage) TLSFile
 // TRA-3: each side of a connection refuses a certificate, unless the cluster's authority has issued it for a cluster node. A node does not
 // start with a certificate for another purpose.
 func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
+	const notForNodes = "it is not for a cluster node: want the extended key usages server and client authentication"
 	ca, soon := newAuthority(t), time.Now().Add(time.Hour)
 	withTLS := func(o *DialOptions) { o.TLS = ca.node(soon) }
 	for name, test := range map[string]struct {
@@ -81,12 +87,13 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 		"a node's":            {ca.node(soon), ""},
 		"expired":             {ca.node(time.Now().Add(-time.Hour)), "expired"},
 		"another authority's": {newAuthority(t).node(soon), "unknown authority"},
-		"no purpose":          {ca.node(soon, []x509.ExtKeyUsage{}...), errUsages.Error()},
-		"a server's":          {ca.node(soon, x509.ExtKeyUsageServerAuth), errUsages.Error()},
-		"a client's":          {ca.node(soon, x509.ExtKeyUsageClientAuth), errUsages.Error()},
-		"any purpose":         {ca.node(soon, x509.ExtKeyUsageAny), errUsages.Error()},
+		"no purpose":          {ca.node(soon, []x509.ExtKeyUsage{}...), notForNodes},
+		"a server's":          {ca.node(soon, x509.ExtKeyUsageServerAuth), notForNodes},
+		"a client's":          {ca.node(soon, x509.ExtKeyUsageClientAuth), notForNodes},
+		"any purpose":         {ca.node(soon, x509.ExtKeyUsageAny), notForNodes},
 	} {
-		if _, err := NewDialer(DialOptions{TLS: test.files}); errors.Is(err, errUsages) != (test.want == errUsages.Error()) {
+		_, err := NewDialer(DialOptions{TLS: test.files})
+		if strings.Contains(fmt.Sprint(err), notForNodes) != (test.want == notForNodes) {
 			t.Errorf("%s: a node starts with it: error %v", name, err)
 		}
 		refused := make(chan error, 1)
@@ -94,8 +101,7 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 			withTLS(&o.DialOptions)
 			o.Refused = func(_ Greeting, reason error) { refused <- reason }
 		})
-		stranger := newTestDialer(t, withTLS)
-		presentCertificate(t, stranger, test.files)
+		stranger := newStrangerDialer(t, strangerConfig(test.files))
 		for _, g := range everyGreeting() {
 			err := greet(t, stranger, port.BoundAddress(), g)
 			if test.want == "" {
@@ -105,28 +111,37 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 			expect.Error(t, err, nil, "refuses this node's certificate")
 			expect.Error(t, <-refused, nil, test.want)
 		}
-		port = listen(t, func(o *Options) { withTLS(&o.DialOptions) })
-		presentCertificate(t, port.Dialer, test.files)
-		if err := greet(t, newTestDialer(t, withTLS), port.BoundAddress(), Greeting{Stream: StreamHTTP}); test.want != "" {
+		err = greetStranger(t, newTestDialer(t, withTLS), func(conn net.Conn) {
+			conn = tls.Server(conn, strangerConfig(test.files))
+			receive(conn)
+			send(conn, wireMessage{})
+		})
+		if test.want != "" {
 			expect.Error(t, err, nil, test.want)
 		} else {
 			expect.NoError(t, err)
 		}
 	}
-	port, plain := listen(t, func(o *Options) { withTLS(&o.DialOptions) }), newTestDialer(t, func(o *DialOptions) { o.Insecure = true })
+	port, plain := listen(t, func(o *Options) { withTLS(&o.DialOptions) }), newTestDialer(t, insecure)
 	for _, g := range everyGreeting() {
 		expect.Error(t, greet(t, plain, port.BoundAddress(), g), nil, "only with cluster.tls")
 	}
 }
 
-// presentCertificate makes a dialer, or its port, use a certificate with which a node would not start.
-func presentCertificate(t *testing.T, d *Dialer, files TLSFiles) {
-	t.Helper()
-	own, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
-	expect.NoError(t, err)
-	config, err := d.tls.currentConfig()
-	expect.NoError(t, err)
-	config.Certificates = []tls.Certificate{own}
+// strangerConfig presents a certificate, even one with which a node would not start. It accepts any certificate of the other side.
+func strangerConfig(files TLSFiles) *tls.Config {
+	own := expect.Value(tls.LoadX509KeyPair(files.CertFile, files.KeyFile))
+	return &tls.Config{Certificates: []tls.Certificate{own}, InsecureSkipVerify: true}
+}
+
+// newStrangerDialer returns a dialer that sends its greetings over TLS with this configuration.
+func newStrangerDialer(t *testing.T, config *tls.Config) *Dialer {
+	return newTestDialer(t, func(o *DialOptions) {
+		o.Insecure = true
+		o.DialNet = func(ctx context.Context, address string) (net.Conn, error) {
+			return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+		}
+	})
 }
 
 // An error names an expired certificate. After the file is replaced, the new certificate works without a restart. A file that has not
@@ -136,15 +151,17 @@ func TestCertificatesAreReadWhenTheyChange(t *testing.T) {
 	files := ca.node(time.Now().Add(-time.Hour))
 	port := listen(t, func(o *Options) { o.TLS = files })
 	dialer := newTestDialer(t, func(o *DialOptions) { o.TLS = ca.node(time.Now().Add(time.Hour)) })
-	hello := Greeting{Stream: StreamHTTP}
 	expect.Error(t, greet(t, dialer, port.BoundAddress(), hello), nil, "certificate has expired")
 	renewed := ca.node(time.Now().Add(time.Hour))
 	expect.NoError(t, errors.Join(os.Rename(renewed.CertFile, files.CertFile), os.Rename(renewed.KeyFile, files.KeyFile)))
 	expect.NoError(t, greet(t, dialer, port.BoundAddress(), hello))
-	first, err := port.tls.currentConfig()
-	expect.NoError(t, err)
-	if second, err := port.tls.currentConfig(); err != nil || first != second {
-		t.Errorf("files that have not changed were parsed again; error %v", err)
+
+	// With so many certificates in the file, parsing it allocates far more often than a handshake does.
+	expect.NoError(t, os.WriteFile(ca.caFile, bytes.Repeat(expect.Value(os.ReadFile(ca.caFile)), 500), 0o600))
+	parsing := testing.AllocsPerRun(1, func() { expect.Value(NewDialer(DialOptions{TLS: files})) })
+	connecting := testing.AllocsPerRun(1, func() { expect.NoError(t, greet(t, dialer, port.BoundAddress(), hello)) })
+	if connecting > parsing/2 {
+		t.Errorf("files that have not changed were parsed again: %v allocations to connect, %v to parse", connecting, parsing)
 	}
 }
 
@@ -157,13 +174,11 @@ func TestTLSFilesMustBeWhole(t *testing.T) {
 		{CAFile: good.KeyFile, CertFile: good.CertFile, KeyFile: good.KeyFile},
 		{CAFile: "/nowhere", CertFile: good.CertFile, KeyFile: good.KeyFile},
 	} {
-		if _, err := loadCertificates(files); err == nil {
+		if _, err := NewDialer(DialOptions{TLS: files}); err == nil {
 			t.Errorf("%+v: accepted", files)
 		}
 	}
-	c, err := loadCertificates(good)
-	expect.NoError(t, err)
-	if c.config.MinVersion < tls.VersionTLS13 {
-		t.Errorf("TLS from version %x on", c.config.MinVersion)
-	}
+	port, old := listen(t, func(o *Options) { o.TLS = good }), strangerConfig(good)
+	old.MaxVersion = tls.VersionTLS12
+	expect.Error(t, greet(t, newStrangerDialer(t, old), port.BoundAddress(), hello), nil, "protocol version not supported")
 }

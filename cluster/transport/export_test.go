@@ -1,0 +1,7 @@
+package transport
+
+const (
+	FrameBytesMax = frameBytesMax
+	KeyFile       = keyFile
+	PendingMax    = pendingMax
+)
