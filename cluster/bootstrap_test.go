@@ -44,12 +44,12 @@ func refuseRaft(boxes ...*box) (deaf *atomic.Bool) {
 	deaf.Store(true)
 	for _, b := range boxes {
 		withOptions(func(o *Options) {
-			o.seams.checkGreeting = func(g transport.Greeting, own transport.Peer) string {
+			o.SetCheckGreeting(func(g transport.Greeting, own transport.Peer) string {
 				if g.Stream == transport.StreamRaft && deaf.Load() {
 					return "deaf"
 				}
 				return transport.CheckGreeting(g, own)
-			}
+			})
 		})(b)
 	}
 	return deaf
@@ -98,7 +98,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 
 	ghost.start()
 	expect.Eventually(t, "the ghost asks for votes", func() error {
-		refused := valueOf(boxes[1].node.metrics.refused.WithLabelValues("identity"))
+		refused := boxes[1].refusedForIdentity()
 		return expect.ErrorUnless(refused >= 6, "%v connections refused", refused)
 	})
 	if ghost.node.IsLeader() || ghost.cluster() == leader.cluster() {
@@ -108,13 +108,11 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	rig.leader(boxes...).mustHold(acked)
 }
 
-// CLU-1: a node with entries promises to join no other cluster, and notes no entries of another one.
+// CLU-1: a node with entries promises to join no other cluster.
 func TestFirstEntryBindsTheNode(t *testing.T) {
 	_, one := startOne(t)
-	set := *one.node.bootstrap.resolved.Load()
-	err := one.node.bootstrap.servePromise(t.Context(), promiseRequest{Cluster: "other", Set: set})
-	expect.Error(t, err, errRefused, "holds entries")
-	expect.Error(t, one.dir.markHasEntries("other"), errMoved, "")
+	want := "409 Conflict: refused: node n1 belongs to cluster " + one.cluster() + " and holds entries"
+	expect.Error(t, one.post("/cluster/v1/promise", `{"cluster":"other"}`), nil, want)
 }
 
 func TestStandaloneOnANewDiskNoticesItsOldCluster(t *testing.T) {

@@ -96,9 +96,10 @@ func (l *memoryLog) commands(t testing.TB) map[string]uint64 {
 
 // fsm is a state machine like the real one: it counts batches and holds a cursor. Its snapshots hold no batches.
 type fsm struct {
-	mu      sync.Mutex
-	state   fsmState
-	batches atomic.Int64 // number of batches that this process has applied
+	mu         sync.Mutex
+	state      fsmState
+	batches    atomic.Int64 // number of batches that this process has applied
+	floorReads atomic.Int64 // calls of floor since the last snapshot
 }
 
 type fsmState struct {
@@ -141,7 +142,10 @@ func (l *fsm) Apply(entry *raft.Log) any {
 
 func (l *fsm) StoreConfiguration(uint64, raft.Configuration) {}
 
-func (l *fsm) Snapshot() (raft.FSMSnapshot, error) { return l.now(), nil }
+func (l *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	l.floorReads.Store(0)
+	return l.now(), nil
+}
 
 func (l *fsm) now() fsmState {
 	l.mu.Lock()
@@ -149,7 +153,10 @@ func (l *fsm) now() fsmState {
 	return l.state
 }
 
-func (l *fsm) floor() uint64 { return l.now().Cursor + 1 }
+func (l *fsm) floor() uint64 {
+	l.floorReads.Add(1)
+	return l.now().Cursor + 1
+}
 
 func (s fsmState) Persist(sink raft.SnapshotSink) error {
 	return errors.Join(json.NewEncoder(sink).Encode(s), sink.Close())

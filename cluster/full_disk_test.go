@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -107,10 +110,7 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 		t.Error("somebody leads")
 	}
 	quotas[boxes[0]].set(plenty)
-	expect.Eventually(t, "the node with room is elected", func() error {
-		state := boxes[0].node.current.Load().raft.State()
-		return expect.ErrorUnless(state == raft.Leader, "it is a %s", state)
-	})
+	expect.EventuallyTrue(t, "the node with room is elected", func() bool { return boxes[0].statusOf(boxes[0]).Leader })
 	quotas[boxes[1]].set(plenty)
 	acked = append(acked, rig.proposeBatches("after", 20, 100, boxes...)...)
 	quotas[boxes[2]].set(plenty)
@@ -130,8 +130,10 @@ func TestNodesChangeOnlyWithRoom(t *testing.T) {
 	var leader *box
 	remove := func(room int, wantNodes int) error {
 		quotas[leader].set(room)
-		err := leader.node.membership.makeChange(t.Context(), changeRequest{Op: opRemove, Node: others(boxes, leader)[0].name, Force: true, Forwarded: true})
-		if n := len(leader.members()); n != wantNodes {
+		// Remove would try again and again. A forwarded request is tried once.
+		request := fmt.Sprintf(`{"op":"remove","node":%q,"force":true,"forwarded":true}`, others(boxes, leader)[0].name)
+		err := leader.post("/cluster/v1/change", request)
+		if n := len(leader.node.Nodes()); n != wantNodes {
 			t.Errorf("%d nodes are left, want %d", n, wantNodes)
 		}
 		return err
@@ -139,12 +141,10 @@ func TestNodesChangeOnlyWithRoom(t *testing.T) {
 	expect.Eventually(t, "a leader that refuses to change the nodes", func() error {
 		leader = rig.waitForCluster(boxes...)
 		err := remove(quotaReserve+quotaFrame, 3) // it leads on, as long as there is nothing to write
-		switch {
-		case errors.Is(err, errNoRoom):
+		if err != nil && strings.Contains(err.Error(), raftstore.ErrNoRoom.Error()) {
 			return nil
-		case !errors.Is(err, errNotHere):
-			t.Fatalf("a change of nodes without room: %v", err)
 		}
+		expect.Error(t, err, nil, "not the leader for this change")
 		quotas[leader].set(plenty)
 		return err
 	})

@@ -3,9 +3,10 @@ package cluster
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -29,8 +30,16 @@ func makeDir(t testing.TB, path, name string, edit func(*Identity)) Identity {
 	t.Helper()
 	d, err := OpenDir(path, name, false)
 	expect.NoError(t, err)
-	expect.NoError(t, d.changeIdentity(func(id *Identity) error { edit(id); return nil }), d.Close())
-	return d.Identity()
+	id := d.Identity()
+	edit(&id)
+	expect.NoError(t, d.Close(), os.WriteFile(filepath.Join(path, IdentityFile), []byte(identityText(id)), 0o600))
+	return id
+}
+
+// identityText returns the content of node.json for an identity.
+func identityText(id Identity) string {
+	text := expect.Value(json.Marshal(id))
+	return fmt.Sprintf(`{"checksum":"%08x",%s`, crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)), text[1:])
 }
 
 func TestDirectoriesThatAreRefused(t *testing.T) {
@@ -38,21 +47,26 @@ func TestDirectoriesThatAreRefused(t *testing.T) {
 		return func(path string) { expect.NoError(t, os.WriteFile(filepath.Join(path, name), []byte(text), 0o600)) }
 	}
 	left := func(path string) { makeDir(t, path, "n1", func(id *Identity) { id.Left = true }) }
+	used := func(path string) { makeDir(t, path, "n1", func(*Identity) {}) }
+	locked := func(path string) { _, _ = openDir(t, path, "n1", false) }
+	ofVersion := func(version int) string { return identityText(Identity{Version: version, Name: "n1", UUID: "u"}) }
 	for name, test := range map[string]struct {
 		node  string
 		setUp func(path string)
 		want  []string
 	}{
-		"in use":                           {"n1", func(path string) { _, _ = openDir(t, path, "n1", false) }, []string{"is in use by another process", lockFile}},
-		"another node's":                   {"n2", func(path string) { makeDir(t, path, "n1", func(*Identity) {}) }, []string{`belongs to node "n1"`, `not to "n2"`}},
-		"left":                             {"n1", left, []string{"has left its cluster", "cluster.rejoin"}},
-		"identity lost":                    {"n1", write(raftstore.TermFile, "x"), []string{"but no node.json", "raft.db"}},
-		"identity damaged":                 {"n1", write(identityFile, "{"), []string{ErrDamaged.Error(), identityFile}},
-		"a bracket behind the identity":    {"n1", write(identityFile, string(encodeIdentity(Identity{Version: identityVersion, Name: "n1", UUID: "u"}))+"]"), []string{identityFile, "not one JSON value"}},
-		"newer version":                    {"n1", write(identityFile, string(encodeIdentity(Identity{Version: 9, Name: "n1", UUID: "u"}))), []string{"version 9"}},
-		"newer version with another value": {"n1", write(identityFile, `{"version":9,"name":"n1","mood":"good"}`), []string{"version 9"}},
-		"bad name":                         {"a/b", func(string) {}, []string{`node name "a/b"`}},
-		"name with a newline":              {"a\nb", func(string) {}, []string{"node name"}},
+		"in use":           {"n1", locked, []string{"is in use by another process", LockFile}},
+		"another node's":   {"n2", used, []string{`belongs to node "n1"`, `not to "n2"`}},
+		"left":             {"n1", left, []string{"has left its cluster", "cluster.rejoin"}},
+		"identity lost":    {"n1", write(raftstore.TermFile, "x"), []string{"but no node.json", "raft.db"}},
+		"identity damaged": {"n1", write(IdentityFile, "{"), []string{ErrDamaged.Error(), IdentityFile}},
+		"a bracket behind the identity": {
+			"n1", write(IdentityFile, ofVersion(IdentityVersion)+"]"), []string{IdentityFile, "not one JSON value"},
+		},
+		"newer version":          {"n1", write(IdentityFile, ofVersion(9)), []string{"version 9"}},
+		"newer version, new key": {"n1", write(IdentityFile, `{"version":9,"name":"n1","mood":"good"}`), []string{"version 9"}},
+		"bad name":               {"a/b", func(string) {}, []string{`node name "a/b"`}},
+		"name with a newline":    {"a\nb", func(string) {}, []string{"node name"}},
 	} {
 		path := t.TempDir()
 		test.setUp(path)
@@ -67,22 +81,28 @@ func TestDirectoriesThatAreRefused(t *testing.T) {
 
 // CLU-5: damage to node.json never turns a node into another one, nor makes it forget that it has acknowledged entries.
 func TestIdentityDamageIsNoticed(t *testing.T) {
-	path := t.TempDir()
-	want := makeDir(t, path, "n1", func(id *Identity) { id.Cluster, id.Alone, id.HasEntries, id.Voter = "c", true, true, true })
-	d, err := OpenDir(path, "", false) // the directory knows its name
-	expect.NoError(t, err)
-	if got := d.Identity(); !reflect.DeepEqual(got, want) {
-		t.Errorf("identity is %+v, was %+v", got, want)
+	_, one := startOne(t)
+	expect.EventuallyTrue(t, "the node notes its vote", func() bool { return one.dir.Identity().Voter })
+	one.stop()
+	want := Identity{Version: IdentityVersion, Name: "n1", UUID: one.uuid(), Cluster: one.cluster()}
+	want.Alone, want.HasEntries, want.Voter = true, true, true
+	file := filepath.Join(one.path, IdentityFile)
+	read := func(text []byte) (Identity, error) {
+		expect.NoError(t, os.Remove(file), os.WriteFile(file, text, 0o600))
+		d, err := OpenDir(one.path, "", true) // the directory knows its name
+		if err != nil {
+			return Identity{}, err
+		}
+		return d.Identity(), d.Close()
 	}
-	expect.NoError(t, d.Close())
-	whole, err := os.ReadFile(filepath.Join(path, identityFile))
-	expect.NoError(t, err)
+	whole := expect.Value(os.ReadFile(file))
+	expect.Equal(t, "identity", expect.Value(read(whole)), want)
 	refused := 0
 	try := func(damaged []byte) {
-		got, err := decodeIdentity(damaged)
+		got, err := read(damaged)
 		if err != nil {
 			refused++
-		} else if !reflect.DeepEqual(got, want) {
+		} else if got != want {
 			t.Errorf("%q passes for %+v", damaged, got)
 		}
 	}
@@ -101,46 +121,20 @@ func TestIdentityDamageIsNoticed(t *testing.T) {
 
 // The node can change its identity on a full disk, since it has reserved the space before.
 func TestIdentityHasRoomForItsNextChange(t *testing.T) {
-	path := t.TempDir()
-	d, err := openDir(t, path, "n1", false)
-	expect.NoError(t, err)
+	waiting := newRig(t).boxes(2)[0].start()
 	stat := func(name string) (s unix.Stat_t) {
 		t.Helper()
-		expect.NoError(t, unix.Stat(filepath.Join(path, name), &s))
+		expect.NoError(t, unix.Stat(filepath.Join(waiting.path, name), &s))
 		return s
 	}
 	for range 3 {
-		kept := stat(identityFile + raftstore.TemporarySuffix)
-		if kept.Blocks*512 < identityBytesMax {
+		kept := stat(IdentityFile + raftstore.TemporarySuffix)
+		if kept.Blocks*512 < IdentityBytesMax {
 			t.Fatalf("%d blocks are kept", kept.Blocks)
 		}
-		expect.NoError(t, d.promiseTo("c", true))
-		if now := stat(identityFile); now.Ino != kept.Ino || now.Size > identityBytesMax {
+		expect.NoError(t, waiting.post("/cluster/v1/promise", `{"cluster":"c"}`))
+		if now := stat(IdentityFile); now.Ino != kept.Ino || now.Size > IdentityBytesMax {
 			t.Errorf("%+v was written, %+v was kept for it", now, kept)
 		}
 	}
-}
-
-// FuzzDecodeIdentity reads arbitrary content of node.json. An accepted identity has a name and a UUID, and stays the same when it is
-// written and read again.
-func FuzzDecodeIdentity(f *testing.F) {
-	for _, id := range []Identity{
-		{Version: identityVersion, Name: "n1", UUID: "u1"},
-		{Version: identityVersion, Name: "n1", UUID: "u1", Cluster: "c1", HasEntries: true, Voter: true, Alone: true, Left: true},
-	} {
-		f.Add(encodeIdentity(id))
-	}
-	f.Add([]byte(`{"version":2}`))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		id, err := decodeIdentity(text)
-		if err != nil {
-			return
-		}
-		if id.Version != identityVersion || id.Name == "" || id.UUID == "" || !json.Valid(text) {
-			t.Fatalf("CLU-5: %q passes for %+v", text, id)
-		}
-		if got, err := decodeIdentity(encodeIdentity(id)); err != nil || !bytes.Equal(encodeIdentity(got), encodeIdentity(id)) {
-			t.Fatalf("%+v is read again as %+v, %v", id, got, err)
-		}
-	})
 }

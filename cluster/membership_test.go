@@ -8,11 +8,11 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -24,7 +24,7 @@ type dyingLog struct {
 
 func (l dyingLog) StoreLogs(entries []*raft.Log) error {
 	for _, entry := range entries {
-		if _, votes := findMember(votersIn(entry), l.uuid); votes {
+		if slices.ContainsFunc(votersIn(entry), func(s raft.Server) bool { return strings.HasSuffix(string(s.ID), l.uuid) }) {
 			return errors.New("the new disk fails as well")
 		}
 	}
@@ -32,11 +32,11 @@ func (l dyingLog) StoreLogs(entries []*raft.Log) error {
 }
 
 // votersIn returns the voters if the entry is a change of nodes.
-func votersIn(entry *raft.Log) []member {
+func votersIn(entry *raft.Log) []raft.Server {
 	if entry.Type != raft.LogConfiguration {
 		return nil
 	}
-	return votersOf(membersOf(raft.DecodeConfiguration(entry.Data).Servers))
+	return slices.DeleteFunc(raft.DecodeConfiguration(entry.Data).Servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
 // The leader has lost its disk and starts again with the same configuration. It takes its old place. One entry removes the old identity,
@@ -70,24 +70,30 @@ func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
 
 // A request to change the nodes has no effect after its sender has stopped waiting, even if it first had to wait for another change.
 func TestEndedRequestChangesNoNodes(t *testing.T) {
-	_, boxes, leader := startCluster(t, 3)
+	duringChange := make(chan func(leader *box), 1)
+	rig, boxes, leader := startCluster(t, 3, func(b *box) {
+		withOptions(func(o *Options) {
+			o.CheckCandidateRoom = func() error { // a leader calls it in each change of nodes
+				if len(duringChange) > 0 && b.node.IsLeader() {
+					(<-duringChange)(b)
+				}
+				return nil
+			}
+		})(b)
+	})
 	ended, end := context.WithCancel(t.Context())
 	end()
-	m := &leader.node.membership
-	remove := changeRequest{Op: opRemove, Node: others(boxes, leader)[0].uuid(), Force: true}
-	m.changing <- struct{}{}
-	if err := m.makeChange(ended, remove); !errors.Is(err, context.Canceled) {
-		t.Errorf("while another change is under way: %v", err)
-	}
-	<-m.changing
+	remove := func(leader *box) error { return leader.node.Remove(ended, others(boxes, leader)[0].uuid(), true) }
+	waited := make(chan error, 1)
+	duringChange <- func(leader *box) { waited <- remove(leader) }
+	expect.Error(t, leader.node.Remove(patientContext(t), "nobody", true), ErrUnknownNode, "")
+	expect.Equal(t, "requests during the change", len(waited), 1)
+	expect.Error(t, <-waited, context.Canceled, "another change of nodes is under way")
 	for range 10 { // the change could begin although its context has ended
-		if err := m.makeChange(ended, remove); !errors.Is(err, context.Canceled) {
-			t.Errorf("%v", err)
-		}
+		expect.Error(t, remove(leader), context.Canceled, "")
 	}
-	if n := len(leader.members()); n != 3 {
-		t.Errorf("%d nodes are left", n)
-	}
+	rig.proposeBatches("after", 1, 1, boxes...)
+	expect.Equal(t, "nodes", len(leader.node.Nodes()), 3)
 }
 
 // A leader that leaves the cluster ends, and the others go on with every entry. The node starts again only if the operator allows it to
@@ -102,7 +108,7 @@ func TestLeavingNodeEndsAndIsRemoved(t *testing.T) {
 	leader.rejoin = true
 	leader.start()
 	rig.eventuallyLed("the newcomer is known", boxes, func(next *box) error {
-		if _, known := findMember(next.members(), leader.uuid()); !known {
+		if next.statusOf(leader).UUID == "" {
 			return errors.New("not yet")
 		}
 		_ = next.node.TransferLeadership(patientContext(t), "") // may come before or after the last step; both are allowed
@@ -139,14 +145,14 @@ func TestNodeIsFoundBesideSilentAddresses(t *testing.T) {
 	}
 	startAll(boxes)
 	for _, alias := range aliases {
-		rig.network.place(alias, boxes[1].node.port.BoundAddress())
+		rig.network.place(alias, boxes[1].node.BoundAddress())
 	}
 	rig.waitForCluster(boxes...)
 	rig.makeLeader(boxes[0], boxes...)
 	silent := serveStrangers(t, func(conn net.Conn) { t.Cleanup(func() { _ = conn.Close() }) })
 	rig.network.place(boxes[1].address, silent)
 	rig.network.place(aliases[0], silent)
-	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), errRefused, "alive")
+	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), ErrRefused, "alive")
 }
 
 // An operator can remove a node or make it the leader by name or UUID, on any node. A removed node that still runs notices it, ends, and
@@ -157,7 +163,7 @@ func TestRemoveAndTransfer(t *testing.T) {
 	ctx := patientContext(t)
 	expect.Error(t, asked.node.Remove(ctx, "n7", false), ErrUnknownNode, "n1, n2, n3, n4")
 	expect.Error(t, asked.node.TransferLeadership(ctx, "nobody"), ErrUnknownNode, "n1, n2, n3, n4")
-	expect.Error(t, asked.node.Remove(ctx, victim.name, false), errRefused, "alive")
+	expect.Error(t, asked.node.Remove(ctx, victim.name, false), ErrRefused, "alive")
 	victim.kill()
 	expect.NoError(t, asked.node.Remove(ctx, victim.dir.Identity().UUID, false))
 	rest := others(boxes, victim)
@@ -165,7 +171,7 @@ func TestRemoveAndTransfer(t *testing.T) {
 	expect.NoError(t, others(rest, asked)[0].node.TransferLeadership(ctx, asked.name))
 	rig.makeLeader(asked, rest...)
 	expect.NoError(t, asked.node.TransferLeadership(ctx, asked.name), asked.node.Remove(ctx, asked.name, true)) // the leader itself
-	expect.Error(t, asked.gone(), errRemoved, "")
+	expect.Error(t, asked.gone(), ErrRemoved, "")
 	expect.Error(t, asked.open(), ErrLeft, "")
 	rig.waitForCluster(others(rest, asked)...)
 }
@@ -174,10 +180,10 @@ func TestRemoveAndTransfer(t *testing.T) {
 func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 2)
 	other := others(boxes, leader)[0]
-	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), errRefused, "")
+	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), ErrRefused, "")
 	expect.NoError(t, leader.node.Remove(patientContext(t), other.name, true))
 	rig.waitForCluster(leader)
-	expect.Error(t, leader.node.Leave(patientContext(t)), errRefused, "") // a cluster needs one node
+	expect.Error(t, leader.node.Leave(patientContext(t)), ErrRefused, "") // a cluster needs one node
 	rig.proposeBatches("a", 1, 1, leader)
 }
 
@@ -244,7 +250,7 @@ func TestJoinIsRefused(t *testing.T) {
 	}))
 	check := func(who *box, to, want string) {
 		t.Helper()
-		expect.Error(t, who.node.Join(patientContext(t), to), errRefused, want)
+		expect.Error(t, who.node.Join(patientContext(t), to), ErrRefused, want)
 	}
 	check(joiner, "nowhere.test:1", "no node answers at nowhere.test:1")
 	check(joiner, "ssh.test:22", "not a highlander cluster port")
@@ -301,33 +307,6 @@ func TestNodesReturnUnderNewAddresses(t *testing.T) {
 		moved.start()
 		waitForStatus(nil)
 		rig.waitForCluster(boxes...)
-	}
-}
-
-func TestIsReplaced(t *testing.T) {
-	node := func(name, uuid string, voter bool) member {
-		return member{transport.Peer{Name: name, UUID: uuid}, voter}
-	}
-	a1, b1, a2, a3 := node("a", "1", true), node("b", "1", true), node("a", "2", false), node("a", "3", false)
-	voter, ready := node("a", "3", true), node("a", "ready", false)
-	for _, test := range []struct {
-		members []member
-		old     member
-		want    bool
-	}{
-		{[]member{a1, b1}, a1, false},
-		{[]member{a1, b1, a2}, a1, false},     // the new node has no vote yet
-		{[]member{a1, b1, a2}, a2, false},     // the successor itself
-		{[]member{a1, b1, a2, a3}, a2, true},  // replaced before it had a vote
-		{[]member{a1, b1, a2, a3}, a1, false}, // still not yet
-		{[]member{a1, b1, ready}, a1, true},
-		{[]member{a1, b1, voter}, a1, true},
-		{[]member{a1, b1, voter}, b1, false},
-	} {
-		mayFollow := func(uuid string) bool { return uuid == "ready" }
-		if got := isReplaced(test.members, test.old, mayFollow); got != test.want {
-			t.Errorf("%v in %v: %v, want %v", test.old, test.members, got, test.want)
-		}
 	}
 }
 

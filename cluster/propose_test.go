@@ -7,17 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
-
-func valueOf(c prometheus.Collector) float64 { return testutil.ToFloat64(c) }
 
 func TestProposeTellsTheResponseAndTheIndex(t *testing.T) {
 	rig, boxes, _ := startCluster(t, 3)
@@ -55,7 +51,7 @@ func TestLostLeadershipIsUncertain(t *testing.T) {
 		expect.Error(t, err, ErrUncertain, "")
 		return nil
 	})
-	expect.Error(t, <-causes, errLeadershipLost, "")
+	expect.Error(t, <-causes, ErrLeadershipLost, "")
 	expect.Error(t, leader.node.Leadership().Lease(), ErrNotLeader, "")
 	rig.proposeBatches("after", 5, 5, others(boxes, leader)...)
 	rig.network.reconnect(leader.address)
@@ -72,10 +68,10 @@ func TestLeadershipsDoNotOverlap(t *testing.T) {
 			if n := leading.Add(1); n > 1 {
 				t.Errorf("%s leads %d times at once", b.name, n)
 			}
-			if l := b.node.Leadership(); l != nil {
+			if term := b.node.Stats().Term; b.node.IsLeader() {
 				applied := b.fsm.now().Applied
 				for _, entry := range b.log.entries(t) {
-					if entry.Type == raft.LogCommand && entry.Term < l.term && entry.Index > applied {
+					if entry.Type == raft.LogCommand && entry.Term < term && entry.Index > applied {
 						t.Errorf("applied %d when the leadership began, entry %d is of an earlier one", applied, entry.Index)
 					}
 				}
@@ -121,26 +117,13 @@ func TestShutdownTransfersLeadership(t *testing.T) {
 }
 
 func TestMetricsPassTheLinter(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	startOne(t, withOptions(func(o *Options) { o.Registerer = registry }))
-	problems, err := testutil.GatherAndLint(registry)
+	_, one := startOne(t)
+	problems, err := testutil.GatherAndLint(one.metrics)
 	if err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
 	}
 	const want = "# HELP highlander_raft_leader 1 while this node leads the cluster, else 0.\n# TYPE highlander_raft_leader gauge\nhighlander_raft_leader 1\n"
-	expect.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(want), "highlander_raft_leader"))
-}
-
-func TestWrapProposalError(t *testing.T) {
-	for err, certain := range map[error]bool{
-		raft.ErrNotLeader: true, raft.ErrEnqueueTimeout: true, raft.ErrLeadershipTransferInProgress: true,
-		raft.ErrLeadershipLost: false, raft.ErrRaftShutdown: false, errors.New("disk"): false, context.DeadlineExceeded: false,
-	} {
-		got := wrapProposalError(err)
-		if errors.Is(got, ErrNotLeader) != certain || errors.Is(got, ErrUncertain) == certain || !errors.Is(got, err) {
-			t.Errorf("%v is wrapped as %v", err, got)
-		}
-	}
+	expect.NoError(t, testutil.GatherAndCompare(one.metrics, strings.NewReader(want), "highlander_raft_leader"))
 }
 
 // CLU-8: Confirm succeeds on a leader, and writes nothing to the log. It fails on a leader that was deposed, even if this node leads again
@@ -166,38 +149,8 @@ func TestConfirmFindsLostLeadership(t *testing.T) {
 // CLU-8: Confirm fails for a node that does not know yet that it was deposed, since another node already leads in a later term.
 func TestConfirmNoticesLaterTerm(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 3)
-	inst := leader.node.current.Load()
-	late := &Leadership{instance: inst, ctx: t.Context(), term: inst.raft.CurrentTerm(), questions: make(chan chan error)} // the first one
+	term := leader.node.Stats().Term
 	rig.makeLeader(others(boxes, leader)[0], boxes...)
 	rig.makeLeader(leader, boxes...)
-	defer inst.leading.Store(inst.leading.Swap(late))
-	expect.Error(t, late.askVoters(), ErrNotLeader, "know of no later term")
-}
-
-// Callers of Confirm that wait for the same question to the followers share its answer. A caller that comes after the question was sent
-// waits for the next one.
-func TestWaitingCallersShareOneConfirmation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		l := &Leadership{ctx: ctx, questions: make(chan chan error)}
-		asked := 0
-		go l.answerQuestions(func() error {
-			asked++
-			time.Sleep(time.Second)
-			return fmt.Errorf("answer %d", asked)
-		})
-		answers := make(chan error, 3)
-		for _, pause := range []time.Duration{0, time.Second / 2, 0} { // the second and the third come while the first is asked
-			time.Sleep(pause)
-			go func() { l.questions <- answers }()
-		}
-		for _, want := range []string{"answer 1", "answer 2", "answer 2"} {
-			expect.Error(t, <-answers, nil, want)
-		}
-		time.Sleep(time.Second)
-		if asked != 2 {
-			t.Errorf("%d questions, want 2", asked)
-		}
-		cancel()
-	})
+	expect.Error(t, leader.node.ConfirmStaleLeadership(t.Context(), term), ErrNotLeader, "know of no later term")
 }

@@ -18,7 +18,8 @@ func (b *box) recover(edit ...func(*RecoverOptions)) error {
 	dir, err := OpenDir(b.path, b.name, false)
 	expect.NoError(b.rig.t, err)
 	defer dir.Close()
-	opts := RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger, dialNet: b.rig.network.dialer(b.address)}
+	opts := RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger}
+	opts.SetDial(b.rig.network.dialer(b.address))
 	for _, edit := range edit {
 		edit(&opts)
 	}
@@ -75,7 +76,7 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 // A cluster has lost its majority. After Recover the last node has all its entries, and new nodes get all of them, also those before a
 // snapshot. The old nodes are refused.
 func TestRecoverKeepsEveryEntry(t *testing.T) {
-	rig, boxes, _ := startCluster(t, 3, withOptions(func(o *Options) { o.SnapshotBytes, o.seams.trailing = 2<<10, 1 }))
+	rig, boxes, _ := startCluster(t, 3, withOptions(compactEarly))
 	acked := rig.buildBacklog(boxes...)
 	left := rig.leader(boxes...) // has everything
 	old, gone := left.cluster(), others(boxes, left)
@@ -94,10 +95,10 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	gone[0].start() // with its old disk
 	expect.Eventually(t, "the old node is refused, and knows why", func() error {
 		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
-		return expect.ErrorUnless(told && valueOf(left.node.metrics.refused.WithLabelValues("identity")) > 0, "not yet")
+		return expect.ErrorUnless(told && left.refusedForIdentity() > 0, "not yet")
 	})
-	if len(left.members()) != 1 || !left.node.IsLeader() {
-		t.Errorf("nodes: %v", left.members())
+	if len(left.node.Nodes()) != 1 || !left.node.IsLeader() {
+		t.Errorf("nodes: %v", left.node.Nodes())
 	}
 	if err := left.node.ForeignDialed(); err != nil {
 		t.Errorf("a recovered node with a join list: %v", err)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -13,30 +15,43 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
+// fullTransport has all methods that Raft looks for in a node's transport.
+type fullTransport interface {
+	raft.Transport
+	raft.WithPreVote
+	raft.WithClose
+}
+
 // inspector is a Raft transport that checks the snapshots which a node sends.
 type inspector struct {
-	*raftTransport
+	fullTransport
 	onInstall func(*raft.InstallSnapshotRequest)
 }
 
 func (i *inspector) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
 	i.onInstall(request)
-	return i.raftTransport.InstallSnapshot(id, to, request, response, data)
+	return i.fullTransport.InstallSnapshot(id, to, request, response, data)
+}
+
+// compactEarly makes a node take a snapshot every 2 KiB, and keep only one old entry for followers.
+func compactEarly(o *Options) {
+	o.SnapshotBytes = 2 << 10
+	o.SetTrailing(1)
 }
 
 // audit checks STO-2 and STO-3 whenever a box sends a snapshot, and counts these snapshots.
 func audit(b *box) {
 	withOptions(func(o *Options) {
 		floor := b.fsm.floor
-		o.SnapshotBytes, o.seams.trailing = 2<<10, 1
-		o.seams.wrapTransport = func(t raft.Transport) raft.Transport {
-			return &inspector{raftTransport: t.(*raftTransport), onInstall: func(r *raft.InstallSnapshotRequest) {
+		compactEarly(o)
+		o.WrapTransport(func(t raft.Transport) raft.Transport {
+			return &inspector{fullTransport: t.(fullTransport), onInstall: func(r *raft.InstallSnapshotRequest) {
 				b.sent.Add(1)
 				if r.LastLogIndex >= floor() {
 					b.rig.t.Errorf("%s sent a snapshot up to %d, its floor is %d", b.name, r.LastLogIndex, floor())
 				}
 			}}
-		}
+		})
 		b.log.onTrim = func(lowest, highest, last uint64) {
 			if highest < last && highest >= floor() {
 				b.rig.t.Errorf("%s deleted %d to %d, its floor is %d", b.name, lowest, highest, floor())
@@ -114,7 +129,8 @@ func TestJoinersGetTheWholeBacklog(t *testing.T) {
 // proves nothing.
 func TestControlStockStoresLoseTheBacklog(t *testing.T) {
 	rig, boxes, acked := startGrowing(t, 2, withOptions(func(o *Options) {
-		o.SnapshotBytes, o.seams.trailing, o.seams.stockStores = 2<<10, 1, true
+		compactEarly(o)
+		o.UseStockStores()
 	}))
 	boxes[1].start()
 	rig.waitForCluster(boxes...)
@@ -128,10 +144,11 @@ func TestControlStockStoresLoseTheBacklog(t *testing.T) {
 func TestRestartAndCompaction(t *testing.T) {
 	rig, one := startOne(t, audit)
 	acked := rig.proposeBatches("a", 300, 100, one)
-	expect.Eventually(t, "snapshots", func() error {
-		s, unsaved := one.node.Stats(), one.node.current.Load().fsm.unsaved.Load()
-		return expect.ErrorUnless(s.Snapshots > 0 && s.BaseIndex == 0 && unsaved < 2<<10, "%+v, %d bytes applied since", s, unsaved)
-	})
+	one.fsm.floorReads.Store(0) // the node reads the floor each time after it has checked whether a snapshot is due
+	expect.EventuallyTrue(t, "no further snapshot is due", func() bool { return one.fsm.floorReads.Load() >= 2 })
+	if s := one.node.Stats(); s.Snapshots == 0 || s.BaseIndex != 0 {
+		t.Fatalf("want snapshots, but no base: %+v", s)
+	}
 	before := one.fsm
 	one.stop()
 	one.start()
@@ -161,9 +178,9 @@ func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.P
 	var impostor atomic.Value
 	impostor.Store("")
 	rig, boxes, _ := startCluster(t, 3, withOptions(func(o *Options) {
-		o.seams.checkGreeting = func(g transport.Greeting, own transport.Peer) string {
+		o.SetCheckGreeting(func(g transport.Greeting, own transport.Peer) string {
 			return examine(g, own, impostor.Load().(string))
-		}
+		})
 	}))
 	a, b, c := boxes[0], boxes[1], boxes[2]
 	rig.makeLeader(a, boxes...)
@@ -231,27 +248,56 @@ func TestControlWipedVoterWithoutHandshake(t *testing.T) {
 
 // CLU-1: a node marks its data directory before it sends its first acknowledgement, and at no other time.
 func TestFirstAcknowledgementMarksTheDirectory(t *testing.T) {
-	marked := 0
-	f := &rpcFilter{
-		in: make(chan raft.RPC), out: make(chan raft.RPC), ended: make(chan struct{}), checkRoom: hasRoom,
-		checkSnapshot: func(uint64, uint64) error { return nil }, markHasEntries: func() error { marked++; return nil },
+	rig := newRig(t)
+	port := expect.Value(transport.Listen(t.Context(), transport.Options{
+		DialOptions: rig.peerOptions(), BindAddress: "127.0.0.1:0", Handler: http.NotFoundHandler(), Logger: rig.logger,
+	}))
+	defer port.Close()
+	leader := raft.NewNetworkTransport(port.NewStreamLayer("peer", "c"), 1, patience, io.Discard)
+	defer leader.Close()
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax} // without the sender's address, no request counts as a heartbeat
+	type rpc func(to raft.ServerAddress) (success bool, err error)
+	vote := func(to raft.ServerAddress) (bool, error) {
+		var response raft.RequestVoteResponse
+		err := leader.RequestVote("", to, &raft.RequestVoteRequest{RPCHeader: header, Term: 1}, &response)
+		return response.Granted, err
 	}
-	entries := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 1}}}
-	for _, test := range []struct {
-		request, answer any
-		want            int
-	}{
-		{&raft.RequestVoteRequest{}, &raft.RequestVoteResponse{Granted: true}, 0},
-		{&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{Success: true}, 0},
-		{entries, &raft.AppendEntriesResponse{}, 0},
-		{entries, &raft.AppendEntriesResponse{Success: true}, 1},
-		{&raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{Success: true}, 2},
-	} {
-		answers := make(chan raft.RPCResponse, 1)
-		go func() { rpc := <-f.out; rpc.Respond(test.answer, nil) }()
-		f.passRPC(raft.RPC{Command: test.request, RespChan: answers})
-		if answer := <-answers; answer.Response != test.answer || marked != test.want {
-			t.Errorf("%T with %+v: marked %d times, want %d", test.request, test.answer, marked, test.want)
+	appendAfter := func(index uint64, entries ...*raft.Log) rpc {
+		return func(to raft.ServerAddress) (bool, error) {
+			request := raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: index, Entries: entries}
+			var response raft.AppendEntriesResponse
+			err := leader.AppendEntries("", to, &request, &response)
+			return response.Success, err
 		}
+	}
+	install := func(to raft.ServerAddress) (bool, error) {
+		request := raft.InstallSnapshotRequest{
+			RPCHeader: header, SnapshotVersion: 1, Term: 1, LastLogIndex: 5, LastLogTerm: 1, Size: 2,
+			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+		}
+		var response raft.InstallSnapshotResponse
+		err := leader.InstallSnapshot("", to, &request, &response, strings.NewReader("{}"))
+		return response.Success, err
+	}
+	for name, test := range map[string]struct {
+		send            rpc
+		success, marked bool
+	}{
+		"vote":       {vote, true, false},
+		"no-entries": {appendAfter(0), true, false},
+		"gap":        {appendAfter(4, &raft.Log{Index: 5, Term: 1}), false, false},
+		"entries":    {appendAfter(0, &raft.Log{Index: 1, Term: 1}), true, true},
+		"snapshot":   {install, true, true},
+	} {
+		follower := rig.box(name)
+		makeDir(t, follower.path, name, func(id *Identity) { id.Cluster = "c" })
+		follower.start()
+		var success bool
+		expect.Eventually(t, name+": an answer", func() (err error) {
+			success, err = test.send(transport.Peer{UUID: follower.uuid(), Cluster: "c", Address: follower.address}.RaftAddress())
+			return err
+		})
+		expect.Equal(t, name+": success", success, test.success)
+		expect.Equal(t, name+": marked", follower.dir.Identity().HasEntries, test.marked)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
@@ -103,15 +105,17 @@ type box struct {
 	join    []string
 	rejoin  bool
 
-	path  string
-	log   *memoryLog
-	fsm   *fsm
-	node  *Node
-	dir   *Dir
-	ended chan error
-	lead  func(context.Context) // runs while the node leads
-	edit  []func(*Options)
-	sent  atomic.Int64 // number of snapshots that the node has sent; audit counts them
+	path    string
+	log     *memoryLog
+	fsm     *fsm
+	node    *Node
+	dir     *Dir
+	metrics *prometheus.Registry
+	cancel  context.CancelFunc // ends Run
+	ended   chan error
+	lead    func(context.Context) // runs while the node leads
+	edit    []func(*Options)
+	sent    atomic.Int64 // number of snapshots that the node has sent; audit counts them
 }
 
 func (r *rig) box(name string, join ...string) *box {
@@ -145,7 +149,7 @@ func withOptions(edit func(*Options)) func(*box) {
 func (b *box) wipe() { b.path, b.log = b.rig.t.TempDir(), newMemoryLog() }
 
 func (b *box) options() Options {
-	b.fsm = &fsm{}
+	b.fsm, b.metrics = &fsm{}, prometheus.NewRegistry()
 	slow := b.rig.slow
 	opts := Options{
 		Dir: b.dir, BindAddress: "127.0.0.1:0", AdvertiseAddress: b.address, Join: b.join,
@@ -153,11 +157,12 @@ func (b *box) options() Options {
 		HoldsBatches: func() bool { return b.fsm.now().Batches > 0 },
 		Info:         func() Info { return Info{Version: "test"} },
 		Logger:       b.rig.logger.With("node", b.name),
-		Handler:      http.NotFoundHandler(), Registerer: prometheus.NewRegistry(), Fatal: func(error) {},
+		Handler:      http.NotFoundHandler(), Registerer: b.metrics, Fatal: func(error) {},
 		CheckFollowerRoom: hasRoom, CheckLeaderRoom: hasRoom, CheckCandidateRoom: func() error { return nil },
 		HeartbeatTimeout: slow * 250 * time.Millisecond, LeaseTimeout: slow * 200 * time.Millisecond,
-		seams: seams{dialNet: b.rig.network.dialer(b.address), pollInterval: slow * 100 * time.Millisecond},
 	}
+	opts.SetDial(b.rig.network.dialer(b.address))
+	opts.SetPollInterval(slow * 100 * time.Millisecond)
 	for _, edit := range b.edit {
 		edit(&opts)
 	}
@@ -173,15 +178,16 @@ func (b *box) open() (err error) {
 	if b.node, err = Open(b.rig.t.Context(), b.options()); err != nil {
 		return errors.Join(err, b.dir.Close())
 	}
-	b.rig.network.place(b.address, b.node.port.BoundAddress())
+	b.rig.network.place(b.address, b.node.BoundAddress())
 	return nil
 }
 
 func (b *box) start() *box {
 	b.rig.t.Helper()
 	expect.NoError(b.rig.t, b.open())
-	b.ended = make(chan error, 1)
-	go func() { b.ended <- b.node.Run(context.Background(), b.lead) }()
+	ctx, cancel := context.WithCancel(context.Background())
+	b.cancel, b.ended = cancel, make(chan error, 1)
+	go func() { b.ended <- b.node.Run(ctx, b.lead) }()
 	return b
 }
 
@@ -199,7 +205,7 @@ func (b *box) kill() {
 		return
 	}
 	b.rig.network.isolate(b.address)
-	b.node.end(errStopped)
+	b.cancel()
 	_ = b.gone()
 	b.rig.network.reconnect(b.address)
 }
@@ -223,7 +229,47 @@ func (b *box) uuid() string { return b.dir.Identity().UUID }
 
 func (b *box) cluster() string { return b.dir.Identity().Cluster }
 
-func (b *box) members() []member { return b.node.current.Load().members() }
+// statusOf returns the status that this node shows for a node. It is empty if that node is not listed.
+func (b *box) statusOf(other *box) NodeStatus {
+	for _, status := range b.node.Nodes() {
+		if status.UUID == other.uuid() {
+			return status
+		}
+	}
+	return NodeStatus{}
+}
+
+// refusedForIdentity returns how many connections the node has refused because they were meant for another node or cluster.
+func (b *box) refusedForIdentity() float64 {
+	for _, family := range expect.Value(b.metrics.Gather()) {
+		for _, series := range family.GetMetric() {
+			if family.GetName() == "highlander_cluster_connections_refused_total" && series.GetLabel()[0].GetValue() == "identity" {
+				return series.GetCounter().GetValue()
+			}
+		}
+	}
+	return 0
+}
+
+// peerOptions let the test connect to cluster ports as another node does.
+func (r *rig) peerOptions() transport.DialOptions {
+	self := transport.Peer{Name: "peer", UUID: "peer"}
+	return transport.DialOptions{Self: func() transport.Peer { return self }, Dir: r.t.TempDir(), DialNet: r.network.dialer("peer.test:1")}
+}
+
+// post sends one request to the node's cluster port. If the status is not 200, the error has the status and the body.
+func (b *box) post(path, body string) error {
+	locate := func(string) (transport.Peer, error) { return transport.Peer{Address: b.address}, nil }
+	client := http.Client{Transport: expect.Value(transport.NewDialer(b.rig.peerOptions())).HTTPClient(locate), Timeout: patience}
+	defer client.CloseIdleConnections()
+	response, err := client.Post("http://node"+path, "application/json", strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	return errors.Join(err, expect.ErrorUnless(response.StatusCode == http.StatusOK, "%s: %s", response.Status, text))
+}
 
 func (b *box) propose(text string) (uint64, error) {
 	_, index, err := b.node.Propose([]byte(text), patience).Wait(b.rig.t.Context())
@@ -288,9 +334,10 @@ func (r *rig) waitForCluster(boxes ...*box) *box {
 	r.t.Helper()
 	return r.eventuallyLed("one cluster", boxes, func(leader *box) error {
 		for _, b := range boxes {
-			cluster, members, ready := b.cluster(), b.members(), b.node.Ready()
-			if cluster != leader.cluster() || len(votersOf(members)) != len(boxes) || len(members) != len(boxes) || ready != nil {
-				return fmt.Errorf("%s belongs to %q and knows %v: %w", b.name, cluster, members, ready)
+			members, ready := b.node.Nodes(), b.node.Ready()
+			allVote := !slices.ContainsFunc(members, func(s NodeStatus) bool { return !s.Voter })
+			if b.cluster() != leader.cluster() || !allVote || len(members) != len(boxes) || ready != nil {
+				return fmt.Errorf("%s belongs to %q and knows %v: %w", b.name, b.cluster(), members, ready)
 			}
 		}
 		return nil
