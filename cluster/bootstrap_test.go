@@ -1,10 +1,11 @@
-package cluster
+package cluster_test
 
 import (
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -43,7 +44,7 @@ func refuseRaft(boxes ...*box) (deaf *atomic.Bool) {
 	deaf = new(atomic.Bool)
 	deaf.Store(true)
 	for _, b := range boxes {
-		withOptions(func(o *Options) {
+		withOptions(func(o *cluster.Options) {
 			o.SetCheckGreeting(func(g transport.Greeting, own transport.Peer) string {
 				if g.Stream == transport.StreamRaft && deaf.Load() {
 					return "deaf"
@@ -61,7 +62,7 @@ func TestNodeLostBeforeItsFirstEntry(t *testing.T) {
 	rig := newRig(t)
 	boxes := rig.boxes(3)
 	lost := boxes[2]
-	makeDir(t, lost.path, lost.name, func(id *Identity) { id.UUID = "ffffffff-0000-0000-0000-000000000000" }) // another one starts the cluster
+	makeDir(t, lost.path, lost.name, func(id *cluster.Identity) { id.UUID = "ffffffff-0000-0000-0000-000000000000" }) // another one starts the cluster
 	deaf := refuseRaft(lost)
 	startAll(boxes)
 	rig.leader(boxes[:2]...)
@@ -83,7 +84,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	rig := newRig(t)
 	boxes := rig.boxes(3)
 	founder := boxes[0]
-	makeDir(t, founder.path, founder.name, func(id *Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" }) // the smallest: it starts the cluster
+	makeDir(t, founder.path, founder.name, func(id *cluster.Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" }) // the smallest: it starts the cluster
 	deaf := refuseRaft(boxes[1:]...)
 	startAll(boxes)
 	expect.EventuallyTrue(t, "founding", func() bool { return founder.dir.Identity().HasEntries })

@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -35,7 +36,7 @@ func startWithQuotas(t *testing.T) (rig *rig, boxes []*box, quotas map[*box]*quo
 	rig, boxes, _ = startCluster(t, 3, func(b *box) {
 		k := &quota{left: plenty}
 		quotas[b] = k
-		withOptions(func(o *Options) {
+		withOptions(func(o *cluster.Options) {
 			o.CheckFollowerRoom = func(entries []*raft.Log) error { return k.take(entries, 0) }
 			o.CheckLeaderRoom = func(entries []*raft.Log) error {
 				if entries[0].Type == raft.LogConfiguration {
@@ -90,7 +91,7 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 	}
 	const unwritten = "must not be in any log"
 	_, err := leader.propose(unwritten)
-	expect.Error(t, err, ErrNotLeader, "")
+	expect.Error(t, err, cluster.ErrNotLeader, "")
 	termsAfter := func(refusals int64) (terms [3]uint64) {
 		for i, b := range boxes {
 			expect.Eventually(t, "candidacies without room", func() error {

@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -47,7 +48,7 @@ func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
 	acked := rig.proposeBatches("a", 100, 20, boxes...)
 	lost.kill()
 	lost.wipe()
-	withOptions(func(o *Options) { o.Log = dyingLog{lost.log, o.Dir.Identity().UUID} })(lost)
+	withOptions(func(o *cluster.Options) { o.Log = dyingLog{lost.log, o.Dir.Identity().UUID} })(lost)
 	expect.Error(t, lost.start().gone(), nil, "the new disk fails as well")
 	acked = append(acked, rig.proposeBatches("b", 100, 20, others(boxes, lost)...)...)
 	lost.wipe()
@@ -72,7 +73,7 @@ func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
 func TestEndedRequestChangesNoNodes(t *testing.T) {
 	duringChange := make(chan func(leader *box), 1)
 	rig, boxes, leader := startCluster(t, 3, func(b *box) {
-		withOptions(func(o *Options) {
+		withOptions(func(o *cluster.Options) {
 			o.CheckCandidateRoom = func() error { // a leader calls it in each change of nodes
 				if len(duringChange) > 0 && b.node.IsLeader() {
 					(<-duringChange)(b)
@@ -86,7 +87,7 @@ func TestEndedRequestChangesNoNodes(t *testing.T) {
 	remove := func(leader *box) error { return leader.node.Remove(ended, others(boxes, leader)[0].uuid(), true) }
 	waited := make(chan error, 1)
 	duringChange <- func(leader *box) { waited <- remove(leader) }
-	expect.Error(t, leader.node.Remove(patientContext(t), "nobody", true), ErrUnknownNode, "")
+	expect.Error(t, leader.node.Remove(patientContext(t), "nobody", true), cluster.ErrUnknownNode, "")
 	expect.Equal(t, "requests during the change", len(waited), 1)
 	expect.Error(t, <-waited, context.Canceled, "another change of nodes is under way")
 	for range 10 { // the change could begin although its context has ended
@@ -102,8 +103,8 @@ func TestLeavingNodeEndsAndIsRemoved(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 3)
 	acked := rig.proposeBatches("a", 50, 20, boxes...)
 	expect.NoError(t, leader.node.Leave(patientContext(t)))
-	expect.Error(t, leader.gone(), ErrLeft, "")
-	expect.Error(t, leader.open(), ErrLeft, "cluster.rejoin")
+	expect.Error(t, leader.gone(), cluster.ErrLeft, "")
+	expect.Error(t, leader.open(), cluster.ErrLeft, "cluster.rejoin")
 	rig.waitForCluster(others(boxes, leader)...).mustHold(acked)
 	leader.rejoin = true
 	leader.start()
@@ -125,14 +126,14 @@ func TestLeaveWhenTheAnswerIsLost(t *testing.T) {
 	left := make(chan error, 1)
 	go func() { left <- leaving.node.Leave(patientContext(t)) }()
 	err := rig.leader(rest...).node.Remove(patientContext(t), leaving.name, true)
-	if err != nil && !errors.Is(err, ErrUnknownNode) { // an attempt may have removed it although its outcome was unknown
+	if err != nil && !errors.Is(err, cluster.ErrUnknownNode) { // an attempt may have removed it although its outcome was unknown
 		t.Fatal(err)
 	}
 	removing := rig.waitForCluster(rest...)
 	rig.makeLeader(others(rest, removing)[0], rest...) // a leader that has never sent it anything
 	rig.network.reconnect(leaving.address)
 	expect.NoError(t, <-left)
-	expect.Error(t, leaving.gone(), ErrLeft, "")
+	expect.Error(t, leaving.gone(), cluster.ErrLeft, "")
 }
 
 // A node is tried at all its possible addresses at once. It is found although two of them do not answer.
@@ -152,7 +153,7 @@ func TestNodeIsFoundBesideSilentAddresses(t *testing.T) {
 	silent := serveStrangers(t, func(conn net.Conn) { t.Cleanup(func() { _ = conn.Close() }) })
 	rig.network.place(boxes[1].address, silent)
 	rig.network.place(aliases[0], silent)
-	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), ErrRefused, "alive")
+	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), cluster.ErrRefused, "alive")
 }
 
 // An operator can remove a node or make it the leader by name or UUID, on any node. A removed node that still runs notices it, ends, and
@@ -161,9 +162,9 @@ func TestRemoveAndTransfer(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 4)
 	asked, victim := others(boxes, leader)[0], others(boxes, leader)[1]
 	ctx := patientContext(t)
-	expect.Error(t, asked.node.Remove(ctx, "n7", false), ErrUnknownNode, "n1, n2, n3, n4")
-	expect.Error(t, asked.node.TransferLeadership(ctx, "nobody"), ErrUnknownNode, "n1, n2, n3, n4")
-	expect.Error(t, asked.node.Remove(ctx, victim.name, false), ErrRefused, "alive")
+	expect.Error(t, asked.node.Remove(ctx, "n7", false), cluster.ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.node.TransferLeadership(ctx, "nobody"), cluster.ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.node.Remove(ctx, victim.name, false), cluster.ErrRefused, "alive")
 	victim.kill()
 	expect.NoError(t, asked.node.Remove(ctx, victim.dir.Identity().UUID, false))
 	rest := others(boxes, victim)
@@ -171,8 +172,8 @@ func TestRemoveAndTransfer(t *testing.T) {
 	expect.NoError(t, others(rest, asked)[0].node.TransferLeadership(ctx, asked.name))
 	rig.makeLeader(asked, rest...)
 	expect.NoError(t, asked.node.TransferLeadership(ctx, asked.name), asked.node.Remove(ctx, asked.name, true)) // the leader itself
-	expect.Error(t, asked.gone(), ErrRemoved, "")
-	expect.Error(t, asked.open(), ErrLeft, "")
+	expect.Error(t, asked.gone(), cluster.ErrRemoved, "")
+	expect.Error(t, asked.open(), cluster.ErrLeft, "")
 	rig.waitForCluster(others(rest, asked)...)
 }
 
@@ -180,10 +181,10 @@ func TestRemoveAndTransfer(t *testing.T) {
 func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
 	rig, boxes, leader := startCluster(t, 2)
 	other := others(boxes, leader)[0]
-	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), ErrRefused, "")
+	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), cluster.ErrRefused, "")
 	expect.NoError(t, leader.node.Remove(patientContext(t), other.name, true))
 	rig.waitForCluster(leader)
-	expect.Error(t, leader.node.Leave(patientContext(t)), ErrRefused, "") // a cluster needs one node
+	expect.Error(t, leader.node.Leave(patientContext(t)), cluster.ErrRefused, "") // a cluster needs one node
 	rig.proposeBatches("a", 1, 1, leader)
 }
 
@@ -210,11 +211,11 @@ func TestNoBatchIsLostByAJoin(t *testing.T) {
 	rig, one := startOne(t)
 	two := rig.box("n2")
 	asked := 0
-	withOptions(func(o *Options) {
+	withOptions(func(o *cluster.Options) {
 		o.HoldsBatches = func() bool {
 			if asked++; asked == 2 { // the last time before the node gives up its log
 				_, err := two.propose("late")
-				expect.Error(t, err, ErrNotLeader, "")
+				expect.Error(t, err, cluster.ErrNotLeader, "")
 			}
 			return false
 		}
@@ -225,7 +226,7 @@ func TestNoBatchIsLostByAJoin(t *testing.T) {
 		t.Errorf("asked %d times for batches", asked)
 	}
 	rig.waitForCluster(one, two)
-	if _, err := two.propose("now"); err != nil && !errors.Is(err, ErrNotLeader) {
+	if _, err := two.propose("now"); err != nil && !errors.Is(err, cluster.ErrNotLeader) {
 		t.Error(err)
 	}
 }
@@ -250,7 +251,7 @@ func TestJoinIsRefused(t *testing.T) {
 	}))
 	check := func(who *box, to, want string) {
 		t.Helper()
-		expect.Error(t, who.node.Join(patientContext(t), to), ErrRefused, want)
+		expect.Error(t, who.node.Join(patientContext(t), to), cluster.ErrRefused, want)
 	}
 	check(joiner, "nowhere.test:1", "no node answers at nowhere.test:1")
 	check(joiner, "ssh.test:22", "not a highlander cluster port")
@@ -313,7 +314,7 @@ func TestNodesReturnUnderNewAddresses(t *testing.T) {
 // A node can send an HTTP request to another node by its UUID.
 func TestRequestsBetweenNodes(t *testing.T) {
 	_, boxes, _ := startCluster(t, 2, func(b *box) {
-		withOptions(func(o *Options) {
+		withOptions(func(o *cluster.Options) {
 			o.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, b.name, r.URL.Path) })
 		})(b)
 	})

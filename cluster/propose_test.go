@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -25,8 +26,8 @@ func TestProposeTellsTheResponseAndTheIndex(t *testing.T) {
 		follower := others(boxes, leader)[0]
 		_, err = follower.propose("x")
 		confirmed := follower.node.Leadership().Confirm(patientContext(t))
-		certain := errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrUncertain)
-		return expect.ErrorUnless(certain && errors.Is(confirmed, ErrNotLeader), "on a follower: %v, %v", err, confirmed)
+		certain := errors.Is(err, cluster.ErrNotLeader) && !errors.Is(err, cluster.ErrUncertain)
+		return expect.ErrorUnless(certain && errors.Is(confirmed, cluster.ErrNotLeader), "on a follower: %v, %v", err, confirmed)
 	})
 }
 
@@ -44,15 +45,15 @@ func TestLostLeadershipIsUncertain(t *testing.T) {
 		}
 		rig.network.isolate(leader.address)
 		_, _, err := leader.node.Propose([]byte("lost?"), patience).Wait(patientContext(t))
-		if errors.Is(err, ErrNotLeader) { // it no longer led when it was cut off
+		if errors.Is(err, cluster.ErrNotLeader) { // it no longer led when it was cut off
 			rig.network.reconnect(leader.address)
 			return err
 		}
-		expect.Error(t, err, ErrUncertain, "")
+		expect.Error(t, err, cluster.ErrUncertain, "")
 		return nil
 	})
-	expect.Error(t, <-causes, ErrLeadershipLost, "")
-	expect.Error(t, leader.node.Leadership().Lease(), ErrNotLeader, "")
+	expect.Error(t, <-causes, cluster.ErrLeadershipLost, "")
+	expect.Error(t, leader.node.Leadership().Lease(), cluster.ErrNotLeader, "")
 	rig.proposeBatches("after", 5, 5, others(boxes, leader)...)
 	rig.network.reconnect(leader.address)
 	leader.waitForStateOf(rig.waitForCluster(boxes...))
@@ -138,12 +139,12 @@ func TestConfirmFindsLostLeadership(t *testing.T) {
 		return errors.Join(err, expect.ErrorUnless(after == before, "the question cost %d entries", after-before))
 	})
 	rig.network.isolate(leader.address)
-	expect.Error(t, token.Confirm(patientContext(t)), ErrNotLeader, "")
+	expect.Error(t, token.Confirm(patientContext(t)), cluster.ErrNotLeader, "")
 	rig.leader(others(boxes, leader)...)
 	rig.network.reconnect(leader.address)
 	rig.waitForCluster(boxes...)
 	rig.makeLeader(leader, boxes...)
-	expect.Error(t, token.Confirm(patientContext(t)), ErrNotLeader, "") // an earlier leadership
+	expect.Error(t, token.Confirm(patientContext(t)), cluster.ErrNotLeader, "") // an earlier leadership
 }
 
 // CLU-8: Confirm fails for a node that does not know yet that it was deposed, since another node already leads in a later term.
@@ -152,5 +153,5 @@ func TestConfirmNoticesLaterTerm(t *testing.T) {
 	term := leader.node.Stats().Term
 	rig.makeLeader(others(boxes, leader)[0], boxes...)
 	rig.makeLeader(leader, boxes...)
-	expect.Error(t, leader.node.ConfirmStaleLeadership(t.Context(), term), ErrNotLeader, "know of no later term")
+	expect.Error(t, leader.node.ConfirmStaleLeadership(t.Context(), term), cluster.ErrNotLeader, "know of no later term")
 }

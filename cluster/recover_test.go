@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"net"
@@ -9,24 +9,25 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-func (b *box) recover(edit ...func(*RecoverOptions)) error {
+func (b *box) recover(edit ...func(*cluster.RecoverOptions)) error {
 	b.rig.t.Helper()
-	dir, err := OpenDir(b.path, b.name, false)
+	dir, err := cluster.OpenDir(b.path, b.name, false)
 	expect.NoError(b.rig.t, err)
 	defer dir.Close()
-	opts := RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger}
+	opts := cluster.RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger}
 	opts.SetDial(b.rig.network.dialer(b.address))
 	for _, edit := range edit {
 		edit(&opts)
 	}
-	return Recover(patientContext(b.rig.t), dir, b.log, opts)
+	return cluster.Recover(patientContext(b.rig.t), dir, b.log, opts)
 }
 
-func force(o *RecoverOptions) { o.Force = true }
+func force(o *cluster.RecoverOptions) { o.Force = true }
 
 // Recover refuses while other nodes answer. With Force it goes on if they have no leader; system.TestRecoverAfterMajorityIsLost tests nodes
 // that have one.
@@ -62,8 +63,8 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 			conn.Close()
 		}
 	}))
-	join := func(o *RecoverOptions) { o.Join = []string{lost.address} }
-	insecure := func(o *RecoverOptions) { o.Insecure = true }
+	join := func(o *cluster.RecoverOptions) { o.Join = []string{lost.address} }
+	insecure := func(o *cluster.RecoverOptions) { o.Insecure = true }
 	expect.Error(t, left.recover(join), nil, "perhaps it speaks TLS, which this node does only with cluster.tls; give this command the configuration file or the flags")
 	expect.Error(t, left.recover(force), nil, "give this command the configuration file or the flags that the stopped node runs with")
 	expect.Error(t, left.recover(insecure), nil, "force the recovery if this is no node of the cluster")
@@ -94,7 +95,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 
 	gone[0].start() // with its old disk
 	expect.Eventually(t, "the old node is refused, and knows why", func() error {
-		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
+		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n cluster.NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
 		return expect.ErrorUnless(told && left.refusedForIdentity() > 0, "not yet")
 	})
 	if len(left.node.Nodes()) != 1 || !left.node.IsLeader() {
@@ -104,7 +105,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 		t.Errorf("a recovered node with a join list: %v", err)
 	}
 	gone[0].kill()
-	beside := func(o *RecoverOptions) { o.Join = []string{left.address} }
+	beside := func(o *cluster.RecoverOptions) { o.Join = []string{left.address} }
 	expect.Error(t, gone[0].recover(beside), nil, "perhaps that was recovered already")
 	for _, b := range gone {
 		b.wipe()
@@ -129,10 +130,10 @@ func TestRecoverWithoutTermAndVote(t *testing.T) {
 	acked := rig.proposeBatches("a", 20, 20, one)
 	for want, spoil := range map[string]func() error{
 		"is missing":                       func() error { return os.Remove(file) },
-		ErrDamaged.Error():                 func() error { return os.WriteFile(file, make([]byte, 64<<10), 0o600) },
+		cluster.ErrDamaged.Error():         func() error { return os.WriteFile(file, make([]byte, 64<<10), 0o600) },
 		"but the log has an entry of term": func() error { return raftstore.ReplaceTerm(one.path, one.cluster(), 1) },
 		"run it again": func() error {
-			makeDir(t, one.path, one.name, func(id *Identity) { id.Cluster = "half-way" })
+			makeDir(t, one.path, one.name, func(id *cluster.Identity) { id.Cluster = "half-way" })
 			return nil
 		},
 	} {

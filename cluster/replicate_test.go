@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -34,14 +35,14 @@ func (i *inspector) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 }
 
 // compactEarly makes a node take a snapshot every 2 KiB, and keep only one old entry for followers.
-func compactEarly(o *Options) {
+func compactEarly(o *cluster.Options) {
 	o.SnapshotBytes = 2 << 10
 	o.SetTrailing(1)
 }
 
 // audit checks STO-2 and STO-3 whenever a box sends a snapshot, and counts these snapshots.
 func audit(b *box) {
-	withOptions(func(o *Options) {
+	withOptions(func(o *cluster.Options) {
 		floor := b.fsm.floor
 		compactEarly(o)
 		o.WrapTransport(func(t raft.Transport) raft.Transport {
@@ -128,7 +129,7 @@ func TestJoinersGetTheWholeBacklog(t *testing.T) {
 // Control: with the stock stores of the Raft library a node that joins misses entries. If it misses none, TestJoinersGetTheWholeBacklog
 // proves nothing.
 func TestControlStockStoresLoseTheBacklog(t *testing.T) {
-	rig, boxes, acked := startGrowing(t, 2, withOptions(func(o *Options) {
+	rig, boxes, acked := startGrowing(t, 2, withOptions(func(o *cluster.Options) {
 		compactEarly(o)
 		o.UseStockStores()
 	}))
@@ -177,7 +178,7 @@ func TestRestartAndCompaction(t *testing.T) {
 func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *box) error) (lost int) {
 	var impostor atomic.Value
 	impostor.Store("")
-	rig, boxes, _ := startCluster(t, 3, withOptions(func(o *Options) {
+	rig, boxes, _ := startCluster(t, 3, withOptions(func(o *cluster.Options) {
 		o.SetCheckGreeting(func(g transport.Greeting, own transport.Peer) string {
 			return examine(g, own, impostor.Load().(string))
 		})
@@ -290,7 +291,7 @@ func TestFirstAcknowledgementMarksTheDirectory(t *testing.T) {
 		"snapshot":   {install, true, true},
 	} {
 		follower := rig.box(name)
-		makeDir(t, follower.path, name, func(id *Identity) { id.Cluster = "c" })
+		makeDir(t, follower.path, name, func(id *cluster.Identity) { id.Cluster = "c" })
 		follower.start()
 		var success bool
 		expect.Eventually(t, name+": an answer", func() (err error) {

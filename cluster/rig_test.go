@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
@@ -108,13 +109,13 @@ type box struct {
 	path    string
 	log     *memoryLog
 	fsm     *fsm
-	node    *Node
-	dir     *Dir
+	node    *cluster.Node
+	dir     *cluster.Dir
 	metrics *prometheus.Registry
 	cancel  context.CancelFunc // ends Run
 	ended   chan error
 	lead    func(context.Context) // runs while the node leads
-	edit    []func(*Options)
+	edit    []func(*cluster.Options)
 	sent    atomic.Int64 // number of snapshots that the node has sent; audit counts them
 }
 
@@ -141,21 +142,21 @@ func (r *rig) boxes(count int) (all []*box) {
 }
 
 // withOptions changes the options of a box's nodes.
-func withOptions(edit func(*Options)) func(*box) {
+func withOptions(edit func(*cluster.Options)) func(*box) {
 	return func(b *box) { b.edit = append(b.edit, edit) }
 }
 
 // wipe replaces the disk of the box by an empty one.
 func (b *box) wipe() { b.path, b.log = b.rig.t.TempDir(), newMemoryLog() }
 
-func (b *box) options() Options {
+func (b *box) options() cluster.Options {
 	b.fsm, b.metrics = &fsm{}, prometheus.NewRegistry()
 	slow := b.rig.slow
-	opts := Options{
+	opts := cluster.Options{
 		Dir: b.dir, BindAddress: "127.0.0.1:0", AdvertiseAddress: b.address, Join: b.join,
 		Log: b.log, FSM: b.fsm, Floor: b.fsm.floor, SnapshotBytes: 1 << 20,
 		HoldsBatches: func() bool { return b.fsm.now().Batches > 0 },
-		Info:         func() Info { return Info{Version: "test"} },
+		Info:         func() cluster.Info { return cluster.Info{Version: "test"} },
 		Logger:       b.rig.logger.With("node", b.name),
 		Handler:      http.NotFoundHandler(), Registerer: b.metrics, Fatal: func(error) {},
 		CheckFollowerRoom: hasRoom, CheckLeaderRoom: hasRoom, CheckCandidateRoom: func() error { return nil },
@@ -172,10 +173,10 @@ func (b *box) options() Options {
 func hasRoom([]*raft.Log) error { return nil }
 
 func (b *box) open() (err error) {
-	if b.dir, err = OpenDir(b.path, b.name, b.rejoin); err != nil {
+	if b.dir, err = cluster.OpenDir(b.path, b.name, b.rejoin); err != nil {
 		return err
 	}
-	if b.node, err = Open(b.rig.t.Context(), b.options()); err != nil {
+	if b.node, err = cluster.Open(b.rig.t.Context(), b.options()); err != nil {
 		return errors.Join(err, b.dir.Close())
 	}
 	b.rig.network.place(b.address, b.node.BoundAddress())
@@ -230,13 +231,13 @@ func (b *box) uuid() string { return b.dir.Identity().UUID }
 func (b *box) cluster() string { return b.dir.Identity().Cluster }
 
 // statusOf returns the status that this node shows for a node. It is empty if that node is not listed.
-func (b *box) statusOf(other *box) NodeStatus {
+func (b *box) statusOf(other *box) cluster.NodeStatus {
 	for _, status := range b.node.Nodes() {
 		if status.UUID == other.uuid() {
 			return status
 		}
 	}
-	return NodeStatus{}
+	return cluster.NodeStatus{}
 }
 
 // refusedForIdentity returns how many connections the node has refused because they were meant for another node or cluster.
@@ -335,7 +336,7 @@ func (r *rig) waitForCluster(boxes ...*box) *box {
 	return r.eventuallyLed("one cluster", boxes, func(leader *box) error {
 		for _, b := range boxes {
 			members, ready := b.node.Nodes(), b.node.Ready()
-			allVote := !slices.ContainsFunc(members, func(s NodeStatus) bool { return !s.Voter })
+			allVote := !slices.ContainsFunc(members, func(s cluster.NodeStatus) bool { return !s.Voter })
 			if b.cluster() != leader.cluster() || !allVote || len(members) != len(boxes) || ready != nil {
 				return fmt.Errorf("%s belongs to %q and knows %v: %w", b.name, b.cluster(), members, ready)
 			}
@@ -353,7 +354,7 @@ func (r *rig) proposeBatches(prefix string, count, size int, boxes ...*box) (ack
 	}
 	left := acked
 	r.eventuallyLed(prefix+" to be acknowledged", boxes, func(leader *box) (why error) {
-		var futures []Future
+		var futures []cluster.Future
 		for _, text := range left {
 			futures = append(futures, leader.node.Propose([]byte(text), patience))
 		}
@@ -384,7 +385,7 @@ func (r *rig) makeLeader(to *box, boxes ...*box) {
 
 // underOneLeader calls do with the leader. If another node leads afterwards, it calls do again, since an overloaded machine may cause an
 // election. Only an error under one leader fails the test.
-func (r *rig) underOneLeader(boxes []*box, do func(leader *box) error) (leader *box, token *Leadership) {
+func (r *rig) underOneLeader(boxes []*box, do func(leader *box) error) (leader *box, token *cluster.Leadership) {
 	r.t.Helper()
 	var failure error
 	leader = r.eventuallyLed("a leader that lasts", boxes, func(leader *box) error {

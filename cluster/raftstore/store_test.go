@@ -1,4 +1,4 @@
-package raftstore
+package raftstore_test
 
 import (
 	"bytes"
@@ -16,13 +16,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
 // bench is a store without a node.
 type bench struct {
-	*Store
+	*raftstore.Store
 	log   *testLog
 	floor uint64
 	full  error // of CheckLeaderRoom
@@ -37,7 +38,7 @@ func newBench(t *testing.T, steps ...step) *bench {
 	t.Helper()
 	b := &bench{log: &testLog{InmemStore: raft.NewInmemStore()}}
 	var err error
-	b.Store, err = Open(Options{
+	b.Store, err = raftstore.Open(raftstore.Options{
 		Dir: t.TempDir(), Log: b.log, Cluster: "c", Floor: func() uint64 { return b.floor }, Trailing: 1,
 		CheckLeaderRoom: func([]*raft.Log) error { return b.full },
 		Fatal:           func(err error) { b.fatal = append(b.fatal, err) }, Logger: slog.New(slog.DiscardHandler),
@@ -59,14 +60,16 @@ func (b *bench) reopen() error {
 	if err := b.Term.Close(); err != nil {
 		return err
 	}
-	store, err := Open(opts)
+	store, err := raftstore.Open(opts)
 	if err == nil {
 		b.Store = store
 	}
 	return err
 }
 
-func (b *bench) snapshotPath(id string) string { return filepath.Join(b.Dir, SnapshotsDir, id) }
+func (b *bench) snapshotPath(id string) string {
+	return filepath.Join(b.Dir, raftstore.SnapshotsDir, id)
+}
 
 // snapshotsOnDisk returns the sorted indices in the names of the snapshots.
 func (b *bench) snapshotsOnDisk() (indices []uint64) {
@@ -210,8 +213,8 @@ func TestEntriesThatCannotBeStored(t *testing.T) {
 		"a gap":                          {[]step{saved(40, 2), logged(41, 41, 2)}, nil, nil, []*raft.Log{{Index: 50, Term: 2}}, nil, 1},
 		"a beginning without a snapshot": {nil, nil, nil, []*raft.Log{{Index: 5, Term: 2}}, nil, 1},
 		"a broken disk":                  {[]step{logged(1, 5, 1)}, broken, nil, []*raft.Log{{Index: 6, Term: 1}}, broken, 1},
-		"no room":                        {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}}, ErrNoRoom, 0},
-		"no room for a change of nodes":  {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}, &change}, ErrNoRoom, 1},
+		"no room":                        {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}}, raftstore.ErrNoRoom, 0},
+		"no room for a change of nodes":  {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}, &change}, raftstore.ErrNoRoom, 1},
 	} {
 		b := newBench(t, test.before...)
 		before := b.log.extent()
@@ -249,7 +252,7 @@ func TestFilesAfterACrashAreReconciled(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			b := newBench(t, test.before...)
 			err := b.reopen()
-			if errors.Is(err, ErrDamaged) != (test.err != "") || err != nil && !strings.Contains(err.Error(), test.err) {
+			if errors.Is(err, raftstore.ErrDamaged) != (test.err != "") || err != nil && !strings.Contains(err.Error(), test.err) {
 				t.Errorf("error %v, want %q", err, test.err)
 			}
 			expect.Equal(t, "log", b.log.extent(), test.want)
@@ -397,7 +400,7 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 		}
 		expect.NoError(t, os.WriteFile(file, whole, 0o600))
 	}
-	half := b.snapshotPath("half" + TemporarySuffix)
+	half := b.snapshotPath("half" + raftstore.TemporarySuffix)
 	expect.NoError(t, os.Mkdir(half, 0o700), os.Rename(b.snapshotPath(id), b.snapshotPath("3-13-0")))
 	if !isSetAside("3-13-0") {
 		t.Error("a snapshot passes for the one whose name it has")

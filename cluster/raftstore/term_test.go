@@ -1,4 +1,4 @@
-package raftstore
+package raftstore_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -19,7 +20,7 @@ import (
 var termKey, voteTermKey, candidateKey = []byte("CurrentTerm"), []byte("LastVoteTerm"), []byte("LastVoteCand")
 
 // vote stores a term, and a vote in that term.
-func vote(s *TermStore, term uint64, candidate string) error {
+func vote(s *raftstore.TermStore, term uint64, candidate string) error {
 	return errors.Join(s.SetUint64(termKey, term), s.SetUint64(voteTermKey, term), s.Set(candidateKey, []byte(candidate)))
 }
 
@@ -27,11 +28,11 @@ func vote(s *TermStore, term uint64, candidate string) error {
 func newTerms(t *testing.T) (b *bench, path string) {
 	t.Helper()
 	b = newBench(t, logged(1, 1, 0))
-	return b, filepath.Join(b.Dir, TermFile)
+	return b, filepath.Join(b.Dir, raftstore.TermFile)
 }
 
 // voteOf describes the content of a store: the term, and for whom the node voted in which term.
-func voteOf(s *TermStore) string {
+func voteOf(s *raftstore.TermStore) string {
 	term, err := s.GetUint64(termKey)
 	vote, err2 := s.GetUint64(voteTermKey)
 	candidate, err3 := s.Get(candidateKey)
@@ -63,10 +64,10 @@ func TestDamagedTermAndVote(t *testing.T) {
 	try := func(at int, damaged []byte) {
 		t.Helper()
 		b.Dir = t.TempDir()
-		copied := filepath.Join(b.Dir, TermFile)
+		copied := filepath.Join(b.Dir, raftstore.TermFile)
 		expect.NoError(t, os.WriteFile(copied, damaged, 0o600))
 		err := b.reopen()
-		if errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), copied) {
+		if errors.Is(err, raftstore.ErrDamaged) && strings.Contains(err.Error(), copied) {
 			refused++
 			return
 		}
@@ -74,7 +75,7 @@ func TestDamagedTermAndVote(t *testing.T) {
 		switch vote := voteOf(b.Term); {
 		case vote == `7, 7 for "n2"`:
 			kept++
-		case at < 2*PageBytes && vote == `7, 7 for ""`:
+		case at < 2*raftstore.PageBytes && vote == `7, 7 for ""`:
 			before++
 		default:
 			t.Errorf("byte %d: %s", at, vote)
@@ -83,21 +84,21 @@ func TestDamagedTermAndVote(t *testing.T) {
 	}
 	used := bytes.TrimRight(whole, "\x00")
 	for at := range used {
-		if whole[at] == 0 && at%64 != 0 && at%PageBytes > 16 {
+		if whole[at] == 0 && at%64 != 0 && at%raftstore.PageBytes > 16 {
 			continue // most of a page is empty
 		}
 		damaged := bytes.Clone(whole)
 		damaged[at] ^= 1 << (at % 8)
 		try(at, damaged)
 	}
-	for at := 0; at < len(used); at += PageBytes {
-		for from := 0; from < TermFileBytes; from += 2 * PageBytes {
+	for at := 0; at < len(used); at += raftstore.PageBytes {
+		for from := 0; from < raftstore.TermFileBytes; from += 2 * raftstore.PageBytes {
 			damaged := bytes.Clone(whole)
-			copy(damaged[at:], whole[from:from+PageBytes]) // another page, or an empty one
+			copy(damaged[at:], whole[from:from+raftstore.PageBytes]) // another page, or an empty one
 			try(at, damaged)
 		}
 	}
-	metaPages := whole[:2*PageBytes]
+	metaPages := whole[:2*raftstore.PageBytes]
 	for name, data := range map[string][]byte{
 		"empty": nil, "cut": whole[:len(whole)/2], "zeros": make([]byte, len(whole)), "noise": bytes.Repeat([]byte{0xa5}, len(whole)),
 		"no pages behind the meta pages": slices.Concat(metaPages, make([]byte, len(whole)-len(metaPages))),
@@ -117,10 +118,10 @@ func TestDamagedTermAndVote(t *testing.T) {
 func TestUnreadablePageIsAnError(t *testing.T) {
 	b, path := newTerms(t)
 	expect.NoError(t, os.Truncate(path, 0))
-	if err := b.Term.SetUint64(termKey, 8); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
+	if err := b.Term.SetUint64(termKey, 8); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), path) {
 		t.Errorf("error %v", err)
 	}
-	if err := b.Term.SetUint64(termKey, 9); !errors.Is(err, ErrDamaged) {
+	if err := b.Term.SetUint64(termKey, 9); !errors.Is(err, raftstore.ErrDamaged) {
 		t.Errorf("after a failed change: %v", err)
 	}
 	expect.NoError(t, b.Term.Close())
@@ -135,7 +136,7 @@ func TestVotesNeedNoSpace(t *testing.T) {
 		return s
 	}
 	before := stat()
-	if before.Size != TermFileBytes || before.Blocks*512 < TermFileBytes {
+	if before.Size != raftstore.TermFileBytes || before.Blocks*512 < raftstore.TermFileBytes {
 		t.Fatalf("%d bytes in %d blocks", before.Size, before.Blocks)
 	}
 	for term := range uint64(300) {

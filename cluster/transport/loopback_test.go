@@ -1,4 +1,4 @@
-package transport
+package transport_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -26,7 +27,7 @@ func TestAnotherUserAtThePort(t *testing.T) {
 	if at := os.Getenv(strangerEnv); at != "" {
 		keyless := newTestDialer(t, insecure)
 		for _, g := range everyGreeting() {
-			for _, d := range []*Dialer{newTestDialer(t, nil), keyless} {
+			for _, d := range []*transport.Dialer{newTestDialer(t, nil), keyless} {
 				fmt.Printf("%s, key %v: %v\n", g.Stream, d != keyless, greet(t, d, at, g))
 			}
 		}
@@ -36,7 +37,7 @@ func TestAnotherUserAtThePort(t *testing.T) {
 		t.Skip("only root can start a process of another user")
 	}
 	dir := t.TempDir()
-	port := listen(t, func(o *Options) { o.Dir = dir })
+	port := listen(t, func(o *transport.Options) { o.Dir = dir })
 	expect.NoError(t, os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755))
 	for _, uid := range []uint32{0, 65534} {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestAnotherUserAtThePort$")
@@ -55,9 +56,9 @@ func TestAnotherUserAtThePort(t *testing.T) {
 }
 
 // dialerIn returns a dialer with this data directory, and the key that the directory holds afterwards.
-func dialerIn(t *testing.T, dir string) (d *Dialer, key []byte) {
-	d = newTestDialer(t, func(o *DialOptions) { o.Dir = dir })
-	return d, expect.Value(os.ReadFile(filepath.Join(dir, KeyFile)))
+func dialerIn(t *testing.T, dir string) (d *transport.Dialer, key []byte) {
+	d = newTestDialer(t, func(o *transport.DialOptions) { o.Dir = dir })
+	return d, expect.Value(os.ReadFile(filepath.Join(dir, transport.KeyFile)))
 }
 
 // proofInput has all values that a proof depends on.
@@ -78,7 +79,7 @@ func TestProofsWithoutTheKeyAreRefused(t *testing.T) {
 	portDir, ownDir := t.TempDir(), t.TempDir()
 	_, portKey := dialerIn(t, portDir)
 	_, ownKey := dialerIn(t, ownDir)
-	port := listen(t, func(o *Options) { o.Dir = portDir })
+	port := listen(t, func(o *transport.Options) { o.Dir = portDir })
 	prove := func(makeProof func(proofInput) []byte) wireMessage {
 		conn := expect.Value(net.Dial("tcp", port.BoundAddress()))
 		defer conn.Close()
@@ -108,7 +109,7 @@ func TestProofsWithoutTheKeyAreRefused(t *testing.T) {
 
 // greetImpostor dials a stranger that names dir as its directory and sends the dialer's proof back. usedKey says whether key made that
 // proof.
-func greetImpostor(t *testing.T, d *Dialer, dir string, key []byte) (usedKey bool, err error) {
+func greetImpostor(t *testing.T, d *transport.Dialer, dir string, key []byte) (usedKey bool, err error) {
 	err = greetStranger(t, d, func(conn net.Conn) {
 		nonce := receive(conn).Nonce
 		send(conn, wireMessage{Proof: &wireMessage{Nonce: nonce, Dir: dir}})
@@ -154,7 +155,7 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 	for name, spoil := range map[string]func(path string) error{
 		"none":     func(string) error { return nil },
 		"a pipe":   func(path string) error { return syscall.Mkfifo(path, 0o600) },
-		"a link":   func(path string) error { return os.Symlink(filepath.Join(goodDir, KeyFile), path) },
+		"a link":   func(path string) error { return os.Symlink(filepath.Join(goodDir, transport.KeyFile), path) },
 		"a folder": func(path string) error { return os.Mkdir(path, 0o700) },
 		"a secret": write(bytes.Repeat([]byte("s"), len(good)), 0o600),
 		"empty":    write(nil, 0o600),
@@ -166,7 +167,7 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			expect.NoError(t, spoil(filepath.Join(dir, KeyFile)))
+			expect.NoError(t, spoil(filepath.Join(dir, transport.KeyFile)))
 			checkRefused(t, dir)
 			expect.Equal(t, "the key is new", startIn(t, dir) != string(good), true)
 		})
@@ -178,7 +179,7 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 
 // Two nodes cannot prove their identity to each other. The errors on both nodes say what to configure.
 func TestNodesThatGiveNoProof(t *testing.T) {
-	open := listen(t, func(o *Options) { o.Insecure = true })
+	open := listen(t, func(o *transport.Options) { o.Insecure = true })
 	err := greet(t, newTestDialer(t, nil), open.BoundAddress(), hello)
 	expect.Error(t, err, nil, "refused the connection: this node has cluster.insecure and takes no proof: set it on all nodes or on none")
 	err = greet(t, newTestDialer(t, insecure), listen(t, nil).BoundAddress(), hello)

@@ -1,4 +1,4 @@
-package transport
+package transport_test
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
@@ -25,19 +26,19 @@ import (
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // self is the node whose port the tests open.
-var self = Peer{Name: "n1", UUID: "u1", Cluster: "c1"}
+var self = transport.Peer{Name: "n1", UUID: "u1", Cluster: "c1"}
 
 // listen opens and serves the port of self.
-func listen(t *testing.T, edit func(*Options)) *Port {
+func listen(t *testing.T, edit func(*transport.Options)) *transport.Port {
 	t.Helper()
-	opts := Options{
-		DialOptions: DialOptions{Self: func() Peer { return self }, Dir: t.TempDir()},
+	opts := transport.Options{
+		DialOptions: transport.DialOptions{Self: func() transport.Peer { return self }, Dir: t.TempDir()},
 		BindAddress: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), Handler: http.NotFoundHandler(),
 	}
 	if edit != nil {
 		edit(&opts)
 	}
-	port, err := Listen(t.Context(), opts)
+	port, err := transport.Listen(t.Context(), opts)
 	expect.NoError(t, err)
 	t.Cleanup(port.Close)
 	port.Serve()
@@ -45,36 +46,36 @@ func listen(t *testing.T, edit func(*Options)) *Port {
 }
 
 // newTestDialer dials as another node of the cluster, with a data directory of its own.
-func newTestDialer(t *testing.T, edit func(*DialOptions)) *Dialer {
+func newTestDialer(t *testing.T, edit func(*transport.DialOptions)) *transport.Dialer {
 	t.Helper()
-	opts := DialOptions{Self: func() Peer { return Peer{Name: "n2", UUID: "u2", Cluster: "c1"} }, Dir: t.TempDir()}
+	opts := transport.DialOptions{Self: func() transport.Peer { return transport.Peer{Name: "n2", UUID: "u2", Cluster: "c1"} }, Dir: t.TempDir()}
 	if edit != nil {
 		edit(&opts)
 	}
-	d, err := NewDialer(opts)
+	d, err := transport.NewDialer(opts)
 	expect.NoError(t, err)
 	return d
 }
 
-func insecure(o *DialOptions) { o.Insecure = true }
+func insecure(o *transport.DialOptions) { o.Insecure = true }
 
 // hello is a greeting that every node accepts.
-var hello = Greeting{Stream: StreamHTTP}
+var hello = transport.Greeting{Stream: transport.StreamHTTP}
 
 // everyGreeting returns all greetings that the test's node accepts from another node.
-func everyGreeting() []Greeting {
-	return []Greeting{
-		{Stream: StreamHTTP},
-		{Stream: StreamHTTP, Target: self.UUID},
-		{Stream: StreamHTTP, Target: self.UUID, Cluster: self.Cluster},
-		{Stream: StreamRaft, Target: self.UUID, Cluster: self.Cluster},
+func everyGreeting() []transport.Greeting {
+	return []transport.Greeting{
+		{Stream: transport.StreamHTTP},
+		{Stream: transport.StreamHTTP, Target: self.UUID},
+		{Stream: transport.StreamHTTP, Target: self.UUID, Cluster: self.Cluster},
+		{Stream: transport.StreamRaft, Target: self.UUID, Cluster: self.Cluster},
 	}
 }
 
 // greet opens a connection, sends a greeting and closes the connection.
-func greet(t *testing.T, d *Dialer, address string, g Greeting) error {
+func greet(t *testing.T, d *transport.Dialer, address string, g transport.Greeting) error {
 	t.Helper()
-	conn, err := d.Dial(t.Context(), Peer{UUID: g.Target, Cluster: g.Cluster, Address: address}, g.Stream)
+	conn, err := d.Dial(t.Context(), transport.Peer{UUID: g.Target, Cluster: g.Cluster, Address: address}, g.Stream)
 	if err == nil {
 		conn.Close()
 	}
@@ -104,7 +105,7 @@ func receive(conn net.Conn) wireMessage {
 }
 
 // greetStranger dials a port at which serve answers, and waits for serve to return.
-func greetStranger(t *testing.T, d *Dialer, serve func(net.Conn)) error {
+func greetStranger(t *testing.T, d *transport.Dialer, serve func(net.Conn)) error {
 	var served sync.WaitGroup
 	defer served.Wait()
 	listener := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
@@ -137,8 +138,8 @@ func TestBindAndAdvertiseAddresses(t *testing.T) {
 		{":0", "n1.example:7000", true, "n1.example:7000", false},
 		{"nonsense", "", false, "host:port", true},
 	} {
-		port, err := Listen(t.Context(), Options{
-			DialOptions: DialOptions{Self: func() Peer { return self }, Dir: t.TempDir(), Insecure: test.insecure},
+		port, err := transport.Listen(t.Context(), transport.Options{
+			DialOptions: transport.DialOptions{Self: func() transport.Peer { return self }, Dir: t.TempDir(), Insecure: test.insecure},
 			BindAddress: test.bind, AdvertiseAddress: test.advertise, Logger: slog.New(slog.DiscardHandler),
 		})
 		if test.fails {
@@ -155,8 +156,8 @@ func TestBindAndAdvertiseAddresses(t *testing.T) {
 
 // The port answers strangers or closes their connections, whatever they send. It goes on serving nodes.
 func TestStrangersAtThePort(t *testing.T) {
-	port := listen(t, func(o *Options) { o.Insecure = true })
-	tooLong := `{"message":"` + strings.Repeat("x", FrameBytesMax)
+	port := listen(t, func(o *transport.Options) { o.Insecure = true })
+	tooLong := `{"message":"` + strings.Repeat("x", transport.FrameBytesMax)
 	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", `{"highlander":1,"message":]`, tooLong, `{"highlander":7}`} {
 		conn, err := net.Dial("tcp", port.BoundAddress())
 		expect.NoError(t, err)
@@ -175,23 +176,25 @@ func TestStrangersAtThePort(t *testing.T) {
 // TRA-1: a node is tried at all possible addresses. If it refuses the connection itself, the error says why, and answers from other
 // addresses do not matter. Later the dialer uses only the address where it found the node.
 func TestNodeIsFoundByTheJoinList(t *testing.T) {
-	refused := make(chan Greeting, 1)
-	other := listen(t, func(o *Options) { o.Self = func() Peer { return Peer{Name: "n3", UUID: "u3", Cluster: "c1"} } })
-	port := listen(t, func(o *Options) { o.Refused = func(g Greeting, _ error) { refused <- g } })
+	refused := make(chan transport.Greeting, 1)
+	other := listen(t, func(o *transport.Options) {
+		o.Self = func() transport.Peer { return transport.Peer{Name: "n3", UUID: "u3", Cluster: "c1"} }
+	})
+	port := listen(t, func(o *transport.Options) { o.Refused = func(g transport.Greeting, _ error) { refused <- g } })
 	var dialled atomic.Int32
-	d := newTestDialer(t, func(o *DialOptions) {
+	d := newTestDialer(t, func(o *transport.DialOptions) {
 		o.Join = []string{other.BoundAddress(), port.BoundAddress()}
 		o.DialNet = func(ctx context.Context, address string) (net.Conn, error) {
 			dialled.Add(1)
 			if strings.Contains(address, ".test:") {
 				return nil, errors.New("no route")
 			}
-			return DialTCP(ctx, address)
+			return transport.DialTCP(ctx, address)
 		}
 	})
-	target := Peer{UUID: self.UUID, Cluster: "c9", Address: "moved.test:1"}
-	_, err := d.Dial(t.Context(), target, StreamRaft)
-	var refusal *RefusedError
+	target := transport.Peer{UUID: self.UUID, Cluster: "c9", Address: "moved.test:1"}
+	_, err := d.Dial(t.Context(), target, transport.StreamRaft)
+	var refusal *transport.RefusedError
 	if !errors.As(err, &refusal) || refusal.UUID != self.UUID || !strings.Contains(refusal.Reason, `belongs to cluster "c1", not to "c9"`) {
 		t.Errorf("error %v, want the refusal of %s", err, self.UUID)
 	}
@@ -200,7 +203,7 @@ func TestNodeIsFoundByTheJoinList(t *testing.T) {
 	}
 	target.Cluster = self.Cluster
 	dialled.Store(0)
-	conn, err := d.Dial(t.Context(), target, StreamHTTP)
+	conn, err := d.Dial(t.Context(), target, transport.StreamHTTP)
 	expect.NoError(t, err)
 	conn.Close()
 	if n := dialled.Load(); n != 1 {
@@ -211,17 +214,17 @@ func TestNodeIsFoundByTheJoinList(t *testing.T) {
 // A lost node may have had the address that this node has now. Then there is no address to dial.
 func TestDialWithoutAnAddress(t *testing.T) {
 	port := listen(t, nil)
-	_, err := port.Dial(t.Context(), Peer{UUID: "lost", Address: port.Address()}, StreamRaft)
+	_, err := port.Dial(t.Context(), transport.Peer{UUID: "lost", Address: port.Address()}, transport.StreamRaft)
 	expect.Error(t, err, nil, "no address is known for node lost")
 }
 
 // TRA-4: a closed stream layer has closed all its connections, and opens and accepts no new ones. The next layer works.
 func TestClosedStreamLayerHasNoConnections(t *testing.T) {
 	port := listen(t, nil)
-	target := Peer{UUID: self.UUID, Cluster: self.Cluster, Address: port.BoundAddress()}
+	target := transport.Peer{UUID: self.UUID, Cluster: self.Cluster, Address: port.BoundAddress()}
 	for range 2 {
 		layer := port.NewStreamLayer(self.UUID, self.Cluster)
-		out, err := newTestDialer(t, nil).Dial(t.Context(), target, StreamRaft)
+		out, err := newTestDialer(t, nil).Dial(t.Context(), target, transport.StreamRaft)
 		expect.NoError(t, err)
 		in, err := layer.Accept()
 		expect.NoError(t, err)
@@ -246,7 +249,7 @@ func TestClosedStreamLayerHasNoConnections(t *testing.T) {
 func TestPendingConnectionsAreBounded(t *testing.T) {
 	port := listen(t, nil)
 	var silent []net.Conn
-	for range PendingMax + 2 {
+	for range transport.PendingMax + 2 {
 		conn, err := net.Dial("tcp", port.BoundAddress())
 		expect.NoError(t, err)
 		defer conn.Close()
@@ -262,28 +265,28 @@ func TestPendingConnectionsAreBounded(t *testing.T) {
 }
 
 func TestCheckGreeting(t *testing.T) {
-	empty := Peer{Name: "n2", UUID: "u2"}
+	empty := transport.Peer{Name: "n2", UUID: "u2"}
 	for _, test := range []struct {
-		self Peer
-		g    Greeting
+		self transport.Peer
+		g    transport.Greeting
 		want string
 	}{
-		{self, Greeting{Stream: StreamRaft, Target: "u1", Cluster: "c1"}, ""},
-		{self, Greeting{Stream: StreamRaft, Target: "u9", Cluster: "c1"}, "this is node n1 (uuid u1), not uuid u9"},
-		{self, Greeting{Stream: StreamRaft, Target: "", Cluster: "c1"}, "not uuid"},
-		{self, Greeting{Stream: StreamRaft, Target: "u1", Cluster: ""}, `belongs to cluster "c1", not to ""`},
-		{self, Greeting{Stream: StreamRaft, Target: "u1", Cluster: "c2"}, `belongs to cluster "c1", not to "c2"`},
-		{self, Greeting{Stream: StreamHTTP, Target: "u1", Cluster: "c2"}, `belongs to cluster "c1", not to "c2"`},
-		{self, Greeting{Stream: StreamHTTP, Target: "u1", Cluster: "c1"}, ""},
-		{self, Greeting{Stream: StreamHTTP}, ""},
-		{self, Greeting{Stream: StreamHTTP, Target: "u1"}, ""},
-		{self, Greeting{Stream: StreamHTTP, Target: "u9"}, "not uuid u9"},
-		{self, Greeting{Stream: "gossip", Target: "u1", Cluster: "c1"}, `unknown stream "gossip"`},
-		{empty, Greeting{Stream: StreamRaft, Target: "u2"}, "belongs to no cluster yet"},
-		{empty, Greeting{Stream: StreamRaft, Target: "u2", Cluster: "c1"}, "belongs to no cluster yet"},
-		{empty, Greeting{Stream: StreamHTTP, Target: "u2"}, ""},
+		{self, transport.Greeting{Stream: transport.StreamRaft, Target: "u1", Cluster: "c1"}, ""},
+		{self, transport.Greeting{Stream: transport.StreamRaft, Target: "u9", Cluster: "c1"}, "this is node n1 (uuid u1), not uuid u9"},
+		{self, transport.Greeting{Stream: transport.StreamRaft, Target: "", Cluster: "c1"}, "not uuid"},
+		{self, transport.Greeting{Stream: transport.StreamRaft, Target: "u1", Cluster: ""}, `belongs to cluster "c1", not to ""`},
+		{self, transport.Greeting{Stream: transport.StreamRaft, Target: "u1", Cluster: "c2"}, `belongs to cluster "c1", not to "c2"`},
+		{self, transport.Greeting{Stream: transport.StreamHTTP, Target: "u1", Cluster: "c2"}, `belongs to cluster "c1", not to "c2"`},
+		{self, transport.Greeting{Stream: transport.StreamHTTP, Target: "u1", Cluster: "c1"}, ""},
+		{self, transport.Greeting{Stream: transport.StreamHTTP}, ""},
+		{self, transport.Greeting{Stream: transport.StreamHTTP, Target: "u1"}, ""},
+		{self, transport.Greeting{Stream: transport.StreamHTTP, Target: "u9"}, "not uuid u9"},
+		{self, transport.Greeting{Stream: "gossip", Target: "u1", Cluster: "c1"}, `unknown stream "gossip"`},
+		{empty, transport.Greeting{Stream: transport.StreamRaft, Target: "u2"}, "belongs to no cluster yet"},
+		{empty, transport.Greeting{Stream: transport.StreamRaft, Target: "u2", Cluster: "c1"}, "belongs to no cluster yet"},
+		{empty, transport.Greeting{Stream: transport.StreamHTTP, Target: "u2"}, ""},
 	} {
-		got := CheckGreeting(test.g, test.self)
+		got := transport.CheckGreeting(test.g, test.self)
 		if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 			t.Errorf("%+v at %s: %q, want %q", test.g, test.self.Name, got, test.want)
 		}
@@ -297,14 +300,14 @@ func FuzzParseRaftAddress(f *testing.F) {
 	}
 	f.Add("h:1", "u.c@h")
 	f.Fuzz(func(t *testing.T, s, uuid string) {
-		if got, err := ParseRaftAddress(raft.ServerAddress(s)); err == nil && (got.UUID == "" || string(got.RaftAddress()) != s) {
+		if got, err := transport.ParseRaftAddress(raft.ServerAddress(s)); err == nil && (got.UUID == "" || string(got.RaftAddress()) != s) {
 			t.Fatalf("%q is %+v, which is %q", s, got, got.RaftAddress())
 		}
-		whole := Peer{UUID: uuid, Cluster: "c", Address: s}
+		whole := transport.Peer{UUID: uuid, Cluster: "c", Address: s}
 		if whole.Check() != nil {
 			return
 		}
-		if got, err := ParseRaftAddress(whole.RaftAddress()); err != nil || got != whole {
+		if got, err := transport.ParseRaftAddress(whole.RaftAddress()); err != nil || got != whole {
 			t.Fatalf("%+v is %+v, %v", whole, got, err)
 		}
 	})

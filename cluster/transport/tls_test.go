@@ -1,4 +1,4 @@
-package transport
+package transport_test
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cluster/transport"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -60,10 +61,10 @@ func (a *authority) issue(template *x509.Certificate, certFile, keyFile string) 
 }
 
 // node issues a certificate for a node, or for another purpose if usages are given.
-func (a *authority) node(notAfter time.Time, usages ...x509.ExtKeyUsage) TLSFiles {
+func (a *authority) node(notAfter time.Time, usages ...x509.ExtKeyUsage) transport.TLSFiles {
 	a.t.Helper()
 	dir := a.t.TempDir()
-	files := TLSFiles{CAFile: a.caFile, CertFile: filepath.Join(dir, "node.pem"), KeyFile: filepath.Join(dir, "node.key")}
+	files := transport.TLSFiles{CAFile: a.caFile, CertFile: filepath.Join(dir, "node.pem"), KeyFile: filepath.Join(dir, "node.key")}
 	if usages == nil {
 		usages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
@@ -79,9 +80,9 @@ func (a *authority) node(notAfter time.Time, usages ...x509.ExtKeyUsage) TLSFile
 func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 	const notForNodes = "it is not for a cluster node: want the extended key usages server and client authentication"
 	ca, soon := newAuthority(t), time.Now().Add(time.Hour)
-	withTLS := func(o *DialOptions) { o.TLS = ca.node(soon) }
+	withTLS := func(o *transport.DialOptions) { o.TLS = ca.node(soon) }
 	for name, test := range map[string]struct {
-		files TLSFiles
+		files transport.TLSFiles
 		want  string // why it is refused
 	}{
 		"a node's":            {ca.node(soon), ""},
@@ -92,14 +93,14 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 		"a client's":          {ca.node(soon, x509.ExtKeyUsageClientAuth), notForNodes},
 		"any purpose":         {ca.node(soon, x509.ExtKeyUsageAny), notForNodes},
 	} {
-		_, err := NewDialer(DialOptions{TLS: test.files})
+		_, err := transport.NewDialer(transport.DialOptions{TLS: test.files})
 		if strings.Contains(fmt.Sprint(err), notForNodes) != (test.want == notForNodes) {
 			t.Errorf("%s: a node starts with it: error %v", name, err)
 		}
 		refused := make(chan error, 1)
-		port := listen(t, func(o *Options) {
+		port := listen(t, func(o *transport.Options) {
 			withTLS(&o.DialOptions)
-			o.Refused = func(_ Greeting, reason error) { refused <- reason }
+			o.Refused = func(_ transport.Greeting, reason error) { refused <- reason }
 		})
 		stranger := newStrangerDialer(t, strangerConfig(test.files))
 		for _, g := range everyGreeting() {
@@ -122,21 +123,21 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 			expect.NoError(t, err)
 		}
 	}
-	port, plain := listen(t, func(o *Options) { withTLS(&o.DialOptions) }), newTestDialer(t, insecure)
+	port, plain := listen(t, func(o *transport.Options) { withTLS(&o.DialOptions) }), newTestDialer(t, insecure)
 	for _, g := range everyGreeting() {
 		expect.Error(t, greet(t, plain, port.BoundAddress(), g), nil, "only with cluster.tls")
 	}
 }
 
 // strangerConfig presents a certificate, even one with which a node would not start. It accepts any certificate of the other side.
-func strangerConfig(files TLSFiles) *tls.Config {
+func strangerConfig(files transport.TLSFiles) *tls.Config {
 	own := expect.Value(tls.LoadX509KeyPair(files.CertFile, files.KeyFile))
 	return &tls.Config{Certificates: []tls.Certificate{own}, InsecureSkipVerify: true}
 }
 
 // newStrangerDialer returns a dialer that sends its greetings over TLS with this configuration.
-func newStrangerDialer(t *testing.T, config *tls.Config) *Dialer {
-	return newTestDialer(t, func(o *DialOptions) {
+func newStrangerDialer(t *testing.T, config *tls.Config) *transport.Dialer {
+	return newTestDialer(t, func(o *transport.DialOptions) {
 		o.Insecure = true
 		o.DialNet = func(ctx context.Context, address string) (net.Conn, error) {
 			return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
@@ -149,8 +150,8 @@ func newStrangerDialer(t *testing.T, config *tls.Config) *Dialer {
 func TestCertificatesAreReadWhenTheyChange(t *testing.T) {
 	ca := newAuthority(t)
 	files := ca.node(time.Now().Add(-time.Hour))
-	port := listen(t, func(o *Options) { o.TLS = files })
-	dialer := newTestDialer(t, func(o *DialOptions) { o.TLS = ca.node(time.Now().Add(time.Hour)) })
+	port := listen(t, func(o *transport.Options) { o.TLS = files })
+	dialer := newTestDialer(t, func(o *transport.DialOptions) { o.TLS = ca.node(time.Now().Add(time.Hour)) })
 	expect.Error(t, greet(t, dialer, port.BoundAddress(), hello), nil, "certificate has expired")
 	renewed := ca.node(time.Now().Add(time.Hour))
 	expect.NoError(t, errors.Join(os.Rename(renewed.CertFile, files.CertFile), os.Rename(renewed.KeyFile, files.KeyFile)))
@@ -158,7 +159,7 @@ func TestCertificatesAreReadWhenTheyChange(t *testing.T) {
 
 	// With so many certificates in the file, parsing it allocates far more often than a handshake does.
 	expect.NoError(t, os.WriteFile(ca.caFile, bytes.Repeat(expect.Value(os.ReadFile(ca.caFile)), 500), 0o600))
-	parsing := testing.AllocsPerRun(1, func() { expect.Value(NewDialer(DialOptions{TLS: files})) })
+	parsing := testing.AllocsPerRun(1, func() { expect.Value(transport.NewDialer(transport.DialOptions{TLS: files})) })
 	connecting := testing.AllocsPerRun(1, func() { expect.NoError(t, greet(t, dialer, port.BoundAddress(), hello)) })
 	if connecting > parsing/2 {
 		t.Errorf("files that have not changed were parsed again: %v allocations to connect, %v to parse", connecting, parsing)
@@ -168,17 +169,17 @@ func TestCertificatesAreReadWhenTheyChange(t *testing.T) {
 func TestTLSFilesMustBeWhole(t *testing.T) {
 	ca := newAuthority(t)
 	good := ca.node(time.Now().Add(time.Hour))
-	for _, files := range []TLSFiles{
+	for _, files := range []transport.TLSFiles{
 		{CAFile: good.CAFile},
 		{CAFile: good.CAFile, CertFile: good.CertFile, KeyFile: good.CertFile},
 		{CAFile: good.KeyFile, CertFile: good.CertFile, KeyFile: good.KeyFile},
 		{CAFile: "/nowhere", CertFile: good.CertFile, KeyFile: good.KeyFile},
 	} {
-		if _, err := NewDialer(DialOptions{TLS: files}); err == nil {
+		if _, err := transport.NewDialer(transport.DialOptions{TLS: files}); err == nil {
 			t.Errorf("%+v: accepted", files)
 		}
 	}
-	port, old := listen(t, func(o *Options) { o.TLS = good }), strangerConfig(good)
+	port, old := listen(t, func(o *transport.Options) { o.TLS = good }), strangerConfig(good)
 	old.MaxVersion = tls.VersionTLS12
 	expect.Error(t, greet(t, newStrangerDialer(t, old), port.BoundAddress(), hello), nil, "protocol version not supported")
 }
