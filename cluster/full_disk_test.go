@@ -30,12 +30,12 @@ type quota struct {
 	refused atomic.Int64 // how often the node did not ask for votes, since its log had no room
 }
 
-// startWithQuotas starts a cluster of three boxes with limited space for their logs.
-func startWithQuotas(t *testing.T) (rig *rig, boxes []*box, quotas map[*box]*quota) {
-	quotas = make(map[*box]*quota)
-	rig, boxes, _ = startCluster(t, 3, func(b *box) {
+// startWithQuotas starts a cluster of three nodes with limited space for their logs.
+func startWithQuotas(t *testing.T) (rig *rig, nodes []*node, quotas map[*node]*quota) {
+	quotas = make(map[*node]*quota)
+	rig, nodes, _ = startCluster(t, 3, func(n *node) {
 		k := &quota{left: plenty}
-		quotas[b] = k
+		quotas[n] = k
 		withOptions(func(o *cluster.Options) {
 			o.CheckFollowerRoom = func(entries []*raft.Log) error { return k.take(entries, 0) }
 			o.CheckLeaderRoom = func(entries []*raft.Log) error {
@@ -51,9 +51,9 @@ func startWithQuotas(t *testing.T) (rig *rig, boxes []*box, quotas map[*box]*quo
 				}
 				return err
 			}
-		})(b)
+		})(n)
 	})
-	return rig, boxes, quotas
+	return rig, nodes, quotas
 }
 
 // take uses up space for entries, if the given number of bytes stays free.
@@ -80,11 +80,11 @@ func (k *quota) set(left int) {
 // While no node has room in its log, no node asks for votes, and the term stays the same. The first node with room is elected. When a
 // second node has room, the cluster takes entries again.
 func TestNoCandidateWithoutRoom(t *testing.T) {
-	rig, boxes, quotas := startWithQuotas(t)
-	leader := rig.waitForCluster(boxes...)
-	acked := rig.proposeBatches("before", 5, 10, boxes...)
-	for _, b := range boxes { // a node that lacks the last entry could not win
-		b.waitForStateOf(leader)
+	rig, nodes, quotas := startWithQuotas(t)
+	leader := rig.waitForCluster(nodes...)
+	acked := rig.proposeBatches("before", 5, 10, nodes...)
+	for _, n := range nodes { // a node that lacks the last entry could not win
+		n.waitForStateOf(leader)
 	}
 	for _, k := range quotas {
 		k.set(10)
@@ -93,12 +93,12 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 	_, err := leader.propose(unwritten)
 	expect.Error(t, err, cluster.ErrNotLeader, "")
 	termsAfter := func(refusals int64) (terms [3]uint64) {
-		for i, b := range boxes {
+		for i, n := range nodes {
 			expect.Eventually(t, "candidacies without room", func() error {
-				refused := quotas[b].refused.Load()
-				return expect.ErrorUnless(refused >= refusals, "%d of %s", refused, b.name)
+				refused := quotas[n].refused.Load()
+				return expect.ErrorUnless(refused >= refusals, "%d of %s", refused, n.name)
 			})
-			terms[i] = b.node.Stats().Term
+			terms[i] = n.Stats().Term
 		}
 		return terms
 	}
@@ -107,19 +107,19 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 	if after := termsAfter(8); after != before {
 		t.Errorf("the terms went from %v to %v", before, after)
 	}
-	if leaderOf(boxes...) != nil {
+	if leaderOf(nodes...) != nil {
 		t.Error("somebody leads")
 	}
-	quotas[boxes[0]].set(plenty)
-	expect.EventuallyTrue(t, "the node with room is elected", func() bool { return boxes[0].statusOf(boxes[0]).Leader })
-	quotas[boxes[1]].set(plenty)
-	acked = append(acked, rig.proposeBatches("after", 20, 100, boxes...)...)
-	quotas[boxes[2]].set(plenty)
-	for _, b := range boxes {
-		b.waitForStateOf(rig.leader(boxes...))
-		b.mustHold(acked)
-		if b.missing([]string{unwritten}) == 0 {
-			t.Errorf("%s holds what was refused", b.name)
+	quotas[nodes[0]].set(plenty)
+	expect.EventuallyTrue(t, "the node with room is elected", func() bool { return nodes[0].statusOf(nodes[0]).Leader })
+	quotas[nodes[1]].set(plenty)
+	acked = append(acked, rig.proposeBatches("after", 20, 100, nodes...)...)
+	quotas[nodes[2]].set(plenty)
+	for _, n := range nodes {
+		n.waitForStateOf(rig.leader(nodes...))
+		n.mustHold(acked)
+		if n.missing([]string{unwritten}) == 0 {
+			t.Errorf("%s holds what was refused", n.name)
 		}
 	}
 }
@@ -127,20 +127,20 @@ func TestNoCandidateWithoutRoom(t *testing.T) {
 // A change of nodes begins only if the leader has room for its entry, and no other entry uses this room. Otherwise Raft would count votes
 // by a change that it could not store.
 func TestNodesChangeOnlyWithRoom(t *testing.T) {
-	rig, boxes, quotas := startWithQuotas(t)
-	var leader *box
+	rig, nodes, quotas := startWithQuotas(t)
+	var leader *node
 	remove := func(room int, wantNodes int) error {
 		quotas[leader].set(room)
 		// Remove would try again and again. A forwarded request is tried once.
-		request := fmt.Sprintf(`{"op":"remove","node":%q,"force":true,"forwarded":true}`, others(boxes, leader)[0].name)
+		request := fmt.Sprintf(`{"op":"remove","node":%q,"force":true,"forwarded":true}`, others(nodes, leader)[0].name)
 		err := leader.post("/cluster/v1/change", request)
-		if n := len(leader.node.Nodes()); n != wantNodes {
+		if n := len(leader.Nodes()); n != wantNodes {
 			t.Errorf("%d nodes are left, want %d", n, wantNodes)
 		}
 		return err
 	}
 	expect.Eventually(t, "a leader that refuses to change the nodes", func() error {
-		leader = rig.waitForCluster(boxes...)
+		leader = rig.waitForCluster(nodes...)
 		err := remove(quotaReserve+quotaFrame, 3) // it leads on, as long as there is nothing to write
 		if err != nil && strings.Contains(err.Error(), raftstore.ErrNoRoom.Error()) {
 			return nil

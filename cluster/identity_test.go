@@ -124,7 +124,7 @@ func TestIdentityDamageIsNoticed(t *testing.T) {
 
 // The node can change its identity on a full disk, since it has reserved the space before.
 func TestIdentityHasRoomForItsNextChange(t *testing.T) {
-	waiting := newRig(t).boxes(2)[0].start()
+	waiting := newRig(t).nodes(2)[0].start()
 	stat := func(name string) (s unix.Stat_t) {
 		t.Helper()
 		expect.NoError(t, unix.Stat(filepath.Join(waiting.path, name), &s))

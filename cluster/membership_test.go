@@ -44,17 +44,17 @@ func votersIn(entry *raft.Log) []raft.Server {
 // and the next one gives the new node its vote. So the cluster never has four voters of which one is lost, and goes on if the new disk
 // fails as soon as the node has its vote.
 func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
-	rig, boxes, lost := startCluster(t, 3)
-	acked := rig.proposeBatches("a", 100, 20, boxes...)
+	rig, nodes, lost := startCluster(t, 3)
+	acked := rig.proposeBatches("a", 100, 20, nodes...)
 	lost.kill()
 	lost.wipe()
 	withOptions(func(o *cluster.Options) { o.Log = dyingLog{lost.log, o.Dir.Identity().UUID} })(lost)
 	expect.Error(t, lost.start().gone(), nil, "the new disk fails as well")
-	acked = append(acked, rig.proposeBatches("b", 100, 20, others(boxes, lost)...)...)
+	acked = append(acked, rig.proposeBatches("b", 100, 20, others(nodes, lost)...)...)
 	lost.wipe()
 	lost.edit = nil
 	lost.start()
-	leader := rig.waitForCluster(boxes...)
+	leader := rig.waitForCluster(nodes...)
 	lost.waitForStateOf(leader)
 	lost.mustHold(acked)
 	var before raft.Log // the change of nodes before
@@ -71,61 +71,61 @@ func TestReplacedNodeTakesItsOldPlace(t *testing.T) {
 
 // A request to change the nodes has no effect after its sender has stopped waiting, even if it first had to wait for another change.
 func TestEndedRequestChangesNoNodes(t *testing.T) {
-	duringChange := make(chan func(leader *box), 1)
-	rig, boxes, leader := startCluster(t, 3, func(b *box) {
+	duringChange := make(chan func(leader *node), 1)
+	rig, nodes, leader := startCluster(t, 3, func(n *node) {
 		withOptions(func(o *cluster.Options) {
 			o.CheckCandidateRoom = func() error { // a leader calls it in each change of nodes
-				if len(duringChange) > 0 && b.node.IsLeader() {
-					(<-duringChange)(b)
+				if len(duringChange) > 0 && n.IsLeader() {
+					(<-duringChange)(n)
 				}
 				return nil
 			}
-		})(b)
+		})(n)
 	})
 	ended, end := context.WithCancel(t.Context())
 	end()
-	remove := func(leader *box) error { return leader.node.Remove(ended, others(boxes, leader)[0].uuid(), true) }
+	remove := func(leader *node) error { return leader.Remove(ended, others(nodes, leader)[0].uuid(), true) }
 	waited := make(chan error, 1)
-	duringChange <- func(leader *box) { waited <- remove(leader) }
-	expect.Error(t, leader.node.Remove(patientContext(t), "nobody", true), cluster.ErrUnknownNode, "")
+	duringChange <- func(leader *node) { waited <- remove(leader) }
+	expect.Error(t, leader.Remove(patientContext(t), "nobody", true), cluster.ErrUnknownNode, "")
 	expect.Equal(t, "requests during the change", len(waited), 1)
 	expect.Error(t, <-waited, context.Canceled, "another change of nodes is under way")
 	for range 10 { // the change could begin although its context has ended
 		expect.Error(t, remove(leader), context.Canceled, "")
 	}
-	rig.proposeBatches("after", 1, 1, boxes...)
-	expect.Equal(t, "nodes", len(leader.node.Nodes()), 3)
+	rig.proposeBatches("after", 1, 1, nodes...)
+	expect.Equal(t, "nodes", len(leader.Nodes()), 3)
 }
 
 // A leader that leaves the cluster ends, and the others go on with every entry. The node starts again only if the operator allows it to
 // rejoin. If the leadership changes meanwhile, the new leader goes on.
 func TestLeavingNodeEndsAndIsRemoved(t *testing.T) {
-	rig, boxes, leader := startCluster(t, 3)
-	acked := rig.proposeBatches("a", 50, 20, boxes...)
-	expect.NoError(t, leader.node.Leave(patientContext(t)))
+	rig, nodes, leader := startCluster(t, 3)
+	acked := rig.proposeBatches("a", 50, 20, nodes...)
+	expect.NoError(t, leader.Leave(patientContext(t)))
 	expect.Error(t, leader.gone(), cluster.ErrLeft, "")
 	expect.Error(t, leader.open(), cluster.ErrLeft, "cluster.rejoin")
-	rig.waitForCluster(others(boxes, leader)...).mustHold(acked)
+	rig.waitForCluster(others(nodes, leader)...).mustHold(acked)
 	leader.rejoin = true
 	leader.start()
-	rig.eventuallyLed("the newcomer is known", boxes, func(next *box) error {
+	rig.eventuallyLed("the newcomer is known", nodes, func(next *node) error {
 		if next.statusOf(leader).UUID == "" {
 			return errors.New("not yet")
 		}
-		_ = next.node.TransferLeadership(patientContext(t), "") // may come before or after the last step; both are allowed
+		_ = next.TransferLeadership(patientContext(t), "") // may come before or after the last step; both are allowed
 		return nil
 	})
-	rig.waitForCluster(boxes...)
+	rig.waitForCluster(nodes...)
 }
 
 // A node that leaves ends even if the answer of the leader is lost, and Raft does not tell it that it was removed.
 func TestLeaveWhenTheAnswerIsLost(t *testing.T) {
-	rig, boxes, leaving := startCluster(t, 3)
-	rest := others(boxes, leaving)
+	rig, nodes, leaving := startCluster(t, 3)
+	rest := others(nodes, leaving)
 	rig.network.isolate(leaving.address)
 	left := make(chan error, 1)
-	go func() { left <- leaving.node.Leave(patientContext(t)) }()
-	err := rig.leader(rest...).node.Remove(patientContext(t), leaving.name, true)
+	go func() { left <- leaving.Leave(patientContext(t)) }()
+	err := rig.leader(rest...).Remove(patientContext(t), leaving.name, true)
 	if err != nil && !errors.Is(err, cluster.ErrUnknownNode) { // an attempt may have removed it although its outcome was unknown
 		t.Fatal(err)
 	}
@@ -139,39 +139,39 @@ func TestLeaveWhenTheAnswerIsLost(t *testing.T) {
 // A node is tried at all its possible addresses at once. It is found although two of them do not answer.
 func TestNodeIsFoundBesideSilentAddresses(t *testing.T) {
 	rig := newRig(t)
-	boxes := rig.boxes(3)
+	nodes := rig.nodes(3)
 	aliases := []string{"old.test:1", "new.test:1"}
-	for _, b := range boxes {
-		b.join = append(b.join, aliases...)
+	for _, n := range nodes {
+		n.join = append(n.join, aliases...)
 	}
-	startAll(boxes)
+	startAll(nodes)
 	for _, alias := range aliases {
-		rig.network.place(alias, boxes[1].node.BoundAddress())
+		rig.network.place(alias, nodes[1].BoundAddress())
 	}
-	rig.waitForCluster(boxes...)
-	rig.makeLeader(boxes[0], boxes...)
+	rig.waitForCluster(nodes...)
+	rig.makeLeader(nodes[0], nodes...)
 	silent := serveStrangers(t, func(conn net.Conn) { t.Cleanup(func() { _ = conn.Close() }) })
-	rig.network.place(boxes[1].address, silent)
+	rig.network.place(nodes[1].address, silent)
 	rig.network.place(aliases[0], silent)
-	expect.Error(t, boxes[0].node.Remove(patientContext(t), "n2", false), cluster.ErrRefused, "alive")
+	expect.Error(t, nodes[0].Remove(patientContext(t), "n2", false), cluster.ErrRefused, "alive")
 }
 
 // An operator can remove a node or make it the leader by name or UUID, on any node. A removed node that still runs notices it, ends, and
 // does not return.
 func TestRemoveAndTransfer(t *testing.T) {
-	rig, boxes, leader := startCluster(t, 4)
-	asked, victim := others(boxes, leader)[0], others(boxes, leader)[1]
+	rig, nodes, leader := startCluster(t, 4)
+	asked, victim := others(nodes, leader)[0], others(nodes, leader)[1]
 	ctx := patientContext(t)
-	expect.Error(t, asked.node.Remove(ctx, "n7", false), cluster.ErrUnknownNode, "n1, n2, n3, n4")
-	expect.Error(t, asked.node.TransferLeadership(ctx, "nobody"), cluster.ErrUnknownNode, "n1, n2, n3, n4")
-	expect.Error(t, asked.node.Remove(ctx, victim.name, false), cluster.ErrRefused, "alive")
+	expect.Error(t, asked.Remove(ctx, "n7", false), cluster.ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.TransferLeadership(ctx, "nobody"), cluster.ErrUnknownNode, "n1, n2, n3, n4")
+	expect.Error(t, asked.Remove(ctx, victim.name, false), cluster.ErrRefused, "alive")
 	victim.kill()
-	expect.NoError(t, asked.node.Remove(ctx, victim.dir.Identity().UUID, false))
-	rest := others(boxes, victim)
+	expect.NoError(t, asked.Remove(ctx, victim.dir.Identity().UUID, false))
+	rest := others(nodes, victim)
 	rig.waitForCluster(rest...)
-	expect.NoError(t, others(rest, asked)[0].node.TransferLeadership(ctx, asked.name))
+	expect.NoError(t, others(rest, asked)[0].TransferLeadership(ctx, asked.name))
 	rig.makeLeader(asked, rest...)
-	expect.NoError(t, asked.node.TransferLeadership(ctx, asked.name), asked.node.Remove(ctx, asked.name, true)) // the leader itself
+	expect.NoError(t, asked.TransferLeadership(ctx, asked.name), asked.Remove(ctx, asked.name, true)) // the leader itself
 	expect.Error(t, asked.gone(), cluster.ErrRemoved, "")
 	expect.Error(t, asked.open(), cluster.ErrLeft, "")
 	rig.waitForCluster(others(rest, asked)...)
@@ -179,12 +179,12 @@ func TestRemoveAndTransfer(t *testing.T) {
 
 // A node of a cluster of two is removed only with force, since the other one could not go on without it.
 func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
-	rig, boxes, leader := startCluster(t, 2)
-	other := others(boxes, leader)[0]
-	expect.Error(t, leader.node.Remove(patientContext(t), other.name, false), cluster.ErrRefused, "")
-	expect.NoError(t, leader.node.Remove(patientContext(t), other.name, true))
+	rig, nodes, leader := startCluster(t, 2)
+	other := others(nodes, leader)[0]
+	expect.Error(t, leader.Remove(patientContext(t), other.name, false), cluster.ErrRefused, "")
+	expect.NoError(t, leader.Remove(patientContext(t), other.name, true))
 	rig.waitForCluster(leader)
-	expect.Error(t, leader.node.Leave(patientContext(t)), cluster.ErrRefused, "") // a cluster needs one node
+	expect.Error(t, leader.Leave(patientContext(t)), cluster.ErrRefused, "") // a cluster needs one node
 	rig.proposeBatches("a", 1, 1, leader)
 }
 
@@ -193,7 +193,7 @@ func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
 func TestJoinAtRunTime(t *testing.T) {
 	rig, one := startOne(t)
 	acked := rig.proposeBatches("a", 50, 20, one)
-	two, three := rig.box("n2").start(), rig.box("n3").start()
+	two, three := rig.node("n2").start(), rig.node("n3").start()
 	rig.waitForCluster(two)
 	rig.waitForCluster(three)
 	own := two.uuid()
@@ -209,7 +209,7 @@ func TestJoinAtRunTime(t *testing.T) {
 // A node that has decided to move to another cluster takes no more batches, because it would lose them.
 func TestNoBatchIsLostByAJoin(t *testing.T) {
 	rig, one := startOne(t)
-	two := rig.box("n2")
+	two := rig.node("n2")
 	asked := 0
 	withOptions(func(o *cluster.Options) {
 		o.HoldsBatches = func() bool {
@@ -232,26 +232,26 @@ func TestNoBatchIsLostByAJoin(t *testing.T) {
 }
 
 // mustJoin joins the cluster by way of a node. It tries again if a handshake takes too long on an overloaded machine.
-func (b *box) mustJoin(via *box) {
-	b.rig.t.Helper()
-	expect.Eventually(b.rig.t, b.name+" to join", func() error { return b.node.Join(patientContext(b.rig.t), via.address) })
+func (n *node) mustJoin(via *node) {
+	n.rig.t.Helper()
+	expect.Eventually(n.rig.t, n.name+" to join", func() error { return n.Join(patientContext(n.rig.t), via.address) })
 }
 
 func TestJoinIsRefused(t *testing.T) {
 	rig, one := startOne(t)
-	joiner, twin := rig.box("n2").start(), rig.box("n1")
+	joiner, twin := rig.node("n2").start(), rig.node("n1")
 	twin.address = "twin.test:6746"
 	twin.start()
 	rig.waitForCluster(joiner)
 	rig.waitForCluster(twin)
-	empty := rig.box("n3", "n3.test:6746", "n4.test:6746").start()
+	empty := rig.node("n3", "n3.test:6746", "n4.test:6746").start()
 	rig.network.place("ssh.test:22", serveStrangers(t, func(conn net.Conn) {
 		_, _ = io.WriteString(conn, "SSH-2.0-OpenSSH_9.2 and so on, a different kind of server altogether\r\n")
 		conn.Close()
 	}))
-	check := func(who *box, to, want string) {
+	check := func(who *node, to, want string) {
 		t.Helper()
-		expect.Error(t, who.node.Join(patientContext(t), to), cluster.ErrRefused, want)
+		expect.Error(t, who.Join(patientContext(t), to), cluster.ErrRefused, want)
 	}
 	check(joiner, "nowhere.test:1", "no node answers at nowhere.test:1")
 	check(joiner, "ssh.test:22", "not a highlander cluster port")
@@ -261,7 +261,7 @@ func TestJoinIsRefused(t *testing.T) {
 	acked := rig.proposeBatches("mine", 10, 10, joiner)
 	check(joiner, one.address, "holds batches")
 	joiner.mustHold(acked)
-	second := rig.box("n5", joiner.address).start()
+	second := rig.node("n5", joiner.address).start()
 	rig.waitForCluster(joiner, second)
 	check(second, one.address, "leave it first")
 }
@@ -283,23 +283,23 @@ func serveStrangers(t *testing.T, serve func(net.Conn)) string {
 // Every node shows the status of all nodes. A node that was down returns under another address. The leader finds it by its UUID and commits
 // the new address. Then the leader itself returns under another address.
 func TestNodesReturnUnderNewAddresses(t *testing.T) {
-	rig, boxes, leader := startCluster(t, 3)
-	waitForStatus := func(down *box) {
+	rig, nodes, leader := startCluster(t, 3)
+	waitForStatus := func(down *node) {
 		t.Helper()
-		rig.eventuallyLed("the right status of all nodes", boxes, func(leader *box) error {
-			for _, b := range others(boxes, down) {
-				for i, node := range b.node.Nodes() {
-					of := boxes[slices.IndexFunc(boxes, func(b *box) bool { return b.name == node.Name })]
+		rig.eventuallyLed("the right status of all nodes", nodes, func(leader *node) error {
+			for _, n := range others(nodes, down) {
+				for i, s := range n.Nodes() {
+					of := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.name == s.Name })]
 					up := of != down
-					if node.Address != of.address || node.Leader != (of == leader) || !node.Voter || node.Reachable != up || up && node.Info.Version != "test" {
-						return fmt.Errorf("%s shows as node %d %+v", b.name, i, node)
+					if s.Address != of.address || s.Leader != (of == leader) || !s.Voter || s.Reachable != up || up && s.Info.Version != "test" {
+						return fmt.Errorf("%s shows as node %d %+v", n.name, i, s)
 					}
 				}
 			}
 			return nil
 		})
 	}
-	for _, moved := range []*box{others(boxes, leader)[0], leader} {
+	for _, moved := range []*node{others(nodes, leader)[0], leader} {
 		old := moved.address
 		moved.stop()
 		waitForStatus(moved)
@@ -307,19 +307,19 @@ func TestNodesReturnUnderNewAddresses(t *testing.T) {
 		rig.network.place(old, "127.0.0.1:1") // no node is there
 		moved.start()
 		waitForStatus(nil)
-		rig.waitForCluster(boxes...)
+		rig.waitForCluster(nodes...)
 	}
 }
 
 // A node can send an HTTP request to another node by its UUID.
 func TestRequestsBetweenNodes(t *testing.T) {
-	_, boxes, _ := startCluster(t, 2, func(b *box) {
+	_, nodes, _ := startCluster(t, 2, func(n *node) {
 		withOptions(func(o *cluster.Options) {
-			o.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, b.name, r.URL.Path) })
-		})(b)
+			o.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, n.name, r.URL.Path) })
+		})(n)
 	})
-	for to, want := range map[string]string{boxes[1].uuid(): "n2/write", boxes[0].uuid(): "", "nobody": ""} {
-		client := http.Client{Transport: boxes[0].node.RoundTripper(to)}
+	for to, want := range map[string]string{nodes[1].uuid(): "n2/write", nodes[0].uuid(): "", "nobody": ""} {
+		client := http.Client{Transport: nodes[0].RoundTripper(to)}
 		var got []byte
 		response, err := client.Get("http://whoever/write")
 		if err == nil {

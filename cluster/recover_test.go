@@ -14,17 +14,17 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-func (b *box) recover(edit ...func(*cluster.RecoverOptions)) error {
-	b.rig.t.Helper()
-	dir, err := cluster.OpenDir(b.path, b.name, false)
-	expect.NoError(b.rig.t, err)
+func (n *node) recover(edit ...func(*cluster.RecoverOptions)) error {
+	n.rig.t.Helper()
+	dir, err := cluster.OpenDir(n.path, n.name, false)
+	expect.NoError(n.rig.t, err)
 	defer dir.Close()
-	opts := cluster.RecoverOptions{AdvertiseAddress: b.address, Logger: b.rig.logger}
-	opts.SetDial(b.rig.network.dialer(b.address))
+	opts := cluster.RecoverOptions{AdvertiseAddress: n.address, Logger: n.rig.logger}
+	opts.SetDial(n.rig.network.dialer(n.address))
 	for _, edit := range edit {
 		edit(&opts)
 	}
-	return cluster.Recover(patientContext(b.rig.t), dir, b.log, opts)
+	return cluster.Recover(patientContext(n.rig.t), dir, n.log, opts)
 }
 
 func force(o *cluster.RecoverOptions) { o.Force = true }
@@ -32,13 +32,13 @@ func force(o *cluster.RecoverOptions) { o.Force = true }
 // Recover refuses while other nodes answer. With Force it goes on if they have no leader; system.TestRecoverAfterMajorityIsLost tests nodes
 // that have one.
 func TestRecoverAsksTheOtherNodes(t *testing.T) {
-	rig, boxes, first := startCluster(t, 3)
-	acked := rig.proposeBatches("a", 20, 20, boxes...)
-	second, alone := others(boxes, first)[0], others(boxes, first)[1]
+	rig, nodes, first := startCluster(t, 3)
+	acked := rig.proposeBatches("a", 20, 20, nodes...)
+	second, alone := others(nodes, first)[0], others(nodes, first)[1]
 	first.kill()
 	second.kill()
 	expect.Eventually(t, "the last node to know no leader", func() error {
-		leader, known := alone.node.Leader()
+		leader, known := alone.Leader()
 		return expect.ErrorUnless(!known, "it knows %s", leader.Name)
 	})
 	expect.Error(t, first.recover(), nil, "other nodes answer ("+alone.name+") but have no leader: start this node")
@@ -51,8 +51,8 @@ func TestRecoverAsksTheOtherNodes(t *testing.T) {
 // A port that closes the connection may expect TLS. Then Recover needs the node's TLS files, also with Force. A port that never answers
 // does not count as a node.
 func TestRecoverBesideUnclearAnswers(t *testing.T) {
-	rig, boxes, left := startCluster(t, 2)
-	lost := others(boxes, left)[0]
+	rig, nodes, left := startCluster(t, 2)
+	lost := others(nodes, left)[0]
 	left.kill()
 	lost.kill()
 	var hangs atomic.Bool
@@ -77,12 +77,12 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 // A cluster has lost its majority. After Recover the last node has all its entries, and new nodes get all of them, also those before a
 // snapshot. The old nodes are refused.
 func TestRecoverKeepsEveryEntry(t *testing.T) {
-	rig, boxes, _ := startCluster(t, 3, withOptions(compactEarly))
-	acked := rig.buildBacklog(boxes...)
-	left := rig.leader(boxes...) // has everything
-	old, gone := left.cluster(), others(boxes, left)
-	for _, b := range boxes {
-		b.kill()
+	rig, nodes, _ := startCluster(t, 3, withOptions(compactEarly))
+	acked := rig.buildBacklog(nodes...)
+	left := rig.leader(nodes...) // has everything
+	old, gone := left.cluster(), others(nodes, left)
+	for _, n := range nodes {
+		n.kill()
 	}
 	expect.NoError(t, left.recover())
 	left.start()
@@ -95,31 +95,31 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 
 	gone[0].start() // with its old disk
 	expect.Eventually(t, "the old node is refused, and knows why", func() error {
-		told := slices.ContainsFunc(gone[0].node.Nodes(), func(n cluster.NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
+		told := slices.ContainsFunc(gone[0].Nodes(), func(n cluster.NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
 		return expect.ErrorUnless(told && left.refusedForIdentity() > 0, "not yet")
 	})
-	if len(left.node.Nodes()) != 1 || !left.node.IsLeader() {
-		t.Errorf("nodes: %v", left.node.Nodes())
+	if len(left.Nodes()) != 1 || !left.IsLeader() {
+		t.Errorf("nodes: %v", left.Nodes())
 	}
-	if err := left.node.ForeignDialed(); err != nil {
+	if err := left.ForeignDialed(); err != nil {
 		t.Errorf("a recovered node with a join list: %v", err)
 	}
 	gone[0].kill()
 	beside := func(o *cluster.RecoverOptions) { o.Join = []string{left.address} }
 	expect.Error(t, gone[0].recover(beside), nil, "perhaps that was recovered already")
-	for _, b := range gone {
-		b.wipe()
-		b.start()
+	for _, n := range gone {
+		n.wipe()
+		n.start()
 	}
-	leader := rig.waitForCluster(boxes...)
-	for _, b := range boxes {
-		b.waitForStateOf(leader)
-		b.mustHold(acked)
+	leader := rig.waitForCluster(nodes...)
+	for _, n := range nodes {
+		n.waitForStateOf(leader)
+		n.mustHold(acked)
 	}
 }
 
 func TestNothingToRecover(t *testing.T) {
-	expect.Error(t, newRig(t).box("n1").recover(), nil, "nothing to recover")
+	expect.Error(t, newRig(t).node("n1").recover(), nil, "nothing to recover")
 }
 
 // CLU-1: a node with entries does not start if its term and vote are missing, damaged, older than its log, or of another cluster, as after

@@ -23,13 +23,13 @@ type fullTransport interface {
 	raft.WithClose
 }
 
-// inspector is a Raft transport that checks the snapshots which a node sends.
-type inspector struct {
+// snapshotObserver is a Raft transport that checks the snapshots which a node sends.
+type snapshotObserver struct {
 	fullTransport
 	onInstall func(*raft.InstallSnapshotRequest)
 }
 
-func (i *inspector) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
+func (i *snapshotObserver) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
 	i.onInstall(request)
 	return i.fullTransport.InstallSnapshot(id, to, request, response, data)
 }
@@ -40,64 +40,64 @@ func compactEarly(o *cluster.Options) {
 	o.SetTrailing(1)
 }
 
-// audit checks STO-2 and STO-3 whenever a box sends a snapshot, and counts these snapshots.
-func audit(b *box) {
+// checkFloor checks STO-2 and STO-3 whenever a node sends a snapshot, and counts these snapshots.
+func checkFloor(n *node) {
 	withOptions(func(o *cluster.Options) {
-		floor := b.fsm.floor
+		floor := n.fsm.floor
 		compactEarly(o)
 		o.WrapTransport(func(t raft.Transport) raft.Transport {
-			return &inspector{fullTransport: t.(fullTransport), onInstall: func(r *raft.InstallSnapshotRequest) {
-				b.sent.Add(1)
+			return &snapshotObserver{fullTransport: t.(fullTransport), onInstall: func(r *raft.InstallSnapshotRequest) {
+				n.sent.Add(1)
 				if r.LastLogIndex >= floor() {
-					b.rig.t.Errorf("%s sent a snapshot up to %d, its floor is %d", b.name, r.LastLogIndex, floor())
+					n.rig.t.Errorf("%s sent a snapshot up to %d, its floor is %d", n.name, r.LastLogIndex, floor())
 				}
 			}}
 		})
-		b.log.onTrim = func(lowest, highest, last uint64) {
+		n.log.onTrim = func(lowest, highest, last uint64) {
 			if highest < last && highest >= floor() {
-				b.rig.t.Errorf("%s deleted %d to %d, its floor is %d", b.name, lowest, highest, floor())
+				n.rig.t.Errorf("%s deleted %d to %d, its floor is %d", n.name, lowest, highest, floor())
 			}
 		}
-	})(b)
+	})(n)
 }
 
 // buildBacklog writes batches until the leader has compacted its log, and then more batches that are not delivered. It returns the
 // acknowledged ones.
-func (r *rig) buildBacklog(boxes ...*box) (acked []string) {
+func (r *rig) buildBacklog(nodes ...*node) (acked []string) {
 	r.t.Helper()
-	r.eventuallyLed("a base", boxes, func(leader *box) error {
-		r.proposeBatches("drained", 50, 100, boxes...)
+	r.eventuallyLed("a base", nodes, func(leader *node) error {
+		r.proposeBatches("drained", 50, 100, nodes...)
 		_, err := leader.propose(fmt.Sprintf("cursor:%d", leader.fsm.now().Applied))
-		s := leader.node.Stats()
+		s := leader.Stats()
 		return errors.Join(err, expect.ErrorUnless(s.BaseIndex >= 20, "%+v", s))
 	})
 	for i := range 5 {
-		acked = append(acked, r.proposeBatches(fmt.Sprintf("kept%d", i), 60, 100, boxes...)...)
+		acked = append(acked, r.proposeBatches(fmt.Sprintf("kept%d", i), 60, 100, nodes...)...)
 	}
-	r.eventuallyLed("compaction", boxes, func(leader *box) error {
+	r.eventuallyLed("compaction", nodes, func(leader *node) error {
 		first, _ := leader.log.FirstIndex()
 		return expect.ErrorUnless(first >= 20, "log begins at %d", first)
 	})
 	return acked
 }
 
-// startGrowing starts a cluster of one node with a backlog. The other boxes can join it later.
-func startGrowing(t *testing.T, count int, edit func(*box)) (rig *rig, boxes []*box, acked []string) {
+// startGrowing starts a cluster of one node with a backlog. The other nodes can join it later.
+func startGrowing(t *testing.T, count int, edit func(*node)) (rig *rig, nodes []*node, acked []string) {
 	rig = newRig(t)
-	boxes = rig.boxes(count)
-	for _, b := range boxes {
-		edit(b)
+	nodes = rig.nodes(count)
+	for _, n := range nodes {
+		edit(n)
 	}
-	boxes[0].join = nil
-	rig.waitForCluster(boxes[0].start())
-	return rig, boxes, rig.buildBacklog(boxes[0])
+	nodes[0].join = nil
+	rig.waitForCluster(nodes[0].start())
+	return rig, nodes, rig.buildBacklog(nodes[0])
 }
 
 // STO-2, STO-3: a node that joins gets every entry of the backlog, although the leader has compacted its log. The new node can then send
 // the backlog to the next one.
 func TestJoinersGetTheWholeBacklog(t *testing.T) {
-	rig, boxes, acked := startGrowing(t, 3, audit)
-	one, two, three := boxes[0], boxes[1], boxes[2]
+	rig, nodes, acked := startGrowing(t, 3, checkFloor)
+	one, two, three := nodes[0], nodes[1], nodes[2]
 	two.start()
 	acked = append(acked, rig.proposeBatches("during", 50, 100, one, two)...)
 	rig.waitForCluster(one, two)
@@ -105,13 +105,13 @@ func TestJoinersGetTheWholeBacklog(t *testing.T) {
 	two.mustHold(acked)
 	expect.Eventually(t, "a joiner that n2 brings up alone", func() error {
 		rig.makeLeader(two, one, two)
-		token, before := two.node.Leadership(), two.sent.Load()
+		token, before := two.Leadership(), two.sent.Load()
 		three.start()
 		acked = append(acked, rig.proposeBatches("later", 50, 100, one, two)...)
-		rig.waitForCluster(boxes...)
+		rig.waitForCluster(nodes...)
 		three.waitForStateOf(two)
 		three.mustHold(acked)
-		if token == nil || token != two.node.Leadership() {
+		if token == nil || token != two.Leadership() {
 			three.kill()
 			three.wipe()
 			return errors.New("n2 did not lead throughout")
@@ -129,13 +129,13 @@ func TestJoinersGetTheWholeBacklog(t *testing.T) {
 // Control: with the stock stores of the Raft library a node that joins misses entries. If it misses none, TestJoinersGetTheWholeBacklog
 // proves nothing.
 func TestControlStockStoresLoseTheBacklog(t *testing.T) {
-	rig, boxes, acked := startGrowing(t, 2, withOptions(func(o *cluster.Options) {
+	rig, nodes, acked := startGrowing(t, 2, withOptions(func(o *cluster.Options) {
 		compactEarly(o)
 		o.UseStockStores()
 	}))
-	boxes[1].start()
-	rig.waitForCluster(boxes...)
-	if boxes[1].missing(acked) == 0 {
+	nodes[1].start()
+	rig.waitForCluster(nodes...)
+	if nodes[1].missing(acked) == 0 {
 		t.Error("nothing was lost")
 	}
 }
@@ -143,18 +143,18 @@ func TestControlStockStoresLoseTheBacklog(t *testing.T) {
 // After a restart a node applies only the entries after its newest snapshot, and not the whole log. The log is compacted when the retention
 // floor rises, also if no new snapshot is taken.
 func TestRestartAndCompaction(t *testing.T) {
-	rig, one := startOne(t, audit)
+	rig, one := startOne(t, checkFloor)
 	acked := rig.proposeBatches("a", 300, 100, one)
 	one.fsm.floorReads.Store(0) // the node reads the floor each time after it has checked whether a snapshot is due
 	expect.EventuallyTrue(t, "no further snapshot is due", func() bool { return one.fsm.floorReads.Load() >= 2 })
-	if s := one.node.Stats(); s.Snapshots == 0 || s.BaseIndex != 0 {
+	if s := one.Stats(); s.Snapshots == 0 || s.BaseIndex != 0 {
 		t.Fatalf("want snapshots, but no base: %+v", s)
 	}
 	before := one.fsm
 	one.stop()
 	one.start()
 	rig.waitForCluster(one)
-	one.waitForStateOf(&box{fsm: before})
+	one.waitForStateOf(&node{fsm: before})
 	if n := one.fsm.batches.Load(); n > 40 { // 2 KiB of entries, and what a snapshot overlaps
 		t.Errorf("%d entries were applied again", n)
 	}
@@ -165,26 +165,26 @@ func TestRestartAndCompaction(t *testing.T) {
 	expect.NoError(t, err)
 	expect.Eventually(t, "shrinking", func() error {
 		first, _ := one.log.FirstIndex()
-		s := one.node.Stats()
+		s := one.Stats()
 		return expect.ErrorUnless(first >= 2 && first == min(s.BaseIndex, s.LastIndex), "log begins at %d; %+v", first, s)
 	})
-	one.node.Compact() // a snapshot above the base
-	expect.EventuallyTrue(t, "a snapshot on demand", func() bool { return one.node.Stats().Snapshots >= 2 })
+	one.Compact() // a snapshot above the base
+	expect.EventuallyTrue(t, "a snapshot on demand", func() bool { return one.Stats().Snapshots >= 2 })
 }
 
 // wipedVoter plays a scenario with three nodes. C is isolated while A and B acknowledge batches. B loses its disk and returns empty, A is
 // isolated, and C asks B for its vote until asked returns nil. Then A returns. The result is the number of acknowledged batches that A or C
 // lacks. The function examine checks greetings to B; impostor is B's old UUID.
-func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *box) error) (lost int) {
+func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *node) error) (lost int) {
 	var impostor atomic.Value
 	impostor.Store("")
-	rig, boxes, _ := startCluster(t, 3, withOptions(func(o *cluster.Options) {
+	rig, nodes, _ := startCluster(t, 3, withOptions(func(o *cluster.Options) {
 		o.SetCheckGreeting(func(g transport.Greeting, own transport.Peer) string {
 			return examine(g, own, impostor.Load().(string))
 		})
 	}))
-	a, b, c := boxes[0], boxes[1], boxes[2]
-	rig.makeLeader(a, boxes...)
+	a, b, c := nodes[0], nodes[1], nodes[2]
+	rig.makeLeader(a, nodes...)
 	rig.network.isolate(c.address)
 	acked := rig.proposeBatches("a", 200, 20, a, b)
 	impostor.Store(b.uuid())
@@ -195,10 +195,10 @@ func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.P
 	rig.network.reconnect(c.address)
 	expect.Eventually(t, "C asks B for its vote", func() error { return asked(c) })
 	rig.network.reconnect(a.address)
-	rig.eventuallyLed("A and C hold the same log", boxes, func(leader *box) error {
-		for _, x := range []*box{a, c} {
-			if got, want := x.log.end(), leader.log.end(); got != want || x.node.Ready() != nil {
-				return fmt.Errorf("%s ends at %v, the leader at %v; %v", x.name, got, want, x.node.Ready())
+	rig.eventuallyLed("A and C hold the same log", nodes, func(leader *node) error {
+		for _, x := range []*node{a, c} {
+			if got, want := x.log.end(), leader.log.end(); got != want || x.Ready() != nil {
+				return fmt.Errorf("%s ends at %v, the leader at %v; %v", x.name, got, want, x.Ready())
 			}
 		}
 		return nil
@@ -216,8 +216,8 @@ func TestWipedVoterElectsNobody(t *testing.T) {
 		}
 		return reason
 	}
-	lost := wipedVoter(t, count, func(c *box) error {
-		if c.node.IsLeader() {
+	lost := wipedVoter(t, count, func(c *node) error {
+		if c.IsLeader() {
 			t.Error("C was elected")
 		}
 		if n := refused.Load(); n < 30 {
@@ -238,7 +238,7 @@ func TestControlWipedVoterWithoutHandshake(t *testing.T) {
 		}
 		return transport.CheckGreeting(g, own)
 	}
-	lost := wipedVoter(t, mistaken, func(c *box) error {
+	lost := wipedVoter(t, mistaken, func(c *node) error {
 		_, err := c.propose("usurper")
 		return err
 	})
@@ -290,7 +290,7 @@ func TestFirstAcknowledgementMarksTheDirectory(t *testing.T) {
 		"entries":    {appendAfter(0, &raft.Log{Index: 1, Term: 1}), true, true},
 		"snapshot":   {install, true, true},
 	} {
-		follower := rig.box(name)
+		follower := rig.node(name)
 		makeDir(t, follower.path, name, func(id *cluster.Identity) { id.Cluster = "c" })
 		follower.start()
 		var success bool

@@ -67,39 +67,41 @@ func newRig(t testing.TB) *rig {
 	return &rig{t: t, network: newNetwork(), logger: logger, slow: slowness()}
 }
 
-// startCluster starts a cluster of boxes n1, n2, … and waits for its leader.
-func startCluster(t testing.TB, count int, edit ...func(*box)) (*rig, []*box, *box) {
+// startCluster starts a cluster of nodes n1, n2, … and waits for its leader.
+func startCluster(t testing.TB, count int, edit ...func(*node)) (*rig, []*node, *node) {
 	t.Helper()
 	r := newRig(t)
-	boxes := r.boxes(count)
-	for _, b := range boxes {
+	nodes := r.nodes(count)
+	for _, n := range nodes {
 		for _, edit := range edit {
-			edit(b)
+			edit(n)
 		}
 	}
-	startAll(boxes)
-	return r, boxes, r.waitForCluster(boxes...)
+	startAll(nodes)
+	return r, nodes, r.waitForCluster(nodes...)
 }
 
 // startOne starts a cluster of one.
-func startOne(t testing.TB, edit ...func(*box)) (*rig, *box) {
+func startOne(t testing.TB, edit ...func(*node)) (*rig, *node) {
 	t.Helper()
 	r, _, one := startCluster(t, 1, edit...)
 	return r, one
 }
 
-func startAll(boxes []*box) {
-	for _, b := range boxes {
-		b.start()
+func startAll(nodes []*node) {
+	for _, n := range nodes {
+		n.start()
 	}
 }
 
-func others(all []*box, not ...*box) []*box {
-	return slices.DeleteFunc(slices.Clone(all), func(b *box) bool { return slices.Contains(not, b) })
+func others(all []*node, not ...*node) []*node {
+	return slices.DeleteFunc(slices.Clone(all), func(n *node) bool { return slices.Contains(not, n) })
 }
 
-// box is one machine: its disk, and the node that runs on it, if any.
-type box struct {
+// node is a node with its disk and its configuration, which outlast a restart.
+type node struct {
+	*cluster.Node // nil while the node is stopped
+
 	rig     *rig
 	name    string
 	address string
@@ -109,62 +111,61 @@ type box struct {
 	path    string
 	log     *memoryLog
 	fsm     *fsm
-	node    *cluster.Node
 	dir     *cluster.Dir
 	metrics *prometheus.Registry
 	cancel  context.CancelFunc // ends Run
 	ended   chan error
 	lead    func(context.Context) // runs while the node leads
 	edit    []func(*cluster.Options)
-	sent    atomic.Int64 // number of snapshots that the node has sent; audit counts them
+	sent    atomic.Int64 // number of snapshots that the node has sent; checkFloor counts them
 }
 
-func (r *rig) box(name string, join ...string) *box {
-	b := &box{rig: r, name: name, address: name + ".test:6746", join: join, lead: func(ctx context.Context) { <-ctx.Done() }}
-	b.wipe()
-	r.t.Cleanup(b.kill)
-	return b
+func (r *rig) node(name string, join ...string) *node {
+	n := &node{rig: r, name: name, address: name + ".test:6746", join: join, lead: func(ctx context.Context) { <-ctx.Done() }}
+	n.wipe()
+	r.t.Cleanup(n.kill)
+	return n
 }
 
-// boxes returns boxes that have each other in their join lists. A single box has no list.
-func (r *rig) boxes(count int) (all []*box) {
+// nodes returns nodes that have each other in their join lists. A single node has no list.
+func (r *rig) nodes(count int) (all []*node) {
 	if count == 1 {
-		return []*box{r.box("n1")}
+		return []*node{r.node("n1")}
 	}
 	var join []string
 	for i := range count {
 		join = append(join, fmt.Sprintf("n%d.test:6746", i+1))
 	}
 	for i := range count { // their order does not matter
-		all = append(all, r.box(fmt.Sprintf("n%d", i+1), append(slices.Clone(join[i:]), join[:i]...)...))
+		all = append(all, r.node(fmt.Sprintf("n%d", i+1), append(slices.Clone(join[i:]), join[:i]...)...))
 	}
 	return all
 }
 
-// withOptions changes the options of a box's nodes.
-func withOptions(edit func(*cluster.Options)) func(*box) {
-	return func(b *box) { b.edit = append(b.edit, edit) }
+// withOptions changes the options with which a node starts.
+func withOptions(edit func(*cluster.Options)) func(*node) {
+	return func(n *node) { n.edit = append(n.edit, edit) }
 }
 
-// wipe replaces the disk of the box by an empty one.
-func (b *box) wipe() { b.path, b.log = b.rig.t.TempDir(), newMemoryLog() }
+// wipe replaces the disk of the node by an empty one.
+func (n *node) wipe() { n.path, n.log = n.rig.t.TempDir(), newMemoryLog() }
 
-func (b *box) options() cluster.Options {
-	b.fsm, b.metrics = &fsm{}, prometheus.NewRegistry()
-	slow := b.rig.slow
+func (n *node) options() cluster.Options {
+	n.fsm, n.metrics = &fsm{}, prometheus.NewRegistry()
+	slow := n.rig.slow
 	opts := cluster.Options{
-		Dir: b.dir, BindAddress: "127.0.0.1:0", AdvertiseAddress: b.address, Join: b.join,
-		Log: b.log, FSM: b.fsm, Floor: b.fsm.floor, SnapshotBytes: 1 << 20,
-		HoldsBatches: func() bool { return b.fsm.now().Batches > 0 },
+		Dir: n.dir, BindAddress: "127.0.0.1:0", AdvertiseAddress: n.address, Join: n.join,
+		Log: n.log, FSM: n.fsm, Floor: n.fsm.floor, SnapshotBytes: 1 << 20,
+		HoldsBatches: func() bool { return n.fsm.now().Batches > 0 },
 		Info:         func() cluster.Info { return cluster.Info{Version: "test"} },
-		Logger:       b.rig.logger.With("node", b.name),
-		Handler:      http.NotFoundHandler(), Registerer: b.metrics, Fatal: func(error) {},
+		Logger:       n.rig.logger.With("node", n.name),
+		Handler:      http.NotFoundHandler(), Registerer: n.metrics, Fatal: func(error) {},
 		CheckFollowerRoom: hasRoom, CheckLeaderRoom: hasRoom, CheckCandidateRoom: func() error { return nil },
 		HeartbeatTimeout: slow * 250 * time.Millisecond, LeaseTimeout: slow * 200 * time.Millisecond,
 	}
-	opts.SetDial(b.rig.network.dialer(b.address))
+	opts.SetDial(n.rig.network.dialer(n.address))
 	opts.SetPollInterval(slow * 100 * time.Millisecond)
-	for _, edit := range b.edit {
+	for _, edit := range n.edit {
 		edit(&opts)
 	}
 	return opts
@@ -172,67 +173,67 @@ func (b *box) options() cluster.Options {
 
 func hasRoom([]*raft.Log) error { return nil }
 
-func (b *box) open() (err error) {
-	if b.dir, err = cluster.OpenDir(b.path, b.name, b.rejoin); err != nil {
+func (n *node) open() (err error) {
+	if n.dir, err = cluster.OpenDir(n.path, n.name, n.rejoin); err != nil {
 		return err
 	}
-	if b.node, err = cluster.Open(b.rig.t.Context(), b.options()); err != nil {
-		return errors.Join(err, b.dir.Close())
+	if n.Node, err = cluster.Open(n.rig.t.Context(), n.options()); err != nil {
+		return errors.Join(err, n.dir.Close())
 	}
-	b.rig.network.place(b.address, b.node.BoundAddress())
+	n.rig.network.place(n.address, n.BoundAddress())
 	return nil
 }
 
-func (b *box) start() *box {
-	b.rig.t.Helper()
-	expect.NoError(b.rig.t, b.open())
+func (n *node) start() *node {
+	n.rig.t.Helper()
+	expect.NoError(n.rig.t, n.open())
 	ctx, cancel := context.WithCancel(context.Background())
-	b.cancel, b.ended = cancel, make(chan error, 1)
-	go func() { b.ended <- b.node.Run(ctx, b.lead) }()
-	return b
+	n.cancel, n.ended = cancel, make(chan error, 1)
+	go func() { n.ended <- n.Run(ctx, n.lead) }()
+	return n
 }
 
 // stop shuts the node down in an orderly way.
-func (b *box) stop() {
-	b.rig.t.Helper()
+func (n *node) stop() {
+	n.rig.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	expect.NoError(b.rig.t, b.node.Shutdown(ctx), b.gone())
+	expect.NoError(n.rig.t, n.Shutdown(ctx), n.gone())
 }
 
 // kill isolates the node, then ends it.
-func (b *box) kill() {
-	if b.node == nil {
+func (n *node) kill() {
+	if n.Node == nil {
 		return
 	}
-	b.rig.network.isolate(b.address)
-	b.cancel()
-	_ = b.gone()
-	b.rig.network.reconnect(b.address)
+	n.rig.network.isolate(n.address)
+	n.cancel()
+	_ = n.gone()
+	n.rig.network.reconnect(n.address)
 }
 
 // gone waits until the node has ended, and returns the error of Run.
-func (b *box) gone() (err error) {
+func (n *node) gone() (err error) {
 	select {
-	case err = <-b.ended:
-		b.ended <- err
+	case err = <-n.ended:
+		n.ended <- err
 	case <-time.After(patience):
-		b.rig.t.Errorf("%s goes on", b.name)
+		n.rig.t.Errorf("%s goes on", n.name)
 	}
-	if err := b.dir.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
-		b.rig.t.Error(err)
+	if err := n.dir.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
+		n.rig.t.Error(err)
 	}
-	b.node = nil
+	n.Node = nil
 	return err
 }
 
-func (b *box) uuid() string { return b.dir.Identity().UUID }
+func (n *node) uuid() string { return n.dir.Identity().UUID }
 
-func (b *box) cluster() string { return b.dir.Identity().Cluster }
+func (n *node) cluster() string { return n.dir.Identity().Cluster }
 
 // statusOf returns the status that this node shows for a node. It is empty if that node is not listed.
-func (b *box) statusOf(other *box) cluster.NodeStatus {
-	for _, status := range b.node.Nodes() {
+func (n *node) statusOf(other *node) cluster.NodeStatus {
+	for _, status := range n.Nodes() {
 		if status.UUID == other.uuid() {
 			return status
 		}
@@ -241,8 +242,8 @@ func (b *box) statusOf(other *box) cluster.NodeStatus {
 }
 
 // refusedForIdentity returns how many connections the node has refused because they were meant for another node or cluster.
-func (b *box) refusedForIdentity() float64 {
-	for _, family := range expect.Value(b.metrics.Gather()) {
+func (n *node) refusedForIdentity() float64 {
+	for _, family := range expect.Value(n.metrics.Gather()) {
 		for _, series := range family.GetMetric() {
 			if family.GetName() == "highlander_cluster_connections_refused_total" && series.GetLabel()[0].GetValue() == "identity" {
 				return series.GetCounter().GetValue()
@@ -259,9 +260,9 @@ func (r *rig) peerOptions() transport.DialOptions {
 }
 
 // post sends one request to the node's cluster port. If the status is not 200, the error has the status and the body.
-func (b *box) post(path, body string) error {
-	locate := func(string) (transport.Peer, error) { return transport.Peer{Address: b.address}, nil }
-	client := http.Client{Transport: expect.Value(transport.NewDialer(b.rig.peerOptions())).HTTPClient(locate), Timeout: patience}
+func (n *node) post(path, body string) error {
+	locate := func(string) (transport.Peer, error) { return transport.Peer{Address: n.address}, nil }
+	client := http.Client{Transport: expect.Value(transport.NewDialer(n.rig.peerOptions())).HTTPClient(locate), Timeout: patience}
 	defer client.CloseIdleConnections()
 	response, err := client.Post("http://node"+path, "application/json", strings.NewReader(body))
 	if err != nil {
@@ -272,15 +273,15 @@ func (b *box) post(path, body string) error {
 	return errors.Join(err, expect.ErrorUnless(response.StatusCode == http.StatusOK, "%s: %s", response.Status, text))
 }
 
-func (b *box) propose(text string) (uint64, error) {
-	_, index, err := b.node.Propose([]byte(text), patience).Wait(b.rig.t.Context())
+func (n *node) propose(text string) (uint64, error) {
+	_, index, err := n.Propose([]byte(text), patience).Wait(n.rig.t.Context())
 	return index, err
 }
 
 // missing returns how many acknowledged batches the node's log lacks.
-func (b *box) missing(acked []string) (lost int) {
-	b.rig.t.Helper()
-	held := b.log.commands(b.rig.t)
+func (n *node) missing(acked []string) (lost int) {
+	n.rig.t.Helper()
+	held := n.log.commands(n.rig.t)
 	for _, text := range acked {
 		if _, ok := held[text]; !ok {
 			lost++
@@ -289,35 +290,35 @@ func (b *box) missing(acked []string) (lost int) {
 	return lost
 }
 
-func (b *box) mustHold(acked []string) {
-	b.rig.t.Helper()
-	if lost := b.missing(acked); lost > 0 {
-		b.rig.t.Errorf("%s lacks %d of %d acknowledged entries", b.name, lost, len(acked))
+func (n *node) mustHold(acked []string) {
+	n.rig.t.Helper()
+	if lost := n.missing(acked); lost > 0 {
+		n.rig.t.Errorf("%s lacks %d of %d acknowledged entries", n.name, lost, len(acked))
 	}
 }
 
-func (b *box) waitForStateOf(leader *box) {
-	b.rig.t.Helper()
-	expect.Eventually(b.rig.t, b.name+" catches up", func() error {
-		got, want := b.fsm.now(), leader.fsm.now()
+func (n *node) waitForStateOf(leader *node) {
+	n.rig.t.Helper()
+	expect.Eventually(n.rig.t, n.name+" catches up", func() error {
+		got, want := n.fsm.now(), leader.fsm.now()
 		return expect.ErrorUnless(got == want, "state %+v, want %+v", got, want)
 	})
 }
 
-func leaderOf(boxes ...*box) *box {
-	for _, b := range boxes {
-		if b.node != nil && b.node.IsLeader() {
-			return b
+func leaderOf(nodes ...*node) *node {
+	for _, n := range nodes {
+		if n.Node != nil && n.IsLeader() {
+			return n
 		}
 	}
 	return nil
 }
 
 // eventuallyLed calls check with the present leader, again and again until it returns nil. It returns the last leader.
-func (r *rig) eventuallyLed(what string, boxes []*box, check func(leader *box) error) (leader *box) {
+func (r *rig) eventuallyLed(what string, nodes []*node, check func(leader *node) error) (leader *node) {
 	r.t.Helper()
 	expect.EventuallyWithin(r.t, patience, what, func() error {
-		if leader = leaderOf(boxes...); leader == nil {
+		if leader = leaderOf(nodes...); leader == nil {
 			return errors.New("nobody leads")
 		}
 		return check(leader)
@@ -325,20 +326,20 @@ func (r *rig) eventuallyLed(what string, boxes []*box, check func(leader *box) e
 	return leader
 }
 
-func (r *rig) leader(boxes ...*box) *box {
+func (r *rig) leader(nodes ...*node) *node {
 	r.t.Helper()
-	return r.eventuallyLed("leader", boxes, func(*box) error { return nil })
+	return r.eventuallyLed("leader", nodes, func(*node) error { return nil })
 }
 
-// waitForCluster waits until exactly these boxes are the voters of one cluster, and returns the leader.
-func (r *rig) waitForCluster(boxes ...*box) *box {
+// waitForCluster waits until exactly these nodes are the voters of one cluster, and returns the leader.
+func (r *rig) waitForCluster(nodes ...*node) *node {
 	r.t.Helper()
-	return r.eventuallyLed("one cluster", boxes, func(leader *box) error {
-		for _, b := range boxes {
-			members, ready := b.node.Nodes(), b.node.Ready()
+	return r.eventuallyLed("one cluster", nodes, func(leader *node) error {
+		for _, n := range nodes {
+			members, ready := n.Nodes(), n.Ready()
 			allVote := !slices.ContainsFunc(members, func(s cluster.NodeStatus) bool { return !s.Voter })
-			if b.cluster() != leader.cluster() || !allVote || len(members) != len(boxes) || ready != nil {
-				return fmt.Errorf("%s belongs to %q and knows %v: %w", b.name, b.cluster(), members, ready)
+			if n.cluster() != leader.cluster() || !allVote || len(members) != len(nodes) || ready != nil {
+				return fmt.Errorf("%s belongs to %q and knows %v: %w", n.name, n.cluster(), members, ready)
 			}
 		}
 		return nil
@@ -347,16 +348,16 @@ func (r *rig) waitForCluster(boxes ...*box) *box {
 
 // proposeBatches proposes batches to the leader until all are acknowledged, and returns them. If the leader changes meanwhile, it proposes
 // the remaining ones again.
-func (r *rig) proposeBatches(prefix string, count, size int, boxes ...*box) (acked []string) {
+func (r *rig) proposeBatches(prefix string, count, size int, nodes ...*node) (acked []string) {
 	r.t.Helper()
 	for i := range count {
 		acked = append(acked, fmt.Sprintf("%s-%d-%s", prefix, i, strings.Repeat("x", size)))
 	}
 	left := acked
-	r.eventuallyLed(prefix+" to be acknowledged", boxes, func(leader *box) (why error) {
+	r.eventuallyLed(prefix+" to be acknowledged", nodes, func(leader *node) (why error) {
 		var futures []cluster.Future
 		for _, text := range left {
-			futures = append(futures, leader.node.Propose([]byte(text), patience))
+			futures = append(futures, leader.Propose([]byte(text), patience))
 		}
 		var again []string
 		for i, future := range futures {
@@ -370,26 +371,26 @@ func (r *rig) proposeBatches(prefix string, count, size int, boxes ...*box) (ack
 	return acked
 }
 
-// makeLeader transfers leadership to a box.
-func (r *rig) makeLeader(to *box, boxes ...*box) {
+// makeLeader transfers leadership to a node.
+func (r *rig) makeLeader(to *node, nodes ...*node) {
 	r.t.Helper()
-	r.eventuallyLed(to.name+" leads", boxes, func(leader *box) error {
+	r.eventuallyLed(to.name+" leads", nodes, func(leader *node) error {
 		if leader == to {
 			return nil
 		}
 		ctx, cancel := r.shortContext()
 		defer cancel()
-		return errors.Join(errors.New("not yet"), leader.node.TransferLeadership(ctx, to.name))
+		return errors.Join(errors.New("not yet"), leader.TransferLeadership(ctx, to.name))
 	})
 }
 
 // underOneLeader calls do with the leader. If another node leads afterwards, it calls do again, since an overloaded machine may cause an
 // election. Only an error under one leader fails the test.
-func (r *rig) underOneLeader(boxes []*box, do func(leader *box) error) (leader *box, token *cluster.Leadership) {
+func (r *rig) underOneLeader(nodes []*node, do func(leader *node) error) (leader *node, token *cluster.Leadership) {
 	r.t.Helper()
 	var failure error
-	leader = r.eventuallyLed("a leader that lasts", boxes, func(leader *box) error {
-		if token = leader.node.Leadership(); token == nil || r.waitForCluster(boxes...) != leader {
+	leader = r.eventuallyLed("a leader that lasts", nodes, func(leader *node) error {
+		if token = leader.Leadership(); token == nil || r.waitForCluster(nodes...) != leader {
 			return errors.New("it is gone")
 		}
 		failure = do(leader)

@@ -21,8 +21,8 @@ import (
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
-// bench is a store without a node.
-type bench struct {
+// rig is a store without a node.
+type rig struct {
 	*raftstore.Store
 	log   *testLog
 	floor uint64
@@ -33,47 +33,47 @@ type bench struct {
 	truncated []string // paths of the snapshots that the step damaged has cut short
 }
 
-// newBench makes an empty store of a node that has voted in term 7, and applies the steps to it.
-func newBench(t *testing.T, steps ...step) *bench {
+// newRig makes an empty store of a node that has voted in term 7, and applies the steps to it.
+func newRig(t *testing.T, steps ...step) *rig {
 	t.Helper()
-	b := &bench{log: &testLog{InmemStore: raft.NewInmemStore()}}
+	r := &rig{log: &testLog{InmemStore: raft.NewInmemStore()}}
 	var err error
-	b.Store, err = raftstore.Open(raftstore.Options{
-		Dir: t.TempDir(), Log: b.log, Cluster: "c", Floor: func() uint64 { return b.floor }, Trailing: 1,
-		CheckLeaderRoom: func([]*raft.Log) error { return b.full },
-		Fatal:           func(err error) { b.fatal = append(b.fatal, err) }, Logger: slog.New(slog.DiscardHandler),
+	r.Store, err = raftstore.Open(raftstore.Options{
+		Dir: t.TempDir(), Log: r.log, Cluster: "c", Floor: func() uint64 { return r.floor }, Trailing: 1,
+		CheckLeaderRoom: func([]*raft.Log) error { return r.full },
+		Fatal:           func(err error) { r.fatal = append(r.fatal, err) }, Logger: slog.New(slog.DiscardHandler),
 	})
 	expect.NoError(t, err)
-	t.Cleanup(func() { b.Term.Close() })
-	b.NoteRestored()
-	expect.NoError(t, vote(b.Term, 7, "n2"))
+	t.Cleanup(func() { r.Term.Close() })
+	r.NoteRestored()
+	expect.NoError(t, vote(r.Term, 7, "n2"))
 	for _, take := range steps {
-		expect.NoError(t, take(b))
+		expect.NoError(t, take(r))
 	}
-	return b
+	return r
 }
 
 // reopen closes the store and opens it again, as a node with entries does at a restart.
-func (b *bench) reopen() error {
-	opts := b.Options
+func (r *rig) reopen() error {
+	opts := r.Options
 	opts.HasEntries = true
-	if err := b.Term.Close(); err != nil {
+	if err := r.Term.Close(); err != nil {
 		return err
 	}
 	store, err := raftstore.Open(opts)
 	if err == nil {
-		b.Store = store
+		r.Store = store
 	}
 	return err
 }
 
-func (b *bench) snapshotPath(id string) string {
-	return filepath.Join(b.Dir, raftstore.SnapshotsDir, id)
+func (r *rig) snapshotPath(id string) string {
+	return filepath.Join(r.Dir, raftstore.SnapshotsDir, id)
 }
 
 // snapshotsOnDisk returns the sorted indices in the names of the snapshots.
-func (b *bench) snapshotsOnDisk() (indices []uint64) {
-	for _, entry := range expect.Value(os.ReadDir(b.snapshotPath(""))) {
+func (r *rig) snapshotsOnDisk() (indices []uint64) {
+	for _, entry := range expect.Value(os.ReadDir(r.snapshotPath(""))) {
 		indices = append(indices, expect.Value(strconv.ParseUint(strings.Split(entry.Name(), "-")[1], 10, 64)))
 	}
 	slices.Sort(indices)
@@ -81,13 +81,13 @@ func (b *bench) snapshotsOnDisk() (indices []uint64) {
 }
 
 // step changes a store, for instance by appending entries.
-type step func(b *bench) error
+type step func(r *rig) error
 
 // logged returns a step that appends entries.
 func logged(from, to, term uint64) step {
-	return func(b *bench) (err error) {
+	return func(r *rig) (err error) {
 		for index := from; index <= to && err == nil; index++ {
-			err = b.StoreLogs([]*raft.Log{{Index: index, Term: term}})
+			err = r.StoreLogs([]*raft.Log{{Index: index, Term: term}})
 		}
 		return err
 	}
@@ -95,29 +95,29 @@ func logged(from, to, term uint64) step {
 
 // saved returns a step that writes a snapshot of this node, or one that a leader has sent.
 func saved(index, term uint64) step {
-	return func(b *bench) error {
+	return func(r *rig) error {
 		_, transport := raft.NewInmemTransport("")
 		nodes := raft.Configuration{Servers: []raft.Server{{ID: "n1/u", Address: "u.c@h:1"}}}
-		sink, err := b.Create(1, index, term, nodes, 1, transport)
+		sink, err := r.Create(1, index, term, nodes, 1, transport)
 		if err != nil {
 			return err
 		}
-		b.lastSaved = sink.ID()
+		r.lastSaved = sink.ID()
 		_, err = io.WriteString(sink, "state")
 		return errors.Join(err, sink.Close())
 	}
 }
 
 // damaged is a step that cuts the newest snapshot short. The store finds that when it is opened again.
-func damaged(b *bench) error {
-	path := b.snapshotPath(b.lastSaved)
-	b.truncated = append(b.truncated, path)
+func damaged(r *rig) error {
+	path := r.snapshotPath(r.lastSaved)
+	r.truncated = append(r.truncated, path)
 	return os.Truncate(filepath.Join(path, "state.bin"), 7)
 }
 
 // lost returns a step that removes entries from the log without the store.
 func lost(from, to uint64) step {
-	return func(b *bench) error { return b.log.DeleteRange(from, to) }
+	return func(r *rig) error { return r.log.DeleteRange(from, to) }
 }
 
 // testLog is a log in memory. It refuses gaps, ignores deletions outside its range, and fails when a test asks for that.
@@ -170,29 +170,29 @@ func TestDeleteRange(t *testing.T) {
 		{"all after a received one lost against a leader's", []step{saved(40, 2), logged(41, 50, 3)}, 41, 50, [2]uint64{}, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b := newBench(t, test.before...)
-			err := b.DeleteRange(test.low, test.high)
-			if (err != nil) != test.fatal || (len(b.fatal) > 0) != test.fatal {
-				t.Errorf("error %v, fatal %v", err, b.fatal)
+			r := newRig(t, test.before...)
+			err := r.DeleteRange(test.low, test.high)
+			if (err != nil) != test.fatal || (len(r.fatal) > 0) != test.fatal {
+				t.Errorf("error %v, fatal %v", err, r.fatal)
 			}
-			expect.Equal(t, "log", b.log.extent(), test.want)
+			expect.Equal(t, "log", r.log.extent(), test.want)
 		})
 	}
 }
 
 // STO-1: after a snapshot was installed, the store knows the term of the entry at its index, although this node never had that entry.
 func TestTermOfTheBaseIsKnown(t *testing.T) {
-	b := newBench(t, saved(40, 7), logged(41, 50, 8))
+	r := newRig(t, saved(40, 7), logged(41, 50, 8))
 	var entry raft.Log
-	if err := b.GetLog(40, &entry); err != nil || entry.Index != 40 || entry.Term != 7 || entry.Type != raft.LogNoop {
+	if err := r.GetLog(40, &entry); err != nil || entry.Index != 40 || entry.Term != 7 || entry.Type != raft.LogNoop {
 		t.Errorf("anchor: %+v, %v", entry, err)
 	}
 	for _, index := range []uint64{1, 39, 51} {
-		if err := b.GetLog(index, &entry); err != raft.ErrLogNotFound { // Raft compares so
+		if err := r.GetLog(index, &entry); err != raft.ErrLogNotFound { // Raft compares so
 			t.Errorf("index %d: %v", index, err)
 		}
 	}
-	if err := b.GetLog(41, &entry); err != nil || entry.Term != 8 {
+	if err := r.GetLog(41, &entry); err != nil || entry.Term != 8 {
 		t.Errorf("index 41: %+v, %v", entry, err)
 	}
 }
@@ -216,13 +216,13 @@ func TestEntriesThatCannotBeStored(t *testing.T) {
 		"no room":                        {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}}, raftstore.ErrNoRoom, 0},
 		"no room for a change of nodes":  {nil, nil, full, []*raft.Log{{Index: 1, Term: 1}, &change}, raftstore.ErrNoRoom, 1},
 	} {
-		b := newBench(t, test.before...)
-		before := b.log.extent()
-		b.log.failure, b.full = test.failure, test.full
-		if err := b.StoreLogs(test.entries); err == nil || test.want != nil && !errors.Is(err, test.want) || len(b.fatal) != test.fatal {
-			t.Errorf("%s: error %v, fatal %v", name, err, b.fatal)
+		r := newRig(t, test.before...)
+		before := r.log.extent()
+		r.log.failure, r.full = test.failure, test.full
+		if err := r.StoreLogs(test.entries); err == nil || test.want != nil && !errors.Is(err, test.want) || len(r.fatal) != test.fatal {
+			t.Errorf("%s: error %v, fatal %v", name, err, r.fatal)
 		}
-		expect.Equal(t, name+": log", b.log.extent(), before)
+		expect.Equal(t, name+": log", r.log.extent(), before)
 	}
 }
 
@@ -250,20 +250,20 @@ func TestFilesAfterACrashAreReconciled(t *testing.T) {
 		{"damaged, the log is empty", []step{saved(40, 1), damaged}, [2]uint64{}, "cannot replace it"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b := newBench(t, test.before...)
-			err := b.reopen()
+			r := newRig(t, test.before...)
+			err := r.reopen()
 			if errors.Is(err, raftstore.ErrDamaged) != (test.err != "") || err != nil && !strings.Contains(err.Error(), test.err) {
 				t.Errorf("error %v, want %q", err, test.err)
 			}
-			expect.Equal(t, "log", b.log.extent(), test.want)
-			for _, path := range b.truncated {
+			expect.Equal(t, "log", r.log.extent(), test.want)
+			for _, path := range r.truncated {
 				if _, gone := os.Stat(path); errors.Is(gone, os.ErrNotExist) != (err == nil) {
 					t.Errorf("the damaged snapshot after the start: %v", gone)
 				}
 			}
 			if test.want == [2]uint64{} && err == nil {
-				expect.NoError(t, logged(41, 41, 2)(b))
-				expect.Equal(t, "log", b.log.extent(), [2]uint64{41, 41})
+				expect.NoError(t, logged(41, 41, 2)(r))
+				expect.Equal(t, "log", r.log.extent(), [2]uint64{41, 41})
 			}
 		})
 	}
@@ -284,7 +284,7 @@ func TestReceivedSnapshotIsRefusedWhereTheLogGoesFurther(t *testing.T) {
 		"newer snapshot":                  {[]step{saved(41, 1)}, true},
 		"log after an installed snapshot": {[]step{saved(40, 1), logged(41, 42, 1)}, true},
 	} {
-		if err := newBench(t, test.before...).CheckReceived(40, 1); (err != nil) != test.refused {
+		if err := newRig(t, test.before...).CheckReceived(40, 1); (err != nil) != test.refused {
 			t.Errorf("%s: error %v, want refusal %v", name, err, test.refused)
 		}
 	}
@@ -292,10 +292,10 @@ func TestReceivedSnapshotIsRefusedWhereTheLogGoesFurther(t *testing.T) {
 
 // STO-3: a node that has received a snapshot sends none to others before its retention floor has passed that snapshot.
 func TestReceivedSnapshotIsNotSentTooEarly(t *testing.T) {
-	b := newBench(t, logged(1, 30, 1), saved(1, 1), saved(10, 1), saved(20, 1), saved(30, 1))
+	r := newRig(t, logged(1, 30, 1), saved(1, 1), saved(10, 1), saved(20, 1), saved(30, 1))
 	check := func(what string, want ...uint64) {
 		t.Helper()
-		listed, err := b.List()
+		listed, err := r.List()
 		expect.NoError(t, err)
 		var got []uint64
 		for _, meta := range listed {
@@ -305,26 +305,26 @@ func TestReceivedSnapshotIsNotSentTooEarly(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, got, want)
 		}
 	}
-	expect.NoError(t, b.reopen())
+	expect.NoError(t, r.reopen())
 	check("while restoring", 30)
-	b.NoteRestored()
-	b.floor = 21
+	r.NoteRestored()
+	r.floor = 21
 	check("serving", 20)
-	b.floor = 20
+	r.floor = 20
 	check("a snapshot at the floor", 10)
-	b.floor = 5
+	r.floor = 5
 	check("everything above the floor but index 1, whose term would look like the first entry")
-	expect.NoError(t, saved(90, 2)(b), b.DeleteRange(1, 30))
-	b.floor = 50
+	expect.NoError(t, saved(90, 2)(r), r.DeleteRange(1, 30))
+	r.floor = 50
 	check("installed at 90, floor 50")
-	b.floor = 91
+	r.floor = 91
 	check("installed at 90, floor 91", 90)
 }
 
 // STO-1, STO-2: compaction deletes the entries below the base. The entry at the base stays.
 func TestLogIsDeletedBelowTheBase(t *testing.T) {
-	b := newBench(t, logged(1, 100, 1), saved(20, 1), saved(40, 1), saved(60, 1), saved(95, 1))
-	b.Trailing = 10
+	r := newRig(t, logged(1, 100, 1), saved(20, 1), saved(40, 1), saved(60, 1), saved(95, 1))
+	r.Trailing = 10
 	for _, test := range []struct {
 		floor, base, first uint64
 		snapshots          []uint64
@@ -335,11 +335,11 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 		{61, 60, 60, []uint64{60, 95}},
 		{200, 95, 91, []uint64{95}}, // the last entries stay for followers a little behind
 	} {
-		b.floor = test.floor
-		expect.NoError(t, b.Reclaim())
-		expect.Equal(t, "log", b.log.extent(), [2]uint64{test.first, 100})
-		base, _ := b.Snapshots()
-		if got := b.snapshotsOnDisk(); base != test.base || !slices.Equal(got, test.snapshots) {
+		r.floor = test.floor
+		expect.NoError(t, r.Reclaim())
+		expect.Equal(t, "log", r.log.extent(), [2]uint64{test.first, 100})
+		base, _ := r.Snapshots()
+		if got := r.snapshotsOnDisk(); base != test.base || !slices.Equal(got, test.snapshots) {
 			t.Errorf("floor %d: base %d, snapshots %v; want %+v", test.floor, base, got, test)
 		}
 	}
@@ -348,13 +348,13 @@ func TestLogIsDeletedBelowTheBase(t *testing.T) {
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // readSnapshot returns the metadata and the state of a snapshot, without the fields that Raft does not use.
-func (b *bench) readSnapshot(id string) (meta raft.SnapshotMeta, state string, err error) {
-	found, r, err := b.Open(id)
+func (r *rig) readSnapshot(id string) (meta raft.SnapshotMeta, state string, err error) {
+	found, reader, err := r.Open(id)
 	if err != nil {
 		return meta, "", err
 	}
-	defer r.Close()
-	text, err := io.ReadAll(r)
+	defer reader.Close()
+	text, err := io.ReadAll(reader)
 	meta = *found
 	meta.Peers = nil
 	return meta, string(text), err
@@ -363,20 +363,20 @@ func (b *bench) readSnapshot(id string) (meta raft.SnapshotMeta, state string, e
 // STO-7: a snapshot with a flipped bit, a missing end, a missing file or another name is never read as another snapshot. A snapshot that a
 // crash left incomplete is deleted.
 func TestSnapshotDamageIsNoticed(t *testing.T) {
-	b := newBench(t, logged(1, 11, 2), logged(12, 13, 3), saved(12, 3))
-	id := b.lastSaved
-	wantMeta, wantState, err := b.readSnapshot(id)
+	r := newRig(t, logged(1, 11, 2), logged(12, 13, 3), saved(12, 3))
+	id := r.lastSaved
+	wantMeta, wantState, err := r.readSnapshot(id)
 	if err != nil || wantState != "state" || wantMeta.Size != 5 || wantMeta.Index != 12 || wantMeta.Term != 3 || wantMeta.ConfigurationIndex != 1 || len(wantMeta.Configuration.Servers) != 1 {
 		t.Fatalf("%q, %+v, %v", wantState, wantMeta, err)
 	}
 	// isSetAside reports whether a restart sets the snapshot aside, and puts it back for the next attempt.
 	isSetAside := func(id string) bool {
-		expect.NoError(t, b.reopen())
-		_, count := b.Snapshots()
-		return count == 0 && os.Rename(filepath.Join(b.Dir, id+".damaged"), b.snapshotPath(id)) == nil
+		expect.NoError(t, r.reopen())
+		_, count := r.Snapshots()
+		return count == 0 && os.Rename(filepath.Join(r.Dir, id+".damaged"), r.snapshotPath(id)) == nil
 	}
 	for name, noticedMin := range map[string]int{"state.bin": 100, "meta.json": 70} { // percent; white space and the like may change
-		file := filepath.Join(b.snapshotPath(id), name)
+		file := filepath.Join(r.snapshotPath(id), name)
 		whole, err := os.ReadFile(file)
 		expect.NoError(t, err)
 		count, tried := 0, 0
@@ -385,7 +385,7 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 			expect.NoError(t, os.WriteFile(file, damaged, 0o600))
 			if isSetAside(id) {
 				count++
-			} else if meta, state, err := b.readSnapshot(id); err != nil || state != wantState || !reflect.DeepEqual(meta, wantMeta) {
+			} else if meta, state, err := r.readSnapshot(id); err != nil || state != wantState || !reflect.DeepEqual(meta, wantMeta) {
 				t.Errorf("%s: %q passes for %+v, %q, %v", name, damaged, meta, state, err)
 			}
 		}
@@ -400,16 +400,16 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 		}
 		expect.NoError(t, os.WriteFile(file, whole, 0o600))
 	}
-	half := b.snapshotPath("half" + raftstore.TemporarySuffix)
-	expect.NoError(t, os.Mkdir(half, 0o700), os.Rename(b.snapshotPath(id), b.snapshotPath("3-13-0")))
+	half := r.snapshotPath("half" + raftstore.TemporarySuffix)
+	expect.NoError(t, os.Mkdir(half, 0o700), os.Rename(r.snapshotPath(id), r.snapshotPath("3-13-0")))
 	if !isSetAside("3-13-0") {
 		t.Error("a snapshot passes for the one whose name it has")
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a leftover is there: %v", err)
 	}
-	expect.NoError(t, os.Rename(b.snapshotPath("3-13-0"), b.snapshotPath(id)))
-	expect.NoError(t, os.Remove(filepath.Join(b.snapshotPath(id), "state.bin")))
+	expect.NoError(t, os.Rename(r.snapshotPath("3-13-0"), r.snapshotPath(id)))
+	expect.NoError(t, os.Remove(filepath.Join(r.snapshotPath(id), "state.bin")))
 	if !isSetAside(id) {
 		t.Error("a snapshot without its state is taken")
 	}

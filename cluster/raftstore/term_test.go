@@ -25,10 +25,10 @@ func vote(s *raftstore.TermStore, term uint64, candidate string) error {
 }
 
 // newTerms makes a store, and returns the path of its term and vote. The only entry has term 0, so the log fits any term.
-func newTerms(t *testing.T) (b *bench, path string) {
+func newTerms(t *testing.T) (r *rig, path string) {
 	t.Helper()
-	b = newBench(t, logged(1, 1, 0))
-	return b, filepath.Join(b.Dir, raftstore.TermFile)
+	r = newRig(t, logged(1, 1, 0))
+	return r, filepath.Join(r.Dir, raftstore.TermFile)
 }
 
 // voteOf describes the content of a store: the term, and for whom the node voted in which term.
@@ -43,36 +43,36 @@ func voteOf(s *raftstore.TermStore) string {
 }
 
 func TestTermAndVoteAreKept(t *testing.T) {
-	b, _ := newTerms(t)
-	if _, err := b.Term.Get([]byte("unknown")); err == nil || err.Error() != "not found" {
+	r, _ := newTerms(t)
+	if _, err := r.Term.Get([]byte("unknown")); err == nil || err.Error() != "not found" {
 		t.Errorf("Raft compares the text: %v", err)
 	}
-	expect.NoError(t, b.reopen())
-	expect.Equal(t, "term and vote", voteOf(b.Term), `7, 7 for "n2"`)
-	b.Cluster = "other"
-	expect.Error(t, b.reopen(), nil, "belongs to cluster c,")
+	expect.NoError(t, r.reopen())
+	expect.Equal(t, "term and vote", voteOf(r.Term), `7, 7 for "n2"`)
+	r.Cluster = "other"
+	expect.Error(t, r.reopen(), nil, "belongs to cluster c,")
 }
 
 // A bit of the file is flipped, or a page is replaced by another one. Then term and vote are unchanged, or the store refuses the file.
 // There is one known exception: damage to bolt's newest meta page alone brings the value before it back.
 func TestDamagedTermAndVote(t *testing.T) {
-	b, path := newTerms(t)
-	expect.NoError(t, b.Term.Close())
+	r, path := newTerms(t)
+	expect.NoError(t, r.Term.Close())
 	whole, err := os.ReadFile(path)
 	expect.NoError(t, err)
 	refused, kept, before := 0, 0, 0
 	try := func(at int, damaged []byte) {
 		t.Helper()
-		b.Dir = t.TempDir()
-		copied := filepath.Join(b.Dir, raftstore.TermFile)
+		r.Dir = t.TempDir()
+		copied := filepath.Join(r.Dir, raftstore.TermFile)
 		expect.NoError(t, os.WriteFile(copied, damaged, 0o600))
-		err := b.reopen()
+		err := r.reopen()
 		if errors.Is(err, raftstore.ErrDamaged) && strings.Contains(err.Error(), copied) {
 			refused++
 			return
 		}
 		expect.NoError(t, err)
-		switch vote := voteOf(b.Term); {
+		switch vote := voteOf(r.Term); {
 		case vote == `7, 7 for "n2"`:
 			kept++
 		case at < 2*raftstore.PageBytes && vote == `7, 7 for ""`:
@@ -80,7 +80,7 @@ func TestDamagedTermAndVote(t *testing.T) {
 		default:
 			t.Errorf("byte %d: %s", at, vote)
 		}
-		expect.NoError(t, b.Term.Close())
+		expect.NoError(t, r.Term.Close())
 	}
 	used := bytes.TrimRight(whole, "\x00")
 	for at := range used {
@@ -116,20 +116,20 @@ func TestDamagedTermAndVote(t *testing.T) {
 // The disk cannot read a page of the file, which causes a memory fault in bolt. The store returns an error, and no later call waits for
 // bolt's locks.
 func TestUnreadablePageIsAnError(t *testing.T) {
-	b, path := newTerms(t)
+	r, path := newTerms(t)
 	expect.NoError(t, os.Truncate(path, 0))
-	if err := b.Term.SetUint64(termKey, 8); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), path) {
+	if err := r.Term.SetUint64(termKey, 8); !errors.Is(err, raftstore.ErrDamaged) || !strings.Contains(err.Error(), path) {
 		t.Errorf("error %v", err)
 	}
-	if err := b.Term.SetUint64(termKey, 9); !errors.Is(err, raftstore.ErrDamaged) {
+	if err := r.Term.SetUint64(termKey, 9); !errors.Is(err, raftstore.ErrDamaged) {
 		t.Errorf("after a failed change: %v", err)
 	}
-	expect.NoError(t, b.Term.Close())
+	expect.NoError(t, r.Term.Close())
 }
 
 // New terms and votes need no more space than the file got when it was made.
 func TestVotesNeedNoSpace(t *testing.T) {
-	b, path := newTerms(t)
+	r, path := newTerms(t)
 	stat := func() (s unix.Stat_t) {
 		t.Helper()
 		expect.NoError(t, unix.Stat(path, &s))
@@ -140,7 +140,7 @@ func TestVotesNeedNoSpace(t *testing.T) {
 		t.Fatalf("%d bytes in %d blocks", before.Size, before.Blocks)
 	}
 	for term := range uint64(300) {
-		expect.NoError(t, vote(b.Term, term, strings.Repeat("n", 200)))
+		expect.NoError(t, vote(r.Term, term, strings.Repeat("n", 200)))
 		if now := stat(); now.Size != before.Size || now.Blocks != before.Blocks {
 			t.Fatalf("term %d: %d bytes in %d blocks, before %d in %d", term, now.Size, now.Blocks, before.Size, before.Blocks)
 		}
