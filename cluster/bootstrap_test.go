@@ -62,7 +62,8 @@ func TestNodeLostBeforeItsFirstEntry(t *testing.T) {
 	rig := newRig(t)
 	nodes := rig.nodes(3)
 	lost := nodes[2]
-	makeDir(t, lost.path, lost.name, func(id *cluster.Identity) { id.UUID = "ffffffff-0000-0000-0000-000000000000" }) // another one starts the cluster
+	// With the largest UUID, this node does not start the cluster.
+	makeDir(t, lost.path, lost.name, func(id *cluster.Identity) { id.UUID = "ffffffff-0000-0000-0000-000000000000" })
 	refusing := refuseRaft(lost)
 	startAll(nodes)
 	rig.leader(nodes[:2]...)
@@ -84,7 +85,8 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 	rig := newRig(t)
 	nodes := rig.nodes(3)
 	founder := nodes[0]
-	makeDir(t, founder.path, founder.name, func(id *cluster.Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" }) // the smallest: it starts the cluster
+	// With the smallest UUID, this node starts the cluster.
+	makeDir(t, founder.path, founder.name, func(id *cluster.Identity) { id.UUID = "00000000-0000-0000-0000-000000000000" })
 	refusing := refuseRaft(nodes[1:]...)
 	startAll(nodes)
 	expect.EventuallyTrue(t, "founding", func() bool { return founder.dir.Identity().HasEntries })

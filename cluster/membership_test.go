@@ -291,7 +291,8 @@ func TestNodesReturnUnderNewAddresses(t *testing.T) {
 				for i, s := range n.Nodes() {
 					of := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.name == s.Name })]
 					up := of != down
-					if s.Address != of.address || s.Leader != (of == leader) || !s.Voter || s.Reachable != up || up && s.Info.Version != "test" {
+					if s.Address != of.address || s.Leader != (of == leader) || !s.Voter ||
+						s.Reachable != up || up && s.Info.Version != "test" {
 						return fmt.Errorf("%s shows as node %d %+v", n.name, i, s)
 					}
 				}

@@ -95,7 +95,8 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 
 	gone[0].start() // with its old disk
 	expect.Eventually(t, "the old node is refused, and knows why", func() error {
-		told := slices.ContainsFunc(gone[0].Nodes(), func(n cluster.NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") })
+		refuses := func(n cluster.NodeStatus) bool { return strings.Contains(n.Refusal, "belongs to cluster") }
+		told := slices.ContainsFunc(gone[0].Nodes(), refuses)
 		return expect.ErrorUnless(told && left.refusedForIdentity() > 0, "not yet")
 	})
 	if len(left.Nodes()) != 1 || !left.IsLeader() {

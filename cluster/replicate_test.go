@@ -29,7 +29,9 @@ type snapshotObserver struct {
 	onInstall func(*raft.InstallSnapshotRequest)
 }
 
-func (i *snapshotObserver) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
+func (i *snapshotObserver) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	i.onInstall(request)
 	return i.fullTransport.InstallSnapshot(id, to, request, response, data)
 }
@@ -175,7 +177,9 @@ func TestRestartAndCompaction(t *testing.T) {
 // wipedVoter plays a scenario with three nodes. C is isolated while A and B acknowledge batches. B loses its disk and returns empty, A is
 // isolated, and C asks B for its vote until asked returns nil. Then A returns. The result is the number of acknowledged batches that A or C
 // lacks. The function examine checks greetings to B; impostor is B's old UUID.
-func wipedVoter(t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *node) error) (lost int) {
+func wipedVoter(
+	t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *node) error,
+) (lost int) {
 	var impostor atomic.Value
 	impostor.Store("")
 	rig, nodes, _ := startCluster(t, 3, withOptions(func(o *cluster.Options) {

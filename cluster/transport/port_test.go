@@ -48,7 +48,8 @@ func listen(t *testing.T, edit func(*transport.Options)) *transport.Port {
 // newTestDialer dials as another node of the cluster, with a data directory of its own.
 func newTestDialer(t *testing.T, edit func(*transport.DialOptions)) *transport.Dialer {
 	t.Helper()
-	opts := transport.DialOptions{Self: func() transport.Peer { return transport.Peer{Name: "n2", UUID: "u2", Cluster: "c1"} }, Dir: t.TempDir()}
+	own := transport.Peer{Name: "n2", UUID: "u2", Cluster: "c1"}
+	opts := transport.DialOptions{Self: func() transport.Peer { return own }, Dir: t.TempDir()}
 	if edit != nil {
 		edit(&opts)
 	}
