@@ -104,19 +104,14 @@ func BenchmarkRead(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	o := Options{Dir: b.TempDir()}
 	w := mustOpen(b, o)
-	logs := benchLogs(64, 128<<10)
 	next := uint64(1)
 	for w.Info().Segments < 33 || w.Info().Bytes%(64<<20) < 32<<20 {
+		logs := benchLogs(64, 128<<10)
 		for _, l := range logs {
 			l.Index = next
 			next++
 		}
 		expect.NoError(b, w.StoreLogs(logs))
-		w.cache.clear()
-		for i, l := range logs {
-			fresh := *l
-			logs[i] = &fresh
-		}
 	}
 	mustClose(b, w)
 	for b.Loop() {

@@ -1,54 +1,12 @@
 package wal
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
-
-// The cache has the newest entries, and as many as fit into its size.
-func TestCacheIsBounded(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
-	const most = 20000
-	c := newEntryCache(most)
-	next, low := uint64(1), uint64(1) // entries [low, next) were put and not truncated
-	for range 20000 {
-		if rng.IntN(50) == 0 && next > low {
-			next -= rng.Uint64N(next - low)
-			c.truncate(next)
-		}
-		if rng.IntN(500) == 0 {
-			next += 100
-			low = next
-		}
-		size := rng.IntN(3000)
-		if rng.IntN(100) == 0 {
-			size = most // more than the cache takes
-		}
-		c.put(&raft.Log{Index: next, Data: make([]byte, size)})
-		next++
-		var bytes int64
-		held := 0
-		for i := range c.slots {
-			if l := c.slots[i].Load(); l != nil {
-				bytes += entryBytes(l)
-				held++
-				if l.Index < low || l.Index >= next {
-					t.Fatalf("holds %d, but only %d..%d exist", l.Index, low, next-1)
-				}
-			}
-		}
-		if bytes > most || bytes != c.bytes || uint64(held) != c.next-c.low {
-			t.Fatalf("%d entries of %d bytes held; counted %d entries, %d bytes", held, bytes, c.next-c.low, c.bytes)
-		}
-		if (c.get(next-1) == nil) != (size == most) {
-			t.Fatalf("the newest entry, of %d bytes, is held: %v", size, size == most)
-		}
-	}
-}
 
 // The cache returns the newest entries without a copy. Reads of older entries do not change it, and deleting entries removes only those
 // from it.
@@ -57,27 +15,28 @@ func TestCacheHoldsNewestEntries(t *testing.T) {
 	o.CacheBytes = 5000
 	w := mustOpen(t, o)
 	defer mustClose(t, w)
+	logs := sized(1, 50, 1000, 1)
 	check := func(from, to uint64) {
 		t.Helper()
 		for index := uint64(1); index <= 50; index++ {
-			if held := w.cache.get(index) != nil; held != (index >= from && index <= to) {
+			var l raft.Log
+			held := w.GetLog(index, &l) == nil && &l.Data[0] == &logs[index-1].Data[0]
+			if held != (index >= from && index <= to) {
 				t.Errorf("entry %d: held %v, want %d to %d", index, held, from, to)
 			}
 		}
 	}
-	logs := sized(1, 50, 1000, 1)
 	expect.NoError(t, w.StoreLogs(logs))
 	for index := uint64(1); index <= 50; index++ {
 		expect.NoError(t, w.GetLog(index, new(raft.Log)))
 	}
 	check(47, 50)
-	var l raft.Log
-	if err := w.GetLog(50, &l); err != nil || &l.Data[0] != &logs[49].Data[0] {
-		t.Errorf("copied, or %v", err)
-	}
 	if e, err := w.Reader(50).Next(50); err != nil || &e.Data[0] != &logs[49].Data[0] {
 		t.Errorf("reader: copied, or %v", err)
 	}
 	expect.NoError(t, w.DeleteRange(49, 50))
 	check(47, 48)
+	copy(logs[48:], sized(49, 2, 1000, 2))
+	expect.NoError(t, w.StoreLogs(logs[48:]))
+	check(47, 50) // the deleted entries have left their room to the new ones
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -100,15 +99,16 @@ func TestCutTailOfKilledNodeIsNoticed(t *testing.T) {
 	for index := uint64(1); index <= 40; index++ {
 		expect.NoError(t, w.StoreLog(&raft.Log{Index: index, Data: make([]byte, 1000)}))
 	}
-	tail := w.view.Load().tail
-	for _, at := range []int64{frameStart, tail.end - 1, tail.end - 900, tail.size.Load() - 1} {
+	tail := lastSegment(fsys)
+	end, size := tail.offsetOf(fsys, 41), len(fsys.names[tail.path()].data)
+	for _, at := range []int{FrameStart, end - 1, end - 900, size - 1} {
 		image := fsys.image()
-		image.names[tail.path].data = image.names[tail.path].data[:at]
+		image.names[tail.path()].data = image.names[tail.path()].data[:at]
 		if _, err := Open(inPlace(image)); !isCorrupt(err, tail.id) {
 			t.Errorf("cut at %d: %v", at, err)
 		}
 	}
-	refuseWithout(t, fsys, filepath.Base(tail.path))
+	refuseWithout(t, fsys, tail.name())
 	mustClose(t, w)
 }
 
@@ -116,17 +116,6 @@ func TestCutTailOfKilledNodeIsNoticed(t *testing.T) {
 func isCorrupt(err error, segment uint64) bool {
 	var bad *CorruptError
 	return errors.As(err, &bad) && (segment == 0 || bad.Segment == segment)
-}
-
-func segmentNames(fsys *memFS) []segmentName {
-	var names []segmentName
-	for path := range fsys.names {
-		if n, ok := parseSegmentName(filepath.Base(path)); ok {
-			names = append(names, n)
-		}
-	}
-	slices.SortFunc(names, func(a, b segmentName) int { return int(a.id) - int(b.id) })
-	return names
 }
 
 // refuseWithout requires that Open refuses the log when one of its files is missing.
@@ -142,9 +131,9 @@ func refuseWithout(t *testing.T, fsys *memFS, name string) {
 // If a segment or the file "first" is missing, Open returns an error. It never opens a shorter log.
 func TestMissingFilesAreRefused(t *testing.T) {
 	fsys, _ := storedLog(t)
-	refuseWithout(t, fsys, firstFile)
-	for _, name := range segmentNames(fsys) {
-		refuseWithout(t, fsys, name.String())
+	refuseWithout(t, fsys, FirstFile)
+	for _, segment := range listSegments(fsys) {
+		refuseWithout(t, fsys, segment.name())
 	}
 	o := inPlace(newMemFS())
 	o.Held = true
@@ -158,8 +147,8 @@ func TestDamagedEntriesThatWereDeleted(t *testing.T) {
 	fsys, m := storedLog(t)
 	damageDeletedEntries(t, fsys, m)
 	w := mustOpen(t, inPlace(fsys))
-	tail := w.view.Load().tail
-	st := step{low: 1, high: (tail.base + tail.last) / 2}
+	tail := lastSegment(fsys)
+	st := step{low: 1, high: (tail.base + m.last()) / 2}
 	m = st.do(t, w, m)
 	mustClose(t, w)
 	damageDeletedEntries(t, fsys, m)
@@ -168,21 +157,13 @@ func TestDamagedEntriesThatWereDeleted(t *testing.T) {
 // damageDeletedEntries damages deleted entries of the log's first segment in many ways, and each time reads all entries of the log.
 func damageDeletedEntries(t *testing.T, fsys *memFS, m model) {
 	t.Helper()
-	segment := segmentNames(fsys)[0]
-	path := filepath.Join("/wal", segment.String())
-	end := frameStart // offset behind the deleted entries
-	for {
-		f, n, err := decodeFrame(frameSeed(segment.id), fsys.names[path].data[end:])
-		expect.NoError(t, err)
-		if f.index == m.first() {
-			break
-		}
-		end += n
-	}
-	if end == frameStart {
+	segment := listSegments(fsys)[0]
+	path := segment.path()
+	end := segment.offsetOf(fsys, m.first()) // offset behind the deleted entries
+	if end == FrameStart {
 		t.Fatal("no entry of the segment was deleted")
 	}
-	for from := frameStart; from < end; from += 3 {
+	for from := FrameStart; from < end; from += 3 {
 		for _, to := range []int{from + 1, end} {
 			image := fsys.image()
 			for off := from; off < to; off++ {
@@ -198,14 +179,14 @@ func damageDeletedEntries(t *testing.T, fsys *memFS, m model) {
 // A node ends when it reads a damaged entry: the read returns an error, and Fatal is called.
 func TestDamagedEntryIsFatalWhenRead(t *testing.T) {
 	fsys, m := storedLog(t)
-	first := segmentNames(fsys)[0]
+	first := listSegments(fsys)[0]
 	o := inPlace(fsys)
 	var fatal []error
 	o.Fatal = func(err error) { fatal = append(fatal, err) }
 	w := mustOpen(t, o)
 	defer mustClose(t, w)
-	data := fsys.names[filepath.Join("/wal", first.String())].data
-	for off := frameStart; off < len(data)-1000; off++ {
+	data := fsys.names[first.path()].data
+	for off := FrameStart; off < len(data)-1000; off++ {
 		data[off] ^= 0xff
 	}
 	var bad *CorruptError

@@ -109,11 +109,11 @@ func tearTwice(t *testing.T, full bool) {
 	commit := func(term uint64) []*raft.Log {
 		var logs []*raft.Log
 		for index := uint64(2); index <= 4; index++ {
-			logs = append(logs, &raft.Log{Index: index, Term: term, Data: make([]byte, 2*fsys.sector-frameHeaderBytes)})
+			logs = append(logs, &raft.Log{Index: index, Term: term, Data: make([]byte, 2*fsys.sector-FrameHeaderBytes)})
 		}
 		return logs
 	}
-	before := step{store: []*raft.Log{{Index: 1, Data: make([]byte, fsys.sector-frameHeaderBytes)}}}
+	before := step{store: []*raft.Log{{Index: 1, Data: make([]byte, fsys.sector-FrameHeaderBytes)}}}
 	expect.NoError(t, before.run(w))
 	for round, keepFirst := range []bool{false, true, true} {
 		if err := fsys.SyncDir(OpRollSyncDir, "/wal"); err != nil { // so that the crash can undo no names, only sectors
@@ -208,7 +208,7 @@ func TestCrashOnAFullDisk(t *testing.T) {
 		fsys.sector, fsys.crashAt = 32, k
 		got := runWorkload(t, fsys, 1)
 		fsys = fsys.reboot(coin(rng)).withoutSpares()
-		if fsys.names["/wal/"+firstFile] == nil {
+		if fsys.names["/wal/"+FirstFile] == nil {
 			continue // making a new log needs a little space
 		}
 		image := fsys.image()

@@ -123,7 +123,7 @@ func TestHangingDiskIsFatal(t *testing.T) {
 				began := time.Now()
 				stored := make(chan error)
 				go func() {
-					next := []*raft.Log{{Index: 2, Data: make([]byte, segmentBytesMin)}} // needs a new segment
+					next := []*raft.Log{{Index: 2, Data: make([]byte, SegmentBytesMin)}} // needs a new segment
 					w.Room(next, 0)
 					stored <- w.StoreLogs(next)
 				}()
@@ -159,34 +159,6 @@ func TestSlowDiskIsNotFatal(t *testing.T) {
 	})
 }
 
-// The process was suspended during a write. When it goes on, it does not take this pause for a hanging disk.
-func TestSuspendedProcessIsNotFatal(t *testing.T) {
-	told := 0
-	w := newWatchdog(time.Hour, newFailure(func(error) { told++ }))
-	start := func() {
-		w.start()
-		w.began = w.began.Add(-time.Hour) // suspended now, no tick came meanwhile
-	}
-	for range 3 * watchdogTicks {
-		start()
-		w.checkWrite()
-		w.stop()
-		w.checkWrite() // a tick that was already due when the write ended
-	}
-	w.start()
-	for range 3 * watchdogTicks {
-		w.checkWrite() // ticks that come too early do not count
-	}
-	start()
-	defer w.stop()
-	for tick := 1; tick <= 2*watchdogTicks; tick++ {
-		w.checkWrite()
-		if (told > 0) != (tick >= watchdogTicks) || told > 1 {
-			t.Errorf("after %d ticks in one write Fatal was called %d times", tick, told)
-		}
-	}
-}
-
 // slowFS returns a file system in which one kind of operation takes the given time.
 func slowFS(op Op, hang *time.Duration) FS {
 	fsys := newMemFS()
@@ -201,10 +173,16 @@ func slowFS(op Op, hang *time.Duration) FS {
 
 // A log without a Fatal function panics when a write fails.
 func TestFatalDefaultsToPanic(t *testing.T) {
+	fsys := newMemFS()
+	o := inPlace(fsys)
+	o.Fatal = nil
+	w := mustOpen(t, o)
+	defer mustClose(t, w)
+	fsys.failAt(OpAppendWrite, errDisk)
 	defer func() {
 		if err, ok := recover().(error); !ok || !errors.Is(err, errDisk) {
 			t.Errorf("want a panic with the cause, got %v", err)
 		}
 	}()
-	_ = newFailure(nil).recordError(errDisk)
+	_ = w.StoreLogs(entries(1, 1))
 }

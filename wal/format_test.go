@@ -2,10 +2,8 @@ package wal
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"flag"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"testing"
@@ -19,13 +17,6 @@ import (
 var updateGolden = flag.Bool("update", false, "write the golden files of the current format version")
 
 const goldenDir = "testdata/v1"
-
-func withVersion(header []byte, version uint32) []byte {
-	h := bytes.Clone(header)
-	binary.LittleEndian.PutUint32(h[8:], version)
-	binary.LittleEndian.PutUint32(h[60:], crc32.Checksum(h[:60], castagnoli))
-	return h
-}
 
 // goldenSteps use every field of the format: two segments, a deleted prefix, all types of entries, extensions and times.
 func goldenSteps() []step {
@@ -47,7 +38,7 @@ func goldenSteps() []step {
 // The log is written exactly as in testdata/v1, and these files can be read for ever.
 func TestFormatV1NeverChanges(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{Dir: dir, SegmentBytes: segmentBytesMin}
+	o := Options{Dir: dir, SegmentBytes: SegmentBytesMin}
 	w := mustOpen(t, o)
 	var m model
 	for _, st := range goldenSteps() {
@@ -96,96 +87,18 @@ func contents(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// WAL-6: a frame that was written for one segment is not valid in another one.
-func TestFrameBelongsToItsSegment(t *testing.T) {
-	s := newScript(1, 300)
-	for id := range uint64(2000) {
-		b := appendFrame(nil, frameSeed(id), 1, true, s.entry(1))
-		for _, other := range []uint64{id + 1, id + 7, id + 1<<20, id ^ 1<<31} {
-			if _, _, err := decodeFrame(frameSeed(other), b); err == nil {
-				t.Fatalf("a frame of segment %d validates in segment %d", id, other)
-			}
-		}
-	}
-}
-
-func FuzzDecodeFrame(f *testing.F) {
-	s := newScript(1, 100)
-	for index := range uint64(4) {
-		b := appendFrame(nil, frameSeed(1), 1, true, s.entry(index+1))
-		f.Add(b)
-		f.Add(b[:len(b)/2])
-		f.Add(append(b, b...))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		checkDecode(t, b)
-		checkDecode(t, resummed(b)) // otherwise the checksum stops nearly all of them
-	})
-}
-
-// resummed returns a frame with the right checksum, if the frame is whole.
-func resummed(b []byte) []byte {
-	b = bytes.Clone(b)
-	if len(b) < frameHeaderBytes {
-		return b
-	}
-	end := frameHeaderBytes + int64(binary.LittleEndian.Uint32(b[4:])) + int64(binary.LittleEndian.Uint32(b[32:]))
-	if end <= int64(len(b)) {
-		binary.LittleEndian.PutUint32(b, crc32.Update(frameSeed(1), castagnoli, b[4:end]))
-	}
-	return b
-}
-
-func checkDecode(t *testing.T, b []byte) {
-	t.Helper()
-	got, n, err := decodeFrame(frameSeed(1), b)
-	var bad *frameError
-	switch {
-	case errors.Is(err, errShort):
-		if n <= len(b) && len(b) >= frameHeaderBytes {
-			t.Fatalf("%d bytes are there, %d needed, but it is said to be short", len(b), n)
-		}
-	case errors.As(err, &bad):
-		if bad.want == bad.got {
-			t.Fatalf("%v names no difference", bad)
-		}
-	case err != nil:
-		t.Fatal(err)
-	default:
-		if n > len(b) || got.index == 0 {
-			t.Fatalf("%d of %d bytes, index %d", n, len(b), got.index)
-		}
-		var l raft.Log
-		got.copyTo(&l)
-		// What is valid says all there is to say: it encodes to the same bytes, padding aside.
-		again := appendFrame(nil, frameSeed(1), got.commit, got.last, &l)
-		end := frameHeaderBytes + len(l.Data) + len(l.Extensions)
-		if !bytes.Equal(again[:end], b[:end]) {
-			t.Fatalf("encodes differently:\n%x\n%x", again[:end], b[:end])
-		}
-	}
-}
-
 // FuzzOpen opens logs whose last segment has arbitrary content.
 func FuzzOpen(f *testing.F) {
-	base := newMemFS()
-	w, err := Open(inPlace(base))
-	expect.NoError(f, err)
-	s := newScript(1, 100)
-	for index := range uint64(4) {
-		expect.NoError(f, w.StoreLog(s.entry(index+1)))
-	}
-	path := filepath.Join("/wal", segmentName{1, 1}.String())
-	end := w.view.Load().tail.end
-	expect.NoError(f, w.Close())
-	f.Add(base.names[path].data[frameStart:end])
-	f.Add(base.names[path].data[frameStart : end-7])
+	base, frames := storedFrames(f, newScript(1, 100), 1, 4)
+	path := lastSegment(base).path()
+	f.Add(frames)
+	f.Add(frames[:len(frames)-7])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) > segmentBytesMin-frameStart {
+		if len(b) > SegmentBytesMin-FrameStart {
 			return
 		}
 		fsys := base.image()
-		tail := fsys.names[path].data[frameStart:]
+		tail := fsys.names[path].data[FrameStart:]
 		clear(tail)
 		copy(tail, b)
 		w, err := Open(inPlace(fsys))

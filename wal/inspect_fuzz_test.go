@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"testing"
@@ -16,13 +15,8 @@ import (
 // damage. If Verify finds no problem, all entries can be read.
 func FuzzInspect(f *testing.F) {
 	s := newScript(1, 100)
-	var sealed, tail []byte
-	for index := uint64(1); index <= 4; index++ {
-		sealed = appendFrame(sealed, frameSeed(1), uint32(index), true, s.entry(index))
-	}
-	for index := uint64(5); index <= 7; index++ {
-		tail = appendFrame(tail, frameSeed(2), uint32(index-4), true, s.entry(index))
-	}
+	_, sealed := storedFrames(f, s, 1, 4)
+	_, tail := storedFrames(f, s, 5, 7)
 	f.Add(sealed, tail, uint64(0), uint64(7), uint32(3))
 	f.Add(sealed, tail, uint64(3), uint64(7), uint32(9))
 	f.Add(sealed, tail[:len(tail)-9], uint64(5), uint64(0), uint32(0))
@@ -31,11 +25,11 @@ func FuzzInspect(f *testing.F) {
 		write := func(name string, data []byte) {
 			expect.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 		}
-		write(segmentName{1, 1}.String(), segmentImage(1, 1, sealed))
-		write(segmentName{2, 5}.String(), append(segmentImage(2, 5, tail), make([]byte, 256)...))
-		slots := make([]byte, endSlot*slotEvery)
-		copy(slots, bounds{sequence: 1, first: first, lowest: 1}.encodeSlot())
-		write(firstFile, append(slots, endMark{segment: 2, commits: commits, last: last}.encodeSlot()...))
+		write(segmentFile{1, 1}.name(), segmentImage(1, 1, sealed))
+		write(segmentFile{2, 5}.name(), append(segmentImage(2, 5, tail), make([]byte, 256)...))
+		bounds := newHeader(BoundsSlots*SlotEvery, "HLNDRFST", 1, first, 1)           // sequence, first index, lowest segment
+		endMark := newHeader(HeaderBytes, "HLNDREND", 2, 0, last, 0, uint64(commits)) // segment, size, last index, end, group commits
+		write(FirstFile, append(bounds, endMark...))
 		checkInspect(t, dir)
 	})
 }
@@ -76,16 +70,14 @@ func checkInspect(t *testing.T, dir string) {
 // segmentImage returns the bytes of a segment with these frames, and makes the checksum of each whole frame right.
 func segmentImage(id, base uint64, frames []byte) []byte {
 	frames = bytes.Clone(frames[:len(frames)&^7])
-	for off := 0; off+frameHeaderBytes <= len(frames); {
+	for off := 0; off+FrameHeaderBytes <= len(frames); {
 		b := frames[off:]
-		end := frameHeaderBytes + int64(binary.LittleEndian.Uint32(b[4:])) + int64(binary.LittleEndian.Uint32(b[32:]))
-		if alignFrame(end) > int64(len(b)) {
+		length, padded := frameLength(b)
+		if padded > len(b) {
 			break
 		}
-		binary.LittleEndian.PutUint32(b, crc32.Update(frameSeed(id), castagnoli, b[4:end]))
-		off += int(alignFrame(end))
+		binary.LittleEndian.PutUint32(b, checksum(binary.LittleEndian.AppendUint64(nil, id), b[4:length]))
+		off += padded
 	}
-	image := make([]byte, frameStart, frameStart+len(frames))
-	copy(image, encodeHeader(segmentMagic, id, base))
-	return append(image, frames...)
+	return append(newHeader(FrameStart, "HLNDRWAL", id, base), frames...)
 }

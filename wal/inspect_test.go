@@ -17,7 +17,7 @@ import (
 func onDisk(t *testing.T) (string, model) {
 	t.Helper()
 	dir := t.TempDir()
-	w := mustOpen(t, Options{Dir: dir, SegmentBytes: segmentBytesMin})
+	w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin})
 	defer mustClose(t, w)
 	s := newScript(4, 900)
 	var m model
@@ -45,12 +45,11 @@ func TestInspectDescribesEachSegment(t *testing.T) {
 		if i > 0 && f.First != l.Files[i-1].Last+1 {
 			t.Errorf("segment %d begins with %d, the one before ends with %d", f.ID, f.First, l.Files[i-1].Last)
 		}
-		if f.Sealed != (i < len(l.Files)-1) || f.Bytes <= frameStart || f.DiskBytes < f.Bytes {
+		if f.Sealed != (i < len(l.Files)-1) || f.Bytes <= FrameStart || f.DiskBytes < f.Bytes {
 			t.Errorf("got %+v", f)
 		}
 	}
-	w := mustOpen(t, Options{Dir: dir, SegmentBytes: segmentBytesMin})
-	w.files.background.wait()
+	w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin}.WithoutGoroutines())
 	if got := w.Info(); got != l.Info {
 		t.Errorf("inspected %+v, open %+v", l.Info, got)
 	}
@@ -103,9 +102,9 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	l, err := Inspect(dir)
 	expect.NoError(t, err)
 	tail := l.Files[len(l.Files)-1]
-	flip(t, l.Files[1].Path, frameStart+frameHeaderBytes+1)
+	flip(t, l.Files[1].Path, FrameStart+FrameHeaderBytes+1)
 	flip(t, l.Files[2].Path, 30)
-	flip(t, tail.Path, frameStart+frameHeaderBytes+1) // a later group commit follows
+	flip(t, tail.Path, FrameStart+FrameHeaderBytes+1) // a later group commit follows
 	r, err = Verify(dir)
 	expect.NoError(t, err)
 	var got [][4]any
@@ -117,9 +116,9 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 		got = append(got, [4]any{bad.Segment, bad.Offset, bad.Index, bad.Field})
 	}
 	if want := [][4]any{
-		{l.Files[1].ID, int64(frameStart), l.Files[1].First, "checksum"},
+		{l.Files[1].ID, int64(FrameStart), l.Files[1].First, "checksum"},
 		{l.Files[2].ID, int64(0), l.Files[2].First, "header checksum"},
-		{tail.ID, int64(frameStart), tail.First, "checksum"},
+		{tail.ID, int64(FrameStart), tail.First, "checksum"},
 	}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -164,7 +163,7 @@ func TestInspectBesideAWriter(t *testing.T) {
 		rounds       int
 	}{{1, 1, 200, rounds}, {60, 60000, 1 << 60, 3}} {
 		dir := t.TempDir()
-		w := mustOpen(t, Options{Dir: dir, SegmentBytes: segmentBytesMin})
+		w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin})
 		last := uint64(0)
 		write := func() (err error) {
 			var logs []*raft.Log

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -133,7 +132,7 @@ func diff(w *WAL, m model) error {
 	if last, _ := w.LastIndex(); last != m.last() {
 		return fmt.Errorf("last index: want %d, got %d", m.last(), last)
 	}
-	if err := w.view.Load().check(); err != nil {
+	if err := w.CheckView(); err != nil {
 		return err
 	}
 	r := w.Reader(m.first())
@@ -162,30 +161,12 @@ func diff(w *WAL, m model) error {
 	return nil
 }
 
-// check returns an error unless the segments of a view follow each other, and only the last one is empty.
-func (v *view) check() error {
-	next := uint64(0)
-	var err error
-	for e := range v.extents() {
-		if next != 0 && e.base != next {
-			err = fmt.Errorf("segment %d has base %d, want %d", e.id, e.base, next)
-		}
-		if next = e.last + 1; next == e.base && e.segment != v.tail.segment {
-			err = fmt.Errorf("segment %d is empty", e.id)
-		}
-	}
-	if err == nil && v.last > 0 && v.last != next-1 {
-		err = fmt.Errorf("last index %d, but the segments end with %d", v.last, next-1)
-	}
-	return err
-}
-
 // inPlace returns options with which the log runs all its steps in a fixed order, without other goroutines.
 func inPlace(fsys FS) Options {
 	return Options{
-		Dir: "/wal", FS: fsys, SegmentBytes: segmentBytesMin, CacheBytes: -1,
-		Fatal: func(error) {}, spawn: func(run func()) { run() },
-	}
+		Dir: "/wal", FS: fsys, SegmentBytes: SegmentBytesMin, CacheBytes: -1,
+		Fatal: func(error) {},
+	}.WithoutGoroutines()
 }
 
 func mustOpen(t testing.TB, o Options) *WAL {
@@ -225,7 +206,7 @@ func TestLogBehavesLikeModel(t *testing.T) {
 		againstModel(t, seed, options, 120)
 	}
 	for seed := range uint64(4) { // on the real file system, with work running beside the writer
-		againstModel(t, 1000+seed, Options{Dir: t.TempDir(), SegmentBytes: segmentBytesMin, CacheBytes: 8 << 10}, 60)
+		againstModel(t, 1000+seed, Options{Dir: t.TempDir(), SegmentBytes: SegmentBytesMin, CacheBytes: 8 << 10}, 60)
 	}
 }
 
@@ -238,10 +219,9 @@ func againstModel(t *testing.T, seed uint64, o Options, steps int) {
 		if s.rng.IntN(4) == 0 && !w.Room(s.storeStep(m.last()).store, 0) {
 			t.Fatalf("seed %d step %d: no room", seed, i)
 		}
-		st, before := s.next(m), w.view.Load()
-		sealed := slices.Clone(before.sealed)
+		st, hasChanged := s.next(m), w.HoldView()
 		m = st.do(t, w, m)
-		if !slices.Equal(before.sealed, sealed) {
+		if hasChanged() {
 			t.Fatalf("WAL-8, seed %d step %d: the view that readers may have has changed", seed, i)
 		}
 		if s.rng.IntN(8) == 0 {

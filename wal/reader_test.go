@@ -64,18 +64,18 @@ func TestReaderForgetsWhatWasCut(t *testing.T) {
 		w := mustOpen(t, inPlace(newMemFS()))
 		m := step{store: sized(1, 40, 400, 1)}.do(t, w, model{})
 		r := w.Reader(1)
-		read := func(to uint64) {
+		read := func(from, to uint64) {
 			t.Helper()
-			for _, want := range m.logs[r.next-1 : to] {
+			for _, want := range m.logs[from-1 : to] {
 				if e, err := r.Next(to); err != nil || e.Index != want.Index || e.Term != want.Term {
 					t.Fatalf("cut at %d: entry %d: want term %d, got %+v, %v", cut, want.Index, want.Term, e, err)
 				}
 			}
 		}
-		read(cut - 1)
+		read(1, cut-1)
 		m = step{low: cut, high: 40}.do(t, w, m)
 		m = step{store: sized(cut, int(41-cut), 400, 2)}.do(t, w, m)
-		read(40)
+		read(cut, 40)
 		r.Close()
 		mustClose(t, w)
 	}
@@ -109,7 +109,7 @@ func TestConcurrentReaders(t *testing.T) {
 
 func concurrently(t *testing.T, o Options, rounds uint64) {
 	t.Helper()
-	o.SegmentBytes, o.CacheBytes = segmentBytesMin, -1
+	o.SegmentBytes, o.CacheBytes = SegmentBytesMin, -1
 	o.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	w := mustOpen(t, o)
 	var stop atomic.Bool

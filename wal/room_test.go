@@ -58,7 +58,8 @@ func TestRoomSaysWhetherEntriesFit(t *testing.T) {
 		var fatal error
 		other.Fatal = func(err error) { fatal = err }
 		would := mustOpen(t, other)
-		if err := would.StoreLogs(sized(last+1, shape.group, shape.size, 1)); !errors.Is(err, syscall.ENOSPC) || !errors.Is(fatal, syscall.ENOSPC) {
+		err := would.StoreLogs(sized(last+1, shape.group, shape.size, 1))
+		if !errors.Is(err, syscall.ENOSPC) || !errors.Is(fatal, syscall.ENOSPC) {
 			t.Errorf("%+v: no room, and yet stored: %v", shape, err)
 		}
 		mustClose(t, would)
@@ -97,7 +98,7 @@ func TestFreedSegmentsReturnToShortDisk(t *testing.T) {
 	for _, tt := range []struct {
 		short bool
 		want  int
-	}{{false, sparesMax}, {true, sparesShort}, {false, sparesMax}} {
+	}{{false, SparesMax}, {true, SparesShort}, {false, SparesMax}} {
 		w.SaveSpace(tt.short)
 		if n := w.Info().Spares; n > tt.want {
 			t.Errorf("short %v: %d spares, want at most %d", tt.short, n, tt.want)
@@ -117,6 +118,7 @@ func TestFreedSegmentsReturnToShortDisk(t *testing.T) {
 
 // Room keeps the number of bytes that its caller reserves. They can be used afterwards, to the last byte, although the disk is full.
 func TestRoomKeepsReservedBytes(t *testing.T) {
+	const frame = FrameHeaderBytes + 200
 	for _, leave := range []int64{0, 500, 4000, 11000} {
 		fsys := newMemFS()
 		w := openSound(t, fsys)
@@ -133,14 +135,15 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 					return stored
 				}
 				expect.NoError(t, w.StoreLogs(logs))
-				stored += frameBytes(logs[0])
+				stored += frame
 			}
 		}
 		store(leave)
-		if !w.Scarce(w.roomLeft()+1) || w.Scarce(w.roomLeft()) {
-			t.Errorf("leave %d: %d bytes are left, and the log does not know", leave, w.roomLeft())
+		info := w.Info()
+		left := info.DiskBytes - info.Bytes - int64(info.Spares)*FrameStart
+		if !w.Scarce(left+1) || w.Scarce(left) {
+			t.Errorf("leave %d: %d bytes are left, and the log does not know", leave, left)
 		}
-		frame := frameBytes(&raft.Log{Data: make([]byte, 200)})
 		if got := store(0); got < leave-frame || got > leave+frame {
 			t.Errorf("told to leave %d bytes, %d were left", leave, got)
 		}

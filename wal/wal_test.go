@@ -91,7 +91,7 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	o := inPlace(fsys)
 	w := mustOpen(t, o)
 	var m model
-	for _, size := range []int{10, 5 * segmentBytesMin, 10, 300 << 10, segmentBytesMin - frameStart - frameHeaderBytes, 10, 10} {
+	for _, size := range []int{10, 5 * SegmentBytesMin, 10, 300 << 10, SegmentBytesMin - FrameStart - FrameHeaderBytes, 10, 10} {
 		st := step{store: []*raft.Log{{Index: m.last() + 1, Data: make([]byte, size)}}}
 		m = st.do(t, w, m)
 	}
@@ -99,7 +99,7 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	segments := w.Info().Segments
 	for _, st := range []step{
 		{low: m.last(), high: m.last()},
-		{store: []*raft.Log{{Index: m.last(), Data: make([]byte, 2*segmentBytesMin)}}},
+		{store: []*raft.Log{{Index: m.last(), Data: make([]byte, 2*SegmentBytesMin)}}},
 	} {
 		m = st.do(t, w, m)
 	}
@@ -131,15 +131,15 @@ func TestSegmentsAreRecycled(t *testing.T) {
 		}
 		expect.NoError(t, diff(w, m))
 	}
-	if made := fsys.trace[OpSpareCreate]; made > sparesMax+2 {
+	if made := fsys.trace[OpSpareCreate]; made > SparesMax+2 {
 		t.Errorf("%d files made although segments are recycled", made)
 	}
 	for range 30 {
 		run(s.storeStep(m.last()))
 	}
 	run(step{low: m.first(), high: m.last()})
-	if info := w.Info(); info.Spares != sparesMax || info.Segments != 0 {
-		t.Errorf("want %d spares and no segments, got %+v", sparesMax, info)
+	if info := w.Info(); info.Spares != SparesMax || info.Segments != 0 {
+		t.Errorf("want %d spares and no segments, got %+v", SparesMax, info)
 	}
 	mustClose(t, w)
 }
@@ -159,7 +159,7 @@ func TestOpenReadsLittle(t *testing.T) {
 	fsys.readBytes = 0
 	w = mustOpen(t, o)
 	defer mustClose(t, w)
-	if most := 23*headerBytes + segmentBytesMin; fsys.readBytes > most {
+	if most := 23*HeaderBytes + SegmentBytesMin; fsys.readBytes > most {
 		t.Errorf("opening read %d bytes, want at most %d", fsys.readBytes, most)
 	}
 	expect.NoError(t, diff(w, m))
@@ -171,13 +171,12 @@ func TestUnknownVersionIsRefused(t *testing.T) {
 		fsys := base.image()
 		n := fsys.names[path]
 		switch name := filepath.Base(path); {
-		case name == firstFile:
-			for slot := range boundsSlots {
-				at := slot * slotEvery
-				copy(n.data[at:], withVersion(n.data[at:at+headerBytes], 2))
+		case name == FirstFile:
+			for slot := range BoundsSlots {
+				setVersion(n.data[slot*SlotEvery:], 2)
 			}
 		case filepath.Ext(name) == ".wal":
-			copy(n.data, withVersion(n.data[:headerBytes], 2))
+			setVersion(n.data, 2)
 		default:
 			continue
 		}
@@ -203,9 +202,7 @@ func TestMetricsDescribeTheLog(t *testing.T) {
 highlander_wal_last_index 9
 `
 	expect.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(want), "highlander_wal_last_index"))
-	if n := testutil.CollectAndCount(w.metrics.fsync); n != 1 {
-		t.Errorf("%d histograms", n)
-	}
+	expect.Equal(t, "histograms", expect.Value(testutil.GatherAndCount(reg, "highlander_wal_fsync_duration_seconds")), 1)
 }
 
 func TestClosedLogRefusesCalls(t *testing.T) {
