@@ -1,12 +1,16 @@
 package fsm
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"testing"
 
 	"github.com/hashicorp/raft"
 )
+
+// idSuffix is the second half of each request id of stream. So renew finds the id in an entry.
+const idSuffix = "idsuffix"
 
 // stream returns a machine that remembers as many batches as it can, and entries that can be applied next.
 func stream(t testing.TB, groups int) (*machine, []*raft.Log) {
@@ -24,6 +28,7 @@ func stream(t testing.TB, groups int) (*machine, []*raft.Log) {
 	for i := range logs {
 		b := m.batch(size(40 << 10))
 		b.Group, b.Time = ids[i%groups], 5000
+		copy(b.RequestID[8:], idSuffix)
 		logs[i] = &raft.Log{Type: raft.LogCommand, Data: b.Append(nil)}
 	}
 	return m, logs
@@ -34,11 +39,7 @@ func renew(m *machine, logs []*raft.Log) {
 	for _, log := range logs {
 		m.index++
 		log.Index = m.index
-		c, before := newEntryReader(log.Data), Batch{}
-		c.borrows = true
-		c.names(&before.Group.Tenant, &before.Group.Name, &before.Source)
-		c.uints(&before.Epoch)
-		binary.LittleEndian.PutUint64(c.takeBytes(16), m.index<<8)
+		binary.LittleEndian.PutUint64(log.Data[bytes.Index(log.Data, []byte(idSuffix))-8:], m.index<<8)
 	}
 }
 

@@ -96,25 +96,25 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	for i := range TenantsMax + 1 {
 		many[fmt.Sprint(i)] = Backlog{Entries: 1}
 	}
-	for range TenantsMax {
-		m.send()
+	for i := range int64(TenantsMax) {
+		m.send(at(i * time.Hour.Milliseconds())) // the margin moves on, so only cursors hold the floor
 	}
 	m.refuses(ErrLimit, "17 tenants", &Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
 
 	m.must(&Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10, Deferred: map[string]Backlog{"t": two}})
 	d := m.lts()
-	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.state.lowestCursor()+1 != 2 {
-		t.Fatalf("floor of cursors %d, %+v", m.state.lowestCursor()+1, d)
+	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
+		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 	m.refuses(ErrCursor, "at most 5", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
 	m.refuses(ErrUnbalanced, "is left of the backlog", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	if d = m.lts(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.state.lowestCursor()+1 != 5 {
-		t.Fatalf("floor of cursors %d, %+v", m.state.lowestCursor()+1, d)
+	if d = m.lts(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
+		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	if d = m.lts(); len(d.Tenants) != 0 || d.Delivered != 30 || m.state.lowestCursor()+1 != 6 {
-		t.Fatalf("floor of cursors %d, %+v", m.state.lowestCursor()+1, d)
+	if d = m.lts(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
+		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 }
 
@@ -307,9 +307,6 @@ func TestFloorKeepsTheMargin(t *testing.T) {
 					t.Fatalf("FSM-6: floor went from %d to %d", floor, m.Floor())
 				}
 				floor = m.Floor()
-				if n := len(m.state.marks.list); n > 3000 {
-					t.Fatalf("FSM-8: %d marks", n)
-				}
 			}
 			// Every batch is followed by its cursor.
 			last := m.index - 1
@@ -318,6 +315,20 @@ func TestFloorKeepsTheMargin(t *testing.T) {
 				t.Fatalf("%d batches are kept, want %d or up to %d less", kept, test.kept, slack)
 			}
 		})
+	}
+}
+
+// FSM-8: the state remembers the times of batches only for the largest margin. After that time its snapshot hardly grows.
+func TestTimesOfBatchesAreBounded(t *testing.T) {
+	m := ready(t)
+	sizeAfter := func(seconds int) int {
+		for range seconds {
+			m.send(withID(RequestID{}), at(int64(m.index)*1000))
+		}
+		return len(snapshotBytes(t, m.FSM))
+	}
+	if early, late := sizeAfter(1000), sizeAfter(3000); late > early*3/2 {
+		t.Fatalf("the snapshot grew from %d to %d bytes", early, late)
 	}
 }
 
@@ -358,17 +369,21 @@ func TestRejectedBatchesAreKnownAboveFloor(t *testing.T) {
 		refused[m.index] = true
 		m.send(at(i * minute))
 	}
-	check := func() {
+	remembered := func() (n int) {
 		t.Helper()
-		for index := m.Floor(); index <= m.index; index++ {
-			expect.Equal(t, fmt.Sprintf("entry %d: not accepted", index), m.NotAccepted(index), refused[index])
+		for index := range m.index + 1 {
+			if index >= m.Floor() {
+				expect.Equal(t, fmt.Sprintf("entry %d: not accepted", index), m.NotAccepted(index), refused[index])
+			}
+			if m.NotAccepted(index) {
+				n++
+			}
 		}
+		return n
 	}
-	check()
-	expect.Equal(t, "batches that are remembered below the cursor", len(m.state.notAccepted), 300)
+	expect.Equal(t, "batches that are remembered above the cursor", remembered(), 300)
 	m.must(allDelivered(m.lts(), m.index))
-	check()
-	if n := len(m.state.notAccepted); n < 15 || n > 20 {
+	if n := remembered(); n < 15 || n > 20 {
 		t.Fatalf("%d refused are remembered, want those of the last quarter of an hour, which a switchover may need", n)
 	}
 }

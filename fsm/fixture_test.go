@@ -3,9 +3,7 @@ package fsm
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"io"
-	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -19,8 +17,9 @@ var prod = GroupID{Name: "prod"}
 // machine is an FSM with a log of its own.
 type machine struct {
 	*FSM
-	t     testing.TB
-	index uint64
+	t          testing.TB
+	index      uint64
+	manyGroups bool // to check the counters after each command would take too long
 	serial
 }
 
@@ -35,8 +34,10 @@ func (s *serial) next() RequestID {
 func newMachine(t testing.TB) *machine { return &machine{FSM: New(Options{}), t: t} }
 
 // ready returns a machine with one destination and one group. Entry 1 registers "lts". Entry 2 makes "a" current, in epoch 1.
-func ready(t testing.TB) *machine {
-	m := newMachine(t)
+func ready(t testing.TB) *machine { return readyWith(t, Options{}) }
+
+func readyWith(t testing.TB, o Options) *machine {
+	m := &machine{FSM: New(o), t: t}
 	m.must(&DestinationOp{Op: OpRegister, Name: "lts", URL: "http://lts"})
 	m.must(&Switchover{Group: prod, To: "a", Reason: ReasonFirst, Time: 1000})
 	return m
@@ -49,7 +50,7 @@ func (m *machine) apply(command any) any {
 	expect.NoError(m.t, err)
 	m.index++
 	response := m.Apply(&raft.Log{Index: m.index, Type: raft.LogCommand, Data: entry})
-	if len(m.state.groups.byID) < 100 { // to look at more takes too long
+	if m.manyGroups = m.manyGroups || len(m.Groups()) >= 100; !m.manyGroups {
 		audit(m.t, m.FSM)
 	}
 	return response
@@ -66,16 +67,13 @@ func (m *machine) must(command any) {
 func (m *machine) refuses(want error, words string, commands ...any) {
 	m.t.Helper()
 	for _, command := range commands {
-		before := hashOf(m.FSM)
+		unchanged := restored(m.t, snapshotBytes(m.t, m.FSM))
 		err, _ := m.apply(command).(error)
-		if !errors.Is(err, want) || !strings.Contains(err.Error(), words) {
-			m.t.Fatalf("%+v: got %v, want %v with %q", command, err, want, words)
-		}
-		m.state.applied--
-		if hashOf(m.FSM) != before {
+		expect.Error(m.t, err, want, words)
+		unchanged.StoreConfiguration(m.index, raft.Configuration{}) // moves only the applied index
+		if hashOf(m.FSM) != hashOf(unchanged) {
 			m.t.Fatalf("%+v was refused, but the state has changed", command)
 		}
-		m.state.applied++
 	}
 }
 
@@ -151,28 +149,24 @@ func snapshotBytes(t testing.TB, f *FSM) []byte {
 	return s.Bytes()
 }
 
-func restored(t testing.TB, data []byte) *FSM {
+func restore(f *FSM, snapshot []byte) error {
+	return f.Restore(io.NopCloser(bytes.NewReader(snapshot)))
+}
+
+func restored(t testing.TB, snapshot []byte) *FSM {
 	t.Helper()
 	f := New(Options{})
-	expect.NoError(t, f.Restore(io.NopCloser(bytes.NewReader(data))))
+	expect.NoError(t, restore(f, snapshot))
 	return f
 }
 
-// audit checks the equations of the counters (FSM-2, FSM-3) and the cursors (FSM-4).
+// audit checks the equations of the counters (FSM-2, FSM-3), the cursors (FSM-4), and the number of groups and sources (FSM-8).
 func audit(t testing.TB, f *FSM) {
 	t.Helper()
+	expect.NoError(t, f.CheckCachedSums())
 	for _, d := range f.Destinations() {
 		if !d.Balanced() {
 			t.Fatalf("FSM-2: destination's counters: %+v", d)
-		}
-		var retrying Backlog
-		for _, l := range f.DeadLetters() {
-			if l.Retrying && l.Destination == d.Name {
-				retrying = retrying.Plus(l.backlog())
-			}
-		}
-		if _, fits := d.ownBacklog(); !fits || retrying != d.retrying {
-			t.Fatalf("FSM-2: backlog %+v, of which %+v is being retried, noted as %+v, and %+v are of tenants", d.Backlog, retrying, d.retrying, d.Tenants)
 		}
 		for name, tenant := range d.Tenants {
 			if tenant.Backlog.Entries == 0 || tenant.Cursor >= d.Cursor {
@@ -183,19 +177,8 @@ func audit(t testing.TB, f *FSM) {
 			t.Fatalf("FSM-4: cursor %d, applied %d", d.Cursor, f.Applied())
 		}
 	}
-	sources, needed := 0, 0
-	for _, g := range f.state.groups.byID {
-		sources += len(g.Sources)
-		for _, s := range g.Sources {
-			if s.AdminWeight != nil || s.Standby.Buffered != 0 || s.Standby.BufferedBytes != 0 {
-				needed++
-			}
-		}
-	}
-	if sources != f.state.groups.sources || sources-needed > SourcesAllMax+sourcesGranted*(GroupsMax+1) || len(f.state.groups.byID) > GroupsMax+1 {
-		t.Fatalf("FSM-8: %d sources, counted as %d, in %d groups", sources, f.state.groups.sources, len(f.state.groups.byID))
-	}
-	for _, g := range f.Groups() {
+	groups, unneeded := f.Groups(), 0
+	for _, g := range groups {
 		if !g.Samples.Balanced() || !g.Standby.Balanced() {
 			t.Fatalf("FSM-3: group's counters: %+v, %+v", g.Samples, g.Standby)
 		}
@@ -203,17 +186,19 @@ func audit(t testing.TB, f *FSM) {
 			if !s.Standby.Balanced() || s.Standby.Buffered < 0 || s.Standby.BufferedBytes < 0 {
 				t.Fatalf("FSM-3: source's counters: %+v", s)
 			}
+			if s.AdminWeight == nil && s.Standby.Buffered == 0 && s.Standby.BufferedBytes == 0 {
+				unneeded++
+			}
 		}
+	}
+	if unneeded > SourcesAllMax+SourcesGranted*(GroupsMax+1) || len(groups) > GroupsMax+1 {
+		t.Fatalf("FSM-8: %d sources without a weight or buffered requests, in %d groups", unneeded, len(groups))
 	}
 }
 
-// hashOf returns a hash of the state, also after an error that stopped the node.
+// hashOf returns a hash of the state's snapshot. Any goroutine may call it.
 func hashOf(f *FSM) [32]byte {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	parts, err := f.state.encodeSnapshot()
-	if err != nil {
-		panic(err)
-	}
-	return sha256.Sum256(bytes.Join(parts, nil))
+	var s sink
+	err := expect.Value(f.Snapshot()).Persist(&s)
+	return sha256.Sum256(expect.Value(s.Bytes(), err))
 }

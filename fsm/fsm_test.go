@@ -1,10 +1,8 @@
 package fsm
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -108,9 +106,14 @@ func TestRequestMemoryIsBounded(t *testing.T) {
 	want(second, Duplicate)
 	want(first, Accepted)
 	want(second, Accepted)
-	if n := len(m.state.requests.slots); n != RequestsMax || len(m.state.requests.known) != n {
-		t.Fatalf("%d batches are remembered", n)
+	remembered := 0
+	for ids := serial(0); ids < m.serial; {
+		if m.PredictVerdict(Batch{RequestID: ids.next(), Parts: 1}) == Duplicate {
+			remembered++
+		}
 	}
+	expect.Equal(t, "batches that are remembered", remembered, RequestsMax)
+	restored(t, snapshotBytes(t, m.FSM)) // fails if the snapshot has more batches
 }
 
 func TestWatermarkIgnoresFutureTimes(t *testing.T) {
@@ -303,7 +306,11 @@ func TestCountersAreAddedOnce(t *testing.T) {
 	for i := range OriginsMax + 1 {
 		m.must(delta(fmt.Sprintf("n%d", i), 1))
 	}
-	expect.Equal(t, "leaderships that are remembered", len(m.state.origins), OriginsMax)
+	for i := OriginsMax; i >= 0; i-- { // only the oldest of these leaders is forgotten
+		m.must(delta(fmt.Sprintf("n%d", i), 1, fine))
+		_, counted := m.Group(fine.Group)
+		expect.Equal(t, fmt.Sprintf("a repetition of n%d is counted", i), counted, i == 0)
+	}
 }
 
 func TestFeatureLevelNeverFalls(t *testing.T) {
@@ -326,8 +333,8 @@ func TestUnknownEntryStopsTheNode(t *testing.T) {
 	for name, entry := range tests {
 		t.Run(name, func(t *testing.T) {
 			var reported []error
-			m := ready(t)
-			m.fatal = func(err error) { reported = append(reported, err); m.Applied() }
+			var m *machine
+			m = readyWith(t, Options{Fatal: func(err error) { reported = append(reported, err); m.Applied() }})
 			hash := hashOf(m.FSM)
 			log := func(index uint64, data []byte) *raft.Log {
 				return &raft.Log{Index: index, Type: raft.LogCommand, Data: data}
@@ -340,15 +347,17 @@ func TestUnknownEntryStopsTheNode(t *testing.T) {
 				}
 			}
 			m.StoreConfiguration(6, raft.Configuration{})
-			if len(reported) != 1 || !strings.Contains(reported[0].Error(), "entry 3") || hashOf(m.FSM) != hash {
+			if len(reported) != 1 || !strings.Contains(reported[0].Error(), "entry 3") {
 				t.Fatalf("reported %v", reported)
 			}
 			if _, err := m.Snapshot(); err == nil {
 				t.Fatal("a broken state gave a snapshot")
 			}
-			if err := m.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, New(Options{}))))); err == nil || hashOf(m.FSM) != hash {
-				t.Fatalf("a broken state was replaced: %v", err)
+			if err := restore(m.FSM, snapshotBytes(t, New(Options{}))); err == nil {
+				t.Fatal("a broken state was replaced")
 			}
+			m.ForgetFatalError()
+			expect.Equal(t, "hash of the state", hashOf(m.FSM), hash)
 		})
 	}
 	t.Run("panics by default", func(t *testing.T) {
@@ -360,9 +369,8 @@ func TestUnknownEntryStopsTheNode(t *testing.T) {
 		newMachine(t).Apply(&raft.Log{Index: 1, Data: []byte{9, 9}})
 	})
 	t.Run("an entry twice", func(t *testing.T) {
-		m := ready(t)
 		var reported error
-		m.fatal = func(err error) { reported = err }
+		m := readyWith(t, Options{Fatal: func(err error) { reported = err }})
 		m.Apply(&raft.Log{Index: 2, Data: m.batch().Append(nil)})
 		if reported == nil {
 			t.Fatal("Fatal was not called")
@@ -392,11 +400,11 @@ func TestChangedReportsAppliedEntries(t *testing.T) {
 func TestUnknownSourceIsNotElectedInFullGroup(t *testing.T) {
 	m := ready(t)
 	m.must(&Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: ReasonSilence})
-	g := m.state.groups.byID[prod]
 	for i := range SourcesMax - 2 {
-		m.state.groups.findOrAddSource(g, fmt.Sprint(i)).AdminWeight = new(uint64)
+		m.send(from(fmt.Sprint(i)), withoutSource)
+		m.must(&SourceOp{Op: OpWeight, Group: prod, Source: fmt.Sprint(i)})
 	}
-	g.findSource("a").AdminWeight = new(uint64)
+	m.must(&SourceOp{Op: OpWeight, Group: prod, Source: "a"})
 	for range 2 {
 		expect.Equal(t, "verdict", m.send(from("more"), withoutSource), Accepted)
 	}

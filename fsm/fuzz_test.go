@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -18,12 +17,7 @@ func FuzzApply(f *testing.F) {
 	}
 	w := newWalker(3, restored(f, base))
 	for range 40 {
-		one, err := Encode(w.command())
-		two, err2 := Encode(w.command())
-		if err = errors.Join(err, err2); err != nil {
-			f.Fatal(err)
-		}
-		f.Add(one, two)
+		f.Add(expect.Value(Encode(w.command())), expect.Value(Encode(w.command())))
 	}
 	for _, c := range fitting {
 		entry, err := Encode(c)
@@ -31,13 +25,14 @@ func FuzzApply(f *testing.F) {
 		f.Add(entry, entry)
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte) {
-		m := restored(t, base)
 		var stopped error
-		m.fatal = func(err error) { stopped = err }
+		m := New(Options{Fatal: func(err error) { stopped = err }})
+		expect.NoError(t, restore(m, base))
 		for _, entry := range [][]byte{one, two} {
 			before, index := hashOf(m), m.Applied()+1
 			m.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: entry})
 			if stopped != nil {
+				m.ForgetFatalError()
 				if hashOf(m) != before || m.Applied() >= index {
 					t.Fatalf("FSM-9: %v, and the state has changed", stopped)
 				}

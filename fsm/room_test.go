@@ -2,28 +2,32 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// fill adds groups of a tenant until there are as many groups in all as given. It does not apply entries, to be fast.
-func (m *machine) fill(like GroupID, groups int, at int64) {
-	for i := 1; len(m.state.groups.byID) < groups; i++ {
-		g := m.state.groups.create(GroupID{Tenant: like.Tenant, Name: fmt.Sprint(like.Name, "g", i)})
-		g.Current = m.state.groups.findOrAddSource(g, "a").Name
-		g.noteActivity(at)
+// fill adds groups of a tenant until there are as many groups in all as given.
+func (m *machine) fill(tenant string, groups int, at int64) {
+	for i := range groups - len(m.Groups()) {
+		m.must(&Switchover{Group: GroupID{Tenant: tenant, Name: fmt.Sprint("g", i+1)}, To: "a", Reason: ReasonFirst, Time: at})
 	}
+}
+
+// count applies the counters of one group, which is active at that time. A new group is created.
+func (m *machine) count(at int64, counts GroupCounters) {
+	m.must(&Counters{Origin: "n1", Seq: m.index + 1, Groups: []GroupCounters{counts}, Time: at})
 }
 
 // While there are too many groups, nothing is lost: samples of a new group are counted for the group without a name.
 func TestGroupsAreBounded(t *testing.T) {
-	m := ready(t)
+	m, now := ready(t), int64(0)
 	first := func(name string) *Switchover {
-		return &Switchover{Group: GroupID{"small", name}, To: "a", Reason: ReasonFirst, Time: m.state.marks.clock}
+		return &Switchover{Group: GroupID{"small", name}, To: "a", Reason: ReasonFirst, Time: now}
 	}
-	m.fill(GroupID{Tenant: "small"}, 100, 1)
-	m.fill(GroupID{Tenant: "flood"}, GroupsMax-1, 2)
+	m.fill("small", 100, 1)
+	m.fill("flood", GroupsMax-1, 2)
 	m.must(first("last")) // that fits
 	m.must(&SourceOp{Op: OpPin, Group: GroupID{"small", "g1"}, Source: "a"})
 	expect.Equal(t, "verdict", m.send(withoutSource, func(b *Batch) { b.Group.Name = "more" }), Accepted)
@@ -32,24 +36,25 @@ func TestGroupsAreBounded(t *testing.T) {
 	}
 
 	// Silent groups make room, first those of the tenant that has most of them.
-	m.send(at(1000 + groupIdleMin.Milliseconds()))
+	now = 1000 + GroupIdleMin.Milliseconds()
+	m.send(at(now))
 	m.must(first("new"))
 	count := map[string]int{}
-	for id := range m.state.groups.byID {
-		count[id.Tenant]++
+	for _, g := range m.Groups() {
+		count[g.ID.Tenant]++
 	}
-	if count["small"] != 101 || count["flood"] != GroupsMax-101-groupsForgotten || count[""] != 2 {
+	if count["small"] != 101 || count["flood"] != GroupsMax-101-GroupsForgotten || count[""] != 2 {
 		t.Errorf("groups by tenant: %v", count)
 	}
 
 	// A group in which nothing was ever accepted is not waited for. Busy groups stay, and so do a pinned one and the group without a name.
-	m.fill(GroupID{Tenant: "busy"}, GroupsMax-1, 1)
-	for id, g := range m.state.groups.byID {
-		if id != (GroupID{"small", "g1"}) && id != (GroupID{}) {
-			g.noteActivity(m.state.marks.clock)
+	m.fill("busy", GroupsMax-1, 1)
+	for _, g := range m.Groups() {
+		if g.ID != (GroupID{"small", "g1"}) && g.ID != (GroupID{}) {
+			m.count(now, GroupCounters{Group: g.ID})
 		}
 	}
-	m.state.groups.create(GroupID{Name: "empty"}).noteActivity(m.state.marks.clock)
+	m.count(now, GroupCounters{Group: GroupID{Name: "empty"}})
 	m.must(first("newest"))
 	m.refuses(ErrLimit, "", first("one more"))
 	audit(t, m.FSM)
@@ -58,15 +63,14 @@ func TestGroupsAreBounded(t *testing.T) {
 // All groups together have at most SourcesAllMax sources. Beyond that, each group has four sources, and all that are needed.
 func TestSourcesOfAllGroupsAreBounded(t *testing.T) {
 	m := ready(t)
-	seq := uint64(0)
-	count := func(id GroupID, change StandbyCounters, names ...string) *Group {
-		seq++
+	count := func(id GroupID, change StandbyCounters, names ...string) Group {
 		counts := GroupCounters{Group: id, Standby: map[string]StandbyCounters{}}
 		for _, name := range names {
 			counts.Standby[name] = change
 		}
-		m.must(&Counters{Origin: "n1", Seq: seq, Groups: []GroupCounters{counts}})
-		return m.state.groups.byID[id]
+		m.count(0, counts)
+		g, _ := m.Group(id)
+		return g
 	}
 	invented := make([]string, SourcesMax)
 	for i := range invented {
@@ -80,28 +84,25 @@ func TestSourcesOfAllGroupsAreBounded(t *testing.T) {
 		t.Errorf("with buffered requests of five standbys: %+v", g.Sources)
 	}
 	m.must(&Switchover{Group: prod, FromEpoch: 1, To: "new", Reason: ReasonSilence})
-	if g := count(prod, StandbyCounters{Buffered: -1, Discarded: 1}, standbys...); len(g.Sources) != sourcesGranted || g.findSource("new") == nil {
+	g := count(prod, StandbyCounters{Buffered: -1, Discarded: 1}, standbys...)
+	if len(g.Sources) != SourcesGranted || !slices.ContainsFunc(g.Sources, func(s Source) bool { return s.Name == "new" }) {
 		t.Errorf("when no standby is needed any more: %+v", g.Sources)
 	}
-	for i := range 2 * sourcesGranted {
+	for i := range 2 * SourcesGranted {
 		m.send(withoutSource, from(fmt.Sprint("host", i)))
 	}
-	if n := len(m.group().Sources); n > sourcesGranted+1 {
+	if n := len(m.group().Sources); n > SourcesGranted+1 {
 		t.Errorf("%d sources, most of which have sent one batch", n)
 	}
 	audit(t, m.FSM)
 }
 
 func TestLargestGroupsFitIntoBytes(t *testing.T) {
-	m := ready(t)
+	m := newMachine(t)
 	for i, name := range []string{"c", "b", "a"} {
-		g := m.state.groups.create(GroupID{Name: name})
-		m.state.groups.findOrAddSource(g, "long-name").Received = uint64(i)
-		g.Samples.Received = uint64(i)
+		m.count(0, GroupCounters{Group: GroupID{Name: name}, Received: map[string]uint64{"long-name": uint64(i)}, Duplicate: uint64(i)})
 	}
-	delete(m.state.groups.byID, prod)
-	one := m.state.groups.byID[GroupID{Name: "a"}].sizeAsText()
-	expect.Equal(t, "bytes of a group", one, 2*(lineBytes+len("a"))+len("long-name"))
+	const one = 2*(LineBytes+len("a")) + len("long-name") // bytes of a group with its source
 	for _, tt := range []struct {
 		bytes int
 		want  string

@@ -62,7 +62,7 @@ func TestRestoreRefuses(t *testing.T) {
 		t.Helper()
 		m := ready(t)
 		hash := hashOf(m.FSM)
-		err := m.Restore(io.NopCloser(bytes.NewReader(data)))
+		err := restore(m.FSM, data)
 		if !errors.Is(err, want) {
 			t.Fatalf("%s: got %v, want %v", name, err, want)
 		}
@@ -75,7 +75,7 @@ func TestRestoreRefuses(t *testing.T) {
 		flipped := bytes.Clone(good)
 		flipped[n] ^= 0x10
 		want := ErrSnapshot
-		if n == len(snapshotMagic) {
+		if n == len("HLFS") { // the version follows these bytes
 			want = ErrVersion
 		}
 		refuse("one bit", flipped, want)
@@ -91,17 +91,24 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 	refuse("more", append(bytes.Clone(good), 0), ErrSnapshot)
 	refuse("more, with a sum", sealed(append(bytes.Clone(fields), 0)), ErrSnapshot)
-	future := New(Options{})
-	future.state.featureLevel = FeatureLevel + 1
-	refuse("feature level", snapshotBytes(t, future), ErrVersion)
+	refuse("feature level", snapshotOfNextLevel(t), ErrVersion)
 	broken := errors.New("broken pipe")
 	if err := New(Options{}).Restore(io.NopCloser(iotest.ErrReader(broken))); !errors.Is(err, broken) {
 		t.Fatalf("got %v", err)
 	}
 }
 
+// snapshotOfNextLevel returns a snapshot of a cluster that has agreed on a feature level above that of this build.
+func snapshotOfNextLevel(t *testing.T) []byte {
+	FeatureLevel++
+	defer func() { FeatureLevel-- }()
+	m := newMachine(t)
+	m.must(&ClusterOp{FeatureLevel: FeatureLevel})
+	return snapshotBytes(t, m.FSM)
+}
+
 func sealed(data []byte) []byte {
-	return binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
+	return binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
 }
 
 // Entries that are applied while a snapshot is written do not change the snapshot.
@@ -126,7 +133,7 @@ func TestSnapshotIgnoresLaterEntries(t *testing.T) {
 func TestEmptySnapshotClearsTheState(t *testing.T) {
 	m := goldenState(t)
 	empty := snapshotBytes(t, New(Options{}))
-	if err := m.Restore(io.NopCloser(bytes.NewReader(empty))); err != nil || !goldenState(t).HoldsBatches() {
+	if err := restore(m.FSM, empty); err != nil || !goldenState(t).HoldsBatches() {
 		t.Fatal(err)
 	}
 	if hashOf(m.FSM) != hashOf(New(Options{})) || m.Applied() != 0 || m.HoldsBatches() {
@@ -156,7 +163,7 @@ func FuzzRestore(f *testing.F) {
 func restoreSealed(t *testing.T, data []byte) *FSM {
 	t.Helper()
 	f := New(Options{})
-	if f.Restore(io.NopCloser(bytes.NewReader(sealed(bytes.Clone(data))))) != nil {
+	if restore(f, sealed(bytes.Clone(data))) != nil {
 		return nil
 	}
 	audit(t, f)

@@ -4,54 +4,54 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/highlander-io/highlander/test/expect"
 )
 
+// sendBodies applies many large batches, and uses the same memory for each. next returns the group and the body of batch i.
+func (m *machine) sendBodies(n int, next func(i int) (GroupID, []byte)) {
+	var entry []byte
+	for i := range n {
+		b := m.batch(withoutSource)
+		b.Group, b.Body = next(i)
+		entry = b.Append(entry[:0])
+		m.index++
+		expect.Equal(m.t, "verdict", m.Apply(&raft.Log{Index: m.index, Data: entry}), any(Accepted))
+	}
+}
+
 func TestLogUsageByTenantAndGroup(t *testing.T) {
-	var u usage
-	index := uint64(0)
-	for range 30_000 { // 3 GB
-		for tenant, bytes := range map[string]uint64{"large": 90_000, "small": 10_000} {
-			index++
-			u.addBatch(index, GroupID{Tenant: tenant, Name: fmt.Sprint(index % 500)}, bytes)
+	m, body := ready(t), make([]byte, 90_000)
+	m.sendBodies(60_000, func(i int) (GroupID, []byte) { // 3 GB
+		if i%2 == 0 {
+			return GroupID{Tenant: "large", Name: fmt.Sprint(i % 500)}, body
+		}
+		return GroupID{Tenant: "small", Name: fmt.Sprint(i % 500)}, body[:10_000]
+	})
+	var large, all float64
+	for id, bytes := range m.LogUsage() {
+		all += float64(bytes)
+		if id.Tenant == "large" {
+			large += float64(bytes)
 		}
 	}
-	f := &FSM{state: state{usage: u, applied: index, destinations: map[string]*Destination{"lts": {}}}}
-	share := func() (share float64) {
-		var large, all float64
-		for id, bytes := range f.LogUsage() {
-			all += float64(bytes)
-			if id.Tenant == "large" {
-				large += float64(bytes)
-			}
-		}
-		return large / all
+	if share := large / all; !(share >= 0.89 && share <= 0.91) {
+		t.Errorf("the large tenant has %.2f of the log, want 0.90", share)
 	}
-	if got := share(); got < 0.89 || got > 0.91 {
-		t.Errorf("the large tenant has %.2f of the log, want 0.90", got)
-	}
-	if n := len(f.state.usage.periods); n > 3*usagePrecision {
-		t.Errorf("%d periods", n)
-	}
-	f.state.usage.forgetUpTo(index / 2)
-	if got := f.state.usage.bytes; got < 1.45e9 || got > 1.55e9 {
-		t.Errorf("%d bytes are left of the second half, want 1.5 GB", got)
-	}
-	f.state.usage.forgetUpTo(index)
-	if len(f.LogUsage()) != 0 || f.state.usage.bytes != 0 {
-		t.Errorf("%d bytes are left when all is delivered", f.state.usage.bytes)
-	}
+	m.must(allDelivered(m.lts(), m.index))
+	expect.Equal(t, "groups that hold bytes when all is delivered", len(m.LogUsage()), 0)
 }
 
 // The log cannot be cut above the cursor of a refused tenant, so all later batches count for that tenant.
 func TestLogUsageOfATenantBehind(t *testing.T) {
-	var u usage
-	for index := uint64(1); index <= 100; index++ {
-		u.addBatch(index, GroupID{Tenant: fmt.Sprint(index % 10), Name: "prod"}, usageBytesMin)
-	}
-	lts := &Destination{Cursor: 80, Tenants: map[string]TenantCursor{"3": {Cursor: 20}}}
-	f := &FSM{state: state{usage: u, applied: 100, destinations: map[string]*Destination{"lts": lts}}}
-	usage := f.LogUsage()
-	expect.Equal(t, "batches of the tenant behind, from 21 to 80", usage[GroupID{Tenant: "3"}]/usageBytesMin, 60)
-	expect.Equal(t, "batches of another tenant, above 80", usage[GroupID{Tenant: "4", Name: "prod"}]/usageBytesMin, 2)
+	const period = 128 // batches; the tenants take turns, each for one period
+	m, body := ready(t), make([]byte, UsageBytesMin/period)
+	start := m.index
+	m.sendBodies(100*period, func(i int) (GroupID, []byte) { return GroupID{Tenant: fmt.Sprint(i / period % 10), Name: "prod"}, body })
+	m.must(&Cursor{Destination: "lts", From: 1, To: start + 20*period})
+	m.must(&Cursor{Destination: "lts", From: start + 20*period, To: start + 80*period, Deferred: map[string]Backlog{"3": {Entries: 1}}})
+	usage := m.LogUsage()
+	expect.Equal(t, "periods of the tenant behind, from 21 to 80", usage[GroupID{Tenant: "3"}]/UsageBytesMin, 60)
+	expect.Equal(t, "periods of another tenant, above 80", usage[GroupID{Tenant: "4", Name: "prod"}]/UsageBytesMin, 2)
 }

@@ -102,6 +102,11 @@ func (w *walker) switchoverEnd() *SwitchoverEnd {
 	return e
 }
 
+// minus returns a without b. No number falls below zero.
+func minus(a, b Backlog) Backlog {
+	return Backlog{a.Entries - min(a.Entries, b.Entries), a.Samples - min(a.Samples, b.Samples), a.Bytes - min(a.Bytes, b.Bytes)}
+}
+
 // cursor returns a command that takes a random share of the backlog. The FSM cannot tell that the share is not the passed batches.
 func (w *walker) cursor() *Cursor {
 	c := &Cursor{Destination: pick(w, "lts", "two"), Time: w.clock}
@@ -110,7 +115,10 @@ func (w *walker) cursor() *Cursor {
 		return c
 	}
 	at, limit := d.Cursor, w.index
-	left0, _ := d.ownBacklog()
+	left0 := minus(d.Backlog, d.Tenants["t"].Backlog)
+	for _, l := range w.f.DeadLettersToRetry(d.Name) {
+		left0 = minus(left0, Backlog{1, l.Samples, uint64(len(l.Body))})
+	}
 	if t, apart := d.Tenants["t"]; apart && w.maybe(50) {
 		c.Apart, c.Tenant = true, "t"
 		at, limit, left0 = t.Cursor, d.Cursor, t.Backlog
@@ -121,7 +129,7 @@ func (w *walker) cursor() *Cursor {
 		if c.Apart && w.maybe(30) {
 			b, c.To = left0, limit
 		}
-		left0, _ = left0.minus(b)
+		left0 = minus(left0, b)
 		return b
 	}
 	b := share()
