@@ -14,9 +14,10 @@ func benchSteps(b *testing.B, p Protocol) {
 	var err error
 	scan := func() { err = r.Scan(raw, p, pairs) }
 	parts := func() { _, err = r.Parts(nil, true, true, 0) }
+	forgetHashes := func() { r.SeriesHash(0, others) } // a Request remembers hashes for only one set of labels
 	series := func(fn func(i int)) func() {
 		return func() {
-			r.hasher.forgetHashes() // to pay for the symbols of 2.0 each time
+			forgetHashes() // to pay for the symbols of 2.0 each time
 			for i := range r.Series {
 				fn(i)
 			}
@@ -34,7 +35,7 @@ func benchSteps(b *testing.B, p Protocol) {
 		{"metric name", series(func(i int) { r.MetricName(i) })},
 		{"times", series(func(i int) { r.Times(i, func(int64) {}) })},
 		{"drop half", func() {
-			r.hasher.forgetHashes()
+			forgetHashes()
 			r.DropUpTo(pairs, func(hash uint64) (int64, bool) { return testTime + 1e3, hash&(1<<20) > 0 }, func(uint64, int64) {})
 			parts()
 		}},

@@ -18,15 +18,16 @@ func checkBody(t rapid.TB, raw []byte, p Protocol) {
 	err := r.Scan(raw, p, pairs)
 	all, referenceErr := decodeReference(raw, p)
 	if !checkAccepted(t, raw, p, err, referenceErr) {
-		_ = r.Index(raw)                                                                                                   // need not find the damage, but must survive it
-		if _, converted := ToV1(nil, raw); p == V2 && converted == nil && !strings.Contains(err.Error(), "Content-Type") { // it may be a part of a body
+		_ = r.Index(raw) // need not find the damage, but must survive it
+		// A body that looks like the other protocol may be a part of a body.
+		if _, converted := ToV1(nil, raw); p == V2 && converted == nil && !strings.Contains(err.Error(), "Content-Type") {
 			t.Fatalf("a body that is refused was converted: %v", err)
 		}
 		return
 	}
 	checkSeries(t, &r, all)
 	checkIdentities(t, &r, all)
-	checkIndex(t, &r)
+	checkIndex(t, &r, all)
 	for variant := range 5 {
 		checkDropUpTo(t, &r, all, pairs, variant)
 	}
@@ -49,6 +50,7 @@ func checkBody(t rapid.TB, raw []byte, p Protocol) {
 // checkAccepted reports whether the body is accepted by both. Where this package is stricter is written out here, and nowhere else.
 func checkAccepted(t rapid.TB, raw []byte, p Protocol, err, referenceErr error) bool {
 	t.Helper()
+	stricter := []string{ExpectedWithin, ExpectedSymbolsFirst, ExpectedType, ExpectedEmptySymbol}
 	var d *DamageError
 	switch {
 	case err == nil && referenceErr != nil:
@@ -58,7 +60,7 @@ func checkAccepted(t rapid.TB, raw []byte, p Protocol, err, referenceErr error) 
 	case strings.Contains(err.Error(), "Content-Type"):
 	case !errors.As(err, &d) || d.Offset < 0 || d.Offset > len(raw) || d.Expected == "" || d.Protocol != p:
 		t.Fatalf("damage without a place: %#v", err)
-	case referenceErr == nil && !slices.Contains([]string{expectedWithin, expectedSymbolsFirst, expectedType, expectedEmptySymbol}, d.Expected):
+	case referenceErr == nil && !slices.Contains(stricter, d.Expected):
 		t.Fatalf("refused with %v, the generated decoder takes it", err)
 	}
 	return false
@@ -94,7 +96,7 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		if got := r.Labels(i, nil); !slices.Equal(got, want.labels) {
 			t.Fatalf("series %d: labels %q, expected %q", i, got, want.labels)
 		}
-		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, Label{metricName, name}) {
+		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, Label{"__name__", name}) {
 			t.Fatalf("series %d: name %q, expected that of %q", i, name, want.labels)
 		}
 		rewrite = rewrite || s.Replica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.told
@@ -103,11 +105,8 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		}
 		if want.isGone() {
 			rejected.Series++
-			for f := r.fieldsOf(s); f.next(); {
-				if r.Protocol.seriesField(f.num) == metadataField {
-					rejected.Metadata++
-					break
-				}
+			if r.Protocol == V2 && hasMetadata(all.raw, i) {
+				rejected.Metadata++
 			}
 		}
 	}
@@ -160,7 +159,7 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 	t.Helper()
 	var again Request
 	for _, l := range []Labels{pairs, {Pairs: []Pair{pairs.Pairs[1], pairs.Pairs[0]}}, others, {}} {
-		expect.NoError(t, again.Scan(r.raw, r.Protocol, l))
+		expect.NoError(t, again.Scan(all.raw, r.Protocol, l))
 		hashes, keys := map[string]uint64{}, map[uint64]string{}
 		counts := make([]int, len(again.Identities))
 		for i := range all.series {
@@ -192,20 +191,20 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 }
 
 // checkIndex compares the series that Index finds with those of Scan. WrittenHash tells them apart.
-func checkIndex(t rapid.TB, r *Request) {
+func checkIndex(t rapid.TB, r *Request, all *reference) {
 	t.Helper()
 	if r.Protocol == V2 || r.Bad+r.Partial > 0 || r.Rejected != (Counts{}) {
 		return
 	}
 	var index Request
-	if err := index.Index(r.raw); err != nil || index.Counts != r.Counts || len(index.Series) != len(r.Series) {
+	if err := index.Index(all.raw); err != nil || index.Counts != r.Counts || len(index.Series) != len(r.Series) {
 		t.Fatalf("%d series %+v, expected %d %+v: %v", len(index.Series), index.Counts, len(r.Series), r.Counts, err)
 	}
 	hashes := map[uint64]string{}
 	for i := range r.Series {
 		hash, labels := index.WrittenHash(i), keyOf(r.Labels(i, nil), Labels{})
 		if index.Series[i].Counts != r.Series[i].Counts || !bytes.Equal(index.AppendSeries(nil, i), r.AppendSeries(nil, i)) ||
-			r.Series[i].canonical && hash != r.WrittenHash(i) || hashes[hash] != "" && hashes[hash] != labels {
+			isCanonical(all.series[i].labels) && hash != r.WrittenHash(i) || hashes[hash] != "" && hashes[hash] != labels {
 			t.Fatalf("series %d: %+v with hash %x, expected %+v with %x", i, index.Series[i], hash, r.Series[i], r.WrittenHash(i))
 		}
 		hashes[hash] = labels
@@ -244,7 +243,7 @@ func checkDropUpTo(t rapid.TB, r *Request, all *reference, l Labels, variant int
 			return false
 		}
 		want = append(want, firstSeen{hash, above[0]})
-		s.items = slices.DeleteFunc(slices.Clone(s.items), func(x item) bool { return x.kind.isSample() && isDropped(x.time) })
+		s.items = slices.DeleteFunc(slices.Clone(s.items), func(x item) bool { return x.isSample() && isDropped(x.time) })
 		return true
 	})
 	n := r.DropUpTo(l, func(hash uint64) (int64, bool) {
@@ -255,6 +254,7 @@ func checkDropUpTo(t rapid.TB, r *Request, all *reference, l Labels, variant int
 	if n != dropped || asked != expected || !slices.Equal(seen, want) {
 		t.Fatalf("dropped %d, asked for %d cutoffs, seen %v; expected %d, %d, %v", n, asked, seen, dropped, expected, want)
 	}
+	left.afterCutoffs = len(all.series) > 0
 	checkParts(t, r, left, false, 0)
 	r.DropUpTo(l, nil, nil)
 }
@@ -289,7 +289,7 @@ func checkParts(t rapid.TB, r *Request, want *reference, strip bool, limit int) 
 		expected.Add(&c)
 	}
 	expected.Metadata = r.Counts.Metadata
-	if len(r.cutoffs) > 0 && r.Protocol == V2 { // the metadata goes with the last sample of a series
+	if want.afterCutoffs && r.Protocol == V2 { // the metadata goes with the last sample of a series
 		expected.Metadata = counts.Metadata
 	}
 	if counts.Series, counts.Texts = 0, 0; counts != expected { // parts of a series repeat its labels
@@ -379,10 +379,10 @@ func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
 // checkToV1 compares a converted body with the reference, without what only 2.0 has. The series keep their hashes.
 func checkToV1(t rapid.TB, r *Request, all *reference) {
 	t.Helper()
-	out, err := ToV1(nil, r.raw)
+	out, err := ToV1(nil, all.raw)
 	expect.NoError(t, err)
-	if r.Bad == 0 && len(out) > len(r.raw)+2*int(r.Counts.Texts) { // metadata repeats the name
-		t.Fatalf("%d bytes became %d, the scan says %d", len(r.raw), len(out), r.Counts.Texts)
+	if r.Bad == 0 && len(out) > len(all.raw)+2*int(r.Counts.Texts) { // metadata repeats the name
+		t.Fatalf("%d bytes became %d, the scan says %d", len(all.raw), len(out), r.Counts.Texts)
 	}
 	got := decoded(t, out, V1)
 	v1 := scanned(t, out, V1, Labels{})

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -19,7 +21,7 @@ func hostileBody(program []byte, p Protocol) []byte {
 	var raw, series []byte
 	if p == V2 {
 		for _, s := range []string{"", "__name__", "m", "l", strings.Repeat("long", 50<<10), "__replica__", "a", "\xff"} {
-			raw = append(appendTag(raw, requestSymbols, len(s)), s...)
+			raw = append(raw, bytesField(numSymbols, []byte(s))...)
 		}
 	}
 	for ; len(program) >= 3; program = program[3:] {
@@ -31,7 +33,7 @@ func hostileBody(program []byte, p Protocol) []byte {
 		case times <= 0:
 			return raw
 		case field == 7: // the series so far, as often as that
-			framed := frameField(bytes.Clone(series), 0, map[Protocol]byte{V1: requestSeriesV1, V2: requestSeriesV2}[p])
+			framed := bytesField(map[Protocol]byte{V1: numSeriesV1, V2: numSeriesV2}[p], series)
 			times = min(times, 1+(hostileBytesMax-len(raw))/len(framed))
 			raw, series = append(raw, bytes.Repeat(framed, max(1, times))...), series[:0]
 		case field == 6: // beside the series
@@ -51,18 +53,17 @@ func element(p Protocol, field, content byte) []byte {
 	} else {
 		text = [][]byte{{}, []byte("\x0a\x08__name__\x12\x01m"), []byte("\x0a\x01l\x12\x01v"), []byte("\x0a\x0b__replica__\x12\x01a")}[content%4]
 	}
-	framed := func(num byte, b []byte) []byte { return append(appendTag(nil, num, len(b)), b...) }
 	switch field {
 	case 0, 1:
-		return framed(fieldLabels, text)
+		return bytesField(numLabels, text)
 	case 2:
-		return framed(fieldSamples, bytes.Repeat([]byte{16, 1}, int(content%3)))
+		return bytesField(numSamples, bytes.Repeat([]byte{16, 1}, int(content%3)))
 	case 3, 4: // an exemplar, or a histogram of spans
-		return framed(field, framed([]byte{1, 11, 12}[content/8%3], text))
+		return bytesField(field, bytesField([]byte{1, 11, 12}[content/8%3], text))
 	case 5:
-		return framed(fieldMetadataV2, []byte{24, content % 8})
+		return bytesField(numMetadataV2, []byte{24, content % 8})
 	case 6:
-		return framed([]byte{3, 4, 15}[content%3], nil)
+		return bytesField([]byte{3, 4, 15}[content%3], nil)
 	}
 	return nil
 }
@@ -172,10 +173,9 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 // A request with a million symbols may be divided among thousands of sources. The cost of a part must not depend on all symbols.
 func TestPartsOfManySymbols(t *testing.T) {
 	const parts = 1000
-	f := fields{b: hostileBody([]byte("\x00\x01\x00\x00\x02\x00\x02\x01\x00\x07\x00\x03"), V2)} // series with a label of 200 KB
-	for f.next() && f.num == requestSymbols {
-	}
-	raw := slices.Insert(f.b, f.head, bytes.Repeat([]byte{requestSymbols<<3 | typeBytes, 0}, 1<<20)...)
+	raw := hostileBody([]byte("\x00\x01\x00\x00\x02\x00\x02\x01\x00\x07\x00\x03"), V2) // series with a label of 200 KB
+	symbolsEnd := len(hostileBody(nil, V2))
+	raw = slices.Insert(raw, symbolsEnd, bytes.Repeat(bytesField(numSymbols, nil), 1<<20)...)
 	r := scanned(t, raw, V2, pairs)
 	if n := allocated(func() {
 		for range parts {
@@ -192,12 +192,8 @@ func TestPartsOfManySymbols(t *testing.T) {
 // times, and keep a processor busy for minutes.
 func TestLongNamesAreComparedInLimitedTime(t *testing.T) {
 	name := strings.Repeat("a", 200<<10)
-	raw := []byte{requestSymbols<<3 | typeBytes, 0}
-	for range 2 {
-		raw = append(appendTag(raw, requestSymbols, len(name)), name...)
-	}
-	refs := appendPackedRefs(nil, slices.Repeat([]uint32{1, 0, 2, 0}, 1000))
-	raw = append(appendTag(raw, requestSeriesV2, len(refs)), refs...)
+	series := []writev2.TimeSeries{{LabelsRefs: slices.Repeat([]uint32{1, 0, 2, 0}, 1000)}}
+	raw := []byte(encoded(&writev2.Request{Symbols: []string{"", name, name}, Timeseries: series}))
 	r := scanned(t, raw, V2, pairs)
 	var read int
 	if _, err := fmt.Sscanf(r.Series[0].Detail, "series 0: its labels take %d bytes", &read); err != nil || read > 3*len(name) {

@@ -62,14 +62,14 @@ func FuzzBlocks(f *testing.F) {
 		f.Add(snappy.Encode(nil, raw), s2.EncodeSnappyBetter(nil, raw))
 	}
 	f.Add(s2.Encode(nil, long), append(binary.AppendUvarint(nil, 1<<30), 0, 'x'))
-	f.Add(framed, []byte{0x80, 0x80, 0x80, 0x80, 0x10})
+	f.Add(streamStart, []byte{0x80, 0x80, 0x80, 0x80, 0x10})
 	f.Fuzz(func(t *testing.T, one, two []byte) {
 		const limit = 1 << 20
 		var parts [][]byte
 		for _, body := range [][]byte{one, two} {
 			var raw []byte
 			var err error
-			if got := allocated(func() { raw, err = Decompress(nil, body, limit) }); got > 64<<10+2*perByteMax*len(body) {
+			if got := allocated(func() { raw, err = Decompress(nil, body, limit) }); got > 64<<10+2*PerByteMax*len(body) {
 				t.Fatalf("WIRE-7: %d bytes were allocated for a block of %d", got, len(body))
 			}
 			if n, err := snappy.DecodedLen(body); err == nil && n > 64*limit {
@@ -79,13 +79,13 @@ func FuzzBlocks(f *testing.F) {
 			if err == nil && (wantErr != nil || !bytes.Equal(raw, want)) {
 				t.Fatalf("decoded to %d bytes, the reference to %d, %v", len(raw), len(want), wantErr)
 			}
-			if err != nil && wantErr == nil && len(want) <= limit && !bytes.HasPrefix(body, framed) {
+			if err != nil && wantErr == nil && len(want) <= limit && !bytes.HasPrefix(body, streamStart) {
 				t.Fatalf("refused with %v, the reference decodes it to %d bytes", err, len(want))
 			}
 			if err != nil {
 				return
 			}
-			if n := len(Compress(nil, raw)); n > len(raw)+snappyOverhead {
+			if n := len(Compress(nil, raw)); n > len(raw)+SnappyOverhead {
 				t.Fatalf("%d bytes take %d", len(raw), n)
 			}
 			parts = append(parts, raw)

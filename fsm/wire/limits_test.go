@@ -9,7 +9,7 @@ import (
 )
 
 func TestLimits(t *testing.T) {
-	sources := make([][]string, identitiesMax+1)
+	sources := make([][]string, IdentitiesMax+1)
 	for i := range sources {
 		sources[i] = []string{"__name__", "up", "__replica__", fmt.Sprint(i)}
 	}
@@ -18,11 +18,11 @@ func TestLimits(t *testing.T) {
 		raw  []byte
 		p    Protocol
 	}{
-		{"series", bytes.Repeat([]byte{0x0a, 0}, seriesMax+1), V1},
-		{"series", bytes.Repeat([]byte{0x2a, 0}, seriesMax+1), V2},
-		{"symbols", bytes.Repeat([]byte{0x22, 0}, symbolsMax+1), V2},
-		{"metadata entries and unknown fields", bytes.Repeat([]byte{0x1a, 0}, extraMax+1), V1},
-		{"metadata entries and unknown fields", bytes.Repeat([]byte{0x50, 0}, extraMax+1), V2},
+		{"series", bytes.Repeat([]byte{0x0a, 0}, SeriesMax+1), V1},
+		{"series", bytes.Repeat([]byte{0x2a, 0}, SeriesMax+1), V2},
+		{"symbols", bytes.Repeat([]byte{0x22, 0}, SymbolsMax+1), V2},
+		{"metadata entries and unknown fields", bytes.Repeat([]byte{0x1a, 0}, ExtraMax+1), V1},
+		{"metadata entries and unknown fields", bytes.Repeat([]byte{0x50, 0}, ExtraMax+1), V2},
 		{"different groups and sources in labels", request(V1, sources...), V1},
 		{"different groups and sources in labels", request(V2, sources...), V2},
 	} {
@@ -34,7 +34,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// Only the first detailsMax rejected series get an error text of their own.
+// Only the first DetailsMax rejected series get an error text of their own.
 func TestDetailsAreBounded(t *testing.T) {
 	r := scanned(t, bytes.Repeat([]byte{0x0a, 0}, 1000), V1, pairs)
 	var details []string
@@ -44,7 +44,7 @@ func TestDetailsAreBounded(t *testing.T) {
 		}
 		details = append(details, s.Detail)
 	}
-	if n := len(slices.Compact(details)); n != detailsMax+1 {
+	if n := len(slices.Compact(details)); n != DetailsMax+1 {
 		t.Fatalf("%d different details", n)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
 )
 
@@ -23,8 +24,8 @@ var (
 	histogramAs = &shape{map[int32]*shape{8: leaf, 9: varints, 10: doubles, 11: leaf, 12: varints, 13: doubles, 16: doubles}}
 	seriesV1    = &shape{map[int32]*shape{1: leaf, 2: leaf, 3: {map[int32]*shape{1: leaf}}, 4: histogramAs}}
 	seriesV2    = &shape{map[int32]*shape{1: varints, 2: leaf, 3: histogramAs, 4: {map[int32]*shape{1: varints}}, 5: metadataAs}}
-	shapeV1     = shape{map[int32]*shape{requestSeriesV1: seriesV1, requestMetadata: leaf}}
-	shapeV2     = shape{map[int32]*shape{requestSeriesV2: seriesV2}}
+	shapeV1     = shape{map[int32]*shape{numSeriesV1: seriesV1, numMetadataV1: leaf}}
+	shapeV2     = shape{map[int32]*shape{numSeriesV2: seriesV2}}
 )
 
 type mangler struct{ t *rapid.T }
@@ -41,22 +42,24 @@ func (m mangler) varint(dst []byte, v uint64) []byte {
 	return dst
 }
 
-func (m mangler) tag(num int32, typ uint8) []byte { return m.varint(nil, uint64(num)<<3|uint64(typ)) }
+func (m mangler) tag(num int32, typ protowire.Type) []byte {
+	return m.varint(nil, uint64(num)<<3|uint64(typ))
+}
 
 func (m mangler) bytes(num int32, content []byte) []byte {
-	return append(m.varint(m.tag(num, typeBytes), uint64(len(content))), content...)
+	return append(m.varint(m.tag(num, protowire.BytesType), uint64(len(content))), content...)
 }
 
 func (m mangler) message(raw []byte, s *shape) []byte {
 	var all [][]byte
 	var numbers []int32
-	for f := (fields{b: raw}); f.next(); {
-		for _, encoding := range m.field(&f, s.fields[f.num]) {
+	for _, f := range splitMessage(raw) {
+		for _, encoding := range m.field(f, s.fields[f.num]) {
 			all, numbers = append(all, encoding), append(numbers, f.num)
 		}
 	}
 	for i := 1; i < len(all); i++ {
-		if a, b := numbers[i-1], numbers[i]; a != b && a != requestSymbols && m.chance(2) {
+		if a, b := numbers[i-1], numbers[i]; a != b && a != numSymbols && m.chance(2) {
 			all[i-1], all[i], numbers[i-1], numbers[i] = all[i], all[i-1], b, a
 		}
 	}
@@ -64,25 +67,28 @@ func (m mangler) message(raw []byte, s *shape) []byte {
 }
 
 // field returns one or more fields that mean the same as a field.
-func (m mangler) field(f *fields, inner *shape) [][]byte {
-	body := f.b[f.start:f.end]
+func (m mangler) field(f protoField, inner *shape) [][]byte {
+	body := f.content
 	isKnown := f.num < 8 || f.num == 15 // unknown fields must stay as they are
 	switch {
-	case f.typ == typeVarint && isKnown:
-		return m.perhapsTwice(binary.AppendUvarint(m.tag(f.num, typeVarint), 3), m.varint(m.tag(f.num, typeVarint), f.value))
-	case f.typ == typeFixed64 && isKnown:
-		return m.perhapsTwice(binary.LittleEndian.AppendUint64(m.tag(f.num, typeFixed64), math.Float64bits(-7)), append(m.tag(f.num, typeFixed64), body...))
-	case f.typ != typeBytes || inner == nil:
-		return [][]byte{f.b[f.head:f.end]}
+	case f.typ == protowire.VarintType && isKnown:
+		return m.perhapsTwice(binary.AppendUvarint(m.tag(f.num, f.typ), 3), m.varint(m.tag(f.num, f.typ), f.value))
+	case f.typ == protowire.Fixed64Type && isKnown:
+		return m.perhapsTwice(binary.LittleEndian.AppendUint64(m.tag(f.num, f.typ), math.Float64bits(-7)), append(m.tag(f.num, f.typ), body...))
+	case f.typ != protowire.BytesType || inner == nil:
+		return [][]byte{f.whole}
 	case inner == varints:
-		return m.split(f.num, body, typeVarint, func(p int) int { _, next := varint(body, p); return next })
+		return m.split(f.num, body, protowire.VarintType, func(p int) int { _, n := protowire.ConsumeVarint(body[p:]); return p + n })
 	case inner == doubles:
-		return m.split(f.num, body, typeFixed64, func(p int) int { return p + 8 })
+		return m.split(f.num, body, protowire.Fixed64Type, func(p int) int { return p + 8 })
 	case inner == metadataAs: // decoders join several metadata messages of a series
-		part := fields{b: body}
-		for part.next() && !m.chance(1) {
+		cut := 0
+		for _, part := range splitMessage(body) {
+			if cut += len(part.whole); m.chance(1) {
+				break
+			}
 		}
-		return [][]byte{m.bytes(f.num, body[:part.pos]), m.bytes(f.num, body[part.pos:])}
+		return [][]byte{m.bytes(f.num, body[:cut]), m.bytes(f.num, body[cut:])}
 	}
 	return [][]byte{m.bytes(f.num, m.message(body, inner))}
 }
@@ -96,7 +102,7 @@ func (m mangler) perhapsTwice(other, field []byte) [][]byte {
 }
 
 // split writes packed numbers one by one, or as several packed fields.
-func (m mangler) split(num int32, body []byte, typ uint8, next func(int) int) (all [][]byte) {
+func (m mangler) split(num int32, body []byte, typ protowire.Type, next func(int) int) (all [][]byte) {
 	for p := 0; p < len(body); {
 		end := next(p)
 		if m.chance(1) {

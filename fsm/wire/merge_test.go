@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -40,15 +41,19 @@ func TestMergeV2Refuses(t *testing.T) {
 func TestFamilyOf(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		kind uint64
+		kind writev2.Metadata_MetricType
 		want string
 	}{
 		{"x_bucket", 3, "x"}, {"x_sum", 3, "x"}, {"x_count", 3, "x"}, {"x", 3, "x"},
 		{"x_gcount", 4, "x"}, {"x_sum", 5, "x"}, {"x_bucket", 5, "x_bucket"},
 		{"x_total", 1, "x_total"}, {"x_count", 2, "x_count"}, {"_count", 5, "_count"},
 	} {
-		if got := metricFamilyOf(c.name, c.kind); got != c.want {
-			t.Errorf("%s of type %d: %s, expected %s", c.name, c.kind, got, c.want)
+		series := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: c.name}}, Samples: []prompb.Sample{{Value: 1}}}
+		raw := encodeAs(V2, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}, writev2.Metadata{Type: c.kind}, "")
+		var got prompb.WriteRequest
+		expect.NoError(t, got.Unmarshal(expect.Value(ToV1(nil, raw))))
+		if len(got.Metadata) != 1 || got.Metadata[0].MetricFamilyName != c.want {
+			t.Errorf("%s of type %d: %v, expected %s", c.name, c.kind, got.Metadata, c.want)
 		}
 	}
 }

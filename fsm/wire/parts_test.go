@@ -53,7 +53,7 @@ func TestPartsByPick(t *testing.T) {
 	for _, p := range []Protocol{V1, V2} {
 		raw := request(p, []string{"__name__", "a"}, []string{"x", "nameless"}, []string{"__name__", "c"}, []string{"__name__", "d"})
 		if p == V1 {
-			raw = append(raw, requestMetadata<<3|typeBytes, 0)
+			raw = append(raw, bytesField(numMetadataV1, nil)...)
 		}
 		r := scanned(t, raw, p, pairs)
 		parts, err := r.Parts([]int32{3, 1, 0}, false, false, 0)
@@ -78,7 +78,7 @@ func TestPartsFailOnlyForSmallerSize(t *testing.T) {
 	if _, err := r.Parts(nil, false, true, 10); !errors.Is(err, ErrUncuttable) {
 		t.Fatal(err)
 	}
-	expect.NoError(t, r.Scan([]byte{requestMetadata<<3 | typeBytes, 4, 0x12, 2, 'u', 'p'}, V1, pairs))
+	expect.NoError(t, r.Scan(bytesField(numMetadataV1, bytesField(2, []byte("up"))), V1, pairs))
 	if _, err := r.Parts(nil, false, true, 3); !errors.Is(err, ErrUncuttable) {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
 )
 
@@ -156,11 +157,11 @@ func drawUnknown(t *rapid.T, num byte) []byte {
 	case 0:
 		return []byte{num << 3, 0x96, 0x01}
 	case 1:
-		return []byte{num<<3 | typeFixed64, 1, 2, 3, 4, 5, 6, 7, 8}
+		return []byte{num<<3 | byte(protowire.Fixed64Type), 1, 2, 3, 4, 5, 6, 7, 8}
 	case 2:
-		return []byte{num<<3 | typeBytes, 3, 'a', 'b', 'c'}
+		return bytesField(num, []byte("abc"))
 	case 3:
-		return []byte{num<<3 | typeFixed32, 1, 2, 3, 4}
+		return []byte{num<<3 | byte(protowire.Fixed32Type), 1, 2, 3, 4}
 	}
 	return nil
 }

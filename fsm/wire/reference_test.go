@@ -21,6 +21,9 @@ type reference struct {
 	series   []referenceSeries
 	metadata []string // of metric families, only in 1.0
 	unknown  string
+
+	raw          []byte // the body; nil after filter
+	afterCutoffs bool   // the series are those that DropUpTo leaves
 }
 
 type referenceSeries struct {
@@ -35,15 +38,31 @@ type referenceSeries struct {
 
 // item is a sample, histogram or exemplar.
 type item struct {
-	kind  seriesField
+	kind  itemKind
 	time  int64
 	text  string // encoded as in 1.0, so that NaN payloads and unknown fields count
 	extra string // fields that only 2.0 has
 	bad   bool   // an invalid histogram, or a rejected exemplar
 }
 
+type itemKind int
+
+const (
+	sampleItem itemKind = iota
+	histogramItem
+	exemplarItem
+)
+
+func (x item) isSample() bool { return x.kind != exemplarItem }
+
+// hasMetadata says whether series i of a 2.0 body has a metadata field. The generated decoder does not show an empty one.
+func hasMetadata(raw []byte, i int) bool {
+	series := slices.DeleteFunc(splitMessage(raw), func(f protoField) bool { return f.num != numSeriesV2 })
+	return slices.ContainsFunc(splitMessage(series[i].content), func(f protoField) bool { return f.num == numMetadataV2 })
+}
+
 func decodeReference(raw []byte, p Protocol) (q *reference, err error) {
-	q = &reference{}
+	q = &reference{raw: raw}
 	if p == V1 {
 		var req prompb.WriteRequest
 		if err := req.Unmarshal(raw); err != nil {
@@ -82,13 +101,13 @@ func decoded(t rapid.TB, raw []byte, p Protocol) *reference {
 func referenceOf(ts *prompb.TimeSeries) referenceSeries {
 	s := referenceSeries{labels: labelsOf(ts.Labels), unknown: string(ts.XXX_unrecognized)}
 	for _, x := range ts.Samples {
-		s.items = append(s.items, item{kind: sampleField, time: x.Timestamp, text: encoded(&x)})
+		s.items = append(s.items, item{kind: sampleItem, time: x.Timestamp, text: encoded(&x)})
 	}
 	for _, h := range ts.Histograms {
-		s.items = append(s.items, item{kind: histogramField, time: h.Timestamp, text: encoded(&h), bad: !isValidHistogram(h)})
+		s.items = append(s.items, item{kind: histogramItem, time: h.Timestamp, text: encoded(&h), bad: !isValidHistogram(h)})
 	}
 	for _, e := range ts.Exemplars {
-		s.items = append(s.items, item{kind: exemplarField, text: encoded(&e), bad: isLongExemplar(labelsOf(e.Labels))})
+		s.items = append(s.items, item{kind: exemplarItem, text: encoded(&e), bad: isLongExemplar(labelsOf(e.Labels))})
 	}
 	return s
 }
@@ -155,11 +174,7 @@ func labelsOf(labels []prompb.Label) (all []Label) {
 }
 
 func encoded(m interface{ Marshal() ([]byte, error) }) string {
-	b, err := m.Marshal()
-	if err != nil {
-		panic(err)
-	}
-	return string(b)
+	return string(expect.Value(m.Marshal()))
 }
 
 // isLongExemplar is Prometheus' rule for the labels of an exemplar.
@@ -188,15 +203,16 @@ func isValidHistogram(h prompb.Histogram) bool {
 func (s *referenceSeries) counts() (c Counts) {
 	for _, x := range s.items {
 		switch {
-		case x.kind == sampleField:
-			c.noteTime(x.time)
+		case x.kind == sampleItem:
 			c.Floats++
-		case x.kind == histogramField:
-			c.noteTime(x.time)
+		case x.kind == histogramItem:
 			c.Histograms++
 		case !x.bad:
 			c.Exemplars++
 		}
+	}
+	if times := s.times(); len(times) > 0 {
+		c.MinTime, c.MaxTime = times[0], times[len(times)-1]
 	}
 	return c
 }
@@ -204,7 +220,7 @@ func (s *referenceSeries) counts() (c Counts) {
 // times returns the times of all samples and histograms in order.
 func (s *referenceSeries) times() (times []int64) {
 	for _, x := range s.items {
-		if x.kind.isSample() {
+		if x.isSample() {
 			times = append(times, x.time)
 		}
 	}
@@ -215,7 +231,7 @@ func (s *referenceSeries) times() (times []int64) {
 // badExemplars returns the number of rejected exemplars.
 func (s *referenceSeries) badExemplars() (n uint32) {
 	for _, x := range s.items {
-		if x.kind == exemplarField && x.bad {
+		if x.kind == exemplarItem && x.bad {
 			n++
 		}
 	}
@@ -245,7 +261,7 @@ func (s *referenceSeries) reasons() (all []string) {
 		if !utf8.ValidString(l.Name) || !utf8.ValidString(l.Value) {
 			all = append(all, ReasonInvalidUTF8)
 		}
-		if l.Name == metricName {
+		if l.Name == "__name__" {
 			name, hasName = l.Value, true
 		}
 	}
@@ -254,7 +270,7 @@ func (s *referenceSeries) reasons() (all []string) {
 	} else if name == "" {
 		all = append(all, ReasonEmptyName)
 	}
-	if s.mixed || slices.ContainsFunc(s.items, func(x item) bool { return x.kind == histogramField && x.bad }) {
+	if s.mixed || slices.ContainsFunc(s.items, func(x item) bool { return x.kind == histogramItem && x.bad }) {
 		all = append(all, ReasonBadHistogram)
 	}
 	return all
@@ -318,7 +334,7 @@ func keyOf(labels []Label, l Labels) string {
 	kept := slices.DeleteFunc(slices.Clone(labels), func(x Label) bool {
 		return x.Value == "" || slices.ContainsFunc(l.Pairs, func(p Pair) bool { return p.Replica == x.Name && x.Name != "" })
 	})
-	sortLabels(kept)
+	slices.SortStableFunc(kept, func(a, b Label) int { return strings.Compare(a.Name, b.Name) })
 	return fmt.Sprintf("%q", kept)
 }
 

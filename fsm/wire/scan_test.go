@@ -51,9 +51,11 @@ func TestSeriesTooLong(t *testing.T) {
 		"nor half of a label value": {prompb.TimeSeries{Labels: append(labels, prompb.Label{Name: "x", Value: strings.Repeat("x", 1<<18)}), Samples: many}, ReasonLabelsTooLong},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := scanned(t, []byte(encoded(&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{c.ts}})), V1, Labels{})
-			if s := r.Series[0]; s.Reason != c.reason || cap(r.scanner.histogram.positive.deltas) > 0 {
-				t.Fatalf("%q (%s), expected %q, and no bucket in memory", s.Reason, s.Detail, c.reason)
+			raw := []byte(encoded(&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{c.ts}}))
+			var r *Request
+			memory := allocated(func() { r = scanned(t, raw, V1, Labels{}) })
+			if s := r.Series[0]; s.Reason != c.reason || memory > 64<<10 { // the buckets would take 2 MiB
+				t.Fatalf("%q (%s) with %d bytes of memory, expected %q, and no bucket in memory", s.Reason, s.Detail, memory, c.reason)
 			}
 		})
 	}
@@ -101,21 +103,5 @@ func TestTooLargeForPositions(t *testing.T) {
 	defer func() { _ = syscall.Munmap(raw) }()
 	if err := new(Request).Scan(raw, V1, Labels{}); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)
-	}
-}
-
-func TestASCII(t *testing.T) {
-	for n := range 80 {
-		b := make([]byte, n)
-		if !isASCII(b) {
-			t.Fatalf("%d zeros", n)
-		}
-		for i := range b {
-			b[i] = 0x80
-			if isASCII(b) {
-				t.Fatalf("byte %d of %d", i, n)
-			}
-			b[i] = 0x7f
-		}
 	}
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
+// streamStart is the beginning of every stream in snappy's framing format.
+var streamStart = []byte{0xff, 0x06, 0x00, 0x00}
+
 func TestDecompressRefuses(t *testing.T) {
 	var stream, zipped bytes.Buffer
 	w := snappy.NewBufferedWriter(&stream)
@@ -30,7 +33,7 @@ func TestDecompressRefuses(t *testing.T) {
 	}{
 		"empty":            {nil, "no decoded length"},
 		"framed":           {stream.Bytes(), "framing format"},
-		"framed, only tag": {framed, "framing format"},
+		"framed, only tag": {streamStart, "framing format"},
 		"gzip":             {zipped.Bytes(), "gzip"},
 		"zstd":             {append([]byte{0x28, 0xb5, 0x2f, 0xfd}, make([]byte, 20)...), "zstd"},
 		"cut off":          {block[:len(block)/2], "snappy block"},
@@ -65,7 +68,7 @@ func TestDecompressLimit(t *testing.T) {
 	}
 }
 
-// No valid block expands to more than perByteMax times its size.
+// No valid block expands to more than PerByteMax times its size.
 func TestRealBlocksPassTheExpansionBound(t *testing.T) {
 	for _, n := range []int{1, 10, 100, 1 << 10, 1 << 16, 1 << 20, 1 << 24} {
 		for name, body := range map[string][]byte{
