@@ -2,6 +2,7 @@ package tracker
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,8 @@ import (
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
+
+var start = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 
 // state is a replicated state in which source a is current.
 type state struct{}
@@ -49,6 +52,16 @@ func newRig() *rig {
 
 func (r *rig) arrive(tenant, group, source string) (*Source, error) {
 	return r.NoteArrival(Request{Group: fsm.GroupID{Tenant: tenant, Name: group}, Source: source, Bytes: 100})
+}
+
+// fill lets a number of sources of a tenant arrive, eight in each group. It returns how many of them found room.
+func (r *rig) fill(tenant string, sources int) (added int) {
+	for i := range sources {
+		if _, err := r.arrive(tenant, fmt.Sprint(i/8), fmt.Sprint(i)); err == nil {
+			added++
+		}
+	}
+	return added
 }
 
 // TRK-3, TRK-4: the number of sources is limited for each group, for each tenant and for all tenants. Above the limit, new sources are
@@ -90,10 +103,33 @@ func TestSilentSourcesMakeRoom(t *testing.T) {
 		r.needed = ""
 		r.clock = r.clock.Add(time.Hour)
 		r.ForgetSilent()
-		if len(r.groups) != 0 || r.sources != 0 || len(r.tenants) != 0 {
-			t.Errorf("%s: counted when all are forgotten: %d groups, %d sources, %v", name, len(r.groups), r.sources, r.tenants)
-		}
+		expect.Equal(t, name+": groups when all sources are forgotten", len(r.Groups()), 0)
+		tenant, _ := tt.place(tt.most)
+		room := [3]int{r.fill(tenant, 21), r.fill("other", 21), r.fill("third", 21)}
+		expect.Equal(t, name+": room of three tenants when all sources are forgotten", room, [3]int{20, 20, 0})
 	}
+}
+
+// A tenant is forgotten with its last source. The names here are so long that one remaining name shows in the heap.
+func TestForgottenTenantsTakeNoMemory(t *testing.T) {
+	const nameBytes = 1 << 20
+	heapBytes := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	r, before := newRig(), heapBytes()
+	for _, letter := range []string{"a", "b", "c"} {
+		expect.Equal(t, "sources", r.fill(strings.Repeat(letter, nameBytes), 2), 2)
+	}
+	r.clock = r.clock.Add(time.Hour)
+	r.ForgetSilent()
+	r.forgotten = nil
+	if left := heapBytes() - before; left > nameBytes/2 {
+		t.Errorf("%d bytes are left", left)
+	}
+	runtime.KeepAlive(r)
 }
 
 // A group or tenant is full and has no silent sources. Then invented names cause only one search for room in each searchPause. Other
@@ -101,14 +137,9 @@ func TestSilentSourcesMakeRoom(t *testing.T) {
 func TestSearchForRoomIsLimited(t *testing.T) {
 	r, searched := newRig(), 0
 	r.options.Override = func(_ fsm.GroupID, p fsm.Policy) fsm.Policy { searched++; return p }
-	fill := func(tenant string) {
-		for i := range 20 {
-			_, _ = r.arrive(tenant, fmt.Sprint(i/8), fmt.Sprint(i))
-		}
-	}
-	fill("silent")
+	r.fill("silent", 20)
 	r.clock = r.clock.Add(2 * time.Minute)
-	fill("full")
+	r.fill("full", 20)
 	for _, group := range []string{"0", "new"} {
 		_, _ = r.arrive("full", group, "invented")
 		searched = 0

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var start = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
+var begin = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 
 func TestIntervalEstimate(t *testing.T) {
 	const ms, second, minute = time.Millisecond, time.Second, time.Minute
@@ -30,7 +30,7 @@ func TestIntervalEstimate(t *testing.T) {
 		"a clock that was set back":      {[]gaps{{second, 10}, {-9 * second, 1}, {10 * second, 1}}, second, second},
 	} {
 		var p intervalEstimate
-		now := start
+		now := begin
 		for _, g := range tt.gaps {
 			for range g.n {
 				now = now.Add(g.gap)
@@ -45,10 +45,10 @@ func TestIntervalEstimate(t *testing.T) {
 
 func TestRateEstimate(t *testing.T) {
 	var f rateEstimate
-	now := start
+	now := begin
 	for range 30 { // 1000 bytes a second, two samples for each ten bytes
-		if now.Sub(start) < paceKnown && !math.IsNaN(f.samplesPerSecond(now)) {
-			t.Errorf("a rate after %v", now.Sub(start))
+		if now.Sub(begin) < paceKnown && !math.IsNaN(f.samplesPerSecond(now)) {
+			t.Errorf("a rate after %v", now.Sub(begin))
 		}
 		f.addBytes(now, 1000)
 		f.noteSamplesPerByte(200, 1000)
@@ -82,7 +82,7 @@ func TestCatchingUpDiffersFromLagging(t *testing.T) {
 		var m recentMin
 		fallen := -15
 		for s := range tt.seconds {
-			if m.noteValue(int64(tt.lag(s))*1000, start.Add(time.Duration(s)*time.Second), 7500*time.Millisecond); m.hasFallen(gainSlack) {
+			if m.noteValue(int64(tt.lag(s))*1000, begin.Add(time.Duration(s)*time.Second), 7500*time.Millisecond); m.hasFallen(gainSlack) {
 				fallen = s
 			}
 		}
@@ -91,9 +91,9 @@ func TestCatchingUpDiffersFromLagging(t *testing.T) {
 		}
 	}
 	var m recentMin
-	m.noteValue(1, start, 2*time.Minute)
-	m.noteValue(3, start.Add(59*time.Second), 2*time.Minute)
-	if m.noteValue(2, start.Add(time.Minute), 15*time.Second); m.before != 1 {
+	m.noteValue(1, begin, 2*time.Minute)
+	m.noteValue(3, begin.Add(59*time.Second), 2*time.Minute)
+	if m.noteValue(2, begin.Add(time.Minute), 15*time.Second); m.before != 1 {
 		t.Errorf("before a shorter period: %d, want 1", m.before)
 	}
 }
