@@ -1,10 +1,21 @@
 package switchover
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/prompb"
+
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
@@ -13,26 +24,71 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 // The log has lost the entries of a series. Then samples of this series may have been delivered up to the beginning of the log, or up to
 // the switchover, and the cutoff says so.
 func TestCutoffsWithoutTheBeginningOfTheLog(t *testing.T) {
+	raw := expect.Value((&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: []prompb.Label{{Name: "__name__", Value: "up"}}, Samples: []prompb.Sample{{Timestamp: 3000}},
+	}}}).Marshal())
+	var r wire.Request
+	expect.NoError(t, r.Scan(raw, wire.V1, wire.Labels{}))
+	hash := r.SeriesHash(0, wire.Labels{})
 	for _, tt := range []struct{ first, others, highest int64 }{{0, 5500, 5500}, {2000, 2500, 3500}} {
-		s := Switchover{cutoffs: &Cutoffs{state: fsm.OpenSwitchover{Boundary: 5000}, series: map[uint64]int64{1: 3000}, guard: 500}}
-		s.cutoffs.addClockSkewGuard(tt.first)
-		known, _ := s.cutoffs.ForLiveRequest(1)
-		others, _ := s.cutoffs.ForLiveRequest(2)
-		if known != 3500 || others != tt.others || s.cutoffs.highest != tt.highest {
-			t.Errorf("read from %d on: %d, others %d, highest %d; want 3500, %d, %d", tt.first, known, others, s.cutoffs.highest, tt.others, tt.highest)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			batch := fsm.Batch{Group: prod, Part: 1, Parts: 1, Protocol: wire.V1, Counts: r.Counts, Time: tt.first}
+			batch.Body = wire.Compress(nil, raw)
+			m, s := newSwitchovers(t, batch.Append(nil))
+			s.switchOver(2)
+			ready := make(chan struct{})
+			close(ready)
+			go m.Run(t.Context(), ready)
+			got, err := m.AwaitBackfill(t.Context(), prod, 2)
+			expect.NoError(t, err)
+			known, _ := got.Cutoffs().ForLiveRequest(hash)
+			others, _ := got.Cutoffs().ForLiveRequest(hash + 1)
+			expect.Equal(t, "cutoff of the series in the log", known, 3500)
+			expect.Equal(t, "cutoff of other series", others, tt.others)
+			for _, at := range []int64{tt.highest, tt.highest + 1} {
+				passes := got.NoteLiveRequest(wire.Counts{MinTime: at, MaxTime: at})
+				expect.Equal(t, fmt.Sprint(at, " is above all cutoffs"), passes, at > tt.highest)
+			}
+		})
 	}
+}
+
+var prod = fsm.GroupID{Name: "prod"}
+
+// newSwitchovers returns the Switchovers of a leader with an empty standby buffer, and their state. The log has at most one entry.
+func newSwitchovers(t *testing.T, entry []byte) (*Switchovers, *state) {
+	s, logger, unused := &state{group: fsm.Group{ID: prod}}, slog.New(slog.DiscardHandler), prometheus.ObserverFunc(func(float64) {})
+	return New(Deps{
+		State: s, Log: &shortLog{entry}, Now: time.Now, Logger: logger, CutoffSeconds: unused, TotalSeconds: unused,
+		Buffer:   standby.New(1<<20, standby.Deps{Dir: t.TempDir(), Logger: logger, Registerer: prometheus.NewRegistry()}),
+		Backfill: func(context.Context, *Switchover, []*standby.Item) error { return nil },
+		Options:  func() Options { return Options{Margin: time.Minute, ClockSkewGuard: 500 * time.Millisecond} },
+	}), s
+}
+
+// shortLog is a log with one entry, or a reader of that log.
+type shortLog struct{ entry []byte }
+
+func (l *shortLog) First() uint64           { return 1 }
+func (l *shortLog) Reader(uint64) LogReader { return &shortLog{l.entry} }
+func (l *shortLog) Close() error            { return nil }
+func (l *shortLog) Next(uint64) (index uint64, entry []byte, err error) {
+	if l.entry == nil {
+		return 0, nil, io.EOF
+	}
+	entry, l.entry = l.entry, nil
+	return 1, entry, nil
 }
 
 // state is the replicated state of one group.
 type state struct {
-	State
 	group     fsm.Group
 	meanwhile func() // called once, after OpenSwitchover has looked and before it answers
 }
 
 func (s *state) Groups() []fsm.Group                 { return nil }
-func (s *state) Applied() uint64                     { return 0 }
+func (s *state) Applied() uint64                     { return 1 }
+func (s *state) NotAccepted(uint64) bool             { return false }
 func (s *state) Group(fsm.GroupID) (fsm.Group, bool) { return s.group, true }
 func (s *state) OpenSwitchover(fsm.GroupID) (fsm.OpenSwitchover, bool) {
 	open := s.group.OpenSwitchover
@@ -47,33 +103,36 @@ func (s *state) OpenSwitchover(fsm.GroupID) (fsm.OpenSwitchover, bool) {
 }
 
 func (s *state) switchOver(epoch uint64) {
-	s.group.OpenSwitchover = &fsm.OpenSwitchover{Epoch: epoch, Index: epoch}
+	s.group.OpenSwitchover = &fsm.OpenSwitchover{Epoch: epoch, Index: epoch, Boundary: 5000}
 	s.group.History = append(s.group.History, fsm.PastSwitchover{Epoch: epoch, To: "b"})
 }
 
 // Two requests look for an open switchover at the same time, or it ends meanwhile. It is begun once, as two backfills at once would write
 // samples twice.
 func TestEachSwitchoverIsBegunOnce(t *testing.T) {
-	s := &state{group: fsm.Group{ID: fsm.GroupID{Name: "g"}}}
-	m := New(Deps{State: s, Now: time.Now, Options: func() Options { return Options{} }})
-	s.switchOver(2)
-	s.meanwhile = func() { s.group.OpenSwitchover = nil }
-	if got, err := m.AwaitBackfill(t.Context(), s.group.ID, 2); got != nil || err != nil || len(m.groups) != 0 {
-		t.Errorf("%+v, %v, %d groups; the request goes through no cutoffs", got, err, len(m.groups))
-	}
-	s.switchOver(3)
-	var begun *Switchover
-	s.meanwhile = func() { begun = m.FindOrStart(s.group.ID) }
-	if got := m.FindOrStart(s.group.ID); got != begun || begun == nil {
-		t.Error("two switchovers were begun for one entry")
-	}
-	s.switchOver(4)
-	if got := m.FindOrStart(s.group.ID); got == begun {
-		t.Error("the next switchover was not found")
-	}
-	select {
-	case <-begun.replaced:
-	default:
-		t.Error("requests still wait for the switchover that was replaced")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newSwitchovers(t, nil)
+		for range 2 { // the second request would find a switchover that the first one has begun
+			s.switchOver(2)
+			s.meanwhile = func() { s.group.OpenSwitchover = nil }
+			if got, err := m.AwaitBackfill(t.Context(), prod, 2); got != nil || err != nil {
+				t.Errorf("%+v, %v; the request goes through no cutoffs", got, err)
+			}
+		}
+		s.switchOver(3)
+		var begun *Switchover
+		s.meanwhile = func() { begun = m.FindOrStart(prod) }
+		if got := m.FindOrStart(prod); got != begun || begun == nil {
+			t.Error("two switchovers were begun for one entry")
+		}
+		var answer error
+		go func() { _, answer = m.AwaitBackfill(t.Context(), prod, 3) }()
+		synctest.Wait()
+		s.switchOver(4)
+		if got := m.FindOrStart(prod); got == begun {
+			t.Error("the next switchover was not found")
+		}
+		synctest.Wait()
+		expect.Error(t, answer, ErrCurrentChanged, "") // the request no longer waits for the switchover that was replaced
+	})
 }
