@@ -14,7 +14,7 @@ func TestDestinationStartsAtItsRegistration(t *testing.T) {
 	m.send()
 	m.must(&DestinationOp{Op: OpRegister, Name: "two", URL: "http://two"})
 	m.send()
-	if d := m.lts(); d.Cursor != 1 || d.Backlog.Entries != 2 || d.Accepted != 20 {
+	if d := m.destination(); d.Cursor != 1 || d.Backlog.Entries != 2 || d.Accepted != 20 {
 		t.Fatalf("first destination: %+v", d)
 	}
 	if d, _ := m.Destination("two"); d.Cursor != 4 || d.Backlog.Entries != 1 || d.Accepted != 10 {
@@ -70,7 +70,7 @@ func TestWrongCursorsAreRefused(t *testing.T) {
 	c := Cursor{Destination: "lts", From: 1, To: 4, Entries: 2, Samples: 20, Bytes: 20, Delivered: 10, DeadLetter: 3,
 		Dropped: map[string]uint64{"relabel": 2, "too_old": 4, "full": 1, "none": 0}}
 	m.must(&c)
-	d := m.lts()
+	d := m.destination()
 	if d.Cursor != 4 || d.Backlog != (Backlog{1, 10, 10}) || d.Delivered != 10 || d.DeadLetter != 3 ||
 		d.Dropped["relabel"] != 2 || d.Dropped["too_old"] != 4 || d.Dropped["full"] != 1 || len(d.Dropped) != 3 {
 		t.Fatalf("destination %+v", d)
@@ -102,24 +102,24 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.refuses(ErrLimit, "17 tenants", &Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
 
 	m.must(&Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10, Deferred: map[string]Backlog{"t": two}})
-	d := m.lts()
+	d := m.destination()
 	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 	m.refuses(ErrCursor, "at most 5", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
 	m.refuses(ErrUnbalanced, "is left of the backlog", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	if d = m.lts(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
+	if d = m.destination(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	if d = m.lts(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
+	if d = m.destination(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 }
 
-// lettered returns a machine with the dead letters x (4 samples) and y (1 sample) of batch 3, and batch 4 in the backlog.
-func lettered(t testing.TB) *machine {
+// withDeadLetters returns a machine with the dead letters x (4 samples) and y (1 sample) of batch 3, and batch 4 in the backlog.
+func withDeadLetters(t testing.TB) *machine {
 	m := ready(t)
 	m.send()
 	m.send()
@@ -130,14 +130,14 @@ func lettered(t testing.TB) *machine {
 	return m
 }
 
-// expect checks the dead letters, and where the samples of the destination are.
-func (m *machine) expect(want string) {
+// checkLetters checks the dead letters, and where the samples of the destination are.
+func (m *machine) checkLetters(want string) {
 	m.t.Helper()
 	var ids []string
 	for _, l := range m.DeadLetters() {
 		ids = append(ids, l.ID)
 	}
-	d := m.lts()
+	d := m.destination()
 	got := fmt.Sprintf("letters %v of %d bytes: %d dead, %d waiting, %d delivered, dropped %v",
 		ids, m.DeadLetterBytes(), d.DeadLetter, d.Backlog.Samples, d.Delivered, d.Dropped)
 	if got != want {
@@ -146,8 +146,8 @@ func (m *machine) expect(want string) {
 }
 
 func TestDeadLetterCommandsKeepCounters(t *testing.T) {
-	m := lettered(t)
-	m.expect("letters [x y] of 12 bytes: 5 dead, 10 waiting, 5 delivered, dropped map[]")
+	m := withDeadLetters(t)
+	m.checkLetters("letters [x y] of 12 bytes: 5 dead, 10 waiting, 5 delivered, dropped map[]")
 	if l := m.DeadLetters()[0]; string(l.Body) != "x-body" || l.Answer != "no" {
 		t.Fatalf("letter %+v", l)
 	}
@@ -159,50 +159,50 @@ func TestDeadLetterCommandsKeepCounters(t *testing.T) {
 
 	for range 2 {
 		m.must(&DeadLetterOp{Op: OpRetry, ID: "x"})
-		m.expect("letters [x y] of 12 bytes: 1 dead, 14 waiting, 5 delivered, dropped map[]")
+		m.checkLetters("letters [x y] of 12 bytes: 1 dead, 14 waiting, 5 delivered, dropped map[]")
 	}
 	if r := m.DeadLettersToRetry("lts"); len(r) != 1 || r[0].ID != "x" || len(m.DeadLettersToRetry("other")) != 0 {
 		t.Fatalf("retrying %+v", r)
 	}
 	m.must(&DeadLetterOp{Op: OpRefused, ID: "x", Status: 422, Answer: "still no"})
-	m.expect("letters [x y] of 12 bytes: 5 dead, 10 waiting, 5 delivered, dropped map[]")
+	m.checkLetters("letters [x y] of 12 bytes: 5 dead, 10 waiting, 5 delivered, dropped map[]")
 	if l := m.DeadLetters()[0]; l.Status != 422 || l.Answer != "still no" || l.Retrying {
 		t.Fatalf("letter %+v", l)
 	}
 	m.must(&DeadLetterOp{Op: OpRetry, ID: "x"})
 	m.must(&DeadLetterOp{Op: OpDelivered, ID: "x"})
-	m.expect("letters [y] of 6 bytes: 1 dead, 10 waiting, 9 delivered, dropped map[]")
+	m.checkLetters("letters [y] of 6 bytes: 1 dead, 10 waiting, 9 delivered, dropped map[]")
 	m.must(&DeadLetterOp{Op: OpRetry, ID: "y"})
 	m.must(&DeadLetterOp{Op: OpPurge, ID: "y"}) // gives up what was on its way
-	m.expect("letters [] of 0 bytes: 0 dead, 10 waiting, 9 delivered, dropped map[purged:1]")
+	m.checkLetters("letters [] of 0 bytes: 0 dead, 10 waiting, 9 delivered, dropped map[purged:1]")
 }
 
 // The samples of a dead letter that no cursor has passed are not counted yet. So no command may move them to another counter.
 func TestPurgeLeavesUncountedLetters(t *testing.T) {
-	m := lettered(t)
+	m := withDeadLetters(t)
 	m.must(letterAt("z", 4, 7))
 	m.refuses(ErrInUse, "not passed entry 4", &DeadLetterOp{Op: OpRetry, ID: "z"}, &DeadLetterOp{Op: OpPurge, ID: "z"})
 	m.must(&DeadLetterOp{Op: OpPurge})
-	m.expect("letters [z] of 6 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[purged:5]")
+	m.checkLetters("letters [z] of 6 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[purged:5]")
 }
 
 // OpTrim drops the oldest dead letters whose samples are counted. OpDiscard removes only dead letters whose samples are not.
 func TestTrimRemovesOldestCountedLetters(t *testing.T) {
-	m := lettered(t)
+	m := withDeadLetters(t)
 	young := letterAt("a", 4, 7)
 	young.Time = 1
 	m.must(young)
 	m.must(&DeadLetterOp{Op: OpDiscard, ID: "x"}) // is counted
 	m.must(&DeadLetterOp{Op: OpTrim, Bytes: 13})
-	m.expect("letters [y a] of 12 bytes: 1 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:4]")
+	m.checkLetters("letters [y a] of 12 bytes: 1 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:4]")
 	m.must(&DeadLetterOp{Op: OpTrim})
 	m.must(&DeadLetterOp{Op: OpDiscard, ID: "a"})
-	m.expect("letters [] of 0 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:5]")
+	m.checkLetters("letters [] of 0 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:5]")
 }
 
 // The group with most dead letters loses its own first, even if those of other groups are older.
 func TestTrimRemovesLettersOfLargestGroup(t *testing.T) {
-	m := lettered(t)
+	m := withDeadLetters(t)
 	for i := range 5 {
 		l := letterAt(fmt.Sprint(i), 4, 1)
 		l.Group, l.Time = GroupID{Name: "flood"}, int64(i+1)
@@ -210,7 +210,7 @@ func TestTrimRemovesLettersOfLargestGroup(t *testing.T) {
 	}
 	m.must(&Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
 	m.must(&DeadLetterOp{Op: OpTrim, Bytes: 24})
-	m.expect("letters [x y 3 4] of 24 bytes: 7 dead, 0 waiting, 10 delivered, dropped map[dead_letters_full:3]")
+	m.checkLetters("letters [x y 3 4] of 24 bytes: 7 dead, 0 waiting, 10 delivered, dropped map[dead_letters_full:3]")
 }
 
 // A leader stored a dead letter and died before it moved the cursor. The next leader delivered the samples after all. So the dead letter is
@@ -220,16 +220,16 @@ func TestLetterOfDeliveredSamplesCountsNothing(t *testing.T) {
 		m := ready(t)
 		m.send()
 		m.must(letterAt("x", 3, 4))
-		m.must(allDelivered(m.lts(), 3))
+		m.must(allDelivered(m.destination(), 3))
 		for _, op := range ops {
 			m.must(&DeadLetterOp{Op: op, ID: "x"})
 		}
-		m.expect("letters [] of 0 bytes: 0 dead, 0 waiting, 10 delivered, dropped map[]")
+		m.checkLetters("letters [] of 0 bytes: 0 dead, 0 waiting, 10 delivered, dropped map[]")
 	}
 }
 
 func TestForgetDestinationDropsItsLetters(t *testing.T) {
-	m := lettered(t)
+	m := withDeadLetters(t)
 	m.must(&DestinationOp{Op: OpRegister, Name: "two"})
 	two := letterAt("other", m.index+1, 1)
 	two.Destination = "two"
@@ -237,7 +237,7 @@ func TestForgetDestinationDropsItsLetters(t *testing.T) {
 	m.must(two)
 	m.must(&DestinationOp{Op: OpForget, Name: "lts"})
 	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
-	m.expect("letters [other] of 10 bytes: 0 dead, 0 waiting, 0 delivered, dropped map[]")
+	m.checkLetters("letters [other] of 10 bytes: 0 dead, 0 waiting, 0 delivered, dropped map[]")
 }
 
 func TestFloorFollowsTheLowestCursor(t *testing.T) {
@@ -302,7 +302,7 @@ func TestFloorKeepsTheMargin(t *testing.T) {
 			var floor uint64
 			for i := range 1000 {
 				m.send(withoutSource, at(int64(i)*test.step.Milliseconds()), size(test.bytes))
-				m.must(allDelivered(m.lts(), m.index))
+				m.must(allDelivered(m.destination(), m.index))
 				if m.Floor() < floor {
 					t.Fatalf("FSM-6: floor went from %d to %d", floor, m.Floor())
 				}
@@ -339,7 +339,7 @@ func TestSmallerMarginReleasesTheLog(t *testing.T) {
 	deliver := func(batches int) {
 		for range batches {
 			m.send(withoutSource, at(1000), size(128<<10))
-			m.must(allDelivered(m.lts(), m.index))
+			m.must(allDelivered(m.destination(), m.index))
 		}
 	}
 	deliver(300)
@@ -382,7 +382,7 @@ func TestRejectedBatchesAreKnownAboveFloor(t *testing.T) {
 		return n
 	}
 	expect.Equal(t, "batches that are remembered above the cursor", remembered(), 300)
-	m.must(allDelivered(m.lts(), m.index))
+	m.must(allDelivered(m.destination(), m.index))
 	if n := remembered(); n < 15 || n > 20 {
 		t.Fatalf("%d refused are remembered, want those of the last quarter of an hour, which a switchover may need", n)
 	}

@@ -51,7 +51,7 @@ func (m *machine) apply(command any) any {
 	m.index++
 	response := m.Apply(&raft.Log{Index: m.index, Type: raft.LogCommand, Data: entry})
 	if m.manyGroups = m.manyGroups || len(m.Groups()) >= 100; !m.manyGroups {
-		audit(m.t, m.FSM)
+		checkState(m.t, m.FSM)
 	}
 	return response
 }
@@ -107,7 +107,7 @@ func (m *machine) group() Group {
 	return g
 }
 
-func (m *machine) lts() Destination {
+func (m *machine) destination() Destination {
 	m.t.Helper()
 	d, ok := m.Destination("lts")
 	if !ok {
@@ -160,8 +160,8 @@ func restored(t testing.TB, snapshot []byte) *FSM {
 	return f
 }
 
-// audit checks the equations of the counters (FSM-2, FSM-3), the cursors (FSM-4), and the number of groups and sources (FSM-8).
-func audit(t testing.TB, f *FSM) {
+// checkState checks the equations of the counters (FSM-2, FSM-3), the cursors (FSM-4), and the number of groups and sources (FSM-8).
+func checkState(t testing.TB, f *FSM) {
 	t.Helper()
 	expect.NoError(t, f.CheckCachedSums())
 	for _, d := range f.Destinations() {

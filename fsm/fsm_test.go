@@ -79,7 +79,7 @@ func TestRepeatedPartsAreDuplicates(t *testing.T) {
 	if b.Received != 60 || b.Accepted != 30 || b.Duplicate != 30 {
 		t.Fatalf("counters: %+v", b)
 	}
-	if d := m.lts(); d.Accepted != 30 || d.Backlog != (Backlog{3, 30, 30}) {
+	if d := m.destination(); d.Accepted != 30 || d.Backlog != (Backlog{3, 30, 30}) {
 		t.Fatalf("destination: %+v", d)
 	}
 	for range 2 {
@@ -179,14 +179,14 @@ func TestSwitchoverNeedsPresentEpoch(t *testing.T) {
 	expect.Equal(t, "promoted, after a silence", m.group().Promoted, "")
 
 	history := m.group().History
-	var turns []string
+	var switchovers []string
 	for i, c := range history {
-		turns = append(turns, c.From+">"+c.To+" "+c.Reason)
+		switchovers = append(switchovers, c.From+">"+c.To+" "+c.Reason)
 		expect.Equal(t, "epoch", c.Epoch, uint64(i+1))
 	}
 	want := []string{">a first", "a>b silence", "b>a pin", "a>c weight", "c>b promote", "b>a silence"}
-	if !slices.Equal(turns, want) || history[5].Boundary != 1000 || history[5].At != 5 {
-		t.Fatalf("history %q, last %+v", turns, history[5])
+	if !slices.Equal(switchovers, want) || history[5].Boundary != 1000 || history[5].At != 5 {
+		t.Fatalf("history %q, last %+v", switchovers, history[5])
 	}
 }
 
@@ -233,7 +233,7 @@ func TestSourceCommandsCheckNames(t *testing.T) {
 // A new source pushes out an old one in a full group, but not the current source, nor one that an operator has named.
 func TestSourcesAreBounded(t *testing.T) {
 	m := ready(t)
-	standbys := map[string]StandbyCounters{"keeper": {Requests: 1, Buffered: 1}, "bytes": {BufferedBytes: 1}}
+	standbys := map[string]StandbyCounters{"buffered": {Requests: 1, Buffered: 1}, "bytes": {BufferedBytes: 1}}
 	m.must(&Counters{Origin: "x", Seq: 1, Groups: []GroupCounters{{Group: prod, Standby: standbys}}})
 	for i := range 2 * SourcesMax {
 		name := fmt.Sprintf("pod-%03d", i)
@@ -246,7 +246,7 @@ func TestSourcesAreBounded(t *testing.T) {
 	for _, s := range m.group().Sources {
 		names[s.Name] = true
 	}
-	for _, name := range []string{"a", "keeper", "bytes", "pod-000", "pod-511"} {
+	for _, name := range []string{"a", "buffered", "bytes", "pod-000", "pod-511"} {
 		if !names[name] {
 			t.Fatalf("%s is gone", name)
 		}

@@ -41,7 +41,7 @@ func FuzzApply(f *testing.F) {
 			if _, _, err := Decode(entry); err != nil {
 				t.Fatalf("FSM-9: applied, but %v", err)
 			}
-			audit(t, m)
+			checkState(t, m)
 			again := restored(t, snapshotBytes(t, m))
 			if hashOf(again) != hashOf(m) || again.Floor() != m.Floor() {
 				t.Fatalf("FSM-1: another state after a snapshot, floor %d and %d", m.Floor(), again.Floor())

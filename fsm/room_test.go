@@ -57,7 +57,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	m.count(now, GroupCounters{Group: GroupID{Name: "empty"}})
 	m.must(first("newest"))
 	m.refuses(ErrLimit, "", first("one more"))
-	audit(t, m.FSM)
+	checkState(t, m.FSM)
 }
 
 // All groups together have at most SourcesAllMax sources. Beyond that, each group has four sources, and all that are needed.
@@ -94,7 +94,7 @@ func TestSourcesOfAllGroupsAreBounded(t *testing.T) {
 	if n := len(m.group().Sources); n > SourcesGranted+1 {
 		t.Errorf("%d sources, most of which have sent one batch", n)
 	}
-	audit(t, m.FSM)
+	checkState(t, m.FSM)
 }
 
 func TestLargestGroupsFitIntoBytes(t *testing.T) {

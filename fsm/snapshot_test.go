@@ -18,7 +18,7 @@ var writeGolden = flag.Bool("golden", false, "write the golden snapshot of the c
 
 // goldenState returns a machine whose state has a value in every field.
 func goldenState(t testing.TB) *machine {
-	m := lettered(t)
+	m := withDeadLetters(t)
 	m.must(&ClusterOp{FeatureLevel: 1})
 	m.must(&Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: ReasonSilence, Time: 2000, CutoffsFrom: 2})
 	m.must(&SourceOp{Op: OpWeight, Group: prod, Source: "a", Weight: 300})
@@ -53,7 +53,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	if again := snapshotBytes(t, f); !bytes.Equal(again, want) {
 		t.Fatalf("restored, then\n%q\nwant\n%q", again, want)
 	}
-	audit(t, f)
+	checkState(t, f)
 }
 
 func TestRestoreRefuses(t *testing.T) {
@@ -82,15 +82,15 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 	fields := good[:len(good)-4]
 	for n := range fields { // the same with a correct checksum
-		refuse("truncated, with a sum", sealed(bytes.Clone(fields[:n])), ErrSnapshot)
+		refuse("truncated, with a sum", withChecksum(bytes.Clone(fields[:n])), ErrSnapshot)
 		for _, change := range []byte{0x01, 0x7f, 0x80, 0xff} {
 			damaged := bytes.Clone(fields)
 			damaged[n] ^= change
-			restoreSealed(t, damaged)
+			restoreDamaged(t, damaged)
 		}
 	}
 	refuse("more", append(bytes.Clone(good), 0), ErrSnapshot)
-	refuse("more, with a sum", sealed(append(bytes.Clone(fields), 0)), ErrSnapshot)
+	refuse("more, with a sum", withChecksum(append(bytes.Clone(fields), 0)), ErrSnapshot)
 	refuse("feature level", snapshotOfNextLevel(t), ErrVersion)
 	broken := errors.New("broken pipe")
 	if err := New(Options{}).Restore(io.NopCloser(iotest.ErrReader(broken))); !errors.Is(err, broken) {
@@ -107,7 +107,7 @@ func snapshotOfNextLevel(t *testing.T) []byte {
 	return snapshotBytes(t, m.FSM)
 }
 
-func sealed(data []byte) []byte {
+func withChecksum(data []byte) []byte {
 	return binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
 }
 
@@ -152,21 +152,21 @@ func FuzzRestore(f *testing.F) {
 		if len(data) > 4 {
 			data = data[:len(data)-4]
 		}
-		if m := restoreSealed(t, data); m != nil {
-			goOn(t, m)
+		if m := restoreDamaged(t, data); m != nil {
+			changeAll(t, m)
 		}
 	})
 }
 
-// restoreSealed restores a damaged snapshot with a correct checksum. It returns nil if Restore fails. Otherwise it checks that the counters
+// restoreDamaged restores a damaged snapshot with a correct checksum. It returns nil if Restore fails. Otherwise it checks that the counters
 // balance, and that the state gives an equal snapshot.
-func restoreSealed(t *testing.T, data []byte) *FSM {
+func restoreDamaged(t *testing.T, data []byte) *FSM {
 	t.Helper()
 	f := New(Options{})
-	if restore(f, sealed(bytes.Clone(data))) != nil {
+	if restore(f, withChecksum(bytes.Clone(data))) != nil {
 		return nil
 	}
-	audit(t, f)
+	checkState(t, f)
 	again := snapshotBytes(t, f)
 	if third := snapshotBytes(t, restored(t, again)); !bytes.Equal(again, third) {
 		t.Fatalf("FSM-1:\n%q\n%q", again, third)
@@ -176,8 +176,8 @@ func restoreSealed(t *testing.T, data []byte) *FSM {
 	return f
 }
 
-// goOn applies commands that change everything in a restored state, and checks the counters after each command.
-func goOn(t *testing.T, f *FSM) {
+// changeAll applies commands that change everything in a restored state, and checks the counters after each command.
+func changeAll(t *testing.T, f *FSM) {
 	if f.Applied() > 1<<63 {
 		return // no log gets there
 	}

@@ -32,7 +32,7 @@ func TestOpenSwitchoverHoldsFloor(t *testing.T) {
 	for i := range 10 {
 		m.send(at(int64(1+i)*100_000), epoch(2), from("b"))
 	}
-	m.must(allDelivered(m.lts(), m.index))
+	m.must(allDelivered(m.destination(), m.index))
 	expect.Equal(t, "floor, which the open switchover holds", m.Floor(), 3)
 	m.must(&SwitchoverEnd{Group: prod, Epoch: 2})
 	if got := m.Floor(); got <= 4 {

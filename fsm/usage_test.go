@@ -39,7 +39,7 @@ func TestLogUsageByTenantAndGroup(t *testing.T) {
 	if share := large / all; !(share >= 0.89 && share <= 0.91) {
 		t.Errorf("the large tenant has %.2f of the log, want 0.90", share)
 	}
-	m.must(allDelivered(m.lts(), m.index))
+	m.must(allDelivered(m.destination(), m.index))
 	expect.Equal(t, "groups that hold bytes when all is delivered", len(m.LogUsage()), 0)
 }
 

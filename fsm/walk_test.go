@@ -115,21 +115,21 @@ func (w *walker) cursor() *Cursor {
 		return c
 	}
 	at, limit := d.Cursor, w.index
-	left0 := minus(d.Backlog, d.Tenants["t"].Backlog)
+	backlog := minus(d.Backlog, d.Tenants["t"].Backlog)
 	for _, l := range w.f.DeadLettersToRetry(d.Name) {
-		left0 = minus(left0, Backlog{1, l.Samples, uint64(len(l.Body))})
+		backlog = minus(backlog, Backlog{1, l.Samples, uint64(len(l.Body))})
 	}
 	if t, apart := d.Tenants["t"]; apart && w.maybe(50) {
 		c.Apart, c.Tenant = true, "t"
-		at, limit, left0 = t.Cursor, d.Cursor, t.Backlog
+		at, limit, backlog = t.Cursor, d.Cursor, t.Backlog
 	}
 	c.From, c.To = at, at+1+w.count(limit-min(limit, at+1))
 	share := func() Backlog {
-		b := Backlog{w.count(left0.Entries), w.count(left0.Samples), w.count(left0.Bytes)}
+		b := Backlog{w.count(backlog.Entries), w.count(backlog.Samples), w.count(backlog.Bytes)}
 		if c.Apart && w.maybe(30) {
-			b, c.To = left0, limit
+			b, c.To = backlog, limit
 		}
-		left0 = minus(left0, b)
+		backlog = minus(backlog, b)
 		return b
 	}
 	b := share()
@@ -189,14 +189,14 @@ func (w *walker) counters() *Counters {
 	return b
 }
 
-// witness checks FSM-4 to FSM-6 after each entry. It remembers earlier cursors, floors and verdicts.
-type witness struct {
+// historyChecker checks FSM-4 to FSM-6 after each entry. It remembers earlier cursors, floors and verdicts.
+type historyChecker struct {
 	cursors map[string]uint64 // by destination and tenant
 	floor   uint64
 	refused map[uint64]bool
 }
 
-func (x *witness) check(t *testing.T, f *FSM, index uint64, response any) {
+func (x *historyChecker) check(t *testing.T, f *FSM, index uint64, response any) {
 	t.Helper()
 	if v, ok := response.(Verdict); ok && v != Accepted {
 		x.refused[index] = true
@@ -235,9 +235,9 @@ func TestRandomCommands(t *testing.T) {
 	}
 	accepted, applied := 0, 0
 	for seed := range walks {
-		straight, reborn := New(Options{}), New(Options{})
+		straight, restarted := New(Options{}), New(Options{})
 		w := newWalker(uint64(seed), straight)
-		seen := witness{refused: map[uint64]bool{}}
+		seen := historyChecker{refused: map[uint64]bool{}}
 		for range steps {
 			command := w.command()
 			entry, err := Encode(command)
@@ -245,7 +245,7 @@ func TestRandomCommands(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: %v", seed, w.index, err)
 			}
 			log := func(entry []byte) *raft.Log { return &raft.Log{Index: w.index, Type: raft.LogCommand, Data: entry} }
-			got, want := reborn.Apply(log(bytes.Clone(entry))), straight.Apply(log(entry))
+			got, want := restarted.Apply(log(bytes.Clone(entry))), straight.Apply(log(entry))
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Fatalf("FSM-1: seed %d, entry %d %+v: %v, and after snapshots %v", seed, w.index, command, want, got)
 			}
@@ -256,15 +256,15 @@ func TestRandomCommands(t *testing.T) {
 			case want == nil:
 				applied++
 			}
-			audit(t, straight)
+			checkState(t, straight)
 			seen.check(t, straight, w.index, want)
 			before := snapshotBytes(t, straight)
-			reborn = restored(t, snapshotBytes(t, reborn))
-			if string(snapshotBytes(t, reborn)) != string(before) || hashOf(reborn) != hashOf(straight) {
+			restarted = restored(t, snapshotBytes(t, restarted))
+			if string(snapshotBytes(t, restarted)) != string(before) || hashOf(restarted) != hashOf(straight) {
 				t.Fatalf("FSM-1: seed %d, entry %d %+v: another state after snapshots", seed, w.index, command)
 			}
-			if reborn.Floor() != straight.Floor() {
-				t.Fatalf("FSM-1: seed %d, entry %d: floor %d, after snapshots %d", seed, w.index, straight.Floor(), reborn.Floor())
+			if restarted.Floor() != straight.Floor() {
+				t.Fatalf("FSM-1: seed %d, entry %d: floor %d, after snapshots %d", seed, w.index, straight.Floor(), restarted.Floor())
 			}
 		}
 	}

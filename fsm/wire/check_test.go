@@ -81,7 +81,7 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		if (s.Reason == "") != (len(reasons) == 0) || s.Reason != "" && !slices.Contains(reasons, s.Reason) {
 			t.Fatalf("series %d: reason %q (%s), expected one of %q", i, s.Reason, s.Detail, reasons)
 		}
-		if (s.Reason != "" || want.told) != (s.Detail != "") {
+		if (s.Reason != "" || want.partial) != (s.Detail != "") {
 			t.Fatalf("series %d: reason %q with detail %q", i, s.Reason, s.Detail)
 		}
 		rejected.Exemplars += want.badExemplars()
@@ -99,8 +99,8 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, Label{"__name__", name}) {
 			t.Fatalf("series %d: name %q, expected that of %q", i, name, want.labels)
 		}
-		rewrite = rewrite || s.Replica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.told
-		if want.told {
+		rewrite = rewrite || s.Replica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.partial
+		if want.partial {
 			partial++
 		}
 		if want.isGone() {

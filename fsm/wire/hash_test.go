@@ -68,7 +68,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		raw := manySamples(p, 200, 3)
 		body := Compress(nil, raw)
 		merged := make([]byte, 0, 3*len(body))
-		line := func(hash uint64) (int64, bool) { return testTime + int64(hash%4)*1000, hash%8 > 0 }
+		cutoffOf := func(hash uint64) (int64, bool) { return testTime + int64(hash%4)*1000, hash%8 > 0 }
 		seen := func(_ uint64, first int64) { newest = max(newest, first) }
 		pass := func() {
 			expect.NoError(t, r.Scan(raw, p, pairs))
@@ -76,7 +76,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 				r.SeriesHash(i, pairs)
 				r.Times(i, func(ms int64) { newest = max(newest, ms) })
 			}
-			r.DropUpTo(pairs, line, seen)
+			r.DropUpTo(pairs, cutoffOf, seen)
 			if _, err := MergeV1(merged, body, body); err != nil {
 				t.Fatal(err)
 			}

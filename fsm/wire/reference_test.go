@@ -33,7 +33,7 @@ type referenceSeries struct {
 	unknown  string
 	badRefs  bool // a label reference leads nowhere
 	mixed    bool // a 2.0 series with samples and histograms
-	told     bool // the source is told that a part of the series is rejected
+	partial  bool // the source is told that a part of the series is rejected
 }
 
 // item is a sample, histogram or exemplar.
@@ -142,13 +142,13 @@ func referenceOfV2(ts *writev2.TimeSeries, symbols []string) referenceSeries {
 	s.badRefs, s.mixed, s.unknown = !ok, len(ts.Samples) > 0 && len(ts.Histograms) > 0, string(ts.XXX_unrecognized)
 	for i := range s.items {
 		s.items[i].extra, s.items[i].bad = extra[i], s.items[i].bad || badExemplars[i]
-		s.told = s.told || badExemplars[i]
+		s.partial = s.partial || badExemplars[i]
 	}
 	text := func(ref uint32) string {
 		if int(ref) < len(symbols) {
 			return symbols[ref]
 		}
-		s.told = s.told || ref != 0
+		s.partial = s.partial || ref != 0
 		return ""
 	}
 	m := &ts.Metadata
@@ -240,7 +240,7 @@ func (s *referenceSeries) badExemplars() (n uint32) {
 
 // isGone says whether an accepted series has nothing but rejected exemplars.
 func (s *referenceSeries) isGone() bool {
-	return (s.badExemplars() > 0 || s.told) && s.counts() == Counts{}
+	return (s.badExemplars() > 0 || s.partial) && s.counts() == Counts{}
 }
 
 // reasons returns every reason that may be given for rejecting the series; none if it is good.
@@ -283,13 +283,13 @@ func (q *reference) accepted(r *Request) *reference {
 
 // filter returns the series for which keep returns true, with everything beside them. keep may change the series that it gets.
 func (q *reference) filter(keep func(i int, s *referenceSeries) bool) *reference {
-	kept := &reference{metadata: q.metadata, unknown: q.unknown}
+	left := &reference{metadata: q.metadata, unknown: q.unknown}
 	for i, s := range q.series {
 		if keep(i, &s) {
-			kept.series = append(kept.series, s)
+			left.series = append(left.series, s)
 		}
 	}
-	return kept
+	return left
 }
 
 // contents says what requests hold, however they are cut: the items of each label set in order, by kind.
@@ -331,11 +331,11 @@ func contentsOf(l Labels, all ...*reference) string {
 
 // keyOf names a label set. Neither the order of labels, nor a label without a value, nor a replica label in l makes a difference.
 func keyOf(labels []Label, l Labels) string {
-	kept := slices.DeleteFunc(slices.Clone(labels), func(x Label) bool {
+	left := slices.DeleteFunc(slices.Clone(labels), func(x Label) bool {
 		return x.Value == "" || slices.ContainsFunc(l.Pairs, func(p Pair) bool { return p.Replica == x.Name && x.Name != "" })
 	})
-	slices.SortStableFunc(kept, func(a, b Label) int { return strings.Compare(a.Name, b.Name) })
-	return fmt.Sprintf("%q", kept)
+	slices.SortStableFunc(left, func(a, b Label) int { return strings.Compare(a.Name, b.Name) })
+	return fmt.Sprintf("%q", left)
 }
 
 // isCanonical says whether labels are in order, none twice and none without a value, as storages demand.
@@ -355,7 +355,7 @@ func unpack(t rapid.TB, stored []byte, p Protocol) (raw []byte, q *reference) {
 	expect.NoError(t, err)
 	q = decoded(t, raw, p)
 	for i, s := range q.series {
-		if !isCanonical(s.labels) || s.badRefs || s.mixed || s.told {
+		if !isCanonical(s.labels) || s.badRefs || s.mixed || s.partial {
 			t.Fatalf("series %d is not as storages demand: %+v", i, s)
 		}
 	}

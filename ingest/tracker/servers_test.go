@@ -132,7 +132,7 @@ func TestNameConflicts(t *testing.T) {
 // Two unnamed servers on two hosts are two sources of one group. A server that moves to another address stays one source.
 func TestUnnamedHosts(t *testing.T) {
 	r, id := newRig(), fsm.GroupID{Name: "g"}
-	expect := func(when string, want ...NameConflict) {
+	checkConflicts := func(when string, want ...NameConflict) {
 		t.Helper()
 		if got := r.NameConflicts(); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", when, got, want)
@@ -140,16 +140,16 @@ func TestUnnamedHosts(t *testing.T) {
 	}
 	for i, host := range []string{"h1", "h1", "h1", "h1", "h1", "h2", "h2", "h2", "h2", "h2", "h1", "h2", "h1", "h2"} {
 		if i == 10 {
-			expect("one that has moved")
+			checkConflicts("one that has moved")
 		}
 		if _, err := r.NoteArrival(Request{Group: id, Source: host, Unnamed: true}); err != nil {
 			t.Fatal(err)
 		}
 		r.clock = r.clock.Add(5 * time.Second)
 	}
-	expect("two", NameConflict{Group: id, Unnamed: true, Hosts: []string{"h1", "h2"}})
+	checkConflicts("two", NameConflict{Group: id, Unnamed: true, Hosts: []string{"h1", "h2"}})
 	r.clock = r.clock.Add(5 * time.Minute)
-	expect("both are silent")
+	checkConflicts("both are silent")
 }
 
 // Two servers without names have sent for less than a second. Then they get names, and the conflict ends.
