@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // idSuffix is the second half of each request id of stream. So renew finds the id in an entry.
@@ -15,13 +17,13 @@ const idSuffix = "idsuffix"
 // stream returns a machine that remembers as many batches as it can, and entries that can be applied next.
 func stream(t testing.TB, groups int) (*machine, []*raft.Log) {
 	m := newMachine(t)
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
-	ids := make([]GroupID, groups)
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
+	ids := make([]fsm.GroupID, groups)
 	for i := range ids {
-		ids[i] = GroupID{Name: fmt.Sprint("group-", i)}
-		m.must(&Switchover{Group: ids[i], To: "a", Reason: ReasonFirst})
+		ids[i] = fsm.GroupID{Name: fmt.Sprint("group-", i)}
+		m.must(&fsm.Switchover{Group: ids[i], To: "a", Reason: fsm.ReasonFirst})
 	}
-	for range RequestsMax {
+	for range fsm.RequestsMax {
 		m.send(withoutSource)
 	}
 	logs := make([]*raft.Log, 64)
@@ -51,17 +53,17 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() {
 		renew(m, logs)
 		for _, v := range m.ApplyBatch(logs) {
-			if v != Accepted {
+			if v != fsm.Accepted {
 				t.Fatalf("verdict %v", v)
 			}
 		}
 	}); n > 0 {
 		t.Errorf("ApplyBatch of %d batches: %v allocations", len(logs), n)
 	}
-	id := GroupID{Name: "group-3"}
+	id := fsm.GroupID{Name: "group-3"}
 	if n := testing.AllocsPerRun(100, func() {
-		m.PredictVerdict(Batch{Group: id, Source: "a", Epoch: 1, RequestID: RequestID{1, 2, 3}})
-		m.PredictVerdict(Batch{RequestID: RequestID{1, 2, 3}, Flags: FlagWithoutSource})
+		m.PredictVerdict(fsm.Batch{Group: id, Source: "a", Epoch: 1, RequestID: fsm.RequestID{1, 2, 3}})
+		m.PredictVerdict(fsm.Batch{RequestID: fsm.RequestID{1, 2, 3}, Flags: fsm.FlagWithoutSource})
 		m.Current(id)
 		m.NotAccepted(m.index)
 		m.Cursors("lts", "")
@@ -87,10 +89,10 @@ func BenchmarkApplyBatch(b *testing.B) {
 
 func BenchmarkPredictVerdict(b *testing.B) {
 	m, _ := stream(b, 64)
-	id := GroupID{Name: "group-7"}
+	id := fsm.GroupID{Name: "group-7"}
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			m.PredictVerdict(Batch{Group: id, Source: "a", Epoch: 1, RequestID: RequestID{1, 2, 3}})
+			m.PredictVerdict(fsm.Batch{Group: id, Source: "a", Epoch: 1, RequestID: fsm.RequestID{1, 2, 3}})
 		}
 	})
 }
@@ -99,7 +101,7 @@ func BenchmarkDecodeBatch(b *testing.B) {
 	_, logs := stream(b, 1)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := DecodeBatch(logs[0].Data); err != nil {
+		if _, err := fsm.DecodeBatch(logs[0].Data); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,10 +1,11 @@
-package fsm
+package fsm_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -12,7 +13,7 @@ import (
 func TestDestinationStartsAtItsRegistration(t *testing.T) {
 	m := ready(t)
 	m.send()
-	m.must(&DestinationOp{Op: OpRegister, Name: "two", URL: "http://two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two", URL: "http://two"})
 	m.send()
 	if d := m.destination(); d.Cursor != 1 || d.Backlog.Entries != 2 || d.Accepted != 20 {
 		t.Fatalf("first destination: %+v", d)
@@ -20,23 +21,23 @@ func TestDestinationStartsAtItsRegistration(t *testing.T) {
 	if d, _ := m.Destination("two"); d.Cursor != 4 || d.Backlog.Entries != 1 || d.Accepted != 10 {
 		t.Fatalf("a destination starts at its own index: %+v", d)
 	}
-	m.must(&DestinationOp{Op: OpRegister, Name: "two", URL: "http://new"})
-	m.must(&DestinationOp{Op: OpPause, Name: "two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two", URL: "http://new"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpPause, Name: "two"})
 	if d, _ := m.Destination("two"); d.URL != "http://new" || d.Cursor != 4 || d.Backlog.Entries != 1 || !d.Paused {
 		t.Fatalf("a new URL keeps the cursor: %+v", d)
 	}
-	m.must(&DestinationOp{Op: OpResume, Name: "two"})
-	for _, op := range []string{OpPause, OpResume, OpForget} {
-		m.refuses(ErrUnknown, "want one of: lts, two", &DestinationOp{Op: op, Name: "three"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpResume, Name: "two"})
+	for _, op := range []string{fsm.OpPause, fsm.OpResume, fsm.OpForget} {
+		m.refuses(fsm.ErrUnknown, "want one of: lts, two", &fsm.DestinationOp{Op: op, Name: "three"})
 	}
-	m.must(&DestinationOp{Op: OpForget, Name: "two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpForget, Name: "two"})
 	if list := m.Destinations(); len(list) != 1 || list[0].Name != "lts" || list[0].Dropped == nil {
 		t.Fatalf("destinations %+v", list)
 	}
-	for i := range DestinationsMax - 1 {
-		m.must(&DestinationOp{Op: OpRegister, Name: fmt.Sprint(i)})
+	for i := range fsm.DestinationsMax - 1 {
+		m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: fmt.Sprint(i)})
 	}
-	m.refuses(ErrLimit, "256 destinations", &DestinationOp{Op: OpRegister, Name: "more"})
+	m.refuses(fsm.ErrLimit, "256 destinations", &fsm.DestinationOp{Op: fsm.OpRegister, Name: "more"})
 }
 
 func TestWrongCursorsAreRefused(t *testing.T) {
@@ -47,39 +48,39 @@ func TestWrongCursorsAreRefused(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		want error
-		Cursor
+		fsm.Cursor
 	}{
-		{"from elsewhere", ErrCursor, Cursor{From: 2, To: 3}},
-		{"nowhere", ErrCursor, Cursor{From: 1, To: 1}},
-		{"backwards", ErrCursor, Cursor{From: 1, To: 0}},
-		{"to itself", ErrCursor, Cursor{From: 1, To: m.index + 4}},
-		{"ahead of the log", ErrCursor, Cursor{From: 1, To: 1 << 40}},
-		{"too many entries", ErrUnbalanced, Cursor{From: 1, To: 3, Entries: 4}},
-		{"too many samples", ErrUnbalanced, Cursor{From: 1, To: 3, Samples: 31, Delivered: 31}},
-		{"too many bytes", ErrUnbalanced, Cursor{From: 1, To: 3, Bytes: 31}},
-		{"one sample lost", ErrUnbalanced, Cursor{From: 1, To: 3, Samples: 10, Delivered: 9}},
-		{"one sample won", ErrUnbalanced, Cursor{From: 1, To: 3, Samples: 10, Delivered: 11}},
-		{"overflow", ErrUnbalanced, Cursor{From: 1, To: 3, Samples: 10, Delivered: 11, DeadLetter: 1<<64 - 1}},
+		{"from elsewhere", fsm.ErrCursor, fsm.Cursor{From: 2, To: 3}},
+		{"nowhere", fsm.ErrCursor, fsm.Cursor{From: 1, To: 1}},
+		{"backwards", fsm.ErrCursor, fsm.Cursor{From: 1, To: 0}},
+		{"to itself", fsm.ErrCursor, fsm.Cursor{From: 1, To: m.index + 4}},
+		{"ahead of the log", fsm.ErrCursor, fsm.Cursor{From: 1, To: 1 << 40}},
+		{"too many entries", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Entries: 4}},
+		{"too many samples", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 31, Delivered: 31}},
+		{"too many bytes", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Bytes: 31}},
+		{"one sample lost", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 9}},
+		{"one sample won", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 11}},
+		{"overflow", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 11, DeadLetter: 1<<64 - 1}},
 	} {
 		t.Log(test.name)
 		test.Destination = "lts"
 		m.refuses(test.want, "", &test.Cursor)
 	}
-	m.refuses(ErrUnknown, "want one of: lts", &Cursor{Destination: "x"})
+	m.refuses(fsm.ErrUnknown, "want one of: lts", &fsm.Cursor{Destination: "x"})
 
-	c := Cursor{Destination: "lts", From: 1, To: 4, Entries: 2, Samples: 20, Bytes: 20, Delivered: 10, DeadLetter: 3,
+	c := fsm.Cursor{Destination: "lts", From: 1, To: 4, Entries: 2, Samples: 20, Bytes: 20, Delivered: 10, DeadLetter: 3,
 		Dropped: map[string]uint64{"relabel": 2, "too_old": 4, "full": 1, "none": 0}}
 	m.must(&c)
 	d := m.destination()
-	if d.Cursor != 4 || d.Backlog != (Backlog{1, 10, 10}) || d.Delivered != 10 || d.DeadLetter != 3 ||
+	if d.Cursor != 4 || d.Backlog != (fsm.Backlog{1, 10, 10}) || d.Delivered != 10 || d.DeadLetter != 3 ||
 		d.Dropped["relabel"] != 2 || d.Dropped["too_old"] != 4 || d.Dropped["full"] != 1 || len(d.Dropped) != 3 {
 		t.Fatalf("destination %+v", d)
 	}
-	m.refuses(ErrCursor, "at 4", &c)
+	m.refuses(fsm.ErrCursor, "at 4", &c)
 }
 
-func letterAt(id string, index uint64, samples uint64) *DeadLetter {
-	return &DeadLetter{ID: id, Destination: "lts", Group: prod, Source: "a", Index: index, Protocol: wire.V1, Samples: samples, Status: 400, Answer: "no", Body: []byte(id + "-body")}
+func letterAt(id string, index uint64, samples uint64) *fsm.DeadLetter {
+	return &fsm.DeadLetter{ID: id, Destination: "lts", Group: prod, Source: "a", Index: index, Protocol: wire.V1, Samples: samples, Status: 400, Answer: "no", Body: []byte(id + "-body")}
 }
 
 // A tenant that the destination refuses has a cursor of its own until it has caught up. Until then the log keeps its batches.
@@ -88,31 +89,31 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.send()
 	m.send()
 	m.send() // entries 3 to 5, of 10 samples and bytes each
-	one, two := Backlog{1, 10, 10}, Backlog{2, 20, 20}
-	m.refuses(ErrUnbalanced, "out of a backlog", &Cursor{Destination: "lts", From: 1, To: 4, Deferred: map[string]Backlog{"t": {}}})
-	m.refuses(ErrUnbalanced, "out of a backlog", &Cursor{Destination: "lts", From: 1, To: 5, Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]Backlog{"t": two}})
-	m.refuses(ErrCursor, "tenant \"t\" has none", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
-	many := map[string]Backlog{}
-	for i := range TenantsMax + 1 {
-		many[fmt.Sprint(i)] = Backlog{Entries: 1}
+	one, two := fsm.Backlog{1, 10, 10}, fsm.Backlog{2, 20, 20}
+	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
+	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]fsm.Backlog{"t": two}})
+	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
+	many := map[string]fsm.Backlog{}
+	for i := range fsm.TenantsMax + 1 {
+		many[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
 	}
-	for i := range int64(TenantsMax) {
+	for i := range int64(fsm.TenantsMax) {
 		m.send(at(i * time.Hour.Milliseconds())) // the margin moves on, so only cursors hold the floor
 	}
-	m.refuses(ErrLimit, "17 tenants", &Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
+	m.refuses(fsm.ErrLimit, "17 tenants", &fsm.Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
 
-	m.must(&Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10, Deferred: map[string]Backlog{"t": two}})
+	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10, Deferred: map[string]fsm.Backlog{"t": two}})
 	d := m.destination()
 	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.refuses(ErrCursor, "at most 5", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
-	m.refuses(ErrUnbalanced, "is left of the backlog", &Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.refuses(fsm.ErrCursor, "at most 5", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
+	m.refuses(fsm.ErrUnbalanced, "is left of the backlog", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.must(&Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
@@ -126,7 +127,7 @@ func withDeadLetters(t testing.TB) *machine {
 	m.must(letterAt("x", 3, 4))
 	m.must(letterAt("x", 3, 4)) // the next leader was refused as well
 	m.must(letterAt("y", 3, 1))
-	m.must(&Cursor{Destination: "lts", From: 1, To: 3, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
+	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 3, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
 	return m
 }
 
@@ -151,29 +152,29 @@ func TestDeadLetterCommandsKeepCounters(t *testing.T) {
 	if l := m.DeadLetters()[0]; string(l.Body) != "x-body" || l.Answer != "no" {
 		t.Fatalf("letter %+v", l)
 	}
-	m.refuses(ErrCursor, "at 3", letterAt("z", 3, 1)) // passed already: no cursor would ever count it
-	m.refuses(ErrCursor, "at 3", letterAt("z", 1<<40, 1))
-	m.refuses(ErrUnknown, `destination "x"`, &DeadLetter{ID: "z", Destination: "x", Index: 4, Protocol: 1})
-	m.refuses(ErrUnknown, "want one of: x, y", &DeadLetterOp{Op: OpRetry, ID: "z"})
-	m.refuses(ErrUnknown, "not being retried", &DeadLetterOp{Op: OpDelivered, ID: "x"}, &DeadLetterOp{Op: OpRefused, ID: "x"})
+	m.refuses(fsm.ErrCursor, "at 3", letterAt("z", 3, 1)) // passed already: no cursor would ever count it
+	m.refuses(fsm.ErrCursor, "at 3", letterAt("z", 1<<40, 1))
+	m.refuses(fsm.ErrUnknown, `destination "x"`, &fsm.DeadLetter{ID: "z", Destination: "x", Index: 4, Protocol: 1})
+	m.refuses(fsm.ErrUnknown, "want one of: x, y", &fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "z"})
+	m.refuses(fsm.ErrUnknown, "not being retried", &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"}, &fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x"})
 
 	for range 2 {
-		m.must(&DeadLetterOp{Op: OpRetry, ID: "x"})
+		m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
 		m.checkLetters("letters [x y] of 12 bytes: 1 dead, 14 waiting, 5 delivered, dropped map[]")
 	}
 	if r := m.DeadLettersToRetry("lts"); len(r) != 1 || r[0].ID != "x" || len(m.DeadLettersToRetry("other")) != 0 {
 		t.Fatalf("retrying %+v", r)
 	}
-	m.must(&DeadLetterOp{Op: OpRefused, ID: "x", Status: 422, Answer: "still no"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x", Status: 422, Answer: "still no"})
 	m.checkLetters("letters [x y] of 12 bytes: 5 dead, 10 waiting, 5 delivered, dropped map[]")
 	if l := m.DeadLetters()[0]; l.Status != 422 || l.Answer != "still no" || l.Retrying {
 		t.Fatalf("letter %+v", l)
 	}
-	m.must(&DeadLetterOp{Op: OpRetry, ID: "x"})
-	m.must(&DeadLetterOp{Op: OpDelivered, ID: "x"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"})
 	m.checkLetters("letters [y] of 6 bytes: 1 dead, 10 waiting, 9 delivered, dropped map[]")
-	m.must(&DeadLetterOp{Op: OpRetry, ID: "y"})
-	m.must(&DeadLetterOp{Op: OpPurge, ID: "y"}) // gives up what was on its way
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "y"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpPurge, ID: "y"}) // gives up what was on its way
 	m.checkLetters("letters [] of 0 bytes: 0 dead, 10 waiting, 9 delivered, dropped map[purged:1]")
 }
 
@@ -181,8 +182,8 @@ func TestDeadLetterCommandsKeepCounters(t *testing.T) {
 func TestPurgeLeavesUncountedLetters(t *testing.T) {
 	m := withDeadLetters(t)
 	m.must(letterAt("z", 4, 7))
-	m.refuses(ErrInUse, "not passed entry 4", &DeadLetterOp{Op: OpRetry, ID: "z"}, &DeadLetterOp{Op: OpPurge, ID: "z"})
-	m.must(&DeadLetterOp{Op: OpPurge})
+	m.refuses(fsm.ErrInUse, "not passed entry 4", &fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "z"}, &fsm.DeadLetterOp{Op: fsm.OpPurge, ID: "z"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpPurge})
 	m.checkLetters("letters [z] of 6 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[purged:5]")
 }
 
@@ -192,11 +193,11 @@ func TestTrimRemovesOldestCountedLetters(t *testing.T) {
 	young := letterAt("a", 4, 7)
 	young.Time = 1
 	m.must(young)
-	m.must(&DeadLetterOp{Op: OpDiscard, ID: "x"}) // is counted
-	m.must(&DeadLetterOp{Op: OpTrim, Bytes: 13})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: "x"}) // is counted
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 13})
 	m.checkLetters("letters [y a] of 12 bytes: 1 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:4]")
-	m.must(&DeadLetterOp{Op: OpTrim})
-	m.must(&DeadLetterOp{Op: OpDiscard, ID: "a"})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: "a"})
 	m.checkLetters("letters [] of 0 bytes: 0 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:5]")
 }
 
@@ -205,24 +206,24 @@ func TestTrimRemovesLettersOfLargestGroup(t *testing.T) {
 	m := withDeadLetters(t)
 	for i := range 5 {
 		l := letterAt(fmt.Sprint(i), 4, 1)
-		l.Group, l.Time = GroupID{Name: "flood"}, int64(i+1)
+		l.Group, l.Time = fsm.GroupID{Name: "flood"}, int64(i+1)
 		m.must(l)
 	}
-	m.must(&Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
-	m.must(&DeadLetterOp{Op: OpTrim, Bytes: 24})
+	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 24})
 	m.checkLetters("letters [x y 3 4] of 24 bytes: 7 dead, 0 waiting, 10 delivered, dropped map[dead_letters_full:3]")
 }
 
 // A leader stored a dead letter and died before it moved the cursor. The next leader delivered the samples after all. So the dead letter is
 // there, but its samples are counted as delivered.
 func TestLetterOfDeliveredSamplesCountsNothing(t *testing.T) {
-	for _, ops := range [][]string{{OpPurge}, {OpRetry, OpDelivered}} {
+	for _, ops := range [][]string{{fsm.OpPurge}, {fsm.OpRetry, fsm.OpDelivered}} {
 		m := ready(t)
 		m.send()
 		m.must(letterAt("x", 3, 4))
 		m.must(allDelivered(m.destination(), 3))
 		for _, op := range ops {
-			m.must(&DeadLetterOp{Op: op, ID: "x"})
+			m.must(&fsm.DeadLetterOp{Op: op, ID: "x"})
 		}
 		m.checkLetters("letters [] of 0 bytes: 0 dead, 0 waiting, 10 delivered, dropped map[]")
 	}
@@ -230,13 +231,13 @@ func TestLetterOfDeliveredSamplesCountsNothing(t *testing.T) {
 
 func TestForgetDestinationDropsItsLetters(t *testing.T) {
 	m := withDeadLetters(t)
-	m.must(&DestinationOp{Op: OpRegister, Name: "two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two"})
 	two := letterAt("other", m.index+1, 1)
 	two.Destination = "two"
 	m.send()
 	m.must(two)
-	m.must(&DestinationOp{Op: OpForget, Name: "lts"})
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
 	m.checkLetters("letters [other] of 10 bytes: 0 dead, 0 waiting, 0 delivered, dropped map[]")
 }
 
@@ -247,17 +248,17 @@ func TestFloorFollowsTheLowestCursor(t *testing.T) {
 		expect.Equal(t, fmt.Sprint("floor at entry ", m.index), m.Floor(), floor)
 	}
 	want(1) // no destination yet: everything is kept
-	m.must(&ClusterOp{FeatureLevel: 1})
+	m.must(&fsm.ClusterOp{FeatureLevel: 1})
 	want(1)
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
 	want(3)
-	m.must(&Switchover{Group: prod, To: "a", Reason: ReasonFirst})
-	m.must(&DestinationOp{Op: OpRegister, Name: "two"})
+	m.must(&fsm.Switchover{Group: prod, To: "a", Reason: fsm.ReasonFirst})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two"})
 	m.send(at(1000)) // 5
 	m.send(at(1000 + (120 * time.Second).Milliseconds()))
 	pass := func(name string, from, to uint64, entries uint64) {
 		t.Helper()
-		m.must(&Cursor{Destination: name, From: from, To: to, Entries: entries, Samples: 10 * entries, Bytes: 10 * entries, Delivered: 10 * entries})
+		m.must(&fsm.Cursor{Destination: name, From: from, To: to, Entries: entries, Samples: 10 * entries, Bytes: 10 * entries, Delivered: 10 * entries})
 	}
 	want(3)
 	pass("two", 4, 6, 2)
@@ -266,39 +267,39 @@ func TestFloorFollowsTheLowestCursor(t *testing.T) {
 	want(5)                                               // the margin and its slack begin with entry 5
 	m.send(at(1000 + (240 * time.Second).Milliseconds())) // 9
 	want(6)                                               // entry 6 is 120 s old, entry 5 is the past
-	m.must(&DestinationOp{Op: OpForget, Name: "lts"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts"})
 	want(6)
 	pass("two", 6, 9, 1)
 	want(6)
-	m.must(&DestinationOp{Op: OpForget, Name: "two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpForget, Name: "two"})
 	want(6)
 	m.send(at(1000 + (1000 * time.Second).Milliseconds())) // 13, refused
 	want(9)                                                // the last one before the margin begins
 	m.send(at(1000 + (2000 * time.Second).Milliseconds())) // 14, refused
 	want(10)                                               // FSM-6: where the last cursor was
-	m.must(&DestinationOp{Op: OpRegister, Name: "three"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "three"})
 	want(13)
 }
 
 func TestFloorKeepsTheMargin(t *testing.T) {
 	tests := []struct {
 		name    string
-		options Options
+		options fsm.Options
 		step    time.Duration // between batches
 		bytes   int           // of a body
 		kept    int           // batches at or above the floor, of 1000
 	}{
-		{"default margin, 90 s and 30 s of slack", Options{}, time.Second, 10, 121},
-		{"longer margin", Options{Margin: 5 * time.Minute}, time.Second, 10, 331},
-		{"more margin than is remembered", Options{Margin: time.Hour}, time.Second, 10, 931},
-		{"rare batches", Options{}, time.Minute, 10, 3},
-		{"margin in bytes", Options{MarginBytes: 32 << 20}, 100 * time.Millisecond, 128 << 10, 255},
-		{"everything", Options{}, time.Millisecond, 10, 1000},
+		{"default margin, 90 s and 30 s of slack", fsm.Options{}, time.Second, 10, 121},
+		{"longer margin", fsm.Options{Margin: 5 * time.Minute}, time.Second, 10, 331},
+		{"more margin than is remembered", fsm.Options{Margin: time.Hour}, time.Second, 10, 931},
+		{"rare batches", fsm.Options{}, time.Minute, 10, 3},
+		{"margin in bytes", fsm.Options{MarginBytes: 32 << 20}, 100 * time.Millisecond, 128 << 10, 255},
+		{"everything", fsm.Options{}, time.Millisecond, 10, 1000},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			m := &machine{FSM: New(test.options), t: t}
-			m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
+			m := &machine{FSM: fsm.New(test.options), t: t}
+			m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
 			var floor uint64
 			for i := range 1000 {
 				m.send(withoutSource, at(int64(i)*test.step.Milliseconds()), size(test.bytes))
@@ -323,7 +324,7 @@ func TestTimesOfBatchesAreBounded(t *testing.T) {
 	m := ready(t)
 	sizeAfter := func(seconds int) int {
 		for range seconds {
-			m.send(withID(RequestID{}), at(int64(m.index)*1000))
+			m.send(withID(fsm.RequestID{}), at(int64(m.index)*1000))
 		}
 		return len(snapshotBytes(t, m.FSM))
 	}
@@ -334,8 +335,8 @@ func TestTimesOfBatchesAreBounded(t *testing.T) {
 
 // FSM-6: a smaller margin lets the log delete entries, and a larger margin later does not move the floor back.
 func TestSmallerMarginReleasesTheLog(t *testing.T) {
-	m := &machine{FSM: New(Options{MarginBytes: 32 << 20}), t: t}
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
+	m := &machine{FSM: fsm.New(fsm.Options{MarginBytes: 32 << 20}), t: t}
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
 	deliver := func(batches int) {
 		for range batches {
 			m.send(withoutSource, at(1000), size(128<<10))
@@ -365,7 +366,7 @@ func TestRejectedBatchesAreKnownAboveFloor(t *testing.T) {
 	refused := map[uint64]bool{}
 	minute := time.Minute.Milliseconds()
 	for i := range int64(300) {
-		expect.Equal(t, "verdict", m.send(from("b"), at(i*minute)), NotCurrent)
+		expect.Equal(t, "verdict", m.send(from("b"), at(i*minute)), fsm.NotCurrent)
 		refused[m.index] = true
 		m.send(at(i * minute))
 	}

@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"bytes"
@@ -8,15 +8,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-var prod = GroupID{Name: "prod"}
+var prod = fsm.GroupID{Name: "prod"}
 
 // machine is an FSM with a log of its own.
 type machine struct {
-	*FSM
+	*fsm.FSM
 	t          testing.TB
 	index      uint64
 	manyGroups bool // to check the counters after each command would take too long
@@ -26,27 +27,27 @@ type machine struct {
 // serial makes request ids that never repeat.
 type serial uint64
 
-func (s *serial) next() RequestID {
+func (s *serial) next() fsm.RequestID {
 	*s++
-	return RequestID{0: byte(*s), 1: byte(*s >> 8), 2: byte(*s >> 16), 15: 1}
+	return fsm.RequestID{0: byte(*s), 1: byte(*s >> 8), 2: byte(*s >> 16), 15: 1}
 }
 
-func newMachine(t testing.TB) *machine { return &machine{FSM: New(Options{}), t: t} }
+func newMachine(t testing.TB) *machine { return &machine{FSM: fsm.New(fsm.Options{}), t: t} }
 
 // ready returns a machine with one destination and one group. Entry 1 registers "lts". Entry 2 makes "a" current, in epoch 1.
-func ready(t testing.TB) *machine { return readyWith(t, Options{}) }
+func ready(t testing.TB) *machine { return readyWith(t, fsm.Options{}) }
 
-func readyWith(t testing.TB, o Options) *machine {
-	m := &machine{FSM: New(o), t: t}
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts", URL: "http://lts"})
-	m.must(&Switchover{Group: prod, To: "a", Reason: ReasonFirst, Time: 1000})
+func readyWith(t testing.TB, o fsm.Options) *machine {
+	m := &machine{FSM: fsm.New(o), t: t}
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: "http://lts"})
+	m.must(&fsm.Switchover{Group: prod, To: "a", Reason: fsm.ReasonFirst, Time: 1000})
 	return m
 }
 
 // apply applies a command, and checks the counters after it.
 func (m *machine) apply(command any) any {
 	m.t.Helper()
-	entry, err := Encode(command)
+	entry, err := fsm.Encode(command)
 	expect.NoError(m.t, err)
 	m.index++
 	response := m.Apply(&raft.Log{Index: m.index, Type: raft.LogCommand, Data: entry})
@@ -77,9 +78,9 @@ func (m *machine) refuses(want error, words string, commands ...any) {
 	}
 }
 
-func (m *machine) send(change ...func(*Batch)) Verdict {
+func (m *machine) send(change ...func(*fsm.Batch)) fsm.Verdict {
 	m.t.Helper()
-	verdict, ok := m.apply(m.batch(change...)).(Verdict)
+	verdict, ok := m.apply(m.batch(change...)).(fsm.Verdict)
 	if !ok {
 		m.t.Fatalf("entry %d: no verdict", m.index)
 	}
@@ -87,8 +88,8 @@ func (m *machine) send(change ...func(*Batch)) Verdict {
 }
 
 // batch returns a batch with ten samples of source "a" in epoch 1.
-func (m *machine) batch(change ...func(*Batch)) *Batch {
-	b := &Batch{
+func (m *machine) batch(change ...func(*fsm.Batch)) *fsm.Batch {
+	b := &fsm.Batch{
 		Group: prod, Source: "a", Epoch: 1, RequestID: m.next(), Part: 1, Parts: 1, Protocol: wire.V1,
 		Counts: wire.Counts{Series: 10, Floats: 8, Histograms: 2, MinTime: 900, MaxTime: 1000}, Time: 1000, Body: []byte("0123456789"),
 	}
@@ -98,7 +99,7 @@ func (m *machine) batch(change ...func(*Batch)) *Batch {
 	return b
 }
 
-func (m *machine) group() Group {
+func (m *machine) group() fsm.Group {
 	m.t.Helper()
 	g, ok := m.Group(prod)
 	if !ok {
@@ -107,7 +108,7 @@ func (m *machine) group() Group {
 	return g
 }
 
-func (m *machine) destination() Destination {
+func (m *machine) destination() fsm.Destination {
 	m.t.Helper()
 	d, ok := m.Destination("lts")
 	if !ok {
@@ -117,9 +118,9 @@ func (m *machine) destination() Destination {
 }
 
 // allDelivered is the command after which a destination has everything up to an index.
-func allDelivered(d Destination, to uint64) *Cursor {
+func allDelivered(d fsm.Destination, to uint64) *fsm.Cursor {
 	b := d.Backlog
-	return &Cursor{Destination: d.Name, From: d.Cursor, To: to, Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples}
+	return &fsm.Cursor{Destination: d.Name, From: d.Cursor, To: to, Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples}
 }
 
 // sink is a raft.SnapshotSink in memory.
@@ -137,7 +138,7 @@ func (s *sink) Write(b []byte) (int, error) {
 	return n, s.fault
 }
 
-func snapshotBytes(t testing.TB, f *FSM) []byte {
+func snapshotBytes(t testing.TB, f *fsm.FSM) []byte {
 	t.Helper()
 	snap, err := f.Snapshot()
 	expect.NoError(t, err)
@@ -149,19 +150,19 @@ func snapshotBytes(t testing.TB, f *FSM) []byte {
 	return s.Bytes()
 }
 
-func restore(f *FSM, snapshot []byte) error {
+func restore(f *fsm.FSM, snapshot []byte) error {
 	return f.Restore(io.NopCloser(bytes.NewReader(snapshot)))
 }
 
-func restored(t testing.TB, snapshot []byte) *FSM {
+func restored(t testing.TB, snapshot []byte) *fsm.FSM {
 	t.Helper()
-	f := New(Options{})
+	f := fsm.New(fsm.Options{})
 	expect.NoError(t, restore(f, snapshot))
 	return f
 }
 
 // checkState checks the equations of the counters (FSM-2, FSM-3), the cursors (FSM-4), and the number of groups and sources (FSM-8).
-func checkState(t testing.TB, f *FSM) {
+func checkState(t testing.TB, f *fsm.FSM) {
 	t.Helper()
 	expect.NoError(t, f.CheckCachedSums())
 	for _, d := range f.Destinations() {
@@ -191,13 +192,13 @@ func checkState(t testing.TB, f *FSM) {
 			}
 		}
 	}
-	if unneeded > SourcesAllMax+SourcesGranted*(GroupsMax+1) || len(groups) > GroupsMax+1 {
+	if unneeded > fsm.SourcesAllMax+fsm.SourcesGranted*(fsm.GroupsMax+1) || len(groups) > fsm.GroupsMax+1 {
 		t.Fatalf("FSM-8: %d sources without a weight or buffered requests, in %d groups", unneeded, len(groups))
 	}
 }
 
 // hashOf returns a hash of the state's snapshot. Any goroutine may call it.
-func hashOf(f *FSM) [32]byte {
+func hashOf(f *fsm.FSM) [32]byte {
 	var s sink
 	err := expect.Value(f.Snapshot()).Persist(&s)
 	return sha256.Sum256(expect.Value(s.Bytes(), err))

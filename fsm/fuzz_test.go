@@ -1,10 +1,11 @@
-package fsm
+package fsm_test
 
 import (
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -17,16 +18,16 @@ func FuzzApply(f *testing.F) {
 	}
 	w := newWalker(3, restored(f, base))
 	for range 40 {
-		f.Add(expect.Value(Encode(w.command())), expect.Value(Encode(w.command())))
+		f.Add(expect.Value(fsm.Encode(w.command())), expect.Value(fsm.Encode(w.command())))
 	}
 	for _, c := range fitting {
-		entry, err := Encode(c)
+		entry, err := fsm.Encode(c)
 		expect.NoError(f, err)
 		f.Add(entry, entry)
 	}
 	f.Fuzz(func(t *testing.T, one, two []byte) {
 		var stopped error
-		m := New(Options{Fatal: func(err error) { stopped = err }})
+		m := fsm.New(fsm.Options{Fatal: func(err error) { stopped = err }})
 		expect.NoError(t, restore(m, base))
 		for _, entry := range [][]byte{one, two} {
 			before, index := hashOf(m), m.Applied()+1
@@ -38,7 +39,7 @@ func FuzzApply(f *testing.F) {
 				}
 				return
 			}
-			if _, _, err := Decode(entry); err != nil {
+			if _, _, err := fsm.Decode(entry); err != nil {
 				t.Fatalf("FSM-9: applied, but %v", err)
 			}
 			checkState(t, m)
@@ -52,14 +53,14 @@ func FuzzApply(f *testing.F) {
 
 // fitting has commands that change goldenState, as a beginning for the fuzzer.
 var fitting = []any{
-	&Switchover{Group: prod, FromEpoch: 2, To: "a", Reason: ReasonPin, Time: 5000, CutoffsFrom: 7},
-	&SwitchoverEnd{Group: prod, Epoch: 2, Time: 5000},
-	&SourceOp{Op: OpForget, Group: prod, Source: "b"},
-	&SourceOp{Op: OpUnpin, Group: prod},
-	&DestinationOp{Op: OpForget, Name: "lts"},
-	&Cursor{Destination: "two", From: 13, To: 14},
-	&DeadLetterOp{Op: OpDelivered, ID: "x"},
-	&DeadLetterOp{Op: OpRefused, ID: "x", Status: 400, Answer: "no"},
-	&DeadLetterOp{Op: OpPurge},
-	&Counters{Origin: "n1/1", Seq: 4, Groups: []GroupCounters{{Group: prod, Standby: map[string]StandbyCounters{"b": {Buffered: -1, BufferedBytes: -10, Backfilled: 1}}}}},
+	&fsm.Switchover{Group: prod, FromEpoch: 2, To: "a", Reason: fsm.ReasonPin, Time: 5000, CutoffsFrom: 7},
+	&fsm.SwitchoverEnd{Group: prod, Epoch: 2, Time: 5000},
+	&fsm.SourceOp{Op: fsm.OpForget, Group: prod, Source: "b"},
+	&fsm.SourceOp{Op: fsm.OpUnpin, Group: prod},
+	&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts"},
+	&fsm.Cursor{Destination: "two", From: 13, To: 14},
+	&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"},
+	&fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x", Status: 400, Answer: "no"},
+	&fsm.DeadLetterOp{Op: fsm.OpPurge},
+	&fsm.Counters{Origin: "n1/1", Seq: 4, Groups: []fsm.GroupCounters{{Group: prod, Standby: map[string]fsm.StandbyCounters{"b": {Buffered: -1, BufferedBytes: -10, Backfilled: 1}}}}},
 }

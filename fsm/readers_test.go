@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"fmt"
@@ -7,19 +7,20 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // Readers may run at any time and change what they get. Entries give the same state one by one and in batches.
 func TestReadersRunBesideApply(t *testing.T) {
-	f := New(Options{})
+	f := fsm.New(fsm.Options{})
 	w := newWalker(3, f)
 	var logs []*raft.Log
 	var want []any
-	shadow := New(Options{})
+	shadow := fsm.New(fsm.Options{})
 	w.f = shadow
 	for range 600 {
-		entry, err := Encode(w.command())
+		entry, err := fsm.Encode(w.command())
 		expect.NoError(t, err)
 		log := &raft.Log{Index: w.index, Type: raft.LogCommand, Data: entry}
 		logs, want = append(logs, log), append(want, shadow.Apply(log))
@@ -53,14 +54,14 @@ func TestReadersRunBesideApply(t *testing.T) {
 }
 
 // read calls each method that reads the state, and changes the returned values.
-func read(f *FSM) {
+func read(f *fsm.FSM) {
 	for _, g := range f.Groups() {
 		clear(g.Samples.Rejected)
 		clear(g.Sources)
 		clear(g.History)
 		f.Current(g.ID)
 		f.Group(g.ID)
-		f.PredictVerdict(Batch{Group: g.ID, Source: g.Current, Epoch: g.Epoch})
+		f.PredictVerdict(fsm.Batch{Group: g.ID, Source: g.Current, Epoch: g.Epoch})
 	}
 	for _, d := range f.Destinations() {
 		clear(d.Dropped)

@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -19,21 +20,21 @@ var writeGolden = flag.Bool("golden", false, "write the golden snapshot of the c
 // goldenState returns a machine whose state has a value in every field.
 func goldenState(t testing.TB) *machine {
 	m := withDeadLetters(t)
-	m.must(&ClusterOp{FeatureLevel: 1})
-	m.must(&Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: ReasonSilence, Time: 2000, CutoffsFrom: 2})
-	m.must(&SourceOp{Op: OpWeight, Group: prod, Source: "a", Weight: 300})
-	m.must(&SourceOp{Op: OpPin, Group: prod, Source: "a"})
-	m.must(&Counters{Origin: "n1/1", Seq: 3, Groups: []GroupCounters{{
+	m.must(&fsm.ClusterOp{FeatureLevel: 1})
+	m.must(&fsm.Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: fsm.ReasonSilence, Time: 2000, CutoffsFrom: 2})
+	m.must(&fsm.SourceOp{Op: fsm.OpWeight, Group: prod, Source: "a", Weight: 300})
+	m.must(&fsm.SourceOp{Op: fsm.OpPin, Group: prod, Source: "a"})
+	m.must(&fsm.Counters{Origin: "n1/1", Seq: 3, Groups: []fsm.GroupCounters{{
 		Group: prod, Received: map[string]uint64{"a": 3}, Deduplicated: 1, Rejected: map[string]uint64{"empty_name": 2},
-		Standby:     map[string]StandbyCounters{"b": {Requests: 3, Buffered: 1, BufferedBytes: 10, Discarded: 1, Backfilled: 1}},
-		Switchovers: []SwitchoverCounters{{Epoch: 2, Backfilled: 1, Deduplicated: 2, LargestGap: 3}}}}})
-	m.must(&DeadLetterOp{Op: OpRetry, ID: "x"})
-	m.must(&DestinationOp{Op: OpRegister, Name: "two", URL: "http://two"})
-	m.must(&DestinationOp{Op: OpPause, Name: "two"})
-	m.must(&Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4, Dropped: map[string]uint64{"full": 3, "relabel": 3}})
+		Standby:     map[string]fsm.StandbyCounters{"b": {Requests: 3, Buffered: 1, BufferedBytes: 10, Discarded: 1, Backfilled: 1}},
+		Switchovers: []fsm.SwitchoverCounters{{Epoch: 2, Backfilled: 1, Deduplicated: 2, LargestGap: 3}}}}})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two", URL: "http://two"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpPause, Name: "two"})
+	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4, Dropped: map[string]uint64{"full": 3, "relabel": 3}})
 	m.send(at(3000), epoch(2), from("b"), part(70, 130))
 	m.send(at(3000))
-	m.send(at(4000), withoutSource, func(b *Batch) { b.Group = GroupID{Tenant: "t", Name: "other"} })
+	m.send(at(4000), withoutSource, func(b *fsm.Batch) { b.Group = fsm.GroupID{Tenant: "t", Name: "other"} })
 	return m
 }
 
@@ -71,39 +72,39 @@ func TestRestoreRefuses(t *testing.T) {
 		}
 	}
 	for n := range good {
-		refuse("truncated", good[:n], ErrSnapshot)
+		refuse("truncated", good[:n], fsm.ErrSnapshot)
 		flipped := bytes.Clone(good)
 		flipped[n] ^= 0x10
-		want := ErrSnapshot
+		want := fsm.ErrSnapshot
 		if n == len("HLFS") { // the version follows these bytes
-			want = ErrVersion
+			want = fsm.ErrVersion
 		}
 		refuse("one bit", flipped, want)
 	}
 	fields := good[:len(good)-4]
 	for n := range fields { // the same with a correct checksum
-		refuse("truncated, with a sum", withChecksum(bytes.Clone(fields[:n])), ErrSnapshot)
+		refuse("truncated, with a sum", withChecksum(bytes.Clone(fields[:n])), fsm.ErrSnapshot)
 		for _, change := range []byte{0x01, 0x7f, 0x80, 0xff} {
 			damaged := bytes.Clone(fields)
 			damaged[n] ^= change
 			restoreDamaged(t, damaged)
 		}
 	}
-	refuse("more", append(bytes.Clone(good), 0), ErrSnapshot)
-	refuse("more, with a sum", withChecksum(append(bytes.Clone(fields), 0)), ErrSnapshot)
-	refuse("feature level", snapshotOfNextLevel(t), ErrVersion)
+	refuse("more", append(bytes.Clone(good), 0), fsm.ErrSnapshot)
+	refuse("more, with a sum", withChecksum(append(bytes.Clone(fields), 0)), fsm.ErrSnapshot)
+	refuse("feature level", snapshotOfNextLevel(t), fsm.ErrVersion)
 	broken := errors.New("broken pipe")
-	if err := New(Options{}).Restore(io.NopCloser(iotest.ErrReader(broken))); !errors.Is(err, broken) {
+	if err := fsm.New(fsm.Options{}).Restore(io.NopCloser(iotest.ErrReader(broken))); !errors.Is(err, broken) {
 		t.Fatalf("got %v", err)
 	}
 }
 
 // snapshotOfNextLevel returns a snapshot of a cluster that has agreed on a feature level above that of this build.
 func snapshotOfNextLevel(t *testing.T) []byte {
-	FeatureLevel++
-	defer func() { FeatureLevel-- }()
+	fsm.FeatureLevel++
+	defer func() { fsm.FeatureLevel-- }()
 	m := newMachine(t)
-	m.must(&ClusterOp{FeatureLevel: FeatureLevel})
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.FeatureLevel})
 	return snapshotBytes(t, m.FSM)
 }
 
@@ -117,7 +118,7 @@ func TestSnapshotIgnoresLaterEntries(t *testing.T) {
 	want := snapshotBytes(t, m.FSM)
 	snap, err := m.Snapshot()
 	expect.NoError(t, err)
-	m.must(&DeadLetterOp{Op: OpPurge})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpPurge})
 	m.send()
 	var s sink
 	if err := snap.Persist(&s); err != nil || !bytes.Equal(s.Bytes(), want) {
@@ -132,21 +133,21 @@ func TestSnapshotIgnoresLaterEntries(t *testing.T) {
 // An empty state is what a node goes back to when it joins another cluster.
 func TestEmptySnapshotClearsTheState(t *testing.T) {
 	m := goldenState(t)
-	empty := snapshotBytes(t, New(Options{}))
+	empty := snapshotBytes(t, fsm.New(fsm.Options{}))
 	if err := restore(m.FSM, empty); err != nil || !goldenState(t).HoldsBatches() {
 		t.Fatal(err)
 	}
-	if hashOf(m.FSM) != hashOf(New(Options{})) || m.Applied() != 0 || m.HoldsBatches() {
+	if hashOf(m.FSM) != hashOf(fsm.New(fsm.Options{})) || m.Applied() != 0 || m.HoldsBatches() {
 		t.Fatal("something is left")
 	}
 	m.index = 0
-	m.must(&DestinationOp{Op: OpRegister, Name: "lts"})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})
 }
 
 // FuzzRestore corrects the checksum, so that the fields are decoded. If a snapshot is accepted, its counters balance, the state gives an
 // equal snapshot, and entries can be applied to it.
 func FuzzRestore(f *testing.F) {
-	f.Add(snapshotBytes(f, New(Options{})))
+	f.Add(snapshotBytes(f, fsm.New(fsm.Options{})))
 	f.Add(snapshotBytes(f, goldenState(f).FSM))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 4 {
@@ -160,9 +161,9 @@ func FuzzRestore(f *testing.F) {
 
 // restoreDamaged restores a damaged snapshot with a correct checksum. It returns nil if Restore fails. Otherwise it checks that the counters
 // balance, and that the state gives an equal snapshot.
-func restoreDamaged(t *testing.T, data []byte) *FSM {
+func restoreDamaged(t *testing.T, data []byte) *fsm.FSM {
 	t.Helper()
-	f := New(Options{})
+	f := fsm.New(fsm.Options{})
 	if restore(f, withChecksum(bytes.Clone(data))) != nil {
 		return nil
 	}
@@ -177,27 +178,27 @@ func restoreDamaged(t *testing.T, data []byte) *FSM {
 }
 
 // changeAll applies commands that change everything in a restored state, and checks the counters after each command.
-func changeAll(t *testing.T, f *FSM) {
+func changeAll(t *testing.T, f *fsm.FSM) {
 	if f.Applied() > 1<<63 {
 		return // no log gets there
 	}
 	m := &machine{FSM: f, t: t, index: f.Applied()}
 	for _, g := range f.Groups() {
 		for _, s := range g.Sources {
-			leave := StandbyCounters{Buffered: -s.Standby.Buffered, BufferedBytes: -s.Standby.BufferedBytes, Discarded: uint64(s.Standby.Buffered)}
-			m.apply(&Counters{Origin: "n", Seq: m.index, Groups: []GroupCounters{{Group: g.ID, Standby: map[string]StandbyCounters{s.Name: leave}}}})
+			leave := fsm.StandbyCounters{Buffered: -s.Standby.Buffered, BufferedBytes: -s.Standby.BufferedBytes, Discarded: uint64(s.Standby.Buffered)}
+			m.apply(&fsm.Counters{Origin: "n", Seq: m.index, Groups: []fsm.GroupCounters{{Group: g.ID, Standby: map[string]fsm.StandbyCounters{s.Name: leave}}}})
 		}
-		m.apply(&Switchover{Group: g.ID, FromEpoch: g.Epoch, To: "new", Reason: ReasonFirst, Time: 1})
-		m.send(func(b *Batch) { b.Group, b.Source, b.Epoch = g.ID, "new", g.Epoch+1 })
+		m.apply(&fsm.Switchover{Group: g.ID, FromEpoch: g.Epoch, To: "new", Reason: fsm.ReasonFirst, Time: 1})
+		m.send(func(b *fsm.Batch) { b.Group, b.Source, b.Epoch = g.ID, "new", g.Epoch+1 })
 	}
 	for _, l := range f.DeadLetters() {
-		m.apply(&DeadLetterOp{Op: OpRetry, ID: l.ID})
-		m.apply(&DeadLetterOp{Op: OpDelivered, ID: l.ID})
+		m.apply(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: l.ID})
+		m.apply(&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: l.ID})
 	}
 	for _, d := range f.Destinations() {
 		m.apply(allDelivered(d, m.index))
 		if d.Name != "" {
-			m.apply(&DestinationOp{Op: OpForget, Name: d.Name})
+			m.apply(&fsm.DestinationOp{Op: fsm.OpForget, Name: d.Name})
 		}
 	}
 }

@@ -1,10 +1,12 @@
-package fsm
+package fsm_test
 
 import (
 	"math"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // Scripts run on a clock in seconds. The current source "a" took over at 0 and this node has led since -1000; sources send every second and
@@ -16,32 +18,36 @@ func second(s float64) time.Time {
 
 func sampleAt(s float64) int64 { return second(s).UnixMilli() }
 
-var policy = Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, MaxLag: time.Minute, RequestWeight: true}
+var policy = fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, MaxLag: time.Minute, RequestWeight: true}
 
-func arrivalAt(s float64, change ...func(*Arrival)) Arrival {
-	a := Arrival{Last: second(s), Newest: sampleAt(s), Interval: time.Second, SteadySince: second(-500), FreshSince: second(-500)}
+func arrivalAt(s float64, change ...func(*fsm.Arrival)) fsm.Arrival {
+	a := fsm.Arrival{Last: second(s), Newest: sampleAt(s), Interval: time.Second, SteadySince: second(-500), FreshSince: second(-500)}
 	for _, c := range change {
 		c(&a)
 	}
 	return a
 }
 
-func weight(n uint64) func(*Arrival)           { return func(a *Arrival) { a.Weight = n } }
-func interval(d time.Duration) func(*Arrival)  { return func(a *Arrival) { a.Interval = d } }
-func newest(s float64) func(*Arrival)          { return func(a *Arrival) { a.Newest = sampleAt(s) } }
-func steadySince(s float64) func(*Arrival)     { return func(a *Arrival) { a.SteadySince = second(s) } }
-func freshSince(t time.Time) func(*Arrival)    { return func(a *Arrival) { a.FreshSince = t } }
-func bufferedFrom(s float64) func(*Arrival)    { return func(a *Arrival) { a.BufferedFrom = sampleAt(s) } }
-func gainedAt(s float64) func(*Arrival)        { return func(a *Arrival) { a.GainedAt = second(s) } }
-func rate(r float64) func(*Arrival)            { return func(a *Arrival) { a.Rate = r } }
-func adminWeight(name string, n uint64) Source { return Source{Name: name, AdminWeight: &n} }
+func weight(n uint64) func(*fsm.Arrival)          { return func(a *fsm.Arrival) { a.Weight = n } }
+func interval(d time.Duration) func(*fsm.Arrival) { return func(a *fsm.Arrival) { a.Interval = d } }
+func newest(s float64) func(*fsm.Arrival)         { return func(a *fsm.Arrival) { a.Newest = sampleAt(s) } }
+func steadySince(s float64) func(*fsm.Arrival) {
+	return func(a *fsm.Arrival) { a.SteadySince = second(s) }
+}
+func freshSince(t time.Time) func(*fsm.Arrival) { return func(a *fsm.Arrival) { a.FreshSince = t } }
+func bufferedFrom(s float64) func(*fsm.Arrival) {
+	return func(a *fsm.Arrival) { a.BufferedFrom = sampleAt(s) }
+}
+func gainedAt(s float64) func(*fsm.Arrival)        { return func(a *fsm.Arrival) { a.GainedAt = second(s) } }
+func rate(r float64) func(*fsm.Arrival)            { return func(a *fsm.Arrival) { a.Rate = r } }
+func adminWeight(name string, n uint64) fsm.Source { return fsm.Source{Name: name, AdminWeight: &n} }
 
-func clockAhead(d time.Duration) func(*Arrival) { return func(a *Arrival) { a.ClockAhead = d } }
+func clockAhead(d time.Duration) func(*fsm.Arrival) { return func(a *fsm.Arrival) { a.ClockAhead = d } }
 
-func inGroup(watermark float64, change ...func(*Group)) Group {
-	g := Group{
-		ID: GroupID{Name: "prod"}, Current: "a", Epoch: 3, Since: sampleAt(0), Watermark: sampleAt(watermark),
-		Sources: []Source{{Name: "a"}, {Name: "b"}, {Name: "c"}},
+func inGroup(watermark float64, change ...func(*fsm.Group)) fsm.Group {
+	g := fsm.Group{
+		ID: fsm.GroupID{Name: "prod"}, Current: "a", Epoch: 3, Since: sampleAt(0), Watermark: sampleAt(watermark),
+		Sources: []fsm.Source{{Name: "a"}, {Name: "b"}, {Name: "c"}},
 	}
 	for _, c := range change {
 		c(&g)
@@ -49,17 +55,17 @@ func inGroup(watermark float64, change ...func(*Group)) Group {
 	return g
 }
 
-func notBuffered(a *Arrival) { a.BufferedFrom = NoneBuffered }
+func notBuffered(a *fsm.Arrival) { a.BufferedFrom = fsm.NoneBuffered }
 
-type arrivals = map[string]Arrival
+type arrivals = map[string]fsm.Arrival
 
 type script struct {
 	name     string
-	group    Group
+	group    fsm.Group
 	arrivals arrivals
 	now      float64
 	led      float64 // leader since; 0 means -1000
-	policy   func(*Policy)
+	policy   func(*fsm.Policy)
 	want     string // the new source and the reason; "" is no change
 }
 
@@ -72,7 +78,7 @@ func (s script) run(t *testing.T) {
 	if led == 0 {
 		led = -1000
 	}
-	elect, change := Decide(s.group, s.arrivals, second(s.now), second(led), p)
+	elect, change := fsm.Decide(s.group, s.arrivals, second(s.now), second(led), p)
 	if got := strings.TrimSpace(elect.To + " " + elect.Reason); got != s.want || change != (got != "") {
 		t.Fatalf("got %q (change: %v), want %q", got, change, s.want)
 	}
@@ -113,7 +119,7 @@ func TestSilentSourceIsReplaced(t *testing.T) {
 }
 
 func TestHeavierSourceTakesOver(t *testing.T) {
-	both := func(b ...func(*Arrival)) arrivals {
+	both := func(b ...func(*fsm.Arrival)) arrivals {
 		return arrivals{"a": arrivalAt(100, weight(5)), "b": arrivalAt(100, b...)}
 	}
 	runScripts(t, []script{
@@ -122,19 +128,19 @@ func TestHeavierSourceTakesOver(t *testing.T) {
 		{name: "steady for 9.999 s", group: inGroup(100), now: 100, arrivals: both(weight(6), steadySince(90.001))},
 		{name: "steady for 10 s", group: inGroup(100), now: 100, arrivals: both(weight(6), steadySince(90)), want: "b weight"},
 		{name: "not fresh", group: inGroup(100), now: 100, arrivals: both(weight(6), freshSince(time.Time{}))},
-		{name: "request weights ignored", group: inGroup(100), now: 100, arrivals: both(weight(6)), policy: func(p *Policy) { p.RequestWeight = false }},
-		{name: "an admin's weight is not ignored", group: inGroup(100, func(g *Group) { g.Sources[1] = adminWeight("b", 1) }), now: 100,
-			arrivals: both(), policy: func(p *Policy) { p.RequestWeight = false }, want: "b weight"},
-		{name: "an admin's weight beats the request's", group: inGroup(100, func(g *Group) { g.Sources[1] = adminWeight("b", 1) }), now: 100, arrivals: both(weight(9))},
-		{name: "also the current source's", group: inGroup(100, func(g *Group) { g.Sources[0] = adminWeight("a", 0) }), now: 100,
+		{name: "request weights ignored", group: inGroup(100), now: 100, arrivals: both(weight(6)), policy: func(p *fsm.Policy) { p.RequestWeight = false }},
+		{name: "an admin's weight is not ignored", group: inGroup(100, func(g *fsm.Group) { g.Sources[1] = adminWeight("b", 1) }), now: 100,
+			arrivals: both(), policy: func(p *fsm.Policy) { p.RequestWeight = false }, want: "b weight"},
+		{name: "an admin's weight beats the request's", group: inGroup(100, func(g *fsm.Group) { g.Sources[1] = adminWeight("b", 1) }), now: 100, arrivals: both(weight(9))},
+		{name: "also the current source's", group: inGroup(100, func(g *fsm.Group) { g.Sources[0] = adminWeight("a", 0) }), now: 100,
 			arrivals: both(weight(1)), want: "b weight"},
 		{name: "one change per 15 s: 14.999 s no", group: inGroup(14.999), now: 14.999,
 			arrivals: arrivals{"a": arrivalAt(14.999), "b": arrivalAt(14.999, weight(1))}},
 		{name: "one change per 15 s: 15 s yes", group: inGroup(15), now: 15,
 			arrivals: arrivals{"a": arrivalAt(15), "b": arrivalAt(15, weight(1))}, want: "b weight"},
-		{name: "last change ahead of our clock", group: inGroup(100, func(g *Group) { g.Since = sampleAt(3600) }), led: 85, now: 100,
+		{name: "last change ahead of our clock", group: inGroup(100, func(g *fsm.Group) { g.Since = sampleAt(3600) }), led: 85, now: 100,
 			arrivals: both(weight(6)), want: "b weight"},
-		{name: "last change ahead of our clock, just led", group: inGroup(100, func(g *Group) { g.Since = sampleAt(3600) }), led: 85.001, now: 100, arrivals: both(weight(6))},
+		{name: "last change ahead of our clock, just led", group: inGroup(100, func(g *fsm.Group) { g.Since = sampleAt(3600) }), led: 85.001, now: 100, arrivals: both(weight(6))},
 		{name: "the buffer does not reach back", group: inGroup(100), now: 100, arrivals: both(weight(6), bufferedFrom(100.001))},
 		{name: "nothing is buffered", group: inGroup(100), now: 100, arrivals: both(weight(6), notBuffered)},
 		{name: "the buffer reaches back", group: inGroup(100), now: 100, arrivals: both(weight(6), bufferedFrom(100)), want: "b weight"},
@@ -149,7 +155,7 @@ func TestHeavierSourceTakesOver(t *testing.T) {
 }
 
 func TestLaggingSourceIsReplaced(t *testing.T) {
-	with := func(current ...func(*Arrival)) arrivals {
+	with := func(current ...func(*fsm.Arrival)) arrivals {
 		return arrivals{"a": arrivalAt(200, current...), "b": arrivalAt(200)}
 	}
 	runScripts(t, []script{
@@ -194,9 +200,9 @@ func TestSourceThatSendsMuchLessIsNotPreferred(t *testing.T) {
 	silent := func(b, c float64) arrivals {
 		return arrivals{"a": arrivalAt(50, rate(1000)), "b": arrivalAt(100, rate(b)), "c": arrivalAt(100, rate(c), weight(99), freshSince(time.Time{}))}
 	}
-	promoted := inGroup(100, func(g *Group) { g.Promoted = "b" })
-	pinned := inGroup(100, func(g *Group) { g.Pinned = "b" })
-	byAdmin := inGroup(100, func(g *Group) { g.Sources[1] = adminWeight("b", 99) })
+	promoted := inGroup(100, func(g *fsm.Group) { g.Promoted = "b" })
+	pinned := inGroup(100, func(g *fsm.Group) { g.Pinned = "b" })
+	byAdmin := inGroup(100, func(g *fsm.Group) { g.Sources[1] = adminWeight("b", 99) })
 	runScripts(t, []script{
 		{name: "weight, just below half", group: inGroup(100), now: 100, arrivals: byWeight(1000, 499)},
 		{name: "weight, half", group: inGroup(100), now: 100, arrivals: byWeight(1000, 500), want: "b weight"},
@@ -219,8 +225,8 @@ func TestSourceThatSendsMuchLessIsNotPreferred(t *testing.T) {
 
 func TestPinAndPromoteDecideFirst(t *testing.T) {
 	all := arrivals{"a": arrivalAt(100), "b": arrivalAt(100, weight(9)), "c": arrivalAt(100)}
-	withCommands := func(pin, promote string) Group {
-		return inGroup(100, func(g *Group) { g.Pinned, g.Promoted = pin, promote })
+	withCommands := func(pin, promote string) fsm.Group {
+		return inGroup(100, func(g *fsm.Group) { g.Pinned, g.Promoted = pin, promote })
 	}
 	quiet := arrivals{"a": arrivalAt(50), "b": arrivalAt(100), "c": arrivalAt(50)}
 	runScripts(t, []script{
@@ -231,8 +237,8 @@ func TestPinAndPromoteDecideFirst(t *testing.T) {
 		{name: "promote beats weight", group: withCommands("", "c"), now: 100, arrivals: all, want: "c promote"},
 		{name: "promote at once after a change", group: withCommands("", "c"), now: 0.5, arrivals: all, want: "c promote"},
 		{name: "promoted stays against weight", group: withCommands("", "a"), now: 100, arrivals: all},
-		{name: "promoted and silent", group: inGroup(50, func(g *Group) { g.Promoted = "a" }), now: 100, arrivals: quiet, want: "b silence"},
-		{name: "promoted, silent, and a heavier one", group: inGroup(50, func(g *Group) { g.Promoted = "a" }), now: 100,
+		{name: "promoted and silent", group: inGroup(50, func(g *fsm.Group) { g.Promoted = "a" }), now: 100, arrivals: quiet, want: "b silence"},
+		{name: "promoted, silent, and a heavier one", group: inGroup(50, func(g *fsm.Group) { g.Promoted = "a" }), now: 100,
 			arrivals: arrivals{"a": arrivalAt(50), "b": arrivalAt(100, weight(9))}, want: "b silence"},
 		{name: "promoted, not seen by a new leader", group: withCommands("", "c"), led: 99, now: 100, arrivals: arrivals{"a": arrivalAt(100)}},
 		{name: "promoted and current, not seen by a new leader", group: withCommands("", "a"), led: 99, now: 100, arrivals: arrivals{"b": arrivalAt(100, weight(9))}},
@@ -241,7 +247,7 @@ func TestPinAndPromoteDecideFirst(t *testing.T) {
 }
 
 func TestFirstSourceBecomesCurrent(t *testing.T) {
-	none := Group{ID: GroupID{Name: "prod"}}
+	none := fsm.Group{ID: fsm.GroupID{Name: "prod"}}
 	runScripts(t, []script{
 		{name: "nobody", group: none, now: 100},
 		{name: "one", group: none, now: 100, arrivals: arrivals{"b": arrivalAt(100)}, want: "b first"},
@@ -262,7 +268,7 @@ func TestSourceWithFutureClockIsNotElected(t *testing.T) {
 		{name: "silence: 60.001 s ahead is not", group: inGroup(50), now: 100, arrivals: arrivals{"a": arrivalAt(50), "b": arrivalAt(100, newest(160.001))}},
 		{name: "weight", group: inGroup(100), now: 100, arrivals: arrivals{"a": arrivalAt(100), "b": arrivalAt(100, newest(3700), weight(9))}},
 		{name: "lag", group: inGroup(100), now: 100, arrivals: arrivals{"a": arrivalAt(100), "b": arrivalAt(100, newest(3700))}},
-		{name: "a current one does not lock the group", group: inGroup(0, func(g *Group) { g.Watermark = 0 }), now: 100,
+		{name: "a current one does not lock the group", group: inGroup(0, func(g *fsm.Group) { g.Watermark = 0 }), now: 100,
 			arrivals: arrivals{"a": arrivalAt(100, newest(3700)), "b": arrivalAt(100)}, want: "b lag"},
 	})
 }

@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"fmt"
@@ -6,28 +6,29 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // sendBodies applies many large batches, and uses the same memory for each. next returns the group and the body of batch i.
-func (m *machine) sendBodies(n int, next func(i int) (GroupID, []byte)) {
+func (m *machine) sendBodies(n int, next func(i int) (fsm.GroupID, []byte)) {
 	var entry []byte
 	for i := range n {
 		b := m.batch(withoutSource)
 		b.Group, b.Body = next(i)
 		entry = b.Append(entry[:0])
 		m.index++
-		expect.Equal(m.t, "verdict", m.Apply(&raft.Log{Index: m.index, Data: entry}), any(Accepted))
+		expect.Equal(m.t, "verdict", m.Apply(&raft.Log{Index: m.index, Data: entry}), any(fsm.Accepted))
 	}
 }
 
 func TestLogUsageByTenantAndGroup(t *testing.T) {
 	m, body := ready(t), make([]byte, 90_000)
-	m.sendBodies(60_000, func(i int) (GroupID, []byte) { // 3 GB
+	m.sendBodies(60_000, func(i int) (fsm.GroupID, []byte) { // 3 GB
 		if i%2 == 0 {
-			return GroupID{Tenant: "large", Name: fmt.Sprint(i % 500)}, body
+			return fsm.GroupID{Tenant: "large", Name: fmt.Sprint(i % 500)}, body
 		}
-		return GroupID{Tenant: "small", Name: fmt.Sprint(i % 500)}, body[:10_000]
+		return fsm.GroupID{Tenant: "small", Name: fmt.Sprint(i % 500)}, body[:10_000]
 	})
 	var large, all float64
 	for id, bytes := range m.LogUsage() {
@@ -46,12 +47,14 @@ func TestLogUsageByTenantAndGroup(t *testing.T) {
 // The log cannot be cut above the cursor of a refused tenant, so all later batches count for that tenant.
 func TestLogUsageOfATenantBehind(t *testing.T) {
 	const period = 128 // batches; the tenants take turns, each for one period
-	m, body := ready(t), make([]byte, UsageBytesMin/period)
+	m, body := ready(t), make([]byte, fsm.UsageBytesMin/period)
 	start := m.index
-	m.sendBodies(100*period, func(i int) (GroupID, []byte) { return GroupID{Tenant: fmt.Sprint(i / period % 10), Name: "prod"}, body })
-	m.must(&Cursor{Destination: "lts", From: 1, To: start + 20*period})
-	m.must(&Cursor{Destination: "lts", From: start + 20*period, To: start + 80*period, Deferred: map[string]Backlog{"3": {Entries: 1}}})
+	m.sendBodies(100*period, func(i int) (fsm.GroupID, []byte) {
+		return fsm.GroupID{Tenant: fmt.Sprint(i / period % 10), Name: "prod"}, body
+	})
+	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: start + 20*period})
+	m.must(&fsm.Cursor{Destination: "lts", From: start + 20*period, To: start + 80*period, Deferred: map[string]fsm.Backlog{"3": {Entries: 1}}})
 	usage := m.LogUsage()
-	expect.Equal(t, "periods of the tenant behind, from 21 to 80", usage[GroupID{Tenant: "3"}]/UsageBytesMin, 60)
-	expect.Equal(t, "periods of another tenant, above 80", usage[GroupID{Tenant: "4", Name: "prod"}]/UsageBytesMin, 2)
+	expect.Equal(t, "periods of the tenant behind, from 21 to 80", usage[fsm.GroupID{Tenant: "3"}]/fsm.UsageBytesMin, 60)
+	expect.Equal(t, "periods of another tenant, above 80", usage[fsm.GroupID{Tenant: "4", Name: "prod"}]/fsm.UsageBytesMin, 2)
 }

@@ -1,4 +1,4 @@
-package fsm
+package fsm_test
 
 import (
 	"bytes"
@@ -8,19 +8,20 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // walker makes random commands, about half of which fit the state.
 type walker struct {
 	*rand.Rand
-	f     *FSM
+	f     *fsm.FSM
 	index uint64
 	clock int64
 	seq   uint64
 }
 
-func newWalker(seed uint64, f *FSM) *walker {
+func newWalker(seed uint64, f *fsm.FSM) *walker {
 	return &walker{Rand: rand.New(rand.NewPCG(seed, 1)), f: f, clock: 1_700_000_000_000}
 }
 
@@ -28,8 +29,8 @@ func pick[T any](w *walker, list ...T) T { return list[w.IntN(len(list))] }
 
 func (w *walker) maybe(percent int) bool { return w.IntN(100) < percent }
 
-func (w *walker) group() GroupID {
-	return GroupID{Tenant: pick(w, "", "t"), Name: pick(w, "g1", "g2")}
+func (w *walker) group() fsm.GroupID {
+	return fsm.GroupID{Tenant: pick(w, "", "t"), Name: pick(w, "g1", "g2")}
 }
 
 func (w *walker) source() string { return pick(w, "a", "b", "c", "") }
@@ -49,9 +50,9 @@ func (w *walker) command() any {
 	case n < 68:
 		return w.switchoverEnd()
 	case n < 75:
-		return &SourceOp{Op: pick(w, OpPin, OpUnpin, OpPromote, OpWeight, OpForget), Group: w.group(), Source: pick(w, "a", "b", "c"), Weight: w.count(9), Time: w.clock}
+		return &fsm.SourceOp{Op: pick(w, fsm.OpPin, fsm.OpUnpin, fsm.OpPromote, fsm.OpWeight, fsm.OpForget), Group: w.group(), Source: pick(w, "a", "b", "c"), Weight: w.count(9), Time: w.clock}
 	case n < 80:
-		return &DestinationOp{Op: pick(w, OpRegister, OpRegister, OpPause, OpResume, OpForget), Name: pick(w, "lts", "two"), URL: pick(w, "u", "v"), Time: w.clock}
+		return &fsm.DestinationOp{Op: pick(w, fsm.OpRegister, fsm.OpRegister, fsm.OpPause, fsm.OpResume, fsm.OpForget), Name: pick(w, "lts", "two"), URL: pick(w, "u", "v"), Time: w.clock}
 	case n < 86:
 		return w.deadLetter()
 	case n < 92:
@@ -59,12 +60,12 @@ func (w *walker) command() any {
 	case n < 99:
 		return w.counters()
 	}
-	return &ClusterOp{FeatureLevel: w.count(1), Time: w.clock}
+	return &fsm.ClusterOp{FeatureLevel: w.count(1), Time: w.clock}
 }
 
-func (w *walker) batch() *Batch {
-	b := &Batch{
-		Group: w.group(), Source: w.source(), RequestID: RequestID{1: byte(w.IntN(60))}, Part: 1, Parts: 1, Protocol: wire.V1,
+func (w *walker) batch() *fsm.Batch {
+	b := &fsm.Batch{
+		Group: w.group(), Source: w.source(), RequestID: fsm.RequestID{1: byte(w.IntN(60))}, Part: 1, Parts: 1, Protocol: wire.V1,
 		Counts: wire.Counts{Floats: uint32(w.IntN(20)), MaxTime: w.clock + int64(w.IntN(200_000)) - 100_000}, Time: w.clock,
 		Body: make([]byte, w.IntN(50)),
 	}
@@ -73,18 +74,18 @@ func (w *walker) batch() *Batch {
 		b.Part = 1 + uint32(w.IntN(int(b.Parts)))
 	}
 	if w.maybe(10) {
-		b.RequestID = RequestID{}
+		b.RequestID = fsm.RequestID{}
 	}
 	if w.maybe(20) {
-		b.Flags = FlagWithoutSource
+		b.Flags = fsm.FlagWithoutSource
 	} else if source, epoch, ok := w.f.Current(b.Group); ok && w.maybe(80) {
 		b.Source, b.Epoch = source, epoch
 	}
 	return b
 }
 
-func (w *walker) switchover() *Switchover {
-	e := &Switchover{Group: w.group(), To: pick(w, "a", "b", "c"), Reason: pick(w, ReasonFirst, ReasonPin, ReasonPromote, ReasonWeight, ReasonSilence, ReasonLag), Time: w.clock}
+func (w *walker) switchover() *fsm.Switchover {
+	e := &fsm.Switchover{Group: w.group(), To: pick(w, "a", "b", "c"), Reason: pick(w, fsm.ReasonFirst, fsm.ReasonPin, fsm.ReasonPromote, fsm.ReasonWeight, fsm.ReasonSilence, fsm.ReasonLag), Time: w.clock}
 	if g, ok := w.f.Group(e.Group); ok && w.maybe(90) {
 		e.FromEpoch = g.Epoch
 	}
@@ -94,8 +95,8 @@ func (w *walker) switchover() *Switchover {
 	return e
 }
 
-func (w *walker) switchoverEnd() *SwitchoverEnd {
-	e := &SwitchoverEnd{Group: w.group(), Epoch: w.count(5), Time: w.clock}
+func (w *walker) switchoverEnd() *fsm.SwitchoverEnd {
+	e := &fsm.SwitchoverEnd{Group: w.group(), Epoch: w.count(5), Time: w.clock}
 	if g, ok := w.f.Group(e.Group); ok && g.OpenSwitchover != nil && w.maybe(90) {
 		e.Epoch = g.OpenSwitchover.Epoch
 	}
@@ -103,13 +104,13 @@ func (w *walker) switchoverEnd() *SwitchoverEnd {
 }
 
 // minus returns a without b. No number falls below zero.
-func minus(a, b Backlog) Backlog {
-	return Backlog{a.Entries - min(a.Entries, b.Entries), a.Samples - min(a.Samples, b.Samples), a.Bytes - min(a.Bytes, b.Bytes)}
+func minus(a, b fsm.Backlog) fsm.Backlog {
+	return fsm.Backlog{a.Entries - min(a.Entries, b.Entries), a.Samples - min(a.Samples, b.Samples), a.Bytes - min(a.Bytes, b.Bytes)}
 }
 
 // cursor returns a command that takes a random share of the backlog. The FSM cannot tell that the share is not the passed batches.
-func (w *walker) cursor() *Cursor {
-	c := &Cursor{Destination: pick(w, "lts", "two"), Time: w.clock}
+func (w *walker) cursor() *fsm.Cursor {
+	c := &fsm.Cursor{Destination: pick(w, "lts", "two"), Time: w.clock}
 	d, ok := w.f.Destination(c.Destination)
 	if !ok {
 		return c
@@ -117,15 +118,15 @@ func (w *walker) cursor() *Cursor {
 	at, limit := d.Cursor, w.index
 	backlog := minus(d.Backlog, d.Tenants["t"].Backlog)
 	for _, l := range w.f.DeadLettersToRetry(d.Name) {
-		backlog = minus(backlog, Backlog{1, l.Samples, uint64(len(l.Body))})
+		backlog = minus(backlog, fsm.Backlog{1, l.Samples, uint64(len(l.Body))})
 	}
 	if t, apart := d.Tenants["t"]; apart && w.maybe(50) {
 		c.Apart, c.Tenant = true, "t"
 		at, limit, backlog = t.Cursor, d.Cursor, t.Backlog
 	}
 	c.From, c.To = at, at+1+w.count(limit-min(limit, at+1))
-	share := func() Backlog {
-		b := Backlog{w.count(backlog.Entries), w.count(backlog.Samples), w.count(backlog.Bytes)}
+	share := func() fsm.Backlog {
+		b := fsm.Backlog{w.count(backlog.Entries), w.count(backlog.Samples), w.count(backlog.Bytes)}
 		if c.Apart && w.maybe(30) {
 			b, c.To = backlog, limit
 		}
@@ -135,7 +136,7 @@ func (w *walker) cursor() *Cursor {
 	b := share()
 	c.Entries, c.Samples, c.Bytes = b.Entries, b.Samples, b.Bytes
 	if !c.Apart && w.maybe(30) {
-		c.Deferred = map[string]Backlog{"t": share()}
+		c.Deferred = map[string]fsm.Backlog{"t": share()}
 	}
 	left := c.Samples
 	take := func() uint64 {
@@ -152,35 +153,35 @@ func (w *walker) cursor() *Cursor {
 	return c
 }
 
-func (w *walker) deadLetterOp() *DeadLetterOp {
+func (w *walker) deadLetterOp() *fsm.DeadLetterOp {
 	if w.maybe(5) {
-		return &DeadLetterOp{Op: OpPurge, Time: w.clock}
+		return &fsm.DeadLetterOp{Op: fsm.OpPurge, Time: w.clock}
 	}
-	return &DeadLetterOp{
-		Op: pick(w, OpRetry, OpRetry, OpDelivered, OpRefused, OpPurge, OpTrim, OpDiscard), ID: w.letterID(), Bytes: int64(w.count(200)), Status: 400, Answer: "no", Time: w.clock,
+	return &fsm.DeadLetterOp{
+		Op: pick(w, fsm.OpRetry, fsm.OpRetry, fsm.OpDelivered, fsm.OpRefused, fsm.OpPurge, fsm.OpTrim, fsm.OpDiscard), ID: w.letterID(), Bytes: int64(w.count(200)), Status: 400, Answer: "no", Time: w.clock,
 	}
 }
 
 func (w *walker) letterID() string { return "l" + string(rune('0'+w.IntN(5))) }
 
-func (w *walker) deadLetter() *DeadLetter {
-	return &DeadLetter{
+func (w *walker) deadLetter() *fsm.DeadLetter {
+	return &fsm.DeadLetter{
 		ID: w.letterID(), Destination: pick(w, "lts", "two"), Group: w.group(), Source: w.source(),
 		Index: w.index - min(w.index, w.count(10)), Protocol: wire.V2, Samples: w.count(20), Status: 400, Answer: "no", Time: w.clock,
 		Body: make([]byte, w.IntN(50)),
 	}
 }
 
-func (w *walker) counters() *Counters {
+func (w *walker) counters() *fsm.Counters {
 	w.seq += uint64(w.IntN(2))
-	b := &Counters{Origin: pick(w, "n1", "n2"), Seq: w.seq, Time: w.clock}
-	for _, id := range []GroupID{{Name: "g1"}, {Tenant: "t", Name: "g2"}} {
-		g := GroupCounters{Group: id, Deduplicated: w.count(3), Duplicate: w.count(3), Rejected: map[string]uint64{"x": w.count(3)}}
+	b := &fsm.Counters{Origin: pick(w, "n1", "n2"), Seq: w.seq, Time: w.clock}
+	for _, id := range []fsm.GroupID{{Name: "g1"}, {Tenant: "t", Name: "g2"}} {
+		g := fsm.GroupCounters{Group: id, Deduplicated: w.count(3), Duplicate: w.count(3), Rejected: map[string]uint64{"x": w.count(3)}}
 		g.Received = map[string]uint64{w.source(): g.Deduplicated + g.Duplicate + g.Rejected["x"]}
-		s := StandbyCounters{Buffered: int64(w.count(6)) - 3, Discarded: 3 + w.count(3), Backfilled: w.count(3), BufferedBytes: int64(w.count(60)) - 30}
+		s := fsm.StandbyCounters{Buffered: int64(w.count(6)) - 3, Discarded: 3 + w.count(3), Backfilled: w.count(3), BufferedBytes: int64(w.count(60)) - 30}
 		s.Requests = uint64(s.Buffered + int64(s.Discarded+s.Backfilled))
-		g.Standby = map[string]StandbyCounters{w.source(): s}
-		g.Switchovers = []SwitchoverCounters{{Epoch: w.count(5), Deduplicated: 1, LargestGap: int64(w.count(9))}}
+		g.Standby = map[string]fsm.StandbyCounters{w.source(): s}
+		g.Switchovers = []fsm.SwitchoverCounters{{Epoch: w.count(5), Deduplicated: 1, LargestGap: int64(w.count(9))}}
 		if w.maybe(5) {
 			g.Deduplicated++
 		}
@@ -196,9 +197,9 @@ type historyChecker struct {
 	refused map[uint64]bool
 }
 
-func (x *historyChecker) check(t *testing.T, f *FSM, index uint64, response any) {
+func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response any) {
 	t.Helper()
-	if v, ok := response.(Verdict); ok && v != Accepted {
+	if v, ok := response.(fsm.Verdict); ok && v != fsm.Accepted {
 		x.refused[index] = true
 	}
 	if floor := f.Floor(); floor >= x.floor {
@@ -235,12 +236,12 @@ func TestRandomCommands(t *testing.T) {
 	}
 	accepted, applied := 0, 0
 	for seed := range walks {
-		straight, restarted := New(Options{}), New(Options{})
+		straight, restarted := fsm.New(fsm.Options{}), fsm.New(fsm.Options{})
 		w := newWalker(uint64(seed), straight)
 		seen := historyChecker{refused: map[uint64]bool{}}
 		for range steps {
 			command := w.command()
-			entry, err := Encode(command)
+			entry, err := fsm.Encode(command)
 			if err != nil {
 				t.Fatalf("seed %d, entry %d: %v", seed, w.index, err)
 			}
@@ -251,7 +252,7 @@ func TestRandomCommands(t *testing.T) {
 			}
 			clear(entry) // Raft owns the memory of the entries, so the state must not refer to it
 			switch {
-			case want == Accepted:
+			case want == fsm.Accepted:
 				accepted++
 			case want == nil:
 				applied++

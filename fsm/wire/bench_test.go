@@ -1,15 +1,19 @@
-package wire
+package wire_test
 
-import "testing"
+import (
+	"testing"
 
-func BenchmarkV1(b *testing.B) { benchSteps(b, V1) }
-func BenchmarkV2(b *testing.B) { benchSteps(b, V2) }
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+func BenchmarkV1(b *testing.B) { benchSteps(b, wire.V1) }
+func BenchmarkV2(b *testing.B) { benchSteps(b, wire.V2) }
 
 // benchSteps runs each step of the hot path with a request of 2000 series.
-func benchSteps(b *testing.B, p Protocol) {
+func benchSteps(b *testing.B, p wire.Protocol) {
 	raw := typical(p, 2000)
-	body := Compress(nil, raw)
-	var r Request
+	body := wire.Compress(nil, raw)
+	var r wire.Request
 	var memory []byte
 	var err error
 	scan := func() { err = r.Scan(raw, p, pairs) }
@@ -27,7 +31,7 @@ func benchSteps(b *testing.B, p Protocol) {
 		name string
 		run  func()
 	}{
-		{"decompress", func() { memory, err = Decompress(memory, body, 32<<20) }},
+		{"decompress", func() { memory, err = wire.Decompress(memory, body, 32<<20) }},
 		{"scan", scan},
 		{"parts", parts},
 		{"series hash", series(func(i int) { r.SeriesHash(i, pairs) })},
@@ -41,9 +45,9 @@ func benchSteps(b *testing.B, p Protocol) {
 		}},
 		{"merge", func() { memory, err = merges[p](memory, body, body, body, body) }},
 		{"index", func() { err = r.Index(raw) }},
-		{"to 1.0", func() { memory, err = ToV1(memory, raw) }},
+		{"to 1.0", func() { memory, err = wire.ToV1(memory, raw) }},
 	} {
-		if p == V1 && step.name == "to 1.0" || p == V2 && step.name == "index" {
+		if p == wire.V1 && step.name == "to 1.0" || p == wire.V2 && step.name == "index" {
 			continue
 		}
 		b.Run(step.name, func(b *testing.B) {

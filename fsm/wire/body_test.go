@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 
 	"pgregory.net/rapid"
@@ -13,13 +14,13 @@ import (
 
 const testTime = 1767366245000
 
-var pairs = Labels{Pairs: []Pair{{"cluster", "__replica__"}, {"prometheus", "prometheus_replica"}}}
+var pairs = wire.Labels{Pairs: []wire.Pair{{"cluster", "__replica__"}, {"prometheus", "prometheus_replica"}}}
 
 // typical is a request as a Prometheus server with external labels sends it: n series with eight labels and one sample each.
-func typical(p Protocol, n int) []byte { return manySamples(p, n, 1) }
+func typical(p wire.Protocol, n int) []byte { return manySamples(p, n, 1) }
 
 // manySamples returns the request of typical with several samples of each series, 1000 ms apart.
-func manySamples(p Protocol, series, samples int) []byte {
+func manySamples(p wire.Protocol, series, samples int) []byte {
 	var req prompb.WriteRequest
 	for i := range series {
 		ts := prompb.TimeSeries{Labels: []prompb.Label{
@@ -41,7 +42,7 @@ func manySamples(p Protocol, series, samples int) []byte {
 }
 
 // request returns a request whose series have one sample each. The labels of a series are given as name, value, name, value, ….
-func request(p Protocol, series ...[]string) []byte {
+func request(p wire.Protocol, series ...[]string) []byte {
 	var req prompb.WriteRequest
 	for _, labels := range series {
 		ts := prompb.TimeSeries{Samples: []prompb.Sample{{Value: 1, Timestamp: testTime}}}
@@ -53,16 +54,16 @@ func request(p Protocol, series ...[]string) []byte {
 	return encodeAs(p, &req, writev2.Metadata{}, "")
 }
 
-func scanned(t rapid.TB, raw []byte, p Protocol, l Labels) *Request {
+func scanned(t rapid.TB, raw []byte, p wire.Protocol, l wire.Labels) *wire.Request {
 	t.Helper()
-	r := new(Request)
+	r := new(wire.Request)
 	expect.NoError(t, r.Scan(raw, p, l))
 	return r
 }
 
 // encodeAs encodes a request in either protocol. In 2.0 each series has the metadata.
-func encodeAs(p Protocol, in *prompb.WriteRequest, m writev2.Metadata, help string) []byte {
-	if p == V1 {
+func encodeAs(p wire.Protocol, in *prompb.WriteRequest, m writev2.Metadata, help string) []byte {
+	if p == wire.V1 {
 		return []byte(encoded(in))
 	}
 	return []byte(encoded(toV2(in, func(ts *writev2.TimeSeries, symbols *writev2.SymbolsTable) {

@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"bytes"
@@ -8,19 +8,20 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // checkBody checks the results of this package for one body against those of the reference. Fuzzing and the random tests call it.
-func checkBody(t rapid.TB, raw []byte, p Protocol) {
+func checkBody(t rapid.TB, raw []byte, p wire.Protocol) {
 	t.Helper()
-	var r Request
+	var r wire.Request
 	err := r.Scan(raw, p, pairs)
 	all, referenceErr := decodeReference(raw, p)
 	if !checkAccepted(t, raw, p, err, referenceErr) {
 		_ = r.Index(raw) // need not find the damage, but must survive it
 		// A body that looks like the other protocol may be a part of a body.
-		if _, converted := ToV1(nil, raw); p == V2 && converted == nil && !strings.Contains(err.Error(), "Content-Type") {
+		if _, converted := wire.ToV1(nil, raw); p == wire.V2 && converted == nil && !strings.Contains(err.Error(), "Content-Type") {
 			t.Fatalf("a body that is refused was converted: %v", err)
 		}
 		return
@@ -36,11 +37,11 @@ func checkBody(t rapid.TB, raw []byte, p Protocol) {
 	checkParts(t, &r, all.accepted(&r), true, 0)
 	checkRelabel(t, &r, all)
 	checkMerge(t, p, raw, raw)
-	if p == V2 {
+	if p == wire.V2 {
 		checkToV1(t, &r, all)
 	}
 	for _, limit := range []int{150, 400} {
-		small := Request{MaxStored: limit}
+		small := wire.Request{MaxStored: limit}
 		if err := small.Scan(raw, p, pairs); err == nil {
 			checkParts(t, &small, all.accepted(&small), true, limit)
 		}
@@ -48,10 +49,10 @@ func checkBody(t rapid.TB, raw []byte, p Protocol) {
 }
 
 // checkAccepted reports whether the body is accepted by both. Where this package is stricter is written out here, and nowhere else.
-func checkAccepted(t rapid.TB, raw []byte, p Protocol, err, referenceErr error) bool {
+func checkAccepted(t rapid.TB, raw []byte, p wire.Protocol, err, referenceErr error) bool {
 	t.Helper()
-	stricter := []string{ExpectedWithin, ExpectedSymbolsFirst, ExpectedType, ExpectedEmptySymbol}
-	var d *DamageError
+	stricter := []string{wire.ExpectedWithin, wire.ExpectedSymbolsFirst, wire.ExpectedType, wire.ExpectedEmptySymbol}
+	var d *wire.DamageError
 	switch {
 	case err == nil && referenceErr != nil:
 		t.Fatalf("accepted, the generated decoder says %v", referenceErr)
@@ -67,12 +68,12 @@ func checkAccepted(t rapid.TB, raw []byte, p Protocol, err, referenceErr error) 
 }
 
 // checkSeries compares counts, times, labels and verdicts.
-func checkSeries(t rapid.TB, r *Request, all *reference) {
+func checkSeries(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
 	if len(r.Series) != len(all.series) {
 		t.Fatalf("%d series, expected %d", len(r.Series), len(all.series))
 	}
-	var good, rejected Counts
+	var good, rejected wire.Counts
 	partial, rewrite := 0, false
 	good.Metadata = r.Counts.Metadata
 	for i := range r.Series {
@@ -96,7 +97,7 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		if got := r.Labels(i, nil); !slices.Equal(got, want.labels) {
 			t.Fatalf("series %d: labels %q, expected %q", i, got, want.labels)
 		}
-		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, Label{"__name__", name}) {
+		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, wire.Label{"__name__", name}) {
 			t.Fatalf("series %d: name %q, expected that of %q", i, name, want.labels)
 		}
 		rewrite = rewrite || s.Replica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.partial
@@ -105,7 +106,7 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 		}
 		if want.isGone() {
 			rejected.Series++
-			if r.Protocol == V2 && hasMetadata(all.raw, i) {
+			if r.Protocol == wire.V2 && hasMetadata(all.raw, i) {
 				rejected.Metadata++
 			}
 		}
@@ -117,7 +118,7 @@ func checkSeries(t rapid.TB, r *Request, all *reference) {
 	}
 }
 
-func checkCounts(t rapid.TB, r *Request, i int, want *referenceSeries) {
+func checkCounts(t rapid.TB, r *wire.Request, i int, want *referenceSeries) {
 	t.Helper()
 	s := &r.Series[i]
 	counted := want.counts()
@@ -134,12 +135,12 @@ func checkCounts(t rapid.TB, r *Request, i int, want *referenceSeries) {
 }
 
 // others has pairs of other labels than those of Scan. One label names a group in one pair and a source in another pair.
-var others = Labels{Pairs: []Pair{{"prometheus", "cluster"}, {"cluster", "job"}, {"", "a"}}}
+var others = wire.Labels{Pairs: []wire.Pair{{"prometheus", "cluster"}, {"cluster", "job"}, {"", "a"}}}
 
 // namedBy returns the group and source that the labels of a series name.
-func namedBy(labels []Label, l Labels) Identity {
+func namedBy(labels []wire.Label, l wire.Labels) wire.Identity {
 	value := func(name string) string {
-		i := slices.IndexFunc(labels, func(l Label) bool { return name != "" && l.Name == name })
+		i := slices.IndexFunc(labels, func(l wire.Label) bool { return name != "" && l.Name == name })
 		if i < 0 {
 			return ""
 		}
@@ -147,18 +148,18 @@ func namedBy(labels []Label, l Labels) Identity {
 	}
 	for _, p := range l.Pairs {
 		if value(p.Replica) != "" {
-			return Identity{Group: value(p.Group), Source: value(p.Replica)}
+			return wire.Identity{Group: value(p.Group), Source: value(p.Replica)}
 		}
 	}
-	return Identity{}
+	return wire.Identity{}
 }
 
 // checkIdentities scans the body with several sets of labels that name a source. Two series must have the same hash exactly if they have
 // the same labels, apart from replica labels.
-func checkIdentities(t rapid.TB, r *Request, all *reference) {
+func checkIdentities(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
-	var again Request
-	for _, l := range []Labels{pairs, {Pairs: []Pair{pairs.Pairs[1], pairs.Pairs[0]}}, others, {}} {
+	var again wire.Request
+	for _, l := range []wire.Labels{pairs, {Pairs: []wire.Pair{pairs.Pairs[1], pairs.Pairs[0]}}, others, {}} {
 		expect.NoError(t, again.Scan(all.raw, r.Protocol, l))
 		hashes, keys := map[string]uint64{}, map[uint64]string{}
 		counts := make([]int, len(again.Identities))
@@ -169,8 +170,8 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 				continue
 			}
 			got, want := again.Identities[s.Identity], namedBy(labels, l)
-			replica := slices.ContainsFunc(l.Pairs, func(p Pair) bool {
-				return slices.ContainsFunc(labels, func(l Label) bool { return l.Name != "" && l.Name == p.Replica })
+			replica := slices.ContainsFunc(l.Pairs, func(p wire.Pair) bool {
+				return slices.ContainsFunc(labels, func(l wire.Label) bool { return l.Name != "" && l.Name == p.Replica })
 			})
 			if got.Group != want.Group || got.Source != want.Source || s.Replica != replica {
 				t.Fatalf("series %d of pairs %v: identity %+v, replica label %v; expected %+v, %v", i, l.Pairs, got, s.Replica, want, replica)
@@ -182,7 +183,7 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 			hashes[key], keys[hash] = hash, key
 		}
 		for i, id := range again.Identities {
-			first := slices.IndexFunc(again.Identities, func(o Identity) bool { return o.Group == id.Group && o.Source == id.Source })
+			first := slices.IndexFunc(again.Identities, func(o wire.Identity) bool { return o.Group == id.Group && o.Source == id.Source })
 			if id.Series != counts[i] || first != i {
 				t.Fatalf("identity %d is %+v, first at %d, and %d series have it", i, id, first, counts[i])
 			}
@@ -191,18 +192,18 @@ func checkIdentities(t rapid.TB, r *Request, all *reference) {
 }
 
 // checkIndex compares the series that Index finds with those of Scan. WrittenHash tells them apart.
-func checkIndex(t rapid.TB, r *Request, all *reference) {
+func checkIndex(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
-	if r.Protocol == V2 || r.Bad+r.Partial > 0 || r.Rejected != (Counts{}) {
+	if r.Protocol == wire.V2 || r.Bad+r.Partial > 0 || r.Rejected != (wire.Counts{}) {
 		return
 	}
-	var index Request
+	var index wire.Request
 	if err := index.Index(all.raw); err != nil || index.Counts != r.Counts || len(index.Series) != len(r.Series) {
 		t.Fatalf("%d series %+v, expected %d %+v: %v", len(index.Series), index.Counts, len(r.Series), r.Counts, err)
 	}
 	hashes := map[uint64]string{}
 	for i := range r.Series {
-		hash, labels := index.WrittenHash(i), keyOf(r.Labels(i, nil), Labels{})
+		hash, labels := index.WrittenHash(i), keyOf(r.Labels(i, nil), wire.Labels{})
 		if index.Series[i].Counts != r.Series[i].Counts || !bytes.Equal(index.AppendSeries(nil, i), r.AppendSeries(nil, i)) ||
 			isCanonical(all.series[i].labels) && hash != r.WrittenHash(i) || hashes[hash] != "" && hashes[hash] != labels {
 			t.Fatalf("series %d: %+v with hash %x, expected %+v with %x", i, index.Series[i], hash, r.Series[i], r.WrittenHash(i))
@@ -215,7 +216,7 @@ func checkIndex(t rapid.TB, r *Request, all *reference) {
 }
 
 // checkDropUpTo drops samples. The cutoffs lie below, between and above the times of each series, and some series have none.
-func checkDropUpTo(t rapid.TB, r *Request, all *reference, l Labels, variant int) {
+func checkDropUpTo(t rapid.TB, r *wire.Request, all *reference, l wire.Labels, variant int) {
 	t.Helper()
 	type firstSeen struct {
 		hash  uint64
@@ -260,14 +261,14 @@ func checkDropUpTo(t rapid.TB, r *Request, all *reference, l Labels, variant int
 }
 
 // checkParts writes the request into parts, which must hold exactly the expected series.
-func checkParts(t rapid.TB, r *Request, want *reference, strip bool, limit int) []Part {
+func checkParts(t rapid.TB, r *wire.Request, want *reference, strip bool, limit int) []wire.Part {
 	t.Helper()
 	parts, err := r.Parts(nil, strip, true, limit)
 	if err != nil {
 		t.Fatalf("parts of at most %d: %v", limit, err)
 	}
 	var written []*reference
-	var counts, expected Counts
+	var counts, expected wire.Counts
 	for i, p := range parts {
 		if limit > 0 && len(p.Body) > limit {
 			t.Fatalf("part %d has %d bytes, limit %d", i, len(p.Body), limit)
@@ -277,11 +278,11 @@ func checkParts(t rapid.TB, r *Request, want *reference, strip bool, limit int) 
 		written = append(written, q)
 		counts.Add(&p.Counts)
 	}
-	l := Labels{}
+	l := wire.Labels{}
 	if strip {
 		l = pairs
 	}
-	if g, w := contentsOf(Labels{}, written...), contentsOf(l, want); g != w {
+	if g, w := contentsOf(wire.Labels{}, written...), contentsOf(l, want); g != w {
 		t.Fatalf("parts hold\n%s\nexpected\n%s", g, w)
 	}
 	for _, s := range want.series {
@@ -289,7 +290,7 @@ func checkParts(t rapid.TB, r *Request, want *reference, strip bool, limit int) 
 		expected.Add(&c)
 	}
 	expected.Metadata = r.Counts.Metadata
-	if want.afterCutoffs && r.Protocol == V2 { // the metadata goes with the last sample of a series
+	if want.afterCutoffs && r.Protocol == wire.V2 { // the metadata goes with the last sample of a series
 		expected.Metadata = counts.Metadata
 	}
 	if counts.Series, counts.Texts = 0, 0; counts != expected { // parts of a series repeat its labels
@@ -299,9 +300,9 @@ func checkParts(t rapid.TB, r *Request, want *reference, strip bool, limit int) 
 }
 
 // checkPartCounts scans a part again. Scan must reject nothing in it, and find the counts that Parts has returned.
-func checkPartCounts(t rapid.TB, p Part, raw []byte, protocol Protocol) {
+func checkPartCounts(t rapid.TB, p wire.Part, raw []byte, protocol wire.Protocol) {
 	t.Helper()
-	var again Request
+	var again wire.Request
 	if err := again.Scan(raw, protocol, pairs); err != nil {
 		if strings.Contains(err.Error(), "Content-Type") && p.Counts.Series == 0 {
 			return // unknown fields alone
@@ -309,21 +310,21 @@ func checkPartCounts(t rapid.TB, p Part, raw []byte, protocol Protocol) {
 		t.Fatalf("a part is refused: %v", err)
 	}
 	want := again.Counts
-	if protocol == V2 {
+	if protocol == wire.V2 {
 		want.Metadata = p.Counts.Metadata // empty metadata is not written
 	}
 	want.Texts = max(want.Texts, p.Counts.Texts) // replica labels are gone
-	if again.Bad > 0 || again.Partial > 0 || again.Rejected != (Counts{}) || p.Counts != want {
+	if again.Bad > 0 || again.Partial > 0 || again.Rejected != (wire.Counts{}) || p.Counts != want {
 		t.Fatalf("part says %+v, holds %+v, with rejected series: %+v", p.Counts, want, again.Series)
 	}
 }
 
 // checkRelabel drops every second label set and gives the others one more label.
-func checkRelabel(t rapid.TB, r *Request, all *reference) {
+func checkRelabel(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
 	var dropped uint64
-	added := Label{"__z__", "x"}
-	drop := func(labels []Label) bool { return len(keyOf(labels, Labels{}))%2 == 0 }
+	added := wire.Label{"__z__", "x"}
+	drop := func(labels []wire.Label) bool { return len(keyOf(labels, wire.Labels{}))%2 == 0 }
 	left := all.accepted(r).filter(func(_ int, s *referenceSeries) bool {
 		if drop(s.labels) {
 			dropped += s.counts().Samples()
@@ -332,31 +333,31 @@ func checkRelabel(t rapid.TB, r *Request, all *reference) {
 		s.labels = append(slices.Clone(s.labels), added)
 		return true
 	})
-	out, n, err := r.Relabel(nil, func(l []Label) ([]Label, bool) {
+	out, n, err := r.Relabel(nil, func(l []wire.Label) ([]wire.Label, bool) {
 		if drop(l) {
 			return l[:0], len(l)%2 == 0 // either means that the series is dropped
 		}
-		return slices.DeleteFunc(append(l, added), func(l Label) bool { return l.Value == "" }), true
+		return slices.DeleteFunc(append(l, added), func(l wire.Label) bool { return l.Value == "" }), true
 	})
 	if err != nil || n != dropped {
 		t.Fatalf("dropped %d, expected %d: %v", n, dropped, err)
 	}
 	got := decoded(t, out, r.Protocol)
-	if contentsOf(Labels{}, got) != contentsOf(Labels{}, left) || slices.ContainsFunc(got.series, func(s referenceSeries) bool { return !isCanonical(s.labels) }) {
+	if contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, left) || slices.ContainsFunc(got.series, func(s referenceSeries) bool { return !isCanonical(s.labels) }) {
 		t.Fatalf("relabelled to %+v, expected %+v", got, left)
 	}
 }
 
-var merges = map[Protocol]func(dst []byte, bodies ...[]byte) ([]byte, error){V1: MergeV1, V2: MergeV2}
+var merges = map[wire.Protocol]func(dst []byte, bodies ...[]byte) ([]byte, error){wire.V1: wire.MergeV1, wire.V2: wire.MergeV2}
 
 // checkMerge stores bodies and joins them, as egress does. The result must have the content of all, and nothing else.
-func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
+func checkMerge(t rapid.TB, p wire.Protocol, raws ...[]byte) {
 	t.Helper()
 	var want []*reference
 	var bodies [][]byte
 	for _, raw := range raws {
-		r := Request{MaxStored: Unbounded}
-		if err := r.Scan(raw, p, Labels{}); err != nil {
+		r := wire.Request{MaxStored: wire.Unbounded}
+		if err := r.Scan(raw, p, wire.Labels{}); err != nil {
 			return
 		}
 		want = append(want, decoded(t, raw, p).accepted(&r))
@@ -371,21 +372,21 @@ func checkMerge(t rapid.TB, p Protocol, raws ...[]byte) {
 	}
 	merged, err := merges[p](nil, bodies...)
 	expect.NoError(t, err)
-	if _, got := unpack(t, merged, p); contentsOf(Labels{}, got) != contentsOf(Labels{}, want...) {
+	if _, got := unpack(t, merged, p); contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, want...) {
 		t.Fatalf("merged to %+v, expected %+v", got, want)
 	}
 }
 
 // checkToV1 compares a converted body with the reference, without what only 2.0 has. The series keep their hashes.
-func checkToV1(t rapid.TB, r *Request, all *reference) {
+func checkToV1(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
-	out, err := ToV1(nil, all.raw)
+	out, err := wire.ToV1(nil, all.raw)
 	expect.NoError(t, err)
 	if r.Bad == 0 && len(out) > len(all.raw)+2*int(r.Counts.Texts) { // metadata repeats the name
 		t.Fatalf("%d bytes became %d, the scan says %d", len(all.raw), len(out), r.Counts.Texts)
 	}
-	got := decoded(t, out, V1)
-	v1 := scanned(t, out, V1, Labels{})
+	got := decoded(t, out, wire.V1)
+	v1 := scanned(t, out, wire.V1, wire.Labels{})
 	var hashes []uint64
 	want := all.filter(func(i int, s *referenceSeries) bool {
 		if r.Series[i].Reason != "" || s.isGone() {
@@ -399,7 +400,7 @@ func checkToV1(t rapid.TB, r *Request, all *reference) {
 		return true
 	})
 	want.unknown, want.metadata = "", got.metadata
-	if len(got.series) != len(want.series) || contentsOf(Labels{}, got) != contentsOf(Labels{}, want) {
+	if len(got.series) != len(want.series) || contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, want) {
 		t.Fatalf("converted to %+v, expected %+v", got, want)
 	}
 	for i, s := range got.series {

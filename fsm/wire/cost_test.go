@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -17,9 +18,9 @@ const hostileBytesMax = 1 << 20
 
 // hostileBody returns a body that repeats the same fields very often, and so compresses to few bytes. The fuzzer describes it with three
 // bytes for each field: its kind, its content, and how often it comes.
-func hostileBody(program []byte, p Protocol) []byte {
+func hostileBody(program []byte, p wire.Protocol) []byte {
 	var raw, series []byte
-	if p == V2 {
+	if p == wire.V2 {
 		for _, s := range []string{"", "__name__", "m", "l", strings.Repeat("long", 50<<10), "__replica__", "a", "\xff"} {
 			raw = append(raw, bytesField(numSymbols, []byte(s))...)
 		}
@@ -33,7 +34,7 @@ func hostileBody(program []byte, p Protocol) []byte {
 		case times <= 0:
 			return raw
 		case field == 7: // the series so far, as often as that
-			framed := bytesField(map[Protocol]byte{V1: numSeriesV1, V2: numSeriesV2}[p], series)
+			framed := bytesField(map[wire.Protocol]byte{wire.V1: numSeriesV1, wire.V2: numSeriesV2}[p], series)
 			times = min(times, 1+(hostileBytesMax-len(raw))/len(framed))
 			raw, series = append(raw, bytes.Repeat(framed, max(1, times))...), series[:0]
 		case field == 6: // beside the series
@@ -46,9 +47,9 @@ func hostileBody(program []byte, p Protocol) []byte {
 }
 
 // element is one field of a series or of the request.
-func element(p Protocol, field, content byte) []byte {
+func element(p wire.Protocol, field, content byte) []byte {
 	var text []byte
-	if p == V2 {
+	if p == wire.V2 {
 		text = [][]byte{{}, {1, 2}, {3, 4}, {5, 6}, {1, 4}, {3, 7}, {4, 4}, {100, 1}}[content%8]
 	} else {
 		text = [][]byte{{}, []byte("\x0a\x08__name__\x12\x01m"), []byte("\x0a\x01l\x12\x01v"), []byte("\x0a\x0b__replica__\x12\x01a")}[content%4]
@@ -91,9 +92,9 @@ func FuzzCost(f *testing.F) {
 		f.Add([]byte(program), true)
 	}
 	f.Fuzz(func(t *testing.T, program []byte, v2 bool) {
-		p := V1
+		p := wire.V1
 		if v2 {
-			p = V2
+			p = wire.V2
 		}
 		checkCost(t, hostileBody(program, p), p)
 	})
@@ -113,10 +114,10 @@ func allocated(fn func()) int {
 const readFactor = 128
 
 // outMax is the most memory that a step may allocate for one entry on its way to a destination.
-const outMax = 16 * WrittenOutMax
+const outMax = 16 * wire.WrittenOutMax
 
 // checkCost does with a body what ingest does, and with the stored bodies what egress does.
-func checkCost(t *testing.T, raw []byte, p Protocol) {
+func checkCost(t *testing.T, raw []byte, p wire.Protocol) {
 	t.Helper()
 	const some = 1 << 20
 	within := func(what string, most int, fn func() error) (err error) {
@@ -126,7 +127,7 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 		}
 		return err
 	}
-	var r Request
+	var r wire.Request
 	// A list that grows is copied, so twice of what it takes in the end is allocated.
 	if within("scan", some+2*readFactor*len(raw), func() error { return r.Scan(raw, p, pairs) }) != nil {
 		return
@@ -144,27 +145,27 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 	}
 	stored, sent := 0, 0
 	for _, part := range parts {
-		entry, err := Decompress(nil, part.Body, 1<<30)
+		entry, err := wire.Decompress(nil, part.Body, 1<<30)
 		expect.NoError(t, err)
-		old, again := entry, Request{MaxStored: Unbounded}
-		if p == V2 {
-			step("convert", func() (err error) { old, err = ToV1(nil, entry); return err })
+		old, again := entry, wire.Request{MaxStored: wire.Unbounded}
+		if p == wire.V2 {
+			step("convert", func() (err error) { old, err = wire.ToV1(nil, entry); return err })
 		}
 		step("merge", func() error { _, err := merges[p](nil, part.Body, part.Body); return err })
-		step("scan an entry", func() error { return again.Scan(entry, p, Labels{}) })
+		step("scan an entry", func() error { return again.Scan(entry, p, wire.Labels{}) })
 		step("relabel", func() error {
-			_, _, err := again.Relabel(nil, func(l []Label) ([]Label, bool) { return l, true })
+			_, _, err := again.Relabel(nil, func(l []wire.Label) ([]wire.Label, bool) { return l, true })
 			return err
 		})
 		step("hash", func() error {
 			for i := range again.Series {
-				again.SeriesHash(i, Labels{})
+				again.SeriesHash(i, wire.Labels{})
 			}
 			return nil
 		})
 		stored, sent = stored+len(part.Body), sent+len(old)
 	}
-	texts := WrittenOutMax + WrittenOutFactor*len(raw)
+	texts := wire.WrittenOutMax + wire.WrittenOutFactor*len(raw)
 	if most := texts + 4*len(raw) + some; stored > most || sent > most+texts {
 		t.Fatalf("%d bytes are stored and %d sent as 1.0 for a body of %d, want at most %d and %d", stored, sent, len(raw), most, most+texts)
 	}
@@ -173,10 +174,10 @@ func checkCost(t *testing.T, raw []byte, p Protocol) {
 // A request with a million symbols may be divided among thousands of sources. The cost of a part must not depend on all symbols.
 func TestPartsOfManySymbols(t *testing.T) {
 	const parts = 1000
-	raw := hostileBody([]byte("\x00\x01\x00\x00\x02\x00\x02\x01\x00\x07\x00\x03"), V2) // series with a label of 200 KB
-	symbolsEnd := len(hostileBody(nil, V2))
+	raw := hostileBody([]byte("\x00\x01\x00\x00\x02\x00\x02\x01\x00\x07\x00\x03"), wire.V2) // series with a label of 200 KB
+	symbolsEnd := len(hostileBody(nil, wire.V2))
 	raw = slices.Insert(raw, symbolsEnd, bytes.Repeat(bytesField(numSymbols, nil), 1<<20)...)
-	r := scanned(t, raw, V2, pairs)
+	r := scanned(t, raw, wire.V2, pairs)
 	if n := allocated(func() {
 		for range parts {
 			if _, err := r.Parts([]int32{0}, false, false, 0); err != nil {
@@ -194,7 +195,7 @@ func TestLongNamesAreComparedInLimitedTime(t *testing.T) {
 	name := strings.Repeat("a", 200<<10)
 	series := []writev2.TimeSeries{{LabelsRefs: slices.Repeat([]uint32{1, 0, 2, 0}, 1000)}}
 	raw := []byte(encoded(&writev2.Request{Symbols: []string{"", name, name}, Timeseries: series}))
-	r := scanned(t, raw, V2, pairs)
+	r := scanned(t, raw, wire.V2, pairs)
 	var read int
 	if _, err := fmt.Sscanf(r.Series[0].Detail, "series 0: its labels take %d bytes", &read); err != nil || read > 3*len(name) {
 		t.Errorf("%d bytes of names were read, %v: %s", read, err, r.Series[0].Detail)

@@ -1,9 +1,11 @@
-package wire
+package wire_test
 
 import (
 	"testing"
 
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // A bad exemplar or bad metadata does not remove the samples and the other exemplars of a series. The source is told what was wrong.
@@ -22,9 +24,9 @@ func TestBadExemplarDoesNotRejectItsSample(t *testing.T) {
 			LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Value: 1, Timestamp: testTime}},
 			Exemplars: []writev2.Exemplar{good, c.exemplar, good}, Metadata: c.metadata,
 		}}}))
-		if s := scanned(t, raw, V2, pairs).Series[0]; s.Reason != "" || s.Detail != c.detail {
+		if s := scanned(t, raw, wire.V2, pairs).Series[0]; s.Reason != "" || s.Detail != c.detail {
 			t.Errorf("%q %q, expected %q", s.Reason, s.Detail, c.detail)
 		}
-		checkBody(t, raw, V2)
+		checkBody(t, raw, wire.V2)
 	}
 }

@@ -1,18 +1,19 @@
-package wire
+package wire_test
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A series has one hash, and no other series has it: whatever the source, the protocol, the order of labels, and the body before.
 func TestSeriesHash(t *testing.T) {
-	var r Request
+	var r wire.Request
 	hashes, keys := map[string]uint64{}, map[uint64]string{}
-	for _, p := range []Protocol{V1, V2} {
+	for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 		for _, labels := range [][]string{
 			{"__name__", "up", "__replica__", "a", "cluster", "x", "job", "j"},
 			{"__name__", "up", "__replica__", "b", "cluster", "x", "job", "j"},
@@ -39,13 +40,13 @@ func TestSeriesHash(t *testing.T) {
 func TestSeriesHashesDiffer(t *testing.T) {
 	seen := map[uint64]int{}
 	var quarters [4]int
-	var r Request
+	var r wire.Request
 	for i := range 50 {
 		var series [][]string
 		for j := range 1000 {
 			series = append(series, []string{"__name__", fmt.Sprintf("m%d", j%10), "a", fmt.Sprint(i), "b", fmt.Sprint(j)})
 		}
-		expect.NoError(t, r.Scan(request(V2, series...), V2, pairs))
+		expect.NoError(t, r.Scan(request(wire.V2, series...), wire.V2, pairs))
 		for j := range r.Series {
 			h := r.SeriesHash(j, pairs)
 			if before, ok := seen[h]; ok {
@@ -62,11 +63,11 @@ func TestSeriesHashesDiffer(t *testing.T) {
 
 // WIRE-6: the hot path allocates nothing. Nor does MergeV1, if its buffer is large enough.
 func TestHotPathAllocatesNothing(t *testing.T) {
-	for _, p := range []Protocol{V1, V2} {
-		var r Request
+	for _, p := range []wire.Protocol{wire.V1, wire.V2} {
+		var r wire.Request
 		var newest int64
 		raw := manySamples(p, 200, 3)
-		body := Compress(nil, raw)
+		body := wire.Compress(nil, raw)
 		merged := make([]byte, 0, 3*len(body))
 		cutoffOf := func(hash uint64) (int64, bool) { return testTime + int64(hash%4)*1000, hash%8 > 0 }
 		seen := func(_ uint64, first int64) { newest = max(newest, first) }
@@ -77,7 +78,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 				r.Times(i, func(ms int64) { newest = max(newest, ms) })
 			}
 			r.DropUpTo(pairs, cutoffOf, seen)
-			if _, err := MergeV1(merged, body, body); err != nil {
+			if _, err := wire.MergeV1(merged, body, body); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -30,7 +31,7 @@ func TestJoinExemplars(t *testing.T) {
 	series(3, []int64{3})
 	raw, err := req.Marshal()
 	expect.NoError(t, err)
-	r := scanned(t, raw, V2, Labels{})
+	r := scanned(t, raw, wire.V2, wire.Labels{})
 	var got writev2.Request
 	expect.NoError(t, got.Unmarshal(r.JoinExemplars(nil)))
 	var all []string

@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"encoding/binary"
@@ -7,12 +7,14 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
+
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // drawOddEncoding returns a request in an encoding that no sender uses: fields in another order, overlong numbers, packed fields split or
 // unpacked, and values given twice. It means the same, because only fields of different numbers change their order.
-func drawOddEncoding(t *rapid.T, p Protocol) []byte {
-	return mangler{t}.message(drawBody(t, p), map[Protocol]*shape{V1: &shapeV1, V2: &shapeV2}[p])
+func drawOddEncoding(t *rapid.T, p wire.Protocol) []byte {
+	return mangler{t}.message(drawBody(t, p), map[wire.Protocol]*shape{wire.V1: &shapeV1, wire.V2: &shapeV2}[p])
 }
 
 // shape says which fields of a message hold messages or packed numbers.

@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"encoding/binary"
@@ -9,31 +9,32 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestMergeV1Refuses(t *testing.T) {
-	if _, err := MergeV1(nil, nil); err == nil {
+	if _, err := wire.MergeV1(nil, nil); err == nil {
 		t.Error("a body without a length was merged")
 	}
 	half := binary.AppendUvarint(nil, 1<<31)
-	if _, err := MergeV1(nil, half, half); !errors.Is(err, ErrTooLarge) {
+	if _, err := wire.MergeV1(nil, half, half); !errors.Is(err, wire.ErrTooLarge) {
 		t.Errorf("a sum beyond 32 bits: %v", err)
 	}
 }
 
 func TestMergeV2Refuses(t *testing.T) {
-	good := Compress(nil, request(V2, []string{"__name__", "up"}))
+	good := wire.Compress(nil, request(wire.V2, []string{"__name__", "up"}))
 	for name, body := range map[string][]byte{
 		"not snappy": []byte("x"),
-		"damage":     Compress(nil, []byte{0}),
-		"bad series": Compress(nil, request(V2, []string{"job", "nameless"})),
+		"damage":     wire.Compress(nil, []byte{0}),
+		"bad series": wire.Compress(nil, request(wire.V2, []string{"job", "nameless"})),
 	} {
-		if _, err := MergeV2(nil, good, body); err == nil || !strings.Contains(err.Error(), "body 1 of a merge") {
+		if _, err := wire.MergeV2(nil, good, body); err == nil || !strings.Contains(err.Error(), "body 1 of a merge") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if got, err := MergeV2(nil, good); err != nil || string(got) != string(good) {
+	if got, err := wire.MergeV2(nil, good); err != nil || string(got) != string(good) {
 		t.Errorf("a single body: %v", err)
 	}
 }
@@ -49,9 +50,9 @@ func TestFamilyOf(t *testing.T) {
 		{"x_total", 1, "x_total"}, {"x_count", 2, "x_count"}, {"_count", 5, "_count"},
 	} {
 		series := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: c.name}}, Samples: []prompb.Sample{{Value: 1}}}
-		raw := encodeAs(V2, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}, writev2.Metadata{Type: c.kind}, "")
+		raw := encodeAs(wire.V2, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}, writev2.Metadata{Type: c.kind}, "")
 		var got prompb.WriteRequest
-		expect.NoError(t, got.Unmarshal(expect.Value(ToV1(nil, raw))))
+		expect.NoError(t, got.Unmarshal(expect.Value(wire.ToV1(nil, raw))))
 		if len(got.Metadata) != 1 || got.Metadata[0].MetricFamilyName != c.want {
 			t.Errorf("%s of type %d: %v, expected %s", c.name, c.kind, got.Metadata, c.want)
 		}
@@ -60,10 +61,10 @@ func TestFamilyOf(t *testing.T) {
 
 // Metadata of all series of a family becomes one entry.
 func TestToV1Metadata(t *testing.T) {
-	out, err := ToV1(nil, typical(V2, 80))
+	out, err := wire.ToV1(nil, typical(wire.V2, 80))
 	expect.NoError(t, err)
 	family := prompb.MetricMetadata{MetricFamilyName: "http_request_duration_seconds_1", Help: "How long requests took.", Type: 1}
-	if got := decoded(t, out, V1); len(got.series) != 80 || len(got.metadata) != 2 || got.metadata[1] != encoded(&family) {
+	if got := decoded(t, out, wire.V1); len(got.series) != 80 || len(got.metadata) != 2 || got.metadata[1] != encoded(&family) {
 		t.Fatalf("%d series, metadata %q", len(got.series), got.metadata)
 	}
 }

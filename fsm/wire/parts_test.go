@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -35,8 +36,8 @@ func noisyV1(samples, series int) *prompb.WriteRequest {
 
 func TestPartsOfLargeRequestV1(t *testing.T) {
 	raw := []byte(encoded(noisyV1(40_000, 30_000)))
-	r := scanned(t, raw, V1, pairs)
-	parts := checkParts(t, r, decoded(t, raw, V1), true, DefaultMaxStored)
+	r := scanned(t, raw, wire.V1, pairs)
+	parts := checkParts(t, r, decoded(t, raw, wire.V1), true, wire.DefaultMaxStored)
 	total := 0
 	for i, p := range parts {
 		total += len(p.Body)
@@ -44,15 +45,15 @@ func TestPartsOfLargeRequestV1(t *testing.T) {
 			t.Errorf("part %d holds metadata: %v", i, p.Counts.Metadata)
 		}
 	}
-	if least := total/DefaultMaxStored + 1; len(parts) > 2*least {
+	if least := total/wire.DefaultMaxStored + 1; len(parts) > 2*least {
 		t.Errorf("%d parts for %d bytes, %d would do", len(parts), total, least)
 	}
 }
 
 func TestPartsByPick(t *testing.T) {
-	for _, p := range []Protocol{V1, V2} {
+	for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 		raw := request(p, []string{"__name__", "a"}, []string{"x", "nameless"}, []string{"__name__", "c"}, []string{"__name__", "d"})
-		if p == V1 {
+		if p == wire.V1 {
 			raw = append(raw, bytesField(numMetadataV1, nil)...)
 		}
 		r := scanned(t, raw, p, pairs)
@@ -74,22 +75,22 @@ func TestPartsByPick(t *testing.T) {
 
 // Parts fails only if maxStored is smaller than the MaxStored that Scan used.
 func TestPartsFailOnlyForSmallerSize(t *testing.T) {
-	r := scanned(t, request(V1, []string{"__name__", "a"}), V1, pairs)
-	if _, err := r.Parts(nil, false, true, 10); !errors.Is(err, ErrUncuttable) {
+	r := scanned(t, request(wire.V1, []string{"__name__", "a"}), wire.V1, pairs)
+	if _, err := r.Parts(nil, false, true, 10); !errors.Is(err, wire.ErrUncuttable) {
 		t.Fatal(err)
 	}
-	expect.NoError(t, r.Scan(bytesField(numMetadataV1, bytesField(2, []byte("up"))), V1, pairs))
-	if _, err := r.Parts(nil, false, true, 3); !errors.Is(err, ErrUncuttable) {
+	expect.NoError(t, r.Scan(bytesField(numMetadataV1, bytesField(2, []byte("up"))), wire.V1, pairs))
+	if _, err := r.Parts(nil, false, true, 3); !errors.Is(err, wire.ErrUncuttable) {
 		t.Fatal(err)
 	}
 }
 
 // Receivers refuse a 2.0 series without a sample, so exemplars are never alone where samples are left.
 func TestExemplarsAreNotAlone(t *testing.T) {
-	raw := encodeAs(V2, noisyV1(200, 0), writev2.Metadata{}, "")
-	r := Request{MaxStored: 1000}
-	expect.NoError(t, r.Scan(raw, V2, pairs))
-	parts := checkParts(t, &r, decoded(t, raw, V2), true, 1000)
+	raw := encodeAs(wire.V2, noisyV1(200, 0), writev2.Metadata{}, "")
+	r := wire.Request{MaxStored: 1000}
+	expect.NoError(t, r.Scan(raw, wire.V2, pairs))
+	parts := checkParts(t, &r, decoded(t, raw, wire.V2), true, 1000)
 	for i, p := range parts {
 		if p.Counts.Samples() == 0 || len(parts) < 3 {
 			t.Errorf("part %d of %d: %+v", i, len(parts), p.Counts)

@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"fmt"
@@ -11,6 +11,8 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
+
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // odd has the bits of floating point numbers that a careless copy would change.
@@ -28,19 +30,19 @@ var (
 	values = []string{"up", "up", "down", "", "r1", "r2", "\u00e4\u00f6", "x\xffy", "a long value, longer than one hundred and twenty-seven bytes, so that its length takes two bytes of the encoding and the fast path is left"}
 )
 
-func drawLabels(t *rapid.T) []Label {
-	var all []Label
+func drawLabels(t *rapid.T) []wire.Label {
+	var all []wire.Label
 	if rapid.IntRange(0, 9).Draw(t, "plain") > 1 {
-		all = append(all, Label{"__name__", "up"})
+		all = append(all, wire.Label{"__name__", "up"})
 		for _, n := range []string{"__replica__", "cluster", "job", "prometheus_replica"} {
 			if rapid.Bool().Draw(t, n) {
-				all = append(all, Label{n, rapid.SampledFrom(values[:7]).Draw(t, "value")})
+				all = append(all, wire.Label{n, rapid.SampledFrom(values[:7]).Draw(t, "value")})
 			}
 		}
 		return all
 	}
 	for range rapid.IntRange(0, 6).Draw(t, "labels") {
-		all = append(all, Label{rapid.SampledFrom(names).Draw(t, "name"), rapid.SampledFrom(values).Draw(t, "value")})
+		all = append(all, wire.Label{rapid.SampledFrom(names).Draw(t, "name"), rapid.SampledFrom(values).Draw(t, "value")})
 	}
 	return all
 }
@@ -210,8 +212,8 @@ func drawRequestV2(t *rapid.T) *writev2.Request {
 	return req
 }
 
-func drawBody(t *rapid.T, p Protocol) []byte {
-	if p == V1 {
+func drawBody(t *rapid.T, p wire.Protocol) []byte {
+	if p == wire.V1 {
 		return []byte(encoded(drawRequestV1(t)))
 	}
 	return []byte(encoded(drawRequestV2(t)))
@@ -220,14 +222,14 @@ func drawBody(t *rapid.T, p Protocol) []byte {
 // TestRandomBodies checks random requests: as usual encoders write them, in other encodings, and with changed bytes. Whatever comes out,
 // this package and the generated decoder agree.
 func TestRandomBodies(t *testing.T) {
-	for name, draw := range map[string]func(*rapid.T, Protocol) []byte{"usual": drawBody, "odd": drawOddEncoding, "damaged": drawDamaged} {
-		for _, p := range []Protocol{V1, V2} {
+	for name, draw := range map[string]func(*rapid.T, wire.Protocol) []byte{"usual": drawBody, "odd": drawOddEncoding, "damaged": drawDamaged} {
+		for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 			t.Run(fmt.Sprint(name, " ", p), rapid.MakeCheck(func(t *rapid.T) { checkBody(t, draw(t, p), p) }))
 		}
 	}
 }
 
-func drawDamaged(t *rapid.T, p Protocol) []byte {
+func drawDamaged(t *rapid.T, p wire.Protocol) []byte {
 	raw := drawBody(t, p)
 	for range rapid.IntRange(1, 3).Draw(t, "changes") {
 		if len(raw) == 0 {

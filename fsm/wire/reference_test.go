@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 
 	"pgregory.net/rapid"
@@ -27,7 +28,7 @@ type reference struct {
 }
 
 type referenceSeries struct {
-	labels   []Label
+	labels   []wire.Label
 	items    []item
 	metadata string // only in 2.0
 	unknown  string
@@ -61,9 +62,9 @@ func hasMetadata(raw []byte, i int) bool {
 	return slices.ContainsFunc(splitMessage(series[i].content), func(f protoField) bool { return f.num == numMetadataV2 })
 }
 
-func decodeReference(raw []byte, p Protocol) (q *reference, err error) {
+func decodeReference(raw []byte, p wire.Protocol) (q *reference, err error) {
 	q = &reference{raw: raw}
-	if p == V1 {
+	if p == wire.V1 {
 		var req prompb.WriteRequest
 		if err := req.Unmarshal(raw); err != nil {
 			return nil, err
@@ -89,7 +90,7 @@ func decodeReference(raw []byte, p Protocol) (q *reference, err error) {
 }
 
 // decoded decodes a body that the generated decoder must accept.
-func decoded(t rapid.TB, raw []byte, p Protocol) *reference {
+func decoded(t rapid.TB, raw []byte, p wire.Protocol) *reference {
 	t.Helper()
 	q, err := decodeReference(raw, p)
 	if err != nil {
@@ -166,9 +167,9 @@ func desymbolize(refs []uint32, symbols []string) (labels []prompb.Label, ok boo
 	return labels, true
 }
 
-func labelsOf(labels []prompb.Label) (all []Label) {
+func labelsOf(labels []prompb.Label) (all []wire.Label) {
 	for _, l := range labels {
-		all = append(all, Label{l.Name, l.Value})
+		all = append(all, wire.Label{l.Name, l.Value})
 	}
 	return all
 }
@@ -178,7 +179,7 @@ func encoded(m interface{ Marshal() ([]byte, error) }) string {
 }
 
 // isLongExemplar is Prometheus' rule for the labels of an exemplar.
-func isLongExemplar(labels []Label) bool {
+func isLongExemplar(labels []wire.Label) bool {
 	n := 0
 	for _, l := range labels {
 		n += utf8.RuneCountInString(l.Name) + utf8.RuneCountInString(l.Value)
@@ -200,7 +201,7 @@ func isValidHistogram(h prompb.Histogram) bool {
 }
 
 // counts returns the number of samples, histograms and good exemplars, with the oldest and newest time.
-func (s *referenceSeries) counts() (c Counts) {
+func (s *referenceSeries) counts() (c wire.Counts) {
 	for _, x := range s.items {
 		switch {
 		case x.kind == sampleItem:
@@ -240,44 +241,44 @@ func (s *referenceSeries) badExemplars() (n uint32) {
 
 // isGone says whether an accepted series has nothing but rejected exemplars.
 func (s *referenceSeries) isGone() bool {
-	return (s.badExemplars() > 0 || s.partial) && s.counts() == Counts{}
+	return (s.badExemplars() > 0 || s.partial) && s.counts() == wire.Counts{}
 }
 
 // reasons returns every reason that may be given for rejecting the series; none if it is good.
 func (s *referenceSeries) reasons() (all []string) {
 	if s.badRefs {
-		all = append(all, ReasonBadSymbolRef)
+		all = append(all, wire.ReasonBadSymbolRef)
 	}
 	seen := map[string]bool{}
 	name, hasName := "", false
 	for _, l := range s.labels {
 		if seen[l.Name] {
-			all = append(all, ReasonDuplicateLabel)
+			all = append(all, wire.ReasonDuplicateLabel)
 		}
 		seen[l.Name] = true
 		if l.Name == "" {
-			all = append(all, ReasonEmptyLabelName)
+			all = append(all, wire.ReasonEmptyLabelName)
 		}
 		if !utf8.ValidString(l.Name) || !utf8.ValidString(l.Value) {
-			all = append(all, ReasonInvalidUTF8)
+			all = append(all, wire.ReasonInvalidUTF8)
 		}
 		if l.Name == "__name__" {
 			name, hasName = l.Value, true
 		}
 	}
 	if !hasName {
-		all = append(all, ReasonMissingName)
+		all = append(all, wire.ReasonMissingName)
 	} else if name == "" {
-		all = append(all, ReasonEmptyName)
+		all = append(all, wire.ReasonEmptyName)
 	}
 	if s.mixed || slices.ContainsFunc(s.items, func(x item) bool { return x.kind == histogramItem && x.bad }) {
-		all = append(all, ReasonBadHistogram)
+		all = append(all, wire.ReasonBadHistogram)
 	}
 	return all
 }
 
 // accepted returns the reference without the series that Scan has rejected.
-func (q *reference) accepted(r *Request) *reference {
+func (q *reference) accepted(r *wire.Request) *reference {
 	return q.filter(func(i int, _ *referenceSeries) bool { return r.Series[i].Reason == "" })
 }
 
@@ -296,7 +297,7 @@ func (q *reference) filter(keep func(i int, s *referenceSeries) bool) *reference
 type contents map[string][]string
 
 // add adds everything that is written of a request. The replica labels in l do not count.
-func (c contents) add(q *reference, l Labels) {
+func (c contents) add(q *reference, l wire.Labels) {
 	once := func(key, text string) {
 		if !slices.Contains(c[key], text) {
 			c[key] = append(c[key], text)
@@ -321,7 +322,7 @@ func (c contents) add(q *reference, l Labels) {
 }
 
 // contentsOf returns the contents of several requests together.
-func contentsOf(l Labels, all ...*reference) string {
+func contentsOf(l wire.Labels, all ...*reference) string {
 	c := contents{"metadata": nil, "unknown": {""}}
 	for _, q := range all {
 		c.add(q, l)
@@ -330,16 +331,16 @@ func contentsOf(l Labels, all ...*reference) string {
 }
 
 // keyOf names a label set. Neither the order of labels, nor a label without a value, nor a replica label in l makes a difference.
-func keyOf(labels []Label, l Labels) string {
-	left := slices.DeleteFunc(slices.Clone(labels), func(x Label) bool {
-		return x.Value == "" || slices.ContainsFunc(l.Pairs, func(p Pair) bool { return p.Replica == x.Name && x.Name != "" })
+func keyOf(labels []wire.Label, l wire.Labels) string {
+	left := slices.DeleteFunc(slices.Clone(labels), func(x wire.Label) bool {
+		return x.Value == "" || slices.ContainsFunc(l.Pairs, func(p wire.Pair) bool { return p.Replica == x.Name && x.Name != "" })
 	})
-	slices.SortStableFunc(left, func(a, b Label) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(left, func(a, b wire.Label) int { return strings.Compare(a.Name, b.Name) })
 	return fmt.Sprintf("%q", left)
 }
 
 // isCanonical says whether labels are in order, none twice and none without a value, as storages demand.
-func isCanonical(labels []Label) bool {
+func isCanonical(labels []wire.Label) bool {
 	for i, l := range labels {
 		if l.Value == "" || i > 0 && l.Name <= labels[i-1].Name {
 			return false
@@ -349,9 +350,9 @@ func isCanonical(labels []Label) bool {
 }
 
 // unpack decodes a body that this package has written, and checks the rules that every written body obeys.
-func unpack(t rapid.TB, stored []byte, p Protocol) (raw []byte, q *reference) {
+func unpack(t rapid.TB, stored []byte, p wire.Protocol) (raw []byte, q *reference) {
 	t.Helper()
-	raw, err := Decompress(nil, stored, 1<<30)
+	raw, err := wire.Decompress(nil, stored, 1<<30)
 	expect.NoError(t, err)
 	q = decoded(t, raw, p)
 	for i, s := range q.series {
@@ -359,7 +360,7 @@ func unpack(t rapid.TB, stored []byte, p Protocol) (raw []byte, q *reference) {
 			t.Fatalf("series %d is not as storages demand: %+v", i, s)
 		}
 	}
-	if p == V2 {
+	if p == wire.V2 {
 		checkSymbols(t, raw)
 	}
 	return raw, q

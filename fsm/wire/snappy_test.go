@@ -1,4 +1,4 @@
-package wire
+package wire_test
 
 import (
 	"bytes"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/klauspost/compress/s2"
+
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // streamStart is the beginning of every stream in snappy's framing format.
@@ -43,7 +45,7 @@ func TestDecompressRefuses(t *testing.T) {
 		"extended":         {extended, "snappy block"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if raw, err := Decompress(nil, c.body, 1<<20); err == nil || !strings.Contains(err.Error(), c.text) {
+			if raw, err := wire.Decompress(nil, c.body, 1<<20); err == nil || !strings.Contains(err.Error(), c.text) {
 				t.Fatalf("%q %v, expected %q", raw, err, c.text)
 			}
 		})
@@ -53,17 +55,17 @@ func TestDecompressRefuses(t *testing.T) {
 // WIRE-7: the limit is on what the body declares, and comes before memory.
 func TestDecompressLimit(t *testing.T) {
 	body := snappy.Encode(nil, make([]byte, 1<<20))
-	if _, err := Decompress(nil, body, 1<<20-1); !errors.Is(err, ErrTooLarge) {
+	if _, err := wire.Decompress(nil, body, 1<<20-1); !errors.Is(err, wire.ErrTooLarge) {
 		t.Fatal(err)
 	}
-	raw, err := Decompress(nil, body, 1<<20)
+	raw, err := wire.Decompress(nil, body, 1<<20)
 	if err != nil || len(raw) != 1<<20 {
 		t.Fatal(len(raw), err)
 	}
-	if n := testing.AllocsPerRun(10, func() { raw, _ = Decompress(raw, body, 1<<20) }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { raw, _ = wire.Decompress(raw, body, 1<<20) }); n != 0 {
 		t.Fatalf("%v allocations with a buffer", n)
 	}
-	if n, err := DecodedLen(body); n != 1<<20 || err != nil {
+	if n, err := wire.DecodedLen(body); n != 1<<20 || err != nil {
 		t.Fatal(n, err)
 	}
 }
@@ -75,7 +77,7 @@ func TestRealBlocksPassTheExpansionBound(t *testing.T) {
 			"golang": snappy.Encode(nil, make([]byte, n)), "s2": s2.EncodeSnappy(nil, make([]byte, n)),
 			"better": s2.EncodeSnappyBetter(nil, make([]byte, n)), "best": s2.EncodeSnappyBest(nil, make([]byte, n)),
 		} {
-			if got, err := DecodedLen(body); err != nil || got != n {
+			if got, err := wire.DecodedLen(body); err != nil || got != n {
 				t.Errorf("%s of %d zeros: %d %v", name, n, got, err)
 			}
 		}

@@ -1,4 +1,4 @@
-package switchover
+package switchover_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/ingest/switchover"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
@@ -56,22 +57,24 @@ func TestCutoffsWithoutTheBeginningOfTheLog(t *testing.T) {
 var prod = fsm.GroupID{Name: "prod"}
 
 // newSwitchovers returns the Switchovers of a leader with an empty standby buffer, and their state. The log has at most one entry.
-func newSwitchovers(t *testing.T, entry []byte) (*Switchovers, *state) {
+func newSwitchovers(t *testing.T, entry []byte) (*switchover.Switchovers, *state) {
 	s, logger, unused := &state{group: fsm.Group{ID: prod}}, slog.New(slog.DiscardHandler), prometheus.ObserverFunc(func(float64) {})
-	return New(Deps{
+	return switchover.New(switchover.Deps{
 		State: s, Log: &shortLog{entry}, Now: time.Now, Logger: logger, CutoffSeconds: unused, TotalSeconds: unused,
 		Buffer:   standby.New(1<<20, standby.Deps{Dir: t.TempDir(), Logger: logger, Registerer: prometheus.NewRegistry()}),
-		Backfill: func(context.Context, *Switchover, []*standby.Item) error { return nil },
-		Options:  func() Options { return Options{Margin: time.Minute, ClockSkewGuard: 500 * time.Millisecond} },
+		Backfill: func(context.Context, *switchover.Switchover, []*standby.Item) error { return nil },
+		Options: func() switchover.Options {
+			return switchover.Options{Margin: time.Minute, ClockSkewGuard: 500 * time.Millisecond}
+		},
 	}), s
 }
 
 // shortLog is a log with one entry, or a reader of that log.
 type shortLog struct{ entry []byte }
 
-func (l *shortLog) First() uint64           { return 1 }
-func (l *shortLog) Reader(uint64) LogReader { return &shortLog{l.entry} }
-func (l *shortLog) Close() error            { return nil }
+func (l *shortLog) First() uint64                      { return 1 }
+func (l *shortLog) Reader(uint64) switchover.LogReader { return &shortLog{l.entry} }
+func (l *shortLog) Close() error                       { return nil }
 func (l *shortLog) Next(uint64) (index uint64, entry []byte, err error) {
 	if l.entry == nil {
 		return 0, nil, io.EOF
@@ -120,7 +123,7 @@ func TestEachSwitchoverIsBegunOnce(t *testing.T) {
 			}
 		}
 		s.switchOver(3)
-		var begun *Switchover
+		var begun *switchover.Switchover
 		s.meanwhile = func() { begun = m.FindOrStart(prod) }
 		if got := m.FindOrStart(prod); got != begun || begun == nil {
 			t.Error("two switchovers were begun for one entry")
@@ -133,6 +136,6 @@ func TestEachSwitchoverIsBegunOnce(t *testing.T) {
 			t.Error("the next switchover was not found")
 		}
 		synctest.Wait()
-		expect.Error(t, answer, ErrCurrentChanged, "") // the request no longer waits for the switchover that was replaced
+		expect.Error(t, answer, switchover.ErrCurrentChanged, "") // the request no longer waits for the switchover that was replaced
 	})
 }

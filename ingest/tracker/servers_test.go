@@ -1,4 +1,4 @@
-package tracker
+package tracker_test
 
 import (
 	"math/rand/v2"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/tracker"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -23,13 +24,13 @@ type scraper struct {
 	untidy   bool          // it scrapes late, loses scrapes, and once sends everything once more
 	from, to time.Duration
 
-	sent []Scrape
+	sent []tracker.Scrape
 }
 
 const flushInterval = 5 * time.Second
 
 // request returns the scrapes that are sent at a time.
-func (s *scraper) request(passed time.Duration, random *rand.Rand) (scrapes []Scrape) {
+func (s *scraper) request(passed time.Duration, random *rand.Rand) (scrapes []tracker.Scrape) {
 	if passed%flushInterval != s.flush || passed < s.from || s.to > 0 && passed >= s.to {
 		return nil
 	}
@@ -50,7 +51,7 @@ func (s *scraper) request(passed time.Duration, random *rand.Rand) (scrapes []Sc
 			if s.untidy {
 				late = time.Duration(random.Int64N(int64(400 * time.Millisecond)))
 			}
-			scrapes = append(scrapes, Scrape{uint64(target) * 0x9e3779b97f4a7c15, start.Add(at + late).UnixMilli()})
+			scrapes = append(scrapes, tracker.Scrape{uint64(target) * 0x9e3779b97f4a7c15, start.Add(at + late).UnixMilli()})
 		}
 	}
 	if s.sent = append(s.sent, scrapes...); s.untidy && passed == 7*time.Minute {
@@ -63,12 +64,12 @@ func (s *scraper) request(passed time.Duration, random *rand.Rand) (scrapes []Sc
 func TestNameConflicts(t *testing.T) {
 	const ms, second, minute = time.Millisecond, time.Second, time.Minute
 	one, two, both := []string{"h1"}, []string{"h2"}, []string{"h1", "h2"}
-	twice := func(apart bool, hosts []string) []NameConflict {
-		return []NameConflict{{Group: fsm.GroupID{Name: "g"}, Source: "a", Apart: apart, Hosts: hosts}}
+	twice := func(apart bool, hosts []string) []tracker.NameConflict {
+		return []tracker.NameConflict{{Group: fsm.GroupID{Name: "g"}, Source: "a", Apart: apart, Hosts: hosts}}
 	}
 	for name, tt := range map[string]struct {
 		servers []scraper
-		want    []NameConflict
+		want    []tracker.NameConflict
 		within  time.Duration
 	}{
 		"two of one host that scrape at the same time": {[]scraper{
@@ -94,7 +95,7 @@ func TestNameConflicts(t *testing.T) {
 		"two with other targets, but for one": {[]scraper{
 			{hosts: one, first: 1, n: 50, also: 99, interval: 15 * second, seed: 3 * second},
 			{hosts: two, first: 51, n: 20, also: 99, interval: 15 * second, seed: 4 * second, flush: second},
-		}, twice(true, both), NameConflictsAfter},
+		}, twice(true, both), tracker.NameConflictsAfter},
 		"one that is late, loses scrapes and sends its past once more": {[]scraper{
 			{hosts: one, first: 1, n: 40, interval: 5 * second, seed: 700 * ms, untidy: true},
 		}, nil, 0},
@@ -110,7 +111,7 @@ func TestNameConflicts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, random := newRig(), rand.New(rand.NewPCG(1, 2))
-			var got []NameConflict
+			var got []tracker.NameConflict
 			for passed := time.Duration(0); passed < 20*minute; passed += second {
 				r.clock = start.Add(passed)
 				for i := range tt.servers {
@@ -132,7 +133,7 @@ func TestNameConflicts(t *testing.T) {
 // Two unnamed servers on two hosts are two sources of one group. A server that moves to another address stays one source.
 func TestUnnamedHosts(t *testing.T) {
 	r, id := newRig(), fsm.GroupID{Name: "g"}
-	checkConflicts := func(when string, want ...NameConflict) {
+	checkConflicts := func(when string, want ...tracker.NameConflict) {
 		t.Helper()
 		if got := r.NameConflicts(); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", when, got, want)
@@ -142,12 +143,12 @@ func TestUnnamedHosts(t *testing.T) {
 		if i == 10 {
 			checkConflicts("one that has moved")
 		}
-		if _, err := r.NoteArrival(Request{Group: id, Source: host, Unnamed: true}); err != nil {
+		if _, err := r.NoteArrival(tracker.Request{Group: id, Source: host, Unnamed: true}); err != nil {
 			t.Fatal(err)
 		}
 		r.clock = r.clock.Add(5 * time.Second)
 	}
-	checkConflicts("two", NameConflict{Group: id, Unnamed: true, Hosts: []string{"h1", "h2"}})
+	checkConflicts("two", tracker.NameConflict{Group: id, Unnamed: true, Hosts: []string{"h1", "h2"}})
 	r.clock = r.clock.Add(5 * time.Minute)
 	checkConflicts("both are silent")
 }
@@ -156,10 +157,10 @@ func TestUnnamedHosts(t *testing.T) {
 func TestShortNameConflictEnds(t *testing.T) {
 	r := newRig()
 	for range 8 {
-		s, err := r.NoteArrival(Request{Group: fsm.GroupID{Name: "g"}, Source: "h1", Unnamed: true})
+		s, err := r.NoteArrival(tracker.Request{Group: fsm.GroupID{Name: "g"}, Source: "h1", Unnamed: true})
 		expect.NoError(t, err)
-		s.NoteDelivered(1, wire.Counts{}, []Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
-		s.NoteDelivered(1, wire.Counts{}, []Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
+		s.NoteDelivered(1, wire.Counts{}, []tracker.Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
+		s.NoteDelivered(1, wire.Counts{}, []tracker.Scrape{{Series: 1, Time: r.clock.UnixMilli()}}, "h1")
 		r.clock = r.clock.Add(100 * time.Millisecond)
 	}
 	if got := r.NameConflicts(); len(got) != 1 {

@@ -1,4 +1,4 @@
-package tracker
+package tracker_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/tracker"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/leaks"
 )
@@ -26,20 +27,20 @@ func (state) Group(id fsm.GroupID) (fsm.Group, bool)     { return fsm.Group{ID: 
 
 // rig is a tracker whose clock the test sets.
 type rig struct {
-	*Tracker
+	*tracker.Tracker
 	clock     time.Time
-	options   Options
+	options   tracker.Options
 	needed    string   // a source that must not be forgotten
 	forgotten []string // sources as tenant/group/source
 }
 
 func newRig() *rig {
-	r := &rig{clock: start, options: Options{
+	r := &rig{clock: start, options: tracker.Options{
 		Policy:      fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, GuardFuture: time.Minute},
 		ForgetAfter: time.Hour, Margin: 90 * time.Second, MaxSources: 8, MaxTenantSources: 20,
 	}}
-	r.Tracker = New(time.Time{}, Deps{
-		State: state{}, Now: func() time.Time { return r.clock }, Options: func() *Options { return &r.options }, AnswerTime: time.Second,
+	r.Tracker = tracker.New(time.Time{}, tracker.Deps{
+		State: state{}, Now: func() time.Time { return r.clock }, Options: func() *tracker.Options { return &r.options }, AnswerTime: time.Second,
 		Forget: func(id fsm.GroupID, source string) bool {
 			if source != r.needed {
 				r.forgotten = append(r.forgotten, id.Tenant+"/"+id.Name+"/"+source)
@@ -50,8 +51,8 @@ func newRig() *rig {
 	return r
 }
 
-func (r *rig) arrive(tenant, group, source string) (*Source, error) {
-	return r.NoteArrival(Request{Group: fsm.GroupID{Tenant: tenant, Name: group}, Source: source, Bytes: 100})
+func (r *rig) arrive(tenant, group, source string) (*tracker.Source, error) {
+	return r.NoteArrival(tracker.Request{Group: fsm.GroupID{Tenant: tenant, Name: group}, Source: source, Bytes: 100})
 }
 
 // fill lets a number of sources of a tenant arrive, eight in each group. It returns how many of them found room.
