@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,7 +28,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 			}
 			w.WriteHeader(http.StatusNoContent)
 		}))
-		port := New("test", inner, 2, server.Config)
+		p := New("test", inner, 2, server.Config)
+		waitUntilIdle := watchStates(t, server.Config)
 		server.Listener.Close()
 		server.Listener = inner
 		if secure {
@@ -53,25 +55,15 @@ func TestConnectionsAreBounded(t *testing.T) {
 			answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			return err == nil && answer.StatusCode == http.StatusNoContent
 		}
-		settled := func(idle int) { // the server notes it after the answer
-			for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-				port.connections.mu.Lock()
-				n := port.connections.idle.Len()
-				port.connections.mu.Unlock()
-				if n == idle || time.Now().After(deadline) {
-					return
-				}
-			}
-		}
-		open := func() int { n, _ := port.Connections(); return n }
-		refused := func() uint64 { _, n := port.Connections(); return n }
+		open := func() int { n, _ := p.Connections(); return n }
+		refused := func() uint64 { _, n := p.Connections(); return n }
 		first, second := dial(), dial()
 		served := ask(first, "/") && ask(second, "/")
-		settled(2)
+		waitUntilIdle(first, second)
 		if !served || !ask(first, "/") {
 			t.Fatal("a connection within the bound was closed")
 		}
-		settled(2)
+		waitUntilIdle(first, second)
 		third := dial()
 		if !ask(third, "/") || !ask(first, "/") || ask(second, "/") || refused() != 1 {
 			t.Fatal("the third of two connections should replace the second, which has been idle for longest")
@@ -81,7 +73,6 @@ func TestConnectionsAreBounded(t *testing.T) {
 			go func() { done <- ask(conn, "/wait") }()
 			<-arrived
 		}
-		settled(0)
 		if ask(dial(), "/") || refused() != 2 {
 			t.Fatalf("a connection replaced a busy one, or %d counted as refused", refused())
 		}
@@ -93,10 +84,24 @@ func TestConnectionsAreBounded(t *testing.T) {
 		}
 		first.Close()
 		third.Close()
-		for deadline := time.Now().Add(time.Minute); open() != 0; time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%d connections are open", open())
-			}
+		expect.EventuallyTrue(t, "all connections to be closed", func() bool { return open() == 0 })
+	}
+}
+
+// watchStates returns a function that waits until the port knows that these clients are idle. The server reports that after its answer.
+func watchStates(t *testing.T, server *http.Server) (waitUntilIdle func(clients ...net.Conn)) {
+	var states sync.Map // by address of the client
+	tellPort := server.ConnState
+	server.ConnState = func(conn net.Conn, state http.ConnState) {
+		tellPort(conn, state)
+		states.Store(conn.RemoteAddr().String(), state)
+	}
+	return func(clients ...net.Conn) {
+		for _, client := range clients {
+			expect.Eventually(t, "an idle connection", func() error {
+				state, _ := states.Load(client.LocalAddr().String())
+				return expect.ErrorUnless(state == http.StateIdle, "it is %v", state)
+			})
 		}
 	}
 }

@@ -1,15 +1,14 @@
 package port
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -26,99 +25,83 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
+func serveNoContent(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
+
+// logIn sends a request of the user team-a. Each client number has its own address.
+func logIn(handler http.Handler, client int, password string) *httptest.ResponseRecorder {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+	r.RemoteAddr = fmt.Sprintf("10.0.0.%d:1", client)
+	r.SetBasicAuth("team-a", password)
+	handler.ServeHTTP(w, r)
+	return w
+}
+
+// nextStatus waits for the next answer.
+func nextStatus(t *testing.T, answers chan int) int {
+	expect.EventuallyTrue(t, "an answer", func() bool { return len(answers) > 0 })
+	return <-answers
+}
+
 // A client whose password was right before is not delayed by many wrong passwords that wait for their check. When the file changes, all
 // passwords are checked again.
 func TestKnownCredentialsPassAtOnce(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), webUsers+"http_server_config: {headers: {X-Frame-Options: deny}}\n")
-	served := make(chan string, 10)
-	c := newCredentials(path, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { served <- r.Host }))
-	checks, end := make(chan struct{}), make(chan struct{})
-	defer close(end)
-	c.toolkit = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case checks <- struct{}{}:
-		case <-end:
+	var rightChecks atomic.Int32
+	end := make(chan struct{})
+	handler := WithPasswordCheck(path, serveNoContent, func(password string) bool {
+		if password != "right-a" {
+			<-end
+			return false
 		}
-		if _, password, _ := r.BasicAuth(); strings.HasPrefix(password, "right") {
-			notePassed(w, r)
-			return
-		}
-		<-end
+		rightChecks.Add(1)
+		return true
 	})
-	ask := func(password, host string) *httptest.ResponseRecorder {
-		r := httptest.NewRequest(http.MethodGet, "http://"+host+"/", nil)
-		r.SetBasicAuth("team-a", password)
-		w := httptest.NewRecorder()
-		c.ServeHTTP(w, r)
-		return w
+	expect.Equal(t, "status of the first request", logIn(handler, 0, "right-a").Code, http.StatusNoContent)
+	flood := make(chan int, WaitingMax+1)
+	for range cap(flood) {
+		go func() { flood <- logIn(handler, 0, "wrong").Code }()
 	}
-	go ask("right-a", "first")
-	<-checks
-	if got := <-served; got != "first" {
-		t.Fatal(got)
-	}
-	for range waitingMax {
-		go ask("wrong", "flood")
-	}
-	<-checks // the others wait
-	for c.queueOf("192.0.2.1:1").waiting.Load() < waitingMax {
-		time.Sleep(time.Millisecond)
-	}
-	if w := ask("wrong", "flood"); w.Code != http.StatusServiceUnavailable {
-		t.Errorf("status %d where too many wait", w.Code)
-	}
-	if w := ask("right-a", "again"); w.Header().Get("X-Frame-Options") != "deny" || len(served) != 1 || <-served != "again" {
+	expect.Equal(t, "status where too many wait", nextStatus(t, flood), http.StatusServiceUnavailable)
+	if w := logIn(handler, 0, "right-a"); w.Header().Get("X-Frame-Options") != "deny" || w.Code != http.StatusNoContent {
 		t.Errorf("a known client was not served: %d, %v", w.Code, w.Header())
 	}
-	if right := c.readWebFile().right; len(right) != 1 || bytes.Contains(right["team-a"], []byte("right")) {
-		t.Errorf("kept: %q", right)
-	}
+	expect.Equal(t, "checks of the right password", rightChecks.Load(), 1)
 
 	writeFile(t, path, strings.ReplaceAll(webUsers, "team-a", "team-c"))
-	r := httptest.NewRequest(http.MethodGet, "http://removed/", nil)
-	r.SetBasicAuth("team-a", "right-a")
-	for flood, i := r.RemoteAddr, 0; c.queueOf(r.RemoteAddr) == c.queueOf(flood); i++ { // the address of the flood has to wait
-		r.RemoteAddr = fmt.Sprintf("10.0.0.%d:1", i)
+	client := 0
+	expect.EventuallyTrue(t, "another client to be served", func() bool {
+		client++ // one address in 256 shares the full queue of the flood
+		return logIn(handler, client, "right-a").Code == http.StatusNoContent
+	})
+	expect.Equal(t, "checks of the right password after the change", rightChecks.Load(), 2)
+	close(end)
+	for range WaitingMax {
+		expect.Equal(t, "status of a wrong password that has waited", nextStatus(t, flood), http.StatusUnauthorized)
 	}
-	go c.ServeHTTP(httptest.NewRecorder(), r)
-	<-checks // so it was not known any more
-	<-served
 }
 
 // A password that was checked against an older version of the file does not count as known.
 func TestCredentialsWhileTheFileChanges(t *testing.T) {
-	path := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}")
-	c := newCredentials(path, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("served") }))
-	c.toolkit = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	path, checks := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), 0
+	handler := WithPasswordCheck(path, func(http.ResponseWriter, *http.Request) { t.Error("served") }, func(string) bool {
 		writeFile(t, path, webUsers)
-		notePassed(w, r)
+		checks++
+		return checks == 1 // the first version of the file lets every client pass
 	})
-	r := httptest.NewRequest(http.MethodGet, "/", nil)
-	r.SetBasicAuth("team-a", "wrong")
-	w := httptest.NewRecorder()
-	c.ServeHTTP(w, r)
-	if w.Code != http.StatusServiceUnavailable || len(c.readWebFile().right) != 0 {
-		t.Errorf("status %d, known %v", w.Code, c.readWebFile().right)
-	}
+	expect.Equal(t, "status during the change", logIn(handler, 0, "wrong").Code, http.StatusServiceUnavailable)
+	expect.Equal(t, "status after the change", logIn(handler, 0, "wrong").Code, http.StatusUnauthorized)
 }
 
 // If no users are configured, there is no password to check and no request waits.
 func TestPasswordsWithoutUsersDoNotQueue(t *testing.T) {
-	c := newCredentials(writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), nil)
-	arrived, end := make(chan struct{}), make(chan struct{})
-	c.toolkit = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		arrived <- struct{}{}
-		<-end
+	var checks atomic.Int32
+	handler := WithPasswordCheck(writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), nil, func(string) bool {
+		checks.Add(1)
+		<-t.Context().Done()
+		return false
 	})
-	defer close(end)
-	for i := range 2 {
-		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		r.SetBasicAuth("team-a", "any")
-		go c.ServeHTTP(httptest.NewRecorder(), r)
-		select {
-		case <-arrived:
-		case <-time.After(time.Minute):
-			t.Fatalf("request %d waits for the one before", i+1)
-		}
+	for range 2 {
+		go logIn(handler, 0, "any")
 	}
+	expect.EventuallyTrue(t, "two checks at once", func() bool { return checks.Load() == 2 })
 }

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -26,11 +25,7 @@ func TestReaderPlaceIsFreeAfterTheAnswer(t *testing.T) {
 	expect.NoError(t, err)
 	defer conn.Close()
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n")
-	select {
-	case <-left:
-	case <-time.After(time.Minute):
-		t.Fatal("a reader's place waits for its body")
-	}
+	expect.EventuallyTrue(t, "a free place, though the body has not come", func() bool { return len(left) == 1 })
 }
 
 // The number of reading requests is limited, in all and for each client. A client that does not read its answers keeps no other client from
