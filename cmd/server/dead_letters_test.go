@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // newRefusingStorage returns the URL of a storage that refuses series with "crowded" or "long" in their names.
@@ -35,14 +37,15 @@ func TestDeadLettersAreSelectedByAnswer(t *testing.T) {
 	letters := func(want int) {
 		t.Helper()
 		n.eventually("as many dead letters as refused", func() bool {
-			list := n.state.DeadLetters()
+			var list []DeadLetter
+			_, text := n.admin(http.MethodGet, "/v1/dead-letters", nil)
+			expect.NoError(t, json.Unmarshal([]byte(text), &list))
 			for _, l := range list {
 				if l.Retrying {
 					return false
 				}
 			}
-			destination, _ := n.state.Destination("lts")
-			return len(list) == want && destination.DeadLetter == uint64(want)
+			return len(list) == want && n.destination("lts").Samples.DeadLetter == uint64(want)
 		})
 	}
 	n.writeSeries("crowded", "fine")

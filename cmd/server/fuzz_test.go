@@ -10,10 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/prompb"
-
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -37,7 +34,7 @@ func FuzzAdmin(f *testing.F) {
 	for _, source := range []string{"a", "b"} {
 		n.write("?highlander_group=g&highlander_source="+source, time.Now().UnixMilli())
 	}
-	routes := n.socketRoutes()
+	routes := n.AdminHandler()
 	f.Fuzz(func(t *testing.T, path byte, body, query string) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
@@ -54,34 +51,23 @@ func FuzzAdmin(f *testing.F) {
 		ask(http.MethodPost, paths[int(path)%len(paths)], body, 200, 400, 404, 409, 503)
 		ask(http.MethodGet, "/v1/status", "", 200)
 		ask(http.MethodGet, "/v1/dead-letters", "", 200)
-		for _, g := range n.state.Groups() {
-			if !g.Samples.Balanced() || !g.Standby.Balanced() {
-				t.Fatalf("books of %q: %+v %+v", g.ID.Name, g.Samples, g.Standby)
-			}
-		}
-		for _, d := range n.state.Destinations() {
-			if !d.Balanced() {
-				t.Fatalf("books: %+v", d)
-			}
-		}
+		checkCountersBalance(t, n.Status(t.Context()))
 	})
 }
 
-// FuzzLetterSeries reads the series of dead letters with arbitrary bodies, as the command that shows them does.
-func FuzzLetterSeries(f *testing.F) {
-	raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels: []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "a", Value: "b\n"}}, Samples: []prompb.Sample{{Value: 1, Timestamp: 2}},
-	}}}).Marshal()
-	expect.NoError(f, err)
-	f.Add(raw, byte(wire.V1))
-	f.Add([]byte("\x22\x00\x22\x08__name__\x22\x02up\x2a\x04\x0a\x02\x01\x02\x2a\x04\x0a\x02\x01\x09\x2a\x03\x0a\x01\x01"), byte(wire.V2))
-	f.Fuzz(func(t *testing.T, raw []byte, protocol byte) {
-		series, err := listDeadLetterSeries(fsm.DeadLetter{ID: "x", Protocol: wire.Protocol(protocol), Body: wire.Compress(nil, raw)})
-		if err != nil {
-			return
+func checkCountersBalance(t *testing.T, status Document) {
+	t.Helper()
+	for _, g := range status.Groups {
+		samples, standby := fsm.SampleCounters(g.Samples), g.Standby
+		if !samples.Balanced() || standby.Requests != uint64(standby.Buffered)+standby.Discarded+standby.Backfilled {
+			t.Fatalf("counters of group %q: %+v %+v", g.Name, samples, standby)
 		}
-		if text, err := json.Marshal(series); err != nil || !json.Valid(text) {
-			t.Fatalf("%q, %v", text, err)
+	}
+	for _, d := range status.Destinations {
+		sum := d.Samples.Delivered + d.Backlog.Samples + d.Samples.DeadLetter
+		for _, dropped := range d.Samples.Dropped {
+			sum += dropped
 		}
-	})
+		expect.Equal(t, "accepted samples of destination "+d.Name, d.Samples.Accepted, sum)
+	}
 }

@@ -2,24 +2,22 @@ package server
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
-
-	"github.com/highlander-io/highlander/test/expect"
 )
 
 // sums returns the sum of all series of each counter and gauge of the node.
 func (n *node) sums() map[string]float64 {
 	n.t.Helper()
-	answer := expect.Value(http.Get("http://" + n.web.Address() + "/metrics"))
-	defer answer.Body.Close()
+	code, text := n.get("/metrics")
 	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(answer.Body)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
 	if err != nil {
-		n.t.Fatalf("status %s: %v", answer.Status, err)
+		n.t.Fatalf("status %d: %v", code, err)
 	}
 	sums := make(map[string]float64, len(families))
 	for name, family := range families {

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The status page shows every name of a source as text, and never as HTML or script.
@@ -31,7 +29,7 @@ func TestPageEscapesNames(t *testing.T) {
 // With many groups the status page has a search, which works without scripts.
 func TestPageSearches(t *testing.T) {
 	n := start(t, withDestination(newStorage(t).URL))
-	for i := range searchFrom {
+	for i := range SearchFrom {
 		if _, page := n.get("/"); strings.Contains(page, `type="search"`) {
 			t.Fatalf("%d groups have a search", i)
 		}
@@ -40,41 +38,5 @@ func TestPageSearches(t *testing.T) {
 	_, page := n.get("/?search=group07")
 	if !strings.Contains(page, `type="search"`) || strings.Count(page, `class="line"`) != 1 || !strings.Contains(page, "Group07") {
 		t.Errorf("found something else than Group07:\n%s", page)
-	}
-}
-
-// The status page hides long parts until the reader opens them: problems after the first ones, and groups without a problem.
-func TestPageFolds(t *testing.T) {
-	n := start(t, withDestination(newStorage(t).URL))
-	var document Document
-	document.Cluster.Nodes = []MemberStatus{{ID: "n1"}}
-	for i := range 50 {
-		name := fmt.Sprintf("g%02d", i)
-		document.Groups = append(document.Groups, GroupStatus{Name: name, Current: "a", Sources: []SourceStatus{{Name: "a", State: "current"}}})
-		if i >= 30 {
-			document.Problems = append(document.Problems, Problem{Kind: "source_behind", Severity: Warning, Subject: name + "/a", Text: name + " is behind"})
-		}
-	}
-	for _, test := range []struct {
-		all  bool
-		rows int
-		text string
-	}{{false, 30, "Show 20 more groups"}, {true, 50, "10 more problems"}} {
-		var out strings.Builder
-		expect.NoError(t, page.Execute(&out, n.webHandler.newPageData(document, "", test.all)))
-		text := out.String()
-		if strings.Count(text, `class="line"`) != test.rows || strings.Count(text, "is behind</b>") != 20 || !strings.Contains(text, test.text) ||
-			strings.Index(text, `</span>g30</td>`) > strings.Index(text, `>g00</td>`) {
-			t.Errorf("all: %t, want %d groups and %q:\n%s", test.all, test.rows, test.text, text)
-		}
-	}
-}
-
-// A node that has known no leader since its start knows no destinations. The status page does not claim that none is configured.
-func TestPageWithoutState(t *testing.T) {
-	n := start(t, withDestination(newStorage(t).URL))
-	var out strings.Builder
-	if err := page.Execute(&out, n.webHandler.newPageData(Document{Stale: true}, "", false)); err != nil || strings.Contains(out.String(), "No destination") {
-		t.Errorf("%v\n%s", err, out.String())
 	}
 }

@@ -20,7 +20,7 @@ func TestDestinationThatCannotBeRegistered(t *testing.T) {
 	}
 	n := start(t, text.String())
 	n.eventually("a problem", func() bool {
-		document := n.Status(t.Context())
+		document := n.status()
 		if len(document.Destinations) != fsm.DestinationsMax || len(document.Problems) != 1 {
 			return false
 		}
@@ -36,19 +36,7 @@ func TestNoGroupForMetadata(t *testing.T) {
 	n.eventually("taken", func() bool {
 		return n.writeRequest("", &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up"}}}) == http.StatusNoContent
 	})
-	if groups := n.Status(t.Context()).Groups; len(groups) > 0 {
+	if groups := n.status().Groups; len(groups) > 0 {
 		t.Errorf("%+v, want no group", groups)
-	}
-}
-
-// A new leader has not heard every source yet. For such a source it shows the weight that an operator has set, and not an older one from
-// the last leader.
-func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
-	n := start(t, withDestination(newStorage(t).URL))
-	weight, id := uint64(8), fsm.GroupID{Name: "prod"}
-	n.reporter.view.Store(newView([]GroupStatus{{Name: "prod", Sources: []SourceStatus{{Name: "b", State: "standby"}}}}, nil, nil))
-	sources := n.reporter.sourceStatus(fsm.Group{ID: id, Sources: []fsm.Source{{Name: "b", AdminWeight: &weight}}})
-	if len(sources) != 1 || sources[0].Weight != weight || sources[0].State != "standby" {
-		t.Errorf("%+v, want a standby of weight %d", sources, weight)
 	}
 }

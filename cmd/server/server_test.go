@@ -3,17 +3,19 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"reflect"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -73,6 +75,11 @@ type node struct {
 	stop context.CancelFunc
 	done chan error
 	file string
+
+	address string // address of the web port
+	client  *http.Client
+	url     string       // URL of the web port, with a password if the port needs one
+	ahead   atomic.Int64 // nanoseconds by which the node's clock is ahead
 }
 
 func (n *node) configure(text string) config.Config {
@@ -94,18 +101,54 @@ func start(t testing.TB, text string) *node {
 		next.Node, next.Storage, next.Web, next.Cluster = c.Node, c.Storage, c.Web, c.Cluster
 		return nil
 	}
-	server, err := Open(t.Context(), Options{
-		Config: c, ConfigFile: n.file, Overrides: overrides, Version: "test", Logger: slog.New(slog.DiscardHandler),
+	log := expect.Value(os.Create(filepath.Join(t.TempDir(), "log")))
+	t.Cleanup(func() { log.Close() })
+	s, err := Open(t.Context(), Options{
+		Config: c, ConfigFile: n.file, Overrides: overrides, Version: "test", Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Now:   func() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) },
 		Fatal: func(err error) { panic(err) },
 	})
 	expect.NoError(t, err)
-	n.Server = server
+	n.Server = s
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(context.Background())
-	go func() { n.done <- server.Run(ctx) }()
+	go func() { n.done <- s.Run(ctx) }()
 	t.Cleanup(n.end)
-	n.eventually("ready", func() bool { return n.gate.Ready() == nil })
+	n.connect(log.Name())
+	n.waitUntilReady()
 	return n
+}
+
+// connect reads the address of the web port from the node's log. A node with a web configuration file must have TLS and webUsers.
+func (n *node) connect(logFile string) {
+	started := regexp.MustCompile(`msg="node started".* web=(\S+) `)
+	var match [][]byte
+	n.eventually("started", func() bool {
+		match = started.FindSubmatch(expect.Value(os.ReadFile(logFile)))
+		return match != nil
+	})
+	n.address = string(match[1])
+	n.url = "http://" + n.address
+	if n.Config().Web.ConfigFile != "" {
+		n.url = "https://rig:right-a@" + n.address
+	}
+	n.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+}
+
+func (n *node) waitUntilReady() {
+	n.eventually("ready", func() bool { code, _ := n.get("/-/ready"); return code == http.StatusOK })
+}
+
+func (n *node) status() Document { return n.Status(n.t.Context()) }
+
+// destination returns the status of a destination. It is zero if the destination is not registered.
+func (n *node) destination(name string) DestinationStatus {
+	for _, d := range n.status().Destinations {
+		if d.Name == name {
+			return d
+		}
+	}
+	return DestinationStatus{}
 }
 
 func (n *node) end() {
@@ -119,7 +162,7 @@ func (n *node) end() {
 func (n *node) eventually(what string, is func() bool) {
 	if expect.Poll(expect.Patience, func() error { return expect.ErrorUnless(is(), "not yet") }) != nil {
 		n.t.Helper()
-		n.t.Fatalf("not %s in time; status: %+v", what, n.Status(n.t.Context()))
+		n.t.Fatalf("not %s in time; status: %+v", what, n.status())
 	}
 }
 
@@ -136,14 +179,14 @@ func (n *node) write(query string, times ...int64) int {
 func (n *node) writeRequest(query string, request *prompb.WriteRequest) int {
 	n.t.Helper()
 	raw := expect.Value(request.Marshal())
-	answer := expect.Value(http.Post("http://"+n.web.Address()+"/api/v1/write"+query, "application/x-protobuf", bytes.NewReader(snappy.Encode(nil, raw))))
+	answer := expect.Value(n.client.Post(n.url+"/api/v1/write"+query, "application/x-protobuf", bytes.NewReader(snappy.Encode(nil, raw))))
 	defer answer.Body.Close()
 	return answer.StatusCode
 }
 
 func (n *node) get(path string) (int, string) {
 	n.t.Helper()
-	answer := expect.Value(http.Get("http://" + n.web.Address() + path))
+	answer := expect.Value(n.client.Get(n.url + path))
 	defer answer.Body.Close()
 	body := expect.Value(io.ReadAll(answer.Body))
 	return answer.StatusCode, string(body)
@@ -179,10 +222,10 @@ func TestWrittenSamplesReachTheStorage(t *testing.T) {
 	}
 	n.eventually("delivered", func() bool { return l.samples.Load() == 2 })
 	n.eventually("booked", func() bool {
-		status := n.Status(t.Context())
+		status := n.status()
 		return len(status.Groups) == 1 && status.Groups[0].Standby.Requests == 1 && status.Destinations[0].Samples.Delivered == 2
 	})
-	status := n.Status(t.Context())
+	status := n.status()
 	if g := status.Groups[0]; g.Current != "a" || g.Samples.Accepted != 2 || len(g.Sources) != 2 || len(status.Problems) != 0 {
 		t.Fatalf("got %+v", status)
 	}
@@ -210,12 +253,12 @@ func TestNodeWithoutDestinationsRejectsWrites(t *testing.T) {
 	}
 	n.configure(withDestination(newStorage(t).URL))
 	expect.NoError(t, n.Reload())
-	n.eventually("ready", func() bool { return n.gate.Ready() == nil })
+	n.waitUntilReady()
 	if got := n.write("?highlander_source=a", 1); got != http.StatusNoContent {
 		t.Errorf("status %d, want 204 as soon as the node is ready", got)
 	}
 	for round := range 20 {
-		n.gate.rejection.Store(errUnregistered)
+		n.MakeRejectionStale()
 		if got := n.write("?highlander_source=a", int64(round+2)); got != http.StatusNoContent {
 			t.Errorf("status %d, want 204: the destination is registered, whenever the gate looked last", got)
 		}
@@ -234,10 +277,10 @@ func TestReadyTakesWritesForAllDestinations(t *testing.T) {
 	if got := n.write("?highlander_source=a", 1); got != http.StatusNoContent {
 		t.Fatalf("status %d, want 204 as soon as the node is ready", got)
 	}
-	list := n.state.Destinations()
+	list := n.status().Destinations
 	for _, d := range list {
-		if d.Accepted != 1 {
-			t.Errorf("destination %s has %d samples, want 1", d.Name, d.Accepted)
+		if d.Samples.Accepted != 1 {
+			t.Errorf("destination %s has %d samples, want 1", d.Name, d.Samples.Accepted)
 		}
 	}
 	if len(list) != destinations {
@@ -303,32 +346,6 @@ func TestAdminCommands(t *testing.T) {
 	}
 }
 
-// A reload applies the settings that a running node can change. The others keep the values with which the node was started.
-func TestReloadKeepsSettingsOfTheStart(t *testing.T) {
-	now, next := config.Default(), config.Default()
-	next.Storage.MaxBytes, next.Storage.MinFreeBytes, next.Storage.WhenFull = 1<<26, 1<<20, config.DropOldest
-	next.Web.MaxBodyBytes, next.Web.ListenAddress = 1<<20, "127.0.0.1:1"
-	next.Web.Permissions = []config.Permission{{Users: []string{"*"}}}
-	next.Cluster.Join = []string{"127.0.0.1:1"}
-	next.Standby.Margin *= 2
-	next.Sources.FailoverTimeout *= 2
-	got := applicableConfig(&now, next)
-	want := now
-	want.Storage.WhenFull, want.Web.MaxBodyBytes, want.Sources.FailoverTimeout = config.DropOldest, 1<<20, next.Sources.FailoverTimeout
-	want.Cluster.Join, want.Web.Permissions = next.Cluster.Join, next.Web.Permissions
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("in force: %+v, want %+v", got, want)
-	}
-	if keys := strings.Join(findRestartSections(&got, &next), " "); keys != "storage web standby" {
-		t.Errorf("said to need a restart: %s", keys)
-	}
-	next = now
-	next.Storage.WhenFull = config.DropOldest
-	if got = applicableConfig(&now, next); len(findRestartSections(&got, &next)) > 0 {
-		t.Error("said to need a restart: when_full, which does not")
-	}
-}
-
 func TestReload(t *testing.T) {
 	first, second := newStorage(t), newStorage(t)
 	n := start(t, withDestination(first.URL))
@@ -345,7 +362,7 @@ func TestReload(t *testing.T) {
 
 	n.configure("remote_write: [{name: lts, url: '" + first.URL + "'}, {name: two, url: '" + second.URL + "'}]\n")
 	expect.NoError(t, n.Reload())
-	n.eventually("registered", func() bool { _, known := n.state.Destination("two"); return known })
+	n.eventually("registered", func() bool { return n.destination("two").Name != "" })
 	n.write("?highlander_source=a", time.Now().UnixMilli())
 	n.eventually("delivered to both", func() bool { return first.samples.Load() == 1 && second.samples.Load() == 1 })
 
@@ -358,7 +375,7 @@ func TestReload(t *testing.T) {
 			t.Fatalf("after a reload: standby %+v, want %+v; %d destinations, want 1", got.Standby, before, len(got.RemoteWrite))
 		}
 	}
-	answer, err := http.Post("http://"+n.web.Address()+"/-/reload", "", nil)
+	answer, err := n.client.Post(n.url+"/-/reload", "", nil)
 	if err != nil || answer.StatusCode != http.StatusForbidden {
 		t.Fatalf("reload over HTTP without web.enable_lifecycle: %v, %+v", err, answer)
 	}
@@ -380,11 +397,11 @@ func TestDerivedLimit(t *testing.T) {
 		s, err := Open(t.Context(), Options{Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) }})
 		expect.NoError(t, err)
 		limit := int64(s.Config().Storage.MaxBytes)
-		if tt.set == 0 && limit < derivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
+		if tt.set == 0 && limit < DerivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
 			t.Errorf("max_bytes: %s: the limit is %d", tt.set, limit)
 		}
-		if got := s.Status(t.Context()).Storage.MaxBytes; got != limit || s.storage.maxBytes != limit {
-			t.Errorf("max_bytes: %s: the status shows %d, the storage has %d, want %d", tt.set, got, s.storage.maxBytes, limit)
+		if got := s.Status(t.Context()).Storage.MaxBytes; got != limit || s.EnforcedMaxBytes() != limit {
+			t.Errorf("max_bytes: %s: the status shows %d, the storage has %d, want %d", tt.set, got, s.EnforcedMaxBytes(), limit)
 		}
 		err = errors.Join(s.Reload(), s.Close())
 		if got := int64(s.Config().Storage.MaxBytes); err != nil || got != limit {
@@ -393,5 +410,25 @@ func TestDerivedLimit(t *testing.T) {
 		if text := log.String(); strings.Count(text, "derived") != tt.derived || strings.Contains(text, "need a restart") {
 			t.Errorf("max_bytes: %s: want %d lines about a derived limit, and none about a restart:\n%s", tt.set, tt.derived, text)
 		}
+	}
+}
+
+// A log above storage.max_bytes takes writes, if the destinations have everything in it. It still holds the last 128 entries, and could
+// never get rid of them without new ones.
+func TestSmallLogWithoutBacklog(t *testing.T) {
+	l := newStorage(t)
+	n := start(t, "storage: {max_bytes: 2MiB}\n"+withDestination(l.URL))
+	const samples = 50_000
+	values := rand.New(rand.NewPCG(1, 2))
+	at := time.Now().UnixMilli() - 10*samples
+	for n.status().Storage.WALBytes < 5<<20 {
+		series := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "m"}}}
+		for range samples {
+			at++
+			series.Samples = append(series.Samples, prompb.Sample{Timestamp: at, Value: values.Float64()})
+		}
+		n.eventually("taken", func() bool {
+			return n.writeRequest("?highlander_source=a", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}) == http.StatusNoContent
+		})
 	}
 }

@@ -12,7 +12,6 @@ func TestNumbersAndDurationsAsText(t *testing.T) {
 		SizeText(0): "0B", SizeText(uint64(900)): "900B", SizeText(1023): "1KiB", SizeText(3 << 20): "3MiB", SizeText(3 << 19): "1.5MiB", SizeText(20 << 30): "20GiB",
 		NumberText(7): "7", NumberText(184000): "184,000", NumberText(1234567): "1,234,567",
 		CountText(0, "thing"): "0 things", CountText(1, "thing"): "1 thing", CountText(2000, "thing"): "2,000 things",
-		listText([]string{"a"}): "a", listText([]string{"a", "b", "c"}): "a, b and c",
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

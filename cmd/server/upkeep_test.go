@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -11,32 +12,48 @@ import (
 // A destination that is no longer in the configuration is forgotten after a day. It stays while it has a backlog or dead letters, since
 // nobody else has these samples.
 func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
-	l := newStorage(t)
-	n := start(t, "remote_write: [{name: letters, url: '"+newRefusingStorage(t)+"'}, {name: lts, url: '"+l.URL+"'}]\n")
+	url := newRefusingStorage(t)
+	n := start(t, withDestination(url))
+	add := func(name string) {
+		n.configure(fmt.Sprintf("remote_write: [{name: lts, url: '%s'}, {name: %s, url: '%[1]s'}]\n", url, name))
+		expect.NoError(t, n.Reload())
+		n.eventually("registered", func() bool { return n.destination(name).Name != "" })
+	}
+	remove := func(name string) {
+		n.configure(withDestination(url))
+		expect.NoError(t, n.Reload())
+		isAboutIt := func(p Problem) bool { return p.Kind == "destination_unconfigured" && p.Subject == name }
+		n.eventually("a problem", func() bool { return slices.ContainsFunc(n.status().Problems, isAboutIt) })
+	}
+	checkRegistered := func(names ...string) {
+		t.Helper()
+		for _, name := range names {
+			expect.Equal(t, "registered destination", n.destination(name).Name, name)
+		}
+	}
+	add("backlog")
+	remove("backlog")
+	add("letters")
 	n.writeSeries("crowded", "fine")
 	n.eventually("a dead letter and no backlog", func() bool {
-		d, _ := n.state.Destination("letters")
-		return d.DeadLetter == 1 && d.Backlog.Entries == 0
+		d := n.destination("letters")
+		return d.Samples.DeadLetter == 1 && d.Backlog.Entries == 0
 	})
-	for _, configured := range []string{"remote_write: [{name: old, url: '" + l.URL + "'}, {name: lts, url: '" + l.URL + "'}]\n", withDestination(l.URL)} {
-		n.configure(configured)
-		expect.NoError(t, n.Reload())
-		n.eventually("registered", func() bool { _, known := n.state.Destination("old"); return known })
-	}
-	for _, subject := range []string{"letters", "old"} {
-		n.eventually("a problem", func() bool {
-			return slices.ContainsFunc(n.problems.list(), func(p Problem) bool { return p.Kind == kindUnconfigured && p.Subject == subject })
-		})
-	}
-	tomorrow := time.Now().Add(unconfiguredMax + time.Minute)
-	n.eventually("forgotten tomorrow", func() bool {
-		return slices.Equal(n.upkeep.findUnusedDestinations(n.node.Nodes(), tomorrow), []string{"old"})
-	})
-	if got := n.upkeep.findUnusedDestinations(n.node.Nodes(), time.Now()); got != nil {
-		t.Errorf("%v are forgotten at once", got)
-	}
-	n.write("?highlander_source=a", time.Now().UnixMilli())
-	if got := n.upkeep.findUnusedDestinations(n.node.Nodes(), tomorrow); got != nil {
-		t.Errorf("%v are forgotten with a backlog", got)
-	}
+	remove("letters")
+	add("old")
+	remove("old")
+
+	n.ahead.Add(int64(UnconfiguredMax - time.Hour))
+	add("recent")
+	remove("recent")
+	checkRegistered("old")
+
+	n.ahead.Add(int64(time.Hour + time.Minute))
+	n.eventually("forgotten after a day", func() bool { return n.destination("old").Name == "" })
+	checkRegistered("recent")
+
+	// When the second destination is forgotten, the leader has finished its round for the first one, and has passed over all others.
+	n.ahead.Add(int64(UnconfiguredMax))
+	n.eventually("forgotten after a day", func() bool { return n.destination("recent").Name == "" })
+	checkRegistered("backlog", "letters", "lts")
 }

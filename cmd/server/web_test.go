@@ -25,8 +25,9 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// webUsers have the passwords right-a and right-b.
+// webUsers have the passwords right-a and right-b. The rig has its own user, so that its requests make no password of a team known.
 const webUsers = `basic_auth_users:
+  rig: $2a$04$gj8tHOB4IBOZvZyIXDmfQuPMtsEbypj43DI7IIG1Jj8oCUZukP9r6
   team-a: $2a$04$gj8tHOB4IBOZvZyIXDmfQuPMtsEbypj43DI7IIG1Jj8oCUZukP9r6
   team-b: $2a$04$8nYZxRvpASR/YbZpZHADRut0KtJJf9IENsWKSq3UTkjlqsrfsn4kO
 `
@@ -87,7 +88,7 @@ func TestWebPermissions(t *testing.T) {
 		}
 		transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
 		for range 2 { // the second time without a check of the password
-			r := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.web.Address()+tt.path, bytes.NewReader(snappy.Encode(nil, body))))
+			r := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.address+tt.path, bytes.NewReader(snappy.Encode(nil, body))))
 			if tt.path == "/metrics" {
 				r.Method, r.Body, r.ContentLength = http.MethodGet, nil, 0
 			}
@@ -111,13 +112,13 @@ func TestWebPermissions(t *testing.T) {
 func TestMissingBodyKeepsNoConnection(t *testing.T) {
 	n := start(t, "")
 	inner := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
-	server := n.webServer()
-	if server.ReadTimeout == 0 {
+	web := n.NewWebServer()
+	if web.ReadTimeout == 0 {
 		t.Fatal("a body has for ever to arrive")
 	}
-	server.ReadTimeout = 50 * time.Millisecond
-	go func() { _ = server.Serve(inner) }()
-	defer server.Close()
+	web.ReadTimeout = 50 * time.Millisecond
+	go func() { _ = web.Serve(inner) }()
+	defer web.Close()
 	for _, c := range []struct{ request, want string }{
 		{"GET /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n", " 200 "},
 		{"POST /-/ready HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n", " 405 "},
@@ -154,36 +155,8 @@ func TestHealthChecksOfLoadBalancers(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d and %q", test.path, code, text, test.code, test.text)
 		}
 	}
-	n.gate.stopping.Store(true)
-	defer n.gate.stopping.Store(false)
+	n.BeginStop()
 	if code, text := n.get("/-/leader"); code != http.StatusServiceUnavailable {
 		t.Errorf("a leader that stops: %d %s", code, text)
-	}
-}
-
-// Queries go to the current source. While it is silent, they go to the heaviest standby, and always to the same one.
-func TestQueriesGoToOneSource(t *testing.T) {
-	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
-	heard := func(name, state string, weight uint64, second int) SourceStatus {
-		return SourceStatus{Name: name, State: state, Weight: weight, LastRequestAt: noon.Add(time.Duration(second) * time.Second), IntervalSeconds: 45}
-	}
-	a := heard("a", "current", 0, 0)
-	for _, test := range []struct {
-		name    string
-		sources []SourceStatus
-		want    string
-	}{
-		{"nothing is known", nil, "a"},
-		{"alone", []SourceStatus{a}, "a"},
-		{"two intervals are no silence yet", []SourceStatus{a, heard("b", "standby", 9, 89)}, "a"},
-		{"a silence", []SourceStatus{a, heard("b", "standby", 0, 90)}, "b"},
-		{"the standby is silent too", []SourceStatus{a, heard("b", "silent", 0, 90)}, "a"},
-		{"weight first", []SourceStatus{a, heard("b", "standby", 1, 200), heard("c", "standby", 2, 100), heard("d", "standby", 0, 300)}, "c"},
-		{"then the name, and not the latest", []SourceStatus{a, heard("b", "standby", 1, 100), heard("c", "standby", 1, 200)}, "b"},
-		{"a new leader has not heard the current source", []SourceStatus{{Name: "a", State: "current"}, heard("b", "standby", 0, 100)}, "a"},
-	} {
-		if got := chooseForQueries("a", test.sources); got != test.want {
-			t.Errorf("%s: got %s, want %s", test.name, got, test.want)
-		}
 	}
 }

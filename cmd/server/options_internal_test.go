@@ -1,7 +1,10 @@
 package server
 
 import (
+	"os"
 	"path/filepath"
+	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,14 +16,16 @@ import (
 // The first override in sources.overrides that matches a group applies to it. Settings that are not in the override keep their general
 // value.
 func TestFirstMatchingOverrideCounts(t *testing.T) {
-	c, _, err := config.Load(writeFile(t, filepath.Join(t.TempDir(), "highlander.yml"), `
+	file := filepath.Join(t.TempDir(), "highlander.yml")
+	expect.NoError(t, os.WriteFile(file, []byte(`
 sources:
   max_lag: 2m
   overrides:
     - {tenants: [a], groups: ["edge-*"], failover_timeout: 5m}
     - {groups: ["edge-1", "*-slow"], failover_timeout: 7m, max_lag: 9m, preempt_after: 0s}
     - {tenants: [b], max_lag: 3m}
-`))
+`), 0o600))
+	c, _, err := config.Load(file)
 	expect.NoError(t, err)
 	o := ingestOptions(&c)
 	for _, tt := range []struct {
@@ -40,5 +45,31 @@ sources:
 	}
 	if got := c.Sources.LongestFailoverTimeout().String(); got != "7m" {
 		t.Errorf("the longest failover_timeout is %s, want 7m", got)
+	}
+}
+
+// A reload applies the settings that a running node can change. The others keep the values with which the node was started.
+func TestReloadKeepsSettingsOfTheStart(t *testing.T) {
+	now, next := config.Default(), config.Default()
+	next.Storage.MaxBytes, next.Storage.MinFreeBytes, next.Storage.WhenFull = 1<<26, 1<<20, config.DropOldest
+	next.Web.MaxBodyBytes, next.Web.ListenAddress = 1<<20, "127.0.0.1:1"
+	next.Web.Permissions = []config.Permission{{Users: []string{"*"}}}
+	next.Cluster.Join = []string{"127.0.0.1:1"}
+	next.Standby.Margin *= 2
+	next.Sources.FailoverTimeout *= 2
+	got := applicableConfig(&now, next)
+	want := now
+	want.Storage.WhenFull, want.Web.MaxBodyBytes, want.Sources.FailoverTimeout = config.DropOldest, 1<<20, next.Sources.FailoverTimeout
+	want.Cluster.Join, want.Web.Permissions = next.Cluster.Join, next.Web.Permissions
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("in force: %+v, want %+v", got, want)
+	}
+	if keys := strings.Join(findRestartSections(&got, &next), " "); keys != "storage web standby" {
+		t.Errorf("said to need a restart: %s", keys)
+	}
+	next = now
+	next.Storage.WhenFull = config.DropOldest
+	if got = applicableConfig(&now, next); len(findRestartSections(&got, &next)) > 0 {
+		t.Error("said to need a restart: when_full, which does not")
 	}
 }

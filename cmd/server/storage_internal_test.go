@@ -4,15 +4,12 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/prompb"
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/config"
@@ -70,26 +67,6 @@ func TestStorageFull(t *testing.T) {
 				t.Errorf("look %d, log of %d bytes: %+v, want full: %v, %s", i, size, got, full, test.says)
 			}
 		}
-	}
-}
-
-// A log above storage.max_bytes takes writes, if the destinations have everything in it. It still holds the last 128 entries, and could
-// never get rid of them without new ones.
-func TestSmallLogWithoutBacklog(t *testing.T) {
-	l := newStorage(t)
-	n := start(t, "storage: {max_bytes: 2MiB}\n"+withDestination(l.URL))
-	const samples = 50_000
-	values := rand.New(rand.NewPCG(1, 2))
-	at := time.Now().UnixMilli() - 10*samples
-	for n.log.Info().Bytes < 5<<20 {
-		series := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "m"}}}
-		for range samples {
-			at++
-			series.Samples = append(series.Samples, prompb.Sample{Timestamp: at, Value: values.Float64()})
-		}
-		n.eventually("taken", func() bool {
-			return n.writeRequest("?highlander_source=a", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}) == http.StatusNoContent
-		})
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // healthy returns the observation of a cluster with three nodes and no problem, an hour after began.
@@ -290,4 +291,9 @@ func TestCommandsAreQuoted(t *testing.T) {
 	if got, want := sourceCommand("forget", id, "it's"), "`highlander source forget --tenant 'a b' '$(reboot)' 'it'\\''s'`"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+}
+
+func TestNamesAreListedAsText(t *testing.T) {
+	expect.Equal(t, "one name", listText([]string{"a"}), "a")
+	expect.Equal(t, "three names", listText([]string{"a", "b", "c"}), "a, b and c")
 }
