@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 func benchLogs(n, size int) []*raft.Log {
@@ -27,7 +28,7 @@ func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{10 << 10, 40 << 10} {
 		for _, n := range []int{1, 8, 64} {
 			b.Run(fmt.Sprintf("%dKB/%d", size>>10, n), func(b *testing.B) {
-				w := mustOpen(b, Options{Dir: b.TempDir()})
+				w := mustOpen(b, wal.Options{Dir: b.TempDir()})
 				defer mustClose(b, w)
 				store(b, w, n, size)
 			})
@@ -35,7 +36,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-func store(b *testing.B, w *WAL, n, size int) {
+func store(b *testing.B, w *wal.WAL, n, size int) {
 	b.Helper()
 	logs := benchLogs(n, size)
 	keep := uint64(128<<20) / uint64(size)
@@ -67,7 +68,7 @@ func BenchmarkRead(b *testing.B) {
 		get   bool
 	}{{"hot", 256 << 20, false}, {"cold", -1, false}, {"get-cold", -1, true}} {
 		b.Run(bm.name, func(b *testing.B) {
-			w := mustOpen(b, Options{Dir: b.TempDir(), CacheBytes: bm.cache})
+			w := mustOpen(b, wal.Options{Dir: b.TempDir(), CacheBytes: bm.cache})
 			defer mustClose(b, w)
 			for from := uint64(1); from <= count; from += 100 {
 				logs := benchLogs(100, size)
@@ -102,7 +103,7 @@ func BenchmarkRead(b *testing.B) {
 
 // BenchmarkOpen opens a log of 32 sealed segments (2 GB) and a half full tail.
 func BenchmarkOpen(b *testing.B) {
-	o := Options{Dir: b.TempDir()}
+	o := wal.Options{Dir: b.TempDir()}
 	w := mustOpen(b, o)
 	next := uint64(1)
 	for w.Info().Segments < 33 || w.Info().Bytes%(64<<20) < 32<<20 {

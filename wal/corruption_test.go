@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // storedLog returns a log of several segments that was closed properly, and the entries that it must hold.
@@ -32,8 +33,8 @@ func storedLog(t *testing.T) (*memFS, model) {
 }
 
 // readAll opens a log and reads all entries. It returns the damage that Open or a read reports.
-func readAll(o Options, m model) error {
-	w, err := Open(o)
+func readAll(o wal.Options, m model) error {
+	w, err := wal.Open(o)
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func TestEveryDamageIsNoticed(t *testing.T) {
 				image := fsys.image()
 				damage.do(image.names[path], off)
 				err := readAll(inPlace(image), m)
-				var bad *CorruptError
+				var bad *wal.CorruptError
 				switch {
 				case err == nil:
 					harmless++
@@ -101,10 +102,10 @@ func TestCutTailOfKilledNodeIsNoticed(t *testing.T) {
 	}
 	tail := lastSegment(fsys)
 	end, size := tail.offsetOf(fsys, 41), len(fsys.names[tail.path()].data)
-	for _, at := range []int{FrameStart, end - 1, end - 900, size - 1} {
+	for _, at := range []int{wal.FrameStart, end - 1, end - 900, size - 1} {
 		image := fsys.image()
 		image.names[tail.path()].data = image.names[tail.path()].data[:at]
-		if _, err := Open(inPlace(image)); !isCorrupt(err, tail.id) {
+		if _, err := wal.Open(inPlace(image)); !isCorrupt(err, tail.id) {
 			t.Errorf("cut at %d: %v", at, err)
 		}
 	}
@@ -114,7 +115,7 @@ func TestCutTailOfKilledNodeIsNoticed(t *testing.T) {
 
 // isCorrupt says whether an error reports damage of this segment; 0 stands for any segment.
 func isCorrupt(err error, segment uint64) bool {
-	var bad *CorruptError
+	var bad *wal.CorruptError
 	return errors.As(err, &bad) && (segment == 0 || bad.Segment == segment)
 }
 
@@ -123,7 +124,7 @@ func refuseWithout(t *testing.T, fsys *memFS, name string) {
 	t.Helper()
 	image := fsys.image()
 	delete(image.names, filepath.Join("/wal", name))
-	if _, err := Open(inPlace(image)); !isCorrupt(err, 0) {
+	if _, err := wal.Open(inPlace(image)); !isCorrupt(err, 0) {
 		t.Errorf("without %s: want a CorruptError, got %v", name, err)
 	}
 }
@@ -131,13 +132,13 @@ func refuseWithout(t *testing.T, fsys *memFS, name string) {
 // If a segment or the file "first" is missing, Open returns an error. It never opens a shorter log.
 func TestMissingFilesAreRefused(t *testing.T) {
 	fsys, _ := storedLog(t)
-	refuseWithout(t, fsys, FirstFile)
+	refuseWithout(t, fsys, wal.FirstFile)
 	for _, segment := range listSegments(fsys) {
 		refuseWithout(t, fsys, segment.name())
 	}
 	o := inPlace(newMemFS())
 	o.Held = true
-	if _, err := Open(o); !isCorrupt(err, 0) {
+	if _, err := wal.Open(o); !isCorrupt(err, 0) {
 		t.Errorf("nothing at all where entries were held: %v", err)
 	}
 }
@@ -160,10 +161,10 @@ func damageDeletedEntries(t *testing.T, fsys *memFS, m model) {
 	segment := listSegments(fsys)[0]
 	path := segment.path()
 	end := segment.offsetOf(fsys, m.first()) // offset behind the deleted entries
-	if end == FrameStart {
+	if end == wal.FrameStart {
 		t.Fatal("no entry of the segment was deleted")
 	}
-	for from := FrameStart; from < end; from += 3 {
+	for from := wal.FrameStart; from < end; from += 3 {
 		for _, to := range []int{from + 1, end} {
 			image := fsys.image()
 			for off := from; off < to; off++ {
@@ -186,10 +187,10 @@ func TestDamagedEntryIsFatalWhenRead(t *testing.T) {
 	w := mustOpen(t, o)
 	defer mustClose(t, w)
 	data := fsys.names[first.path()].data
-	for off := FrameStart; off < len(data)-1000; off++ {
+	for off := wal.FrameStart; off < len(data)-1000; off++ {
 		data[off] ^= 0xff
 	}
-	var bad *CorruptError
+	var bad *wal.CorruptError
 	if err := w.GetLog(m.first(), new(raft.Log)); !errors.As(err, &bad) || bad.Segment != first.id {
 		t.Fatalf("want a CorruptError of segment %d, got %v", first.id, err)
 	}

@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // The power fails at each disk operation of a workload in turn. Data that was not synced is lost, stays, or is torn sector by sector. The
@@ -20,7 +21,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 		workloads, tears = 1, 1
 	}
 	cases := 0
-	seen := map[Op]bool{}
+	seen := map[wal.Op]bool{}
 	for workload := range workloads {
 		dry := newMemFS()
 		if got := runWorkload(t, dry, workload); got.err != nil {
@@ -36,9 +37,9 @@ func TestCrashAtEveryStep(t *testing.T) {
 			}
 		}
 	}
-	for _, op := range []Op{OpFirstCreate, OpFirstWrite, OpFirstSync, OpFirstRename, OpFirstSyncDir, OpSpareCreate, OpSpareAllocate,
-		OpSpareSync, OpSpareSyncDir, OpRollHeader, OpRollSync, OpRollRename, OpRollSyncDir, OpAppendWrite, OpAppendSync,
-		OpEndWrite, OpTrim, OpRecycleRename, OpRecycleSyncDir, OpRecycleResize, OpRecycleRemove} {
+	for _, op := range []wal.Op{wal.OpFirstCreate, wal.OpFirstWrite, wal.OpFirstSync, wal.OpFirstRename, wal.OpFirstSyncDir, wal.OpSpareCreate, wal.OpSpareAllocate,
+		wal.OpSpareSync, wal.OpSpareSyncDir, wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir, wal.OpAppendWrite, wal.OpAppendSync,
+		wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize, wal.OpRecycleRemove} {
 		if !testing.Short() && !seen[op] {
 			t.Errorf("no workload comes by %q", op)
 		}
@@ -57,7 +58,7 @@ func runWorkload(t *testing.T, fsys *memFS, seed uint64) outcome {
 	s := newScript(seed, 2500)
 	var m model
 	for range 3 {
-		w, err := Open(inPlace(fsys))
+		w, err := wal.Open(inPlace(fsys))
 		if err != nil {
 			return outcome{m, m, err}
 		}
@@ -109,17 +110,17 @@ func tearTwice(t *testing.T, full bool) {
 	commit := func(term uint64) []*raft.Log {
 		var logs []*raft.Log
 		for index := uint64(2); index <= 4; index++ {
-			logs = append(logs, &raft.Log{Index: index, Term: term, Data: make([]byte, 2*fsys.sector-FrameHeaderBytes)})
+			logs = append(logs, &raft.Log{Index: index, Term: term, Data: make([]byte, 2*fsys.sector-wal.FrameHeaderBytes)})
 		}
 		return logs
 	}
-	before := step{store: []*raft.Log{{Index: 1, Data: make([]byte, fsys.sector-FrameHeaderBytes)}}}
+	before := step{store: []*raft.Log{{Index: 1, Data: make([]byte, fsys.sector-wal.FrameHeaderBytes)}}}
 	expect.NoError(t, before.run(w))
 	for round, keepFirst := range []bool{false, true, true} {
-		if err := fsys.SyncDir(OpRollSyncDir, "/wal"); err != nil { // so that the crash can undo no names, only sectors
+		if err := fsys.SyncDir(wal.OpRollSyncDir, "/wal"); err != nil { // so that the crash can undo no names, only sectors
 			t.Fatal(err)
 		}
-		fsys.failAt(OpAppendSync, errCrashed)
+		fsys.failAt(wal.OpAppendSync, errCrashed)
 		if err := w.StoreLogs(commit(uint64(round + 2))); !errors.Is(err, errCrashed) {
 			t.Fatal(err)
 		}
@@ -132,7 +133,7 @@ func tearTwice(t *testing.T, full bool) {
 		if err := diff(w, before.apply(model{})); err != nil {
 			t.Fatalf("round %d, full disk %v: %v", round, full, err)
 		}
-		if full && fsys.trace[OpEraseSync] != 1 {
+		if full && fsys.trace[wal.OpEraseSync] != 1 {
 			t.Fatalf("round %d: the torn end was not erased", round)
 		}
 	}
@@ -157,7 +158,7 @@ func recoverFrom(t *testing.T, fsys *memFS, tear int, rng *rand.Rand, got outcom
 // openCrashed opens the log that a crash at step k left, and returns what it holds.
 func openCrashed(t *testing.T, k int, fsys *memFS, got outcome) model {
 	t.Helper()
-	w, err := Open(inPlace(fsys))
+	w, err := wal.Open(inPlace(fsys))
 	if err != nil {
 		t.Fatalf("crash at step %d: open: %v (before %d..%d, after %d..%d)", k, err,
 			got.before.first(), got.before.last(), got.after.first(), got.after.last())
@@ -175,7 +176,7 @@ func openCrashed(t *testing.T, k int, fsys *memFS, got outcome) model {
 
 func goOn(t *testing.T, fsys *memFS, m model, seed uint64) outcome {
 	t.Helper()
-	w, err := Open(inPlace(fsys))
+	w, err := wal.Open(inPlace(fsys))
 	if err != nil {
 		if !errors.Is(err, errCrashed) {
 			t.Fatalf("open: %v", err)
@@ -208,18 +209,18 @@ func TestCrashOnAFullDisk(t *testing.T) {
 		fsys.sector, fsys.crashAt = 32, k
 		got := runWorkload(t, fsys, 1)
 		fsys = fsys.reboot(coin(rng)).withoutSpares()
-		if fsys.names["/wal/"+FirstFile] == nil {
+		if fsys.names["/wal/"+wal.FirstFile] == nil {
 			continue // making a new log needs a little space
 		}
 		image := fsys.image()
 		fsys.crashAt = 1 + rng.IntN(4)
-		if w, err := Open(inPlace(fsys)); err == nil {
+		if w, err := wal.Open(inPlace(fsys)); err == nil {
 			_ = w.Close() // may fail, as the power may be off
 		} else if !errors.Is(err, errCrashed) {
 			t.Fatalf("crash at step %d: open on a full disk: %v", k, err)
 		}
-		erased += fsys.trace[OpEraseWrite]
-		if fsys.off() && fsys.trace[OpEraseWrite] > 0 {
+		erased += fsys.trace[wal.OpEraseWrite]
+		if fsys.off() && fsys.trace[wal.OpEraseWrite] > 0 {
 			crashed++
 		}
 		for _, fsys := range []*memFS{image, fsys.reboot(coin(rng))} {

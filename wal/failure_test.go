@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 var errDisk = errors.New("input/output error")
@@ -18,8 +19,8 @@ var errDisk = errors.New("input/output error")
 // WAL-7: any disk operation fails. The call returns an error, Fatal is called once, and the log stores nothing more. All entries that were
 // acknowledged before are there after the next start.
 func TestEveryFailedStepIsFatalOnce(t *testing.T) {
-	steps := []Op{OpRollHeader, OpRollSync, OpRollRename, OpRollSyncDir, OpAppendWrite, OpAppendSync, OpFirstWrite, OpFirstSync,
-		OpEndWrite, OpTrim, OpRecycleRename, OpRecycleSyncDir, OpRecycleResize, OpRecycleRemove, OpSpareAllocate, OpSpareSync, OpSpareSyncDir}
+	steps := []wal.Op{wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir, wal.OpAppendWrite, wal.OpAppendSync, wal.OpFirstWrite, wal.OpFirstSync,
+		wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize, wal.OpRecycleRemove, wal.OpSpareAllocate, wal.OpSpareSync, wal.OpSpareSyncDir}
 	for _, op := range steps {
 		for _, cause := range []error{errDisk, syscall.EIO} {
 			failOnce(t, op, cause)
@@ -27,7 +28,7 @@ func TestEveryFailedStepIsFatalOnce(t *testing.T) {
 	}
 }
 
-func failOnce(t *testing.T, op Op, cause error) {
+func failOnce(t *testing.T, op wal.Op, cause error) {
 	t.Helper()
 	fsys := newMemFS()
 	o := inPlace(fsys)
@@ -110,7 +111,7 @@ func TestFullDisk(t *testing.T) {
 // A disk operation hangs while the log appends entries, or while it makes room for them. Fatal is called, although the operation has not
 // returned.
 func TestHangingDiskIsFatal(t *testing.T) {
-	for _, op := range []Op{OpAppendSync, OpRollSync} {
+	for _, op := range []wal.Op{wal.OpAppendSync, wal.OpRollSync} {
 		t.Run(string(op), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var hang time.Duration
@@ -123,7 +124,7 @@ func TestHangingDiskIsFatal(t *testing.T) {
 				began := time.Now()
 				stored := make(chan error)
 				go func() {
-					next := []*raft.Log{{Index: 2, Data: make([]byte, SegmentBytesMin)}} // needs a new segment
+					next := []*raft.Log{{Index: 2, Data: make([]byte, wal.SegmentBytesMin)}} // needs a new segment
 					w.Room(next, 0)
 					stored <- w.StoreLogs(next)
 				}()
@@ -147,7 +148,7 @@ func TestHangingDiskIsFatal(t *testing.T) {
 func TestSlowDiskIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := 4 * time.Second
-		o := inPlace(slowFS(OpAppendSync, &hang))
+		o := inPlace(slowFS(wal.OpAppendSync, &hang))
 		o.Fatal = func(err error) { t.Error(err) }
 		w := mustOpen(t, o)
 		for index := uint64(1); index <= 5; index++ {
@@ -160,9 +161,9 @@ func TestSlowDiskIsNotFatal(t *testing.T) {
 }
 
 // slowFS returns a file system in which one kind of operation takes the given time.
-func slowFS(op Op, hang *time.Duration) FS {
+func slowFS(op wal.Op, hang *time.Duration) wal.FS {
 	fsys := newMemFS()
-	fsys.fail = func(at Op) error {
+	fsys.fail = func(at wal.Op) error {
 		if at == op {
 			time.Sleep(*hang)
 		}
@@ -178,7 +179,7 @@ func TestFatalDefaultsToPanic(t *testing.T) {
 	o.Fatal = nil
 	w := mustOpen(t, o)
 	defer mustClose(t, w)
-	fsys.failAt(OpAppendWrite, errDisk)
+	fsys.failAt(wal.OpAppendWrite, errDisk)
 	defer func() {
 		if err, ok := recover().(error); !ok || !errors.Is(err, errDisk) {
 			t.Errorf("want a panic with the cause, got %v", err)

@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"encoding/binary"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // The helpers of this file follow the description of format version 1, and share no code with the log.
@@ -38,7 +39,7 @@ func lastSegment(fsys *memFS) segmentFile {
 
 // offsetOf returns the offset in the segment's file at which the entry with this index begins, or will begin.
 func (s segmentFile) offsetOf(fsys *memFS, index uint64) int {
-	offset := FrameStart
+	offset := wal.FrameStart
 	for range index - s.base {
 		_, padded := frameLength(fsys.names[s.path()].data[offset:])
 		offset += padded
@@ -48,7 +49,7 @@ func (s segmentFile) offsetOf(fsys *memFS, index uint64) int {
 
 // frameLength returns the length of the frame at the start of b, without and with padding.
 func frameLength(b []byte) (length, padded int) {
-	length = FrameHeaderBytes + int(binary.LittleEndian.Uint32(b[4:])) + int(binary.LittleEndian.Uint32(b[32:]))
+	length = wal.FrameHeaderBytes + int(binary.LittleEndian.Uint32(b[4:])) + int(binary.LittleEndian.Uint32(b[32:]))
 	return length, (length + 7) &^ 7
 }
 
@@ -81,5 +82,5 @@ func storedFrames(t testing.TB, s *script, first, last uint64) (*memFS, []byte) 
 	}
 	mustClose(t, w)
 	segment := lastSegment(fsys)
-	return fsys, fsys.names[segment.path()].data[FrameStart:segment.offsetOf(fsys, last+1)]
+	return fsys, fsys.names[segment.path()].data[wal.FrameStart:segment.offsetOf(fsys, last+1)]
 }

@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 var updateGolden = flag.Bool("update", false, "write the golden files of the current format version")
@@ -38,7 +39,7 @@ func goldenSteps() []step {
 // The log is written exactly as in testdata/v1, and these files can be read for ever.
 func TestFormatV1NeverChanges(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{Dir: dir, SegmentBytes: SegmentBytesMin}
+	o := wal.Options{Dir: dir, SegmentBytes: wal.SegmentBytesMin}
 	w := mustOpen(t, o)
 	var m model
 	for _, st := range goldenSteps() {
@@ -94,16 +95,16 @@ func FuzzOpen(f *testing.F) {
 	f.Add(frames)
 	f.Add(frames[:len(frames)-7])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) > SegmentBytesMin-FrameStart {
+		if len(b) > wal.SegmentBytesMin-wal.FrameStart {
 			return
 		}
 		fsys := base.image()
-		tail := fsys.names[path].data[FrameStart:]
+		tail := fsys.names[path].data[wal.FrameStart:]
 		clear(tail)
 		copy(tail, b)
-		w, err := Open(inPlace(fsys))
+		w, err := wal.Open(inPlace(fsys))
 		if err != nil {
-			if bad := (*CorruptError)(nil); !errors.As(err, &bad) {
+			if bad := (*wal.CorruptError)(nil); !errors.As(err, &bad) {
 				t.Fatal(err)
 			}
 			return

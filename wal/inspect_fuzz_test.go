@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // FuzzInspect inspects directories with arbitrary content whose checksums are right. Inspect and Verify never panic, and they report
@@ -27,9 +28,9 @@ func FuzzInspect(f *testing.F) {
 		}
 		write(segmentFile{1, 1}.name(), segmentImage(1, 1, sealed))
 		write(segmentFile{2, 5}.name(), append(segmentImage(2, 5, tail), make([]byte, 256)...))
-		bounds := newHeader(BoundsSlots*SlotEvery, "HLNDRFST", 1, first, 1)           // sequence, first index, lowest segment
-		endMark := newHeader(HeaderBytes, "HLNDREND", 2, 0, last, 0, uint64(commits)) // segment, size, last index, end, group commits
-		write(FirstFile, append(bounds, endMark...))
+		bounds := newHeader(wal.BoundsSlots*wal.SlotEvery, "HLNDRFST", 1, first, 1)       // sequence, first index, lowest segment
+		endMark := newHeader(wal.HeaderBytes, "HLNDREND", 2, 0, last, 0, uint64(commits)) // segment, size, last index, end, group commits
+		write(wal.FirstFile, append(bounds, endMark...))
 		checkInspect(t, dir)
 	})
 }
@@ -37,21 +38,21 @@ func FuzzInspect(f *testing.F) {
 func checkInspect(t *testing.T, dir string) {
 	t.Helper()
 	damaged := func(err error) bool {
-		bad := (*CorruptError)(nil)
+		bad := (*wal.CorruptError)(nil)
 		if err != nil && !errors.As(err, &bad) {
 			t.Fatal(err)
 		}
 		return err != nil
 	}
-	report, err := Verify(dir)
+	report, err := wal.Verify(dir)
 	expect.NoError(t, err)
 	for _, p := range report.Problems {
 		damaged(p.Err)
 	}
-	layout, refusal := Inspect(dir)
+	layout, refusal := wal.Inspect(dir)
 	broken := damaged(refusal)
 	next, entries := layout.FirstIndex, uint64(0)
-	broken = damaged(Dump(dir, 0, 0, func(e Entry) error {
+	broken = damaged(wal.Dump(dir, 0, 0, func(e wal.Entry) error {
 		if !broken && e.Index != next {
 			t.Fatalf("entry %d, want %d", e.Index, next)
 		}
@@ -70,7 +71,7 @@ func checkInspect(t *testing.T, dir string) {
 // segmentImage returns the bytes of a segment with these frames, and makes the checksum of each whole frame right.
 func segmentImage(id, base uint64, frames []byte) []byte {
 	frames = bytes.Clone(frames[:len(frames)&^7])
-	for off := 0; off+FrameHeaderBytes <= len(frames); {
+	for off := 0; off+wal.FrameHeaderBytes <= len(frames); {
 		b := frames[off:]
 		length, padded := frameLength(b)
 		if padded > len(b) {
@@ -79,5 +80,5 @@ func segmentImage(id, base uint64, frames []byte) []byte {
 		binary.LittleEndian.PutUint32(b, checksum(binary.LittleEndian.AppendUint64(nil, id), b[4:length]))
 		off += padded
 	}
-	return append(newHeader(FrameStart, "HLNDRWAL", id, base), frames...)
+	return append(newHeader(wal.FrameStart, "HLNDRWAL", id, base), frames...)
 }

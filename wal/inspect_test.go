@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -11,13 +11,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // onDisk returns the directory of a log with several segments, and its entries.
 func onDisk(t *testing.T) (string, model) {
 	t.Helper()
 	dir := t.TempDir()
-	w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin})
+	w := mustOpen(t, wal.Options{Dir: dir, SegmentBytes: wal.SegmentBytesMin})
 	defer mustClose(t, w)
 	s := newScript(4, 900)
 	var m model
@@ -36,7 +37,7 @@ func onDisk(t *testing.T) (string, model) {
 func TestInspectDescribesEachSegment(t *testing.T) {
 	dir, m := onDisk(t)
 	before := contents(t, dir)
-	l, err := Inspect(dir)
+	l, err := wal.Inspect(dir)
 	expect.NoError(t, err)
 	if l.FirstIndex != m.first() || l.LastIndex != m.last() || l.Segments != len(l.Files) || l.Segments < 3 || l.Spares < 1 || l.TornIndex != 0 {
 		t.Errorf("got %+v for %d..%d", l, m.first(), m.last())
@@ -45,11 +46,11 @@ func TestInspectDescribesEachSegment(t *testing.T) {
 		if i > 0 && f.First != l.Files[i-1].Last+1 {
 			t.Errorf("segment %d begins with %d, the one before ends with %d", f.ID, f.First, l.Files[i-1].Last)
 		}
-		if f.Sealed != (i < len(l.Files)-1) || f.Bytes <= FrameStart || f.DiskBytes < f.Bytes {
+		if f.Sealed != (i < len(l.Files)-1) || f.Bytes <= wal.FrameStart || f.DiskBytes < f.Bytes {
 			t.Errorf("got %+v", f)
 		}
 	}
-	w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin}.WithoutGoroutines())
+	w := mustOpen(t, wal.Options{Dir: dir, SegmentBytes: wal.SegmentBytesMin}.WithoutGoroutines())
 	if got := w.Info(); got != l.Info {
 		t.Errorf("inspected %+v, open %+v", l.Info, got)
 	}
@@ -71,7 +72,7 @@ func TestDumpReturnsEntriesInRange(t *testing.T) {
 	}
 	for _, tt := range tests {
 		next := tt.first
-		err := Dump(dir, tt.from, tt.to, func(e Entry) error {
+		err := wal.Dump(dir, tt.from, tt.to, func(e wal.Entry) error {
 			want := m.logs[e.Index-m.first()]
 			if e.Index != next || string(e.Data) != string(want.Data) || e.Term != want.Term || e.Type != want.Type {
 				t.Errorf("want %d, got %+v", next, e)
@@ -85,52 +86,52 @@ func TestDumpReturnsEntriesInRange(t *testing.T) {
 	}
 	stop := errors.New("enough")
 	calls := 0
-	if err := Dump(dir, 0, 0, func(Entry) error { calls++; return stop }); err != stop || calls != 1 {
+	if err := wal.Dump(dir, 0, 0, func(wal.Entry) error { calls++; return stop }); err != stop || calls != 1 {
 		t.Errorf("want the callback's own error after one call, got %v after %d", err, calls)
 	}
-	if err := Dump(dir, m.last()+1, 0, func(Entry) error { return stop }); err != nil {
+	if err := wal.Dump(dir, m.last()+1, 0, func(wal.Entry) error { return stop }); err != nil {
 		t.Errorf("nothing to dump: %v", err)
 	}
 }
 
 func TestVerifyFindsEveryDamage(t *testing.T) {
 	dir, m := onDisk(t)
-	r, err := Verify(dir)
+	r, err := wal.Verify(dir)
 	if err != nil || len(r.Problems) != 0 || r.FirstIndex != m.first() || r.LastIndex != m.last() || r.Entries != m.last()-2 {
 		t.Fatalf("%d..%d: got %+v, %v", m.first(), m.last(), r, err)
 	}
-	l, err := Inspect(dir)
+	l, err := wal.Inspect(dir)
 	expect.NoError(t, err)
 	tail := l.Files[len(l.Files)-1]
-	flip(t, l.Files[1].Path, FrameStart+FrameHeaderBytes+1)
+	flip(t, l.Files[1].Path, wal.FrameStart+wal.FrameHeaderBytes+1)
 	flip(t, l.Files[2].Path, 30)
-	flip(t, tail.Path, FrameStart+FrameHeaderBytes+1) // a later group commit follows
-	r, err = Verify(dir)
+	flip(t, tail.Path, wal.FrameStart+wal.FrameHeaderBytes+1) // a later group commit follows
+	r, err = wal.Verify(dir)
 	expect.NoError(t, err)
 	var got [][4]any
 	for _, p := range r.Problems {
-		var bad *CorruptError
+		var bad *wal.CorruptError
 		if !errors.As(p.Err, &bad) || bad.Want == bad.Got {
 			t.Fatalf("got %+v", p)
 		}
 		got = append(got, [4]any{bad.Segment, bad.Offset, bad.Index, bad.Field})
 	}
 	if want := [][4]any{
-		{l.Files[1].ID, int64(FrameStart), l.Files[1].First, "checksum"},
+		{l.Files[1].ID, int64(wal.FrameStart), l.Files[1].First, "checksum"},
 		{l.Files[2].ID, int64(0), l.Files[2].First, "header checksum"},
-		{tail.ID, int64(FrameStart), tail.First, "checksum"},
+		{tail.ID, int64(wal.FrameStart), tail.First, "checksum"},
 	}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	n := uint64(0) // what is whole is shown, then the damage is told
-	if err := Dump(dir, 0, 0, func(Entry) error { n++; return nil }); err == nil || n != l.Files[0].Last-m.first()+1 {
+	if err := wal.Dump(dir, 0, 0, func(wal.Entry) error { n++; return nil }); err == nil || n != l.Files[0].Last-m.first()+1 {
 		t.Errorf("dump shows %d entries, then %v", n, err)
 	}
 	expect.NoError(t, os.Remove(l.Files[0].Path))
-	if r, err = Verify(dir); err != nil || len(r.Problems) != 1 {
+	if r, err = wal.Verify(dir); err != nil || len(r.Problems) != 1 {
 		t.Errorf("lowest segment missing: got %+v, %v", r, err)
 	}
-	if _, err := Verify(filepath.Join(dir, "nowhere")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := wal.Verify(filepath.Join(dir, "nowhere")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no directory: %v", err)
 	}
 }
@@ -163,7 +164,7 @@ func TestInspectBesideAWriter(t *testing.T) {
 		rounds       int
 	}{{1, 1, 200, rounds}, {60, 60000, 1 << 60, 3}} {
 		dir := t.TempDir()
-		w := mustOpen(t, Options{Dir: dir, SegmentBytes: SegmentBytesMin})
+		w := mustOpen(t, wal.Options{Dir: dir, SegmentBytes: wal.SegmentBytesMin})
 		last := uint64(0)
 		write := func() (err error) {
 			var logs []*raft.Log
@@ -181,13 +182,13 @@ func TestInspectBesideAWriter(t *testing.T) {
 		}
 		stop := writeBeside(t, write)
 		for range test.rounds {
-			if r, err := Verify(dir); err != nil || len(r.Problems) > 0 {
+			if r, err := wal.Verify(dir); err != nil || len(r.Problems) > 0 {
 				t.Errorf("verify: %+v, %v", r, err)
 			}
-			if _, err := Inspect(dir); err != nil {
+			if _, err := wal.Inspect(dir); err != nil {
 				t.Errorf("inspect: %v", err)
 			}
-			if err := Dump(dir, 0, 0, func(e Entry) error { return checkStamp(e.Index, e.Term, e.Data) }); err != nil {
+			if err := wal.Dump(dir, 0, 0, func(e wal.Entry) error { return checkStamp(e.Index, e.Term, e.Data) }); err != nil {
 				t.Errorf("dump: %v", err)
 			}
 		}

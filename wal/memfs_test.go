@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+
+	"github.com/highlander-io/highlander/wal"
 )
 
 var errCrashed = errors.New("memfs: power is off")
@@ -23,12 +25,12 @@ type memFS struct {
 	durable map[string]*inode // files by name that certainly survive a crash
 	pending []func(map[string]*inode)
 
-	sector  int               // size of the parts into which a crash can tear a write
-	steps   int               // number of operations so far that change the disk
-	crashAt int               // number of the operation at which the power fails; 0: never
-	fail    func(op Op) error // called before each operation; its error is the result of the operation
-	trace   map[Op]int        // by kind of operation, how often it was called
-	space   int64             // free bytes, if the space is limited
+	sector  int                   // size of the parts into which a crash can tear a write
+	steps   int                   // number of operations so far that change the disk
+	crashAt int                   // number of the operation at which the power fails; 0: never
+	fail    func(op wal.Op) error // called before each operation; its error is the result of the operation
+	trace   map[wal.Op]int        // by kind of operation, how often it was called
+	space   int64                 // free bytes, if the space is limited
 	limited bool
 
 	reads, readBytes int
@@ -42,11 +44,11 @@ type inode struct {
 }
 
 func newMemFS() *memFS {
-	return &memFS{sector: 512, names: map[string]*inode{}, durable: map[string]*inode{}, trace: map[Op]int{}}
+	return &memFS{sector: 512, names: map[string]*inode{}, durable: map[string]*inode{}, trace: map[wal.Op]int{}}
 }
 
 // change runs an operation that changes the disk. If the power fails at this operation, it happens, but the caller gets an error.
-func (m *memFS) change(op Op, do func() error) error {
+func (m *memFS) change(op wal.Op, do func() error) error {
 	if m.fail != nil {
 		if err := m.fail(op); err != nil {
 			return err
@@ -69,7 +71,7 @@ func (m *memFS) change(op Op, do func() error) error {
 }
 
 // look runs an operation that only reads.
-func (m *memFS) look(op Op, do func()) error {
+func (m *memFS) look(op wal.Op, do func()) error {
 	if m.fail != nil {
 		if err := m.fail(op); err != nil {
 			return err
@@ -86,7 +88,7 @@ func (m *memFS) look(op Op, do func()) error {
 
 func (m *memFS) off() bool { return m.crashAt > 0 && m.steps >= m.crashAt }
 
-func (m *memFS) Open(op Op, path string, flag int) (File, error) {
+func (m *memFS) Open(op wal.Op, path string, flag int) (wal.File, error) {
 	var n *inode
 	err := m.look(op, func() { n = m.names[path] })
 	switch {
@@ -113,7 +115,7 @@ func (m *memFS) rename(change func(map[string]*inode)) {
 	m.pending = append(m.pending, change)
 }
 
-func (m *memFS) List(op Op, dir string) (names []string, err error) {
+func (m *memFS) List(op wal.Op, dir string) (names []string, err error) {
 	err = m.look(op, func() {
 		for path := range m.names {
 			if filepath.Dir(path) == dir {
@@ -125,9 +127,9 @@ func (m *memFS) List(op Op, dir string) (names []string, err error) {
 	return names, err
 }
 
-func (m *memFS) MkdirAll(Op, string) error { return nil }
+func (m *memFS) MkdirAll(wal.Op, string) error { return nil }
 
-func (m *memFS) Rename(op Op, from, to string) error {
+func (m *memFS) Rename(op wal.Op, from, to string) error {
 	return m.change(op, func() error {
 		if m.names[from] == nil {
 			return fs.ErrNotExist
@@ -142,7 +144,7 @@ func (m *memFS) Rename(op Op, from, to string) error {
 	})
 }
 
-func (m *memFS) Remove(op Op, path string) error {
+func (m *memFS) Remove(op wal.Op, path string) error {
 	return m.change(op, func() error {
 		n := m.names[path]
 		if n == nil {
@@ -154,7 +156,7 @@ func (m *memFS) Remove(op Op, path string) error {
 	})
 }
 
-func (m *memFS) SyncDir(op Op, _ string) error {
+func (m *memFS) SyncDir(op wal.Op, _ string) error {
 	return m.change(op, func() error {
 		if !m.off() { // else it is not durable
 			m.durable, m.pending = maps.Clone(m.names), nil
@@ -227,7 +229,7 @@ type memFile struct {
 	closed bool
 }
 
-func (f *memFile) ReadAt(op Op, p []byte, off int64) (n int, err error) {
+func (f *memFile) ReadAt(op wal.Op, p []byte, off int64) (n int, err error) {
 	failure := f.fs.look(op, func() {
 		if f.closed {
 			err = fs.ErrClosed
@@ -243,7 +245,7 @@ func (f *memFile) ReadAt(op Op, p []byte, off int64) (n int, err error) {
 	return n, errors.Join(failure, err)
 }
 
-func (f *memFile) WriteAt(op Op, p []byte, off int64) error {
+func (f *memFile) WriteAt(op wal.Op, p []byte, off int64) error {
 	return f.fs.change(op, func() error {
 		if err := f.fs.grow(f.inode, int(off)+len(p)); err != nil {
 			return err
@@ -267,7 +269,7 @@ func (m *memFS) grow(n *inode, size int) error {
 	return nil
 }
 
-func (f *memFile) Sync(op Op) error {
+func (f *memFile) Sync(op wal.Op) error {
 	return f.fs.change(op, func() error {
 		if f.fs.off() {
 			return nil // the power is off, so the data does not survive
@@ -286,7 +288,7 @@ func (f *memFile) Sync(op Op) error {
 	})
 }
 
-func (f *memFile) Truncate(op Op, size int64) error {
+func (f *memFile) Truncate(op wal.Op, size int64) error {
 	return f.fs.change(op, func() error {
 		f.fs.space += int64(len(f.inode.data)) - size
 		f.inode.resize(int(size))
@@ -294,7 +296,7 @@ func (f *memFile) Truncate(op Op, size int64) error {
 	})
 }
 
-func (f *memFile) Allocate(op Op, size int64) error {
+func (f *memFile) Allocate(op wal.Op, size int64) error {
 	return f.fs.change(op, func() error { return f.fs.grow(f.inode, int(size)) })
 }
 
@@ -315,8 +317,8 @@ func (f *memFile) Close() error {
 func coin(rng *rand.Rand) func() bool { return func() bool { return rng.IntN(2) == 0 } }
 
 // failAt makes all operations of this kind fail with the error.
-func (m *memFS) failAt(op Op, cause error) {
-	m.fail = func(at Op) error {
+func (m *memFS) failAt(op wal.Op, cause error) {
+	m.fail = func(at wal.Op) error {
 		if at == op {
 			return cause
 		}

@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // model holds the entries that a log must have: none, or entries without a gap.
@@ -49,7 +50,7 @@ func (s step) apply(m model) model {
 	return model{kept}
 }
 
-func (s step) run(w *WAL) error {
+func (s step) run(w *wal.WAL) error {
 	if s.store != nil {
 		return w.StoreLogs(s.store)
 	}
@@ -118,14 +119,14 @@ func equalLogs(a, b *raft.Log) bool {
 }
 
 // do runs a step on the log and on its model, and returns the new model.
-func (s step) do(t testing.TB, w *WAL, m model) model {
+func (s step) do(t testing.TB, w *wal.WAL, m model) model {
 	t.Helper()
 	expect.NoError(t, s.run(w))
 	return s.apply(m)
 }
 
 // diff returns an error if a log differs from its model (WAL-1, WAL-2).
-func diff(w *WAL, m model) error {
+func diff(w *wal.WAL, m model) error {
 	if first, _ := w.FirstIndex(); first != m.first() {
 		return fmt.Errorf("first index: want %d, got %d", m.first(), first)
 	}
@@ -162,16 +163,16 @@ func diff(w *WAL, m model) error {
 }
 
 // inPlace returns options with which the log runs all its steps in a fixed order, without other goroutines.
-func inPlace(fsys FS) Options {
-	return Options{
-		Dir: "/wal", FS: fsys, SegmentBytes: SegmentBytesMin, CacheBytes: -1,
+func inPlace(fsys wal.FS) wal.Options {
+	return wal.Options{
+		Dir: "/wal", FS: fsys, SegmentBytes: wal.SegmentBytesMin, CacheBytes: -1,
 		Fatal: func(error) {},
 	}.WithoutGoroutines()
 }
 
-func mustOpen(t testing.TB, o Options) *WAL {
+func mustOpen(t testing.TB, o wal.Options) *wal.WAL {
 	t.Helper()
-	w, err := Open(o)
+	w, err := wal.Open(o)
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
@@ -179,14 +180,14 @@ func mustOpen(t testing.TB, o Options) *WAL {
 }
 
 // openSound opens a log, and fails the test if the log ever calls Fatal.
-func openSound(t testing.TB, fsys FS) *WAL {
+func openSound(t testing.TB, fsys wal.FS) *wal.WAL {
 	t.Helper()
 	o := inPlace(fsys)
 	o.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	return mustOpen(t, o)
 }
 
-func mustClose(t testing.TB, w *WAL) {
+func mustClose(t testing.TB, w *wal.WAL) {
 	t.Helper()
 	if err := w.Close(); err != nil {
 		t.Fatalf("close: %v", err)
@@ -206,11 +207,11 @@ func TestLogBehavesLikeModel(t *testing.T) {
 		againstModel(t, seed, options, 120)
 	}
 	for seed := range uint64(4) { // on the real file system, with work running beside the writer
-		againstModel(t, 1000+seed, Options{Dir: t.TempDir(), SegmentBytes: SegmentBytesMin, CacheBytes: 8 << 10}, 60)
+		againstModel(t, 1000+seed, wal.Options{Dir: t.TempDir(), SegmentBytes: wal.SegmentBytesMin, CacheBytes: 8 << 10}, 60)
 	}
 }
 
-func againstModel(t *testing.T, seed uint64, o Options, steps int) {
+func againstModel(t *testing.T, seed uint64, o wal.Options, steps int) {
 	t.Helper()
 	s := newScript(seed, 3000)
 	w := mustOpen(t, o)

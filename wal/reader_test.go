@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 func TestReaderReturnsEntriesUpToLimit(t *testing.T) {
@@ -50,10 +51,10 @@ func TestReaderReturnsEntriesUpToLimit(t *testing.T) {
 			}
 			expect.NoError(t, w.StoreLogs(entries(13, 20)))
 			expect.NoError(t, w.DeleteRange(1, 15))
-			checkNext(20, 0, ErrReclaimed)
+			checkNext(20, 0, wal.ErrReclaimed)
 			expect.NoError(t, w.DeleteRange(1, 20))
 			expect.NoError(t, w.StoreLogs(entries(100, 101)))
-			checkNext(20, 0, ErrReclaimed)
+			checkNext(20, 0, wal.ErrReclaimed)
 		})
 	}
 }
@@ -103,13 +104,13 @@ func TestConcurrentReaders(t *testing.T) {
 	if testing.Short() {
 		rounds = 300
 	}
-	concurrently(t, Options{Dir: "/wal", FS: newMemFS()}, rounds)
-	concurrently(t, Options{Dir: t.TempDir()}, rounds/10)
+	concurrently(t, wal.Options{Dir: "/wal", FS: newMemFS()}, rounds)
+	concurrently(t, wal.Options{Dir: t.TempDir()}, rounds/10)
 }
 
-func concurrently(t *testing.T, o Options, rounds uint64) {
+func concurrently(t *testing.T, o wal.Options, rounds uint64) {
 	t.Helper()
-	o.SegmentBytes, o.CacheBytes = SegmentBytesMin, -1
+	o.SegmentBytes, o.CacheBytes = wal.SegmentBytesMin, -1
 	o.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	w := mustOpen(t, o)
 	var stop atomic.Bool
@@ -143,7 +144,7 @@ func concurrently(t *testing.T, o Options, rounds uint64) {
 				if err := checkStamp(e.Index, e.Term, e.Data); err != nil {
 					t.Error(err)
 				}
-			case errors.Is(err, ErrReclaimed):
+			case errors.Is(err, wal.ErrReclaimed):
 				r.Close()
 				first, _ := w.FirstIndex()
 				r = w.Reader(first)
@@ -162,7 +163,7 @@ func concurrently(t *testing.T, o Options, rounds uint64) {
 	}
 }
 
-func churn(t *testing.T, w *WAL, committed *atomic.Uint64, rounds uint64) {
+func churn(t *testing.T, w *wal.WAL, committed *atomic.Uint64, rounds uint64) {
 	t.Helper()
 	next := uint64(1)
 	for round := range rounds {
@@ -191,8 +192,8 @@ func TestReadOfRecycledSegmentIsNotFatal(t *testing.T) {
 	for _, reset := range []bool{false, true} {
 		var meddle func() // called once, ahead of the next read
 		fsys := newMemFS()
-		fsys.fail = func(op Op) error {
-			if now := meddle; now != nil && op == OpRead {
+		fsys.fail = func(op wal.Op) error {
+			if now := meddle; now != nil && op == wal.OpRead {
 				meddle = nil
 				now()
 			}
@@ -228,7 +229,7 @@ func TestReadOfRecycledSegmentIsNotFatal(t *testing.T) {
 		first, _ := w.FirstIndex()
 		r := w.Reader(first)
 		meddle = recycle
-		if _, err := r.Next(next - 1); err != ErrReclaimed {
+		if _, err := r.Next(next - 1); err != wal.ErrReclaimed {
 			t.Errorf("reader: want ErrReclaimed, got %v", err)
 		}
 		mustClose(t, w)

@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -8,10 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 // roomy fills the disk, and stores entries until Room returns false. It returns the last index.
-func roomy(t *testing.T, fsys *memFS, w *WAL, group, size int) (last uint64) {
+func roomy(t *testing.T, fsys *memFS, w *wal.WAL, group, size int) (last uint64) {
 	t.Helper()
 	for range 400 {
 		last, _ = w.LastIndex()
@@ -98,7 +99,7 @@ func TestFreedSegmentsReturnToShortDisk(t *testing.T) {
 	for _, tt := range []struct {
 		short bool
 		want  int
-	}{{false, SparesMax}, {true, SparesShort}, {false, SparesMax}} {
+	}{{false, wal.SparesMax}, {true, wal.SparesShort}, {false, wal.SparesMax}} {
 		w.SaveSpace(tt.short)
 		if n := w.Info().Spares; n > tt.want {
 			t.Errorf("short %v: %d spares, want at most %d", tt.short, n, tt.want)
@@ -118,7 +119,7 @@ func TestFreedSegmentsReturnToShortDisk(t *testing.T) {
 
 // Room keeps the number of bytes that its caller reserves. They can be used afterwards, to the last byte, although the disk is full.
 func TestRoomKeepsReservedBytes(t *testing.T) {
-	const frame = FrameHeaderBytes + 200
+	const frame = wal.FrameHeaderBytes + 200
 	for _, leave := range []int64{0, 500, 4000, 11000} {
 		fsys := newMemFS()
 		w := openSound(t, fsys)
@@ -140,7 +141,7 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 		}
 		store(leave)
 		info := w.Info()
-		left := info.DiskBytes - info.Bytes - int64(info.Spares)*FrameStart
+		left := info.DiskBytes - info.Bytes - int64(info.Spares)*wal.FrameStart
 		if !w.Scarce(left+1) || w.Scarce(left) {
 			t.Errorf("leave %d: %d bytes are left, and the log does not know", leave, left)
 		}
@@ -172,8 +173,8 @@ func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 		return stored
 	}
 	storeMost(3)
-	full := func(op Op) error {
-		if op == OpRollRename || op == OpRecycleRename {
+	full := func(op wal.Op) error {
+		if op == wal.OpRollRename || op == wal.OpRecycleRename {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -207,8 +208,8 @@ func TestUnsyncedSegmentEndsTheLog(t *testing.T) {
 	o, fatal, last := inPlace(fsys), 0, uint64(0)
 	o.Fatal = func(error) { fatal++ }
 	w := mustOpen(t, o)
-	fsys.fail = func(op Op) error {
-		if op == OpRollSyncDir && last > 0 {
+	fsys.fail = func(op wal.Op) error {
+		if op == wal.OpRollSyncDir && last > 0 {
 			return syscall.ENOSPC
 		}
 		return nil

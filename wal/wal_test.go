@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/wal"
 )
 
 func entries(from, to uint64) []*raft.Log {
@@ -48,7 +49,7 @@ func TestCallsOnAnEmptyLog(t *testing.T) {
 	if err := w.StoreLogs(nil); err != nil {
 		t.Error(err)
 	}
-	if err := w.StoreLog(&raft.Log{Index: 0}); !errors.Is(err, ErrGap) {
+	if err := w.StoreLog(&raft.Log{Index: 0}); !errors.Is(err, wal.ErrGap) {
 		t.Errorf("index 0: want ErrGap, got %v", err)
 	}
 	// As after a snapshot was installed.
@@ -65,7 +66,7 @@ func TestGapIsRefused(t *testing.T) {
 	expect.NoError(t, w.StoreLogs(entries(1, 3)))
 	inside := append(entries(4, 5), entries(7, 7)...)
 	for _, logs := range [][]*raft.Log{entries(5, 6), entries(3, 4), entries(1, 1), inside} {
-		if err := w.StoreLogs(logs); !errors.Is(err, ErrGap) {
+		if err := w.StoreLogs(logs); !errors.Is(err, wal.ErrGap) {
 			t.Errorf("%d after 3: want ErrGap, got %v", logs[0].Index, err)
 		}
 	}
@@ -80,7 +81,7 @@ func TestOneSyncPerGroupCommit(t *testing.T) {
 	for i := range uint64(5) {
 		expect.NoError(t, w.StoreLogs(entries(1+i*10, 10+i*10)))
 	}
-	if writes, syncs := fsys.trace[OpAppendWrite], fsys.trace[OpAppendSync]; writes != 5 || syncs != 5 {
+	if writes, syncs := fsys.trace[wal.OpAppendWrite], fsys.trace[wal.OpAppendSync]; writes != 5 || syncs != 5 {
 		t.Fatalf("5 group commits: %d writes, %d syncs", writes, syncs)
 	}
 }
@@ -91,7 +92,7 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	o := inPlace(fsys)
 	w := mustOpen(t, o)
 	var m model
-	for _, size := range []int{10, 5 * SegmentBytesMin, 10, 300 << 10, SegmentBytesMin - FrameStart - FrameHeaderBytes, 10, 10} {
+	for _, size := range []int{10, 5 * wal.SegmentBytesMin, 10, 300 << 10, wal.SegmentBytesMin - wal.FrameStart - wal.FrameHeaderBytes, 10, 10} {
 		st := step{store: []*raft.Log{{Index: m.last() + 1, Data: make([]byte, size)}}}
 		m = st.do(t, w, m)
 	}
@@ -99,7 +100,7 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	segments := w.Info().Segments
 	for _, st := range []step{
 		{low: m.last(), high: m.last()},
-		{store: []*raft.Log{{Index: m.last(), Data: make([]byte, 2*SegmentBytesMin)}}},
+		{store: []*raft.Log{{Index: m.last(), Data: make([]byte, 2*wal.SegmentBytesMin)}}},
 	} {
 		m = st.do(t, w, m)
 	}
@@ -131,15 +132,15 @@ func TestSegmentsAreRecycled(t *testing.T) {
 		}
 		expect.NoError(t, diff(w, m))
 	}
-	if made := fsys.trace[OpSpareCreate]; made > SparesMax+2 {
+	if made := fsys.trace[wal.OpSpareCreate]; made > wal.SparesMax+2 {
 		t.Errorf("%d files made although segments are recycled", made)
 	}
 	for range 30 {
 		run(s.storeStep(m.last()))
 	}
 	run(step{low: m.first(), high: m.last()})
-	if info := w.Info(); info.Spares != SparesMax || info.Segments != 0 {
-		t.Errorf("want %d spares and no segments, got %+v", SparesMax, info)
+	if info := w.Info(); info.Spares != wal.SparesMax || info.Segments != 0 {
+		t.Errorf("want %d spares and no segments, got %+v", wal.SparesMax, info)
 	}
 	mustClose(t, w)
 }
@@ -159,7 +160,7 @@ func TestOpenReadsLittle(t *testing.T) {
 	fsys.readBytes = 0
 	w = mustOpen(t, o)
 	defer mustClose(t, w)
-	if most := 23*HeaderBytes + SegmentBytesMin; fsys.readBytes > most {
+	if most := 23*wal.HeaderBytes + wal.SegmentBytesMin; fsys.readBytes > most {
 		t.Errorf("opening read %d bytes, want at most %d", fsys.readBytes, most)
 	}
 	expect.NoError(t, diff(w, m))
@@ -171,16 +172,16 @@ func TestUnknownVersionIsRefused(t *testing.T) {
 		fsys := base.image()
 		n := fsys.names[path]
 		switch name := filepath.Base(path); {
-		case name == FirstFile:
-			for slot := range BoundsSlots {
-				setVersion(n.data[slot*SlotEvery:], 2)
+		case name == wal.FirstFile:
+			for slot := range wal.BoundsSlots {
+				setVersion(n.data[slot*wal.SlotEvery:], 2)
 			}
 		case filepath.Ext(name) == ".wal":
 			setVersion(n.data, 2)
 		default:
 			continue
 		}
-		if _, err := Open(inPlace(fsys)); err == nil || !strings.Contains(err.Error(), "version 2, this build reads version 1") {
+		if _, err := wal.Open(inPlace(fsys)); err == nil || !strings.Contains(err.Error(), "version 2, this build reads version 1") {
 			t.Errorf("%s: want the versions named, got %v", filepath.Base(path), err)
 		}
 	}
@@ -216,16 +217,16 @@ func TestClosedLogRefusesCalls(t *testing.T) {
 		"reader": readErr, "get": w.GetLog(m.first(), new(raft.Log)),
 		"store": w.StoreLog(&raft.Log{Index: m.last() + 1}), "delete": w.DeleteRange(m.first(), m.last()),
 	} {
-		if !errors.Is(err, ErrClosed) {
+		if !errors.Is(err, wal.ErrClosed) {
 			t.Errorf("%s: want ErrClosed, got %v", call, err)
 		}
 	}
 }
 
 func TestWrongOptionsAreRefused(t *testing.T) {
-	for _, o := range []Options{{}, {Dir: "x", SegmentBytes: 1}, {Dir: "x", SegmentBytes: 1 << 33}} {
+	for _, o := range []wal.Options{{}, {Dir: "x", SegmentBytes: 1}, {Dir: "x", SegmentBytes: 1 << 33}} {
 		o.FS = newMemFS()
-		if _, err := Open(o); err == nil {
+		if _, err := wal.Open(o); err == nil {
 			t.Errorf("%+v: want an error", o)
 		}
 	}
