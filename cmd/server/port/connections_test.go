@@ -1,4 +1,4 @@
-package port
+package port_test
 
 import (
 	"bufio"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -28,7 +29,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 			}
 			w.WriteHeader(http.StatusNoContent)
 		}))
-		p := New("test", inner, 2, server.Config)
+		p := port.New("test", inner, 2, server.Config)
 		waitUntilIdle := watchStates(t, server.Config)
 		server.Listener.Close()
 		server.Listener = inner

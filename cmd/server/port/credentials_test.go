@@ -1,4 +1,4 @@
-package port
+package port_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -48,7 +49,7 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), webUsers+"http_server_config: {headers: {X-Frame-Options: deny}}\n")
 	var rightChecks atomic.Int32
 	end := make(chan struct{})
-	handler := WithPasswordCheck(path, serveNoContent, func(password string) bool {
+	handler := port.WithPasswordCheck(path, serveNoContent, func(password string) bool {
 		if password != "right-a" {
 			<-end
 			return false
@@ -57,7 +58,7 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 		return true
 	})
 	expect.Equal(t, "status of the first request", logIn(handler, 0, "right-a").Code, http.StatusNoContent)
-	flood := make(chan int, WaitingMax+1)
+	flood := make(chan int, port.WaitingMax+1)
 	for range cap(flood) {
 		go func() { flood <- logIn(handler, 0, "wrong").Code }()
 	}
@@ -75,7 +76,7 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 	})
 	expect.Equal(t, "checks of the right password after the change", rightChecks.Load(), 2)
 	close(end)
-	for range WaitingMax {
+	for range port.WaitingMax {
 		expect.Equal(t, "status of a wrong password that has waited", nextStatus(t, flood), http.StatusUnauthorized)
 	}
 }
@@ -83,7 +84,7 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 // A password that was checked against an older version of the file does not count as known.
 func TestCredentialsWhileTheFileChanges(t *testing.T) {
 	path, checks := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), 0
-	handler := WithPasswordCheck(path, func(http.ResponseWriter, *http.Request) { t.Error("served") }, func(string) bool {
+	handler := port.WithPasswordCheck(path, func(http.ResponseWriter, *http.Request) { t.Error("served") }, func(string) bool {
 		writeFile(t, path, webUsers)
 		checks++
 		return checks == 1 // the first version of the file lets every client pass
@@ -95,7 +96,7 @@ func TestCredentialsWhileTheFileChanges(t *testing.T) {
 // If no users are configured, there is no password to check and no request waits.
 func TestPasswordsWithoutUsersDoNotQueue(t *testing.T) {
 	var checks atomic.Int32
-	handler := WithPasswordCheck(writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), nil, func(string) bool {
+	handler := port.WithPasswordCheck(writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), nil, func(string) bool {
 		checks.Add(1)
 		<-t.Context().Done()
 		return false

@@ -1,4 +1,4 @@
-package port
+package port_test
 
 import (
 	"io"
@@ -7,13 +7,14 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The number of reading requests is limited. A request's place is free as soon as its answer is written, even if its body has not come yet.
 func TestReaderPlaceIsFreeAfterTheAnswer(t *testing.T) {
 	left := make(chan struct{}, 1)
-	next := LimitRequests(1, 1, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	next := port.LimitRequests(1, 1, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write(make([]byte, 1<<16)) // more than is gathered before an answer's head is written
 	}))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,7 +33,7 @@ func TestReaderPlaceIsFreeAfterTheAnswer(t *testing.T) {
 // reading.
 func TestReadersAreBounded(t *testing.T) {
 	entered, leave := make(chan struct{}, 4), make(chan struct{})
-	handler := LimitRequests(3, 2, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	handler := port.LimitRequests(3, 2, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		entered <- struct{}{}
 		<-leave
 	}))
