@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -55,7 +56,7 @@ func FuzzAdmin(f *testing.F) {
 	})
 }
 
-func checkCountersBalance(t *testing.T, status Document) {
+func checkCountersBalance(t *testing.T, status server.Document) {
 	t.Helper()
 	for _, g := range status.Groups {
 		samples, standby := fsm.SampleCounters(g.Samples), g.Standby

@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/cmd/server"
 )
 
 // The status page shows every name of a source as text, and never as HTML or script.
@@ -29,7 +31,7 @@ func TestPageEscapesNames(t *testing.T) {
 // With many groups the status page has a search, which works without scripts.
 func TestPageSearches(t *testing.T) {
 	n := start(t, withDestination(newStorage(t).URL))
-	for i := range SearchFrom {
+	for i := range server.SearchFrom {
 		if _, page := n.get("/"); strings.Contains(page, `type="search"`) {
 			t.Fatalf("%d groups have a search", i)
 		}

@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"log/slog"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -17,7 +18,7 @@ func TestRecoverExplainsDamagedDirectory(t *testing.T) {
 	c.Storage.Path = t.TempDir()
 	c.Cluster.Join = []string{"10.0.0.1:6746", "10.0.0.2:6746"}
 	expect.NoError(t, os.WriteFile(filepath.Join(c.Storage.Path, "node.json"), []byte("{"), 0o600))
-	err := Recover(t.Context(), c, false, slog.New(slog.DiscardHandler))
+	err := server.Recover(t.Context(), c, false, slog.New(slog.DiscardHandler))
 	if err == nil || strings.Contains(err.Error(), "from the other nodes") || !strings.Contains(err.Error(), "no other node has") {
 		t.Errorf("error %v", err)
 	}
@@ -28,7 +29,7 @@ func TestRecoverLeavesOtherDirectoriesAlone(t *testing.T) {
 	dir := t.TempDir()
 	c := config.Default()
 	for _, c.Storage.Path = range []string{dir, filepath.Join(dir, "none")} {
-		if err := Recover(t.Context(), c, false, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "no node's data in "+c.Storage.Path) {
+		if err := server.Recover(t.Context(), c, false, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "no node's data in "+c.Storage.Path) {
 			t.Errorf("error %v", err)
 		}
 	}

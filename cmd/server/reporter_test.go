@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -25,7 +26,7 @@ func TestDestinationThatCannotBeRegistered(t *testing.T) {
 			return false
 		}
 		p := document.Problems[0]
-		return p.Kind == "destination_unconfigured" && p.Severity == Critical &&
+		return p.Kind == "destination_unconfigured" && p.Severity == server.Critical &&
 			strings.Contains(p.Text, fmt.Sprint(fsm.DestinationsMax)) && strings.Contains(p.Text, "cannot be registered")
 	})
 }

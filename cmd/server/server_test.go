@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"bytes"
@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -70,7 +71,7 @@ func newStorage(t testing.TB, refused ...string) *lts {
 
 // node is a single node that runs in the test's process.
 type node struct {
-	*Server
+	*server.Server
 	t    testing.TB
 	stop context.CancelFunc
 	done chan error
@@ -103,7 +104,7 @@ func start(t testing.TB, text string) *node {
 	}
 	log := expect.Value(os.Create(filepath.Join(t.TempDir(), "log")))
 	t.Cleanup(func() { log.Close() })
-	s, err := Open(t.Context(), Options{
+	s, err := server.Open(t.Context(), server.Options{
 		Config: c, ConfigFile: n.file, Overrides: overrides, Version: "test", Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Now:   func() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) },
 		Fatal: func(err error) { panic(err) },
@@ -139,16 +140,16 @@ func (n *node) waitUntilReady() {
 	n.eventually("ready", func() bool { code, _ := n.get("/-/ready"); return code == http.StatusOK })
 }
 
-func (n *node) status() Document { return n.Status(n.t.Context()) }
+func (n *node) status() server.Document { return n.Status(n.t.Context()) }
 
 // destination returns the status of a destination. It is zero if the destination is not registered.
-func (n *node) destination(name string) DestinationStatus {
+func (n *node) destination(name string) server.DestinationStatus {
 	for _, d := range n.status().Destinations {
 		if d.Name == name {
 			return d
 		}
 	}
-	return DestinationStatus{}
+	return server.DestinationStatus{}
 }
 
 func (n *node) end() {
@@ -196,7 +197,7 @@ func (n *node) get(path string) (int, string) {
 func (n *node) admin(method, path string, arguments any) (int, string) {
 	n.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", AdminSocket(n.Config().Storage.Path))
+		return new(net.Dialer).DialContext(ctx, "unix", server.AdminSocket(n.Config().Storage.Path))
 	}}}
 	body := expect.Value(json.Marshal(arguments))
 	request := expect.Value(http.NewRequestWithContext(n.t.Context(), method, "http://node"+path, bytes.NewReader(body)))
@@ -297,7 +298,7 @@ func TestFailedOpenLeavesNothingOpen(t *testing.T) {
 	c := config.Default()
 	c.Storage.Path, c.Web.ListenAddress, c.Cluster.BindAddress = t.TempDir(), busy.Addr().String(), free.Addr().String()
 	for range 2 { // the second time, directory and cluster port must be free again
-		if _, err := Open(t.Context(), Options{Config: c, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.HasPrefix(err.Error(), "web.listen_address: ") {
+		if _, err := server.Open(t.Context(), server.Options{Config: c, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.HasPrefix(err.Error(), "web.listen_address: ") {
 			t.Errorf("got %v, want an error of the web port alone", err)
 		}
 	}
@@ -394,10 +395,10 @@ func TestDerivedLimit(t *testing.T) {
 		c, _, err := config.Load(file)
 		expect.NoError(t, err)
 		var log bytes.Buffer
-		s, err := Open(t.Context(), Options{Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) }})
+		s, err := server.Open(t.Context(), server.Options{Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) }})
 		expect.NoError(t, err)
 		limit := int64(s.Config().Storage.MaxBytes)
-		if tt.set == 0 && limit < DerivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
+		if tt.set == 0 && limit < server.DerivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
 			t.Errorf("max_bytes: %s: the limit is %d", tt.set, limit)
 		}
 		if got := s.Status(t.Context()).Storage.MaxBytes; got != limit || s.EnforcedMaxBytes() != limit {

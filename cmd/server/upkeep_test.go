@@ -1,4 +1,4 @@
-package server
+package server_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -22,7 +23,7 @@ func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
 	remove := func(name string) {
 		n.configure(withDestination(url))
 		expect.NoError(t, n.Reload())
-		isAboutIt := func(p Problem) bool { return p.Kind == "destination_unconfigured" && p.Subject == name }
+		isAboutIt := func(p server.Problem) bool { return p.Kind == "destination_unconfigured" && p.Subject == name }
 		n.eventually("a problem", func() bool { return slices.ContainsFunc(n.status().Problems, isAboutIt) })
 	}
 	checkRegistered := func(names ...string) {
@@ -43,7 +44,7 @@ func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
 	add("old")
 	remove("old")
 
-	n.ahead.Add(int64(UnconfiguredMax - time.Hour))
+	n.ahead.Add(int64(server.UnconfiguredMax - time.Hour))
 	add("recent")
 	remove("recent")
 	checkRegistered("old")
@@ -53,7 +54,7 @@ func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
 	checkRegistered("recent")
 
 	// When the second destination is forgotten, the leader has finished its round for the first one, and has passed over all others.
-	n.ahead.Add(int64(UnconfiguredMax))
+	n.ahead.Add(int64(server.UnconfiguredMax))
 	n.eventually("forgotten after a day", func() bool { return n.destination("recent").Name == "" })
 	checkRegistered("backlog", "letters", "lts")
 }
