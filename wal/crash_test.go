@@ -91,7 +91,7 @@ func crashOnce(t *testing.T, workload uint64, k, tear int) {
 	// A second crash while going on, as after a torn tail: nothing old may come back.
 	second := rebooted.image()
 	second.crashAt = 1 + rng.IntN(40)
-	next := goOn(t, second, m, workload^uint64(k))
+	next := runUntilFailure(t, second, m, workload^uint64(k))
 	recoverFrom(t, second, 2, rng, next)
 }
 
@@ -174,7 +174,7 @@ func openCrashed(t *testing.T, k int, fsys *memFS, got outcome) model {
 	return got.before
 }
 
-func goOn(t *testing.T, fsys *memFS, m model, seed uint64) outcome {
+func runUntilFailure(t *testing.T, fsys *memFS, m model, seed uint64) outcome {
 	t.Helper()
 	w, err := wal.Open(inPlace(fsys))
 	if err != nil {
@@ -225,7 +225,7 @@ func TestCrashOnAFullDisk(t *testing.T) {
 		}
 		for _, fsys := range []*memFS{image, fsys.reboot(coin(rng))} {
 			m := openCrashed(t, k, fsys.withoutSpares(), got)
-			next := goOn(t, fsys, m, uint64(k))
+			next := runUntilFailure(t, fsys, m, uint64(k))
 			openCrashed(t, k, fsys, next)
 		}
 	}

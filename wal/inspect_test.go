@@ -170,7 +170,7 @@ func TestInspectBesideAWriter(t *testing.T) {
 			var logs []*raft.Log
 			for range test.group {
 				last++
-				logs = append(logs, stamp(last, 0))
+				logs = append(logs, stampedEntry(last, 0))
 			}
 			if err = w.StoreLogs(logs); err == nil && last%40 == 0 && last > test.retain {
 				err = w.DeleteRange(1, last-test.retain)

@@ -179,8 +179,8 @@ func mustOpen(t testing.TB, o wal.Options) *wal.WAL {
 	return w
 }
 
-// openSound opens a log, and fails the test if the log ever calls Fatal.
-func openSound(t testing.TB, fsys wal.FS) *wal.WAL {
+// openWithoutFatal opens a log, and fails the test if the log ever calls Fatal.
+func openWithoutFatal(t testing.TB, fsys wal.FS) *wal.WAL {
 	t.Helper()
 	o := inPlace(fsys)
 	o.Fatal = func(err error) { t.Errorf("fatal: %v", err) }

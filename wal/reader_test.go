@@ -82,8 +82,8 @@ func TestReaderForgetsWhatWasCut(t *testing.T) {
 	}
 }
 
-// stamp returns an entry whose data contains its index and term, so that a reader can check them.
-func stamp(index, term uint64) *raft.Log {
+// stampedEntry returns an entry whose data contains its index and term, so that a reader can check them.
+func stampedEntry(index, term uint64) *raft.Log {
 	data := bytes.Repeat([]byte{byte(index*31 + term)}, 100+int(index*37%1500))
 	binary.LittleEndian.PutUint64(data, index)
 	binary.LittleEndian.PutUint64(data[8:], term)
@@ -91,7 +91,7 @@ func stamp(index, term uint64) *raft.Log {
 }
 
 func checkStamp(index, term uint64, data []byte) error {
-	if want := stamp(index, term); !bytes.Equal(want.Data, data) {
+	if want := stampedEntry(index, term); !bytes.Equal(want.Data, data) {
 		return fmt.Errorf("entry %d of term %d holds something else", index, term)
 	}
 	return nil
@@ -104,11 +104,11 @@ func TestConcurrentReaders(t *testing.T) {
 	if testing.Short() {
 		rounds = 300
 	}
-	concurrently(t, wal.Options{Dir: "/wal", FS: newMemFS()}, rounds)
-	concurrently(t, wal.Options{Dir: t.TempDir()}, rounds/10)
+	readBesideWriter(t, wal.Options{Dir: "/wal", FS: newMemFS()}, rounds)
+	readBesideWriter(t, wal.Options{Dir: t.TempDir()}, rounds/10)
 }
 
-func concurrently(t *testing.T, o wal.Options, rounds uint64) {
+func readBesideWriter(t *testing.T, o wal.Options, rounds uint64) {
 	t.Helper()
 	o.SegmentBytes, o.CacheBytes = wal.SegmentBytesMin, -1
 	o.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
@@ -169,7 +169,7 @@ func churn(t *testing.T, w *wal.WAL, committed *atomic.Uint64, rounds uint64) {
 	for round := range rounds {
 		var logs []*raft.Log
 		for range 1 + round%4 {
-			logs = append(logs, stamp(next, round))
+			logs = append(logs, stampedEntry(next, round))
 			next++
 		}
 		err := w.StoreLogs(logs)
@@ -190,11 +190,11 @@ func churn(t *testing.T, w *wal.WAL, committed *atomic.Uint64, rounds uint64) {
 // A segment is freed and overwritten just before a reader reads it. The read fails, but the node does not end.
 func TestReadOfRecycledSegmentIsNotFatal(t *testing.T) {
 	for _, reset := range []bool{false, true} {
-		var meddle func() // called once, ahead of the next read
+		var beforeRead func() // called once, ahead of the next read
 		fsys := newMemFS()
 		fsys.fail = func(op wal.Op) error {
-			if now := meddle; now != nil && op == wal.OpRead {
-				meddle = nil
+			if now := beforeRead; now != nil && op == wal.OpRead {
+				beforeRead = nil
 				now()
 			}
 			return nil
@@ -205,7 +205,7 @@ func TestReadOfRecycledSegmentIsNotFatal(t *testing.T) {
 		next := uint64(1)
 		fill := func() {
 			for range 60 {
-				if err := w.StoreLog(stamp(next, 1)); err != nil {
+				if err := w.StoreLog(stampedEntry(next, 1)); err != nil {
 					t.Error(err)
 				}
 				next++
@@ -222,13 +222,13 @@ func TestReadOfRecycledSegmentIsNotFatal(t *testing.T) {
 			fill() // overwrites the spares
 		}
 		fill()
-		meddle = recycle
+		beforeRead = recycle
 		if err := w.GetLog(next-60, new(raft.Log)); err != raft.ErrLogNotFound {
 			t.Errorf("get: want raft.ErrLogNotFound, got %v", err)
 		}
 		first, _ := w.FirstIndex()
 		r := w.Reader(first)
-		meddle = recycle
+		beforeRead = recycle
 		if _, err := r.Next(next - 1); err != wal.ErrReclaimed {
 			t.Errorf("reader: want ErrReclaimed, got %v", err)
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// roomy fills the disk, and stores entries until Room returns false. It returns the last index.
-func roomy(t *testing.T, fsys *memFS, w *wal.WAL, group, size int) (last uint64) {
+// storeUntilFull stores entries until Room returns false. It returns the last index.
+func storeUntilFull(t *testing.T, fsys *memFS, w *wal.WAL, group, size int) (last uint64) {
 	t.Helper()
 	for range 400 {
 		last, _ = w.LastIndex()
@@ -40,10 +40,10 @@ func sized(first uint64, group, size int, term uint64) (logs []*raft.Log) {
 func TestRoomSaysWhetherEntriesFit(t *testing.T) {
 	for _, shape := range []struct{ group, size int }{{1, 100}, {1, 3000}, {7, 900}, {1, 40000}, {64, 2000}} {
 		fsys := newMemFS()
-		w := openSound(t, fsys)
+		w := openWithoutFatal(t, fsys)
 		expect.NoError(t, w.StoreLogs(sized(1, 1, 100, 1)))
 		fsys.limited, fsys.space = true, 0
-		last := roomy(t, fsys, w, shape.group, shape.size)
+		last := storeUntilFull(t, fsys, w, shape.group, shape.size)
 
 		// What the log has already needs none, and what would replace a part of it does.
 		if have := sized(last, 1, 100, 1); !w.Room(have, 0) {
@@ -78,7 +78,7 @@ func TestRoomSaysWhetherEntriesFit(t *testing.T) {
 // If Room allows entries that replace others, the log can delete the old ones and store the new ones without more space.
 func TestReplacementNeedsNoMoreSpace(t *testing.T) {
 	fsys := newMemFS()
-	w := openSound(t, fsys)
+	w := openWithoutFatal(t, fsys)
 	defer mustClose(t, w)
 	expect.NoError(t, w.StoreLogs(sized(1, 3, 100, 1)))
 	fsys.limited, fsys.space = true, 64<<10
@@ -122,7 +122,7 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 	const frame = wal.FrameHeaderBytes + 200
 	for _, leave := range []int64{0, 500, 4000, 11000} {
 		fsys := newMemFS()
-		w := openSound(t, fsys)
+		w := openWithoutFatal(t, fsys)
 		expect.NoError(t, w.StoreLogs(sized(1, 1, 100, 1)))
 		if w.Scarce(1 << 40) {
 			t.Errorf("leave %d: scarce with a spare", leave)
@@ -160,7 +160,7 @@ func TestRoomKeepsReservedBytes(t *testing.T) {
 // If the directory has no room for another file name, Room returns false. No entry is lost, and the log goes on when there is room.
 func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 	fsys := newMemFS()
-	w := openSound(t, fsys)
+	w := openWithoutFatal(t, fsys)
 	var m model
 	storeMost := func(tries int) (stored int) { // until there is no room
 		for ; stored < tries; stored++ {
@@ -196,7 +196,7 @@ func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 	m = step{low: 1, high: m.last() - 2}.do(t, w, m) // what is freed cannot be renamed, and is given back
 	fsys.fail = nil
 	mustClose(t, w)
-	w = openSound(t, fsys)
+	w = openWithoutFatal(t, fsys)
 	defer mustClose(t, w)
 	expect.NoError(t, diff(w, m))
 }
@@ -225,7 +225,7 @@ func TestUnsyncedSegmentEndsTheLog(t *testing.T) {
 	}
 	fsys.fail = nil
 	mustClose(t, w)
-	w = openSound(t, fsys)
+	w = openWithoutFatal(t, fsys)
 	defer mustClose(t, w)
 	if got, err := w.LastIndex(); got != last || err != nil || fatal != 1 {
 		t.Errorf("last index %d, want %d; Fatal was called %d times (%v)", got, last, fatal, err)

@@ -24,7 +24,7 @@ func entries(from, to uint64) []*raft.Log {
 
 // DeleteRange does nothing for a range outside the log, and refuses a range in the middle, which would leave a gap.
 func TestRangesThatDeleteNothing(t *testing.T) {
-	w := openSound(t, newMemFS())
+	w := openWithoutFatal(t, newMemFS())
 	defer mustClose(t, w)
 	m := step{store: entries(10, 20)}.do(t, w, model{})
 	for _, r := range [][2]uint64{{1, 9}, {21, 30}, {16, 15}, {12, 13}} {
@@ -61,7 +61,7 @@ func TestCallsOnAnEmptyLog(t *testing.T) {
 
 // StoreLogs refuses entries that do not follow the last one. The log stays as it was, and Fatal is not called.
 func TestGapIsRefused(t *testing.T) {
-	w := openSound(t, newMemFS())
+	w := openWithoutFatal(t, newMemFS())
 	defer mustClose(t, w)
 	expect.NoError(t, w.StoreLogs(entries(1, 3)))
 	inside := append(entries(4, 5), entries(7, 7)...)
