@@ -41,14 +41,14 @@ func TestMetricsBalanceAfterForget(t *testing.T) {
 	} {
 		n.eventually("done", func() bool { code, _ := n.admin(http.MethodPost, "/v1/source", op); return code == http.StatusOK })
 	}
-	n.eventually("booked: both samples of b are covered", func() bool {
+	n.eventually("counted: both samples of b are deduplicated", func() bool {
 		return n.sums()["highlander_group_samples_deduplicated_total"] == 2
 	})
 	sums := n.sums()
 	received := sums["highlander_source_samples_received_total"]
 	outcome := sums["highlander_group_samples_accepted_total"] + sums["highlander_group_samples_deduplicated_total"]
 	if received != 4 || outcome != 4 {
-		t.Errorf("received %v, accepted and covered %v; want 4 and 4", received, outcome)
+		t.Errorf("received %v, accepted and deduplicated %v; want 4 and 4", received, outcome)
 	}
 	requests := sums["highlander_group_standby_requests_total"]
 	fate := sums["highlander_group_standby_requests_buffered"] + sums["highlander_group_standby_requests_discarded_total"] +

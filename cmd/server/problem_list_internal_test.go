@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// memory is the problem list of one node, together with its log output.
-type memory struct {
+// loggedList is the problem list of one node, together with its log output.
+type loggedList struct {
 	problemList
 	lines bytes.Buffer
 }
 
-func newMemory() *memory {
-	return &memory{problemList: problemList{known: map[problemID]*knownProblem{}, history: new(history)}}
+func newLoggedList() *loggedList {
+	return &loggedList{problemList: problemList{known: map[problemID]*knownProblem{}, history: new(history)}}
 }
 
-// look updates the list of a leader that has found problems of these subjects.
-func (m *memory) look(at time.Time, subjects ...string) {
+// updateAsLeader updates the list of a leader that has found problems of these subjects.
+func (m *loggedList) updateAsLeader(at time.Time, subjects ...string) {
 	var found []Problem
 	for _, subject := range subjects {
 		found = append(found, Problem{Kind: "disk_short", Severity: Critical, Subject: subject, Text: fmt.Sprintf("%s at %d", subject, at.Unix())})
@@ -30,11 +30,11 @@ func (m *memory) look(at time.Time, subjects ...string) {
 	m.write(at, func(Problem) bool { return true })
 }
 
-func (m *memory) write(at time.Time, mine func(Problem) bool) {
+func (m *loggedList) write(at time.Time, mine func(Problem) bool) {
 	m.logChanges(slog.New(slog.NewTextHandler(&m.lines, nil)), at, func(subject string) bool { return subject != "gone" }, mine)
 }
 
-func (m *memory) since(t *testing.T, want ...time.Time) {
+func (m *loggedList) since(t *testing.T, want ...time.Time) {
 	t.Helper()
 	list := m.list()
 	if len(list) != len(want) {
@@ -47,7 +47,7 @@ func (m *memory) since(t *testing.T, want ...time.Time) {
 	}
 }
 
-func (m *memory) logged(t *testing.T, want ...string) {
+func (m *loggedList) logged(t *testing.T, want ...string) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSuffix(m.lines.String(), "\n"), "\n")
 	m.lines.Reset()
@@ -70,35 +70,35 @@ func after(seconds int) time.Time { return began.Add(time.Duration(seconds) * ti
 
 // A problem keeps its start time while its text changes. The log has one line when it begins and one when it ends.
 func TestProblemKeepsItsBeginning(t *testing.T) {
-	m := newMemory()
-	m.look(after(0), "n1")
-	m.look(after(2), "n1")
+	m := newLoggedList()
+	m.updateAsLeader(after(0), "n1")
+	m.updateAsLeader(after(2), "n1")
 	m.logged(t) // no line yet: the problem may end with an election
-	m.look(after(3), "n1")
+	m.updateAsLeader(after(3), "n1")
 	m.logged(t, `msg="n1 at`)
-	m.look(after(60), "n2", "n1")
+	m.updateAsLeader(after(60), "n2", "n1")
 	m.since(t, after(0), after(60))
-	m.look(after(61), "n1") // n2 had a moment's problem
+	m.updateAsLeader(after(61), "n1") // n2 had a moment's problem
 	m.since(t, after(0))
 	for i := range 9 {
-		m.look(after(62 + i))
+		m.updateAsLeader(after(62 + i))
 		m.since(t)
 	}
 	m.logged(t)
-	m.look(after(71))
+	m.updateAsLeader(after(71))
 	m.logged(t, `msg="the log of n1 has room again after 1m1s"`)
-	m.look(after(72), "gone")
+	m.updateAsLeader(after(72), "gone")
 	m.since(t, after(72))
-	m.look(after(75), "gone")
-	m.look(after(85))
+	m.updateAsLeader(after(75), "gone")
+	m.updateAsLeader(after(85))
 	m.logged(t, "gone at", `msg="over after 3s: gone at`)
 }
 
 // A follower shows the leader's problems and logs none of them. When it becomes the leader, the problems keep their start times.
 func TestProblemsSurviveTheLeader(t *testing.T) {
-	leader, follower := newMemory(), newMemory()
+	leader, follower := newLoggedList(), newLoggedList()
 	for i := range 5 {
-		leader.look(after(i), "n1")
+		leader.updateAsLeader(after(i), "n1")
 		follower.update(leader.list(), after(i), true)
 		follower.write(after(i), isNoMajority)
 	}
@@ -109,23 +109,23 @@ func TestProblemsSurviveTheLeader(t *testing.T) {
 		follower.since(t, after(5))
 	}
 	follower.logged(t, "no_majority")
-	follower.look(after(65), "n1")
+	follower.updateAsLeader(after(65), "n1")
 	follower.since(t, after(0))
-	follower.look(after(80), "n1")
+	follower.updateAsLeader(after(80), "n1")
 	follower.logged(t, `msg="n2 knows a leader again after 59s`)
-	follower.look(after(90))
+	follower.updateAsLeader(after(90))
 	follower.logged(t, `msg="the log of n1 has room again after`)
 }
 
 // The list has a limited number of problems. Those that were found first stay in it.
 func TestProblemsAreBounded(t *testing.T) {
-	m := newMemory()
-	m.look(after(0), "first")
+	m := newLoggedList()
+	m.updateAsLeader(after(0), "first")
 	var many []string
 	for i := range 1000 {
 		many = append(many, fmt.Sprintf("%01000d", i))
 	}
-	m.look(after(1), append(many, "first")...)
+	m.updateAsLeader(after(1), append(many, "first")...)
 	list := m.list()
 	text, err := json.Marshal(list)
 	if err != nil || len(text) > 2*problemBytesMax || len(list) < 10 || list[0].Subject != "first" || len(m.known) != len(list) {

@@ -30,15 +30,15 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// lts is a fake storage that counts the samples that it accepts.
-type lts struct {
+// storage is a fake destination that counts the samples that it accepts.
+type storage struct {
 	*httptest.Server
 	samples atomic.Int64
 }
 
 // newStorage starts a storage. It refuses requests that contain certain texts. Each text is followed by the answer.
-func newStorage(t testing.TB, refused ...string) *lts {
-	l := new(lts)
+func newStorage(t testing.TB, refused ...string) *storage {
+	l := new(storage)
 	l.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		compressed, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -222,7 +222,7 @@ func TestWrittenSamplesReachTheStorage(t *testing.T) {
 		t.Fatalf("standby: status %d", got)
 	}
 	n.eventually("delivered", func() bool { return l.samples.Load() == 2 })
-	n.eventually("booked", func() bool {
+	n.eventually("counted", func() bool {
 		status := n.status()
 		return len(status.Groups) == 1 && status.Groups[0].Standby.Requests == 1 && status.Destinations[0].Samples.Delivered == 2
 	})

@@ -17,19 +17,19 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// logOf is a fake log of this number of bytes. A negative number means that the disk has no room for another segment.
-type logOf int64
+// fakeLog is a fake log of this number of bytes. A negative number means that the disk has no room for another segment.
+type fakeLog int64
 
-func (l *logOf) Info() wal.Info { return wal.Info{Bytes: int64(*l), Scarce: *l < 0} }
-func (*logOf) SaveSpace(bool)   {}
-func (*logOf) RefillSpares()    {}
+func (l *fakeLog) Info() wal.Info { return wal.Info{Bytes: int64(*l), Scarce: *l < 0} }
+func (*fakeLog) SaveSpace(bool)   {}
+func (*fakeLog) RefillSpares()    {}
 
-// disk returns a storage with these limits over a real directory. The test can change the size of the log and of the backlog.
-func disk(t *testing.T, maxBytes, minFreeBytes int64) (s *storage, wal *int64, backlog *uint64) {
+// openStorage returns a storage with these limits over a real directory. The test can change the size of the log and of the backlog.
+func openStorage(t *testing.T, maxBytes, minFreeBytes int64) (s *storage, wal *int64, backlog *uint64) {
 	t.Helper()
 	wal, backlog = new(int64), new(uint64)
 	s = &storage{
-		dir: t.TempDir(), maxBytes: maxBytes, minFreeBytes: minFreeBytes, log: (*logOf)(wal),
+		dir: t.TempDir(), maxBytes: maxBytes, minFreeBytes: minFreeBytes, log: (*fakeLog)(wal),
 		backlogBytes: func() uint64 { return *backlog }, neededBytes: func() uint64 { return *backlog },
 		logger: slog.New(slog.DiscardHandler),
 	}
@@ -37,7 +37,7 @@ func disk(t *testing.T, maxBytes, minFreeBytes int64) (s *storage, wal *int64, b
 	return s, wal, backlog
 }
 
-func lookAgain(t *testing.T, s *storage, at int64) diskState {
+func checkDiskAt(t *testing.T, s *storage, at int64) diskState {
 	t.Helper()
 	expect.NoError(t, s.checkDisk(time.Unix(at, 0)))
 	return s.State()
@@ -58,11 +58,11 @@ func TestStorageFull(t *testing.T) {
 		{6400, 0, 3200, []int64{6401, 64000}, "..", "storage.max_bytes"},
 		{math.MaxInt64, 0, 0, []int64{5, -1, -1, 5}, ".ff.", "another segment"},
 	} {
-		s, wal, needed := disk(t, test.max, test.minFree)
+		s, wal, needed := openStorage(t, test.max, test.minFree)
 		*needed = test.needed
 		for i, size := range test.sizes {
 			*wal = size
-			got := lookAgain(t, s, int64(1001+i))
+			got := checkDiskAt(t, s, int64(1001+i))
 			if full := test.full[i] == 'f'; strings.Contains(got.full, test.says) != full || (got.full != "") != full || full && got.timeToFull != 0 {
 				t.Errorf("look %d, log of %d bytes: %+v, want full: %v, %s", i, size, got, full, test.says)
 			}
@@ -72,7 +72,7 @@ func TestStorageFull(t *testing.T) {
 
 // When the disk becomes short, requests of standbys are rejected before those of current sources.
 func TestShortDiskRejectsStandbysFirst(t *testing.T) {
-	s, _, _ := disk(t, math.MaxInt64, 0)
+	s, _, _ := openStorage(t, math.MaxInt64, 0)
 	free := s.State().freeBytes
 	for _, step := range []struct {
 		reserve int64
@@ -82,7 +82,7 @@ func TestShortDiskRejectsStandbysFirst(t *testing.T) {
 		if err := s.CheckStandbyRoom(); (err == nil) != step.room {
 			t.Errorf("%d bytes are free, %d are reserved: %v", free, step.reserve, err)
 		}
-		if full := lookAgain(t, s, 1001).full; full != "" {
+		if full := checkDiskAt(t, s, 1001).full; full != "" {
 			t.Errorf("%d bytes are free, %d are reserved: %s", free, step.reserve, full)
 		}
 	}
@@ -143,14 +143,14 @@ func TestMarginNeverFillsTheDisk(t *testing.T) {
 }
 
 func TestTimeToFull(t *testing.T) {
-	s, wal, backlog := disk(t, 1<<40, 0)
-	if got := lookAgain(t, s, 1001).timeToFull; !math.IsInf(got, 1) {
+	s, wal, backlog := openStorage(t, 1<<40, 0)
+	if got := checkDiskAt(t, s, 1001).timeToFull; !math.IsInf(got, 1) {
 		t.Fatalf("full in %v s though nothing grows", got)
 	}
 	for i := range int64(600) {
 		*backlog += 1 << 20
 		*wal += 1 << 20
-		lookAgain(t, s, 1002+i)
+		checkDiskAt(t, s, 1002+i)
 	}
 	state := s.State()
 	room := math.Min(float64(1<<40-state.walBytes), float64(state.freeBytes))
@@ -159,7 +159,7 @@ func TestTimeToFull(t *testing.T) {
 	}
 	for i := range int64(3600) { // the backlog was delivered, so the estimate must end
 		*backlog = 0
-		lookAgain(t, s, 2000+i)
+		checkDiskAt(t, s, 2000+i)
 	}
 	if got := s.State().timeToFull; !math.IsInf(got, 1) {
 		t.Fatalf("full in %v s an hour after the backlog was drained", got)
@@ -167,7 +167,7 @@ func TestTimeToFull(t *testing.T) {
 }
 
 func TestSpareFile(t *testing.T) {
-	s, _, _ := disk(t, math.MaxInt64, 8<<20)
+	s, _, _ := openStorage(t, math.MaxInt64, 8<<20)
 	path := filepath.Join(s.dir, "spare")
 	allocated := func() int64 {
 		var stat unix.Stat_t
@@ -192,7 +192,7 @@ func TestSpareFile(t *testing.T) {
 }
 
 func TestErrorNamesMissingStorageDirectory(t *testing.T) {
-	s, _, _ := disk(t, math.MaxInt64, 0)
+	s, _, _ := openStorage(t, math.MaxInt64, 0)
 	expect.NoError(t, os.RemoveAll(s.dir))
 	if err := s.checkDisk(time.Unix(1001, 0)); err == nil || !strings.Contains(err.Error(), s.dir) {
 		t.Fatalf("got %v, want an error that names %s", err, s.dir)
