@@ -37,9 +37,12 @@ func TestCrashAtEveryStep(t *testing.T) {
 			}
 		}
 	}
-	for _, op := range []wal.Op{wal.OpFirstCreate, wal.OpFirstWrite, wal.OpFirstSync, wal.OpFirstRename, wal.OpFirstSyncDir, wal.OpSpareCreate, wal.OpSpareAllocate,
-		wal.OpSpareSync, wal.OpSpareSyncDir, wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir, wal.OpAppendWrite, wal.OpAppendSync,
-		wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize, wal.OpRecycleRemove} {
+	for _, op := range []wal.Op{
+		wal.OpFirstCreate, wal.OpFirstWrite, wal.OpFirstSync, wal.OpFirstRename, wal.OpFirstSyncDir, wal.OpSpareCreate,
+		wal.OpSpareAllocate, wal.OpSpareSync, wal.OpSpareSyncDir, wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir,
+		wal.OpAppendWrite, wal.OpAppendSync, wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize,
+		wal.OpRecycleRemove,
+	} {
 		if !testing.Short() && !seen[op] {
 			t.Errorf("no workload comes by %q", op)
 		}

@@ -19,8 +19,11 @@ var errDisk = errors.New("input/output error")
 // WAL-7: any disk operation fails. The call returns an error, Fatal is called once, and the log stores nothing more. All entries that were
 // acknowledged before are there after the next start.
 func TestEveryFailedStepIsFatalOnce(t *testing.T) {
-	steps := []wal.Op{wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir, wal.OpAppendWrite, wal.OpAppendSync, wal.OpFirstWrite, wal.OpFirstSync,
-		wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize, wal.OpRecycleRemove, wal.OpSpareAllocate, wal.OpSpareSync, wal.OpSpareSyncDir}
+	steps := []wal.Op{
+		wal.OpRollHeader, wal.OpRollSync, wal.OpRollRename, wal.OpRollSyncDir, wal.OpAppendWrite, wal.OpAppendSync, wal.OpFirstWrite,
+		wal.OpFirstSync, wal.OpEndWrite, wal.OpTrim, wal.OpRecycleRename, wal.OpRecycleSyncDir, wal.OpRecycleResize,
+		wal.OpRecycleRemove, wal.OpSpareAllocate, wal.OpSpareSync, wal.OpSpareSyncDir,
+	}
 	for _, op := range steps {
 		for _, cause := range []error{errDisk, syscall.EIO} {
 			failOnce(t, op, cause)

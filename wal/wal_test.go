@@ -92,7 +92,8 @@ func TestLargeGroupCommitGetsLargerSegment(t *testing.T) {
 	o := inPlace(fsys)
 	w := mustOpen(t, o)
 	var m model
-	for _, size := range []int{10, 5 * wal.SegmentBytesMin, 10, 300 << 10, wal.SegmentBytesMin - wal.FrameStart - wal.FrameHeaderBytes, 10, 10} {
+	const fillsSegment = wal.SegmentBytesMin - wal.FrameStart - wal.FrameHeaderBytes
+	for _, size := range []int{10, 5 * wal.SegmentBytesMin, 10, 300 << 10, fillsSegment, 10, 10} {
 		st := step{store: []*raft.Log{{Index: m.last() + 1, Data: make([]byte, size)}}}
 		m = st.do(t, w, m)
 	}

@@ -14,7 +14,8 @@ import (
 // FuzzLetterSeries reads the series of dead letters with arbitrary bodies, as the command that shows them does.
 func FuzzLetterSeries(f *testing.F) {
 	raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels: []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "a", Value: "b\n"}}, Samples: []prompb.Sample{{Value: 1, Timestamp: 2}},
+		Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "a", Value: "b\n"}},
+		Samples: []prompb.Sample{{Value: 1, Timestamp: 2}},
 	}}}).Marshal()
 	expect.NoError(f, err)
 	f.Add(raw, byte(wire.V1))

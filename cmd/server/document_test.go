@@ -11,8 +11,9 @@ import (
 // All keys of the status document are lower-case, since programs read it.
 func TestDocumentKeysAreLowerCase(t *testing.T) {
 	text, err := json.Marshal(server.Document{
-		Problems: []server.Problem{{}}, Cluster: server.ClusterStatus{Nodes: []server.MemberStatus{{}}}, Destinations: []server.DestinationStatus{{}},
-		Groups: []server.GroupStatus{{Sources: []server.SourceStatus{{}}, Switchovers: []server.Switchover{{}}}},
+		Problems: []server.Problem{{}}, Cluster: server.ClusterStatus{Nodes: []server.MemberStatus{{}}},
+		Destinations: []server.DestinationStatus{{}},
+		Groups:       []server.GroupStatus{{Sources: []server.SourceStatus{{}}, Switchovers: []server.Switchover{{}}}},
 	})
 	if wrong := regexp.MustCompile(`"[^"]*[A-Z][^"]*":`).FindAll(text, -1); err != nil || wrong != nil {
 		t.Errorf("%v: wrong keys %s", err, wrong)
@@ -25,7 +26,9 @@ func TestSummaryOfProblems(t *testing.T) {
 		"1 problem. Writes are taken, nothing is lost.":                                       {""},
 		"2 problems. Writes are taken, data is at risk.":                                      {"", server.DataAtRisk},
 		"1 problem. Writes are rejected, the sources keep their samples for about two hours.": {server.WritesRejected},
-		"3 problems. Writes are rejected, data is lost.":                                      {server.DataAtRisk, server.WritesRejected, server.DataLost},
+		"3 problems. Writes are rejected, data is lost.": {
+			server.DataAtRisk, server.WritesRejected, server.DataLost,
+		},
 	} {
 		var d server.Document
 		for _, effect := range effects {

@@ -23,9 +23,13 @@ func TestPageFolds(t *testing.T) {
 	document.Cluster.Nodes = []MemberStatus{{ID: "n1"}}
 	for i := range 50 {
 		name := fmt.Sprintf("g%02d", i)
-		document.Groups = append(document.Groups, GroupStatus{Name: name, Current: "a", Sources: []SourceStatus{{Name: "a", State: "current"}}})
+		document.Groups = append(document.Groups, GroupStatus{
+			Name: name, Current: "a", Sources: []SourceStatus{{Name: "a", State: "current"}},
+		})
 		if i >= 30 {
-			document.Problems = append(document.Problems, Problem{Kind: "source_behind", Severity: Warning, Subject: name + "/a", Text: name + " is behind"})
+			document.Problems = append(document.Problems, Problem{
+				Kind: "source_behind", Severity: Warning, Subject: name + "/a", Text: name + " is behind",
+			})
 		}
 	}
 	for _, test := range []struct {
@@ -34,8 +38,8 @@ func TestPageFolds(t *testing.T) {
 		text string
 	}{{false, 30, "Show 20 more groups"}, {true, 50, "10 more problems"}} {
 		text := renderPage(t, document, test.all)
-		if strings.Count(text, `class="line"`) != test.rows || strings.Count(text, "is behind</b>") != 20 || !strings.Contains(text, test.text) ||
-			strings.Index(text, `</span>g30</td>`) > strings.Index(text, `>g00</td>`) {
+		if strings.Count(text, `class="line"`) != test.rows || strings.Count(text, "is behind</b>") != 20 ||
+			!strings.Contains(text, test.text) || strings.Index(text, `</span>g30</td>`) > strings.Index(text, `>g00</td>`) {
 			t.Errorf("all: %t, want %d groups and %q:\n%s", test.all, test.rows, test.text, text)
 		}
 	}

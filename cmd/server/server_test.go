@@ -298,7 +298,8 @@ func TestFailedOpenLeavesNothingOpen(t *testing.T) {
 	c := config.Default()
 	c.Storage.Path, c.Web.ListenAddress, c.Cluster.BindAddress = t.TempDir(), busy.Addr().String(), free.Addr().String()
 	for range 2 { // the second time, directory and cluster port must be free again
-		if _, err := server.Open(t.Context(), server.Options{Config: c, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.HasPrefix(err.Error(), "web.listen_address: ") {
+		_, err := server.Open(t.Context(), server.Options{Config: c, Logger: slog.New(slog.DiscardHandler)})
+		if err == nil || !strings.HasPrefix(err.Error(), "web.listen_address: ") {
 			t.Errorf("got %v, want an error of the web port alone", err)
 		}
 	}
@@ -395,7 +396,9 @@ func TestDerivedLimit(t *testing.T) {
 		c, _, err := config.Load(file)
 		expect.NoError(t, err)
 		var log bytes.Buffer
-		s, err := server.Open(t.Context(), server.Options{Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) }})
+		s, err := server.Open(t.Context(), server.Options{
+			Config: c, ConfigFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil)), Fatal: func(err error) { panic(err) },
+		})
 		expect.NoError(t, err)
 		limit := int64(s.Config().Storage.MaxBytes)
 		if tt.set == 0 && limit < server.DerivedBytesMin || tt.set > 0 && limit != int64(tt.set) {
@@ -428,8 +431,7 @@ func TestSmallLogWithoutBacklog(t *testing.T) {
 			at++
 			series.Samples = append(series.Samples, prompb.Sample{Timestamp: at, Value: values.Float64()})
 		}
-		n.eventually("taken", func() bool {
-			return n.writeRequest("?highlander_source=a", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}) == http.StatusNoContent
-		})
+		request := &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{series}}
+		n.eventually("taken", func() bool { return n.writeRequest("?highlander_source=a", request) == http.StatusNoContent })
 	}
 }

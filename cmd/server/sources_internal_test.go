@@ -12,7 +12,8 @@ import (
 func TestQueriesGoToOneSource(t *testing.T) {
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	heard := func(name, state string, weight uint64, second int) SourceStatus {
-		return SourceStatus{Name: name, State: state, Weight: weight, LastRequestAt: noon.Add(time.Duration(second) * time.Second), IntervalSeconds: 45}
+		at := noon.Add(time.Duration(second) * time.Second)
+		return SourceStatus{Name: name, State: state, Weight: weight, LastRequestAt: at, IntervalSeconds: 45}
 	}
 	a := heard("a", "current", 0, 0)
 	for _, test := range []struct {
@@ -25,9 +26,11 @@ func TestQueriesGoToOneSource(t *testing.T) {
 		{"two intervals are no silence yet", []SourceStatus{a, heard("b", "standby", 9, 89)}, "a"},
 		{"a silence", []SourceStatus{a, heard("b", "standby", 0, 90)}, "b"},
 		{"the standby is silent too", []SourceStatus{a, heard("b", "silent", 0, 90)}, "a"},
-		{"weight first", []SourceStatus{a, heard("b", "standby", 1, 200), heard("c", "standby", 2, 100), heard("d", "standby", 0, 300)}, "c"},
+		{"weight first",
+			[]SourceStatus{a, heard("b", "standby", 1, 200), heard("c", "standby", 2, 100), heard("d", "standby", 0, 300)}, "c"},
 		{"then the name, and not the latest", []SourceStatus{a, heard("b", "standby", 1, 100), heard("c", "standby", 1, 200)}, "b"},
-		{"a new leader has not heard the current source", []SourceStatus{{Name: "a", State: "current"}, heard("b", "standby", 0, 100)}, "a"},
+		{"a new leader has not heard the current source",
+			[]SourceStatus{{Name: "a", State: "current"}, heard("b", "standby", 0, 100)}, "a"},
 	} {
 		if got := chooseForQueries("a", test.sources); got != test.want {
 			t.Errorf("%s: got %s, want %s", test.name, got, test.want)

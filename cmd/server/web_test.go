@@ -88,7 +88,8 @@ func TestWebPermissions(t *testing.T) {
 		}
 		transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
 		for range 2 { // the second time without a check of the password
-			r := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.address+tt.path, bytes.NewReader(snappy.Encode(nil, body))))
+			compressed := bytes.NewReader(snappy.Encode(nil, body))
+			r := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+n.address+tt.path, compressed))
 			if tt.path == "/metrics" {
 				r.Method, r.Body, r.ContentLength = http.MethodGet, nil, 0
 			}
