@@ -80,7 +80,8 @@ func TestWrongCursorsAreRefused(t *testing.T) {
 }
 
 func letterAt(id string, index uint64, samples uint64) *fsm.DeadLetter {
-	return &fsm.DeadLetter{ID: id, Destination: "lts", Group: prod, Source: "a", Index: index, Protocol: wire.V1, Samples: samples, Status: 400, Answer: "no", Body: []byte(id + "-body")}
+	return &fsm.DeadLetter{ID: id, Destination: "lts", Group: prod, Source: "a", Index: index, Protocol: wire.V1, Samples: samples,
+		Status: 400, Answer: "no", Body: []byte(id + "-body")}
 }
 
 // A tenant that the destination refuses has a cursor of its own until it has caught up. Until then the log keeps its batches.
@@ -90,8 +91,10 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.send()
 	m.send() // entries 3 to 5, of 10 samples and bytes each
 	one, two := fsm.Backlog{1, 10, 10}, fsm.Backlog{2, 20, 20}
-	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
-	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]fsm.Backlog{"t": two}})
+	m.refuses(fsm.ErrUnbalanced, "out of a backlog",
+		&fsm.Cursor{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
+	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 5,
+		Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]fsm.Backlog{"t": two}})
 	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
 	many := map[string]fsm.Backlog{}
 	for i := range fsm.TenantsMax + 1 {
@@ -102,13 +105,15 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	}
 	m.refuses(fsm.ErrLimit, "17 tenants", &fsm.Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
 
-	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10, Deferred: map[string]fsm.Backlog{"t": two}})
+	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10,
+		Deferred: map[string]fsm.Backlog{"t": two}})
 	d := m.destination()
 	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
 	m.refuses(fsm.ErrCursor, "at most 5", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
-	m.refuses(fsm.ErrUnbalanced, "is left of the backlog", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.refuses(fsm.ErrUnbalanced, "is left of the backlog",
+		&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	m.must(&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
@@ -156,7 +161,8 @@ func TestDeadLetterCommandsKeepCounters(t *testing.T) {
 	m.refuses(fsm.ErrCursor, "at 3", letterAt("z", 1<<40, 1))
 	m.refuses(fsm.ErrUnknown, `destination "x"`, &fsm.DeadLetter{ID: "z", Destination: "x", Index: 4, Protocol: 1})
 	m.refuses(fsm.ErrUnknown, "want one of: x, y", &fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "z"})
-	m.refuses(fsm.ErrUnknown, "not being retried", &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"}, &fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x"})
+	m.refuses(fsm.ErrUnknown, "not being retried",
+		&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"}, &fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x"})
 
 	for range 2 {
 		m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
@@ -258,7 +264,8 @@ func TestFloorFollowsTheLowestCursor(t *testing.T) {
 	m.send(at(1000 + (120 * time.Second).Milliseconds()))
 	pass := func(name string, from, to uint64, entries uint64) {
 		t.Helper()
-		m.must(&fsm.Cursor{Destination: name, From: from, To: to, Entries: entries, Samples: 10 * entries, Bytes: 10 * entries, Delivered: 10 * entries})
+		m.must(&fsm.Cursor{Destination: name, From: from, To: to,
+			Entries: entries, Samples: 10 * entries, Bytes: 10 * entries, Delivered: 10 * entries})
 	}
 	want(3)
 	pass("two", 4, 6, 2)

@@ -120,7 +120,8 @@ func (m *machine) destination() fsm.Destination {
 // allDelivered is the command after which a destination has everything up to an index.
 func allDelivered(d fsm.Destination, to uint64) *fsm.Cursor {
 	b := d.Backlog
-	return &fsm.Cursor{Destination: d.Name, From: d.Cursor, To: to, Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples}
+	return &fsm.Cursor{Destination: d.Name, From: d.Cursor, To: to,
+		Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples}
 }
 
 // sink is a raft.SnapshotSink in memory.

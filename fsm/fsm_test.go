@@ -74,7 +74,8 @@ func TestRepeatedPartsAreDuplicates(t *testing.T) {
 		{"again, no longer current", []func(*fsm.Batch){part(1, 3), epoch(9)}, fsm.Duplicate, true},
 	} {
 		expect.Equal(t, s.name, m.send(append(s.change, withID(id))...), s.want)
-		expect.Equal(t, s.name+", advice: all parts are known", m.PredictVerdict(*m.batch(withID(id), part(1, 3))) == fsm.Duplicate, s.complete)
+		expect.Equal(t, s.name+", advice: all parts are known",
+			m.PredictVerdict(*m.batch(withID(id), part(1, 3))) == fsm.Duplicate, s.complete)
 	}
 	b := m.group().Samples
 	if b.Received != 60 || b.Accepted != 30 || b.Duplicate != 30 {
@@ -131,9 +132,12 @@ func TestWatermarkIgnoresFutureTimes(t *testing.T) {
 		{"60 s ahead", []func(*fsm.Batch){samplesTo(61_000)}, 61_000, 61_000},
 		{"60.001 s ahead", []func(*fsm.Batch){samplesTo(61_001)}, 61_000, 61_000},
 		{"without source", []func(*fsm.Batch){samplesTo(61_001), at(61_001), withoutSource}, 61_000, 61_001},
-		{"no samples", []func(*fsm.Batch){samplesTo(70_000), at(70_000), func(b *fsm.Batch) { b.Counts.Floats, b.Counts.Histograms = 0, 0 }}, 61_000, 61_001},
-		{"one series far ahead", []func(*fsm.Batch){samplesTo(math.MaxInt64), at(61_001), func(b *fsm.Batch) { b.Counts.MinTime = 61_500 }}, 61_500, 61_500},
-		{"all far ahead", []func(*fsm.Batch){samplesTo(math.MaxInt64), at(61_001), func(b *fsm.Batch) { b.Counts.MinTime = 200_000 }}, 61_500, 61_500},
+		{"no samples", []func(*fsm.Batch){samplesTo(70_000), at(70_000),
+			func(b *fsm.Batch) { b.Counts.Floats, b.Counts.Histograms = 0, 0 }}, 61_000, 61_001},
+		{"one series far ahead", []func(*fsm.Batch){samplesTo(math.MaxInt64), at(61_001), func(b *fsm.Batch) { b.Counts.MinTime = 61_500 }},
+			61_500, 61_500},
+		{"all far ahead", []func(*fsm.Batch){samplesTo(math.MaxInt64), at(61_001), func(b *fsm.Batch) { b.Counts.MinTime = 200_000 }},
+			61_500, 61_500},
 	}
 	for _, s := range steps {
 		expect.Equal(t, s.name, m.send(s.change...), fsm.Accepted)
@@ -207,7 +211,8 @@ func TestSourceCommandsCheckNames(t *testing.T) {
 	m.must(&fsm.Switchover{Group: prod, FromEpoch: 1, To: "b", Reason: fsm.ReasonSilence})
 	m.refuses(fsm.ErrUnknown, "want one of: prod", &fsm.SourceOp{Op: fsm.OpPin, Group: fsm.GroupID{Name: "prd"}, Source: "a"})
 	m.refuses(fsm.ErrUnknown, "want one of: prod", &fsm.SourceOp{Op: fsm.OpUnpin, Group: fsm.GroupID{Name: "prd"}})
-	m.refuses(fsm.ErrUnknown, `tenant "t": there are none yet`, &fsm.SourceOp{Op: fsm.OpPin, Group: fsm.GroupID{Tenant: "t", Name: "prod"}, Source: "a"})
+	m.refuses(fsm.ErrUnknown, `tenant "t": there are none yet`,
+		&fsm.SourceOp{Op: fsm.OpPin, Group: fsm.GroupID{Tenant: "t", Name: "prod"}, Source: "a"})
 	for i := range 25 {
 		m.send(withoutSource, func(b *fsm.Batch) { b.Group = fsm.GroupID{Tenant: "big", Name: fmt.Sprintf("g%02d", i)} })
 	}
@@ -227,7 +232,8 @@ func TestSourceCommandsCheckNames(t *testing.T) {
 	if g := m.group(); len(g.Sources) != 1 || g.Promoted != "" {
 		t.Fatalf("group %+v", g)
 	}
-	m.must(&fsm.Counters{Origin: "x", Seq: 1, Groups: []fsm.GroupCounters{{Group: prod, Standby: map[string]fsm.StandbyCounters{"c": {Requests: 1, Buffered: 1}}}}})
+	m.must(&fsm.Counters{Origin: "x", Seq: 1,
+		Groups: []fsm.GroupCounters{{Group: prod, Standby: map[string]fsm.StandbyCounters{"c": {Requests: 1, Buffered: 1}}}}})
 	m.refuses(fsm.ErrInUse, "standby buffer", &fsm.SourceOp{Op: fsm.OpForget, Group: prod, Source: "c"})
 }
 
@@ -293,7 +299,8 @@ func TestCountersAreAddedOnce(t *testing.T) {
 		t.Fatal("half of a refused delta was counted")
 	}
 	// A new leader discards requests that an earlier leader buffered, and numbers its own Counters from 1.
-	m.must(delta("n2/2", 1, fsm.GroupCounters{Standby: map[string]fsm.StandbyCounters{"b": {Buffered: -2, BufferedBytes: -20, Backfilled: 2}}}))
+	m.must(delta("n2/2", 1,
+		fsm.GroupCounters{Standby: map[string]fsm.StandbyCounters{"b": {Buffered: -2, BufferedBytes: -20, Backfilled: 2}}}))
 	g := m.group()
 	if g.Samples.Received != 6 || g.Samples.Deduplicated != 1 || g.Samples.Duplicate != 2 || g.Samples.Rejected["empty_name"] != 2 || g.Sources[1].Received != 1 {
 		t.Fatalf("counters %+v", g.Samples)

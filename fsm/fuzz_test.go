@@ -62,5 +62,6 @@ var fitting = []any{
 	&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"},
 	&fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x", Status: 400, Answer: "no"},
 	&fsm.DeadLetterOp{Op: fsm.OpPurge},
-	&fsm.Counters{Origin: "n1/1", Seq: 4, Groups: []fsm.GroupCounters{{Group: prod, Standby: map[string]fsm.StandbyCounters{"b": {Buffered: -1, BufferedBytes: -10, Backfilled: 1}}}}},
+	&fsm.Counters{Origin: "n1/1", Seq: 4, Groups: []fsm.GroupCounters{{Group: prod,
+		Standby: map[string]fsm.StandbyCounters{"b": {Buffered: -1, BufferedBytes: -10, Backfilled: 1}}}}},
 }

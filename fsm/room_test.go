@@ -101,7 +101,8 @@ func TestSourcesOfAllGroupsAreBounded(t *testing.T) {
 func TestLargestGroupsFitIntoBytes(t *testing.T) {
 	m := newMachine(t)
 	for i, name := range []string{"c", "b", "a"} {
-		m.count(0, fsm.GroupCounters{Group: fsm.GroupID{Name: name}, Received: map[string]uint64{"long-name": uint64(i)}, Duplicate: uint64(i)})
+		m.count(0, fsm.GroupCounters{Group: fsm.GroupID{Name: name},
+			Received: map[string]uint64{"long-name": uint64(i)}, Duplicate: uint64(i)})
 	}
 	const one = 2*(fsm.LineBytes+len("a")) + len("long-name") // bytes of a group with its source
 	for _, tt := range []struct {

@@ -31,7 +31,8 @@ func goldenState(t testing.TB) *machine {
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
 	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two", URL: "http://two"})
 	m.must(&fsm.DestinationOp{Op: fsm.OpPause, Name: "two"})
-	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4, Dropped: map[string]uint64{"full": 3, "relabel": 3}})
+	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4,
+		Dropped: map[string]uint64{"full": 3, "relabel": 3}})
 	m.send(at(3000), epoch(2), from("b"), part(70, 130))
 	m.send(at(3000))
 	m.send(at(4000), withoutSource, func(b *fsm.Batch) { b.Group = fsm.GroupID{Tenant: "t", Name: "other"} })
@@ -159,8 +160,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// restoreDamaged restores a damaged snapshot with a correct checksum. It returns nil if Restore fails. Otherwise it checks that the counters
-// balance, and that the state gives an equal snapshot.
+// restoreDamaged restores a damaged snapshot with a correct checksum. It returns nil if Restore fails. Otherwise it checks that the
+// counters balance, and that the state gives an equal snapshot.
 func restoreDamaged(t *testing.T, data []byte) *fsm.FSM {
 	t.Helper()
 	f := fsm.New(fsm.Options{})
@@ -185,8 +186,10 @@ func changeAll(t *testing.T, f *fsm.FSM) {
 	m := &machine{FSM: f, t: t, index: f.Applied()}
 	for _, g := range f.Groups() {
 		for _, s := range g.Sources {
-			leave := fsm.StandbyCounters{Buffered: -s.Standby.Buffered, BufferedBytes: -s.Standby.BufferedBytes, Discarded: uint64(s.Standby.Buffered)}
-			m.apply(&fsm.Counters{Origin: "n", Seq: m.index, Groups: []fsm.GroupCounters{{Group: g.ID, Standby: map[string]fsm.StandbyCounters{s.Name: leave}}}})
+			leave := fsm.StandbyCounters{Buffered: -s.Standby.Buffered, BufferedBytes: -s.Standby.BufferedBytes,
+				Discarded: uint64(s.Standby.Buffered)}
+			m.apply(&fsm.Counters{Origin: "n", Seq: m.index,
+				Groups: []fsm.GroupCounters{{Group: g.ID, Standby: map[string]fsm.StandbyCounters{s.Name: leave}}}})
 		}
 		m.apply(&fsm.Switchover{Group: g.ID, FromEpoch: g.Epoch, To: "new", Reason: fsm.ReasonFirst, Time: 1})
 		m.send(func(b *fsm.Batch) { b.Group, b.Source, b.Epoch = g.ID, "new", g.Epoch+1 })

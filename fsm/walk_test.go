@@ -50,9 +50,11 @@ func (w *walker) command() any {
 	case n < 68:
 		return w.switchoverEnd()
 	case n < 75:
-		return &fsm.SourceOp{Op: pick(w, fsm.OpPin, fsm.OpUnpin, fsm.OpPromote, fsm.OpWeight, fsm.OpForget), Group: w.group(), Source: pick(w, "a", "b", "c"), Weight: w.count(9), Time: w.clock}
+		return &fsm.SourceOp{Op: pick(w, fsm.OpPin, fsm.OpUnpin, fsm.OpPromote, fsm.OpWeight, fsm.OpForget),
+			Group: w.group(), Source: pick(w, "a", "b", "c"), Weight: w.count(9), Time: w.clock}
 	case n < 80:
-		return &fsm.DestinationOp{Op: pick(w, fsm.OpRegister, fsm.OpRegister, fsm.OpPause, fsm.OpResume, fsm.OpForget), Name: pick(w, "lts", "two"), URL: pick(w, "u", "v"), Time: w.clock}
+		return &fsm.DestinationOp{Op: pick(w, fsm.OpRegister, fsm.OpRegister, fsm.OpPause, fsm.OpResume, fsm.OpForget),
+			Name: pick(w, "lts", "two"), URL: pick(w, "u", "v"), Time: w.clock}
 	case n < 86:
 		return w.deadLetter()
 	case n < 92:
@@ -85,7 +87,8 @@ func (w *walker) batch() *fsm.Batch {
 }
 
 func (w *walker) switchover() *fsm.Switchover {
-	e := &fsm.Switchover{Group: w.group(), To: pick(w, "a", "b", "c"), Reason: pick(w, fsm.ReasonFirst, fsm.ReasonPin, fsm.ReasonPromote, fsm.ReasonWeight, fsm.ReasonSilence, fsm.ReasonLag), Time: w.clock}
+	e := &fsm.Switchover{Group: w.group(), To: pick(w, "a", "b", "c"), Time: w.clock,
+		Reason: pick(w, fsm.ReasonFirst, fsm.ReasonPin, fsm.ReasonPromote, fsm.ReasonWeight, fsm.ReasonSilence, fsm.ReasonLag)}
 	if g, ok := w.f.Group(e.Group); ok && w.maybe(90) {
 		e.FromEpoch = g.Epoch
 	}
@@ -158,7 +161,8 @@ func (w *walker) deadLetterOp() *fsm.DeadLetterOp {
 		return &fsm.DeadLetterOp{Op: fsm.OpPurge, Time: w.clock}
 	}
 	return &fsm.DeadLetterOp{
-		Op: pick(w, fsm.OpRetry, fsm.OpRetry, fsm.OpDelivered, fsm.OpRefused, fsm.OpPurge, fsm.OpTrim, fsm.OpDiscard), ID: w.letterID(), Bytes: int64(w.count(200)), Status: 400, Answer: "no", Time: w.clock,
+		Op: pick(w, fsm.OpRetry, fsm.OpRetry, fsm.OpDelivered, fsm.OpRefused, fsm.OpPurge, fsm.OpTrim, fsm.OpDiscard),
+		ID: w.letterID(), Bytes: int64(w.count(200)), Status: 400, Answer: "no", Time: w.clock,
 	}
 }
 
@@ -178,7 +182,8 @@ func (w *walker) counters() *fsm.Counters {
 	for _, id := range []fsm.GroupID{{Name: "g1"}, {Tenant: "t", Name: "g2"}} {
 		g := fsm.GroupCounters{Group: id, Deduplicated: w.count(3), Duplicate: w.count(3), Rejected: map[string]uint64{"x": w.count(3)}}
 		g.Received = map[string]uint64{w.source(): g.Deduplicated + g.Duplicate + g.Rejected["x"]}
-		s := fsm.StandbyCounters{Buffered: int64(w.count(6)) - 3, Discarded: 3 + w.count(3), Backfilled: w.count(3), BufferedBytes: int64(w.count(60)) - 30}
+		s := fsm.StandbyCounters{Buffered: int64(w.count(6)) - 3, Discarded: 3 + w.count(3), Backfilled: w.count(3),
+			BufferedBytes: int64(w.count(60)) - 30}
 		s.Requests = uint64(s.Buffered + int64(s.Discarded+s.Backfilled))
 		g.Standby = map[string]fsm.StandbyCounters{w.source(): s}
 		g.Switchovers = []fsm.SwitchoverCounters{{Epoch: w.count(5), Deduplicated: 1, LargestGap: int64(w.count(9))}}

@@ -343,7 +343,8 @@ func checkRelabel(t rapid.TB, r *wire.Request, all *reference) {
 		t.Fatalf("dropped %d, expected %d: %v", n, dropped, err)
 	}
 	got := decoded(t, out, r.Protocol)
-	if contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, left) || slices.ContainsFunc(got.series, func(s referenceSeries) bool { return !isCanonical(s.labels) }) {
+	if contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, left) ||
+		slices.ContainsFunc(got.series, func(s referenceSeries) bool { return !isCanonical(s.labels) }) {
 		t.Fatalf("relabelled to %+v, expected %+v", got, left)
 	}
 }

@@ -76,7 +76,8 @@ func (m mangler) field(f protoField, inner *shape) [][]byte {
 	case f.typ == protowire.VarintType && isKnown:
 		return m.perhapsTwice(binary.AppendUvarint(m.tag(f.num, f.typ), 3), m.varint(m.tag(f.num, f.typ), f.value))
 	case f.typ == protowire.Fixed64Type && isKnown:
-		return m.perhapsTwice(binary.LittleEndian.AppendUint64(m.tag(f.num, f.typ), math.Float64bits(-7)), append(m.tag(f.num, f.typ), body...))
+		return m.perhapsTwice(binary.LittleEndian.AppendUint64(m.tag(f.num, f.typ), math.Float64bits(-7)),
+			append(m.tag(f.num, f.typ), body...))
 	case f.typ != protowire.BytesType || inner == nil:
 		return [][]byte{f.whole}
 	case inner == varints:

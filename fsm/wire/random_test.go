@@ -222,7 +222,8 @@ func drawBody(t *rapid.T, p wire.Protocol) []byte {
 // TestRandomBodies checks random requests: as usual encoders write them, in other encodings, and with changed bytes. Whatever comes out,
 // this package and the generated decoder agree.
 func TestRandomBodies(t *testing.T) {
-	for name, draw := range map[string]func(*rapid.T, wire.Protocol) []byte{"usual": drawBody, "odd": drawOddEncoding, "damaged": drawDamaged} {
+	draws := map[string]func(*rapid.T, wire.Protocol) []byte{"usual": drawBody, "odd": drawOddEncoding, "damaged": drawDamaged}
+	for name, draw := range draws {
 		for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 			t.Run(fmt.Sprint(name, " ", p), rapid.MakeCheck(func(t *rapid.T) { checkBody(t, draw(t, p), p) }))
 		}

@@ -46,10 +46,13 @@ func TestSeriesTooLong(t *testing.T) {
 		ts     prompb.TimeSeries
 		reason string
 	}{
-		"many samples can be cut":   {prompb.TimeSeries{Labels: labels, Samples: many}, ""},
-		"one histogram cannot":      {prompb.TimeSeries{Labels: labels, Histograms: []prompb.Histogram{huge}}, wire.ReasonSampleTooLong},
-		"nor one exemplar":          {prompb.TimeSeries{Labels: labels, Exemplars: []prompb.Exemplar{{Labels: make([]prompb.Label, 1<<17)}}}, wire.ReasonSampleTooLong},
-		"nor half of a label value": {prompb.TimeSeries{Labels: append(labels, prompb.Label{Name: "x", Value: strings.Repeat("x", 1<<18)}), Samples: many}, wire.ReasonLabelsTooLong},
+		"many samples can be cut": {prompb.TimeSeries{Labels: labels, Samples: many}, ""},
+		"one histogram cannot":    {prompb.TimeSeries{Labels: labels, Histograms: []prompb.Histogram{huge}}, wire.ReasonSampleTooLong},
+		"nor one exemplar": {prompb.TimeSeries{Labels: labels, Exemplars: []prompb.Exemplar{{Labels: make([]prompb.Label, 1<<17)}}},
+			wire.ReasonSampleTooLong},
+		"nor half of a label value": {
+			prompb.TimeSeries{Labels: append(labels, prompb.Label{Name: "x", Value: strings.Repeat("x", 1<<18)}), Samples: many},
+			wire.ReasonLabelsTooLong},
 	} {
 		t.Run(name, func(t *testing.T) {
 			raw := []byte(encoded(&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{c.ts}}))
@@ -71,20 +74,26 @@ func TestDamageNamesPlaceAndExpectation(t *testing.T) {
 		p    wire.Protocol
 		text string
 	}{
-		{"cut off", good[:len(good)-3], wire.V1, "remote write 1.0 body is damaged at byte 0: expected field 1 of 34 bytes, got the end of its message at byte 33"},
+		{"cut off", good[:len(good)-3], wire.V1,
+			"remote write 1.0 body is damaged at byte 0: expected field 1 of 34 bytes, got the end of its message at byte 33"},
 		{"not protobuf", []byte("{\"streams\": []}"), wire.V1, "damaged at byte 0: expected a field of wire type 0, 1, 2 or 5, got type 3"},
 		{"tag zero in a series", []byte{0x0a, 2, 0x02, 0}, wire.V1, "damaged at byte 2: expected a field number above zero, got 0"},
 		{"endless number", []byte("\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"), wire.V1, "got a number of more than ten bytes"},
 		{"series of wrong type", []byte{0x08, 1}, wire.V1, "expected a series, got wire type 0"},
-		{"sample cut off", []byte{0x0a, 4, 0x12, 2, 0x09, 1}, wire.V1, "damaged at byte 4: expected field 1 of 8 bytes, got the end of its message at byte 6"},
-		{"timestamp of wrong type", []byte{0x0a, 11, 0x12, 9, 0x11, 0, 0, 0, 0, 0, 0, 0, 0}, wire.V1, "expected a sample's timestamp, got wire type 1"},
-		{"label of wrong type", []byte{0x0a, 2, 0x08, 1}, wire.V1, "expected labels, samples, exemplars, histograms or metadata of a series, got wire type 0"},
+		{"sample cut off", []byte{0x0a, 4, 0x12, 2, 0x09, 1}, wire.V1,
+			"damaged at byte 4: expected field 1 of 8 bytes, got the end of its message at byte 6"},
+		{"timestamp of wrong type", []byte{0x0a, 11, 0x12, 9, 0x11, 0, 0, 0, 0, 0, 0, 0, 0}, wire.V1,
+			"expected a sample's timestamp, got wire type 1"},
+		{"label of wrong type", []byte{0x0a, 2, 0x08, 1}, wire.V1,
+			"expected labels, samples, exemplars, histograms or metadata of a series, got wire type 0"},
 		{"first symbol", []byte{0x22, 1, 'a'}, wire.V2, `damaged at byte 2: expected an empty first symbol, got "a"`},
 		{"packed number cut off", []byte{0x2a, 5, 0x0a, 1, 0x80, 0x01, 0x00}, wire.V2, "expected packed numbers that end with their field"},
-		{"symbol behind a series", []byte{0x22, 0, 0x2a, 0, 0x22, 1, 'a'}, wire.V2, "damaged at byte 4: expected all symbols before the first series"},
+		{"symbol behind a series", []byte{0x22, 0, 0x2a, 0, 0x22, 1, 'a'}, wire.V2,
+			"damaged at byte 4: expected all symbols before the first series"},
 		{"1.0 as 2.0", good, wire.V2, "the Content-Type says remote write 2.0, but the body is a remote write 1.0 message"},
 		{"2.0 as 1.0", v2, wire.V1, "the Content-Type says remote write 1.0, but the body is a remote write 2.0 message"},
-		{"metadata too long", append([]byte{0x1a, 0x84, 0x80, 0x20, 0x22, 0x80, 0x80, 0x20}, make([]byte, 1<<19)...), wire.V1, "expected metadata and unknown fields that fit an entry"},
+		{"metadata too long", append([]byte{0x1a, 0x84, 0x80, 0x20, 0x22, 0x80, 0x80, 0x20}, make([]byte, 1<<19)...), wire.V1,
+			"expected metadata and unknown fields that fit an entry"},
 	} {
 		var r wire.Request
 		err := r.Scan(c.raw, c.p, pairs)

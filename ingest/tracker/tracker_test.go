@@ -40,7 +40,8 @@ func newRig() *rig {
 		ForgetAfter: time.Hour, Margin: 90 * time.Second, MaxSources: 8, MaxTenantSources: 20,
 	}}
 	r.Tracker = tracker.New(time.Time{}, tracker.Deps{
-		State: state{}, Now: func() time.Time { return r.clock }, Options: func() *tracker.Options { return &r.options }, AnswerTime: time.Second,
+		State: state{}, Now: func() time.Time { return r.clock },
+		Options: func() *tracker.Options { return &r.options }, AnswerTime: time.Second,
 		Forget: func(id fsm.GroupID, source string) bool {
 			if source != r.needed {
 				r.forgotten = append(r.forgotten, id.Tenant+"/"+id.Name+"/"+source)
