@@ -15,8 +15,9 @@ import (
 	"github.com/highlander-io/highlander/cluster/transport"
 )
 
-// errRestart ends a Raft instance because its node has got another identity. Node.Run then starts the next instance.
-var errRestart = errors.New("identity changed")
+// errRestart ends a Raft instance because its node has got another identity, or because its store needs that. Node.Run then starts the next
+// instance.
+var errRestart = errors.New("raft starts again")
 
 const stopTimeout = 3 * time.Second
 
@@ -44,20 +45,23 @@ func newInstance(n *Node, own Identity) *instance {
 	}
 }
 
-// run runs Raft until the node ends or gets another identity, and returns the cause. All goroutines of the instance have ended by then. A
+// run runs Raft until the node ends or Raft must start again, and returns the cause. All goroutines of the instance have ended by then. A
 // node that has never held an entry begins with an empty log and state.
 func (i *instance) run(lead func(context.Context)) error {
 	n := i.node
 	defer i.stop()
-	err := n.resetState()
+	var ctx context.Context
+	ctx, i.cancel = context.WithCancelCause(n.ctx)
+	var err error
+	if !i.own.HasEntries {
+		err = n.resetState()
+	}
 	if err == nil {
 		err = i.startRaft()
 	}
 	if err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
-	var ctx context.Context
-	ctx, i.cancel = context.WithCancelCause(n.ctx)
 	n.current.Store(i)
 	var tasks sync.WaitGroup
 	tasks.Go(func() { i.watchLeadership(ctx, lead) })
@@ -144,7 +148,10 @@ func (i *instance) startRaft() (err error) {
 		in: network.Consumer(), out: make(chan raft.RPC), ended: i.ended,
 		checkRoom: opts.CheckFollowerRoom, checkSnapshot: i.store.CheckReceived, markHasEntries: i.markHasEntries, checkCandidateRoom: i.checkCandidateRoom, warnings: n.warnings,
 	}
-	go filter.run()
+	go func() {
+		filter.run(i.store.NeedsRestart)
+		i.cancel(errRestart)
+	}()
 	var trans raft.Transport = &raftTransport{NetworkTransport: network, restored: i.store.NoteRestored, filter: filter}
 	if opts.seams.wrapTransport != nil {
 		trans = opts.seams.wrapTransport(trans)

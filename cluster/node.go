@@ -109,7 +109,6 @@ func (n *Node) Run(ctx context.Context, lead func(context.Context)) error {
 	defer context.AfterFunc(ctx, func() { n.end(context.Cause(ctx)) })()
 	var tasks sync.WaitGroup
 	tasks.Go(func() { n.poller.run(n.ctx) })
-	// The next Raft instance starts only when the node gets another identity: before it has held an entry, or by Join.
 	for n.ctx.Err() == nil {
 		var err error
 		if own := n.dir.Identity(); own.Cluster == "" {

@@ -50,9 +50,9 @@ type rpcFilter struct {
 	warnings           *repeatedWarnings
 }
 
-// run passes on RPCs until the instance has ended.
-func (f *rpcFilter) run() {
-	for {
+// run passes on RPCs until the instance has ended, or until Raft needs a restart.
+func (f *rpcFilter) run(needsRestart func() bool) {
+	for !needsRestart() {
 		select {
 		case rpc := <-f.in:
 			f.passRPC(rpc)

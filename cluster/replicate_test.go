@@ -306,3 +306,28 @@ func TestFirstAcknowledgementMarksTheDirectory(t *testing.T) {
 		expect.Equal(t, name+": marked", follower.dir.Identity().HasEntries, test.marked)
 	}
 }
+
+// A leader that was cut off has many entries that were never committed. It returns, and gets a snapshot that ends before its own log does.
+// It catches up all the same.
+func TestSnapshotReplacesLongerLog(t *testing.T) {
+	rig, nodes, _ := startCluster(t, 3, checkFloor)
+	const uncommitted = 2000
+	old := rig.eventuallyLed("uncommitted entries", nodes, func(leader *node) error {
+		rig.network.isolate(leader.address)
+		var last cluster.Future
+		for range uncommitted {
+			last = leader.Propose([]byte("uncommitted"), patience)
+		}
+		_, _, _ = last.Wait(t.Context()) // it fails when the leader steps down
+		s := leader.Stats()
+		err := expect.ErrorUnless(s.LastIndex >= s.CommitIndex+uncommitted, "the leader stepped down too early: %+v", s)
+		if err != nil {
+			rig.network.reconnect(leader.address)
+		}
+		return err
+	})
+	acked := rig.buildBacklog(others(nodes, old)...)
+	rig.network.reconnect(old.address)
+	old.waitForStateOf(rig.leader(others(nodes, old)...))
+	old.mustHold(acked)
+}

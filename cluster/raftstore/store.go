@@ -51,6 +51,7 @@ type Store struct {
 	*snapshotDir
 	Term     *TermStore  // holds term and vote; implements raft.StableStore
 	restored atomic.Bool // Raft has restored the state machine; from now on it calls List only to send a snapshot
+	outdated atomic.Bool // see NeedsRestart
 }
 
 // Open opens the store, and completes what a crash has interrupted. If the node has never had an entry of its cluster, Open empties the log
@@ -307,13 +308,20 @@ func (s *Store) DeleteRange(lowest, highest uint64) error {
 	switch committed := newest.index; { // the entries up to a snapshot are committed
 	case err != nil:
 		return s.failNode(err)
-	case s.Stock || replaced || lowest > committed:
+	case replaced:
+		s.outdated.Store(last >= committed)
+		return s.deleteEntries(lowest, highest)
+	case s.Stock || lowest > committed:
 		return s.deleteEntries(lowest, highest)
 	case highest > committed:
 		return s.failNode(fmt.Errorf("asked to delete %d to %d of a log of %d to %d that is committed up to %d at least", lowest, highest, first, last, committed))
 	}
 	return nil // the received snapshot ends at the last entry of the log, so the log can stay
 }
+
+// NeedsRestart reports whether a received snapshot has replaced a log that reached as far as the snapshot, or further. Raft still takes the
+// end of that log for its last entry. It would reject all new entries until it is started again.
+func (s *Store) NeedsRestart() bool { return s.outdated.Load() }
 
 func (s *Store) deleteEntries(lowest, highest uint64) error {
 	if err := s.Log.DeleteRange(lowest, highest); err != nil {
