@@ -220,6 +220,7 @@ func (s *Server) openDataPath() error {
 		GroupGate:   s.gate.CheckGroup,
 		StandbyDir:  c.Storage.Path,
 		StandbyRoom: s.storage.CheckStandbyRoom,
+		Fatal:       s.fatal,
 		Now:         s.options.Now,
 		Logger:      s.options.Logger,
 		Registerer:  s.registry,

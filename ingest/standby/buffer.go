@@ -58,6 +58,7 @@ type Deps struct {
 	Commit     func(context.Context) error
 	Room       func() error     // returns an error if the disk has no room for the standby buffer; if nil, there is always room
 	Now        func() time.Time // returns the arrival time for a request that arrives now
+	Fatal      func(error)      // ends the process
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -193,12 +194,18 @@ var errGone = errors.New("the request is not buffered any more")
 // Read returns the body of a buffered request.
 func (b *Buffer) Read(it *Item) ([]byte, error) { return b.appendBody(make([]byte, 0, it.Size()), it) }
 
+// appendBody appends the body of a buffered request to dst. If the disk has lost the body, the process ends, so that the copy on another
+// voter is used. A node without other voters goes on: its end would lose all other buffered requests too.
 func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {
 	body, err := it.place.appendBody(dst)
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.index.has(it) { // the body's disk space may have been freed before it was read
+	isBuffered := b.index.has(it)
+	b.mu.Unlock()
+	if !isBuffered { // the body's disk space may have been freed before it was read
 		return dst, errGone
+	}
+	if err != nil && len(b.otherVoters()) > 0 {
+		b.deps.Fatal(fmt.Errorf("%w; check the disk, then start this node again: it gets the buffered requests from the other nodes", err))
 	}
 	return body, err
 }

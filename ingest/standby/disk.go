@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 )
 
@@ -40,6 +41,7 @@ type bodyPosition struct {
 	file   *file
 	offset int64
 	size   int
+	sum    uint64 // checksum of the body
 }
 
 // spaceOnDisk returns the disk space that a body of this size takes.
@@ -55,6 +57,7 @@ func (d *disk) write(body []byte) (bodyPosition, error) {
 		d.freeBody(p)
 		return bodyPosition{}, fmt.Errorf("write to the standby buffer: %w", err)
 	}
+	p.sum = xxh3.Hash(body)
 	return p, nil
 }
 
@@ -98,12 +101,15 @@ func openNamelessFile(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// appendBody reads a body from disk, and appends it to dst. If the body was freed meanwhile, the bytes may be wrong.
+// appendBody reads a body from disk, and appends it to dst. It returns an error if the body is damaged, or was freed meanwhile.
 func (p bodyPosition) appendBody(dst []byte) ([]byte, error) {
 	at := len(dst)
 	dst = append(dst, make([]byte, p.size)...)
 	if _, err := p.file.ReadAt(dst[at:], p.offset); err != nil {
 		return dst[:at], fmt.Errorf("read from the standby buffer: %w", err)
+	}
+	if xxh3.Hash(dst[at:]) != p.sum {
+		return dst[:at], fmt.Errorf("read from the standby buffer: %s: wrong checksum at offset %d", p.file.Name(), p.offset)
 	}
 	return dst, nil
 }

@@ -1,70 +1,71 @@
-package standby
+package standby_test
 
 import (
-	"bytes"
+	"fmt"
+	"math"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-func (d *disk) mustWrite(t *testing.T, body []byte) bodyPosition {
-	t.Helper()
-	p, err := d.write(body)
-	expect.NoError(t, err)
-	return p
+// openBufferFile opens the nameless file that has the node's buffered requests.
+func (n *node) openBufferFile() *os.File {
+	for _, link := range expect.Value(filepath.Glob("/proc/self/fd/*")) {
+		if name, _ := os.Readlink(link); strings.HasPrefix(name, expect.Value(filepath.EvalSymlinks(n.dir))) {
+			f := expect.Value(os.OpenFile(link, os.O_RDWR, 0))
+			n.c.Cleanup(func() { f.Close() })
+			return f
+		}
+	}
+	n.c.Fatalf("%s has no open file", n.name)
+	return nil
 }
 
 // A source that keeps its requests for long does not keep the disk space of dropped requests between them.
 func TestSpaceIsGivenBack(t *testing.T) {
-	d := disk{dir: filepath.Join(t.TempDir(), "new")}
-	bodyOf := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 10_000) } // three blocks
-	expectBlocks := func(least, most int64) {
-		t.Helper()
-		expect.NoError(t, d.tail.Sync())
-		info, err := d.tail.Stat()
-		expect.NoError(t, err)
-		if n := info.Sys().(*syscall.Stat_t).Blocks * 512 / blockBytes; n < least || n > most {
-			t.Fatalf("%d blocks are taken, want %d to %d", n, least, most)
+	run(t, 1, func(c *cluster) {
+		n := c.nodes[0]
+		var staying []string
+		for i := range 1000 {
+			name, text := "dropped", fmt.Sprintf("%10000d", i) // three blocks
+			if i%100 == 0 {
+				name, staying = "staying", append(staying, text)
+			}
+			n.mustAdd(name, text)
 		}
-	}
-	var places []bodyPosition
-	for i := range 1000 {
-		places = append(places, d.mustWrite(t, bodyOf(i)))
-	}
-	expectBlocks(3000, 3010)
-	for i, p := range places {
-		if i%100 != 0 {
-			d.freeBody(p)
+		file := n.openBufferFile()
+		expectBlocks := func(least, most int64) {
+			expect.NoError(c, file.Sync())
+			if blocks := expect.Value(file.Stat()).Sys().(*syscall.Stat_t).Blocks * 512 / 4096; blocks < least || blocks > most {
+				c.Fatalf("%d blocks are taken, want %d to %d", blocks, least, most)
+			}
 		}
-	}
-	expectBlocks(30, 40)
-	for i := 0; i < len(places); i += 100 {
-		if body, err := places[i].appendBody(nil); err != nil || !bytes.Equal(body, bodyOf(i)) {
-			t.Errorf("body %d has changed, or cannot be read: %v", i, err)
-		}
-	}
-	if names, err := os.ReadDir(d.dir); err != nil || len(names) > 0 {
-		t.Errorf("the directory holds %v, %v", names, err)
-	}
+		expectBlocks(3000, 3010)
+		n.DropBefore(source("dropped"), math.MaxInt64)
+		expectBlocks(30, 40)
+		n.mustHave("staying", staying...)
+		expect.Equal(c, "files with a name", len(expect.Value(os.ReadDir(filepath.Join(n.dir, "buffer")))), 0)
+	})
 }
 
-// A file is closed when no buffered request is in it any more.
-func TestFilesAreClosed(t *testing.T) {
-	d := disk{dir: t.TempDir()}
-	first, second := d.mustWrite(t, []byte("first")), d.mustWrite(t, []byte("second"))
-	d.tail.size = fileBytesMax
-	if third := d.mustWrite(t, []byte("third")); third.file == first.file {
-		t.Fatal("no other file was begun")
-	}
-	d.freeBody(second)
-	if _, err := first.appendBody(nil); err != nil {
-		t.Errorf("the file was closed too early: %v", err)
-	}
-	d.freeBody(first)
-	if _, err := first.appendBody(nil); err == nil {
-		t.Error("the file is still open")
+// SBY-6: one changed byte is noticed. The node ends only if another voter may have a copy.
+func TestDamagedBodyIsNoticed(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		run(t, nodes, func(c *cluster) {
+			n := c.nodes[0]
+			n.mustAdd("b", "damaged")
+			n.mustAdd("c", "whole")
+			synctest.Wait()
+			expect.Value(n.openBufferFile().WriteString("D"))
+			_, err := n.Read(n.List(source("b"))[0])
+			expect.Error(c, err, nil, "wrong checksum")
+			expect.Equal(c, "the process ends", n.fatal != nil, nodes > 1)
+			n.mustHave("c", "whole")
+		})
 	}
 }

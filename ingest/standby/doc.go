@@ -23,4 +23,5 @@
 //     of its source ends.
 //   - SBY-5: the leader takes requests up to a limit of disk space. While less than a quarter of that is free, no source may have more than
 //     an equal share. A buffered request is never dropped to free disk space.
+//   - SBY-6: a damaged body is neither backfilled nor copied to another node.
 package standby

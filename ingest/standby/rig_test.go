@@ -54,6 +54,7 @@ type node struct {
 	slow    time.Duration // pause before an answer, and before each part of it
 	short   error         // error of a disk that is short of space; nil: there is space
 	current string        // the source that is current here; its switchover is open
+	fatal   error         // why the node has asked to end its process
 	counts  error         // why counts cannot be committed
 }
 
@@ -88,6 +89,7 @@ func (n *node) restart() {
 		Needed: func(s standby.Source) (is bool) { n.set(func(n *node) { is = s.Name != n.current }); return is },
 		Commit: func(context.Context) (err error) { n.set(func(n *node) { err = n.counts }); return err },
 		Room:   func() (err error) { n.set(func(n *node) { err = n.short }); return err },
+		Fatal:  func(err error) { n.set(func(n *node) { n.fatal = err }) },
 		Now:    time.Now,
 	})
 	n.set(func(n *node) { n.Buffer = buffer })

@@ -210,3 +210,34 @@ func (v *damager) deliverFrom(n *harness.Node, what string) {
 func namesPlace(text string) bool {
 	return strings.Contains(text, "segment") && strings.Contains(text, "offset") && strings.Contains(text, "index")
 }
+
+// The current source ends, and the leader's disk has changed the standby's buffered requests. The leader ends at the backfill. The next
+// leader has good copies, and the standby takes over without a gap.
+func TestDamagedStandbyBufferEndsTheNode(t *testing.T) {
+	r := newRig(t)
+	a, b := r.Set("sources", "failover_timeout", "10m").Start().Pair()
+	a.Stop()
+	r.WaitAnswered(requestsInTwoSeconds, b)
+	leader := r.Leader()
+	open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", leader.Process.PID()))
+	expect.NoError(t, err)
+	for _, file := range open {
+		if name, _ := os.Readlink(file); strings.Contains(name, "standby-buffer") {
+			f := expect.Value(os.OpenFile(file, os.O_WRONLY, 0))
+			_, err = f.Write(make([]byte, expect.Value(f.Stat()).Size()/2))
+			expect.NoError(t, err, f.Close())
+		}
+	}
+	expect.Eventually(t, "the switchover", func() error {
+		if leader.Running() && leader.TryLead() == nil {
+			leader.Command("source", "promote", "g", "b") // the node may end before it answers
+		}
+		return expect.ErrorUnless(!leader.Running(), "%s still runs", leader.ID)
+	})
+	leader.WaitEnd("standby buffer", "wrong checksum")
+	leader.Start().WaitReady()
+	r.Leader().Must("source", "promote", "g", "b") // after an election, the node may have found the damage before the first command
+	b.WaitAccepted(10)
+	r.Finish()
+	r.checkNoGap(500 * time.Millisecond) // the default of standby.clock_skew_guard
+}
