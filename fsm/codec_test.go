@@ -42,7 +42,7 @@ var golden = []goldenCase{
 		Time: 5, CutoffsFrom: 2},
 		"\x01\x02" + "\x00\x04prod" + "\x01b\x03lag" + "\x03\x02" + "\x0a"},
 	{"switchover end", &fsm.SwitchoverEnd{Group: fsm.GroupID{Name: "prod"}, Epoch: 4, Time: 5},
-		"\x01\x0a" + "\x00\x04prod" + "\x04" + "\x0a"},
+		"\x01\x0a" + "\x00\x04prod" + "\x04" + "\x0a" + "\x00"},
 	{"source", &fsm.SourceOp{Op: fsm.OpWeight, Group: fsm.GroupID{Name: "prod"}, Source: "b", Weight: 7, Time: 5},
 		"\x01\x03" + "\x06weight" + "\x00\x04prod" + "\x01b" + "\x07" + "\x0a"},
 	{"destination", &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: "http://lts/write", Time: 5},

@@ -92,7 +92,7 @@ func (m *marks) addBatch(index uint64, at int64, bytes int) bool {
 	}
 	m.bytes += uint64(bytes)
 	if marked {
-		oldest := m.marginStart(MarginMax+FloorSlack, MarginBytesMax)
+		oldest := m.longestMarginStart()
 		m.list = slices.DeleteFunc(m.list, func(k mark) bool { return k.index < oldest })
 	}
 	return marked
@@ -111,11 +111,16 @@ func (m *marks) marginStart(margin time.Duration, bytesMax uint64) uint64 {
 	return m.list[min(max(inTime-1, inBytes, 0), len(m.list)-1)].index
 }
 
+// longestMarginStart returns the index at which the longest margin begins that a node can have.
+func (m *marks) longestMarginStart() uint64 {
+	return m.marginStart(MarginMax+FloorSlack, MarginBytesMax)
+}
+
 // forgetBelowFloor forgets the batches that no node needs any more, in s.notAccepted and in s.usage.
 func (s *state) forgetBelowFloor() {
 	lowest := s.lowestCursor()
 	s.usage.forgetUpTo(lowest)
-	below := min(s.marks.marginStart(MarginMax+FloorSlack, MarginBytesMax), s.groups.lowestCutoffsFrom())
+	below := min(s.marks.longestMarginStart(), s.groups.lowestCutoffsFrom())
 	if len(s.destinations) > 0 {
 		below = min(below, lowest+1)
 	}

@@ -50,10 +50,14 @@ func (p *PastSwitchover) codeFields(c *codec) {
 // remembers only at which index the leader begins.
 type OpenSwitchover struct {
 	Epoch    uint64 // epoch that began with the switchover; of several open switchovers, the last epoch
-	From     uint64 // lowest index whose batches count for the cutoffs
+	From     uint64 // lowest index whose batches count for the cutoffs; 0: none do, see HoldsLog
 	Index    uint64 // index of the switchover; the batches above it come from the new source
 	Boundary int64  // time of the group's newest accepted sample before the switchover
 }
+
+// HoldsLog says whether the log is kept for the cutoffs of this switchover. If not, its backfill is over, and a new leader takes Boundary
+// as the cutoff of all series.
+func (o OpenSwitchover) HoldsLog() bool { return o.From > 0 }
 
 func (o *OpenSwitchover) codeFields(c *codec) {
 	c.uints(&o.Epoch, &o.From, &o.Index)
@@ -62,19 +66,19 @@ func (o *OpenSwitchover) codeFields(c *codec) {
 }
 
 func (e *Switchover) applyTo(s *state, index uint64) error {
-	if err := s.groups.switchOver(e, index, s.marks.clock); err != nil {
+	if err := s.groups.switchOver(e, index, &s.marks); err != nil {
 		return fmt.Errorf("switch group %q to %q: %w", e.Group.Name, e.To, err)
 	}
 	return nil
 }
 
-func (m *groups) switchOver(e *Switchover, index uint64, now int64) error {
+func (m *groups) switchOver(e *Switchover, index uint64, marks *marks) error {
 	if err := e.checkGroup(m.find(e.Group)); err != nil {
 		return err
 	}
 	g := m.byID[e.Group]
 	if g == nil {
-		if len(m.byID) >= GroupsMax && !m.forgetIdleGroups(now) {
+		if len(m.byID) >= GroupsMax && !m.forgetIdleGroups(marks.clock) {
 			return fmt.Errorf("%w: %d groups", ErrLimit, GroupsMax)
 		}
 		g = m.create(e.Group)
@@ -91,7 +95,7 @@ func (m *groups) switchOver(e *Switchover, index uint64, now int64) error {
 		At: e.Time, Epoch: g.Epoch, From: g.Current, To: to, Reason: e.Reason, Boundary: g.Watermark,
 	})
 	addToCount(&g.Switchovers, e.Reason, 1)
-	m.openSwitchover(g, e, index)
+	m.openSwitchover(g, e, index, marks.longestMarginStart())
 	if g.Promoted != to && !givesWayToPromotion(e.Reason) {
 		g.Promoted = "" // the promotion ends, because another source took over
 	}
@@ -121,7 +125,8 @@ func givesWayToPromotion(reason string) bool { return reason == ReasonWeight || 
 
 // openSwitchover remembers from which index the cutoffs of a switchover are built. If the switchover before still needs its cutoffs, the
 // new cutoffs begin at the index of the old ones. The source in between may not have delivered everything that the first source had missed.
-func (m *groups) openSwitchover(g *Group, e *Switchover, index uint64) {
+// But that index is raised to oldest: otherwise a group that switches over again and again would fill the log.
+func (m *groups) openSwitchover(g *Group, e *Switchover, index, oldest uint64) {
 	before := g.OpenSwitchover
 	if g.Current == "" || e.CutoffsFrom == 0 && before == nil {
 		return
@@ -130,19 +135,21 @@ func (m *groups) openSwitchover(g *Group, e *Switchover, index uint64) {
 	if e.CutoffsFrom > 0 {
 		from = min(from, e.CutoffsFrom)
 	}
-	if before != nil {
-		from = min(from, before.From)
+	if before != nil && before.HoldsLog() {
+		from = min(from, max(before.From, oldest))
 	}
 	g.OpenSwitchover = &OpenSwitchover{Epoch: g.Epoch, From: from, Index: index, Boundary: g.Watermark}
 	m.open[g] = struct{}{}
 }
 
-// lowestCutoffsFrom returns the lowest index that an open switchover needs for its cutoffs. Without an open switchover it returns the
+// lowestCutoffsFrom returns the lowest index that an open switchover needs for its cutoffs. If none holds the log, it returns the
 // largest possible index.
 func (m *groups) lowestCutoffsFrom() uint64 {
 	lowest := uint64(math.MaxUint64)
 	for g := range m.open {
-		lowest = min(lowest, g.OpenSwitchover.From)
+		if g.OpenSwitchover.HoldsLog() {
+			lowest = min(lowest, g.OpenSwitchover.From)
+		}
 	}
 	return lowest
 }
@@ -153,18 +160,27 @@ type SwitchoverEnd struct {
 	Group GroupID `json:"group"`
 	Epoch uint64  `json:"epoch"`
 	Time  int64   `json:"time"`
+	// LogOnly says that the cutoffs stay, and that the switchover only stops holding the log.
+	LogOnly bool `json:"log_only,omitempty"`
 }
 
 func (e *SwitchoverEnd) codeFields(c *codec) {
 	e.Group.codeFields(c)
 	c.uints(&e.Epoch)
 	c.ints(&e.Time)
+	c.bool(&e.LogOnly)
 }
 
 func (e *SwitchoverEnd) applyTo(s *state, _ uint64) error {
 	g := s.groups.find(e.Group)
 	if g.OpenSwitchover == nil || g.OpenSwitchover.Epoch != e.Epoch {
 		return fmt.Errorf("end the cutoffs of group %q, epoch %d: %w: there are none", e.Group.Name, e.Epoch, ErrEpoch)
+	}
+	if e.LogOnly {
+		released := *g.OpenSwitchover // a copy, because readers of the state share the old value
+		released.From = 0
+		g.OpenSwitchover = &released
+		return nil
 	}
 	g.OpenSwitchover = nil
 	delete(s.groups.open, g)

@@ -268,3 +268,48 @@ func TestFailingBackfillDelaysNoOtherGroup(t *testing.T) {
 		c.expect(204, c.sample("__name__", "up"), by("g", "b"))
 	})
 }
+
+// SWO-4: a switchover to a source that sends nothing stops holding the log. If the source comes back with old samples, they are still
+// deduplicated, also by another leader.
+func TestSwitchoverReleasesTheLog(t *testing.T) {
+	for name, leader := range map[string]int{"same leader": 0, "next leader": 1} {
+		runCase(t, name, 3, func(c *cluster) {
+			a, b := newPair()
+			c.run(time.Minute, a, b)
+			b.cut = true
+			c.run(time.Minute, a, b)
+			a.kill()
+			c.operate(fsm.OpPin, "b")
+			c.run(time.Minute, b)
+			expect.Equal(c, "the log is held at first", c.group("g").OpenSwitchover.HoldsLog(), true)
+			c.run(7*time.Minute, b)
+			expect.Equal(c, "the log is held later", c.group("g").OpenSwitchover.HoldsLog(), false)
+			if leader > 0 {
+				c.crash(leader)
+			}
+			b.cut, b.via = false, leader
+			c.run(3*time.Minute, b)
+			c.checkNoGap(a, b)
+			expect.Equal(c, "open switchover", c.group("g").OpenSwitchover, nil)
+		})
+	}
+}
+
+// SWO-4: sources that replace each other again and again do not hold the log since their first switchover.
+func TestEndlessSwitchoversReleaseTheLog(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		c.run(time.Minute, a, b)
+		beforeFirst := c.Applied()
+		for range 20 {
+			for _, source := range []string{"b", "a"} {
+				c.promote(source)
+				c.run(30*time.Second, a, b)
+			}
+		}
+		if from := c.group("g").OpenSwitchover.From; from <= beforeFirst {
+			c.Errorf("after 20 minutes the log is still held from index %d", from)
+		}
+		c.check(a, b)
+	})
+}

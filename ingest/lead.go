@@ -145,11 +145,11 @@ func (l *leadership) dropRequestsOfSilentSource(id fsm.GroupID, source string) b
 }
 
 // needsBufferedRequests says whether the buffered requests of a source may still be needed. That is so for a standby, and while a
-// switchover of the group is not finished.
+// switchover of the group may still backfill them.
 func (h *Handler) needsBufferedRequests(s standby.Source) bool {
 	current, _, _ := h.state.Current(s.Group)
-	_, switching := h.state.OpenSwitchover(s.Group)
-	return current != s.Name || switching
+	open, _ := h.state.OpenSwitchover(s.Group)
+	return current != s.Name || open.HoldsLog()
 }
 
 // arrivalTime returns the arrival time for a standby's request that arrives now.

@@ -62,12 +62,14 @@ type cutoffBuilder struct {
 func (m *Switchovers) buildCutoffs(ctx context.Context, list []*Switchover) error {
 	o := m.deps.Options()
 	b := &cutoffBuilder{groups: make(map[fsm.GroupID]*Cutoffs), labels: o.Labels}
-	from := uint64(math.MaxUint64)
+	from := m.deps.State.Applied() + 1
 	for _, s := range list {
 		b.groups[s.Source.Group] = &Cutoffs{
 			state: s.state, series: make(map[uint64]int64), backfilled: make(map[uint64]int64), guard: o.ClockSkewGuard.Milliseconds(),
 		}
-		from = min(from, s.state.From)
+		if s.state.HoldsLog() {
+			from = min(from, s.state.From)
+		}
 	}
 	if err := m.readBatches(ctx, b, max(from, m.deps.Log.First())); err != nil {
 		return err
@@ -119,7 +121,7 @@ func (b *cutoffBuilder) addBatch(index uint64, batch *fsm.Batch) error {
 		b.first = batch.Time
 	}
 	g := b.groups[batch.Group]
-	if g == nil || index < g.state.From || batch.Flags&fsm.FlagWithoutSource != 0 || batch.Counts.Samples() == 0 {
+	if g == nil || !g.state.HoldsLog() || index < g.state.From || batch.Flags&fsm.FlagWithoutSource != 0 || batch.Counts.Samples() == 0 {
 		return nil
 	}
 	newest := g.series
@@ -170,7 +172,7 @@ func (b *cutoffBuilder) newestTimeUpTo(i int, bound int64) int64 {
 // ended before the first batch that was read, so the time of that batch is their cutoff.
 func (c *Cutoffs) addClockSkewGuard(first int64) {
 	c.others = c.state.Boundary
-	if first != 0 {
+	if first != 0 && c.state.HoldsLog() {
 		c.others = min(c.others, first)
 	}
 	c.others += c.guard

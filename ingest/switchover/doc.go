@@ -14,4 +14,6 @@
 //   - SWO-2: no sample at or below the cutoff of its series is accepted until the cutoffs end. Each leader builds them anew from the log
 //     and its options.
 //   - SWO-3: the cutoffs end when the newest sample of each live request has been above all of them for the margin.
+//   - SWO-4: a switchover holds the log for a limited time, whatever its source sends. After that, a new leader takes the old source's
+//     newest sample as the cutoff of all series.
 package switchover

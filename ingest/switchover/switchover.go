@@ -55,6 +55,7 @@ const (
 	backfillsMax  = 4 // largest number of groups that are backfilled at the same time
 	retryPause    = 100 * time.Millisecond
 	checkInterval = time.Second // how often a switchover checks whether its cutoffs are still needed
+	holdMargins   = 5           // for how many margins after its backfill a switchover may hold the log
 )
 
 // Switchovers carries out the switchovers of all groups while this node leads.
@@ -201,7 +202,11 @@ func (m *Switchovers) runSwitchover(ctx context.Context, s *Switchover) {
 	}
 	ticks := time.NewTicker(checkInterval)
 	defer ticks.Stop()
+	holdsLog := s.state.HoldsLog()
 	for !s.canEndCutoffs() || !m.endCutoffs(ctx, s) {
+		if holdsLog && s.now().Sub(s.liveAt) >= holdMargins*s.margin {
+			holdsLog = !m.releaseLog(ctx, s)
+		}
 		select {
 		case <-ticks.C:
 		case <-s.replaced:
@@ -313,6 +318,12 @@ func (s *Switchover) NoteLiveRequest(c wire.Counts) (passes bool) {
 // this must have been so for each live request.
 func (s *Switchover) canEndCutoffs() bool {
 	return s.passed.Load() && s.now().Sub(*s.needed.Load()) >= s.margin
+}
+
+// releaseLog lets all nodes delete the entries from which the cutoffs were built. The new source may never send again, and then the log
+// would fill the disks. It returns false if that failed.
+func (m *Switchovers) releaseLog(ctx context.Context, s *Switchover) bool {
+	return m.deps.Commit(ctx, &fsm.SwitchoverEnd{Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli(), LogOnly: true}) == nil
 }
 
 // endCutoffs writes into the log that the cutoffs have ended. It returns false if that failed.

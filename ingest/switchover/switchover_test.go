@@ -106,7 +106,7 @@ func (s *state) OpenSwitchover(fsm.GroupID) (fsm.OpenSwitchover, bool) {
 }
 
 func (s *state) switchOver(epoch uint64) {
-	s.group.OpenSwitchover = &fsm.OpenSwitchover{Epoch: epoch, Index: epoch, Boundary: 5000}
+	s.group.OpenSwitchover = &fsm.OpenSwitchover{Epoch: epoch, From: 1, Index: epoch, Boundary: 5000}
 	s.group.History = append(s.group.History, fsm.PastSwitchover{Epoch: epoch, To: "b"})
 }
 

@@ -169,3 +169,19 @@ func TestFloodingGroupIsRejectedFirst(t *testing.T) {
 	waitProblem(r, "share_used_up", false)
 	r.Finish()
 }
+
+// A pair is shut down for good, just after a switchover. The delivered samples of other groups are still deleted from the log.
+func TestRetiredPairDoesNotFillTheLog(t *testing.T) {
+	r := harness.NewRig(t, 1).Set("storage", "max_bytes", "64MiB").Set("standby", "margin", "1s").Start()
+	r.Rules.Backfill = true
+	r.Pair()
+	r.StopSources()
+	r.Leader().Must("source", "pin", "g", "b")
+	r.Leader().Process.WaitOutput(t, "reason=pin")
+	switchedAt := r.Status().Storage.LastIndex
+	newNoiseSource(r).Burst(200) // more than the log keeps for the next switchover, and for followers
+	r.WaitStatus("a shorter log", func(s harness.Status) error {
+		return expect.ErrorUnless(s.Storage.FirstIndex > switchedAt, "%+v", s.Storage)
+	})
+	r.Finish()
+}
