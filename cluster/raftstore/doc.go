@@ -13,7 +13,7 @@
 //	              │            └ the retention floor: the lowest index that is still needed
 //	              └ the newest snapshot below the floor. New nodes get this one, and every entry after it.
 //
-// Newer snapshots serve restarts of this node, which then replay little.
+// Newer snapshots become the base when the floor passes them. The newest one serves restarts of this node, which then replay little.
 //
 // Invariants:
 //

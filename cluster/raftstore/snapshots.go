@@ -141,8 +141,8 @@ func (s *snapshotDir) removeSnapshots(surplus []snapshot) error {
 	return nil
 }
 
-// restartSnapshotsMax is how many snapshots above the base are kept at most. They are for restarts of this node.
-const restartSnapshotsMax = 32
+// newerSnapshotsMax is how many snapshots above the base are kept at most. Each may become the base. The newest serves restarts.
+const newerSnapshotsMax = 32
 
 // baseSnapshot returns the snapshot that a new node gets. If there is none, the result has the index 0.
 func (s *Store) baseSnapshot() snapshot {
@@ -167,8 +167,9 @@ func chooseBase(snapshots []snapshot, floor, first uint64) snapshot {
 	return snapshot{}
 }
 
-// surplusSnapshots returns the snapshots that can be deleted. These are all below the base, and every second one above the base if there
-// are more than limit. The newest snapshot always stays. The given snapshots must be sorted, oldest first.
+// surplusSnapshots returns the snapshots that can be deleted. These are all below the base, and those above it that exceed limit. The
+// rest stays evenly spread, because the log can only be cut at a snapshot. The newest snapshot always stays.
+// The given snapshots must be sorted, oldest first.
 func surplusSnapshots(snapshots []snapshot, base uint64, limit int) []snapshot {
 	var surplus, above []snapshot
 	for _, have := range snapshots {
@@ -179,10 +180,15 @@ func surplusSnapshots(snapshots []snapshot, base uint64, limit int) []snapshot {
 			above = append(above, have)
 		}
 	}
-	if len(above) > limit {
-		for i := 0; i < len(above)-1; i += 2 {
-			surplus = append(surplus, above[i])
+	for len(above) > limit {
+		chosen, smallestGap := 0, above[1].index-base
+		for i := 1; i < len(above)-1; i++ {
+			if gap := above[i+1].index - above[i-1].index; gap < smallestGap {
+				chosen, smallestGap = i, gap
+			}
 		}
+		surplus = append(surplus, above[chosen])
+		above = slices.Delete(above, chosen, chosen+1)
 	}
 	return surplus
 }

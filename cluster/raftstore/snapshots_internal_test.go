@@ -24,9 +24,9 @@ func TestSnapshotsForRestartsAreBounded(t *testing.T) {
 	grow := func() (retained []uint64) {
 		for index := uint64(10); index < 20000; index += 10 {
 			retained = append(retained, index)
-			surplus := indicesOf(surplusSnapshots(snapshotsAt(retained...), 0, restartSnapshotsMax))
+			surplus := indicesOf(surplusSnapshots(snapshotsAt(retained...), 0, newerSnapshotsMax))
 			retained = slices.DeleteFunc(retained, func(i uint64) bool { return slices.Contains(surplus, i) })
-			if n := len(retained); n > restartSnapshotsMax+1 || n < min(int(index/10), restartSnapshotsMax/2) || retained[n-1] != index {
+			if n := len(retained); n > newerSnapshotsMax+1 || n < min(int(index/10), newerSnapshotsMax/2) || retained[n-1] != index {
 				t.Fatalf("after index %d: %v", index, retained)
 			}
 		}

@@ -189,7 +189,7 @@ func (s *Store) Reclaim() error {
 		return nil
 	}
 	base := s.baseSnapshot().index
-	if err := s.removeSnapshots(surplusSnapshots(s.listSnapshots(), base, restartSnapshotsMax)); err != nil || base == 0 {
+	if err := s.removeSnapshots(surplusSnapshots(s.listSnapshots(), base, newerSnapshotsMax)); err != nil || base == 0 {
 		return err
 	}
 	first, last, err := firstAndLastIndex(s.Log)

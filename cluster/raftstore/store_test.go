@@ -414,3 +414,20 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 		t.Error("a snapshot without its state is taken")
 	}
 }
+
+// A backlog spans many more snapshots than the store keeps. The log follows the retention floor all the same, while the backlog stays as
+// large and while it is delivered.
+func TestLargeBacklogFreesDeliveredEntries(t *testing.T) {
+	const backlog, written = 1000, 2000 // entries; a snapshot follows every tenth
+	r := newRig(t)
+	for last := uint64(10); last <= written+backlog; last += 10 {
+		if last <= written {
+			expect.NoError(t, logged(last-9, last, 1)(r), saved(last, 1)(r))
+		}
+		r.floor = max(last, backlog) - backlog + 1
+		expect.NoError(t, r.Reclaim())
+		if first := r.log.extent()[0]; first+backlog/10 < r.floor {
+			t.Fatalf("the floor is %d, and the log still begins at %d", r.floor, first)
+		}
+	}
+}
