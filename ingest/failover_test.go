@@ -313,3 +313,15 @@ func TestEndlessSwitchoversReleaseTheLog(t *testing.T) {
 		c.check(a, b)
 	})
 }
+
+// The leader decodes only some requests of a standby. Metadata that always comes just before the samples does not hide them.
+func TestMetadataDoesNotHideSamplesOfStandby(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := c.newSlowServer("a", time.Second), c.newSlowServer("b", 3*time.Second)
+		c.runWithMetadata(5, "b", a, b)
+		a.kill()
+		c.runWithMetadata(3, "b", b)
+		c.current("g", "b")
+		c.checkNoGap(a, b)
+	})
+}

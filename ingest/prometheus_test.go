@@ -51,6 +51,21 @@ func newFastServer(name string, series, weight int) server {
 	return *s
 }
 
+// newSlowServer returns a server that scrapes once a minute, as Prometheus does by default.
+func (c *cluster) newSlowServer(name string, phase time.Duration) *server {
+	s := newServer(name, phase)
+	s.interval, s.shards, s.scraped = time.Minute, 1, c.now()
+	return s
+}
+
+// runWithMetadata is run for some minutes. After each minute one source sends its metadata, even if its server scrapes nothing.
+func (c *cluster) runWithMetadata(minutes int, source string, servers ...*server) {
+	for range minutes {
+		c.run(time.Minute, servers...)
+		c.leading().post(metadataV1(c, "m"), by("g", source))
+	}
+}
+
 // step scrapes if a scrape is due, and sends the waiting requests.
 func (s *server) step(c *cluster) {
 	now := c.now()

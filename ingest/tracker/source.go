@@ -85,6 +85,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	s.readable = true
 	s.flow.noteSamplesPerByte(c.Samples(), bytes)
 	if c.Samples() == 0 {
+		s.nextLook = time.Time{} // metadata does not show how new the samples are, so the next body is decoded too
 		return
 	}
 	now, present := g.deps.Now(), g.presentTime()
