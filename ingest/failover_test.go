@@ -325,3 +325,19 @@ func TestMetadataDoesNotHideSamplesOfStandby(t *testing.T) {
 		c.checkNoGap(a, b)
 	})
 }
+
+// A server that stores no samples any more, for example on a full disk, still sends metadata. It is replaced, even if it was promoted.
+func TestSourceWithOnlyMetadataIsReplaced(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := c.newSlowServer("a", 10*time.Second), c.newSlowServer("b", 30*time.Second)
+		c.run(2*time.Minute, a, b)
+		c.promote("a")
+		c.runWithMetadata(10, "a", a, b)
+		a.kill()
+		c.runWithMetadata(4, "a", b)
+		c.current("g", "a") // it may scrape every five minutes
+		c.runWithMetadata(2, "a", b)
+		c.current("g", "b")
+		c.checkNoGap(a, b)
+	})
+}

@@ -49,6 +49,9 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 		if arrived, buffered := oldest(name); buffered {
 			a.BufferedFrom = time.UnixMicro(arrived).Add(bufferSlack - s.believedLag(g.sources[state.Current])).UnixMilli()
 		}
+		if s.metadata.isTooLong(g.deps.Now()) {
+			a.Last = latestTime(s.metadata.since, g.allRejected)
+		}
 		if s.rejectedAsStandby {
 			a.Newest = max(a.Newest, state.Watermark+1)
 		}

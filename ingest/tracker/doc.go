@@ -12,7 +12,7 @@
 // # Invariants
 //
 //   - TRK-1: every permitted request whose source is known shows that the source is alive, even if the answer is 503. A time in which all
-//     requests were rejected never counts as silence of a source.
+//     requests were rejected never counts as silence of a source. Metadata alone keeps a source current for five minutes.
 //   - TRK-2: a sample time that is too far ahead to come from a clock is ignored. A sample time that is valid only because the leader's
 //     clock was corrected does not correct that clock further.
 //   - TRK-3: the number of sources is limited for each group, for each tenant, and for all tenants. At a limit, the source that has been

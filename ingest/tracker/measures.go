@@ -58,6 +58,29 @@ func (p *intervalEstimate) learnGap(gap time.Duration) {
 	}
 }
 
+// metadataOnlyMax is how long metadata alone shows that a source is alive. Prometheus considers a series stale after this time.
+const metadataOnlyMax = 5 * time.Minute
+
+// metadataStreak measures for how long a source has sent nothing but metadata. A request that was not decoded ends the streak.
+type metadataStreak struct {
+	since    time.Time
+	requests int // requests that have arrived since metadata was last found
+}
+
+func (m *metadataStreak) noteRequest() { m.requests++ }
+
+// noteMetadata notes that a request, for which noteRequest was called, has no samples.
+func (m *metadataStreak) noteMetadata(now time.Time) {
+	if m.requests > 1 || m.since.IsZero() {
+		m.since = now
+	}
+	m.requests = 0
+}
+
+func (m *metadataStreak) isTooLong(now time.Time) bool {
+	return m.requests == 0 && !m.since.IsZero() && now.Sub(m.since) >= metadataOnlyMax
+}
+
 // rateEstimate estimates how many samples a source sends per second. It knows the size of all bodies of about the last minute. Only some
 // bodies are decoded, and show how many samples a byte holds.
 type rateEstimate struct {

@@ -32,6 +32,7 @@ type Source struct {
 	lagKnown          bool
 	rejectedAsStandby bool // the source's last request as a standby was rejected, so its samples are newer than newest
 	servers           servers
+	metadata          metadataStreak
 }
 
 // noteRequest notes that the source has sent a request. The caller holds mu.
@@ -44,6 +45,7 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 		s.steadySince, s.freshSince = now, time.Time{}
 	}
 	s.pace.noteRequest(now)
+	s.metadata.noteRequest()
 	s.group.longestKnown = false
 	s.flow.addBytes(now, r.Bytes)
 	s.weight, s.unnamed, s.neverCurrent = r.Weight, r.Unnamed, r.NeverCurrent
@@ -86,6 +88,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	s.flow.noteSamplesPerByte(c.Samples(), bytes)
 	if c.Samples() == 0 {
 		s.nextLook = time.Time{} // metadata does not show how new the samples are, so the next body is decoded too
+		s.metadata.noteMetadata(g.deps.Now())
 		return
 	}
 	now, present := g.deps.Now(), g.presentTime()
