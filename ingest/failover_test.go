@@ -341,3 +341,16 @@ func TestSourceWithOnlyMetadataIsReplaced(t *testing.T) {
 		c.checkNoGap(a, b)
 	})
 }
+
+// An outage of the network is no usual interval. A source that ends just after it is replaced within a minute.
+func TestOutageDoesNotDelayFailover(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		c.run(3*time.Minute, a, b)
+		a.cut, b.cut = true, true
+		c.run(10*time.Minute, a, b)
+		a.cut, b.cut = false, false
+		c.run(10*time.Second, a, b)
+		c.failsOver(a, b)
+	})
+}

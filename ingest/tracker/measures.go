@@ -40,6 +40,9 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	if gap <= 0 {
 		return // the clock stood still or was set back
 	}
+	if p.last.Sub(p.first) >= 2*paceHorizon { // the estimate is reliable by now, so a much longer gap is probably an outage
+		gap = min(gap, max(2*p.interval, presumedInterval))
+	}
 	p.last = now
 	gap = min(gap, gapMax)
 	if p.interval == 0 {

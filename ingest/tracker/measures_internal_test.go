@@ -27,6 +27,7 @@ func TestIntervalEstimate(t *testing.T) {
 		"a late part of the first burst": {[]gaps{{0, 1}, {5 * second, 1}, {55 * second, 1}, {5 * second, 1}}, 25 * second, minute},
 		"five minutes after an outage":   {[]gaps{{second, 60}, {time.Hour, 1}, {second, 5 * 60}}, second, 7500 * ms},
 		"after twenty seconds of rest":   {[]gaps{{second, 60}, {20 * second, 1}}, second, 7500 * ms},
+		"a new, much longer interval":    {[]gaps{{second, 300}, {5 * minute, 8}}, 4 * minute, 5 * minute},
 		"a clock that was set back":      {[]gaps{{second, 10}, {-9 * second, 1}, {10 * second, 1}}, second, second},
 	} {
 		var p intervalEstimate
