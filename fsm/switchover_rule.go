@@ -85,13 +85,14 @@ func (r *rule) chooseSource() (to, reason string) {
 	}
 	// The buffered requests of the source with the largest weight may not reach back to the watermark yet. They will soon, because the
 	// watermark moves on. Until then no source with a smaller weight takes over by weight, because a second switchover would follow.
-	if to := r.bestStandby(r.hasMoreWeight); to != "" && r.g.Promoted != r.g.Current && r.bufferReachesBack(r.arrivals[to]) {
+	to = r.bestStandby(r.listStandbys(r.hasMoreWeight))
+	if to != "" && r.g.Promoted != r.g.Current && r.bufferReachesBack(r.arrivals[to]) {
 		return to, ReasonWeight
 	}
 	if r.isSilent(r.g.Current) {
-		return r.bestStandby(r.hasNewerSamples), ReasonSilence
+		return r.bestStandby(r.preferGapless(r.listStandbys(r.hasNewerSamples))), ReasonSilence
 	}
-	return r.bestStandby(r.isFarAhead), ReasonLag
+	return r.bestStandby(r.listStandbys(r.isFarAhead)), ReasonLag
 }
 
 // hasMoreWeight says whether a source should take over because of its weight. The source must also have samples as new as those of the
@@ -135,9 +136,9 @@ func (r *rule) isSending(name string) bool {
 	return (name == r.g.Current || !r.arrivals[name].Last.IsZero()) && !r.isSilent(name)
 }
 
-// bestStandby returns the best standby for which fits is true: by weight, then by newest sample, then by name. Silent sources and sources
-// with a wrong clock do not count. Nor does a source that sends much less than another candidate.
-func (r *rule) bestStandby(fits func(string, Arrival) bool) string {
+// listStandbys returns the standbys for which fits is true. Silent sources and sources with a wrong clock do not count. Nor does a source
+// that sends much less than another candidate.
+func (r *rule) listStandbys(fits func(string, Arrival) bool) []string {
 	var fitting []string
 	var most float64
 	for name, a := range r.arrivals {
@@ -149,8 +150,21 @@ func (r *rule) bestStandby(fits func(string, Arrival) bool) string {
 			most = a.Rate
 		}
 	}
-	fitting = slices.DeleteFunc(fitting, func(name string) bool { return r.arrivals[name].Rate < EnoughShare*most })
-	return firstInOrder(fitting, func(a, b string) int {
+	return slices.DeleteFunc(fitting, func(name string) bool { return r.arrivals[name].Rate < EnoughShare*most })
+}
+
+// preferGapless returns those of the standbys that can take over without a gap. If none can, it returns all.
+func (r *rule) preferGapless(standbys []string) []string {
+	gapless := slices.DeleteFunc(slices.Clone(standbys), func(name string) bool { return !r.bufferReachesBack(r.arrivals[name]) })
+	if len(gapless) == 0 {
+		return standbys
+	}
+	return gapless
+}
+
+// bestStandby chooses among standbys: by weight, then by newest sample, then by name.
+func (r *rule) bestStandby(standbys []string) string {
+	return firstInOrder(standbys, func(a, b string) int {
 		return cmp.Or(cmp.Compare(r.weightOf(b), r.weightOf(a)), cmp.Compare(r.arrivals[b].Newest, r.arrivals[a].Newest))
 	})
 }

@@ -354,3 +354,17 @@ func TestOutageDoesNotDelayFailover(t *testing.T) {
 		c.failsOver(a, b)
 	})
 }
+
+// The current server comes back under a new name, just before the failover. The old standby takes over, because only it can fill the gap.
+func TestRenamedSourceLeavesNoGap(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := c.newSlowServer("a", 10*time.Second), c.newSlowServer("b", 30*time.Second)
+		c.run(5*time.Minute+15*time.Second, a, b)
+		a.kill()
+		c.run(90*time.Second, b)
+		renamed := c.newSlowServer("a2", 5*time.Second)
+		c.run(5*time.Minute, renamed, b)
+		c.checkNoGap(a, b, renamed)
+		c.current("g", "b")
+	})
+}
