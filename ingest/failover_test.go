@@ -368,3 +368,21 @@ func TestRenamedSourceLeavesNoGap(t *testing.T) {
 		c.current("g", "b")
 	})
 }
+
+// One series is an hour ahead of the others. The standby buffer keeps as many requests as without it.
+func TestSeriesAnHourAheadLeavesBufferAlone(t *testing.T) {
+	runCase(t, "always, in the current source", 1, func(c *cluster) {
+		a, b := newPair()
+		a.wild = time.Hour
+		c.run(3*time.Minute, a, b)
+		c.failsOver(a, b)
+	})
+	runCase(t, "for a moment, in both sources", 1, func(c *cluster) {
+		a, b := newPair()
+		a.wild, b.wild = time.Hour, time.Hour
+		c.run(10*time.Second, a, b)
+		a.wild, b.wild = 0, 0
+		c.run(10*time.Minute, a, b)
+		c.expectBuffered()
+	})
+}

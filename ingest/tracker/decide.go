@@ -79,11 +79,7 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	defer g.mu.Unlock()
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
-	reached := c.MaxTime
-	if g.isTooFarAhead(reached) {
-		reached = c.MinTime // the source has delivered at least up to its oldest sample
-	}
-	if c.Samples() > 0 && !g.isTooFarAhead(reached) {
+	if reached, _ := g.newestTime(c); c.Samples() > 0 && !g.isTooFarAhead(reached) {
 		g.delivered.noteRequest(epoch, now, reached, s.deliveryPeriod())
 	}
 }

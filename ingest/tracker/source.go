@@ -92,18 +92,14 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 		return
 	}
 	now, present := g.deps.Now(), g.presentTime()
-	if !g.isTooFarAhead(c.MaxTime) {
+	newest, isBelieved := g.newestTime(c)
+	if !g.isTooFarAhead(newest) {
 		// The lag is negative if the source's clock is ahead of the leader's clock.
-		if lag := g.ArrivalTime().Sub(time.UnixMilli(c.MaxTime)); !s.lagKnown || lag < s.lag {
+		if lag := g.ArrivalTime().Sub(time.UnixMilli(newest)); !s.lagKnown || lag < s.lag {
 			s.lag, s.lagKnown = lag, true
 		}
 	}
-	believed := present.Add(g.deps.Options().Policy.GuardFuture).UnixMilli()
-	newest := c.MaxTime
-	if newest > believed {
-		newest = c.MinTime // if the newest sample is not believable, the oldest one counts, as in the replicated state
-	}
-	if newest > believed {
+	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing
 	}
 	s.newest = max(s.newest, newest)
