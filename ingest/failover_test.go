@@ -386,3 +386,30 @@ func TestSeriesAnHourAheadLeavesBufferAlone(t *testing.T) {
 		c.expectBuffered()
 	})
 }
+
+// SWO-2: a new leader builds the cutoffs of two groups in one pass. The older switchover does not lower the cutoffs of the newer one.
+func TestCutoffsOfTwoGroupsAreIndependent(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		a, b := newPair()
+		c.run(time.Minute, a, b)
+		b.cut = true
+		c.run(3*time.Minute, a, b)
+		a.hidden, b.hidden = map[int]bool{3: true}, map[int]bool{3: true} // a target goes away
+		c.run(time.Minute, a, b)
+		for i := range 10 { // another pair is shut down, its standby a little later
+			if i < 8 {
+				c.expect(204, c.sample("__name__", "x"), by("other", "a"))
+			}
+			c.expect(202, c.sample("__name__", "x"), by("other", "b"))
+			c.run(5*time.Second, a, b)
+		}
+		c.run(5*time.Minute, a, b)
+		a.kill()
+		c.operate(fsm.OpPin, "b")
+		c.run(5*time.Second, b)
+		c.elect(1)
+		b.cut = false
+		c.run(time.Minute, b)
+		c.checkNoGap(a, b)
+	})
+}

@@ -1,11 +1,13 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -55,7 +57,7 @@ type cutoffBuilder struct {
 	labels wire.Labels
 	scan   wire.Request
 	raw    []byte
-	first  int64 // time of the first batch that was read; 0: none yet
+	ahead  []*Cutoffs // cutoffs whose part of the log has not begun yet, sorted by that beginning
 }
 
 // buildCutoffs builds the cutoffs of the listed switchovers in one pass over the log. After an error none of them has cutoffs.
@@ -65,18 +67,20 @@ func (m *Switchovers) buildCutoffs(ctx context.Context, list []*Switchover) erro
 	from := m.deps.State.Applied() + 1
 	for _, s := range list {
 		b.groups[s.Source.Group] = &Cutoffs{
-			state: s.state, series: make(map[uint64]int64), backfilled: make(map[uint64]int64), guard: o.ClockSkewGuard.Milliseconds(),
+			others: s.state.Boundary,
+			state:  s.state, series: make(map[uint64]int64), backfilled: make(map[uint64]int64), guard: o.ClockSkewGuard.Milliseconds(),
 		}
 		if s.state.HoldsLog() {
-			from = min(from, s.state.From)
+			from, b.ahead = min(from, s.state.From), append(b.ahead, b.groups[s.Source.Group])
 		}
 	}
+	slices.SortFunc(b.ahead, func(x, y *Cutoffs) int { return cmp.Compare(x.state.From, y.state.From) })
 	if err := m.readBatches(ctx, b, max(from, m.deps.Log.First())); err != nil {
 		return err
 	}
 	for _, s := range list {
 		s.cutoffs = b.groups[s.Source.Group]
-		s.cutoffs.addClockSkewGuard(b.first)
+		s.cutoffs.addClockSkewGuard()
 	}
 	return nil
 }
@@ -117,8 +121,9 @@ func (m *Switchovers) readBatches(ctx context.Context, b *cutoffBuilder, from ui
 // addBatch adds the newest time of each series in a batch to the cutoffs of its group. It ignores groups for which no cutoffs are being
 // built. It returns an error if the body cannot be read.
 func (b *cutoffBuilder) addBatch(index uint64, batch *fsm.Batch) error {
-	if b.first == 0 {
-		b.first = batch.Time
+	// A series that is not in a switchover's part of the log has ended before the first batch of that part.
+	for ; len(b.ahead) > 0 && b.ahead[0].state.From <= index; b.ahead = b.ahead[1:] {
+		b.ahead[0].others = min(b.ahead[0].others, batch.Time)
 	}
 	g := b.groups[batch.Group]
 	if g == nil || !g.state.HoldsLog() || index < g.state.From || batch.Flags&fsm.FlagWithoutSource != 0 || batch.Counts.Samples() == 0 {
@@ -168,13 +173,8 @@ func (b *cutoffBuilder) newestTimeUpTo(i int, bound int64) int64 {
 	return newest
 }
 
-// addClockSkewGuard adds the clock skew guard to all cutoffs. It also sets the cutoff of series that the log does not contain. Such series
-// ended before the first batch that was read, so the time of that batch is their cutoff.
-func (c *Cutoffs) addClockSkewGuard(first int64) {
-	c.others = c.state.Boundary
-	if first != 0 && c.state.HoldsLog() {
-		c.others = min(c.others, first)
-	}
+// addClockSkewGuard adds the clock skew guard to all cutoffs.
+func (c *Cutoffs) addClockSkewGuard() {
 	c.others += c.guard
 	c.highest = c.others
 	for hash, newest := range c.series {

@@ -31,7 +31,7 @@ func TestCutoffsWithoutTheBeginningOfTheLog(t *testing.T) {
 	var r wire.Request
 	expect.NoError(t, r.Scan(raw, wire.V1, wire.Labels{}))
 	hash := r.SeriesHash(0, wire.Labels{})
-	for _, tt := range []struct{ first, others, highest int64 }{{0, 5500, 5500}, {2000, 2500, 3500}} {
+	for _, tt := range []struct{ first, others, highest int64 }{{6000, 5500, 5500}, {2000, 2500, 3500}} {
 		synctest.Test(t, func(t *testing.T) {
 			batch := fsm.Batch{Group: prod, Part: 1, Parts: 1, Protocol: wire.V1, Counts: r.Counts, Time: tt.first}
 			batch.Body = wire.Compress(nil, raw)
