@@ -161,13 +161,14 @@ type SwitchoverEnd struct {
 	Epoch uint64  `json:"epoch"`
 	Time  int64   `json:"time"`
 	// LogOnly says that the cutoffs stay, and that the switchover only stops holding the log.
-	LogOnly bool `json:"log_only,omitempty"`
+	LogOnly  bool  `json:"log_only,omitempty"`
+	Boundary int64 `json:"boundary,omitempty"` // with LogOnly: time of the newest sample from which the cutoffs were built
 }
 
 func (e *SwitchoverEnd) codeFields(c *codec) {
 	e.Group.codeFields(c)
 	c.uints(&e.Epoch)
-	c.ints(&e.Time)
+	c.ints(&e.Time, &e.Boundary)
 	c.bool(&e.LogOnly)
 }
 
@@ -178,7 +179,7 @@ func (e *SwitchoverEnd) applyTo(s *state, _ uint64) error {
 	}
 	if e.LogOnly {
 		released := *g.OpenSwitchover // a copy, because readers of the state share the old value
-		released.From = 0
+		released.From, released.Boundary = 0, max(released.Boundary, e.Boundary)
 		g.OpenSwitchover = &released
 		return nil
 	}

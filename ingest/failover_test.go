@@ -413,3 +413,22 @@ func TestCutoffsOfTwoGroupsAreIndependent(t *testing.T) {
 		c.checkNoGap(a, b)
 	})
 }
+
+// SWO-4: a request with a sample in the future does not tell the state how new its other samples are. They stay deduplicated all the same.
+func TestReleasedSwitchoverKeepsHighestCutoff(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		start := c.now()
+		at := func(d time.Duration, name string) prompb.TimeSeries {
+			return series(start.Add(d), "__name__", "m", "s", name)
+		}
+		c.say("a")
+		c.say("b")
+		pass(5 * time.Second)
+		c.expect(204, bodyV1(c, at(0, "old"), at(5*time.Second, "new"), at(time.Hour, "wild")), by("g", "a"))
+		c.operate(fsm.OpPin, "b")
+		pass(9 * time.Minute)
+		c.elect(1)
+		c.expect(204, bodyV1(c, at(3*time.Second, "new")), by("g", "b"))
+		expect.Equal(c, "samples of the series", len(c.delivered()["new"]), 1)
+	})
+}

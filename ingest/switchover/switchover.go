@@ -323,7 +323,9 @@ func (s *Switchover) canEndCutoffs() bool {
 // releaseLog lets all nodes delete the entries from which the cutoffs were built. The new source may never send again, and then the log
 // would fill the disks. It returns false if that failed.
 func (m *Switchovers) releaseLog(ctx context.Context, s *Switchover) bool {
-	return m.deps.Commit(ctx, &fsm.SwitchoverEnd{Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli(), LogOnly: true}) == nil
+	return m.deps.Commit(ctx, &fsm.SwitchoverEnd{
+		Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli(), LogOnly: true, Boundary: s.cutoffs.highest - s.cutoffs.guard,
+	}) == nil
 }
 
 // endCutoffs writes into the log that the cutoffs have ended. It returns false if that failed.
