@@ -49,12 +49,12 @@ type target struct {
 	client *client.Client
 }
 
-func (d *Destination) newClient(userAgent string, maySend func() error) (*client.Client, error) {
+func (d *Destination) newClient(userAgent string, maySend func() error, dial config.DialContextFunc) (*client.Client, error) {
 	if err := d.HTTP.Validate(); err != nil { // Validate also fills in defaults
 		return nil, err
 	}
 	return client.New(client.Options{
 		Name: "remote_write_" + d.Name, URL: d.URL, HTTP: d.HTTP, SigV4: d.SigV4, Headers: d.Headers, UserAgent: userAgent,
-		Timeout: d.RemoteTimeout, BytesPerSecond: d.Queue.MaxBytesPerSecond, MaySend: maySend,
+		Timeout: d.RemoteTimeout, BytesPerSecond: d.Queue.MaxBytesPerSecond, MaySend: maySend, Dial: dial,
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/config"
 
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -39,6 +40,7 @@ type Options struct {
 	// stored.
 	Sparing func() bool
 	Now     func() time.Time
+	Dial    config.DialContextFunc // opens connections to destinations; nil means TCP
 }
 
 // Egress sends the batches of the log to the configured destinations while its node leads.
@@ -79,7 +81,7 @@ func (e *Egress) Reload(list []Destination) error {
 		if targets[d.Name] != nil {
 			errs = append(errs, fmt.Errorf("egress: two destinations are named %q", d.Name))
 		}
-		c, err := d.newClient("highlander/"+cmp.Or(e.options.Version, "unknown"), e.options.Node.Lease)
+		c, err := d.newClient("highlander/"+cmp.Or(e.options.Version, "unknown"), e.options.Node.Lease, e.options.Dial)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("egress: destination %q: %w", d.Name, err))
 		}

@@ -45,6 +45,8 @@ type Options struct {
 	// MaySend is called before each attempt, after the wait for bandwidth and before a connection is opened. If it returns an error,
 	// nothing is sent, and the attempt ends with Retry.
 	MaySend func() error
+	// Dial opens connections; nil means TCP.
+	Dial config.DialContextFunc
 }
 
 // Client makes single attempts against one endpoint, and never follows a redirect. It tries again only if the endpoint does not accept
@@ -111,10 +113,12 @@ func New(o Options) (*Client, error) {
 		template.Header.Set(name, value)
 	}
 	o.HTTP.FollowRedirects = false
-	// After the dialer's time-out, an attempt tries the next address of a host.
-	dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}
+	if o.Dial == nil {
+		// After the dialer's time-out, an attempt tries the next address of a host.
+		o.Dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}).DialContext
+	}
 	c, err := config.NewClientFromConfig(o.HTTP, o.Name,
-		config.WithDialContextFunc(dialer.DialContext),
+		config.WithDialContextFunc(o.Dial),
 		config.WithIdleConnTimeout(idleConnLifetime))
 	if err != nil {
 		return nil, err
