@@ -50,8 +50,8 @@ func BenchmarkDrain(b *testing.B) {
 			c := newCluster(b)
 			c.operate(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: sink.URL, Time: 1})
 			stored := backlog(b, c, b.N)
-			d := toURL("lts", sink.URL)
-			d.Queue.MaxShards = lanes
+			d := to("lts")
+			d.URL, d.Queue.MaxShards = sink.URL, lanes
 			e := c.egress(d)
 			b.SetBytes(int64(stored))
 			b.ReportAllocs()

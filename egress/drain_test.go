@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -14,55 +15,59 @@ import (
 )
 
 func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
-	c, l := newRig(t, nil)
-	c.batch("one", 1, "a")
-	c.batch("two", 1, "b")
-	c.batch("two", 2, "b")
-	c.batchV2(3, "c")
-	d := to("lts", l)
-	d.Protocol = wire.V2
-	d.Headers = map[string]string{"X-Extra": "yes"}
-	c.lead(c.egressWith(Options{Version: "1.2.3"}, d))
-	c.drained(t, "lts")
-	l.check(t, 4)
-	var got []string
-	for _, w := range l.writes {
-		got = append(got, fmt.Sprintf("%q %s %s %s", w.tenant(), w.protocol, w.header["User-Agent"], w.header["X-Extra"]))
-	}
-	slices.Sort(got) // requests of several tenants run side by side, in any order
-	want := []string{
-		`"" remote write 2.0 [highlander/1.2.3] [yes]`, `"one" remote write 1.0 [highlander/1.2.3] [yes]`, `"two" remote write 1.0 [highlander/1.2.3] [yes]`,
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("requests %q, want %q", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		c.batch("one", 1, "a")
+		c.batch("two", 1, "b")
+		c.batch("two", 2, "b")
+		c.batchV2(3, "c")
+		d := to("lts")
+		d.Protocol = wire.V2
+		d.Headers = map[string]string{"X-Extra": "yes"}
+		c.lead(c.egressWith(Options{Version: "1.2.3"}, d))
+		c.drained(t, "lts")
+		l.check(t, 4)
+		var got []string
+		for _, w := range l.writes {
+			got = append(got, fmt.Sprintf("%q %s %s %s", w.tenant(), w.protocol, w.header["User-Agent"], w.header["X-Extra"]))
+		}
+		slices.Sort(got) // requests of several tenants run side by side, in any order
+		want := []string{
+			`"" remote write 2.0 [highlander/1.2.3] [yes]`, `"one" remote write 1.0 [highlander/1.2.3] [yes]`, `"two" remote write 1.0 [highlander/1.2.3] [yes]`,
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("requests %q, want %q", got, want)
+		}
+	})
 }
 
 // A new destination is registered without its credentials. Its address is wrong at first, and its samples wait until the file has the right
 // one.
 func TestDrainDeadEndpointThenAlive(t *testing.T) {
-	c := newCluster(t)
-	l := newStorage(t, nil)
-	d := to("lts", l)
-	d.URL, d.PublicURL = "http://user:secret@127.0.0.1:1/", "http://127.0.0.1:1/"
-	e := c.egress(d)
-	c.lead(e)
-	expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
-	c.batch("", 1, "a")
-	expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
-	if s := e.state("lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
-		t.Errorf("status %+v", s)
-	}
-	d.URL, d.PublicURL = "http://user:secret@"+l.Listener.Addr().String()+"/api/v1/write", l.URL
-	expect.NoError(t, e.Reload([]Destination{d}))
-	if got := c.drained(t, "lts"); got.URL != l.URL {
-		t.Errorf("new url is not in the log: %q", got.URL)
-	}
-	l.check(t, 1)
-	if l.writes[0].header.Get("Authorization") == "" {
-		t.Error("credentials of the URL were not sent")
-	}
-	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		l := c.newStorage(nil)
+		d := to("lts")
+		d.URL, d.PublicURL = "http://user:secret@127.0.0.1:1/", "http://127.0.0.1:1/"
+		e := c.egress(d)
+		c.lead(e)
+		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
+		c.batch("", 1, "a")
+		expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
+		if s := e.state("lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
+			t.Errorf("status %+v", s)
+		}
+		d.URL, d.PublicURL = "http://user:secret@"+storageAddress+"/api/v1/write", storageURL
+		expect.NoError(t, e.Reload([]Destination{d}))
+		if got := c.drained(t, "lts"); got.URL != storageURL {
+			t.Errorf("new url is not in the log: %q", got.URL)
+		}
+		l.check(t, 1)
+		if l.writes[0].header.Get("Authorization") == "" {
+			t.Error("credentials of the URL were not sent")
+		}
+		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+	})
 }
 
 // EGR-7, EGR-8: a destination accepts nothing of two tenants. It gets one request at a time, and no sample is given up. Delivery goes on by
@@ -81,13 +86,13 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 		{answer{status: 504, store: true}, Retrying, "HTTP 504"},
 		{answer{cut: true}, Retrying, "EOF"},
 	} {
-		t.Run(tt.says, func(t *testing.T) {
+		run(t, tt.says, func(t *testing.T) {
 			c, l := newRig(t, func(*write) answer { return tt.answer })
 			for i := range int64(20) {
 				c.batch("", i+1, names("a", 25)...)
 				c.batch("t", i+1, names("b", 25)...)
 			}
-			d := to("lts", l)
+			d := to("lts")
 			d.Queue.MaxSamplesPerSend = 100
 			var log strings.Builder
 			e := c.egressWith(Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
@@ -124,68 +129,71 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 }
 
 func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
-	c, l := newRig(t, nil)
-	began := time.Now()
-	c.lead(c.egress(to("lts", l)))
-	c.scrapes(300, "a")
-	c.drained(t, "lts")
-	cursors, entries := c.tried(), c.state.Applied()
-	if took := time.Since(began); cursors > 2+int(took/commitEvery) {
-		t.Errorf("%d cursor commands for 300 batches in %v", cursors, took)
-	}
-	for range 50 {
-		c.operate(&fsm.Counters{Origin: "n/1", Seq: 1, Time: 1})
-	}
-	c.batch("", 1000, "a")
-	c.drained(t, "lts")
-	if n := c.tried() - cursors; n != 1 || c.state.Applied() != entries+50+1+1 {
-		t.Errorf("%d cursor commands for 50 bookkeeping entries and a batch, want 1; the log has %d entries more", n, c.state.Applied()-entries)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, nil)
+		began := time.Now()
+		c.lead(c.egress(to("lts")))
+		c.scrapes(300, "a")
+		c.drained(t, "lts")
+		cursors, entries := c.tried(), c.state.Applied()
+		if took := time.Since(began); cursors > 2+int(took/commitEvery) {
+			t.Errorf("%d cursor commands for 300 batches in %v", cursors, took)
+		}
+		for range 50 {
+			c.operate(&fsm.Counters{Origin: "n/1", Seq: 1, Time: 1})
+		}
+		c.batch("", 1000, "a")
+		c.drained(t, "lts")
+		if n := c.tried() - cursors; n != 1 || c.state.Applied() != entries+50+1+1 {
+			t.Errorf("%d cursor commands for 50 bookkeeping entries and a batch, want 1; the log has %d entries more", n, c.state.Applied()-entries)
+		}
+	})
 }
 
 // Nobody knows whether a cursor command was committed. It is proposed again, and no sample is sent twice. If this node may have lost its
 // leadership meanwhile, a new session begins.
 func TestDrainUncertainCursorCommand(t *testing.T) {
-	c, l := newRig(t, nil)
-	n := 0
-	c.onCursor(func() (apply bool, err error) {
-		if n++; n%2 == 0 {
-			return true, nil
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		n := 0
+		c.onCursor(func() (apply bool, err error) {
+			if n++; n%2 == 0 {
+				return true, nil
+			}
+			return n%4 == 1, errLost
+		})
+		c.lead(c.egress(to("lts")))
+		c.scrapes(20, "a", "b", "c")
+		if d := c.drained(t, "lts"); d.Delivered != 60 || l.repeated != 0 {
+			t.Errorf("delivered %d, repeated %d", d.Delivered, l.repeated)
 		}
-		return n%4 == 1, errLost
-	})
-	c.lead(c.egress(to("lts", l)))
-	c.scrapes(20, "a", "b", "c")
-	if d := c.drained(t, "lts"); d.Delivered != 60 || l.repeated != 0 {
-		t.Errorf("delivered %d, repeated %d", d.Delivered, l.repeated)
-	}
-	l.check(t, 60)
+		l.check(t, 60)
 
-	c.onCursor(func() (apply bool, err error) {
-		c.deposed.Store(true)
-		return false, errLost
+		c.onCursor(func() (apply bool, err error) {
+			c.deposed.Store(true)
+			return false, errLost
+		})
+		tried := c.tried()
+		c.batch("", 100, "a")
+		expect.EventuallyTrue(t, "the command is lost", func() bool { return c.tried() == tried+1 })
+		c.onCursor(nil)
+		c.deposed.Store(false)
+		c.drained(t, "lts")
 	})
-	tried := c.tried()
-	c.batch("", 100, "a")
-	expect.EventuallyTrue(t, "the command is lost", func() bool { return c.tried() == tried+1 })
-	c.onCursor(nil)
-	c.deposed.Store(false)
-	c.drained(t, "lts")
 }
 
 // However large the backlog is, egress reads only the batches of the requests that are under way and of the next one.
 func TestDrainReadsNoFurtherThanTheNextRequest(t *testing.T) {
-	c, l := newRig(t, func(*write) answer { return answer{hang: true} })
-	c.scrapes(500, names("m", 10)...)
-	d := to("lts", l)
-	d.Queue.MaxSamplesPerSend = 100 // ten batches
-	c.lead(c.egress(d))
-	read := func() uint64 {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.read
-	}
-	expect.EventuallyTrue(t, "one in flight, one prepared", func() bool { return l.requests() >= 1 && read() >= 22 })
-	// Registration, twice ten batches, and one that found no place.
-	stays(t, "within two requests", func() bool { return read() <= 23 })
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, func(*write) answer { return answer{hang: true} })
+		c.scrapes(500, names("m", 10)...)
+		d := to("lts")
+		d.Queue.MaxSamplesPerSend = 100 // ten batches
+		c.lead(c.egress(d))
+		time.Sleep(time.Second)
+		// Registration, twice ten batches, and one that found no place.
+		if read := c.lastRead(); l.requests() == 0 || read < 22 || read > 23 {
+			t.Errorf("%d requests, the log is read up to %d; want one request in flight and one prepared", l.requests(), read)
+		}
+	})
 }

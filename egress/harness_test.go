@@ -5,17 +5,18 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,32 +31,18 @@ import (
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
-func TestMain(m *testing.M) {
-	flag.Parse()
-	// The tests wait for pauses most of the time, so more of them fit side by side than there are processors. A fuzzer waits for nothing.
-	if flag.Lookup("test.fuzz").Value.String() == "" {
-		if err := flag.Set("test.parallel", "8"); err != nil {
-			panic(err)
-		}
-	}
-	leaks.Main(m)
-}
+func TestMain(m *testing.M) { leaks.Main(m) }
 
-// stays requires that ok remains true for a while.
-func stays(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for range 100 {
-		if !ok() {
-			t.Fatalf("no longer: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
+// run runs a subtest on the clock of testing/synctest.
+func run(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 // cluster is a single Raft node for tests: a log in memory and the real state machine.
 type cluster struct {
 	t     testing.TB
 	state *fsm.FSM
+	dial  func(ctx context.Context, network, address string) (net.Conn, error) // nil means TCP
 
 	mu      sync.Mutex
 	entries []raft.Log
@@ -68,11 +55,7 @@ type cluster struct {
 	reclaimed bool // the log has no entries any more
 }
 
-// newCluster lets its test run beside others from here on.
 func newCluster(t testing.TB) *cluster {
-	if test, ok := t.(*testing.T); ok {
-		test.Parallel()
-	}
 	return &cluster{t: t, state: fsm.New(fsm.Options{})}
 }
 
@@ -121,6 +104,13 @@ func (c *cluster) tried() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cursors
+}
+
+// lastRead returns the highest index that a reader has returned.
+func (c *cluster) lastRead() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.read
 }
 
 var errLost = errors.New("nobody knows what became of the proposal")
@@ -287,7 +277,7 @@ func (c *cluster) egress(list ...Destination) *Egress {
 
 func (c *cluster) egressWith(o Options, list ...Destination) *Egress {
 	c.t.Helper()
-	o.State, o.Log, o.Node, o.Registerer = c.state, c, c, prometheus.NewRegistry()
+	o.State, o.Log, o.Node, o.Registerer, o.Dial = c.state, c, c, prometheus.NewRegistry(), c.dial
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -341,9 +331,9 @@ func (e *Egress) state(name string) Status {
 
 // lts is a fake storage whose answers a test programs.
 type lts struct {
-	*httptest.Server
-	t      testing.TB
-	strict bool // a request that cannot be read is answered 400, as by real storages
+	t       testing.TB
+	latency time.Duration // time until an answer arrives
+	strict  bool          // a request that cannot be read is answered 400, as by real storages
 
 	mu       sync.Mutex
 	answer   func(*write) answer
@@ -386,9 +376,9 @@ var ok = answer{status: http.StatusNoContent}
 
 // newRig returns a cluster, and a storage that is registered there as "lts".
 func newRig(t testing.TB, fn func(*write) answer) (*cluster, *lts) {
-	c, l := newCluster(t), newStorage(t, fn)
-	c.register("lts", l.URL+"/api/v1/write")
-	return c, l
+	c := newCluster(t)
+	c.register("lts", storageURL)
+	return c, c.newStorage(fn)
 }
 
 // deliver leads until a destination has nothing left. Delivery then goes on until the test ends.
@@ -398,12 +388,51 @@ func (c *cluster) deliver(t *testing.T, d Destination) fsm.Destination {
 	return c.drained(t, d.Name)
 }
 
-func newStorage(t testing.TB, fn func(*write) answer) *lts {
-	l := &lts{t: t, answer: fn, last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
-	l.Server = httptest.NewServer(l)
-	t.Cleanup(l.Close)
+const (
+	storageAddress = "storage.example:9090"
+	storageURL     = "http://" + storageAddress + "/api/v1/write"
+)
+
+// newStorage serves storageAddress through connections in memory. All other addresses refuse connections.
+func (c *cluster) newStorage(fn func(*write) answer) *lts {
+	l := &lts{t: c.t, latency: time.Millisecond, answer: fn, last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
+	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: l}
+	c.dial = listener.dial
+	go func() { _ = server.Serve(listener) }()
+	c.t.Cleanup(func() { expect.NoError(c.t, server.Close()) })
 	return l
 }
+
+// pipeListener accepts the connections that its method dial opens.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+}
+
+func (p pipeListener) dial(_ context.Context, _, address string) (net.Conn, error) {
+	if address != storageAddress {
+		return nil, syscall.ECONNREFUSED
+	}
+	client, server := net.Pipe()
+	select {
+	case p.conns <- server:
+		return client, nil
+	case <-p.closed:
+		return nil, syscall.ECONNREFUSED
+	}
+}
+
+func (p pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-p.conns:
+		return conn, nil
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (p pipeListener) Close() error   { close(p.closed); return nil }
+func (p pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
 func (l *lts) program(fn func(*write) answer) {
 	l.mu.Lock()
@@ -452,6 +481,10 @@ func (l *lts) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	}
 	sent := len(w.samples)
 	a := l.decide(w)
+	select {
+	case <-time.After(l.latency):
+	case <-r.Context().Done():
+	}
 	if a.header == nil && w.protocol == wire.V2 && a.status/100 == 2 {
 		a.header = writtenHeaders(sent)
 	}
@@ -541,6 +574,15 @@ func (l *lts) requests() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.writes)
+}
+
+// awaitAnswers waits until all requests are answered.
+func (l *lts) awaitAnswers() {
+	expect.EventuallyTrue(l.t, "all answers", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.inFlight == 0
+	})
 }
 
 func (l *lts) check(t *testing.T, samples int) {
@@ -639,10 +681,8 @@ func writtenHeaders(n int) map[string]string {
 const requestBytes = 8 << 20
 
 // to returns a destination with short pauses.
-func to(name string, l *lts) Destination { return toURL(name, l.URL+"/api/v1/write") }
-
-func toURL(name, url string) Destination {
-	return Destination{Name: name, URL: url, Protocol: wire.V1, RemoteTimeout: 5 * time.Second, Queue: Queue{
+func to(name string) Destination {
+	return Destination{Name: name, URL: storageURL, Protocol: wire.V1, RemoteTimeout: 5 * time.Second, Queue: Queue{
 		MaxSamplesPerSend: 50_000, MaxBytesPerSend: requestBytes, MaxShards: 16, MinBackoff: time.Millisecond, MaxBackoff: 5 * time.Millisecond}}
 }
 

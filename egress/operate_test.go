@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -30,78 +31,86 @@ func (c *cluster) retryAll(t *testing.T) {
 // An operator sends dead letters again, while another leader than the one that has stored them is there. When the destination accepts one,
 // it takes their series again: new samples are sent at once.
 func TestDeadLettersAreSentAgain(t *testing.T) {
-	c, l := newRig(t, poison("bad"))
-	now := time.Now()
-	still := Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
-	stop := c.lead(c.egressWith(still, to("lts", l)))
-	c.batch("one", 1, "bad", "a")
-	c.drained(t, "lts")
-	stop()
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, poison("bad"))
+		now := time.Now()
+		still := Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
+		stop := c.lead(c.egressWith(still, to("lts")))
+		c.batch("one", 1, "bad", "a")
+		c.drained(t, "lts")
+		stop()
 
-	c.lead(c.egressWith(still, to("lts", l)))
-	c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID, Time: 1})
-	expect.EventuallyTrue(t, "refused again", func() bool { return c.destination("lts").DeadLetter == 1 })
-	c.batch("one", 2, "bad", "a")
-	c.drained(t, "lts")
+		c.lead(c.egressWith(still, to("lts")))
+		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID, Time: 1})
+		expect.EventuallyTrue(t, "refused again", func() bool { return c.destination("lts").DeadLetter == 1 })
+		c.batch("one", 2, "bad", "a")
+		c.drained(t, "lts")
 
-	l.program(nil)
-	c.batch("one", 3, "bad", "a")
-	if d := c.drained(t, "lts"); d.DeadLetter != 3 {
-		t.Fatalf("dead letters %d, want 3: the destination is asked again only after a pause", d.DeadLetter)
-	}
-	c.retryAll(t)
-	c.batch("one", 4, "bad", "a")
-	if d := c.drained(t, "lts"); d.DeadLetter != 0 || d.Delivered != 8 {
-		t.Error(outcome(d))
-	}
-	l.check(t, 8)
-	if slices.ContainsFunc(l.writes, func(w *write) bool { return w.tenant() != "one" }) {
-		t.Error("sent for another tenant")
-	}
+		l.program(nil)
+		c.batch("one", 3, "bad", "a")
+		if d := c.drained(t, "lts"); d.DeadLetter != 3 {
+			t.Fatalf("dead letters %d, want 3: the destination is asked again only after a pause", d.DeadLetter)
+		}
+		c.retryAll(t)
+		c.batch("one", 4, "bad", "a")
+		if d := c.drained(t, "lts"); d.DeadLetter != 0 || d.Delivered != 8 {
+			t.Error(outcome(d))
+		}
+		l.check(t, 8)
+		if slices.ContainsFunc(l.writes, func(w *write) bool { return w.tenant() != "one" }) {
+			t.Error("sent for another tenant")
+		}
+	})
 }
 
 // A leader stored a dead letter and died, and the next leader delivered its samples. An operator can still retry this dead letter.
 func TestRetryOfUncountedLetter(t *testing.T) {
-	c, l := newRig(t, nil)
-	release := l.hold()
-	c.batch("", 1, "a")
-	c.lead(c.egress(to("lts", l)))
-	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
-	c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2, Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
-	release()
-	c.drained(t, "lts")
-	c.retryAll(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		release := l.hold()
+		c.batch("", 1, "a")
+		c.lead(c.egress(to("lts")))
+		expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
+		c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2, Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
+		release()
+		c.drained(t, "lts")
+		c.retryAll(t)
+	})
 }
 
 // If there is no room for a new dead letter, the oldest ones are dropped and counted. Delivery goes on.
 func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
-	c, l := newRig(t, poison("bad"))
-	c.lead(c.egressWith(Options{DeadLetterMaxBytes: 100}, to("lts", l)))
-	for i := range int64(4) {
-		c.batch("", i+1, "bad", "a")
-		c.drained(t, "lts")
-	}
-	d := c.destination("lts")
-	if gone := d.Dropped["dead_letters_full"]; gone == 0 || d.DeadLetter == 0 || gone+d.DeadLetter != 4 || d.Delivered != 4 {
-		t.Error(outcome(d))
-	}
-	oldest := slices.ContainsFunc(c.state.DeadLetters(), func(l fsm.StoredLetter) bool { return l.Index == 2 })
-	if oldest || c.state.DeadLetterBytes() > 100 {
-		t.Errorf("the oldest letter is there: %v; all take %d bytes", oldest, c.state.DeadLetterBytes())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, poison("bad"))
+		c.lead(c.egressWith(Options{DeadLetterMaxBytes: 100}, to("lts")))
+		for i := range int64(4) {
+			c.batch("", i+1, "bad", "a")
+			c.drained(t, "lts")
+		}
+		d := c.destination("lts")
+		if gone := d.Dropped["dead_letters_full"]; gone == 0 || d.DeadLetter == 0 || gone+d.DeadLetter != 4 || d.Delivered != 4 {
+			t.Error(outcome(d))
+		}
+		oldest := slices.ContainsFunc(c.state.DeadLetters(), func(l fsm.StoredLetter) bool { return l.Index == 2 })
+		if oldest || c.state.DeadLetterBytes() > 100 {
+			t.Errorf("the oldest letter is there: %v; all take %d bytes", oldest, c.state.DeadLetterBytes())
+		}
+	})
 }
 
 // A leader stored a dead letter just before it was deposed. The next leader does not store it a second time.
 func TestDeadLetterIsStoredOnce(t *testing.T) {
-	c, l := newRig(t, poison("bad"))
-	c.batch("", 1, "bad", "a", "b")
-	c.loseCursors()
-	stop := c.lead(c.egress(to("lts", l)))
-	expect.EventuallyTrue(t, "letter", func() bool { return len(c.state.DeadLetters()) == 1 })
-	c.depose(stop)
-	if d := c.deliver(t, to("lts", l)); d.DeadLetter != 1 || d.Delivered != 2 || len(c.state.DeadLetters()) != 1 {
-		t.Errorf("%s, %d letters", outcome(d), len(c.state.DeadLetters()))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, poison("bad"))
+		c.batch("", 1, "bad", "a", "b")
+		c.loseCursors()
+		stop := c.lead(c.egress(to("lts")))
+		expect.EventuallyTrue(t, "letter", func() bool { return len(c.state.DeadLetters()) == 1 })
+		c.depose(stop)
+		if d := c.deliver(t, to("lts")); d.DeadLetter != 1 || d.Delivered != 2 || len(c.state.DeadLetters()) != 1 {
+			t.Errorf("%s, %d letters", outcome(d), len(c.state.DeadLetters()))
+		}
+	})
 }
 
 // rules reads write_relabel_configs.
@@ -115,10 +124,11 @@ func rules(t *testing.T, list ...string) []*relabel.Config {
 	return out
 }
 
+// This test runs on the real clock. Skip waits for a hanging request while Lead waits for a mutex, which stops the clock of synctest.
 func TestSkip(t *testing.T) {
 	c, l := newRig(t, func(*write) answer { return answer{hang: true} })
 	c.scrapes(20, "a", "b")
-	e := c.egress(to("lts", l))
+	e := c.egress(to("lts"))
 	if err := e.Skip(t.Context(), "lts", 0); !errors.Is(err, errNotDelivering) {
 		t.Errorf("on a follower: %v", err)
 	}
@@ -150,80 +160,84 @@ func TestSkip(t *testing.T) {
 }
 
 func TestPauseResumeForget(t *testing.T) {
-	c, l := newRig(t, nil)
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	c.batch("", 1, "a")
-	c.drained(t, "lts")
-	c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts", Time: 1})
-	expect.EventuallyTrue(t, "paused", func() bool { return e.state("lts").State == Paused })
-	c.batch("", 2, "a")
-	expect.NoError(t, e.Reload([]Destination{to("lts", l), to("other", l)}))
-	expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
-	if d := c.destination("lts"); d.Backlog.Samples != 1 || l.count() != 1 {
-		t.Errorf("sent while paused: %+v", d)
-	}
-	c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
-	c.drained(t, "lts")
-	l.check(t, 2)
-	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		e := c.egress(to("lts"))
+		c.lead(e)
+		c.batch("", 1, "a")
+		c.drained(t, "lts")
+		c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts", Time: 1})
+		expect.EventuallyTrue(t, "paused", func() bool { return e.state("lts").State == Paused })
+		c.batch("", 2, "a")
+		expect.NoError(t, e.Reload([]Destination{to("lts"), to("other")}))
+		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
+		time.Sleep(time.Minute)
+		if d := c.destination("lts"); d.Backlog.Samples != 1 || l.count() != 1 {
+			t.Errorf("sent while paused: %+v", d)
+		}
+		c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
+		c.drained(t, "lts")
+		l.check(t, 2)
+		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
 
-	expect.NoError(t, e.Reload([]Destination{to("other", l)}))
-	expect.EventuallyTrue(t, "blocked", func() bool { return e.state("lts").State == Blocked })
-	c.batch("", 3, "a")
-	c.drained(t, "other")
-	if d := c.destination("lts"); d.Backlog.Samples != 1 {
-		t.Errorf("a destination that is not in the file was drained: %+v", d)
-	}
-	if e.Configured("lts") || !e.Configured("other") {
-		t.Error("Configured is wrong")
-	}
-	if s := c.egress().state("lts"); s.Leading || s.State != Blocked || s.Oldest <= 0 {
-		t.Errorf("on a follower: %+v", s)
-	}
-	c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
-	expect.EventuallyTrue(t, "gone", func() bool { return len(e.Status()) == 1 })
+		expect.NoError(t, e.Reload([]Destination{to("other")}))
+		expect.EventuallyTrue(t, "blocked", func() bool { return e.state("lts").State == Blocked })
+		c.batch("", 3, "a")
+		c.drained(t, "other")
+		if d := c.destination("lts"); d.Backlog.Samples != 1 {
+			t.Errorf("a destination that is not in the file was drained: %+v", d)
+		}
+		if e.Configured("lts") || !e.Configured("other") {
+			t.Error("Configured is wrong")
+		}
+		if s := c.egress().state("lts"); s.Leading || s.State != Blocked || s.Oldest <= 0 {
+			t.Errorf("on a follower: %+v", s)
+		}
+		c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
+		expect.EventuallyTrue(t, "gone", func() bool { return len(e.Status()) == 1 })
+	})
 }
 
 func TestPositionalNameKeepsItsURL(t *testing.T) {
-	c := newCluster(t)
-	l := newStorage(t, nil)
-	c.register("remote-0", "http://elsewhere.example/api/v1/write")
-	c.batch("", 1, "a")
-	e := c.egress(to("remote-0", l))
-	c.lead(e)
-	expect.EventuallyTrue(t, "blocked", func() bool {
-		s := e.state("remote-0")
-		return s.State == Blocked && strings.Contains(s.Error, "elsewhere.example")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		l := c.newStorage(nil)
+		c.register("remote-0", "http://elsewhere.example/api/v1/write")
+		c.batch("", 1, "a")
+		e := c.egress(to("remote-0"))
+		c.lead(e)
+		expect.EventuallyTrue(t, "blocked", func() bool {
+			s := e.state("remote-0")
+			return s.State == Blocked && strings.Contains(s.Error, "elsewhere.example")
+		})
+		if l.requests() != 0 {
+			t.Error("another endpoint got the backlog")
+		}
+		if e.Configured("remote-0") {
+			t.Error("it could not be forgotten")
+		}
+		c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "remote-0", Time: 1})
+		expect.EventuallyTrue(t, "registered anew", func() bool {
+			d, ok := c.state.Destination("remote-0")
+			return ok && d.URL == storageURL
+		})
+		c.batch("", 2, "a")
+		c.drained(t, "remote-0")
+		l.check(t, 1)
 	})
-	if l.requests() != 0 {
-		t.Error("another endpoint got the backlog")
-	}
-	if e.Configured("remote-0") {
-		t.Error("it could not be forgotten")
-	}
-	c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "remote-0", Time: 1})
-	expect.EventuallyTrue(t, "registered anew", func() bool {
-		d, ok := c.state.Destination("remote-0")
-		return ok && d.URL == l.URL+"/api/v1/write"
-	})
-	c.batch("", 2, "a")
-	c.drained(t, "remote-0")
-	l.check(t, 1)
 }
 
 func TestReloadOfABadFileChangesNothing(t *testing.T) {
 	c := newCluster(t)
-	l := newStorage(t, nil)
-	e := c.egress(to("lts", l))
+	e := c.egress(to("lts"))
 	for name, change := range map[string]func(*Destination){
 		"twice":    func(d *Destination) { d.Name = "lts" },
 		"tls":      func(d *Destination) { d.HTTP.TLSConfig.CAFile = "/nowhere/ca" },
 		"password": func(d *Destination) { d.URL = "http://u:hunter2@h:port/" },
 	} {
-		bad := to("x", l)
+		bad := to("x")
 		change(&bad)
-		err := e.Reload([]Destination{to("lts", l), bad})
+		err := e.Reload([]Destination{to("lts"), bad})
 		if err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -237,10 +251,10 @@ func TestReloadOfABadFileChangesNothing(t *testing.T) {
 // under way.
 func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 	for _, hang := range []bool{true, false} {
-		t.Run(fmt.Sprint("hangs ", hang), func(t *testing.T) {
+		run(t, fmt.Sprint("hangs ", hang), func(t *testing.T) {
 			c, l := newRig(t, func(*write) answer { return answer{hang: hang, status: 204} })
 			c.loseCursors()
-			d := to("lts", l)
+			d := to("lts")
 			d.RemoteTimeout, d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = time.Hour, 1, 1 // one batch, one stretch
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
@@ -258,54 +272,61 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 
 // EGR-4: without the lease nothing is sent.
 func TestNothingIsSentWithoutTheLease(t *testing.T) {
-	c, l := newRig(t, nil)
-	c.deposed.Store(true)
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	c.batch("", 1, "a")
-	expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
-	if l.requests() != 0 {
-		t.Fatal("sent without the lease")
-	}
-	c.deposed.Store(false)
-	c.drained(t, "lts")
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		c.deposed.Store(true)
+		e := c.egress(to("lts"))
+		c.lead(e)
+		c.batch("", 1, "a")
+		expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
+		if l.requests() != 0 {
+			t.Fatal("sent without the lease")
+		}
+		c.deposed.Store(false)
+		c.drained(t, "lts")
+	})
 }
 
 func TestQuiesceFinishesRequestsAndCommitsCursor(t *testing.T) {
-	c, l := newRig(t, nil)
-	release := l.hold()
-	c.batch("", 1, "a")
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
-	short, cancel := context.WithCancel(context.Background())
-	cancel()
-	if err := e.Quiesce(short); err == nil {
-		t.Error("finished although a request is in flight")
-	}
-	release()
-	expect.NoError(t, e.Quiesce(context.Background()))
-	if d := c.destination("lts"); d.Delivered != 1 || d.Cursor != 2 {
-		t.Errorf("not flushed: %+v", d)
-	}
-	c.batch("", 2, "a")
-	if n := l.requests(); n != 1 {
-		t.Errorf("%d requests after it was quiet", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		release := l.hold()
+		c.batch("", 1, "a")
+		e := c.egress(to("lts"))
+		c.lead(e)
+		expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
+		short, cancel := context.WithCancel(context.Background())
+		cancel()
+		if err := e.Quiesce(short); err == nil {
+			t.Error("finished although a request is in flight")
+		}
+		release()
+		expect.NoError(t, e.Quiesce(context.Background()))
+		if d := c.destination("lts"); d.Delivered != 1 || d.Cursor != 2 {
+			t.Errorf("not flushed: %+v", d)
+		}
+		c.batch("", 2, "a")
+		time.Sleep(time.Minute)
+		if n := l.requests(); n != 1 {
+			t.Errorf("%d requests after it was quiet", n)
+		}
+	})
 }
 
 // If entries are missing in the log, the cursor does not pass the gap. Otherwise samples would be lost without being counted.
 func TestGapInLogStopsDelivery(t *testing.T) {
-	c, l := newRig(t, nil)
-	c.batch("", 1, "a")
-	c.reclaimed = true
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	expect.EventuallyTrue(t, "blocked", func() bool {
-		s := e.state("lts")
-		return s.State == Blocked && strings.Contains(s.Error, ErrReclaimed.Error())
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, nil)
+		c.batch("", 1, "a")
+		c.reclaimed = true
+		e := c.egress(to("lts"))
+		c.lead(e)
+		expect.EventuallyTrue(t, "blocked", func() bool {
+			s := e.state("lts")
+			return s.State == Blocked && strings.Contains(s.Error, ErrReclaimed.Error())
+		})
+		if d := c.destination("lts"); d.Cursor != 1 {
+			t.Errorf("%+v", d)
+		}
 	})
-	if d := c.destination("lts"); d.Cursor != 1 {
-		t.Errorf("%+v", d)
-	}
 }

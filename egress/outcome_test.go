@@ -42,7 +42,6 @@ func above(samples int, a answer) func(*write) answer {
 // Each case has some batches and a storage with its own answers, and says what happens to the samples: delivered, dead letter or dropped.
 // The storage has exactly the delivered ones, in order.
 func TestEverySampleHasItsOutcome(t *testing.T) {
-	now, hour := time.Now().UnixMilli(), time.Hour.Milliseconds()
 	v2 := func(d *Destination) { d.Protocol = wire.V2 }
 	exemplars, away, taken, failed := 0, 0, 0, 0
 	searched, late := false, false
@@ -81,6 +80,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 		},
 		"sample_age_limit": {
 			log: func(c *cluster) {
+				now, hour := time.Now().UnixMilli(), time.Hour.Milliseconds()
 				c.batch("", now-hour, "old_a", "old_b")
 				c.write("", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 					{Labels: labelsOf("mixed_old"), Samples: []prompb.Sample{{Timestamp: now - hour}}},
@@ -385,29 +385,27 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 			}
 		}
 	}
-	t.Run("all", func(t *testing.T) {
-		for name, tt := range tests {
-			t.Run(name, func(t *testing.T) {
-				c, l := newRig(t, tt.answer)
-				tt.log(c)
-				d := to("lts", l)
-				if tt.change != nil {
-					tt.change(&d)
-				}
-				got := c.deliver(t, d)
-				if outcome(got) != tt.want {
-					t.Errorf("%s; want %s", outcome(got), tt.want)
-				}
-				if tt.letters != "" && c.describeLetters(t) != tt.letters {
-					t.Errorf("dead letters %s; want %s", c.describeLetters(t), tt.letters)
-				}
-				if n := l.requests(); n == 0 || tt.requests > 0 && n > tt.requests {
-					t.Errorf("%d requests, want at most %d", n, tt.requests)
-				}
-				l.check(t, int(got.Delivered))
-			})
-		}
-	})
+	for name, tt := range tests {
+		run(t, name, func(t *testing.T) {
+			c, l := newRig(t, tt.answer)
+			tt.log(c)
+			d := to("lts")
+			if tt.change != nil {
+				tt.change(&d)
+			}
+			got := c.deliver(t, d)
+			if outcome(got) != tt.want {
+				t.Errorf("%s; want %s", outcome(got), tt.want)
+			}
+			if tt.letters != "" && c.describeLetters(t) != tt.letters {
+				t.Errorf("dead letters %s; want %s", c.describeLetters(t), tt.letters)
+			}
+			if n := l.requests(); n == 0 || tt.requests > 0 && n > tt.requests {
+				t.Errorf("%d requests, want at most %d", n, tt.requests)
+			}
+			l.check(t, int(got.Delivered))
+		})
+	}
 	if exemplars != 5 || away != 5 {
 		t.Errorf("%d exemplars arrived, and a tenant was turned away %d times; want 5 of each", exemplars, away)
 	}

@@ -19,7 +19,7 @@ func TestRandomTrouble(t *testing.T) {
 	}
 	for seed := range rounds {
 		for _, lanes := range []int{1, 3} {
-			t.Run(fmt.Sprintf("seed %d, lanes %d", seed, lanes), func(t *testing.T) { trouble(t, uint64(seed), lanes) })
+			run(t, fmt.Sprintf("seed %d, lanes %d", seed, lanes), func(t *testing.T) { trouble(t, uint64(seed), lanes) })
 		}
 	}
 }
@@ -72,7 +72,7 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 		}
 		return verdict(w)
 	})
-	d := to("lts", l)
+	d := to("lts")
 	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = lanes, 50+own.IntN(500)
 	list := append(names("m", 15), names("bad", 2)...)
 	var at int64

@@ -3,6 +3,7 @@ package egress
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -21,102 +22,112 @@ func poison(bad ...string) func(*write) answer {
 }
 
 func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
-	c, l := newRig(t, poison("bad"))
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	c.batch("", 1, "bad")
-	expect.EventuallyTrue(t, "undecided", func() bool { return e.state("lts").State == Retrying })
-	if d := c.destination("lts"); d.DeadLetter != 0 || d.Cursor != 1 {
-		t.Fatalf("decided with nothing to compare: %+v", d)
-	}
-	c.batch("", 2, "good")
-	if d := c.drained(t, "lts"); d.Delivered != 1 || d.DeadLetter != 1 {
-		t.Fatal(outcome(d))
-	}
-	expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, poison("bad"))
+		e := c.egress(to("lts"))
+		c.lead(e)
+		c.batch("", 1, "bad")
+		expect.EventuallyTrue(t, "undecided", func() bool { return e.state("lts").State == Retrying })
+		if d := c.destination("lts"); d.DeadLetter != 0 || d.Cursor != 1 {
+			t.Fatalf("decided with nothing to compare: %+v", d)
+		}
+		c.batch("", 2, "good")
+		if d := c.drained(t, "lts"); d.Delivered != 1 || d.DeadLetter != 1 {
+			t.Fatal(outcome(d))
+		}
+		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+	})
 }
 
 // While the log has little room, refused samples are dropped and counted instead of stored as dead letters. Delivery goes on.
 func TestRefusedSamplesWithoutRoom(t *testing.T) {
-	c, l := newRig(t, poison("bad"))
-	c.batch("", 1, "bad", "good")
-	stop := c.lead(c.egressWith(Options{Sparing: func() bool { return true }}, to("lts", l)))
-	expect.EventuallyTrue(t, "the good sample", func() bool { return l.count() == 1 })
-	c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
-	expect.EventuallyTrue(t, "the next one", func() bool { return l.count() == 2 })
-	stop() // which commits the cursor
-	if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != 1 {
-		t.Errorf("delivered %d, dead letters %d, dropped %v", got.Delivered, got.DeadLetter, got.Dropped)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, poison("bad"))
+		c.batch("", 1, "bad", "good")
+		stop := c.lead(c.egressWith(Options{Sparing: func() bool { return true }}, to("lts")))
+		expect.EventuallyTrue(t, "the good sample", func() bool { return l.count() == 1 })
+		c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
+		expect.EventuallyTrue(t, "the next one", func() bool { return l.count() == 2 })
+		stop() // which commits the cursor
+		if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != 1 {
+			t.Errorf("delivered %d, dead letters %d, dropped %v", got.Delivered, got.DeadLetter, got.Dropped)
+		}
+	})
 }
 
 // A new leader sends samples again that its predecessor had delivered. The storage refuses the whole request, with old and new samples. The
 // new ones are delivered nevertheless.
 func TestRedeliveryAfterLeaderChange(t *testing.T) {
-	c, l := newRig(t, likePrometheus)
-	list := names("m", 20)
-	c.scrapes(30, list...)
-	c.loseCursors()
-	stop := c.lead(c.egress(to("lts", l)))
-	expect.EventuallyTrue(t, "delivered", func() bool { return l.count() == 600 })
-	c.depose(stop)
-	for i := range int64(30) {
-		c.batch("", i+31, list...)
-	}
-	if got := c.deliver(t, to("lts", l)); got.Dropped["out_of_order"] == 0 || got.Delivered+got.Dropped["out_of_order"] != 1200 {
-		t.Errorf("%s; want 1200 delivered or out of order", outcome(got))
-	}
-	l.check(t, 1200)
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, likePrometheus)
+		list := names("m", 20)
+		c.scrapes(30, list...)
+		c.loseCursors()
+		stop := c.lead(c.egress(to("lts")))
+		expect.EventuallyTrue(t, "delivered", func() bool { return l.count() == 600 })
+		c.depose(stop)
+		for i := range int64(30) {
+			c.batch("", i+31, list...)
+		}
+		if got := c.deliver(t, to("lts")); got.Dropped["out_of_order"] == 0 || got.Delivered+got.Dropped["out_of_order"] != 1200 {
+			t.Errorf("%s; want 1200 delivered or out of order", outcome(got))
+		}
+		l.check(t, 1200)
+	})
 }
 
 // A refused series is tried again from time to time, while the others are delivered. So it is delivered when the storage accepts it,
 // without a command.
 func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
-	c, l := newRig(t, poison("bad_a", "bad_b"))
-	e := c.egress(to("lts", l))
-	c.lead(e)
-	c.batch("", 1, "bad_a", "bad_b", "a")
-	c.drained(t, "lts")
-	if list := e.state("lts").Refused; len(list) != 1 || list[0].Series != 2 {
-		t.Fatalf("refused: %+v", list)
-	}
-	l.program(nil)
-	at := int64(1)
-	expect.EventuallyTrue(t, "both are taken again", func() bool {
-		at++
-		c.batch("", at, "bad_a", "bad_b", "a")
-		return len(e.state("lts").Refused) == 0
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, poison("bad_a", "bad_b"))
+		e := c.egress(to("lts"))
+		c.lead(e)
+		c.batch("", 1, "bad_a", "bad_b", "a")
+		c.drained(t, "lts")
+		if list := e.state("lts").Refused; len(list) != 1 || list[0].Series != 2 {
+			t.Fatalf("refused: %+v", list)
+		}
+		l.program(nil)
+		at := int64(1)
+		expect.EventuallyTrue(t, "both are taken again", func() bool {
+			at++
+			c.batch("", at, "bad_a", "bad_b", "a")
+			return len(e.state("lts").Refused) == 0
+		})
+		c.batch("", at+1, "bad_a", "bad_b", "a")
+		if got := c.drained(t, "lts"); got.Delivered+got.DeadLetter != uint64(3*at+3) || got.DeadLetter < 2 {
+			t.Errorf("%+v", got)
+		}
 	})
-	c.batch("", at+1, "bad_a", "bad_b", "a")
-	if got := c.drained(t, "lts"); got.Delivered+got.DeadLetter != uint64(3*at+3) || got.DeadLetter < 2 {
-		t.Errorf("%+v", got)
-	}
 }
 
 // A refused series that gets no more samples disappears from the status after a while.
 func TestRefusedSeriesAreForgotten(t *testing.T) {
-	c, l := newRig(t, poison("bad_a", "bad_b"))
-	var passed atomic.Int64
-	e := c.egressWith(Options{Now: func() time.Time { return time.Unix(1_000_000, passed.Load()) }}, to("lts", l))
-	c.lead(e)
-	for i, step := range []struct {
-		series []string
-		after  time.Duration
-		want   int
-	}{
-		{[]string{"bad_a", "bad_b", "a"}, goneAfter - 1, 2},
-		{[]string{"bad_a", "a"}, 1, 1},
-		{[]string{"a"}, goneAfter, 0},
-	} {
-		c.batch("", int64(i+1), step.series...)
-		c.drained(t, "lts")
-		passed.Add(int64(step.after))
-		got := 0
-		for _, r := range e.state("lts").Refused {
-			got += r.Series
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, poison("bad_a", "bad_b"))
+		var passed atomic.Int64
+		e := c.egressWith(Options{Now: func() time.Time { return time.Unix(1_000_000, passed.Load()) }}, to("lts"))
+		c.lead(e)
+		for i, step := range []struct {
+			series []string
+			after  time.Duration
+			want   int
+		}{
+			{[]string{"bad_a", "bad_b", "a"}, goneAfter - 1, 2},
+			{[]string{"bad_a", "a"}, 1, 1},
+			{[]string{"a"}, goneAfter, 0},
+		} {
+			c.batch("", int64(i+1), step.series...)
+			c.drained(t, "lts")
+			passed.Add(int64(step.after))
+			got := 0
+			for _, r := range e.state("lts").Refused {
+				got += r.Series
+			}
+			if got != step.want {
+				t.Errorf("step %d: %d refused series, want %d", i, got, step.want)
+			}
 		}
-		if got != step.want {
-			t.Errorf("step %d: %d refused series, want %d", i, got, step.want)
-		}
-	}
+	})
 }

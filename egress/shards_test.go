@@ -3,14 +3,12 @@ package egress
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
-
-// alone is a test that does not run beside others. Whether more requests are faster must not depend on what else this machine does.
-type alone struct{ testing.TB }
 
 // far is a storage that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
 func far(l *lts, most int, then func(*write) answer) func(*write) answer {
@@ -24,7 +22,7 @@ func far(l *lts, most int, then func(*write) answer) func(*write) answer {
 		l.meanwhile(func() {
 			select {
 			case <-reached:
-			case <-time.After(100 * time.Millisecond): // long beside what this machine needs, so that more requests are clearly faster
+			case <-time.After(100 * time.Millisecond):
 				early = true
 			}
 		})
@@ -38,126 +36,134 @@ func far(l *lts, most int, then func(*write) answer) func(*write) answer {
 // EGR-3, EGR-7: a distant destination gets several requests side by side, each with its own series. So each series keeps its order. While
 // the destination fails, there is one request.
 func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
-	c, l := newRig(alone{t}, nil)
-	n := 0
-	l.program(far(l, 4, func(*write) answer {
-		if n++; n%5 != 0 {
-			return answer{status: 503}
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		n := 0
+		l.program(far(l, 4, func(*write) answer {
+			if n++; n%5 != 0 {
+				return answer{status: 503}
+			}
+			return ok
+		}))
+		c.scrapes(100, names("m", 50)...)
+		d := to("lts")
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		got := c.deliver(t, d)
+		if got.Delivered != 5000 {
+			t.Errorf("delivered %d", got.Delivered)
 		}
-		return ok
-	}))
-	c.scrapes(100, names("m", 50)...)
-	d := to("lts", l)
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
-	got := c.deliver(t, d)
-	if got.Delivered != 5000 {
-		t.Errorf("delivered %d", got.Delivered)
-	}
-	l.check(t, 5000)
-	if l.most != 4 {
-		t.Errorf("%d requests at once", l.most)
-	}
+		l.check(t, 5000)
+		if l.most != 4 {
+			t.Errorf("%d requests at once", l.most)
+		}
+	})
 }
 
 // Several requests were prepared as remote write 2.0 when the destination turns out to accept only 1.0. Each is converted, and keeps its
 // own series.
 func TestShardsFallBackToOnePointZero(t *testing.T) {
-	c, l := newRig(t, nil)
-	prepared := make(chan struct{})
-	l.program(func(w *write) answer {
-		if w.protocol == wire.V1 {
-			return ok
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		prepared := make(chan struct{})
+		l.program(func(w *write) answer {
+			if w.protocol == wire.V1 {
+				return ok
+			}
+			w.samples = nil
+			l.meanwhile(func() { <-prepared })
+			return answer{status: 415}
+		})
+		for i := range int64(60) {
+			c.batchV2(i+1, names("m", 250)...)
 		}
-		w.samples = nil
-		l.meanwhile(func() { <-prepared })
-		return answer{status: 415}
+		d := to("lts")
+		d.Protocol = wire.V2
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		c.lead(c.egress(d))
+		expect.EventuallyTrue(t, "the stretch behind the first is read", func() bool { return c.lastRead() >= 4 })
+		time.Sleep(time.Second)
+		expect.Equal(t, "samples stored while the first request is under way", l.count(), 0)
+		close(prepared)
+		got := c.drained(t, "lts")
+		if got.Delivered != 15000 {
+			t.Errorf("delivered %d", got.Delivered)
+		}
+		l.check(t, 15000)
 	})
-	for i := range int64(60) {
-		c.batchV2(i+1, names("m", 250)...)
-	}
-	d := to("lts", l)
-	d.Protocol = wire.V2
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
-	c.lead(c.egress(d))
-	expect.EventuallyTrue(t, "the stretch behind the first is read", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.read >= 4
-	})
-	stays(t, "the first is under way", func() bool { return l.count() == 0 })
-	close(prepared)
-	got := c.drained(t, "lts")
-	if got.Delivered != 15000 {
-		t.Errorf("delivered %d", got.Delivered)
-	}
-	l.check(t, 15000)
 }
 
 // One of several requests fails while the others are under way. Those that are then accepted are not sent again.
 func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
-	c, l := newRig(t, nil)
-	d := to("lts", l)
-	d.Queue.MaxSamplesPerSend = 5000
-	e, failed := c.egress(d), false
-	l.program(func(w *write) answer {
-		if w.series["m_00000"] && !failed {
-			failed = true
-			return answer{status: 504}
-		}
-		l.meanwhile(func() {
-			expect.EventuallyTrue(t, "the other request has failed", func() bool { return e.state("lts").State == Retrying || l.count() > 0 })
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		d := to("lts")
+		d.Queue.MaxSamplesPerSend = 5000
+		e, failed := c.egress(d), false
+		l.program(func(w *write) answer {
+			if w.series["m_00000"] && !failed {
+				failed = true
+				return answer{status: 504}
+			}
+			l.meanwhile(func() {
+				expect.EventuallyTrue(t, "the other request has failed", func() bool { return e.state("lts").State == Retrying || l.count() > 0 })
+			})
+			return ok
 		})
-		return ok
+		c.batch("", 1, names("m", 20_000)...)
+		c.lead(e)
+		c.drained(t, "lts")
+		if l.check(t, 20_000); l.repeated > 0 {
+			t.Errorf("%d samples sent again", l.repeated)
+		}
 	})
-	c.batch("", 1, names("m", 20_000)...)
-	c.lead(e)
-	c.drained(t, "lts")
-	if l.check(t, 20_000); l.repeated > 0 {
-		t.Errorf("%d samples sent again", l.repeated)
-	}
 }
 
 // EGR-7: if one of several requests is answered with Retry-After, all of them wait.
 func TestShardsHonourRetryAfter(t *testing.T) {
-	c, l := newRig(alone{t}, nil)
-	l.program(far(l, 4, func(*write) answer {
-		return answer{status: 429, header: map[string]string{"Retry-After": "3600"}}
-	}))
-	c.scrapes(100, names("m", 50)...)
-	d := to("lts", l)
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
-	e := c.egress(d)
-	c.lead(e)
-	expect.EventuallyTrue(t, "the endpoint has asked for a pause", func() bool { return e.state("lts").State == Retrying })
-	expect.EventuallyTrue(t, "all answered", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.inFlight == 0 })
-	n := l.requests()
-	stays(t, "no further request", func() bool { return l.requests() == n })
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		l.program(far(l, 4, func(*write) answer {
+			return answer{status: 429, header: map[string]string{"Retry-After": "3600"}}
+		}))
+		c.scrapes(100, names("m", 50)...)
+		d := to("lts")
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		e := c.egress(d)
+		c.lead(e)
+		expect.EventuallyTrue(t, "the endpoint has asked for a pause", func() bool { return e.state("lts").State == Retrying })
+		l.awaitAnswers()
+		n := l.requests()
+		time.Sleep(59 * time.Minute)
+		expect.Equal(t, "requests", l.requests(), n)
+	})
 }
 
 // One of several requests is refused, and the answer says that a part of it was written. This part is not sent again.
 func TestShardsBelieveWrittenCounts(t *testing.T) {
-	c, l := newRig(t, nil)
-	l.program(func(w *write) answer {
-		for _, p := range w.samples {
-			if l.stored[p] {
-				return answer{status: 400, body: "duplicate sample", header: writtenHeaders(0)}
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		l.program(func(w *write) answer {
+			for _, p := range w.samples {
+				if l.stored[p] {
+					return answer{status: 400, body: "duplicate sample", header: writtenHeaders(0)}
+				}
 			}
+			n := max(0, len(w.samples)-1)
+			w.samples = w.samples[:n]
+			return answer{status: 400, body: "one is bad", header: writtenHeaders(n), store: true}
+		})
+		c.batchV2(1, names("m", 200)...)
+		d := to("lts")
+		d.Protocol = wire.V2
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
+		got := c.deliver(t, d)
+		n := uint64(l.requests())
+		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != n {
+			t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each", n, got.Delivered, got.DeadLetter, got.Dropped)
 		}
-		n := max(0, len(w.samples)-1)
-		w.samples = w.samples[:n]
-		return answer{status: 400, body: "one is bad", header: writtenHeaders(n), store: true}
+		l.check(t, int(200-n))
+		if l.repeated != 0 {
+			t.Errorf("%d samples sent again", l.repeated)
+		}
 	})
-	c.batchV2(1, names("m", 200)...)
-	d := to("lts", l)
-	d.Protocol = wire.V2
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
-	got := c.deliver(t, d)
-	n := uint64(l.requests())
-	if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != n {
-		t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each", n, got.Delivered, got.DeadLetter, got.Dropped)
-	}
-	l.check(t, int(200-n))
-	if l.repeated != 0 {
-		t.Errorf("%d samples sent again", l.repeated)
-	}
 }

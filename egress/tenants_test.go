@@ -3,6 +3,7 @@ package egress
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -20,7 +21,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 		"401": {status: 401, body: "who is that"},
 		"429": {status: 429, header: map[string]string{"Retry-After": "1"}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		run(t, name, func(t *testing.T) {
 			c, l := newRig(t, nil)
 			turnAway := func(w *write) answer {
 				if w.tenant() == "bad" {
@@ -29,7 +30,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 				return ok
 			}
 			l.program(turnAway)
-			e := c.egress(to("lts", l))
+			e := c.egress(to("lts"))
 			stop := c.lead(e)
 			at := int64(0)
 			more := func(n int) {
@@ -53,7 +54,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 				t.Errorf("%+v", d)
 			}
 			stop() // the next leader finds the tenant's cursor in the log
-			c.lead(c.egress(to("lts", l)))
+			c.lead(c.egress(to("lts")))
 			more(10)
 			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 330 })
 
@@ -78,8 +79,9 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 // the good samples of a refused request, and takes none out of order. No good sample is lost, and only the refused tenant waits.
 func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 	for _, first := range []string{"refused", "limited"} {
-		t.Run(first+" first", func(t *testing.T) {
+		run(t, first+" first", func(t *testing.T) {
 			c, l := newRig(t, nil)
+			l.latency = 3 * time.Millisecond // most requests are retries, so their number depends on this time
 			limit := rate.NewLimiter(20_000, 4000)
 			l.program(func(w *write) answer {
 				switch {
@@ -99,7 +101,7 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 				c.batch("limited", i+1, series...)
 				c.batch("refused", i+2, "r")
 			}
-			c.lead(c.egress(to("lts", l)))
+			c.lead(c.egress(to("lts")))
 			expect.EventuallyTrue(t, "the limited tenant is delivered", func() bool { return l.count() == 300*scrapes })
 			expect.EventuallyTrue(t, "only the refused tenant waits", func() bool {
 				d := c.destination("lts")
@@ -119,31 +121,32 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 // One tenant has a large backlog. It gets a cursor of its own and no more requests side by side than the others, so their samples are not
 // delayed.
 func TestFloodingTenantDoesNotDelayOthers(t *testing.T) {
-	c, l := newRig(t, nil)
-	flood, others, before := 0, 0, 0 // samples, and those of the flood before all others were there
-	l.program(func(w *write) answer {
-		l.meanwhile(func() { time.Sleep(time.Millisecond) })
-		if w.tenant() == "flood" {
-			flood += len(w.samples)
-		} else if others += len(w.samples); others == 50 {
-			before = flood
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, nil)
+		flood, others, before := 0, 0, 0 // samples, and those of the flood before all others were there
+		l.program(func(w *write) answer {
+			if w.tenant() == "flood" {
+				flood += len(w.samples)
+			} else if others += len(w.samples); others == 50 {
+				before = flood
+			}
+			return ok
+		})
+		const batches = 2400
+		for i := range int64(batches) {
+			c.batch("flood", i+1, "a", "b", "c", "d", "e")
+			if i%48 == 47 {
+				c.batch("other", i+1, "x")
+			}
 		}
-		return ok
+		d := to("lts")
+		d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 25, 1
+		if got := c.deliver(t, d); got.Delivered != 5*batches+50 {
+			t.Errorf("%+v", got)
+		}
+		l.check(t, 5*batches+50)
+		if before > 5*batches/2 || l.most > 2 {
+			t.Errorf("%d of %d samples of the flood came before the others, with %d requests at once", before, 5*batches, l.most)
+		}
 	})
-	const batches = 2400
-	for i := range int64(batches) {
-		c.batch("flood", i+1, "a", "b", "c", "d", "e")
-		if i%48 == 47 {
-			c.batch("other", i+1, "x")
-		}
-	}
-	d := to("lts", l)
-	d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 25, 1
-	if got := c.deliver(t, d); got.Delivered != 5*batches+50 {
-		t.Errorf("%+v", got)
-	}
-	l.check(t, 5*batches+50)
-	if before > 5*batches/2 || l.most > 2 {
-		t.Errorf("%d of %d samples of the flood came before the others, with %d requests at once", before, 5*batches, l.most)
-	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/golang/snappy"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
@@ -27,10 +27,10 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 		},
 		"as 2.0": func(d *Destination) { d.Protocol = wire.V2 },
 	} {
-		t.Run(name, func(t *testing.T) {
+		run(t, name, func(t *testing.T) {
 			c, l := newRig(t, nil)
 			l.strict = true
-			d := to("lts", l)
+			d := to("lts")
 			change(&d)
 			lost := uint64(0)
 			store := func(body []byte, p wire.Protocol, samples uint32) {
@@ -64,27 +64,29 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 
 // Several small 2.0 batches would be very large as 1.0. When the destination accepts only 1.0, they are divided among several requests.
 func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
-	c, l := newRig(t, func(w *write) answer {
-		if w.protocol == wire.V2 {
-			w.samples = nil
-			return answer{status: 415}
-		}
-		if w.size > requestBytes {
-			t.Errorf("a request of %d bytes", w.size)
-		}
-		return ok
-	})
-	exemplars := slices.Repeat([]writev2.Exemplar{{LabelsRefs: []uint32{3, 4}}}, 300) // they share a text, which 1.0 repeats: 150 KB
-	for i := range 800 {
-		c.write("", &writev2.Request{
-			Symbols:    []string{"", "__name__", fmt.Sprint("m", i), "l", strings.Repeat("\U0001f600", 127)},
-			Timeseries: []writev2.TimeSeries{{LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Timestamp: 1}}, Exemplars: exemplars}},
+	synctest.Test(t, func(t *testing.T) {
+		c, l := newRig(t, func(w *write) answer {
+			if w.protocol == wire.V2 {
+				w.samples = nil
+				return answer{status: 415}
+			}
+			if w.size > requestBytes {
+				t.Errorf("a request of %d bytes", w.size)
+			}
+			return ok
 		})
-	}
-	d := to("lts", l)
-	d.Protocol = wire.V2
-	c.deliver(t, d)
-	l.check(t, 800)
+		exemplars := slices.Repeat([]writev2.Exemplar{{LabelsRefs: []uint32{3, 4}}}, 300) // they share a text, which 1.0 repeats: 150 KB
+		for i := range 800 {
+			c.write("", &writev2.Request{
+				Symbols:    []string{"", "__name__", fmt.Sprint("m", i), "l", strings.Repeat("\U0001f600", 127)},
+				Timeseries: []writev2.TimeSeries{{LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Timestamp: 1}}, Exemplars: exemplars}},
+			})
+		}
+		d := to("lts")
+		d.Protocol = wire.V2
+		c.deliver(t, d)
+		l.check(t, 800)
+	})
 }
 
 // Batches with very many short series are sent, each in requests of its own. Each series takes about a hundred bytes of memory, however
@@ -99,9 +101,9 @@ func TestShortSeriesAreSent(t *testing.T) {
 		"1.0, without samples": {wire.V1, "", "\x0a\x0f\x0a\x0d\x0a\x08__name__\x12\x01m", 0},
 		"2.0":                  {wire.V2, "\x22\x00\x22\x08__name__\x22\x01m", "\x2a\x06\x0a\x02\x01\x02\x12\x00", 1},
 	} {
-		t.Run(name, func(t *testing.T) {
+		run(t, name, func(t *testing.T) {
 			raw := tt.begin + strings.Repeat(tt.series, 200_000)
-			c, l := newRig(t, func(w *write) answer {
+			c, _ := newRig(t, func(w *write) answer {
 				if w.size > len(raw)+2 {
 					t.Errorf("a request of %d bytes, a batch has %d", w.size, len(raw)+2)
 				}
@@ -110,9 +112,8 @@ func TestShortSeriesAreSent(t *testing.T) {
 			for i := range 3 {
 				c.raw("", append([]byte(raw), 0x78, byte(i)), tt.protocol) // an unknown field makes it another one
 			}
-			d := to("lts", l)
+			d := to("lts")
 			d.Protocol = tt.protocol
-			d.RemoteTimeout = time.Minute // the storage of the test is slow
 			d.Queue.MaxShards, d.Queue.MaxSamplesPerSend, d.Queue.MaxBytesPerSend = 2, 1<<20, 32<<20
 			if got := c.deliver(t, d); got.Delivered != 600_000*tt.samples {
 				t.Errorf("%+v, want all delivered", got)
