@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,14 +13,15 @@ import (
 // After a pause, the bytes of one second can be sent at once. Then requests wait, so that the limit is kept.
 func TestBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := New(Options{URL: "http://storage", BytesPerSecond: 1000})
+		// MaySend ends each attempt after its wait for bandwidth.
+		c, err := New(Options{URL: "http://storage", BytesPerSecond: 1000, MaySend: func() error { return errors.New("no lease") }})
 		expect.NoError(t, err)
 		began := time.Now()
 		for i, tt := range []struct {
 			bytes int
 			after time.Duration
 		}{{400, 0}, {600, 0}, {500, 500 * time.Millisecond}, {3500, 4 * time.Second}, {0, 4 * time.Second}} {
-			expect.NoError(t, c.waitForBandwidth(t.Context(), tt.bytes))
+			expect.Equal(t, "answer", c.Send(t.Context(), Request{Body: make([]byte, tt.bytes)}).Text, "no lease")
 			if got := time.Since(began).Round(time.Millisecond); got != tt.after {
 				t.Errorf("request %d of %d bytes leaves after %v, want %v", i, tt.bytes, got, tt.after)
 			}

@@ -1,19 +1,38 @@
 package client
 
 import (
+	"io"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
+const (
+	samplesWritten    = "X-Prometheus-Remote-Write-Samples-Written"
+	histogramsWritten = "X-Prometheus-Remote-Write-Histograms-Written"
+)
+
+// answerTo sends a request to an endpoint that answers with this status, header and body.
+func answerTo(t *testing.T, r Request, status int, header http.Header, body string) Answer {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		maps.Copy(w.Header(), header)
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	}))
+	defer server.Close()
+	return expect.Value(New(Options{URL: server.URL})).Send(t.Context(), r)
+}
+
 func TestClassifyStatus(t *testing.T) {
-	now := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	wrote := func(s, h string) http.Header {
-		return http.Header{headerSamplesWritten: {s}, headerHistogramsWritten: {h}}
+		return http.Header{samplesWritten: {s}, histogramsWritten: {h}}
 	}
 	for _, tt := range []struct {
 		status  int
@@ -46,11 +65,10 @@ func TestClassifyStatus(t *testing.T) {
 		{status: 429, p: wire.V1, want: Limited},
 		{status: 429, p: wire.V1, header: http.Header{"Retry-After": {"7"}}, want: Limited, after: 7 * time.Second},
 		{status: 500, p: wire.V1, want: Retry},
-		{status: 503, p: wire.V1, header: http.Header{"Retry-After": {"Fri, 02 Jan 2026 15:04:15 GMT"}}, want: Retry, after: 10 * time.Second},
 		{status: 504, p: wire.V1, want: TimedOut},
 		{status: 529, p: wire.V1, want: Retry},
 	} {
-		a := classify(Request{Protocol: tt.p, Samples: 10}, tt.status, tt.header, "words", now)
+		a := answerTo(t, Request{Protocol: tt.p, Samples: 10}, tt.status, tt.header, "words")
 		if a.Outcome != tt.want || a.RetryAfter != tt.after || a.Partial != tt.partial || a.Written != tt.written || a.Status != tt.status {
 			t.Errorf("%d, protocol %d, %v: %s, %+v", tt.status, tt.p, tt.header, a.Outcome, a)
 		}
@@ -59,14 +77,14 @@ func TestClassifyStatus(t *testing.T) {
 		}
 	}
 	for _, status := range []int{301, 304, 401, 403, 404, 405, 407} {
-		if a := classify(Request{}, status, nil, "", now); a.Outcome != NotAllowed {
+		if a := answerTo(t, Request{}, status, nil, ""); a.Outcome != NotAllowed {
 			t.Errorf("%d is %s", status, a.Outcome)
 		}
 	}
-	if a := classify(Request{Protocol: wire.V2}, 204, nil, "", now); a.Outcome != Delivered {
+	if a := answerTo(t, Request{Protocol: wire.V2}, 204, nil, ""); a.Outcome != Delivered {
 		t.Error("a request without samples has nothing to confirm")
 	}
-	if a := classify(Request{Protocol: wire.V2}, 400, wrote("0", "0"), "", now); a.Outcome != Refused {
+	if a := answerTo(t, Request{Protocol: wire.V2}, 400, wrote("0", "0"), ""); a.Outcome != Refused {
 		t.Error("a refused request without samples counts as delivered")
 	}
 }
@@ -131,7 +149,7 @@ func TestClassifyWords(t *testing.T) {
 		{"Thanos", 409, "Conflict", Other},
 		{"anybody", 422, "", Other},
 	} {
-		a := classify(Request{Protocol: wire.V1, Samples: 10}, tt.status, nil, tt.body, time.Time{})
+		a := answerTo(t, Request{Protocol: wire.V1, Samples: 10}, tt.status, nil, tt.body)
 		if want := map[bool]Outcome{true: TooLarge, false: Refused}[tt.want == ""]; a.Outcome != want || a.Reason != tt.want {
 			t.Errorf("%s says %q: %s, %q; want %s, %q", tt.product, tt.body, a.Outcome, a.Reason, want, tt.want)
 		}
@@ -149,7 +167,7 @@ func TestClassifyExemplars(t *testing.T) {
 	cortex := `user=a: err: out of order exemplar. timestamp=2026-04-14T13:31:08.872Z, series={__name__="up"}, exemplar={id="1"}`
 	thanos := "forwarding request to endpoint addr: 127.0.0.1:19321, capnp_addr: 127.0.0.1:19391, az: : writing locally: "
 	prometheus := `out of order exemplar for series {__name__="up"}` + "\n"
-	none := http.Header{headerSamplesWritten: {"0"}}
+	none := http.Header{samplesWritten: {"0"}}
 	for _, tt := range []struct {
 		status int
 		header http.Header
@@ -163,7 +181,7 @@ func TestClassifyExemplars(t *testing.T) {
 		{400, none, prometheus + `out of bounds for series {__name__="up"}`, Refused, TooOld},
 		{400, none, prometheus, Refused, Other},
 	} {
-		a := classify(Request{Protocol: wire.V2, Samples: 10}, tt.status, tt.header, tt.body, time.Time{})
+		a := answerTo(t, Request{Protocol: wire.V2, Samples: 10}, tt.status, tt.header, tt.body)
 		if a.Outcome != tt.want || a.Reason != tt.reason {
 			t.Errorf("%d, %v, %q: %s, %q", tt.status, tt.header, tt.body, a.Outcome, a.Reason)
 		}
@@ -177,25 +195,11 @@ func TestClassifyText(t *testing.T) {
 		"\n  out of bounds \t for a\nout of bounds for b\n":                              "out of bounds for a",
 		"<html>\n<body>400 Bad Request</body>":                                           "",
 		"caf\xe9":                                                                        "caf?",
-		strings.Repeat("a", 2<<10) + " is too long":                                      strings.Repeat("a", wordBytesMax) + "… is too long",
-		strings.Repeat("a ", 2<<10):                                                      strings.Repeat("a ", textBytesMax/2),
+		strings.Repeat("a", 2<<10) + " is too long":                                      strings.Repeat("a", WordBytesMax) + "… is too long",
+		strings.Repeat("a ", 2<<10):                                                      strings.Repeat("a ", TextBytesMax/2),
 	} {
-		if a := classify(Request{Protocol: wire.V1}, 400, nil, body, time.Time{}); a.Text != want {
+		if a := answerTo(t, Request{Protocol: wire.V1}, 400, nil, body); a.Text != want {
 			t.Errorf("%.80q: %.80q, want %.80q", body, a.Text, want)
-		}
-	}
-}
-
-func TestRetryAfter(t *testing.T) {
-	now := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
-	for v, want := range map[string]time.Duration{
-		"": 0, "0": 0, "5": 5 * time.Second, " 5 ": 5 * time.Second, "-5": 0, "soon": 0, "1.5": 0,
-		"99999999999999999999": 0, "4000000000": retryAfterMax,
-		"Fri, 02 Jan 2026 15:05:05 GMT": time.Minute, "Fri, 02 Jan 2026 15:00:00 GMT": 0,
-		"Fri, 02 Jan 2099 15:00:00 GMT": retryAfterMax,
-	} {
-		if got := retryAfter(http.Header{"Retry-After": {v}}, now); got != want {
-			t.Errorf("%q: %v, want %v", v, got, want)
 		}
 	}
 }

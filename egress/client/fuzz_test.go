@@ -53,3 +53,18 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+func TestRetryAfter(t *testing.T) {
+	now := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
+	for v, want := range map[string]time.Duration{
+		"": 0, "0": 0, "5": 5 * time.Second, " 5 ": 5 * time.Second, "-5": 0, "soon": 0, "1.5": 0,
+		"99999999999999999999": 0, "4000000000": retryAfterMax,
+		"Fri, 02 Jan 2026 15:05:05 GMT": time.Minute, "Fri, 02 Jan 2026 15:00:00 GMT": 0,
+		"Fri, 02 Jan 2099 15:00:00 GMT": retryAfterMax, "Fri, 02 Jan 2026 15:04:15 GMT": 10 * time.Second,
+	} {
+		a := classify(Request{Protocol: wire.V1, Samples: 10}, 503, http.Header{"Retry-After": {v}}, "words", now)
+		if a != (Answer{Outcome: Retry, Status: 503, Text: "words", RetryAfter: want}) {
+			t.Errorf("%q: %+v, want a pause of %v", v, a, want)
+		}
+	}
+}

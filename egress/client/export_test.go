@@ -1,0 +1,6 @@
+package client
+
+const (
+	TextBytesMax = textBytesMax
+	WordBytesMax = wordBytesMax
+)
