@@ -5,21 +5,35 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // CFG-6: the file that `config default` prints has all default values.
 func TestDefaultFileIsTheDefault(t *testing.T) {
 	c := validConfig(t, DefaultFile())
+	var file map[string]any
+	expect.NoError(t, yaml.Unmarshal([]byte(DefaultFile()), &file))
 	for _, s := range Settings() {
-		if _, ok := c.origins[s.Key]; !ok {
+		if !hasKey(file, s.Key) {
 			t.Errorf("%s is not in the file", s.Key)
 		}
 	}
-	c.origins, c.RemoteWrite, c.Cluster.Join = nil, nil, nil // an empty list and none mean the same
+	c.RemoteWrite, c.Cluster.Join = nil, nil // an empty list and none mean the same
 	c.Sources.Overrides, c.Web.Permissions = nil, nil
-	if want := Default(); !reflect.DeepEqual(c, want) {
+	if want := Default(); !sameValues(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}
+}
+
+// hasKey says whether decoded YAML has a key such as cluster.tls.ca_file.
+func hasKey(section map[string]any, key string) bool {
+	name, rest, nested := strings.Cut(key, ".")
+	value, found := section[name]
+	inner, _ := value.(map[string]any)
+	return found && (!nested || hasKey(inner, rest))
 }
 
 var commented = regexp.MustCompile(`(?m)^#(  .*)$`)
@@ -28,7 +42,8 @@ var commented = regexp.MustCompile(`(?m)^#(  .*)$`)
 func TestExampleDestinationInDefaultFileIsValid(t *testing.T) {
 	text := strings.Replace(DefaultFile(), "remote_write: []", "remote_write:", 1)
 	_, section, _ := strings.Cut(text, "remote_write:")
-	c := validConfig(t, "remote_write:"+commented.ReplaceAllString(section, "$1"))
+	section = commented.ReplaceAllString(section, "$1")
+	c := validConfig(t, "remote_write:"+section)
 	want := DefaultRemoteWrite()
 	want.Name, want.URL = "lts", "http://lts.example/api/v1/write"
 	got := c.RemoteWrite[0]
@@ -36,9 +51,10 @@ func TestExampleDestinationInDefaultFileIsValid(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	for key, field := range fieldsOf(reflect.TypeFor[RemoteWrite]()) {
-		isOwn := len(field.Index) == 1 // not of Prometheus' HTTP client
-		if _, ok := c.origins["remote_write[0]."+key]; isOwn && !ok {
+	var examples []map[string]any
+	expect.NoError(t, yaml.Unmarshal([]byte(section), &examples))
+	for field := range reflect.TypeFor[RemoteWrite]().Fields() {
+		if key := keyOf(field); field.Name != "HTTP" && key != "-" && !hasKey(examples[0], key) { // HTTP has the keys of Prometheus' client
 			t.Errorf("remote_write.%s is not in the example", key)
 		}
 	}

@@ -73,6 +73,16 @@ func validConfig(t *testing.T, text string) Config {
 	return c
 }
 
+// sameValues compares the exported fields of two configurations.
+func sameValues(a, b Config) bool {
+	for field, value := range reflect.ValueOf(a).Fields() {
+		if field.IsExported() && !reflect.DeepEqual(value.Interface(), reflect.ValueOf(b).FieldByIndex(field.Index).Interface()) {
+			return false
+		}
+	}
+	return true
+}
+
 func TestParseFullFile(t *testing.T) {
 	c := validConfig(t, full)
 	r := c.RemoteWrite[0]
@@ -103,9 +113,7 @@ func TestParseKeepsDefaults(t *testing.T) {
 		"empty values":  "node:\nstorage:\n  max_bytes:\ncluster: {join: }\nremote_write:\n",
 		"empty mapping": "sources: {}\n",
 	} {
-		c := mustParse(t, text)
-		c.origins = nil
-		if !reflect.DeepEqual(c, Default()) {
+		if c := mustParse(t, text); !sameValues(c, Default()) {
 			t.Errorf("%s: %+v, want the defaults", name, c)
 		}
 	}
@@ -169,7 +177,8 @@ func TestParseErrorsNameTheLine(t *testing.T) {
 		{"node:\n  id: 'a\n", `not valid YAML`},
 		{"node:\n\tid: a\n", `line 2: not valid YAML: a line is indented with a tab`},
 		{"node: {}\n---\nnode: {}\n", `line 2: a second document`},
-		{"remote_write:\n  - name: a\n    url: http://x\n    azuread: {a: b}\n", "line 4: remote_write[0].azuread: " + noLogin},
+		{"remote_write:\n  - name: a\n    url: http://x\n    azuread: {a: b}\n",
+			"line 4: remote_write[0].azuread: highlander cannot authenticate in this way; expected basic_auth, authorization, oauth2 or sigv4"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {access_key: k}}]", "line 1: remote_write[0].sigv4: must provide a AWS SigV4 Access key and Secret Key"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {regoin: eu}}]", `line 1: unknown key "remote_write[0].sigv4.regoin"; did you mean "region"?`},
 	})
@@ -235,7 +244,7 @@ remote_write:
 			t.Errorf("%q lacks %q", text, want)
 		}
 	}
-	if c.RemoteWrite[0].HTTP.FollowRedirects || c.RemoteWrite[0].QueueConfig.MaxShards != shardsMax {
+	if c.RemoteWrite[0].HTTP.FollowRedirects || c.RemoteWrite[0].QueueConfig.MaxShards != 64 {
 		t.Errorf("got %+v", c.RemoteWrite[0])
 	}
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -18,31 +19,41 @@ func TestEveryKeyIsASetting(t *testing.T) {
 			t.Errorf("%s: the variable is %s, want %s", s.Key, EnvName(s.Flag()), variable)
 		}
 	}
-	want := scalarKeys(reflect.TypeFor[Config](), "")
+	want, _ := scalars(Config{})
 	if !slices.Equal(got, want) {
 		t.Errorf("settings\n%q\nstructs\n%q", got, want)
 	}
 }
 
-func scalarKeys(t reflect.Type, prefix string) (list []string) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		tag, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		key := joinKeys(prefix, tag)
-		switch {
-		case !f.IsExported() || f.Type.Kind() == reflect.Slice && isOwnStruct(f.Type.Elem()):
-		case isOwnStruct(f.Type):
-			list = append(list, scalarKeys(f.Type, key)...)
-		default:
-			list = append(list, key)
+func keyOf(field reflect.StructField) string {
+	key, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+	return key
+}
+
+// scalars returns the keys of a configuration in order, and their values as flags have them. It leaves out lists of sections.
+func scalars(c Config) (keys []string, values map[string]string) {
+	values = map[string]string{}
+	var walk func(section reflect.Value, prefix string)
+	walk = func(section reflect.Value, prefix string) {
+		for field, value := range section.Fields() {
+			switch key := prefix + keyOf(field); {
+			case !field.IsExported() || value.Kind() == reflect.Slice && field.Type.Elem().Kind() == reflect.Struct:
+			case value.Kind() == reflect.Struct:
+				walk(value, key+".")
+			case value.Kind() == reflect.Slice:
+				keys, values[key] = append(keys, key), strings.Join(value.Interface().([]string), ",")
+			default:
+				keys, values[key] = append(keys, key), fmt.Sprint(value)
+			}
 		}
 	}
-	return list
+	walk(reflect.ValueOf(c), "")
+	return keys, values
 }
 
 // Each setting has the same value when it is read from a file, set by a flag, and read from the file that Marshal writes.
 func TestSettingsKeepTheirValues(t *testing.T) {
-	c, byDefault := mustParse(t, strings.ReplaceAll(full, "password: p", "password_file: /p")), Default()
+	c := mustParse(t, strings.ReplaceAll(full, "password: p", "password_file: /p"))
 	out, err := c.Marshal()
 	expect.NoError(t, err)
 	again, _, err := Parse(out)
@@ -50,13 +61,18 @@ func TestSettingsKeepTheirValues(t *testing.T) {
 		t.Fatalf("another configuration came back, %v:\n%s", err, out)
 	}
 	for _, s := range Settings() {
-		want, set := s.get(&c), Default()
+		get := func(c Config) string {
+			_, values := scalars(c)
+			return values[s.Key]
+		}
+		want, set := get(c), Default()
 		if err := set.Set(s.Key, want, "--"+s.Flag()); err != nil {
 			t.Errorf("%s: %v", s.Key, err)
 		}
-		if want == s.get(&byDefault) || s.get(&set) != want || s.get(&again) != want {
-			t.Errorf("%s: %q in the file, %q by default, %q when set, %q when written", s.Key, want, s.get(&byDefault), s.get(&set), s.get(&again))
+		if want == s.Default() || get(set) != want || get(again) != want {
+			t.Errorf("%s: %q in the file, %q by default, %q when set, %q when written", s.Key, want, s.Default(), get(set), get(again))
 		}
+		expect.Equal(t, "default of "+s.Key, s.Default(), get(Default()))
 		if s.Usage == "" || s.Bool() == strings.Contains(s.Usage, "`") {
 			t.Errorf("%s: usage %q names no value, or one for a switch", s.Key, s.Usage)
 		}
