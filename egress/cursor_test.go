@@ -6,55 +6,44 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
-	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
-// counter is a node that commits every cursor command after a second, and counts them.
-type counter struct{ moves []*fsm.Cursor }
+// slowNode commits every command after a second, even if its context has ended.
+type slowNode struct{ *cluster }
 
-func (c *counter) Lease() error { return nil }
-
-func (c *counter) Propose(_ context.Context, entry []byte) (any, error) {
+func (n slowNode) Propose(ctx context.Context, entry []byte) (any, error) {
 	time.Sleep(time.Second)
-	_, command, err := fsm.Decode(entry)
-	c.moves = append(c.moves, command.(*fsm.Cursor))
-	return nil, err
+	return n.cluster.Propose(context.WithoutCancel(ctx), entry)
 }
 
 // While the log has little room, cursors are committed rarely: once a minute, or after 4 MiB. The last one is committed when delivery ends,
 // even if another command is under way then.
 func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 	for _, tt := range []struct {
-		sparing  bool
-		stored   int64 // of each stretch
-		min, max int   // commands
+		sparing       bool
+		batches, size int
+		min, max      int // commands
 	}{
-		{false, 100, 200, 300},
-		{true, 100, 5, 6},
-		{true, commitBytes / 4, 150, 151},
-		{true, commitBytes, 600, 600},
+		{false, 600, 100, 200, 300},
+		{true, 600, 100, 5, 6},
+		{true, 24, CommitBytes / 4, 6, 6},
+		{true, 10, CommitBytes, 10, 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			node := &counter{}
-			d := &delivery{cursorID: cursorID{destination: "lts"}, Options: &Options{
-				State: fsm.New(fsm.Options{}), Node: node, Now: time.Now, Sparing: func() bool { return tt.sparing }}}
-			delivered, ended, tail := make(chan *stretch, deliveredMax), make(chan error), semaphore.NewWeighted(uncommittedMax)
-			go func() { ended <- d.commitStretches(t.Context(), 0, delivered, tail) }()
-			for i := range uint64(600) {
+			c, l := newRig(t, nil)
+			d := to("lts")
+			d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 1, 1 // one batch, one request
+			stop := c.lead(c.egressWith(Options{Node: slowNode{c}, Sparing: func() bool { return tt.sparing }}, d))
+			for range tt.batches {
 				time.Sleep(time.Second / 2)
-				if err := tail.Acquire(t.Context(), tt.stored); err != nil {
-					t.Error(err)
-				}
-				delivered <- &stretch{after: i, to: i + 1, entries: 1, stored: tt.stored}
+				c.batchOfSize(tt.size)
 			}
-			close(delivered)
-			if err := <-ended; err != nil {
-				t.Error(err)
-			}
-			if n := len(node.moves); n < tt.min || n > tt.max || node.moves[n-1].To != 600 {
-				t.Errorf("%+v: %d commands, the last one to %d", tt, n, node.moves[n-1].To)
+			expect.EventuallyTrue(t, "all requests", func() bool { return l.requests() == tt.batches })
+			l.awaitAnswers()
+			stop()
+			if n, left := c.tried(), c.destination("lts").Backlog.Entries; n < tt.min || n > tt.max || left != 0 {
+				t.Errorf("%+v: %d commands, %d batches are left", tt, n, left)
 			}
 		})
 	}

@@ -53,8 +53,8 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 		c.lead(e)
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
 		c.batch("", 1, "a")
-		expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
-		if s := e.state("lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
+		awaitState(t, e, Retrying)
+		if s := statusOf(e, "lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
 			t.Errorf("status %+v", s)
 		}
 		d.URL, d.PublicURL = "http://user:secret@"+storageAddress+"/api/v1/write", storageURL
@@ -66,7 +66,7 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 		if l.writes[0].header.Get("Authorization") == "" {
 			t.Error("credentials of the URL were not sent")
 		}
-		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+		awaitState(t, e, Up)
 	})
 }
 
@@ -97,13 +97,13 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 			var log strings.Builder
 			e := c.egressWith(Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
 			stop := c.lead(e)
-			expect.EventuallyTrue(t, tt.state, func() bool { return e.state("lts").State == tt.state })
+			awaitState(t, e, tt.state)
 			l.mu.Lock()
-			since, n := e.state("lts").Since, len(l.writes)
+			since, n := statusOf(e, "lts").Since, len(l.writes)
 			l.most = 0
 			l.mu.Unlock()
 			expect.EventuallyTrue(t, "probing", func() bool { return l.requests() > n+20 })
-			if s := e.state("lts"); s.State != tt.state || s.Since != since || !strings.Contains(s.Error, tt.says) {
+			if s := statusOf(e, "lts"); s.State != tt.state || s.Since != since || !strings.Contains(s.Error, tt.says) {
 				t.Errorf("status %+v, want %s since %v", s, tt.state, since)
 			}
 			l.mu.Lock()
@@ -119,13 +119,39 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 				t.Error(outcome(got))
 			}
 			l.check(t, 1000)
-			expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+			awaitState(t, e, Up)
 			stop()
 			if n := strings.Count(log.String(), "state="+tt.state); n != 1 {
 				t.Errorf("the log says %d times that the destination is %s", n, tt.state)
 			}
 		})
 	}
+}
+
+// The pause after a failed request doubles from min_backoff to max_backoff.
+func TestBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		want, high := 30*time.Millisecond, 5*time.Second
+		var answered time.Time
+		c, l := newRig(t, func(w *write) answer {
+			if failures := len(w.lts.writes) - 1; failures > 0 {
+				if got := time.Since(answered); got > want || got < want-want/10 {
+					t.Errorf("pause %d: %v, want %v or up to a tenth less", failures, got, want)
+				}
+				want = min(2*want, high)
+			}
+			answered = time.Now().Add(w.lts.latency)
+			return answer{status: 503}
+		})
+		d := to("lts")
+		d.Queue.MinBackoff, d.Queue.MaxBackoff = want, high
+		c.batch("", 1, "a")
+		c.lead(c.egress(d))
+		time.Sleep(100 * high)
+		if n := l.requests(); n <= 100 {
+			t.Errorf("%d requests, want more than 100", n)
+		}
+	})
 }
 
 func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
@@ -136,7 +162,7 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 		c.scrapes(300, "a")
 		c.drained(t, "lts")
 		cursors, entries := c.tried(), c.state.Applied()
-		if took := time.Since(began); cursors > 2+int(took/commitEvery) {
+		if took := time.Since(began); cursors > 2+int(took/CommitEvery) {
 			t.Errorf("%d cursor commands for 300 batches in %v", cursors, took)
 		}
 		for range 50 {

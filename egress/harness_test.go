@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -254,6 +255,26 @@ func (c *cluster) stored(tenant string, body []byte, p wire.Protocol, counts wir
 	}
 }
 
+// batchOfSize commits a batch with one sample, whose body has exactly this size in the log.
+func (c *cluster) batchOfSize(size int) {
+	c.t.Helper()
+	series := prompb.TimeSeries{Labels: labelsOf("a"), Samples: []prompb.Sample{{Timestamp: 1}}}
+	for padding := size; padding > 0; {
+		req := prompb.WriteRequest{
+			Timeseries: []prompb.TimeSeries{series}, Metadata: []prompb.MetricMetadata{{Help: strings.Repeat("h", padding)}},
+		}
+		raw := expect.Value(req.Marshal())
+		// A Snappy block that is not compressed has its length, the tag and length of one literal, and the bytes.
+		head := binary.LittleEndian.AppendUint32(append(binary.AppendUvarint(nil, uint64(len(raw))), 63<<2), uint32(len(raw)-1))
+		if len(head)+len(raw) == size {
+			c.stored("", append(head, raw...), wire.V1, wire.Counts{Series: 1, Floats: 1, Metadata: 1, MinTime: 1, MaxTime: 1})
+			return
+		}
+		padding -= len(head) + len(raw) - size
+	}
+	c.t.Fatalf("no batch has %d bytes", size)
+}
+
 // lead runs an Egress as the leader's. The returned function ends it and waits until it has ended.
 func (c *cluster) lead(e *Egress) (stop func()) {
 	c.t.Helper()
@@ -277,7 +298,10 @@ func (c *cluster) egress(list ...Destination) *Egress {
 
 func (c *cluster) egressWith(o Options, list ...Destination) *Egress {
 	c.t.Helper()
-	o.State, o.Log, o.Node, o.Registerer, o.Dial = c.state, c, c, prometheus.NewRegistry(), c.dial
+	o.State, o.Log, o.Node, o.Dial = c.state, c, cmp.Or[Node](o.Node, c), c.dial
+	if o.Registerer == nil {
+		o.Registerer = prometheus.NewRegistry()
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -321,12 +345,17 @@ func (c *cluster) drained(t *testing.T, name string) fsm.Destination {
 	return d
 }
 
-func (e *Egress) state(name string) Status {
+func statusOf(e *Egress, name string) Status {
 	list := e.Status()
 	if i := slices.IndexFunc(list, func(s Status) bool { return s.Name == name }); i >= 0 {
 		return list[i]
 	}
 	return Status{}
+}
+
+// awaitState waits until the destination "lts" is in a state.
+func awaitState(t *testing.T, e *Egress, state string) {
+	expect.EventuallyTrue(t, "the state "+state, func() bool { return statusOf(e, "lts").State == state })
 }
 
 // lts is a fake storage whose answers a test programs.
@@ -576,13 +605,14 @@ func (l *lts) requests() int {
 	return len(l.writes)
 }
 
-// awaitAnswers waits until all requests are answered.
+// awaitAnswers waits until all requests are answered, and egress has read the answers.
 func (l *lts) awaitAnswers() {
 	expect.EventuallyTrue(l.t, "all answers", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.inFlight == 0
 	})
+	synctest.Wait()
 }
 
 func (l *lts) check(t *testing.T, samples int) {

@@ -2,7 +2,6 @@ package egress
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -129,9 +128,7 @@ func TestSkip(t *testing.T) {
 	c, l := newRig(t, func(*write) answer { return answer{hang: true} })
 	c.scrapes(20, "a", "b")
 	e := c.egress(to("lts"))
-	if err := e.Skip(t.Context(), "lts", 0); !errors.Is(err, errNotDelivering) {
-		t.Errorf("on a follower: %v", err)
-	}
+	expect.Error(t, e.Skip(t.Context(), "lts", 0), nil, "this node does not deliver to the destination: ask the leader")
 	c.lead(e)
 	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() > 0 })
 	for _, step := range []struct {
@@ -167,7 +164,7 @@ func TestPauseResumeForget(t *testing.T) {
 		c.batch("", 1, "a")
 		c.drained(t, "lts")
 		c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts", Time: 1})
-		expect.EventuallyTrue(t, "paused", func() bool { return e.state("lts").State == Paused })
+		awaitState(t, e, Paused)
 		c.batch("", 2, "a")
 		expect.NoError(t, e.Reload([]Destination{to("lts"), to("other")}))
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
@@ -178,10 +175,10 @@ func TestPauseResumeForget(t *testing.T) {
 		c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
 		c.drained(t, "lts")
 		l.check(t, 2)
-		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+		awaitState(t, e, Up)
 
 		expect.NoError(t, e.Reload([]Destination{to("other")}))
-		expect.EventuallyTrue(t, "blocked", func() bool { return e.state("lts").State == Blocked })
+		awaitState(t, e, Blocked)
 		c.batch("", 3, "a")
 		c.drained(t, "other")
 		if d := c.destination("lts"); d.Backlog.Samples != 1 {
@@ -190,7 +187,7 @@ func TestPauseResumeForget(t *testing.T) {
 		if e.Configured("lts") || !e.Configured("other") {
 			t.Error("Configured is wrong")
 		}
-		if s := c.egress().state("lts"); s.Leading || s.State != Blocked || s.Oldest <= 0 {
+		if s := statusOf(c.egress(), "lts"); s.Leading || s.State != Blocked || s.Oldest <= 0 {
 			t.Errorf("on a follower: %+v", s)
 		}
 		c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
@@ -207,7 +204,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		e := c.egress(to("remote-0"))
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
-			s := e.state("remote-0")
+			s := statusOf(e, "remote-0")
 			return s.State == Blocked && strings.Contains(s.Error, "elsewhere.example")
 		})
 		if l.requests() != 0 {
@@ -259,13 +256,13 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
 			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && l.requests() == 1 || c.tried() > 0 })
-			c.scrapes(deliveredMax+9, "b")
-			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || l.count() == deliveredMax+2 })
+			c.scrapes(DeliveredMax+9, "b")
+			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || l.count() == DeliveredMax+2 })
 			stop()
 			c.onCursor(nil)
 			l.program(nil)
 			c.deliver(t, d)
-			l.check(t, deliveredMax+10)
+			l.check(t, DeliveredMax+10)
 		})
 	}
 }
@@ -278,7 +275,7 @@ func TestNothingIsSentWithoutTheLease(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
-		expect.EventuallyTrue(t, "retrying", func() bool { return e.state("lts").State == Retrying })
+		awaitState(t, e, Retrying)
 		if l.requests() != 0 {
 			t.Fatal("sent without the lease")
 		}
@@ -322,7 +319,7 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
-			s := e.state("lts")
+			s := statusOf(e, "lts")
 			return s.State == Blocked && strings.Contains(s.Error, ErrReclaimed.Error())
 		})
 		if d := c.destination("lts"); d.Cursor != 1 {

@@ -166,7 +166,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			want: "delivered 1801, dead letters 200, dropped map[]", requests: searchBudget,
+			want: "delivered 1801, dead letters 200, dropped map[]", requests: SearchBudget,
 		},
 		"refused samples of relabelled batches": { // the dead letter names the batch, although other series are gone
 			log: func(c *cluster) { c.scrapes(10, append(names("m", 5), "drop_a", "drop_b")...) },
@@ -376,7 +376,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 					return ok
 				},
 				change: func(d *Destination) {
-					d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 4*linger, 10
+					d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 4*Linger, 10
 					if rule != "" {
 						d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: "+rule+"}")
 					}

@@ -27,7 +27,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "bad")
-		expect.EventuallyTrue(t, "undecided", func() bool { return e.state("lts").State == Retrying })
+		awaitState(t, e, Retrying)
 		if d := c.destination("lts"); d.DeadLetter != 0 || d.Cursor != 1 {
 			t.Fatalf("decided with nothing to compare: %+v", d)
 		}
@@ -35,7 +35,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 		if d := c.drained(t, "lts"); d.Delivered != 1 || d.DeadLetter != 1 {
 			t.Fatal(outcome(d))
 		}
-		expect.EventuallyTrue(t, "up", func() bool { return e.state("lts").State == Up })
+		awaitState(t, e, Up)
 	})
 }
 
@@ -85,7 +85,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 		c.lead(e)
 		c.batch("", 1, "bad_a", "bad_b", "a")
 		c.drained(t, "lts")
-		if list := e.state("lts").Refused; len(list) != 1 || list[0].Series != 2 {
+		if list := statusOf(e, "lts").Refused; len(list) != 1 || list[0].Series != 2 {
 			t.Fatalf("refused: %+v", list)
 		}
 		l.program(nil)
@@ -93,7 +93,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 		expect.EventuallyTrue(t, "both are taken again", func() bool {
 			at++
 			c.batch("", at, "bad_a", "bad_b", "a")
-			return len(e.state("lts").Refused) == 0
+			return len(statusOf(e, "lts").Refused) == 0
 		})
 		c.batch("", at+1, "bad_a", "bad_b", "a")
 		if got := c.drained(t, "lts"); got.Delivered+got.DeadLetter != uint64(3*at+3) || got.DeadLetter < 2 {
@@ -114,15 +114,15 @@ func TestRefusedSeriesAreForgotten(t *testing.T) {
 			after  time.Duration
 			want   int
 		}{
-			{[]string{"bad_a", "bad_b", "a"}, goneAfter - 1, 2},
+			{[]string{"bad_a", "bad_b", "a"}, GoneAfter - 1, 2},
 			{[]string{"bad_a", "a"}, 1, 1},
-			{[]string{"a"}, goneAfter, 0},
+			{[]string{"a"}, GoneAfter, 0},
 		} {
 			c.batch("", int64(i+1), step.series...)
 			c.drained(t, "lts")
 			passed.Add(int64(step.after))
 			got := 0
-			for _, r := range e.state("lts").Refused {
+			for _, r := range statusOf(e, "lts").Refused {
 				got += r.Series
 			}
 			if got != step.want {

@@ -105,7 +105,7 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 				return answer{status: 504}
 			}
 			l.meanwhile(func() {
-				expect.EventuallyTrue(t, "the other request has failed", func() bool { return e.state("lts").State == Retrying || l.count() > 0 })
+				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == Retrying || l.count() > 0 })
 			})
 			return ok
 		})
@@ -130,7 +130,7 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
 		e := c.egress(d)
 		c.lead(e)
-		expect.EventuallyTrue(t, "the endpoint has asked for a pause", func() bool { return e.state("lts").State == Retrying })
+		awaitState(t, e, Retrying)
 		l.awaitAnswers()
 		n := l.requests()
 		time.Sleep(59 * time.Minute)

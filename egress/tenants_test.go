@@ -47,7 +47,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 300 })
 			expect.EventuallyTrue(t, "only the tenant is behind", func() bool { return c.destination("lts").Backlog.Samples == 200 })
 			expect.EventuallyTrue(t, "status names it", func() bool {
-				s := e.state("lts")
+				s := statusOf(e, "lts")
 				return s.State == Up && strings.Contains(s.Error, `tenant "bad"`)
 			})
 			if d := c.destination("lts"); !d.Balanced() || d.DeadLetter != 0 || len(d.Dropped) != 0 {

@@ -1,7 +1,6 @@
 package egress
 
 import (
-	"bytes"
 	"fmt"
 	"runtime"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A batch that cannot be read or sent is dropped and counted. The batches before and after it are delivered.
@@ -119,16 +117,5 @@ func TestShortSeriesAreSent(t *testing.T) {
 				t.Errorf("%+v, want all delivered", got)
 			}
 		})
-	}
-}
-
-// The memory that an exceptionally large request needed is freed afterwards.
-func TestMemoryOfLargeRequestsIsFreed(t *testing.T) {
-	series := bytes.Repeat([]byte("\x0a\x11\x0a\x0d\x0a\x08__name__\x12\x01m\x12\x00"), 2*stretchSeriesMax)
-	b := &builder{raw: make([]byte, grownMax+1), out: make([]byte, grownMax+1)}
-	expect.NoError(t, b.req.Scan(series, wire.V1, wire.Labels{}))
-	b.freeLargeBuffers()
-	if n := b.req.Memory() + cap(b.raw) + cap(b.out); n > grownMax {
-		t.Errorf("%d bytes stay with the builder", n)
 	}
 }

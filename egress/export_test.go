@@ -1,0 +1,10 @@
+package egress
+
+const (
+	CommitBytes  = commitBytes
+	CommitEvery  = commitEvery
+	DeliveredMax = deliveredMax
+	GoneAfter    = goneAfter
+	Linger       = linger
+	SearchBudget = searchBudget
+)
