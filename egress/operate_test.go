@@ -2,6 +2,7 @@ package egress
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -109,6 +110,30 @@ func TestDeadLetterIsStoredOnce(t *testing.T) {
 		if d := c.deliver(t, to("lts")); d.DeadLetter != 1 || d.Delivered != 2 || len(c.state.DeadLetters()) != 1 {
 			t.Errorf("%s, %d letters", outcome(d), len(c.state.DeadLetters()))
 		}
+	})
+}
+
+// nodeWithoutLetters answers that dead letters are not applied.
+type nodeWithoutLetters struct{ *cluster }
+
+func (n nodeWithoutLetters) Propose(ctx context.Context, entry []byte) (any, error) {
+	if kind, _ := fsm.PeekKind(entry); kind == fsm.KindDeadLetter {
+		return errors.New("not applied"), nil
+	}
+	return n.cluster.Propose(ctx, entry)
+}
+
+// While a dead letter cannot be stored, the cursor does not pass its samples.
+func TestCursorWaitsForDeadLetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, poison("bad"))
+		c.batch("", 1, "bad", "a")
+		e := c.egressWith(Options{Node: nodeWithoutLetters{c}}, to("lts"))
+		stop := c.lead(e)
+		awaitState(t, e, Blocked)
+		stop()
+		expect.Equal(t, "cursor", c.destination("lts").Cursor, 1)
+		expect.Equal(t, "outcome", outcome(c.deliver(t, to("lts"))), "delivered 1, dead letters 1, dropped map[]")
 	})
 }
 
