@@ -141,7 +141,11 @@ func TestMissingAnswerIsExplained(t *testing.T) {
 		{"http://u:password@" + closed.Addr().String(), client.Retry, "connection refused"},
 	} {
 		c := open(t, client.Options{URL: tt.url, Timeout: 50 * time.Millisecond})
-		a := c.Send(t.Context(), request())
+		var a client.Answer
+		expect.EventuallyTrue(t, "an attempt that gets far enough", func() bool { // a busy machine may need more than 50 ms for that
+			a = c.Send(t.Context(), request())
+			return a.Text == tt.text || !strings.HasSuffix(a.Text, "within 50ms")
+		})
 		if a.Outcome != tt.want || !strings.Contains(a.String(), tt.text) || strings.Contains(a.Text, "password") {
 			t.Errorf("want %s, %q; got %s, %+v", tt.want, tt.text, a.Outcome, a)
 		}
