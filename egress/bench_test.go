@@ -39,8 +39,8 @@ func backlog(b *testing.B, c *cluster, n int) (stored int) {
 
 // BenchmarkDrain drains a backlog of b.N batches of 2,000 samples to a local sink.
 func BenchmarkDrain(b *testing.B) {
-	for _, lanes := range []int{1, 4} {
-		b.Run(fmt.Sprintf("lanes=%d", lanes), func(b *testing.B) {
+	for _, shards := range []int{1, 4} {
+		b.Run(fmt.Sprintf("shards=%d", shards), func(b *testing.B) {
 			var requests atomic.Int64
 			sink := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
@@ -51,7 +51,7 @@ func BenchmarkDrain(b *testing.B) {
 			c.operate(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: sink.URL, Time: 1})
 			stored := backlog(b, c, b.N)
 			d := to("lts")
-			d.URL, d.Queue.MaxShards = sink.URL, lanes
+			d.URL, d.Queue.MaxShards = sink.URL, shards
 			e := c.egress(d)
 			b.SetBytes(int64(stored))
 			b.ReportAllocs()

@@ -31,7 +31,7 @@ func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 		{true, 10, CommitBytes, 10, 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, l := newRig(t, nil)
+			c, s := newRig(t, nil)
 			d := to("lts")
 			d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 1, 1 // one batch, one request
 			stop := c.lead(c.egressWith(Options{Node: slowNode{c}, Sparing: func() bool { return tt.sparing }}, d))
@@ -39,10 +39,10 @@ func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 				time.Sleep(time.Second / 2)
 				c.batchOfSize(tt.size)
 			}
-			expect.EventuallyTrue(t, "all requests", func() bool { return l.requests() == tt.batches })
-			l.awaitAnswers()
+			expect.EventuallyTrue(t, "all requests", func() bool { return s.requests() == tt.batches })
+			s.awaitAnswers()
 			stop()
-			if n, left := c.tried(), c.destination("lts").Backlog.Entries; n < tt.min || n > tt.max || left != 0 {
+			if n, left := c.cursorCommands(), c.destination("lts").Backlog.Entries; n < tt.min || n > tt.max || left != 0 {
 				t.Errorf("%+v: %d commands, %d batches are left", tt, n, left)
 			}
 		})

@@ -16,7 +16,7 @@ import (
 
 func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		c.batch("one", 1, "a")
 		c.batch("two", 1, "b")
 		c.batch("two", 2, "b")
@@ -26,9 +26,9 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 		d.Headers = map[string]string{"X-Extra": "yes"}
 		c.lead(c.egressWith(Options{Version: "1.2.3"}, d))
 		c.drained(t, "lts")
-		l.check(t, 4)
+		s.check(t, 4)
 		var got []string
-		for _, w := range l.writes {
+		for _, w := range s.writes {
 			got = append(got, fmt.Sprintf("%q %s %s %s", w.tenant(), w.protocol, w.header["User-Agent"], w.header["X-Extra"]))
 		}
 		slices.Sort(got) // requests of several tenants run side by side, in any order
@@ -46,7 +46,7 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 func TestDrainDeadEndpointThenAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		l := c.newStorage(nil)
+		s := c.newStorage(nil)
 		d := to("lts")
 		d.URL, d.PublicURL = "http://user:secret@127.0.0.1:1/", "http://127.0.0.1:1/"
 		e := c.egress(d)
@@ -54,16 +54,16 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
 		c.batch("", 1, "a")
 		awaitState(t, e, Retrying)
-		if s := statusOf(e, "lts"); s.URL != d.PublicURL || s.Error == "" || s.Oldest <= 0 {
-			t.Errorf("status %+v", s)
+		if status := statusOf(e, "lts"); status.URL != d.PublicURL || status.Error == "" || status.Oldest <= 0 {
+			t.Errorf("status %+v", status)
 		}
 		d.URL, d.PublicURL = "http://user:secret@"+storageAddress+"/api/v1/write", storageURL
 		expect.NoError(t, e.Reload([]Destination{d}))
 		if got := c.drained(t, "lts"); got.URL != storageURL {
 			t.Errorf("new url is not in the log: %q", got.URL)
 		}
-		l.check(t, 1)
-		if l.writes[0].header.Get("Authorization") == "" {
+		s.check(t, 1)
+		if s.writes[0].header.Get("Authorization") == "" {
 			t.Error("credentials of the URL were not sent")
 		}
 		awaitState(t, e, Up)
@@ -87,7 +87,7 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 		{answer{cut: true}, Retrying, "EOF"},
 	} {
 		run(t, tt.says, func(t *testing.T) {
-			c, l := newRig(t, func(*write) answer { return tt.answer })
+			c, s := newRig(t, func(*write) answer { return tt.answer })
 			for i := range int64(20) {
 				c.batch("", i+1, names("a", 25)...)
 				c.batch("t", i+1, names("b", 25)...)
@@ -98,27 +98,27 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 			e := c.egressWith(Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
 			stop := c.lead(e)
 			awaitState(t, e, tt.state)
-			l.mu.Lock()
-			since, n := statusOf(e, "lts").Since, len(l.writes)
-			l.most = 0
-			l.mu.Unlock()
-			expect.EventuallyTrue(t, "probing", func() bool { return l.requests() > n+20 })
-			if s := statusOf(e, "lts"); s.State != tt.state || s.Since != since || !strings.Contains(s.Error, tt.says) {
-				t.Errorf("status %+v, want %s since %v", s, tt.state, since)
+			s.mu.Lock()
+			since, n := statusOf(e, "lts").Since, len(s.writes)
+			s.inFlightMax = 0
+			s.mu.Unlock()
+			expect.EventuallyTrue(t, "probing", func() bool { return s.requests() > n+20 })
+			if status := statusOf(e, "lts"); status.State != tt.state || status.Since != since || !strings.Contains(status.Error, tt.says) {
+				t.Errorf("status %+v, want %s since %v", status, tt.state, since)
 			}
-			l.mu.Lock()
-			if l.most != 1 {
-				t.Errorf("%d requests at once", l.most)
+			s.mu.Lock()
+			if s.inFlightMax != 1 {
+				t.Errorf("%d requests at once", s.inFlightMax)
 			}
-			l.mu.Unlock()
+			s.mu.Unlock()
 			if got := c.destination("lts"); got.Cursor != 1 || got.Backlog.Samples != 1000 || len(got.Tenants) != 0 || c.state.DeadLetterBytes() != 0 {
 				t.Fatalf("something was given up: %+v", got)
 			}
-			l.program(nil)
+			s.program(nil)
 			if got := c.drained(t, "lts"); got.Delivered != 1000 {
 				t.Error(outcome(got))
 			}
-			l.check(t, 1000)
+			s.check(t, 1000)
 			awaitState(t, e, Up)
 			stop()
 			if n := strings.Count(log.String(), "state="+tt.state); n != 1 {
@@ -133,14 +133,14 @@ func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want, high := 30*time.Millisecond, 5*time.Second
 		var answered time.Time
-		c, l := newRig(t, func(w *write) answer {
-			if failures := len(w.lts.writes) - 1; failures > 0 {
+		c, s := newRig(t, func(w *write) answer {
+			if failures := len(w.storage.writes) - 1; failures > 0 {
 				if got := time.Since(answered); got > want || got < want-want/10 {
 					t.Errorf("pause %d: %v, want %v or up to a tenth less", failures, got, want)
 				}
 				want = min(2*want, high)
 			}
-			answered = time.Now().Add(w.lts.latency)
+			answered = time.Now().Add(w.storage.latency)
 			return answer{status: 503}
 		})
 		d := to("lts")
@@ -148,7 +148,7 @@ func TestBackoff(t *testing.T) {
 		c.batch("", 1, "a")
 		c.lead(c.egress(d))
 		time.Sleep(100 * high)
-		if n := l.requests(); n <= 100 {
+		if n := s.requests(); n <= 100 {
 			t.Errorf("%d requests, want more than 100", n)
 		}
 	})
@@ -161,7 +161,7 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 		c.lead(c.egress(to("lts")))
 		c.scrapes(300, "a")
 		c.drained(t, "lts")
-		cursors, entries := c.tried(), c.state.Applied()
+		cursors, entries := c.cursorCommands(), c.state.Applied()
 		if took := time.Since(began); cursors > 2+int(took/CommitEvery) {
 			t.Errorf("%d cursor commands for 300 batches in %v", cursors, took)
 		}
@@ -170,7 +170,7 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 		}
 		c.batch("", 1000, "a")
 		c.drained(t, "lts")
-		if n := c.tried() - cursors; n != 1 || c.state.Applied() != entries+50+1+1 {
+		if n := c.cursorCommands() - cursors; n != 1 || c.state.Applied() != entries+50+1+1 {
 			t.Errorf("%d cursor commands for 50 bookkeeping entries and a batch, want 1; the log has %d entries more", n, c.state.Applied()-entries)
 		}
 	})
@@ -180,7 +180,7 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 // leadership meanwhile, a new session begins.
 func TestDrainUncertainCursorCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		n := 0
 		c.onCursor(func() (apply bool, err error) {
 			if n++; n%2 == 0 {
@@ -190,18 +190,18 @@ func TestDrainUncertainCursorCommand(t *testing.T) {
 		})
 		c.lead(c.egress(to("lts")))
 		c.scrapes(20, "a", "b", "c")
-		if d := c.drained(t, "lts"); d.Delivered != 60 || l.repeated != 0 {
-			t.Errorf("delivered %d, repeated %d", d.Delivered, l.repeated)
+		if d := c.drained(t, "lts"); d.Delivered != 60 || s.repeated != 0 {
+			t.Errorf("delivered %d, repeated %d", d.Delivered, s.repeated)
 		}
-		l.check(t, 60)
+		s.check(t, 60)
 
 		c.onCursor(func() (apply bool, err error) {
 			c.deposed.Store(true)
 			return false, errLost
 		})
-		tried := c.tried()
+		before := c.cursorCommands()
 		c.batch("", 100, "a")
-		expect.EventuallyTrue(t, "the command is lost", func() bool { return c.tried() == tried+1 })
+		expect.EventuallyTrue(t, "the command is lost", func() bool { return c.cursorCommands() == before+1 })
 		c.onCursor(nil)
 		c.deposed.Store(false)
 		c.drained(t, "lts")
@@ -211,15 +211,15 @@ func TestDrainUncertainCursorCommand(t *testing.T) {
 // However large the backlog is, egress reads only the batches of the requests that are under way and of the next one.
 func TestDrainReadsNoFurtherThanTheNextRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, func(*write) answer { return answer{hang: true} })
+		c, s := newRig(t, func(*write) answer { return answer{hang: true} })
 		c.scrapes(500, names("m", 10)...)
 		d := to("lts")
 		d.Queue.MaxSamplesPerSend = 100 // ten batches
 		c.lead(c.egress(d))
 		time.Sleep(time.Second)
 		// Registration, twice ten batches, and one that found no place.
-		if read := c.lastRead(); l.requests() == 0 || read < 22 || read > 23 {
-			t.Errorf("%d requests, the log is read up to %d; want one request in flight and one prepared", l.requests(), read)
+		if read := c.lastRead(); s.requests() == 0 || read < 22 || read > 23 {
+			t.Errorf("%d requests, the log is read up to %d; want one request in flight and one prepared", s.requests(), read)
 		}
 	})
 }

@@ -34,17 +34,17 @@ func TestMetricsPassPromlint(t *testing.T) {
 // The speed of a destination is that of its last successful requests. Failed requests do not change it.
 func TestSpeedFollowsRecentRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
-		l.latency = time.Second
+		c, s := newRig(t, nil)
+		s.latency = time.Second
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batchOfSize(1000)
 		c.drained(t, "lts")
-		l.program(func(*write) answer { return answer{status: 503} })
+		s.program(func(*write) answer { return answer{status: 503} })
 		c.batchOfSize(9000)
 		awaitState(t, e, Retrying)
 		expect.Equal(t, "bytes per second", statusOf(e, "lts").Speed, 1000)
-		l.program(nil)
+		s.program(nil)
 		c.drained(t, "lts")
 		for range 99 {
 			c.batchOfSize(9000)

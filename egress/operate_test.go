@@ -32,7 +32,7 @@ func (c *cluster) retryAll(t *testing.T) {
 // it takes their series again: new samples are sent at once.
 func TestDeadLettersAreSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, poison("bad"))
+		c, s := newRig(t, refuseSeries("bad"))
 		now := time.Now()
 		still := Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
 		stop := c.lead(c.egressWith(still, to("lts")))
@@ -46,7 +46,7 @@ func TestDeadLettersAreSentAgain(t *testing.T) {
 		c.batch("one", 2, "bad", "a")
 		c.drained(t, "lts")
 
-		l.program(nil)
+		s.program(nil)
 		c.batch("one", 3, "bad", "a")
 		if d := c.drained(t, "lts"); d.DeadLetter != 3 {
 			t.Fatalf("dead letters %d, want 3: the destination is asked again only after a pause", d.DeadLetter)
@@ -56,8 +56,8 @@ func TestDeadLettersAreSentAgain(t *testing.T) {
 		if d := c.drained(t, "lts"); d.DeadLetter != 0 || d.Delivered != 8 {
 			t.Error(outcome(d))
 		}
-		l.check(t, 8)
-		if slices.ContainsFunc(l.writes, func(w *write) bool { return w.tenant() != "one" }) {
+		s.check(t, 8)
+		if slices.ContainsFunc(s.writes, func(w *write) bool { return w.tenant() != "one" }) {
 			t.Error("sent for another tenant")
 		}
 	})
@@ -66,11 +66,11 @@ func TestDeadLettersAreSentAgain(t *testing.T) {
 // A leader stored a dead letter and died, and the next leader delivered its samples. An operator can still retry this dead letter.
 func TestRetryOfUncountedLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
-		release := l.hold()
+		c, s := newRig(t, nil)
+		release := s.hold()
 		c.batch("", 1, "a")
 		c.lead(c.egress(to("lts")))
-		expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
+		expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() == 1 })
 		c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2, Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
 		release()
 		c.drained(t, "lts")
@@ -81,7 +81,7 @@ func TestRetryOfUncountedLetter(t *testing.T) {
 // If there is no room for a new dead letter, the oldest ones are dropped and counted. Delivery goes on.
 func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, poison("bad"))
+		c, _ := newRig(t, refuseSeries("bad"))
 		c.lead(c.egressWith(Options{DeadLetterMaxBytes: 100}, to("lts")))
 		for i := range int64(4) {
 			c.batch("", i+1, "bad", "a")
@@ -91,7 +91,7 @@ func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 		if gone := d.Dropped["dead_letters_full"]; gone == 0 || d.DeadLetter == 0 || gone+d.DeadLetter != 4 || d.Delivered != 4 {
 			t.Error(outcome(d))
 		}
-		oldest := slices.ContainsFunc(c.state.DeadLetters(), func(l fsm.StoredLetter) bool { return l.Index == 2 })
+		oldest := slices.ContainsFunc(c.state.DeadLetters(), func(letter fsm.StoredLetter) bool { return letter.Index == 2 })
 		if oldest || c.state.DeadLetterBytes() > 100 {
 			t.Errorf("the oldest letter is there: %v; all take %d bytes", oldest, c.state.DeadLetterBytes())
 		}
@@ -101,7 +101,7 @@ func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 // A leader stored a dead letter just before it was deposed. The next leader does not store it a second time.
 func TestDeadLetterIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, poison("bad"))
+		c, _ := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "a", "b")
 		c.loseCursors()
 		stop := c.lead(c.egress(to("lts")))
@@ -126,7 +126,7 @@ func (n nodeWithoutLetters) Propose(ctx context.Context, entry []byte) (any, err
 // While a dead letter cannot be stored, the cursor does not pass its samples.
 func TestCursorWaitsForDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, poison("bad"))
+		c, _ := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "a")
 		e := c.egressWith(Options{Node: nodeWithoutLetters{c}}, to("lts"))
 		stop := c.lead(e)
@@ -150,12 +150,12 @@ func rules(t *testing.T, list ...string) []*relabel.Config {
 
 // This test runs on the real clock. Skip waits for a hanging request while Lead waits for a mutex, which stops the clock of synctest.
 func TestSkip(t *testing.T) {
-	c, l := newRig(t, func(*write) answer { return answer{hang: true} })
+	c, s := newRig(t, func(*write) answer { return answer{hang: true} })
 	c.scrapes(20, "a", "b")
 	e := c.egress(to("lts"))
 	expect.Error(t, e.Skip(t.Context(), "lts", 0), nil, "this node does not deliver to the destination: ask the leader")
 	c.lead(e)
-	expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() > 0 })
+	expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() > 0 })
 	for _, step := range []struct {
 		name string
 		to   uint64
@@ -174,16 +174,16 @@ func TestSkip(t *testing.T) {
 	if err := e.DropOldest(t.Context(), "lts", 1); err != nil { // one batch
 		t.Fatal(err)
 	}
-	l.program(nil)
+	s.program(nil)
 	if got, want := outcome(c.drained(t, "lts")), "delivered 1, dead letters 0, dropped map[full:2 skipped:40]"; got != want {
 		t.Errorf("%s; want %s", got, want)
 	}
-	l.check(t, 1)
+	s.check(t, 1)
 }
 
 func TestPauseResumeForget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
@@ -194,12 +194,12 @@ func TestPauseResumeForget(t *testing.T) {
 		expect.NoError(t, e.Reload([]Destination{to("lts"), to("other")}))
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
 		time.Sleep(time.Minute)
-		if d := c.destination("lts"); d.Backlog.Samples != 1 || l.count() != 1 {
+		if d := c.destination("lts"); d.Backlog.Samples != 1 || s.count() != 1 {
 			t.Errorf("sent while paused: %+v", d)
 		}
 		c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
 		c.drained(t, "lts")
-		l.check(t, 2)
+		s.check(t, 2)
 		awaitState(t, e, Up)
 
 		expect.NoError(t, e.Reload([]Destination{to("other")}))
@@ -212,8 +212,8 @@ func TestPauseResumeForget(t *testing.T) {
 		if e.Configured("lts") || !e.Configured("other") {
 			t.Error("Configured is wrong")
 		}
-		if s := statusOf(c.egress(), "lts"); s.Leading || s.State != Blocked || s.Oldest <= 0 {
-			t.Errorf("on a follower: %+v", s)
+		if status := statusOf(c.egress(), "lts"); status.Leading || status.State != Blocked || status.Oldest <= 0 {
+			t.Errorf("on a follower: %+v", status)
 		}
 		c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
 		expect.EventuallyTrue(t, "gone", func() bool { return len(e.Status()) == 1 })
@@ -223,16 +223,16 @@ func TestPauseResumeForget(t *testing.T) {
 func TestPositionalNameKeepsItsURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		l := c.newStorage(nil)
+		s := c.newStorage(nil)
 		c.register("remote-0", "http://elsewhere.example/api/v1/write")
 		c.batch("", 1, "a")
 		e := c.egress(to("remote-0"))
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
-			s := statusOf(e, "remote-0")
-			return s.State == Blocked && strings.Contains(s.Error, "elsewhere.example")
+			status := statusOf(e, "remote-0")
+			return status.State == Blocked && strings.Contains(status.Error, "elsewhere.example")
 		})
-		if l.requests() != 0 {
+		if s.requests() != 0 {
 			t.Error("another endpoint got the backlog")
 		}
 		if e.Configured("remote-0") {
@@ -245,7 +245,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		})
 		c.batch("", 2, "a")
 		c.drained(t, "remote-0")
-		l.check(t, 1)
+		s.check(t, 1)
 	})
 }
 
@@ -264,8 +264,8 @@ func TestReloadOfABadFileChangesNothing(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if s := e.Status(); len(s) != 1 || s[0].Name != "lts" {
-		t.Errorf("%+v", s)
+	if status := e.Status(); len(status) != 1 || status[0].Name != "lts" {
+		t.Errorf("%+v", status)
 	}
 }
 
@@ -274,20 +274,20 @@ func TestReloadOfABadFileChangesNothing(t *testing.T) {
 func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 	for _, hang := range []bool{true, false} {
 		run(t, fmt.Sprint("hangs ", hang), func(t *testing.T) {
-			c, l := newRig(t, func(*write) answer { return answer{hang: hang, status: 204} })
+			c, s := newRig(t, func(*write) answer { return answer{hang: hang, status: 204} })
 			c.loseCursors()
 			d := to("lts")
 			d.RemoteTimeout, d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = time.Hour, 1, 1 // one batch, one stretch
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
-			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && l.requests() == 1 || c.tried() > 0 })
+			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && s.requests() == 1 || c.cursorCommands() > 0 })
 			c.scrapes(DeliveredMax+9, "b")
-			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || l.count() == DeliveredMax+2 })
+			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || s.count() == DeliveredMax+2 })
 			stop()
 			c.onCursor(nil)
-			l.program(nil)
+			s.program(nil)
 			c.deliver(t, d)
-			l.check(t, DeliveredMax+10)
+			s.check(t, DeliveredMax+10)
 		})
 	}
 }
@@ -295,13 +295,13 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 // EGR-4: without the lease nothing is sent.
 func TestNothingIsSentWithoutTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		c.deposed.Store(true)
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
 		awaitState(t, e, Retrying)
-		if l.requests() != 0 {
+		if s.requests() != 0 {
 			t.Fatal("sent without the lease")
 		}
 		c.deposed.Store(false)
@@ -311,12 +311,12 @@ func TestNothingIsSentWithoutTheLease(t *testing.T) {
 
 func TestQuiesceFinishesRequestsAndCommitsCursor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
-		release := l.hold()
+		c, s := newRig(t, nil)
+		release := s.hold()
 		c.batch("", 1, "a")
 		e := c.egress(to("lts"))
 		c.lead(e)
-		expect.EventuallyTrue(t, "in flight", func() bool { return l.requests() == 1 })
+		expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() == 1 })
 		short, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := e.Quiesce(short); err == nil {
@@ -329,7 +329,7 @@ func TestQuiesceFinishesRequestsAndCommitsCursor(t *testing.T) {
 		}
 		c.batch("", 2, "a")
 		time.Sleep(time.Minute)
-		if n := l.requests(); n != 1 {
+		if n := s.requests(); n != 1 {
 			t.Errorf("%d requests after it was quiet", n)
 		}
 	})
@@ -344,8 +344,8 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
-			s := statusOf(e, "lts")
-			return s.State == Blocked && strings.Contains(s.Error, ErrReclaimed.Error())
+			status := statusOf(e, "lts")
+			return status.State == Blocked && strings.Contains(status.Error, ErrReclaimed.Error())
 		})
 		if d := c.destination("lts"); d.Cursor != 1 {
 			t.Errorf("%+v", d)

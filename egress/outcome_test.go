@@ -29,8 +29,8 @@ func (c *cluster) describeLetters(t *testing.T) string {
 	return strings.Join(list, "; ")
 }
 
-// above answers requests with more samples than that.
-func above(samples int, a answer) func(*write) answer {
+// answerAbove answers requests with more samples than that.
+func answerAbove(samples int, a answer) func(*write) answer {
 	return func(w *write) answer {
 		if len(w.samples) > samples {
 			return a
@@ -155,7 +155,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 		},
 		"one refused series among 10,000 samples": {
 			log:    func(c *cluster) { c.scrapes(5, names("m", 2000)...) },
-			answer: poison("m_01234"), want: "delivered 9995, dead letters 5, dropped map[]", requests: 64,
+			answer: refuseSeries("m_01234"), want: "delivered 9995, dead letters 5, dropped map[]", requests: 64,
 			letters: "[{m_01234 1} {m_01234 2} {m_01234 3} {m_01234 4} {m_01234 5}] of source a and entry 6: HTTP 400 bad series m_01234",
 		},
 		"one series of ten is refused": {
@@ -187,7 +187,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 					c.batchV2(i+1, names("m", 50)...)
 				}
 			},
-			answer: poison("m_00007"), change: v2, want: "delivered 196, dead letters 4, dropped map[]",
+			answer: refuseSeries("m_00007"), change: v2, want: "delivered 196, dead letters 4, dropped map[]",
 		},
 		"refused series fill several requests, others further on show that the destination is not to blame": {
 			log: func(c *cluster) {
@@ -196,7 +196,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				c.batch("", 1, names("good", 10)...)
 			},
-			answer: poison(names("m", 80)...),
+			answer: refuseSeries(names("m", 80)...),
 			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 10 }, // one batch, one request
 			want:   "delivered 10, dead letters 80, dropped map[]",
 		},
@@ -227,11 +227,11 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 		},
 		"429 for requests above a tenant's burst limit": {
 			log:    func(c *cluster) { c.scrapes(30, names("m", 500)...) },
-			answer: above(4000, answer{status: 429}), want: "delivered 15000, dead letters 0, dropped map[]",
+			answer: answerAbove(4000, answer{status: 429}), want: "delivered 15000, dead letters 0, dropped map[]",
 		},
 		"504 for requests that take too long": {
 			log:    func(c *cluster) { c.scrapes(30, names("m", 500)...) },
-			answer: above(4000, answer{status: 504}), want: "delivered 15000, dead letters 0, dropped map[]",
+			answer: answerAbove(4000, answer{status: 504}), want: "delivered 15000, dead letters 0, dropped map[]",
 		},
 		"429 for large requests of one of two tenants": {
 			log: func(c *cluster) {
@@ -242,7 +242,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 			},
 			answer: func(w *write) answer {
 				if w.tenant() == "t" {
-					return above(4000, answer{status: 429})(w)
+					return answerAbove(4000, answer{status: 429})(w)
 				}
 				return ok
 			},
@@ -252,7 +252,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 			log: func(c *cluster) { c.scrapes(2, names("m", 20_000)...) },
 			answer: func(w *write) answer {
 				if w.series["m_00000"] {
-					return above(2100, answer{status: 429})(w)
+					return answerAbove(2100, answer{status: 429})(w)
 				}
 				return ok
 			},
@@ -265,7 +265,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				if len(w.samples) > 8000 {
 					return answer{status: 413}
 				}
-				return above(4000, answer{status: 429})(w)
+				return answerAbove(4000, answer{status: 429})(w)
 			},
 			want: "delivered 15000, dead letters 0, dropped map[]",
 		},
@@ -304,7 +304,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 					return answer{status: 401}
 				}
 				searched = searched || w.series["bad"]
-				return poison("bad")(w)
+				return refuseSeries("bad")(w)
 			},
 			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 3 },
 			want:   "delivered 3, dead letters 1, dropped map[]",
@@ -370,7 +370,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 					}
 				},
 				answer: func(w *write) answer {
-					if len(w.lts.writes) == 1 {
+					if len(w.storage.writes) == 1 {
 						return answer{hang: true}
 					}
 					return ok
@@ -387,7 +387,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 	}
 	for name, tt := range tests {
 		run(t, name, func(t *testing.T) {
-			c, l := newRig(t, tt.answer)
+			c, s := newRig(t, tt.answer)
 			tt.log(c)
 			d := to("lts")
 			if tt.change != nil {
@@ -400,10 +400,10 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 			if tt.letters != "" && c.describeLetters(t) != tt.letters {
 				t.Errorf("dead letters %s; want %s", c.describeLetters(t), tt.letters)
 			}
-			if n := l.requests(); n == 0 || tt.requests > 0 && n > tt.requests {
+			if n := s.requests(); n == 0 || tt.requests > 0 && n > tt.requests {
 				t.Errorf("%d requests, want at most %d", n, tt.requests)
 			}
-			l.check(t, int(got.Delivered))
+			s.check(t, int(got.Delivered))
 		})
 	}
 	if exemplars != 5 || away != 5 {

@@ -18,21 +18,21 @@ func TestRandomTrouble(t *testing.T) {
 		rounds = 2
 	}
 	for seed := range rounds {
-		for _, lanes := range []int{1, 3} {
-			run(t, fmt.Sprintf("seed %d, lanes %d", seed, lanes), func(t *testing.T) { trouble(t, uint64(seed), lanes) })
+		for _, shards := range []int{1, 3} {
+			run(t, fmt.Sprintf("seed %d, shards %d", seed, shards), func(t *testing.T) { runWithFaults(t, uint64(seed), shards) })
 		}
 	}
 }
 
-func trouble(t *testing.T, seed uint64, lanes int) {
+func runWithFaults(t *testing.T, seed uint64, shards int) {
 	r, own := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // random decisions of the storage, and of the test
-	c, l := newRig(t, nil)
+	c, s := newRig(t, nil)
 	calm, away := false, false // away: tenant "t" is turned away
 	isBad := func(p point) bool { return p.series == "bad_00001" && p.t%3 == 0 }
 	verdict := func(w *write) answer {
 		switch {
 		case seed%4 == 3:
-			return l.cortex(w, isBad)
+			return s.cortex(w, isBad)
 		case slices.ContainsFunc(w.samples, isBad):
 			return answer{status: 400, body: "label value too long"}
 		case seed%2 == 0:
@@ -41,7 +41,7 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 		return ok
 	}
 	stored := func(w *write) bool { a := verdict(w); return a.store || a.status == ok.status }
-	l.program(func(w *write) answer { // runs while the storage is locked
+	s.program(func(w *write) answer { // runs while the storage is locked
 		n := 100
 		if !calm {
 			n = r.IntN(24)
@@ -73,7 +73,7 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 		return verdict(w)
 	})
 	d := to("lts")
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = lanes, 50+own.IntN(500)
+	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = shards, 50+own.IntN(500)
 	list := append(names("m", 15), names("bad", 2)...)
 	var at int64
 	var accepted []point
@@ -102,8 +102,8 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 			c.barrier()
 		}
 		before := c.destination("lts").Cursor
-		n := l.requests()
-		expect.EventuallyTrue(t, "some progress", func() bool { return c.destination("lts").Cursor > before || l.requests() > n+40 })
+		n := s.requests()
+		expect.EventuallyTrue(t, "some progress", func() bool { return c.destination("lts").Cursor > before || s.requests() > n+40 })
 		c.deposed.Store(own.IntN(2) == 0) // the leader is deposed, or it stops in order
 		stop()
 		c.deposed.Store(false)
@@ -112,18 +112,18 @@ func trouble(t *testing.T, seed uint64, lanes int) {
 			t.Fatalf("counters: %+v", d)
 		}
 	}
-	l.mu.Lock()
+	s.mu.Lock()
 	calm = true
-	l.mu.Unlock()
+	s.mu.Unlock()
 	c.lead(c.egress(d))
 	at++
 	batch("", "end")
 	batch("t", "other_end")
-	l.accounted(t, c, c.drained(t, "lts"), accepted)
+	s.checkNothingIsLost(t, c, c.drained(t, "lts"), accepted)
 }
 
-// accounted checks that the storage and the dead letters together have every accepted sample.
-func (l *lts) accounted(t *testing.T, c *cluster, d fsm.Destination, accepted []point) {
+// checkNothingIsLost checks that the storage and the dead letters together have every accepted sample.
+func (s *storage) checkNothingIsLost(t *testing.T, c *cluster, d fsm.Destination, accepted []point) {
 	t.Helper()
 	dead := map[point]bool{}
 	for _, letter := range c.state.DeadLetters() {
@@ -134,18 +134,18 @@ func (l *lts) accounted(t *testing.T, c *cluster, d fsm.Destination, accepted []
 	if d.Delivered+d.DeadLetter+d.Dropped["out_of_order"] != d.Accepted {
 		t.Errorf("counters: %+v", d)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.disorder, "bad_00001") // one leader gives up a refused sample, and the next one may deliver it
-	if len(l.disorder) > 0 {
-		t.Errorf("samples stored after newer ones of their series: %v", l.disorder)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.disorder, "bad_00001") // one leader gives up a refused sample, and the next one may deliver it
+	if len(s.disorder) > 0 {
+		t.Errorf("samples stored after newer ones of their series: %v", s.disorder)
 	}
 	lost, falsely := 0, 0
 	for _, p := range accepted {
 		switch {
-		case !l.stored[p] && !dead[p]:
+		case !s.stored[p] && !dead[p]:
 			lost++
-		case l.stored[p] && dead[p] && p.series != "bad_00001": // of a refused series all may become dead letters
+		case s.stored[p] && dead[p] && p.series != "bad_00001": // of a refused series all may become dead letters
 			falsely++
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// poison returns the answers of a storage that refuses each request with one of these series.
-func poison(bad ...string) func(*write) answer {
+// refuseSeries returns the answers of a storage that refuses each request with one of these series.
+func refuseSeries(bad ...string) func(*write) answer {
 	return func(w *write) answer {
 		for _, b := range bad {
 			if w.series[b] {
@@ -23,7 +23,7 @@ func poison(bad ...string) func(*write) answer {
 
 func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, poison("bad"))
+		c, _ := newRig(t, refuseSeries("bad"))
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "bad")
@@ -42,12 +42,12 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 // While the log has little room, refused samples are dropped and counted instead of stored as dead letters. Delivery goes on.
 func TestRefusedSamplesWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, poison("bad"))
+		c, s := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "good")
 		stop := c.lead(c.egressWith(Options{Sparing: func() bool { return true }}, to("lts")))
-		expect.EventuallyTrue(t, "the good sample", func() bool { return l.count() == 1 })
+		expect.EventuallyTrue(t, "the good sample", func() bool { return s.count() == 1 })
 		c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
-		expect.EventuallyTrue(t, "the next one", func() bool { return l.count() == 2 })
+		expect.EventuallyTrue(t, "the next one", func() bool { return s.count() == 2 })
 		stop() // which commits the cursor
 		if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != 1 {
 			t.Errorf("delivered %d, dead letters %d, dropped %v", got.Delivered, got.DeadLetter, got.Dropped)
@@ -59,12 +59,12 @@ func TestRefusedSamplesWithoutRoom(t *testing.T) {
 // new ones are delivered nevertheless.
 func TestRedeliveryAfterLeaderChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, likePrometheus)
+		c, s := newRig(t, likePrometheus)
 		list := names("m", 20)
 		c.scrapes(30, list...)
 		c.loseCursors()
 		stop := c.lead(c.egress(to("lts")))
-		expect.EventuallyTrue(t, "delivered", func() bool { return l.count() == 600 })
+		expect.EventuallyTrue(t, "delivered", func() bool { return s.count() == 600 })
 		c.depose(stop)
 		for i := range int64(30) {
 			c.batch("", i+31, list...)
@@ -72,7 +72,7 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 		if got := c.deliver(t, to("lts")); got.Dropped["out_of_order"] == 0 || got.Delivered+got.Dropped["out_of_order"] != 1200 {
 			t.Errorf("%s; want 1200 delivered or out of order", outcome(got))
 		}
-		l.check(t, 1200)
+		s.check(t, 1200)
 	})
 }
 
@@ -80,7 +80,7 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 // without a command.
 func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, poison("bad_a", "bad_b"))
+		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "bad_a", "bad_b", "a")
@@ -88,7 +88,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 		if list := statusOf(e, "lts").Refused; len(list) != 1 || list[0].Series != 2 {
 			t.Fatalf("refused: %+v", list)
 		}
-		l.program(nil)
+		s.program(nil)
 		at := int64(1)
 		expect.EventuallyTrue(t, "both are taken again", func() bool {
 			at++
@@ -105,7 +105,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 // A refused series that gets no more samples disappears from the status after a while.
 func TestRefusedSeriesAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, poison("bad_a", "bad_b"))
+		c, _ := newRig(t, refuseSeries("bad_a", "bad_b"))
 		var passed atomic.Int64
 		e := c.egressWith(Options{Now: func() time.Time { return time.Unix(1_000_000, passed.Load()) }}, to("lts"))
 		c.lead(e)

@@ -10,16 +10,16 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// far is a storage that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
-func far(l *lts, most int, then func(*write) answer) func(*write) answer {
+// slowUntil is a storage that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
+func slowUntil(s *storage, inFlightMax int, then func(*write) answer) func(*write) answer {
 	reached := make(chan struct{})
 	var once sync.Once
 	return func(w *write) answer {
-		if l.inFlight == most {
+		if s.inFlight == inFlightMax {
 			once.Do(func() { close(reached) })
 		}
 		early := false
-		l.meanwhile(func() {
+		s.meanwhile(func() {
 			select {
 			case <-reached:
 			case <-time.After(100 * time.Millisecond):
@@ -37,9 +37,9 @@ func far(l *lts, most int, then func(*write) answer) func(*write) answer {
 // the destination fails, there is one request.
 func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		n := 0
-		l.program(far(l, 4, func(*write) answer {
+		s.program(slowUntil(s, 4, func(*write) answer {
 			if n++; n%5 != 0 {
 				return answer{status: 503}
 			}
@@ -52,9 +52,9 @@ func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
 		if got.Delivered != 5000 {
 			t.Errorf("delivered %d", got.Delivered)
 		}
-		l.check(t, 5000)
-		if l.most != 4 {
-			t.Errorf("%d requests at once", l.most)
+		s.check(t, 5000)
+		if s.inFlightMax != 4 {
+			t.Errorf("%d requests at once", s.inFlightMax)
 		}
 	})
 }
@@ -63,14 +63,14 @@ func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
 // own series.
 func TestShardsFallBackToOnePointZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		prepared := make(chan struct{})
-		l.program(func(w *write) answer {
+		s.program(func(w *write) answer {
 			if w.protocol == wire.V1 {
 				return ok
 			}
 			w.samples = nil
-			l.meanwhile(func() { <-prepared })
+			s.meanwhile(func() { <-prepared })
 			return answer{status: 415}
 		})
 		for i := range int64(60) {
@@ -82,38 +82,38 @@ func TestShardsFallBackToOnePointZero(t *testing.T) {
 		c.lead(c.egress(d))
 		expect.EventuallyTrue(t, "the stretch behind the first is read", func() bool { return c.lastRead() >= 4 })
 		time.Sleep(time.Second)
-		expect.Equal(t, "samples stored while the first request is under way", l.count(), 0)
+		expect.Equal(t, "samples stored while the first request is under way", s.count(), 0)
 		close(prepared)
 		got := c.drained(t, "lts")
 		if got.Delivered != 15000 {
 			t.Errorf("delivered %d", got.Delivered)
 		}
-		l.check(t, 15000)
+		s.check(t, 15000)
 	})
 }
 
 // One of several requests fails while the others are under way. Those that are then accepted are not sent again.
 func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		d := to("lts")
 		d.Queue.MaxSamplesPerSend = 5000
 		e, failed := c.egress(d), false
-		l.program(func(w *write) answer {
+		s.program(func(w *write) answer {
 			if w.series["m_00000"] && !failed {
 				failed = true
 				return answer{status: 504}
 			}
-			l.meanwhile(func() {
-				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == Retrying || l.count() > 0 })
+			s.meanwhile(func() {
+				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == Retrying || s.count() > 0 })
 			})
 			return ok
 		})
 		c.batch("", 1, names("m", 20_000)...)
 		c.lead(e)
 		c.drained(t, "lts")
-		if l.check(t, 20_000); l.repeated > 0 {
-			t.Errorf("%d samples sent again", l.repeated)
+		if s.check(t, 20_000); s.repeated > 0 {
+			t.Errorf("%d samples sent again", s.repeated)
 		}
 	})
 }
@@ -121,8 +121,8 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 // EGR-7: if one of several requests is answered with Retry-After, all of them wait.
 func TestShardsHonourRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
-		l.program(far(l, 4, func(*write) answer {
+		c, s := newRig(t, nil)
+		s.program(slowUntil(s, 4, func(*write) answer {
 			return answer{status: 429, header: map[string]string{"Retry-After": "3600"}}
 		}))
 		c.scrapes(100, names("m", 50)...)
@@ -131,20 +131,20 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 		e := c.egress(d)
 		c.lead(e)
 		awaitState(t, e, Retrying)
-		l.awaitAnswers()
-		n := l.requests()
+		s.awaitAnswers()
+		n := s.requests()
 		time.Sleep(59 * time.Minute)
-		expect.Equal(t, "requests", l.requests(), n)
+		expect.Equal(t, "requests", s.requests(), n)
 	})
 }
 
 // One of several requests is refused, and the answer says that a part of it was written. This part is not sent again.
 func TestShardsBelieveWrittenCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
-		l.program(func(w *write) answer {
+		c, s := newRig(t, nil)
+		s.program(func(w *write) answer {
 			for _, p := range w.samples {
-				if l.stored[p] {
+				if s.stored[p] {
 					return answer{status: 400, body: "duplicate sample", header: writtenHeaders(0)}
 				}
 			}
@@ -157,13 +157,13 @@ func TestShardsBelieveWrittenCounts(t *testing.T) {
 		d.Protocol = wire.V2
 		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
 		got := c.deliver(t, d)
-		n := uint64(l.requests())
+		n := uint64(s.requests())
 		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != n {
 			t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each", n, got.Delivered, got.DeadLetter, got.Dropped)
 		}
-		l.check(t, int(200-n))
-		if l.repeated != 0 {
-			t.Errorf("%d samples sent again", l.repeated)
+		s.check(t, int(200-n))
+		if s.repeated != 0 {
+			t.Errorf("%d samples sent again", s.repeated)
 		}
 	})
 }

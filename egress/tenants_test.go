@@ -22,14 +22,14 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 		"429": {status: 429, header: map[string]string{"Retry-After": "1"}},
 	} {
 		run(t, name, func(t *testing.T) {
-			c, l := newRig(t, nil)
+			c, s := newRig(t, nil)
 			turnAway := func(w *write) answer {
 				if w.tenant() == "bad" {
 					return bad
 				}
 				return ok
 			}
-			l.program(turnAway)
+			s.program(turnAway)
 			e := c.egress(to("lts"))
 			stop := c.lead(e)
 			at := int64(0)
@@ -41,14 +41,14 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 				}
 			}
 			more(50)
-			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 150 })
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return s.count() == 150 })
 			expect.EventuallyTrue(t, "a cursor of its own", func() bool { return len(c.destination("lts").Tenants) == 1 })
 			more(50)
-			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 300 })
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return s.count() == 300 })
 			expect.EventuallyTrue(t, "only the tenant is behind", func() bool { return c.destination("lts").Backlog.Samples == 200 })
 			expect.EventuallyTrue(t, "status names it", func() bool {
-				s := statusOf(e, "lts")
-				return s.State == Up && strings.Contains(s.Error, `tenant "bad"`)
+				status := statusOf(e, "lts")
+				return status.State == Up && strings.Contains(status.Error, `tenant "bad"`)
 			})
 			if d := c.destination("lts"); !d.Balanced() || d.DeadLetter != 0 || len(d.Dropped) != 0 {
 				t.Errorf("%+v", d)
@@ -56,9 +56,9 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			stop() // the next leader finds the tenant's cursor in the log
 			c.lead(c.egress(to("lts")))
 			more(10)
-			expect.EventuallyTrue(t, "the others are delivered", func() bool { return l.count() == 330 })
+			expect.EventuallyTrue(t, "the others are delivered", func() bool { return s.count() == 330 })
 
-			l.program(nil)
+			s.program(nil)
 			for i := 0; len(c.destination("lts").Tenants) > 0; i++ { // new samples come in all the time
 				more(1)
 				time.Sleep(5 * time.Millisecond)
@@ -70,7 +70,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			if d.Delivered != uint64(5*at) {
 				t.Errorf("delivered %d of %d, dropped %v", d.Delivered, 5*at, d.Dropped)
 			}
-			l.check(t, int(5*at))
+			s.check(t, int(5*at))
 		})
 	}
 }
@@ -80,17 +80,17 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 	for _, first := range []string{"refused", "limited"} {
 		run(t, first+" first", func(t *testing.T) {
-			c, l := newRig(t, nil)
-			l.latency = 3 * time.Millisecond // most requests are retries, so their number depends on this time
+			c, s := newRig(t, nil)
+			s.latency = 3 * time.Millisecond // inFlightMax requests are retries, so their number depends on this time
 			limit := rate.NewLimiter(20_000, 4000)
-			l.program(func(w *write) answer {
+			s.program(func(w *write) answer {
 				switch {
 				case w.tenant() == "refused":
 					return answer{status: 401, body: "no org id"}
 				case !limit.AllowN(time.Now(), len(w.samples)):
 					return answer{status: 429, body: "ingestion rate limit (20000) exceeded"}
 				}
-				return l.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "bad") })
+				return s.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "bad") })
 			})
 			series := append(names("m", 300), "bad_a", "bad_b")
 			const scrapes = 50
@@ -102,16 +102,16 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 				c.batch("refused", i+2, "r")
 			}
 			c.lead(c.egress(to("lts")))
-			expect.EventuallyTrue(t, "the limited tenant is delivered", func() bool { return l.count() == 300*scrapes })
+			expect.EventuallyTrue(t, "the limited tenant is delivered", func() bool { return s.count() == 300*scrapes })
 			expect.EventuallyTrue(t, "only the refused tenant waits", func() bool {
 				d := c.destination("lts")
 				return d.Backlog.Samples == d.Tenants["refused"].Backlog.Samples
 			})
-			l.check(t, 300*scrapes)
+			s.check(t, 300*scrapes)
 			if d := c.destination("lts"); !d.Balanced() || d.DeadLetter != 2*scrapes || len(d.Dropped) > 0 {
 				t.Errorf("%s", outcome(d))
 			}
-			if n := l.requests(); n > 300 {
+			if n := s.requests(); n > 300 {
 				t.Errorf("%d requests", n)
 			}
 		})
@@ -122,9 +122,9 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 // delayed.
 func TestFloodingTenantDoesNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, nil)
+		c, s := newRig(t, nil)
 		flood, others, before := 0, 0, 0 // samples, and those of the flood before all others were there
-		l.program(func(w *write) answer {
+		s.program(func(w *write) answer {
 			if w.tenant() == "flood" {
 				flood += len(w.samples)
 			} else if others += len(w.samples); others == 50 {
@@ -144,9 +144,9 @@ func TestFloodingTenantDoesNotDelayOthers(t *testing.T) {
 		if got := c.deliver(t, d); got.Delivered != 5*batches+50 {
 			t.Errorf("%+v", got)
 		}
-		l.check(t, 5*batches+50)
-		if before > 5*batches/2 || l.most > 2 {
-			t.Errorf("%d of %d samples of the flood came before the others, with %d requests at once", before, 5*batches, l.most)
+		s.check(t, 5*batches+50)
+		if before > 5*batches/2 || s.inFlightMax > 2 {
+			t.Errorf("%d of %d samples of the flood came before the others, with %d requests at once", before, 5*batches, s.inFlightMax)
 		}
 	})
 }

@@ -19,15 +19,15 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 	damaged := snappy.Encode(nil, []byte{0x0a, 9})
 	for name, change := range map[string]func(*Destination){
 		"joined": func(*Destination) {},
-		"lanes":  func(d *Destination) { d.Queue.MaxShards = 4 },
+		"shards": func(d *Destination) { d.Queue.MaxShards = 4 },
 		"relabeled": func(d *Destination) {
 			d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: none}")
 		},
 		"as 2.0": func(d *Destination) { d.Protocol = wire.V2 },
 	} {
 		run(t, name, func(t *testing.T) {
-			c, l := newRig(t, nil)
-			l.strict = true
+			c, s := newRig(t, nil)
+			s.strict = true
 			d := to("lts")
 			change(&d)
 			lost := uint64(0)
@@ -55,7 +55,7 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 			if n := after.TotalAlloc - before.TotalAlloc; n > 200<<20 {
 				t.Errorf("%d bytes were allocated", n)
 			}
-			l.check(t, 26)
+			s.check(t, 26)
 		})
 	}
 }
@@ -63,7 +63,7 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 // Several small 2.0 batches would be very large as 1.0. When the destination accepts only 1.0, they are divided among several requests.
 func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, l := newRig(t, func(w *write) answer {
+		c, s := newRig(t, func(w *write) answer {
 			if w.protocol == wire.V2 {
 				w.samples = nil
 				return answer{status: 415}
@@ -83,7 +83,7 @@ func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
 		d := to("lts")
 		d.Protocol = wire.V2
 		c.deliver(t, d)
-		l.check(t, 800)
+		s.check(t, 800)
 	})
 }
 

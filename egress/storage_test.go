@@ -1,0 +1,360 @@
+package egress
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// storage is a fake destination whose answers a test programs.
+type storage struct {
+	t       testing.TB
+	latency time.Duration // time until an answer arrives
+	strict  bool          // a request that cannot be read is answered 400, as by real storages
+
+	mu          sync.Mutex
+	answer      func(*write) answer
+	writes      []*write
+	last        map[string]int64 // newest sample of each series, kept
+	stored      map[point]bool
+	repeated    int            // number of samples that were stored again
+	disorder    map[string]int // by series, samples stored for the first time after a newer one
+	inFlight    int
+	inFlightMax int // largest number of requests at one time
+}
+
+// write is one request as the storage sees it.
+type write struct {
+	storage  *storage
+	header   http.Header
+	protocol wire.Protocol
+	size     int // size of the decoded body
+	samples  []point
+	series   map[string]bool
+	// exemplars counts those of a 2.0 request.
+	exemplars int
+}
+
+type point struct {
+	series string
+	t      int64
+}
+
+type answer struct {
+	status int
+	body   string
+	header map[string]string // nil: those of a receiver of 2.0 that took everything
+	store  bool              // keep the samples whatever the status
+	hang   bool              // no answer until the client gives up
+	cut    bool              // the connection is closed without an answer
+}
+
+var ok = answer{status: http.StatusNoContent}
+
+const (
+	storageAddress = "storage.example:9090"
+	storageURL     = "http://" + storageAddress + "/api/v1/write"
+)
+
+// newStorage serves storageAddress through connections in memory. All other addresses refuse connections.
+func (c *cluster) newStorage(fn func(*write) answer) *storage {
+	s := &storage{t: c.t, latency: time.Millisecond, answer: fn, last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
+	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: s}
+	c.dial = listener.dial
+	go func() { _ = server.Serve(listener) }()
+	c.t.Cleanup(func() { expect.NoError(c.t, server.Close()) })
+	return s
+}
+
+// pipeListener accepts the connections that its method dial opens.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+}
+
+func (p pipeListener) dial(_ context.Context, _, address string) (net.Conn, error) {
+	if address != storageAddress {
+		return nil, syscall.ECONNREFUSED
+	}
+	client, server := net.Pipe()
+	select {
+	case p.conns <- server:
+		return client, nil
+	case <-p.closed:
+		return nil, syscall.ECONNREFUSED
+	}
+}
+
+func (p pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-p.conns:
+		return conn, nil
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (p pipeListener) Close() error   { close(p.closed); return nil }
+func (p pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
+
+func (s *storage) program(fn func(*write) answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answer = fn
+}
+
+// meanwhile runs a part of an answer while the storage takes other requests.
+func (s *storage) meanwhile(do func()) {
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	do()
+}
+
+// hold leaves all requests without an answer until release is called.
+func (s *storage) hold() (release func()) {
+	released := make(chan struct{})
+	s.program(func(*write) answer {
+		s.meanwhile(func() { <-released })
+		return ok
+	})
+	return func() { close(released) }
+}
+
+func (s *storage) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	s.inFlight++
+	s.inFlightMax = max(s.inFlightMax, s.inFlight)
+	s.mu.Unlock()
+	defer func() {
+		s.mu.Lock()
+		s.inFlight--
+		s.mu.Unlock()
+	}()
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	w, err := parse(r.Header, body)
+	if err != nil {
+		if !s.strict {
+			s.t.Errorf("request is not valid: %v", err)
+		}
+		http.Error(rw, err.Error(), http.StatusBadRequest)
+		return
+	}
+	sent := len(w.samples)
+	a := s.decide(w)
+	select {
+	case <-time.After(s.latency):
+	case <-r.Context().Done():
+	}
+	if a.header == nil && w.protocol == wire.V2 && a.status/100 == 2 {
+		a.header = writtenHeaders(sent)
+	}
+	switch {
+	case a.hang:
+		<-r.Context().Done()
+		return
+	case a.cut:
+		panic(http.ErrAbortHandler)
+	}
+	for k, v := range a.header {
+		rw.Header().Set(k, v)
+	}
+	rw.WriteHeader(a.status)
+	_, _ = io.WriteString(rw, a.body)
+}
+
+// decide answers and stores as one step.
+func (s *storage) decide(w *write) answer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.storage, s.writes = s, append(s.writes, w)
+	a := ok
+	if s.answer != nil {
+		a = s.answer(w)
+	}
+	if a.status/100 != 2 && !a.store {
+		return a
+	}
+	for _, p := range w.samples {
+		if s.stored[p] {
+			s.repeated++
+			continue
+		}
+		if last, known := s.last[p.series]; known && p.t < last {
+			s.disorder[p.series]++
+		} else {
+			s.last[p.series] = p.t
+		}
+		s.stored[p] = true
+	}
+	return a
+}
+
+// likePrometheus answers like a Prometheus server: it refuses a whole request if one sample is older than the newest of its series. A
+// sample that it has already is accepted.
+func likePrometheus(w *write) answer {
+	newest := map[string]int64{}
+	for _, p := range w.samples {
+		at := max(w.storage.last[p.series], newest[p.series])
+		if p.t < at {
+			return answer{status: 400, body: "out of order sample"}
+		}
+		newest[p.series] = p.t
+	}
+	return ok
+}
+
+// cortex answers like Cortex: it stores the good samples of a refused request, and takes none out of order. isBad says which samples it
+// refuses for another reason.
+func (s *storage) cortex(w *write, isBad func(point) bool) answer {
+	var good []point
+	refusal, newest := "", map[string]int64{}
+	for _, p := range w.samples {
+		switch {
+		case isBad(p):
+			refusal = "label value too long for metric"
+		case p.t < max(s.last[p.series], newest[p.series]):
+			refusal = cmp.Or(refusal, "maxFailure (quorum) on a given error family, addr=, rpc error: code = Code(400) desc = user=t: err: out of order sample")
+		default:
+			good, newest[p.series] = append(good, p), p.t
+		}
+	}
+	if w.samples = good; refusal != "" {
+		return answer{status: 400, body: refusal, store: true}
+	}
+	return ok
+}
+
+func (s *storage) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.stored)
+}
+
+func (s *storage) requests() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.writes)
+}
+
+// awaitAnswers waits until all requests are answered, and egress has read the answers.
+func (s *storage) awaitAnswers() {
+	expect.EventuallyTrue(s.t, "all answers", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.inFlight == 0
+	})
+	synctest.Wait()
+}
+
+func (s *storage) check(t *testing.T, samples int) {
+	t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.stored) != samples {
+		t.Errorf("the storage has %d samples, want %d", len(s.stored), samples)
+	}
+	if len(s.disorder) > 0 {
+		t.Errorf("samples came after newer ones of their series: %v", s.disorder)
+	}
+}
+
+func parse(h http.Header, body []byte) (*write, error) {
+	raw, err := wire.Decompress(nil, body, 1<<30)
+	if err != nil {
+		return nil, err
+	}
+	w := &write{header: h, protocol: wire.V1, size: len(raw), series: map[string]bool{}}
+	switch format := h.Get("Content-Encoding") + " " + h.Get("Content-Type") + " " + h.Get("X-Prometheus-Remote-Write-Version"); format {
+	case "snappy application/x-protobuf 0.1.0":
+		return w, w.readV1(raw)
+	case "snappy application/x-protobuf;proto=io.prometheus.write.v2.Request 2.0.0":
+		w.protocol = wire.V2
+		return w, w.readV2(raw)
+	default:
+		return nil, fmt.Errorf("format %q", format)
+	}
+}
+
+// samplesOf returns the samples of a dead letter of 1.0.
+func samplesOf(t *testing.T, letter fsm.StoredLetter) []point {
+	t.Helper()
+	w := &write{series: map[string]bool{}}
+	raw, err := wire.Decompress(nil, letter.Body, 1<<20)
+	if err == nil {
+		err = w.readV1(raw)
+	}
+	expect.NoError(t, err)
+	return w.samples
+}
+
+func (w *write) readV1(raw []byte) error {
+	var req prompb.WriteRequest
+	if err := req.Unmarshal(raw); err != nil {
+		return err
+	}
+	var b labels.ScratchBuilder
+	for _, ts := range req.Timeseries {
+		for i, label := range ts.Labels {
+			if label.Value == "" || i > 0 && label.Name <= ts.Labels[i-1].Name {
+				return fmt.Errorf("labels are empty or not in order: %v", ts.Labels)
+			}
+		}
+		name := ts.ToLabels(&b, nil).Get("__name__")
+		w.series[name] = true
+		for _, s := range ts.Samples {
+			w.samples = append(w.samples, point{name, s.Timestamp})
+		}
+	}
+	return nil
+}
+
+func (w *write) readV2(raw []byte) error {
+	var req writev2.Request
+	if err := req.Unmarshal(raw); err != nil {
+		return err
+	}
+	if len(req.Symbols) == 0 || req.Symbols[0] != "" {
+		return errors.New("the first symbol is not empty")
+	}
+	var b labels.ScratchBuilder
+	for _, ts := range req.Timeseries {
+		series, err := ts.ToLabels(&b, req.Symbols)
+		if err != nil || len(ts.Samples) == 0 {
+			return fmt.Errorf("a series with %d samples, %w", len(ts.Samples), err)
+		}
+		name := series.Get("__name__")
+		w.series[name] = true
+		w.exemplars += len(ts.Exemplars)
+		for _, s := range ts.Samples {
+			w.samples = append(w.samples, point{name, s.Timestamp})
+		}
+	}
+	return nil
+}
+
+// writtenHeaders are those of a 2.0 receiver that took n samples.
+func writtenHeaders(n int) map[string]string {
+	const prefix = "X-Prometheus-Remote-Write-"
+	return map[string]string{prefix + "Samples-Written": strconv.Itoa(n), prefix + "Histograms-Written": "0", prefix + "Exemplars-Written": "0"}
+}
