@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"crypto/ecdsa"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -27,7 +28,7 @@ func TestFirstExpiryOfCertificatesCounts(t *testing.T) {
 		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
 	file := write(t, dir+"/web.pem", string(chain))
-	c := Default()
+	c := config.Default()
 	c.Web.ConfigFile = write(t, dir+"/web.yml", "tls_server_config: {cert_file: web.pem}\n")
 	c.Cluster.TLS.CertFile = write(t, dir+"/broken.pem", "no certificate")
 	c.Cluster.TLS.CAFile = dir + "/gone.pem"

@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"reflect"
@@ -8,22 +8,23 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // CFG-6: the file that `config default` prints has all default values.
 func TestDefaultFileIsTheDefault(t *testing.T) {
-	c := validConfig(t, DefaultFile())
+	c := validConfig(t, config.DefaultFile())
 	var file map[string]any
-	expect.NoError(t, yaml.Unmarshal([]byte(DefaultFile()), &file))
-	for _, s := range Settings() {
+	expect.NoError(t, yaml.Unmarshal([]byte(config.DefaultFile()), &file))
+	for _, s := range config.Settings() {
 		if !hasKey(file, s.Key) {
 			t.Errorf("%s is not in the file", s.Key)
 		}
 	}
 	c.RemoteWrite, c.Cluster.Join = nil, nil // an empty list and none mean the same
 	c.Sources.Overrides, c.Web.Permissions = nil, nil
-	if want := Default(); !sameValues(c, want) {
+	if want := config.Default(); !sameValues(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}
 }
@@ -40,11 +41,11 @@ var commented = regexp.MustCompile(`(?m)^#(  .*)$`)
 
 // The example destination in the comments of the default file is valid, and shows the default values.
 func TestExampleDestinationInDefaultFileIsValid(t *testing.T) {
-	text := strings.Replace(DefaultFile(), "remote_write: []", "remote_write:", 1)
+	text := strings.Replace(config.DefaultFile(), "remote_write: []", "remote_write:", 1)
 	_, section, _ := strings.Cut(text, "remote_write:")
 	section = commented.ReplaceAllString(section, "$1")
 	c := validConfig(t, "remote_write:"+section)
-	want := DefaultRemoteWrite()
+	want := config.DefaultRemoteWrite()
 	want.Name, want.URL = "lts", "http://lts.example/api/v1/write"
 	got := c.RemoteWrite[0]
 	got.Headers, got.WriteRelabelConfigs = nil, nil
@@ -53,7 +54,7 @@ func TestExampleDestinationInDefaultFileIsValid(t *testing.T) {
 	}
 	var examples []map[string]any
 	expect.NoError(t, yaml.Unmarshal([]byte(section), &examples))
-	for field := range reflect.TypeFor[RemoteWrite]().Fields() {
+	for field := range reflect.TypeFor[config.RemoteWrite]().Fields() {
 		if key := keyOf(field); field.Name != "HTTP" && key != "-" && !hasKey(examples[0], key) { // HTTP has the keys of Prometheus' client
 			t.Errorf("remote_write.%s is not in the example", key)
 		}

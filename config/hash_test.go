@@ -1,15 +1,17 @@
-package config
+package config_test
 
 import (
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highlander-io/highlander/config"
 )
 
 // The hash of the default configuration is the same in every version, since nodes of two versions compare it during an upgrade.
 func TestHashOfDefaultsNeverChanges(t *testing.T) {
-	c := Default()
+	c := config.Default()
 	if got, want := c.Hash(), "e3b0c44298fc1c14"; got != want {
 		t.Errorf("defaults: got %s, want %s", got, want)
 	}

@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -51,9 +52,9 @@ remote_write:
     queue_config: {max_samples_per_send: 5, max_bytes_per_send: 1MiB, max_bytes_per_second: 2MB, max_shards: 4, min_backoff: 1s, max_backoff: 2s, sample_age_limit: 1h}
 `
 
-func mustParse(t *testing.T, text string) Config {
+func mustParse(t *testing.T, text string) config.Config {
 	t.Helper()
-	c, warnings, err := Parse([]byte(text))
+	c, warnings, err := config.Parse([]byte(text))
 	if err != nil {
 		t.Fatalf("parse: %v", err)
 	}
@@ -64,7 +65,7 @@ func mustParse(t *testing.T, text string) Config {
 }
 
 // validConfig parses the text of a file that must be valid.
-func validConfig(t *testing.T, text string) Config {
+func validConfig(t *testing.T, text string) config.Config {
 	t.Helper()
 	c := mustParse(t, text)
 	if err := c.Validate(); err != nil {
@@ -74,7 +75,7 @@ func validConfig(t *testing.T, text string) Config {
 }
 
 // sameValues compares the exported fields of two configurations.
-func sameValues(a, b Config) bool {
+func sameValues(a, b config.Config) bool {
 	for field, value := range reflect.ValueOf(a).Fields() {
 		if field.IsExported() && !reflect.DeepEqual(value.Interface(), reflect.ValueOf(b).FieldByIndex(field.Index).Interface()) {
 			return false
@@ -86,13 +87,13 @@ func sameValues(a, b Config) bool {
 func TestParseFullFile(t *testing.T) {
 	c := validConfig(t, full)
 	r := c.RemoteWrite[0]
-	want := QueueConfig{MaxSamplesPerSend: 5, MaxBytesPerSend: MiB, MaxBytesPerSecond: 2e6, MaxShards: 4, MinBackoff: Duration(time.Second),
-		MaxBackoff: Duration(2 * time.Second), SampleAgeLimit: Duration(time.Hour)}
+	want := config.QueueConfig{MaxSamplesPerSend: 5, MaxBytesPerSend: config.MiB, MaxBytesPerSecond: 2e6, MaxShards: 4, MinBackoff: config.Duration(time.Second),
+		MaxBackoff: config.Duration(2 * time.Second), SampleAgeLimit: config.Duration(time.Hour)}
 	if r.QueueConfig != want {
 		t.Errorf("queue_config = %+v, want %+v", r.QueueConfig, want)
 	}
-	if r.Name != "lts" || r.URL != "https://lts.example/write" || r.ProtobufMessage != MessageV2 ||
-		time.Duration(r.RemoteTimeout) != 10*time.Second || r.Headers["X-Scope-OrgID"] != "t" || r.MaxBacklogBytes != GiB {
+	if r.Name != "lts" || r.URL != "https://lts.example/write" || r.ProtobufMessage != config.MessageV2 ||
+		time.Duration(r.RemoteTimeout) != 10*time.Second || r.Headers["X-Scope-OrgID"] != "t" || r.MaxBacklogBytes != config.GiB {
 		t.Errorf("remote_write = %+v", r)
 	}
 	if r.HTTP.BasicAuth == nil || r.HTTP.BasicAuth.Password != "p" || !r.HTTP.TLSConfig.InsecureSkipVerify || r.HTTP.ProxyURL.Host != "proxy.example" {
@@ -113,7 +114,7 @@ func TestParseKeepsDefaults(t *testing.T) {
 		"empty values":  "node:\nstorage:\n  max_bytes:\ncluster: {join: }\nremote_write:\n",
 		"empty mapping": "sources: {}\n",
 	} {
-		if c := mustParse(t, text); !sameValues(c, Default()) {
+		if c := mustParse(t, text); !sameValues(c, config.Default()) {
 			t.Errorf("%s: %+v, want the defaults", name, c)
 		}
 	}
@@ -121,9 +122,9 @@ func TestParseKeepsDefaults(t *testing.T) {
 
 func TestParseRemoteWriteDefaults(t *testing.T) {
 	c := mustParse(t, "remote_write: [{name: a, url: http://x, queue_config: {max_shards: 2}}]")
-	want := DefaultRemoteWrite()
+	want := config.DefaultRemoteWrite()
 	want.Name, want.URL, want.QueueConfig.MaxShards = "a", "http://x", 2
-	if !reflect.DeepEqual(c.RemoteWrite, []RemoteWrite{want}) {
+	if !reflect.DeepEqual(c.RemoteWrite, []config.RemoteWrite{want}) {
 		t.Errorf("got %+v, want %+v", c.RemoteWrite[0], want)
 	}
 }
@@ -145,7 +146,7 @@ remote_write:
 		t.Errorf("got %+v", c.RemoteWrite)
 	}
 	for _, text := range []string{"node: &a\n  <<: *a\n", "node: &a {<<: [*a, *a, *a, *a, *a, *a, *a, *a]}"} {
-		if _, _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "line 1: node: expected other keys to merge (<<), got the same") {
+		if _, _, err := config.Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "line 1: node: expected other keys to merge (<<), got the same") {
 			t.Errorf("%s: an anchor that merges itself: %v", text, err)
 		}
 	}
@@ -186,7 +187,7 @@ func TestParseErrorsNameTheLine(t *testing.T) {
 
 // errorOf returns the error of parsing a file, or else the error of validating its values.
 func errorOf(text string) error {
-	c, _, err := Parse([]byte(text))
+	c, _, err := config.Parse([]byte(text))
 	if err == nil {
 		err = c.Validate()
 	}
@@ -213,7 +214,7 @@ func TestParseReportsAllErrorsInOrder(t *testing.T) {
 }
 
 func TestPrometheusKeysThatCannotApply(t *testing.T) {
-	c, warnings, err := Parse([]byte(`
+	c, warnings, err := config.Parse([]byte(`
 remote_write:
   - name: a
     url: http://x
@@ -279,7 +280,7 @@ remote_write:
     tls_config: {ca_file: lts.crt}
   - {name: b, url: http://x, bearer_token_file: token}
 `)
-	c, _, err := Load(path)
+	c, _, err := config.Load(path)
 	expect.NoError(t, err)
 	tls, a, b := c.Cluster.TLS, c.RemoteWrite[0].HTTP, c.RemoteWrite[1].HTTP
 	got := []string{
@@ -304,11 +305,11 @@ func write(t *testing.T, path, text string) string {
 
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(full))
-	f.Add([]byte(DefaultFile()))
+	f.Add([]byte(config.DefaultFile()))
 	f.Add([]byte("node: &a\n  <<: *a\n"))
 	f.Add([]byte("remote_write: [{<<: [{name: a}]}]"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		c, _, err := Parse(data)
+		c, _, err := config.Parse(data)
 		if err != nil {
 			return
 		}

@@ -1,9 +1,10 @@
-package config
+package config_test
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -93,7 +94,7 @@ func TestRedactURLMasksSecrets(t *testing.T) {
 		"http://x/w?Access_Token=abc": "http://x/w?Access_Token=xxxxx",
 		"http://u:p@x:port/":          "<secret>",
 	} {
-		if got := RedactURL(raw); got != want {
+		if got := config.RedactURL(raw); got != want {
 			t.Errorf("%s: got %s, want %s", raw, got, want)
 		}
 	}

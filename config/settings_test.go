@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"fmt"
@@ -7,19 +7,20 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // CFG-2: every scalar key of the configuration file has a setting, and so a flag of `run`.
 func TestEveryKeyIsASetting(t *testing.T) {
 	var got []string
-	for _, s := range Settings() {
+	for _, s := range config.Settings() {
 		got = append(got, s.Key)
-		if variable := "HIGHLANDER_" + strings.ToUpper(strings.ReplaceAll(s.Key, ".", "_")); EnvName(s.Flag()) != variable {
-			t.Errorf("%s: the variable is %s, want %s", s.Key, EnvName(s.Flag()), variable)
+		if variable := "HIGHLANDER_" + strings.ToUpper(strings.ReplaceAll(s.Key, ".", "_")); config.EnvName(s.Flag()) != variable {
+			t.Errorf("%s: the variable is %s, want %s", s.Key, config.EnvName(s.Flag()), variable)
 		}
 	}
-	want, _ := scalars(Config{})
+	want, _ := scalars(config.Config{})
 	if !slices.Equal(got, want) {
 		t.Errorf("settings\n%q\nstructs\n%q", got, want)
 	}
@@ -31,7 +32,7 @@ func keyOf(field reflect.StructField) string {
 }
 
 // scalars returns the keys of a configuration in order, and their values as flags have them. It leaves out lists of sections.
-func scalars(c Config) (keys []string, values map[string]string) {
+func scalars(c config.Config) (keys []string, values map[string]string) {
 	values = map[string]string{}
 	var walk func(section reflect.Value, prefix string)
 	walk = func(section reflect.Value, prefix string) {
@@ -56,23 +57,23 @@ func TestSettingsKeepTheirValues(t *testing.T) {
 	c := mustParse(t, strings.ReplaceAll(full, "password: p", "password_file: /p"))
 	out, err := c.Marshal()
 	expect.NoError(t, err)
-	again, _, err := Parse(out)
+	again, _, err := config.Parse(out)
 	if err != nil || again.Hash() != c.Hash() {
 		t.Fatalf("another configuration came back, %v:\n%s", err, out)
 	}
-	for _, s := range Settings() {
-		get := func(c Config) string {
+	for _, s := range config.Settings() {
+		get := func(c config.Config) string {
 			_, values := scalars(c)
 			return values[s.Key]
 		}
-		want, set := get(c), Default()
+		want, set := get(c), config.Default()
 		if err := set.Set(s.Key, want, "--"+s.Flag()); err != nil {
 			t.Errorf("%s: %v", s.Key, err)
 		}
 		if want == s.Default() || get(set) != want || get(again) != want {
 			t.Errorf("%s: %q in the file, %q by default, %q when set, %q when written", s.Key, want, s.Default(), get(set), get(again))
 		}
-		expect.Equal(t, "default of "+s.Key, s.Default(), get(Default()))
+		expect.Equal(t, "default of "+s.Key, s.Default(), get(config.Default()))
 		if s.Usage == "" || s.Bool() == strings.Contains(s.Usage, "`") {
 			t.Errorf("%s: usage %q names no value, or one for a switch", s.Key, s.Usage)
 		}
@@ -86,7 +87,7 @@ func TestSetErrors(t *testing.T) {
 		{"cluster.insecure", "x", `flag: cluster.insecure: expected true or false, got "x"`},
 		{"none", "x", `flag: unknown key "none"`},
 	} {
-		c := Default()
+		c := config.Default()
 		if err := c.Set(tt.key, tt.value, "flag"); err == nil || err.Error() != tt.want {
 			t.Errorf("%s: got %v, want %s", tt.key, err, tt.want)
 		}
@@ -117,13 +118,13 @@ func TestDestinationsFromFlagsGetReservedNames(t *testing.T) {
 func TestParseBytes(t *testing.T) {
 	for _, tt := range []struct {
 		text string
-		want Bytes
+		want config.Bytes
 		back string
 	}{
-		{"0", 0, "0"}, {"1", 1, "1B"}, {"1024", KiB, "1KiB"}, {"20GiB", 20 * GiB, "20GiB"}, {"20GB", 20e9, "20GB"}, {"20 GB", 20e9, "20GB"},
+		{"0", 0, "0"}, {"1", 1, "1B"}, {"1024", config.KiB, "1KiB"}, {"20GiB", 20 * config.GiB, "20GiB"}, {"20GB", 20e9, "20GB"}, {"20 GB", 20e9, "20GB"},
 		{"1.5KiB", 1536, "1KiB512B"}, {"0.5MB", 500000, "500KB"}, {"3kB", 3000, "3KB"}, {"7B", 7, "7B"}, {"1PiB", 1 << 50, "1PiB"}, {"2TB", 2e12, "2TB"},
 	} {
-		var got, again Bytes
+		var got, again config.Bytes
 		err := got.UnmarshalText([]byte(tt.text))
 		if err != nil || got != tt.want || got.String() != tt.back {
 			t.Errorf("%q: got %d (%s), %v; want %d (%s)", tt.text, got, got, err, tt.want, tt.back)
@@ -133,7 +134,7 @@ func TestParseBytes(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "GiB", "-1", "+1", "1e3", "0x10", "1/2", "1.2.3", "5gib", "1.5", "9000PiB", "9223372036854775808", "1 GiB 2", "."} {
-		if err := new(Bytes).UnmarshalText([]byte(text)); err == nil {
+		if err := new(config.Bytes).UnmarshalText([]byte(text)); err == nil {
 			t.Errorf("%q was read", text)
 		}
 	}
@@ -144,10 +145,10 @@ func TestNearestFindsMisspelledKey(t *testing.T) {
 	for wrong, want := range map[string]string{
 		"bindd_address": "bind_address", "bind-address": "bind_address", "Join": "join", "jion": "join", "secure": "insecure", "xyzzy": "", "": "",
 	} {
-		if got, _ := Nearest(wrong, valid); want != "" && got != want {
+		if got, _ := config.Nearest(wrong, valid); want != "" && got != want {
 			t.Errorf("%q: got %q, want %q", wrong, got, want)
 		}
-		if _, ok := Nearest(wrong, valid); ok != (want != "") {
+		if _, ok := config.Nearest(wrong, valid); ok != (want != "") {
 			t.Errorf("%q: found %t", wrong, ok)
 		}
 	}

@@ -1,9 +1,11 @@
-package config
+package config_test
 
 import (
 	"path/filepath"
 	"reflect"
 	"testing"
+
+	"github.com/highlander-io/highlander/config"
 )
 
 func TestWebFileIsValidated(t *testing.T) {
@@ -27,7 +29,7 @@ func TestWebFileIsValidated(t *testing.T) {
 
 func TestPermissionsAreParsedAndValidated(t *testing.T) {
 	c := mustParse(t, "web: {config_file: /nowhere, permissions: [{users: [a]}, {certificates: [b], tenants: [''], groups: [g]}]}")
-	want := []Permission{
+	want := []config.Permission{
 		{Users: []string{"a"}, Tenants: []string{"*"}, Groups: []string{"*"}},
 		{Certificates: []string{"b"}, Tenants: []string{""}, Groups: []string{"g"}},
 	}
@@ -35,7 +37,7 @@ func TestPermissionsAreParsedAndValidated(t *testing.T) {
 		t.Errorf("%v, %+v", err, c.Web.Permissions)
 	}
 	other := mustParse(t, "web: {permissions: [{users: [a]}]}")
-	if plain := Default(); c.Hash() == plain.Hash() || other.Hash() == c.Hash() {
+	if plain := config.Default(); c.Hash() == plain.Hash() || other.Hash() == c.Hash() {
 		t.Error("permissions decide, and are not in the hash")
 	}
 	checkErrors(t, [][2]string{

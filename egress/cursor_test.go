@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -27,14 +28,14 @@ func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 	}{
 		{false, 600, 100, 200, 300},
 		{true, 600, 100, 5, 6},
-		{true, 24, CommitBytes / 4, 6, 6},
-		{true, 10, CommitBytes, 10, 10},
+		{true, 24, egress.CommitBytes / 4, 6, 6},
+		{true, 10, egress.CommitBytes, 10, 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s := newRig(t, nil)
 			d := to("lts")
 			d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 1, 1 // one batch, one request
-			stop := c.lead(c.egressWith(Options{Node: slowNode{c}, Sparing: func() bool { return tt.sparing }}, d))
+			stop := c.lead(c.egressWith(egress.Options{Node: slowNode{c}, Sparing: func() bool { return tt.sparing }}, d))
 			for range tt.batches {
 				time.Sleep(time.Second / 2)
 				c.batchOfSize(tt.size)

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -24,7 +25,7 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 		d := to("lts")
 		d.Protocol = wire.V2
 		d.Headers = map[string]string{"X-Extra": "yes"}
-		c.lead(c.egressWith(Options{Version: "1.2.3"}, d))
+		c.lead(c.egressWith(egress.Options{Version: "1.2.3"}, d))
 		c.drained(t, "lts")
 		s.check(t, 4)
 		var got []string
@@ -53,12 +54,12 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 		c.lead(e)
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 1 })
 		c.batch("", 1, "a")
-		awaitState(t, e, Retrying)
+		awaitState(t, e, egress.Retrying)
 		if status := statusOf(e, "lts"); status.URL != d.PublicURL || status.Error == "" || status.Oldest <= 0 {
 			t.Errorf("status %+v", status)
 		}
 		d.URL, d.PublicURL = "http://user:secret@"+storageAddress+"/api/v1/write", storageURL
-		expect.NoError(t, e.Reload([]Destination{d}))
+		expect.NoError(t, e.Reload([]egress.Destination{d}))
 		if got := c.drained(t, "lts"); got.URL != storageURL {
 			t.Errorf("new url is not in the log: %q", got.URL)
 		}
@@ -66,7 +67,7 @@ func TestDrainDeadEndpointThenAlive(t *testing.T) {
 		if s.writes[0].header.Get("Authorization") == "" {
 			t.Error("credentials of the URL were not sent")
 		}
-		awaitState(t, e, Up)
+		awaitState(t, e, egress.Up)
 	})
 }
 
@@ -78,13 +79,13 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 		state  string
 		says   string
 	}{
-		{answer{status: 400, body: "no tenant"}, Blocked, "HTTP 400: no tenant"},
-		{answer{status: 401}, Blocked, "HTTP 401"},
-		{answer{status: 413}, Blocked, "HTTP 413"},
-		{answer{status: 429}, Retrying, "HTTP 429"},
-		{answer{status: 503, header: map[string]string{"Retry-After": "0"}}, Retrying, "HTTP 503"},
-		{answer{status: 504, store: true}, Retrying, "HTTP 504"},
-		{answer{cut: true}, Retrying, "EOF"},
+		{answer{status: 400, body: "no tenant"}, egress.Blocked, "HTTP 400: no tenant"},
+		{answer{status: 401}, egress.Blocked, "HTTP 401"},
+		{answer{status: 413}, egress.Blocked, "HTTP 413"},
+		{answer{status: 429}, egress.Retrying, "HTTP 429"},
+		{answer{status: 503, header: map[string]string{"Retry-After": "0"}}, egress.Retrying, "HTTP 503"},
+		{answer{status: 504, store: true}, egress.Retrying, "HTTP 504"},
+		{answer{cut: true}, egress.Retrying, "EOF"},
 	} {
 		run(t, tt.says, func(t *testing.T) {
 			c, s := newRig(t, func(*write) answer { return tt.answer })
@@ -95,7 +96,7 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 			d := to("lts")
 			d.Queue.MaxSamplesPerSend = 100
 			var log strings.Builder
-			e := c.egressWith(Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
+			e := c.egressWith(egress.Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}, d)
 			stop := c.lead(e)
 			awaitState(t, e, tt.state)
 			s.mu.Lock()
@@ -119,7 +120,7 @@ func TestDestinationThatAcceptsNothing(t *testing.T) {
 				t.Error(outcome(got))
 			}
 			s.check(t, 1000)
-			awaitState(t, e, Up)
+			awaitState(t, e, egress.Up)
 			stop()
 			if n := strings.Count(log.String(), "state="+tt.state); n != 1 {
 				t.Errorf("the log says %d times that the destination is %s", n, tt.state)
@@ -162,7 +163,7 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 		c.scrapes(300, "a")
 		c.drained(t, "lts")
 		cursors, entries := c.cursorCommands(), c.state.Applied()
-		if took := time.Since(began); cursors > 2+int(took/CommitEvery) {
+		if took := time.Since(began); cursors > 2+int(took/egress.CommitEvery) {
 			t.Errorf("%d cursor commands for 300 batches in %v", cursors, took)
 		}
 		for range 50 {

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"testing"
@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -16,7 +17,7 @@ func TestMetricsPassPromlint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRig(t, nil)
 		reg := prometheus.NewPedanticRegistry()
-		e := c.egressWith(Options{Registerer: reg}, to("lts"))
+		e := c.egressWith(egress.Options{Registerer: reg}, to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
 		c.drained(t, "lts")
@@ -42,7 +43,7 @@ func TestSpeedFollowsRecentRequests(t *testing.T) {
 		c.drained(t, "lts")
 		s.program(func(*write) answer { return answer{status: 503} })
 		c.batchOfSize(9000)
-		awaitState(t, e, Retrying)
+		awaitState(t, e, egress.Retrying)
 		expect.Equal(t, "bytes per second", statusOf(e, "lts").Speed, 1000)
 		s.program(nil)
 		c.drained(t, "lts")

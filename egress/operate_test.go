@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -34,7 +35,7 @@ func TestDeadLettersAreSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad"))
 		now := time.Now()
-		still := Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
+		still := egress.Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
 		stop := c.lead(c.egressWith(still, to("lts")))
 		c.batch("one", 1, "bad", "a")
 		c.drained(t, "lts")
@@ -82,7 +83,7 @@ func TestRetryOfUncountedLetter(t *testing.T) {
 func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRig(t, refuseSeries("bad"))
-		c.lead(c.egressWith(Options{DeadLetterMaxBytes: 100}, to("lts")))
+		c.lead(c.egressWith(egress.Options{DeadLetterMaxBytes: 100}, to("lts")))
 		for i := range int64(4) {
 			c.batch("", i+1, "bad", "a")
 			c.drained(t, "lts")
@@ -128,9 +129,9 @@ func TestCursorWaitsForDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "a")
-		e := c.egressWith(Options{Node: nodeWithoutLetters{c}}, to("lts"))
+		e := c.egressWith(egress.Options{Node: nodeWithoutLetters{c}}, to("lts"))
 		stop := c.lead(e)
-		awaitState(t, e, Blocked)
+		awaitState(t, e, egress.Blocked)
 		stop()
 		expect.Equal(t, "cursor", c.destination("lts").Cursor, 1)
 		expect.Equal(t, "outcome", outcome(c.deliver(t, to("lts"))), "delivered 1, dead letters 1, dropped map[]")
@@ -189,9 +190,9 @@ func TestPauseResumeForget(t *testing.T) {
 		c.batch("", 1, "a")
 		c.drained(t, "lts")
 		c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts", Time: 1})
-		awaitState(t, e, Paused)
+		awaitState(t, e, egress.Paused)
 		c.batch("", 2, "a")
-		expect.NoError(t, e.Reload([]Destination{to("lts"), to("other")}))
+		expect.NoError(t, e.Reload([]egress.Destination{to("lts"), to("other")}))
 		expect.EventuallyTrue(t, "registered", func() bool { return len(c.state.Destinations()) == 2 })
 		time.Sleep(time.Minute)
 		if d := c.destination("lts"); d.Backlog.Samples != 1 || s.count() != 1 {
@@ -200,10 +201,10 @@ func TestPauseResumeForget(t *testing.T) {
 		c.operate(&fsm.DestinationOp{Op: fsm.OpResume, Name: "lts", Time: 1})
 		c.drained(t, "lts")
 		s.check(t, 2)
-		awaitState(t, e, Up)
+		awaitState(t, e, egress.Up)
 
-		expect.NoError(t, e.Reload([]Destination{to("other")}))
-		awaitState(t, e, Blocked)
+		expect.NoError(t, e.Reload([]egress.Destination{to("other")}))
+		awaitState(t, e, egress.Blocked)
 		c.batch("", 3, "a")
 		c.drained(t, "other")
 		if d := c.destination("lts"); d.Backlog.Samples != 1 {
@@ -212,7 +213,7 @@ func TestPauseResumeForget(t *testing.T) {
 		if e.Configured("lts") || !e.Configured("other") {
 			t.Error("Configured is wrong")
 		}
-		if status := statusOf(c.egress(), "lts"); status.Leading || status.State != Blocked || status.Oldest <= 0 {
+		if status := statusOf(c.egress(), "lts"); status.Leading || status.State != egress.Blocked || status.Oldest <= 0 {
 			t.Errorf("on a follower: %+v", status)
 		}
 		c.operate(&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts", Time: 1})
@@ -230,7 +231,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
 			status := statusOf(e, "remote-0")
-			return status.State == Blocked && strings.Contains(status.Error, "elsewhere.example")
+			return status.State == egress.Blocked && strings.Contains(status.Error, "elsewhere.example")
 		})
 		if s.requests() != 0 {
 			t.Error("another endpoint got the backlog")
@@ -252,14 +253,14 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 func TestReloadOfABadFileChangesNothing(t *testing.T) {
 	c := newCluster(t)
 	e := c.egress(to("lts"))
-	for name, change := range map[string]func(*Destination){
-		"twice":    func(d *Destination) { d.Name = "lts" },
-		"tls":      func(d *Destination) { d.HTTP.TLSConfig.CAFile = "/nowhere/ca" },
-		"password": func(d *Destination) { d.URL = "http://u:hunter2@h:port/" },
+	for name, change := range map[string]func(*egress.Destination){
+		"twice":    func(d *egress.Destination) { d.Name = "lts" },
+		"tls":      func(d *egress.Destination) { d.HTTP.TLSConfig.CAFile = "/nowhere/ca" },
+		"password": func(d *egress.Destination) { d.URL = "http://u:hunter2@h:port/" },
 	} {
 		bad := to("x")
 		change(&bad)
-		err := e.Reload([]Destination{to("lts"), bad})
+		err := e.Reload([]egress.Destination{to("lts"), bad})
 		if err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -281,13 +282,13 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
 			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && s.requests() == 1 || c.cursorCommands() > 0 })
-			c.scrapes(DeliveredMax+9, "b")
-			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || s.count() == DeliveredMax+2 })
+			c.scrapes(egress.DeliveredMax+9, "b")
+			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || s.count() == egress.DeliveredMax+2 })
 			stop()
 			c.onCursor(nil)
 			s.program(nil)
 			c.deliver(t, d)
-			s.check(t, DeliveredMax+10)
+			s.check(t, egress.DeliveredMax+10)
 		})
 	}
 }
@@ -300,7 +301,7 @@ func TestNothingIsSentWithoutTheLease(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
-		awaitState(t, e, Retrying)
+		awaitState(t, e, egress.Retrying)
 		if s.requests() != 0 {
 			t.Fatal("sent without the lease")
 		}
@@ -345,7 +346,7 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
 			status := statusOf(e, "lts")
-			return status.State == Blocked && strings.Contains(status.Error, ErrReclaimed.Error())
+			return status.State == egress.Blocked && strings.Contains(status.Error, egress.ErrReclaimed.Error())
 		})
 		if d := c.destination("lts"); d.Cursor != 1 {
 			t.Errorf("%+v", d)

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
@@ -42,13 +43,13 @@ func answerAbove(samples int, a answer) func(*write) answer {
 // Each case has some batches and a storage with its own answers, and says what happens to the samples: delivered, dead letter or dropped.
 // The storage has exactly the delivered ones, in order.
 func TestEverySampleHasItsOutcome(t *testing.T) {
-	v2 := func(d *Destination) { d.Protocol = wire.V2 }
+	v2 := func(d *egress.Destination) { d.Protocol = wire.V2 }
 	exemplars, away, taken, failed := 0, 0, 0, 0
 	searched, late := false, false
 	type test struct {
 		log      func(*cluster)
 		answer   func(*write) answer
-		change   func(*Destination)
+		change   func(*egress.Destination)
 		want     string
 		letters  string // dead letters; empty: any
 		requests int    // largest allowed number of requests; 0: any number
@@ -88,7 +89,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}})
 				c.batch("", now, "new")
 			},
-			change: func(d *Destination) { d.Queue.SampleAgeLimit = time.Minute },
+			change: func(d *egress.Destination) { d.Queue.SampleAgeLimit = time.Minute },
 			want:   "delivered 2, dead letters 0, dropped map[too_old:3]",
 		},
 		"samples from before 1970 are not too old without sample_age_limit": {
@@ -108,7 +109,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 100 },
+			change: func(d *egress.Destination) { d.Queue.MaxSamplesPerSend = 100 },
 			want:   "delivered 1300, dead letters 0, dropped map[]",
 		},
 		"series of 2.0 that share a long label are large as 1.0": {
@@ -166,7 +167,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			want: "delivered 1801, dead letters 200, dropped map[]", requests: SearchBudget,
+			want: "delivered 1801, dead letters 200, dropped map[]", requests: egress.SearchBudget,
 		},
 		"refused samples of relabelled batches": { // the dead letter names the batch, although other series are gone
 			log: func(c *cluster) { c.scrapes(10, append(names("m", 5), "drop_a", "drop_b")...) },
@@ -176,7 +177,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) {
+			change: func(d *egress.Destination) {
 				d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: drop_.*}")
 			},
 			want: "delivered 48, dead letters 2, dropped map[relabel:20]", letters: "[{m_00001 3} {m_00003 7}] of source a and entry 8: HTTP 422 bad",
@@ -197,7 +198,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				c.batch("", 1, names("good", 10)...)
 			},
 			answer: refuseSeries(names("m", 80)...),
-			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 10 }, // one batch, one request
+			change: func(d *egress.Destination) { d.Queue.MaxSamplesPerSend = 10 }, // one batch, one request
 			want:   "delivered 10, dead letters 80, dropped map[]",
 		},
 		"413 for more than 16 samples": {
@@ -256,7 +257,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 5000 },
+			change: func(d *egress.Destination) { d.Queue.MaxSamplesPerSend = 5000 },
 			want:   "delivered 40000, dead letters 0, dropped map[]",
 		},
 		"429 for what is left of a request that gets 413": {
@@ -278,7 +279,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) { d.Protocol, d.Queue.MaxSamplesPerSend = wire.V2, 2 },
+			change: func(d *egress.Destination) { d.Protocol, d.Queue.MaxSamplesPerSend = wire.V2, 2 },
 			want:   "delivered 4, dead letters 0, dropped map[]", requests: 3,
 		},
 		"a 503 of a receiver of 2.0 that has written a part": {
@@ -306,7 +307,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				searched = searched || w.series["bad"]
 				return refuseSeries("bad")(w)
 			},
-			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 3 },
+			change: func(d *egress.Destination) { d.Queue.MaxSamplesPerSend = 3 },
 			want:   "delivered 3, dead letters 1, dropped map[]",
 		},
 		"a tenant is turned away after samples of it were taken": {
@@ -326,7 +327,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) { d.Queue.MaxSamplesPerSend = 8 },
+			change: func(d *egress.Destination) { d.Queue.MaxSamplesPerSend = 8 },
 			want:   "delivered 80, dead letters 0, dropped map[]",
 		},
 	}
@@ -344,7 +345,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			change: func(d *Destination) {
+			change: func(d *egress.Destination) {
 				d.Protocol = p.sent
 				d.Relabel = rules(t,
 					"{source_labels: [__name__], action: drop, regex: drop_.*}",
@@ -375,8 +376,8 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 					}
 					return ok
 				},
-				change: func(d *Destination) {
-					d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 4*Linger, 10
+				change: func(d *egress.Destination) {
+					d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 4*egress.Linger, 10
 					if rule != "" {
 						d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: "+rule+"}")
 					}

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"sync/atomic"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -27,7 +28,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "bad")
-		awaitState(t, e, Retrying)
+		awaitState(t, e, egress.Retrying)
 		if d := c.destination("lts"); d.DeadLetter != 0 || d.Cursor != 1 {
 			t.Fatalf("decided with nothing to compare: %+v", d)
 		}
@@ -35,7 +36,7 @@ func TestLoneRefusedSeriesIsDecidedByNextRequest(t *testing.T) {
 		if d := c.drained(t, "lts"); d.Delivered != 1 || d.DeadLetter != 1 {
 			t.Fatal(outcome(d))
 		}
-		awaitState(t, e, Up)
+		awaitState(t, e, egress.Up)
 	})
 }
 
@@ -44,12 +45,12 @@ func TestRefusedSamplesWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "good")
-		stop := c.lead(c.egressWith(Options{Sparing: func() bool { return true }}, to("lts")))
+		stop := c.lead(c.egressWith(egress.Options{Sparing: func() bool { return true }}, to("lts")))
 		expect.EventuallyTrue(t, "the good sample", func() bool { return s.count() == 1 })
 		c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
 		expect.EventuallyTrue(t, "the next one", func() bool { return s.count() == 2 })
 		stop() // which commits the cursor
-		if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != 1 {
+		if got := c.destination("lts"); got.Delivered == 0 || got.DeadLetter != 0 || got.Dropped[egress.DroppedRefused] != 1 {
 			t.Errorf("delivered %d, dead letters %d, dropped %v", got.Delivered, got.DeadLetter, got.Dropped)
 		}
 	})
@@ -107,16 +108,16 @@ func TestRefusedSeriesAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRig(t, refuseSeries("bad_a", "bad_b"))
 		var passed atomic.Int64
-		e := c.egressWith(Options{Now: func() time.Time { return time.Unix(1_000_000, passed.Load()) }}, to("lts"))
+		e := c.egressWith(egress.Options{Now: func() time.Time { return time.Unix(1_000_000, passed.Load()) }}, to("lts"))
 		c.lead(e)
 		for i, step := range []struct {
 			series []string
 			after  time.Duration
 			want   int
 		}{
-			{[]string{"bad_a", "bad_b", "a"}, GoneAfter - 1, 2},
+			{[]string{"bad_a", "bad_b", "a"}, egress.GoneAfter - 1, 2},
 			{[]string{"bad_a", "a"}, 1, 1},
-			{[]string{"a"}, GoneAfter, 0},
+			{[]string{"a"}, egress.GoneAfter, 0},
 		} {
 			c.batch("", int64(i+1), step.series...)
 			c.drained(t, "lts")

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"cmp"
@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -146,7 +147,7 @@ func (c *cluster) operate(command any) {
 	}
 }
 
-func (c *cluster) Reader(from uint64) Reader { return &memReader{c: c, at: from} }
+func (c *cluster) Reader(from uint64) egress.Reader { return &memReader{c: c, at: from} }
 
 type memReader struct {
 	c   *cluster
@@ -154,14 +155,14 @@ type memReader struct {
 	buf []byte
 }
 
-func (r *memReader) Next(limit uint64) (Entry, error) {
+func (r *memReader) Next(limit uint64) (egress.Entry, error) {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	if r.c.reclaimed {
-		return Entry{}, ErrReclaimed
+		return egress.Entry{}, egress.ErrReclaimed
 	}
 	if r.at > limit || r.at > uint64(len(r.c.entries)) {
-		return Entry{}, io.EOF
+		return egress.Entry{}, io.EOF
 	}
 	for i := range r.buf { // what the last Next returned is no longer valid
 		r.buf[i] = 0xee
@@ -170,7 +171,7 @@ func (r *memReader) Next(limit uint64) (Entry, error) {
 	r.buf = append(r.buf[:0], log.Data...)
 	r.at++
 	r.c.read = max(r.c.read, log.Index)
-	return Entry{Index: log.Index, Type: log.Type, Data: r.buf}, nil
+	return egress.Entry{Index: log.Index, Type: log.Type, Data: r.buf}, nil
 }
 
 func (r *memReader) Close() error { return nil }
@@ -272,7 +273,7 @@ func (c *cluster) batchOfSize(size int) {
 }
 
 // lead runs an Egress as the leader's. The returned function ends it and waits until it has ended.
-func (c *cluster) lead(e *Egress) (stop func()) {
+func (c *cluster) lead(e *egress.Egress) (stop func()) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -287,14 +288,14 @@ func (c *cluster) lead(e *Egress) (stop func()) {
 	return stop
 }
 
-func (c *cluster) egress(list ...Destination) *Egress {
+func (c *cluster) egress(list ...egress.Destination) *egress.Egress {
 	c.t.Helper()
-	return c.egressWith(Options{}, list...)
+	return c.egressWith(egress.Options{}, list...)
 }
 
-func (c *cluster) egressWith(o Options, list ...Destination) *Egress {
+func (c *cluster) egressWith(o egress.Options, list ...egress.Destination) *egress.Egress {
 	c.t.Helper()
-	o.State, o.Log, o.Node, o.Dial = c.state, c, cmp.Or[Node](o.Node, c), c.dial
+	o.State, o.Log, o.Node, o.Dial = c.state, c, cmp.Or[egress.Node](o.Node, c), c.dial
 	if o.Registerer == nil {
 		o.Registerer = prometheus.NewRegistry()
 	}
@@ -307,7 +308,7 @@ func (c *cluster) egressWith(o Options, list ...Destination) *Egress {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	e := New(o)
+	e := egress.New(o)
 	expect.NoError(c.t, e.Reload(list))
 	return e
 }
@@ -341,16 +342,16 @@ func (c *cluster) drained(t *testing.T, name string) fsm.Destination {
 	return d
 }
 
-func statusOf(e *Egress, name string) Status {
+func statusOf(e *egress.Egress, name string) egress.Status {
 	list := e.Status()
-	if i := slices.IndexFunc(list, func(s Status) bool { return s.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(list, func(s egress.Status) bool { return s.Name == name }); i >= 0 {
 		return list[i]
 	}
-	return Status{}
+	return egress.Status{}
 }
 
 // awaitState waits until the destination "lts" is in a state.
-func awaitState(t *testing.T, e *Egress, state string) {
+func awaitState(t *testing.T, e *egress.Egress, state string) {
 	expect.EventuallyTrue(t, "the state "+state, func() bool { return statusOf(e, "lts").State == state })
 }
 
@@ -362,7 +363,7 @@ func newRig(t testing.TB, fn func(*write) answer) (*cluster, *storage) {
 }
 
 // deliver leads until a destination has nothing left. Delivery then goes on until the test ends.
-func (c *cluster) deliver(t *testing.T, d Destination) fsm.Destination {
+func (c *cluster) deliver(t *testing.T, d egress.Destination) fsm.Destination {
 	t.Helper()
 	c.lead(c.egress(d))
 	return c.drained(t, d.Name)
@@ -372,8 +373,8 @@ func (c *cluster) deliver(t *testing.T, d Destination) fsm.Destination {
 const requestBytes = 8 << 20
 
 // to returns a destination with short pauses.
-func to(name string) Destination {
-	return Destination{Name: name, URL: storageURL, Protocol: wire.V1, RemoteTimeout: 5 * time.Second, Queue: Queue{
+func to(name string) egress.Destination {
+	return egress.Destination{Name: name, URL: storageURL, Protocol: wire.V1, RemoteTimeout: 5 * time.Second, Queue: egress.Queue{
 		MaxSamplesPerSend: 50_000, MaxBytesPerSend: requestBytes, MaxShards: 16, MinBackoff: time.Millisecond, MaxBackoff: 5 * time.Millisecond}}
 }
 

@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"sync"
@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -105,7 +106,7 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 				return answer{status: 504}
 			}
 			s.meanwhile(func() {
-				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == Retrying || s.count() > 0 })
+				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == egress.Retrying || s.count() > 0 })
 			})
 			return ok
 		})
@@ -130,7 +131,7 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
 		e := c.egress(d)
 		c.lead(e)
-		awaitState(t, e, Retrying)
+		awaitState(t, e, egress.Retrying)
 		s.awaitAnswers()
 		n := s.requests()
 		time.Sleep(59 * time.Minute)
@@ -158,7 +159,7 @@ func TestShardsBelieveWrittenCounts(t *testing.T) {
 		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
 		got := c.deliver(t, d)
 		n := uint64(s.requests())
-		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[DroppedRefused] != n {
+		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[egress.DroppedRefused] != n {
 			t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each", n, got.Delivered, got.DeadLetter, got.Dropped)
 		}
 		s.check(t, int(200-n))

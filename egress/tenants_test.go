@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"strings"
@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -48,7 +49,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			expect.EventuallyTrue(t, "only the tenant is behind", func() bool { return c.destination("lts").Backlog.Samples == 200 })
 			expect.EventuallyTrue(t, "status names it", func() bool {
 				status := statusOf(e, "lts")
-				return status.State == Up && strings.Contains(status.Error, `tenant "bad"`)
+				return status.State == egress.Up && strings.Contains(status.Error, `tenant "bad"`)
 			})
 			if d := c.destination("lts"); !d.Balanced() || d.DeadLetter != 0 || len(d.Dropped) != 0 {
 				t.Errorf("%+v", d)

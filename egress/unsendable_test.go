@@ -1,4 +1,4 @@
-package egress
+package egress_test
 
 import (
 	"fmt"
@@ -11,19 +11,20 @@ import (
 	"github.com/golang/snappy"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // A batch that cannot be read or sent is dropped and counted. The batches before and after it are delivered.
 func TestUnsendableBatchesAreDropped(t *testing.T) {
 	damaged := snappy.Encode(nil, []byte{0x0a, 9})
-	for name, change := range map[string]func(*Destination){
-		"joined": func(*Destination) {},
-		"shards": func(d *Destination) { d.Queue.MaxShards = 4 },
-		"relabeled": func(d *Destination) {
+	for name, change := range map[string]func(*egress.Destination){
+		"joined": func(*egress.Destination) {},
+		"shards": func(d *egress.Destination) { d.Queue.MaxShards = 4 },
+		"relabeled": func(d *egress.Destination) {
 			d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: none}")
 		},
-		"as 2.0": func(d *Destination) { d.Protocol = wire.V2 },
+		"as 2.0": func(d *egress.Destination) { d.Protocol = wire.V2 },
 	} {
 		run(t, name, func(t *testing.T) {
 			c, s := newRig(t, nil)
@@ -49,7 +50,7 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			got := c.deliver(t, d)
 			runtime.ReadMemStats(&after)
-			if got.Dropped[DroppedUnsendable] != lost || got.Delivered != 26 || got.DeadLetter != 0 {
+			if got.Dropped[egress.DroppedUnsendable] != lost || got.Delivered != 26 || got.DeadLetter != 0 {
 				t.Errorf("%+v, want %d dropped and the others delivered", got, lost)
 			}
 			if n := after.TotalAlloc - before.TotalAlloc; n > 200<<20 {
