@@ -87,8 +87,8 @@ func sameValues(a, b config.Config) bool {
 func TestParseFullFile(t *testing.T) {
 	c := validConfig(t, full)
 	r := c.RemoteWrite[0]
-	want := config.QueueConfig{MaxSamplesPerSend: 5, MaxBytesPerSend: config.MiB, MaxBytesPerSecond: 2e6, MaxShards: 4, MinBackoff: config.Duration(time.Second),
-		MaxBackoff: config.Duration(2 * time.Second), SampleAgeLimit: config.Duration(time.Hour)}
+	want := config.QueueConfig{MaxSamplesPerSend: 5, MaxBytesPerSend: config.MiB, MaxBytesPerSecond: 2e6, MaxShards: 4,
+		MinBackoff: config.Duration(time.Second), MaxBackoff: config.Duration(2 * time.Second), SampleAgeLimit: config.Duration(time.Hour)}
 	if r.QueueConfig != want {
 		t.Errorf("queue_config = %+v, want %+v", r.QueueConfig, want)
 	}
@@ -146,9 +146,8 @@ remote_write:
 		t.Errorf("got %+v", c.RemoteWrite)
 	}
 	for _, text := range []string{"node: &a\n  <<: *a\n", "node: &a {<<: [*a, *a, *a, *a, *a, *a, *a, *a]}"} {
-		if _, _, err := config.Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "line 1: node: expected other keys to merge (<<), got the same") {
-			t.Errorf("%s: an anchor that merges itself: %v", text, err)
-		}
+		_, _, err := config.Parse([]byte(text))
+		expect.Error(t, err, nil, "line 1: node: expected other keys to merge (<<), got the same")
 	}
 }
 
@@ -179,7 +178,8 @@ func TestParseErrorsNameTheLine(t *testing.T) {
 		{"node:\n\tid: a\n", `line 2: not valid YAML: a line is indented with a tab`},
 		{"node: {}\n---\nnode: {}\n", `line 2: a second document`},
 		{"remote_write:\n  - name: a\n    url: http://x\n    azuread: {a: b}\n",
-			"line 4: remote_write[0].azuread: highlander cannot authenticate in this way; expected basic_auth, authorization, oauth2 or sigv4"},
+			"line 4: remote_write[0].azuread: highlander cannot authenticate in this way; " +
+				"expected basic_auth, authorization, oauth2 or sigv4"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {access_key: k}}]", "line 1: remote_write[0].sigv4: must provide a AWS SigV4 Access key and Secret Key"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {regoin: eu}}]", `line 1: unknown key "remote_write[0].sigv4.regoin"; did you mean "region"?`},
 	})

@@ -34,7 +34,9 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 		}
 		slices.Sort(got) // requests of several tenants run side by side, in any order
 		want := []string{
-			`"" remote write 2.0 [highlander/1.2.3] [yes]`, `"one" remote write 1.0 [highlander/1.2.3] [yes]`, `"two" remote write 1.0 [highlander/1.2.3] [yes]`,
+			`"" remote write 2.0 [highlander/1.2.3] [yes]`,
+			`"one" remote write 1.0 [highlander/1.2.3] [yes]`,
+			`"two" remote write 1.0 [highlander/1.2.3] [yes]`,
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("requests %q, want %q", got, want)
@@ -172,7 +174,8 @@ func TestDrainCursorsAreFewAndNeverForBookkeeping(t *testing.T) {
 		c.batch("", 1000, "a")
 		c.drained(t, "lts")
 		if n := c.cursorCommands() - cursors; n != 1 || c.state.Applied() != entries+50+1+1 {
-			t.Errorf("%d cursor commands for 50 bookkeeping entries and a batch, want 1; the log has %d entries more", n, c.state.Applied()-entries)
+			t.Errorf("%d cursor commands for 50 bookkeeping entries and a batch, want 1; the log has %d entries more",
+				n, c.state.Applied()-entries)
 		}
 	})
 }

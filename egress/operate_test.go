@@ -72,7 +72,8 @@ func TestRetryOfUncountedLetter(t *testing.T) {
 		c.batch("", 1, "a")
 		c.lead(c.egress(to("lts")))
 		expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() == 1 })
-		c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2, Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
+		c.operate(&fsm.DeadLetter{ID: "x", Destination: "lts", Group: fsm.GroupID{Name: "g"}, Source: "a", Index: 2,
+			Protocol: wire.V1, Samples: 1, Body: wire.Compress(nil, nil)})
 		release()
 		c.drained(t, "lts")
 		c.retryAll(t)

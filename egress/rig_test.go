@@ -181,7 +181,8 @@ func (c *cluster) batch(tenant string, t int64, names ...string) {
 	c.t.Helper()
 	var req prompb.WriteRequest
 	for _, n := range names {
-		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: labelsOf(n), Samples: []prompb.Sample{{Timestamp: t, Value: float64(t)}}})
+		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
+			Labels: labelsOf(n), Samples: []prompb.Sample{{Timestamp: t, Value: float64(t)}}})
 	}
 	c.write(tenant, &req)
 }
@@ -375,7 +376,8 @@ const requestBytes = 8 << 20
 // to returns a destination with short pauses.
 func to(name string) egress.Destination {
 	return egress.Destination{Name: name, URL: storageURL, Protocol: wire.V1, RemoteTimeout: 5 * time.Second, Queue: egress.Queue{
-		MaxSamplesPerSend: 50_000, MaxBytesPerSend: requestBytes, MaxShards: 16, MinBackoff: time.Millisecond, MaxBackoff: 5 * time.Millisecond}}
+		MaxSamplesPerSend: 50_000, MaxBytesPerSend: requestBytes, MaxShards: 16,
+		MinBackoff: time.Millisecond, MaxBackoff: 5 * time.Millisecond}}
 }
 
 func names(prefix string, n int) []string {

@@ -11,7 +11,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// slowUntil is a storage that takes a moment for each answer until so many requests are on their way at once. Then each gets the answer of then.
+// slowUntil delays each answer until so many requests are in flight at once. From that moment, the function then gives the answers.
 func slowUntil(s *storage, inFlightMax int, then func(*write) answer) func(*write) answer {
 	reached := make(chan struct{})
 	var once sync.Once
@@ -106,7 +106,9 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 				return answer{status: 504}
 			}
 			s.meanwhile(func() {
-				expect.EventuallyTrue(t, "the other request has failed", func() bool { return statusOf(e, "lts").State == egress.Retrying || s.count() > 0 })
+				expect.EventuallyTrue(t, "the other request has failed", func() bool {
+					return statusOf(e, "lts").State == egress.Retrying || s.count() > 0
+				})
 			})
 			return ok
 		})
@@ -160,7 +162,8 @@ func TestShardsBelieveWrittenCounts(t *testing.T) {
 		got := c.deliver(t, d)
 		n := uint64(s.requests())
 		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[egress.DroppedRefused] != n {
-			t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each", n, got.Delivered, got.DeadLetter, got.Dropped)
+			t.Errorf("%d requests: delivered %d, dead letters %d, dropped %v; want all but one of each",
+				n, got.Delivered, got.DeadLetter, got.Dropped)
 		}
 		s.check(t, int(200-n))
 		if s.repeated != 0 {

@@ -76,7 +76,8 @@ const (
 
 // newStorage serves storageAddress through connections in memory. All other addresses refuse connections.
 func (c *cluster) newStorage(fn func(*write) answer) *storage {
-	s := &storage{t: c.t, latency: time.Millisecond, answer: fn, last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
+	s := &storage{t: c.t, latency: time.Millisecond, answer: fn,
+		last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
 	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: s}
 	c.dial = listener.dial
 	go func() { _ = server.Serve(listener) }()
@@ -234,7 +235,8 @@ func (s *storage) cortex(w *write, isBad func(point) bool) answer {
 		case isBad(p):
 			refusal = "label value too long for metric"
 		case p.t < max(s.last[p.series], newest[p.series]):
-			refusal = cmp.Or(refusal, "maxFailure (quorum) on a given error family, addr=, rpc error: code = Code(400) desc = user=t: err: out of order sample")
+			refusal = cmp.Or(refusal,
+				"maxFailure (quorum) on a given error family, addr=, rpc error: code = Code(400) desc = user=t: err: out of order sample")
 		default:
 			good, newest[p.series] = append(good, p), p.t
 		}
@@ -356,5 +358,6 @@ func (w *write) readV2(raw []byte) error {
 // writtenHeaders are those of a 2.0 receiver that took n samples.
 func writtenHeaders(n int) map[string]string {
 	const prefix = "X-Prometheus-Remote-Write-"
-	return map[string]string{prefix + "Samples-Written": strconv.Itoa(n), prefix + "Histograms-Written": "0", prefix + "Exemplars-Written": "0"}
+	return map[string]string{prefix + "Samples-Written": strconv.Itoa(n),
+		prefix + "Histograms-Written": "0", prefix + "Exemplars-Written": "0"}
 }

@@ -77,8 +77,9 @@ func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
 		exemplars := slices.Repeat([]writev2.Exemplar{{LabelsRefs: []uint32{3, 4}}}, 300) // they share a text, which 1.0 repeats: 150 KB
 		for i := range 800 {
 			c.write("", &writev2.Request{
-				Symbols:    []string{"", "__name__", fmt.Sprint("m", i), "l", strings.Repeat("\U0001f600", 127)},
-				Timeseries: []writev2.TimeSeries{{LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Timestamp: 1}}, Exemplars: exemplars}},
+				Symbols: []string{"", "__name__", fmt.Sprint("m", i), "l", strings.Repeat("\U0001f600", 127)},
+				Timeseries: []writev2.TimeSeries{{
+					LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Timestamp: 1}}, Exemplars: exemplars}},
 			})
 		}
 		d := to("lts")

@@ -14,8 +14,8 @@ import (
 // After a pause, the bytes of one second can be sent at once. Then requests wait, so that the limit is kept.
 func TestBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// MaySend ends each attempt after its wait for bandwidth.
-		c, err := client.New(client.Options{URL: "http://storage", BytesPerSecond: 1000, MaySend: func() error { return errors.New("no lease") }})
+		noLease := func() error { return errors.New("no lease") } // ends each attempt after its wait for bandwidth
+		c, err := client.New(client.Options{URL: "http://storage", BytesPerSecond: 1000, MaySend: noLease})
 		expect.NoError(t, err)
 		began := time.Now()
 		for i, tt := range []struct {

@@ -151,7 +151,8 @@ func TestClassifyWords(t *testing.T) {
 		{"anybody", 422, "", client.Other},
 	} {
 		a := answerTo(t, client.Request{Protocol: wire.V1, Samples: 10}, tt.status, nil, tt.body)
-		if want := map[bool]client.Outcome{true: client.TooLarge, false: client.Refused}[tt.want == ""]; a.Outcome != want || a.Reason != tt.want {
+		want := map[bool]client.Outcome{true: client.TooLarge, false: client.Refused}[tt.want == ""]
+		if a.Outcome != want || a.Reason != tt.want {
 			t.Errorf("%s says %q: %s, %q; want %s, %q", tt.product, tt.body, a.Outcome, a.Reason, want, tt.want)
 		}
 		storesGoodSamples := tt.want != "" && slices.ContainsFunc([]string{"Mimir", "Cortex", "Amazon", "Thanos"}, func(name string) bool {
@@ -178,7 +179,8 @@ func TestClassifyExemplars(t *testing.T) {
 	}{
 		{400, nil, cortex, client.Delivered, ""},
 		{409, nil, thanos + "add 2 exemplars: out of order exemplar", client.Delivered, ""},
-		{409, nil, thanos + "2 errors: add 1 samples: out of order sample; add 2 exemplars: out of order exemplar", client.Refused, client.OutOfOrder},
+		{409, nil, thanos + "2 errors: add 1 samples: out of order sample; add 2 exemplars: out of order exemplar",
+			client.Refused, client.OutOfOrder},
 		{400, none, prometheus + `out of bounds for series {__name__="up"}`, client.Refused, client.TooOld},
 		{400, none, prometheus, client.Refused, client.Other},
 	} {
@@ -196,8 +198,9 @@ func TestClassifyText(t *testing.T) {
 		"\n  out of bounds \t for a\nout of bounds for b\n":                              "out of bounds for a",
 		"<html>\n<body>400 Bad Request</body>":                                           "",
 		"caf\xe9":                                                                        "caf?",
-		strings.Repeat("a", 2<<10) + " is too long":                                      strings.Repeat("a", client.WordBytesMax) + "… is too long",
-		strings.Repeat("a ", 2<<10):                                                      strings.Repeat("a ", client.TextBytesMax/2),
+
+		strings.Repeat("a", 2<<10) + " is too long": strings.Repeat("a", client.WordBytesMax) + "… is too long",
+		strings.Repeat("a ", 2<<10):                 strings.Repeat("a ", client.TextBytesMax/2),
 	} {
 		if a := answerTo(t, client.Request{Protocol: wire.V1}, 400, nil, body); a.Text != want {
 			t.Errorf("%.80q: %.80q, want %.80q", body, a.Text, want)
