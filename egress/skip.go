@@ -34,7 +34,11 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 	if to < dest.Cursor && len(dest.Tenants) == 0 {
 		return fmt.Errorf("egress: cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
 	}
-	for _, c := range listCursorIDs(&dest) {
+	if err := e.dropBacklog(ctx, cursorID{destination: name}, to, 0, DroppedSkipped); err != nil {
+		return err
+	}
+	dest, _ = e.options.State.Destination(name) // a tenant may have got a cursor meanwhile
+	for _, c := range listCursorIDs(&dest)[1:] {
 		if err := e.dropBacklog(ctx, c, to, 0, DroppedSkipped); err != nil {
 			return err
 		}
@@ -100,6 +104,7 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 	if !there {
 		return nil
 	}
+	dest, _ := d.State.Destination(c.destination)
 	var all fsm.Backlog
 	dropped := make(chan *stretch)
 	parts, ctx := errgroup.WithContext(ctx)
@@ -115,7 +120,11 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 				continue
 			}
 			s := &stretch{after: after, to: next.index}
-			if next.kind == acceptedBatch {
+			switch _, hasCursor := dest.Tenants[next.Group.Tenant]; {
+			case next.kind != acceptedBatch:
+			case hasCursor && !c.apart:
+				s.tally.deferToTenant(next.Group.Tenant, next.countBacklog())
+			default:
 				s.tally.dropBatch(next, reason)
 				all = all.Plus(next.countBacklog())
 			}

@@ -9,11 +9,27 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 // tenant is what a request names.
 func (w *write) tenant() string { return w.header.Get("X-Scope-OrgID") }
+
+// refuseTenant gives one tenant this answer, and accepts all others.
+func refuseTenant(tenant string, a answer) func(*write) answer {
+	return func(w *write) answer {
+		if w.tenant() == tenant {
+			return a
+		}
+		return ok
+	}
+}
+
+// awaitOwnCursor waits until a tenant has a cursor of its own.
+func (c *cluster) awaitOwnCursor(tenant string) {
+	expect.EventuallyTrue(c.t, "a cursor for "+tenant, func() bool { return c.destination("lts").Tenants[tenant].Backlog.Entries > 0 })
+}
 
 // A destination refuses one tenant and accepts the others. Only this tenant waits, and it loses no sample. When it is accepted again it
 // catches up in order, and then shares the destination's cursor again.
@@ -23,14 +39,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 		"429": {status: 429, header: map[string]string{"Retry-After": "1"}},
 	} {
 		run(t, name, func(t *testing.T) {
-			c, s := newRig(t, nil)
-			turnAway := func(w *write) answer {
-				if w.tenant() == "bad" {
-					return bad
-				}
-				return ok
-			}
-			s.program(turnAway)
+			c, s := newRig(t, refuseTenant("bad", bad))
 			e := c.egress(to("lts"))
 			stop := c.lead(e)
 			at := int64(0)
@@ -82,7 +91,7 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 	for _, first := range []string{"refused", "limited"} {
 		run(t, first+" first", func(t *testing.T) {
 			c, s := newRig(t, nil)
-			s.latency = 3 * time.Millisecond // inFlightMax requests are retries, so their number depends on this time
+			s.latency = 3 * time.Millisecond // most requests are retries, so their number depends on this time
 			limit := rate.NewLimiter(20_000, 4000)
 			s.program(func(w *write) answer {
 				switch {
@@ -149,5 +158,23 @@ func TestFloodingTenantDoesNotDelayOthers(t *testing.T) {
 		if before > 5*batches/2 || s.inFlightMax > 2 {
 			t.Errorf("%d of %d samples of the flood came before the others, with %d requests at once", before, 5*batches, s.inFlightMax)
 		}
+	})
+}
+
+// EGR-1: a tenant has batches on both sides of the destination's cursor. A skip drops each of them once.
+func TestSkipWithTenantCursor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, refuseTenant("bad", answer{status: 401}))
+		e := c.egress(to("lts"))
+		c.batch("bad", 1, "b")
+		c.batch("good", 1, "g")
+		c.lead(e)
+		c.awaitOwnCursor("bad")
+		c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts"})
+		awaitState(t, e, egress.Paused)
+		c.batch("bad", 2, "b")
+		c.batch("good", 2, "g")
+		expect.NoError(t, e.Skip(t.Context(), "lts", 0))
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 1, dead letters 0, dropped map[skipped:3]")
 	})
 }
