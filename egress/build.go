@@ -27,7 +27,7 @@ type builder struct {
 func (b *builder) buildRequests(s *stretch) error {
 	version, limits, bytes := b.refused.version(), s.limits, b.target.Queue.MaxBytesPerSend
 	for _, tp := range s.byTenant {
-		if tp.version == version { // its requests are made already
+		if tp.version == version || len(tp.batches) == 0 { // its requests are made already, or it needs none
 			continue
 		}
 		if !b.apart && b.hasCursor(tp.name) { // the tenant is left out of this stretch

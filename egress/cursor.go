@@ -120,6 +120,7 @@ func (s *stretch) sumTallies(last uint64) (*tally, error) {
 	for _, tp := range s.byTenant {
 		t.countLeaving(tp.backlog)
 		t.addTally(&tp.tally)
+		t.addTally(&tp.unread)
 	}
 	if n := t.countOutcomes(); n != t.Samples {
 		return nil, fmt.Errorf("egress: BUG: entries %d to %d: %d samples left the backlog, %d are accounted for", s.after+1, s.to, t.Samples, n)
@@ -218,6 +219,10 @@ func (t *tally) countLeaving(b fsm.Backlog) {
 	t.Bytes += b.Bytes
 }
 
+func (t *tally) leavingBacklog() fsm.Backlog {
+	return fsm.Backlog{Entries: t.Entries, Samples: t.Samples, Bytes: t.Bytes}
+}
+
 // dropBatch takes a batch out of the backlog and counts its samples as dropped.
 func (t *tally) dropBatch(b *batch, reason string) {
 	t.countLeaving(b.countBacklog())
@@ -243,7 +248,7 @@ func (t *tally) dropSamples(reason string, samples uint64) {
 }
 
 func (t *tally) addTally(o *tally) {
-	t.countLeaving(fsm.Backlog{Entries: o.Entries, Samples: o.Samples, Bytes: o.Bytes})
+	t.countLeaving(o.leavingBacklog())
 	t.Delivered += o.Delivered
 	t.DeadLetter += o.DeadLetter
 	for reason, n := range o.Dropped {

@@ -174,18 +174,18 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 	samples, stored := b.Counts.Samples(), int64(len(b.Body))
 	if samples > 0 && b.Counts.MaxTime < s.oldestAllowed() {
-		next.tally.dropBatch(b, DroppedTooOld)
+		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedTooOld)
 		return true
 	}
 	decoded, err := s.builder.decodedSize(b)
 	if err != nil {
 		s.builder.logUnsendable(b, err)
-		next.tally.dropBatch(b, DroppedUnsendable)
+		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedUnsendable)
 		return true
 	}
 	// A stretch has one protocol: batches of two protocols may hold the same series, and their requests would be sent side by side.
 	protocol, series, most := min(b.Protocol, s.protocol()), int(b.Counts.Series)+int(b.Counts.Metadata), s.target.Queue.MaxBytesPerSend
-	if len(next.byTenant) > 0 && (next.protocol != protocol ||
+	if next.stored > 0 && (next.protocol != protocol ||
 		next.series+series > stretchSeriesMax ||
 		next.samples+samples > next.limits.samplesInStretch() ||
 		next.decoded+decoded > min(most*int64(next.limits.requests), max(stretchDecodedMax, most)) ||

@@ -25,7 +25,7 @@ type stretch struct {
 	decoded     int64 // bytes of the bodies, decoded
 	entries     int   // number of batches, with those that are dropped unread
 	bookkeeping int   // bytes of all entries that are no batches
-	tally       tally // counts of the batches that are in no tenantPart: dropped, or left to a tenant's cursor
+	tally       tally // counts of the batches that are in no tenantPart: skipped, or left to a tenant's cursor
 }
 
 // tenantPart is the part of a stretch that belongs to one tenant. Each tenant has its own requests.
@@ -35,6 +35,7 @@ type tenantPart struct {
 	batches []batch
 	backlog fsm.Backlog // the batches, as they are counted in the backlog
 	decoded int64       // bytes of the batches' bodies, decoded
+	unread  tally       // counts of the tenant's other batches, which are dropped unread
 
 	version  int // version of refusedSeries for which the requests were made; zero: there are no requests yet
 	requests []*request

@@ -75,7 +75,7 @@ func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
 // delivered are sent again.
 func (t *tenants) separateTenant(next *stretch, tp *tenantPart) {
 	next.byTenant = slices.DeleteFunc(next.byTenant, func(other *tenantPart) bool { return other == tp })
-	next.tally.deferToTenant(tp.name, tp.backlog)
+	next.tally.deferToTenant(tp.name, tp.backlog.Plus(tp.unread.leavingBacklog()))
 	t.left[tp.name] = next.to
 }
 
@@ -166,7 +166,8 @@ func (s *session) acceptsOtherTenants(ctx context.Context, next *stretch, away *
 		return true, nil
 	}
 	other, _, err := s.sampleFromElsewhere(ctx, next, func(tenant string) bool {
-		return !s.tenants.hasOwnCursor(tenant) && !slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp.name == tenant })
+		wasTried := func(tp *tenantPart) bool { return tp.name == tenant && len(tp.requests) > 0 }
+		return !s.tenants.hasOwnCursor(tenant) && !slices.ContainsFunc(next.byTenant, wasTried)
 	})
 	if err != nil || other == nil {
 		return false, err

@@ -178,3 +178,23 @@ func TestSkipWithTenantCursor(t *testing.T) {
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 1, dead letters 0, dropped map[skipped:3]")
 	})
 }
+
+// EGR-1: a batch that is too old is dropped by the tenant's own cursor alone. The batches after it are delivered.
+func TestAgeLimitWithTenantCursor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseTenant("bad", answer{status: 429}))
+		d, now := to("lts"), time.Now().UnixMilli()
+		d.Queue.SampleAgeLimit = time.Hour
+		c.batch("bad", now, "b")
+		c.batch("good", now, "g")
+		c.lead(c.egress(d))
+		c.awaitOwnCursor("bad")
+		c.batch("bad", 1, "old")
+		time.Sleep(time.Second)
+		c.batch("bad", now+1, "b")
+		time.Sleep(time.Second)
+		s.program(nil)
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 3, dead letters 0, dropped map[too_old:1]")
+		s.check(t, 3)
+	})
+}
