@@ -2,6 +2,7 @@ package egress
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -54,7 +55,6 @@ func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
 		d, _ := t.State.Destination(t.destination)
 		own, apart := d.Tenants[tenant]
 		if !apart && d.Cursor >= t.left[tenant] {
-			delete(t.left, tenant)
 			return false
 		}
 		if own.Backlog.Entries > rejoinEntries || time.Since(t.waited) < rejoinAgain || !t.delivers(tenant) {
@@ -81,7 +81,11 @@ func (t *tenants) separateTenant(next *stretch, tp *tenantPart) {
 
 // hasOwnCursor says whether a tenant has a cursor of its own, or will have one.
 func (t *tenants) hasOwnCursor(tenant string) bool {
-	return t != nil && (t.left[tenant] > 0 || t.hasCursor(tenant))
+	if t == nil {
+		return false
+	}
+	cursor, _, _, apart := t.State.Cursors(t.destination, tenant)
+	return apart || t.left[tenant] > cursor
 }
 
 // hasOthers says whether there are other tenants without a cursor of their own.
@@ -92,6 +96,7 @@ func (t *tenants) hasOthers(tenant string) bool {
 // hasRoom says whether one more tenant may get a cursor.
 func (t *tenants) hasRoom() bool {
 	d, _ := t.State.Destination(t.destination)
+	maps.DeleteFunc(t.left, func(_ string, index uint64) bool { return index <= d.Cursor })
 	n := len(d.Tenants)
 	for name := range t.left {
 		if _, known := d.Tenants[name]; !known {

@@ -198,3 +198,24 @@ func TestAgeLimitWithTenantCursor(t *testing.T) {
 		s.check(t, 3)
 	})
 }
+
+// Tenants are limited one after another, catch up, and send nothing more. They do not use up the cursors.
+func TestCaughtUpTenantsFreeTheirCursors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, nil)
+		c.lead(c.egress(to("lts")))
+		for i, tenant := range names("t", fsm.TenantsMax+1) {
+			s.program(refuseTenant(tenant, answer{status: 429}))
+			c.batch(tenant, 1, tenant)
+			c.batch("good", int64(i+1), "g")
+			c.awaitOwnCursor(tenant)
+			s.program(nil)
+			c.drained(t, "lts")
+		}
+		s.program(refuseTenant("good", answer{status: 401})) // now all other tenants have had a cursor
+		c.batch("good", 100, "g")
+		time.Sleep(time.Second)
+		c.batch(names("t", 1)[0], 2, "x")
+		c.awaitOwnCursor("good")
+	})
+}
