@@ -158,7 +158,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 			return nil
 		}
 		op := &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: d.ID, Time: s.Now().UnixMilli()}
-		if answer.Outcome != client.Delivered {
+		if answer.Outcome != client.Delivered || answer.Confirmed && answer.Written < d.Samples {
 			op.Op, op.Status, op.Answer = fsm.OpRefused, answer.Status, answer.Text
 		} else {
 			s.refused.retrySoon()

@@ -354,3 +354,17 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 		}
 	})
 }
+
+// A destination writes only a part of a retried dead letter, and does not say which part. The dead letter stays.
+func TestPartlyWrittenDeadLetterStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
+		d := to("lts")
+		d.Protocol = wire.V2
+		c.batchV2(1, "bad_a", "bad_b", "good")
+		c.deliver(t, d)
+		s.program(func(*write) answer { return answer{status: 400, body: "series limit", header: writtenHeaders(1)} })
+		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID})
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 1, dead letters 2, dropped map[]")
+	})
+}
