@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm"
@@ -138,6 +139,9 @@ func letterID(destination string, index uint64, body []byte) string {
 
 // sendDeadLetters sends the dead letters that an operator wants to retry. The cursor does not move, because their batches are behind it.
 func (s *session) sendDeadLetters(ctx context.Context) error {
+	if time.Now().Before(s.retryLettersAt) {
+		return nil
+	}
 	for _, d := range s.State.DeadLettersToRetry(s.destination) {
 		if !s.handlesTenant(d.Group.Tenant) {
 			continue
@@ -154,7 +158,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 			return err
 		}
 		if answer.Outcome == client.Limited {
-			s.pauseForTenant(answer)
+			s.retryLettersAt = time.Now().Add(max(answer.RetryAfter, s.target.Queue.MaxBackoff))
 			return nil
 		}
 		op := &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: d.ID, Time: s.Now().UnixMilli()}

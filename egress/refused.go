@@ -135,7 +135,7 @@ func (s *session) trySeries(ctx context.Context, r *request, records []int32) (r
 		}
 		tried[series] = true
 		first := slices.IndexFunc(records, func(i int32) bool { return r.records[i].Series == series })
-		takes, err := s.tryRecord(ctx, r, records[first])
+		takes, err := s.tryRecord(ctx, r, records[first], s.sendRecords)
 		if err != nil || takes {
 			return slices.Delete(records, first, first+1), takes, err
 		}
@@ -143,11 +143,14 @@ func (s *session) trySeries(ctx context.Context, r *request, records []int32) (r
 	return records, false, nil
 }
 
+// recordSender is sendRecords or offerRecords.
+type recordSender func(ctx context.Context, r *request, records []int32) (client.Answer, error)
+
 // tryRecord sends one record. If the destination accepts the record, or refuses it only for its time, tryRecord counts that outcome and
 // returns true.
-func (s *session) tryRecord(ctx context.Context, r *request, i int32) (takes bool, err error) {
+func (s *session) tryRecord(ctx context.Context, r *request, i int32, send recordSender) (takes bool, err error) {
 	one := []int32{i}
-	answer, err := s.sendRecords(ctx, r, one)
+	answer, err := send(ctx, r, one)
 	if err != nil || !acceptsSamples(answer) {
 		return false, err
 	}
@@ -159,20 +162,25 @@ func (s *session) tryRecord(ctx context.Context, r *request, i int32) (takes boo
 	return true, nil
 }
 
-// sendRecords sends some records of a decoded request until the destination has accepted or refused them.
-func (s *session) sendRecords(ctx context.Context, r *request, records []int32) (client.Answer, error) {
+// offerRecords sends some records of a decoded request until the destination has accepted them, or has refused them or their tenant.
+func (s *session) offerRecords(ctx context.Context, r *request, records []int32) (client.Answer, error) {
 	s.metrics.probes.Inc()
 	part, err := r.withRecords(records)
 	if err != nil {
 		return client.Answer{}, err
 	}
+	return s.sendRequest(ctx, part)
+}
+
+// sendRecords is offerRecords, but it goes on while the destination refuses or limits the tenant.
+func (s *session) sendRecords(ctx context.Context, r *request, records []int32) (client.Answer, error) {
 	for {
-		answer, err := s.sendRequest(ctx, part)
+		answer, err := s.offerRecords(ctx, r, records)
 		if err != nil || !refusesTenant(answer) {
 			return answer, err
 		}
 		s.pauseForTenant(answer)
-		if answer.Outcome == client.Limited && part.samples > samplesSmall && len(records) > 1 {
+		if answer.Outcome == client.Limited && r.countSamples(records) > samplesSmall && len(records) > 1 {
 			return answer, nil
 		}
 		if answer.Outcome == client.NotAllowed && s.tenants.hasOthers(r.tenant.name) { // then the tenant gets a cursor of its own
@@ -226,7 +234,7 @@ func (s *session) addKnownRefused(ctx context.Context, next *stretch) error {
 				// choose a series at random, and its oldest record: after a newer one, the destination would refuse it for its time
 				series := r.records[p.Records[rand.IntN(len(p.Records))]].Series
 				n := slices.IndexFunc(p.Records, func(i int32) bool { return r.records[i].Series == series })
-				takes, err := s.tryRecord(ctx, r, p.Records[n])
+				takes, err := s.tryRecord(ctx, r, p.Records[n], s.offerRecords) // other tenants must not wait for this
 				if err != nil {
 					return err
 				}

@@ -219,3 +219,29 @@ func TestCaughtUpTenantsFreeTheirCursors(t *testing.T) {
 		c.awaitOwnCursor("good")
 	})
 }
+
+// A destination limits a tenant just when its refused samples are tried again. The other tenants do not wait.
+func TestLimitedRetryDoesNotDelayOthers(t *testing.T) {
+	for name, retry := range map[string]func(*cluster){
+		"dead letter":    func(c *cluster) { c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID}) },
+		"refused series": func(c *cluster) { c.batch("a", 2, "bad") },
+	} {
+		run(t, name, func(t *testing.T) {
+			c, s := newRig(t, refuseSeries("bad"))
+			c.batch("a", 1, "bad", "a")
+			c.batch("b", 1, "b")
+			c.deliver(t, to("lts"))
+			s.program(refuseTenant("a", answer{status: 429, header: map[string]string{"Retry-After": "30"}}))
+			time.Sleep(2 * time.Second)
+			before := s.requests()
+			retry(c)
+			time.Sleep(time.Second)
+			c.batch("b", 2, "b")
+			time.Sleep(20 * time.Second)
+			s.check(t, 3)
+			expect.Equal(t, "requests", s.requests()-before, 2)
+			s.program(nil)
+			c.drained(t, "lts")
+		})
+	}
+}
