@@ -34,14 +34,16 @@ var (
 type delivery struct {
 	cursorID
 	*Options
-	target  *target // nil: the leader's configuration file does not name the destination
-	logger  *slog.Logger
-	show    *display
-	metrics *metrics
-	pace    *pace
-	refused *refusedSeries
-	speaks  atomic.Uint32 // the newest wire.Protocol that the destination accepts
-	accepts atomic.Bool   // the destination accepted the samples of the last answered request
+	target   *target // nil: the leader's configuration file does not name the destination
+	logger   *slog.Logger
+	show     *display
+	metrics  *metrics
+	pace     *pace
+	refused  *refusedSeries
+	others   *delivery     // in the delivery of a single tenant: the delivery for all other tenants
+	accepted atomic.Uint64 // number of requests whose samples the destination has accepted
+	speaks   atomic.Uint32 // the newest wire.Protocol that the destination accepts
+	accepts  atomic.Bool   // the destination accepted the samples of the last answered request
 	// delivers says whether a tenant with a cursor of its own has its samples accepted.
 	delivers func(tenant string) bool
 
@@ -51,6 +53,11 @@ type delivery struct {
 	failures int           // failures since the last success; requests that fail side by side count as one failure
 	until    time.Time     // no request is sent before this time
 	changed  chan struct{} // this channel is closed and replaced when a request ends
+
+	// The status of a single tenant's delivery uses these fields. mu guards them too.
+	isUnanswered   bool   // the last request got no answer, or an error of the storage itself
+	failedAlone    int    // failures since the last success between which the destination accepted other tenants
+	othersAccepted uint64 // others.accepted at the last failure
 
 	// startOrStop and stop use these fields for the goroutine that delivers, or for the last one that did.
 	done        chan struct{}
@@ -75,7 +82,7 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 	}
 	d.pace = newPace(t.Queue, nil)
 	if c.apart {
-		d.pace.others = others.pace
+		d.others, d.pace.others = others, others.pace
 	}
 	d.speaks.Store(uint32(t.Protocol))
 	return d

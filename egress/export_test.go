@@ -5,6 +5,7 @@ const (
 	CommitEvery  = commitEvery
 	DeliveredMax = deliveredMax
 	GoneAfter    = goneAfter
+	StuckAfter   = stuckAfter
 	Linger       = linger
 	SearchBudget = searchBudget
 )

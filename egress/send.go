@@ -118,15 +118,17 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	close(d.changed)
 	d.changed = make(chan struct{})
 	d.accepts.Store(acceptsSamples(answer))
+	d.isUnanswered = answer.Outcome == client.TimedOut || answer.Outcome == client.Retry
 	if answer.Outcome == client.Limited || answer.Outcome == client.TimedOut {
 		d.pace.halveRequests(r.samples)
 	}
 	switch {
 	case acceptsSamples(answer):
-		d.failures = 0
+		d.failures, d.failedAlone = 0, 0
+		d.accepted.Add(1)
 		d.show.set(Up, "")
 		r.tenant.taken.Store(true)
-	case answer.Outcome == client.TimedOut || answer.Outcome == client.Retry:
+	case d.isUnanswered:
 		d.beginPause(Retrying, answer.String(), answer.RetryAfter)
 	}
 }
@@ -151,12 +153,25 @@ func (d *delivery) beginPause(state, why string, asked time.Duration) {
 	d.metrics.retries.Inc()
 	now := time.Now()
 	if !now.Before(d.until) {
-		d.failures++
+		d.countFailure()
 		asked = max(asked, backoff(d.failures, d.target.Queue.MinBackoff, d.target.Queue.MaxBackoff))
 	}
 	if until := now.Add(asked); until.After(d.until) {
 		d.until = until
 	}
+}
+
+// countFailure counts a failure. For a single tenant, it also notes whether other tenants were accepted since the failure before. The
+// caller holds the lock.
+func (d *delivery) countFailure() {
+	if d.failures++; d.others == nil {
+		return
+	}
+	accepted := d.others.accepted.Load()
+	if d.failures > 1 && accepted != d.othersAccepted {
+		d.failedAlone++
+	}
+	d.othersAccepted = accepted
 }
 
 // backoff returns the pause after so many failures in a row. It doubles from low to high. Each pause is shortened at random by at most a

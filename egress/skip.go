@@ -80,13 +80,8 @@ func listCursorIDs(d *fsm.Destination) []cursorID {
 
 // lowestCursor returns the lowest cursor of a destination.
 func lowestCursor(d *fsm.Destination) (c cursorID, at uint64) {
-	c, at = cursorID{destination: d.Name}, d.Cursor
-	for tenant, own := range d.Tenants {
-		if own.Cursor < at {
-			c, at = cursorID{d.Name, true, tenant}, own.Cursor
-		}
-	}
-	return c, at
+	lowest, tenant, ofTenant := d.LowestCursor()
+	return cursorID{d.Name, ofTenant, tenant}, lowest.Cursor
 }
 
 // dropBacklog stops a delivery, moves its cursor, and lets the delivery start again. Samples are counted from the headers of their batches.

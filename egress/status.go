@@ -39,9 +39,13 @@ type Status struct {
 
 // RefusedTenant is a tenant that a destination refuses or limits while it accepts others.
 type RefusedTenant struct {
-	Tenant string
-	Answer string
+	Tenant  string
+	Answer  string
+	IsStuck bool // the tenant has failed stuckAfter times in a row, and each time the destination accepted others in between
 }
+
+// stuckAfter is how many failures show that a destination does not take a tenant. With the default pauses they take two minutes or more.
+const stuckAfter = 30
 
 // String describes the refusal for people.
 func (r RefusedTenant) String() string {
@@ -95,10 +99,19 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 			continue
 		}
 		s.Refused = append(s.Refused, apart.refused.listCauses()...)
-		if state, why, _ := apart.show.get(); state == Retrying || state == Blocked {
-			s.Tenants = append(s.Tenants, RefusedTenant{c.tenant, why})
-			s.Error = s.Tenants[0].String()
+		apart.mu.Lock()
+		isUnanswered, failedAlone := apart.isUnanswered, apart.failedAlone
+		apart.mu.Unlock()
+		switch state, why, since := apart.show.get(); {
+		case state != Retrying && state != Blocked:
+		case !isUnanswered || failedAlone > 1:
+			s.Tenants = append(s.Tenants, RefusedTenant{c.tenant, why, failedAlone >= stuckAfter})
+		case s.State == Up: // the destination is down, and the other tenants have sent nothing that would show it
+			s.State, s.Error, s.Since = state, why, since
 		}
+	}
+	if s.State == Up && len(s.Tenants) > 0 {
+		s.Error = s.Tenants[0].String()
 	}
 }
 

@@ -245,3 +245,36 @@ func TestLimitedRetryDoesNotDelayOthers(t *testing.T) {
 		})
 	}
 }
+
+// The only tenant with samples has a cursor of its own when the storage goes down. The status shows an outage, and no refused tenant.
+func TestOutageShowsWithOnlyATenantCursor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseTenant("busy", answer{status: 429}))
+		c.batch("busy", 1, "b")
+		c.batch("idle", 1, "i")
+		e := c.egress(to("lts"))
+		c.lead(e)
+		c.awaitOwnCursor("busy")
+		s.program(func(*write) answer { return answer{status: 503} })
+		awaitState(t, e, egress.Retrying)
+		expect.Equal(t, "refused tenants", len(statusOf(e, "lts").Tenants), 0)
+	})
+}
+
+// A tenant is stuck only after many failures, between which the destination has accepted others. Other failures may be an outage.
+func TestTenantIsStuckOnlyWhileOthersAreAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, refuseTenant("bad", answer{status: 401}))
+		c.batch("bad", 1, "b")
+		c.batch("good", 1, "g")
+		e := c.egress(to("lts"))
+		c.lead(e)
+		time.Sleep(20 * time.Second)
+		for i := range int64(egress.StuckAfter) {
+			expect.Equal(t, "stuck too early", statusOf(e, "lts").Tenants[0].IsStuck, false)
+			c.batch("good", i+2, "g")
+			time.Sleep(time.Second)
+		}
+		expect.Equal(t, "stuck", statusOf(e, "lts").Tenants[0].IsStuck, true)
+	})
+}

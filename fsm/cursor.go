@@ -56,6 +56,18 @@ func (d *Destination) CursorOf(tenant string) uint64 {
 	return d.Cursor
 }
 
+// LowestCursor returns the cursor that holds most of the log for this destination, with its backlog. ofTenant says whether it is the own
+// cursor of the returned tenant.
+func (d *Destination) LowestCursor() (lowest TenantCursor, tenant string, ofTenant bool) {
+	lowest = TenantCursor{d.Cursor, d.Backlog}
+	for name, own := range d.Tenants {
+		if own.Cursor < lowest.Cursor || own.Cursor == lowest.Cursor && name < tenant {
+			lowest, tenant, ofTenant = own, name, true
+		}
+	}
+	return lowest, tenant, ofTenant
+}
+
 func (c *Cursor) applyTo(s *state, index uint64) error {
 	d := s.destinations[c.Destination]
 	if d == nil {

@@ -145,10 +145,8 @@ func (s *state) lowestCursor() uint64 {
 	}
 	lowest := uint64(math.MaxUint64)
 	for _, d := range s.destinations {
-		lowest = min(lowest, d.Cursor)
-		for _, t := range d.Tenants {
-			lowest = min(lowest, t.Cursor)
-		}
+		own, _, _ := d.LowestCursor()
+		lowest = min(lowest, own.Cursor)
 	}
 	return lowest
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -34,7 +35,7 @@ func (l *logLimiter) runOnLeader(ctx context.Context) error {
 		} else if disk.nearlyFull || isAnyNearlyFull(l.node.Nodes()) {
 			found = findShares(l.logUsage(now), float64(disk.walBytes), float64(l.Config().Storage.MaxShare)/100)
 			if now.Sub(tenantsDropped) >= compactionInterval { // a compaction has freed the space of the last drop
-				l.dropTenantsBehind(ctx, found)
+				l.dropStuckTenants(ctx, found)
 				tenantsDropped = now
 			}
 		}
@@ -64,20 +65,22 @@ func (l *logLimiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
 	return usage
 }
 
-// dropTenantsBehind drops the oldest batches of tenants that a destination refuses and that hold more than their share. It is not enough to
+// dropStuckTenants drops the oldest batches of tenants that a destination refuses and that hold more than their share. It is not enough to
 // reject their writes: the log keeps everything after the cursor of such a tenant, so the samples of all tenants would fill it.
-func (l *logLimiter) dropTenantsBehind(ctx context.Context, found shares) {
-	for _, d := range l.state.Destinations() {
-		for name, tenant := range d.Tenants {
-			if _, over := found.tenants[name]; over {
-				l.dropBytes(ctx, d.Name, tenant.Backlog.Bytes/dropShare)
-			}
+// A tenant that is only behind loses nothing, and neither does any tenant during an outage.
+func (l *logLimiter) dropStuckTenants(ctx context.Context, found shares) {
+	for _, status := range l.egress.Status() {
+		d, _ := l.state.Destination(status.Name)
+		lowest, tenant, ofTenant := d.LowestCursor()
+		isStuck := slices.ContainsFunc(status.Tenants, func(t egress.RefusedTenant) bool { return t.Tenant == tenant && t.IsStuck })
+		if _, over := found.tenants[tenant]; over && ofTenant && isStuck && status.State == egress.Up {
+			l.dropBytes(ctx, d.Name, lowest.Backlog.Bytes/dropShare)
 		}
 	}
 }
 
 // dropOldest drops the oldest batches of each backlog that is above its max_backlog_bytes. If the log is full, it drops the oldest batches
-// of the largest backlog.
+// of the destination that is furthest behind.
 func (l *logLimiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
 	for _, over := range l.gate.overBacklog() {
 		l.dropBytes(ctx, over.destination, over.bytes+over.bound/dropShare)
@@ -85,8 +88,14 @@ func (l *logLimiter) dropOldest(ctx context.Context, last *lastDrop, now time.Ti
 	if l.gate.describeFullStorage() == "" || !last.allowsNext(l.log.Info().FirstIndex, now) {
 		return
 	}
-	if name, bytes := largestBacklog(l.state); bytes > 0 {
-		l.dropBytes(ctx, name, bytes/dropShare)
+	name, oldest := "", fsm.TenantCursor{Cursor: math.MaxUint64}
+	for _, d := range l.state.Destinations() {
+		if lowest, _, _ := d.LowestCursor(); lowest.Backlog.Bytes > 0 && lowest.Cursor < oldest.Cursor {
+			name, oldest = d.Name, lowest
+		}
+	}
+	if name != "" {
+		l.dropBytes(ctx, name, oldest.Backlog.Bytes/dropShare)
 	}
 }
 

@@ -156,7 +156,7 @@ func findTenantRefused(l *observation, report func(Problem)) {
 		for _, refused := range d.Tenants {
 			report(Problem{
 				Subject: d.Name + "/" + refused.Tenant, Text: fmt.Sprintf("%s %s", d.Name, refused),
-				Detail: "Its samples wait in the log. The other tenants go on.",
+				Detail: "Its samples wait in the log, and may be dropped when the log is nearly full. The other tenants go on.",
 				Action: "Let the storage take the tenant, or raise its limits.",
 			})
 		}
