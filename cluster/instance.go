@@ -142,7 +142,8 @@ func (i *instance) startRaft() (err error) {
 	}
 	config := i.raftConfig()
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: i.layer, Logger: config.Logger, MaxPool: 4, MaxRPCsInFlight: 2, Timeout: 3 * time.Second,
+		Stream: i.layer, Logger: config.Logger, MaxPool: 4, Timeout: 3 * time.Second,
+		MaxRPCsInFlight: 1, // no pipeline: it can block for ever after a follower has refused entries
 	})
 	filter := &rpcFilter{
 		in: network.Consumer(), out: make(chan raft.RPC), ended: i.ended,

@@ -1,13 +1,16 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -330,4 +333,41 @@ func TestSnapshotReplacesLongerLog(t *testing.T) {
 	rig.network.reconnect(old.address)
 	old.waitForStateOf(rig.leader(others(nodes, old)...))
 	old.mustHold(acked)
+}
+
+// proposeSteadily proposes one entry after another to the leader, until stop is called.
+func proposeSteadily(nodes ...*node) (stop func()) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	var tasks sync.WaitGroup
+	for _, n := range nodes {
+		tasks.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
+				_, _, _ = n.Propose([]byte("x"), time.Second).Wait(ctx) // followers refuse it
+			}
+		})
+	}
+	return func() { cancel(); tasks.Wait() }
+}
+
+// A follower has no room for a moment, while more entries are on their way. Replication goes on.
+func TestReplicationGoesOnAfterRefusal(t *testing.T) {
+	var full atomic.Pointer[node]
+	rig, nodes, _ := startCluster(t, 3, func(n *node) {
+		withOptions(func(o *cluster.Options) {
+			o.CheckFollowerRoom = func([]*raft.Log) error {
+				if !full.CompareAndSwap(n, nil) {
+					return nil
+				}
+				time.Sleep(20 * time.Millisecond) // a slow answer
+				return errors.New("no room")
+			}
+		})(n)
+	})
+	defer proposeSteadily(nodes...)()
+	for range 5 {
+		leader := rig.leader(nodes...)
+		follower, goal := others(nodes, leader)[0], leader.Stats().LastIndex+50
+		full.Store(follower)
+		expect.EventuallyTrue(t, "new entries on the follower", func() bool { return follower.Stats().LastIndex >= goal })
+	}
 }
