@@ -36,7 +36,7 @@
 //	CLU-2  A node that has lost its disk grants no vote, because no other node knows its new UUID. An empty node of the first
 //	       configuration may vote.
 //	CLU-3  The first entry of a cluster is written after all its nodes have promised themselves to it, on disk.
-//	CLU-4  A new node gets its vote after it has every entry that was committed when it was last asked.
+//	CLU-4  A new node gets its vote after it has every entry that was committed at one of the last two polls.
 //	CLU-5  A damaged identity is noticed. It never passes for another one.
 //	CLU-6  The leader's work begins after every earlier entry is applied, and has ended before the next leadership begins.
 //	CLU-7  ErrNotLeader means that a proposal was certainly not committed. Every other error wraps ErrUncertain.

@@ -86,6 +86,7 @@ type poller struct {
 type observation struct {
 	statuses map[string]NodeStatus // statuses of the other nodes, by UUID
 	goal     uint64                // this node's commit index before it asked all nodes; 0 if it has asked only the leader
+	caughtUp map[string]bool       // by UUID: the node has reached the goal of this poll, or of the poll before if it answered then
 	// leaderCommits are the leader's commit indexes at the last two polls, the older one first.
 	leaderCommits [2]uint64
 }
@@ -131,6 +132,7 @@ func (p *poller) poll(ctx context.Context) {
 	}
 	seen.goal = i.raft.CommitIndex()
 	reports := p.askNodes(ctx, i, seen)
+	seen.noteCaughtUp(p.last.Load())
 	p.last.Store(seen)
 	p.checkListed(ctx, reports)
 }
@@ -168,12 +170,20 @@ func (p *poller) askNodes(ctx context.Context, i *instance, seen *observation) (
 	return reports
 }
 
-// hasCaughtUp reports whether a node had, at the last poll, every entry that was committed when that poll began.
-func (p *poller) hasCaughtUp(uuid string) bool {
-	seen := p.last.Load()
-	status := seen.statuses[uuid]
-	return seen.goal > 0 && status.LastIndex >= seen.goal && status.AppliedIndex > 0
+// noteCaughtUp notes which nodes have caught up. The goal of the poll before is enough: under load, a slower node is always a little behind.
+func (o *observation) noteCaughtUp(before *observation) {
+	o.caughtUp = make(map[string]bool)
+	for uuid, status := range o.statuses {
+		goal := o.goal
+		if before.statuses[uuid].AppliedIndex > 0 {
+			goal = cmp.Or(before.goal, goal)
+		}
+		o.caughtUp[uuid] = goal > 0 && status.LastIndex >= goal && status.AppliedIndex > 0
+	}
 }
+
+// hasCaughtUp reports whether a node had caught up at the last poll.
+func (p *poller) hasCaughtUp(uuid string) bool { return p.last.Load().caughtUp[uuid] }
 
 // unlistedMax is after how many polls without this node in the leader's list this node counts as removed. One poll is not enough: the
 // leader may list a removal that is never committed.

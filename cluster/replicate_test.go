@@ -371,3 +371,17 @@ func TestReplicationGoesOnAfterRefusal(t *testing.T) {
 		expect.EventuallyTrue(t, "new entries on the follower", func() bool { return follower.Stats().LastIndex >= goal })
 	}
 }
+
+// CLU-4: a new node whose disk is slower is always a few entries behind. It gets its vote all the same.
+func TestSlowerNodeGetsItsVote(t *testing.T) {
+	rig, nodes, leader := startCluster(t, 3, withOptions(func(o *cluster.Options) { o.SetPollInterval(time.Second) })) // as in production
+	slower := others(nodes, leader)[0]
+	defer proposeSteadily(others(nodes, slower)...)()
+	slower.kill()
+	slower.wipe()
+	withOptions(func(o *cluster.Options) {
+		o.CheckFollowerRoom = func([]*raft.Log) error { time.Sleep(40 * time.Millisecond); return nil }
+	})(slower)
+	slower.start()
+	expect.EventuallyTrue(t, "its vote", func() bool { return rig.leader(nodes...).statusOf(slower).Voter })
+}
