@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -384,4 +385,33 @@ func TestSlowerNodeGetsItsVote(t *testing.T) {
 	})(slower)
 	slower.start()
 	expect.EventuallyTrue(t, "its vote", func() bool { return rig.leader(nodes...).statusOf(slower).Voter })
+}
+
+// slowConn sends 32 Mbit/s.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Write(p []byte) (int, error) {
+	time.Sleep(time.Duration(len(p)) * time.Second / 4e6)
+	return c.Conn.Write(p)
+}
+
+// A follower behind a slow link catches up, although one RPC with large entries takes longer than Raft's timeout.
+func TestFollowerCatchesUpOverSlowLink(t *testing.T) {
+	var slowAddress atomic.Value
+	rig, nodes, leader := startCluster(t, 3, func(n *node) {
+		withOptions(func(o *cluster.Options) {
+			o.SetDial(func(ctx context.Context, to string) (net.Conn, error) {
+				conn, err := n.rig.network.dialer(n.address)(ctx, to)
+				if err == nil && slowAddress.Load() == to {
+					conn = slowConn{conn}
+				}
+				return conn, err
+			})
+		})(n)
+	})
+	follower := others(nodes, leader)[0]
+	follower.kill()
+	slowAddress.Store(follower.address)
+	rig.proposeBatches("large", 64, 250<<10, nodes...)
+	follower.start().waitForStateOf(leader)
 }

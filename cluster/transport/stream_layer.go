@@ -53,7 +53,26 @@ func (l *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 		conn.Close()
 		return nil, net.ErrClosed
 	}
-	return &trackedConn{conn, &l.conns}, nil
+	return &progressConn{Conn: &trackedConn{conn, &l.conns}}, nil
+}
+
+// progressConn starts its timeout again with each write. Raft gives each RPC the same time, which is too short for 16 MiB on a slow link.
+// Raft uses a connection from one goroutine at a time.
+type progressConn struct {
+	net.Conn
+	timeout time.Duration
+}
+
+func (c *progressConn) SetDeadline(t time.Time) error {
+	c.timeout = time.Until(t)
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *progressConn) Write(p []byte) (int, error) {
+	if c.timeout > 0 {
+		_ = c.Conn.SetDeadline(time.Now().Add(c.timeout)) // if the connection is closed, Write reports it
+	}
+	return c.Conn.Write(p)
 }
 
 // Close ends all connections of the layer. After that, Raft can send nothing more to other nodes. Close implements net.Listener.
