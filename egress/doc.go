@@ -55,7 +55,8 @@
 //     entries that are no batches cause no cursor command: it is such an entry itself, so that would never end.
 //   - EGR-7: while a destination fails it gets one request at a time.
 //   - EGR-8: while a destination accepts nothing at all, its cursor does not move and no dead letter is made. The same holds for a tenant.
-//   - EGR-9: Lead returns within about a second of its context's end, however a destination behaves, and leaves no goroutine.
+//   - EGR-9: Lead returns within about a second of its context's end, however a destination behaves, and leaves no goroutine. Only a
+//     request for an OAuth 2.0 token cannot be cancelled: it ends at remote_timeout.
 //
 // DECISIONS.md has the reasons.
 package egress

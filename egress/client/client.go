@@ -118,7 +118,7 @@ func New(o Options) (*Client, error) {
 		o.Dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}).DialContext
 	}
 	c, err := config.NewClientFromConfig(o.HTTP, o.Name,
-		config.WithDialContextFunc(o.Dial),
+		config.WithDialContextFunc(o.dialWithDeadline),
 		config.WithIdleConnTimeout(idleConnLifetime))
 	if err != nil {
 		return nil, err
@@ -132,6 +132,16 @@ func New(o Options) (*Client, error) {
 		cl.bandwidth = rate.NewLimiter(rate.Limit(o.BytesPerSecond), int(o.BytesPerSecond))
 	}
 	return cl, nil
+}
+
+// dialWithDeadline opens a connection. The library fetches OAuth 2.0 tokens without a timeout, and without the context of the attempt. So
+// a connection that belongs to no attempt gets a deadline.
+func (o Options) dialWithDeadline(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := o.Dial(ctx, network, address)
+	if err == nil && o.HTTP.OAuth2 != nil && httptrace.ContextClientTrace(ctx) == nil {
+		_ = conn.SetDeadline(time.Now().Add(o.Timeout)) // if the connection is closed, its first use reports that
+	}
+	return conn, err
 }
 
 // Close closes the connections that no request uses.

@@ -266,3 +266,15 @@ func TestZstdIsUsedWhereAccepted(t *testing.T) {
 		})
 	}
 }
+
+// The server of OAuth 2.0 tokens never answers. The attempt ends all the same.
+func TestHangingTokenServerEndsTheAttempt(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
+	t.Cleanup(server.Close)
+	login := config.HTTPClientConfig{OAuth2: &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: server.URL}}
+	c := expect.Value(client.New(client.Options{URL: server.URL, Timeout: 50 * time.Millisecond, HTTP: login}))
+	answers := make(chan client.Answer, 1)
+	go func() { answers <- c.Send(t.Context(), request()) }()
+	expect.EventuallyTrue(t, "the end of the attempt", func() bool { return len(answers) > 0 })
+	expect.Equal(t, "outcome", (<-answers).Outcome, client.Retry)
+}
