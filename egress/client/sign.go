@@ -24,7 +24,13 @@ func (s *signer) RoundTrip(req *http.Request) (*http.Response, error) {
 		_ = req.Body.Close()
 		return nil, err
 	}
-	return rt.RoundTrip(req)
+	resp, err := rt.RoundTrip(req)
+	if err == nil && (resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.open = nil // the credentials may have been replaced, so the next request looks for them again
+	}
+	return resp, err
 }
 
 func (s *signer) openSigner(req *http.Request) (http.RoundTripper, error) {

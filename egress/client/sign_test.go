@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"github.com/prometheus/sigv4"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // awsSignature computes the AWS signature, version 4, of a received request. It follows AWS's documentation and does not use its library.
@@ -76,4 +79,25 @@ func TestSigV4(t *testing.T) {
 			t.Errorf("%s, %s", a.Outcome, a)
 		}
 	}
+}
+
+// The file with the AWS credentials gets a new key. After one refusal, requests are signed with it.
+func TestNewAWSKeyIsRead(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "credentials")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	writeKey := func(key string) {
+		expect.NoError(t, os.WriteFile(file, []byte("[test]\naws_access_key_id="+key+"\naws_secret_access_key=x\n"), 0o600))
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.Header.Get("Authorization"), "NEWKEY") {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	writeKey("OLDKEY")
+	c := expect.Value(client.New(client.Options{URL: server.URL, SigV4: &sigv4.SigV4Config{Region: "eu-west-1", Profile: "test"}}))
+	expect.Equal(t, "outcome with the old key", c.Send(t.Context(), request()).Outcome, client.NotAllowed)
+	writeKey("NEWKEY")
+	expect.Equal(t, "outcome with the new key", c.Send(t.Context(), request()).Outcome, client.Delivered)
 }
