@@ -1,10 +1,13 @@
 package egress_test
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -225,5 +228,42 @@ func TestDrainReadsNoFurtherThanTheNextRequest(t *testing.T) {
 		if read := c.lastRead(); s.requests() == 0 || read < 22 || read > 23 {
 			t.Errorf("%d requests, the log is read up to %d; want one request in flight and one prepared", s.requests(), read)
 		}
+	})
+}
+
+// A proxy fails at large requests, and does not answer 413. Requests become smaller, also if another tenant's part was accepted already.
+func TestFailingRequestsBecomeSmaller(t *testing.T) {
+	for name, failure := range map[string]answer{"502": {status: 502}, "reset": {cut: true}, "no answer": {hang: true}} {
+		for _, others := range []int{0, 1} {
+			run(t, fmt.Sprint(name, ", other tenants: ", others), func(t *testing.T) {
+				c, s := newRig(t, answerAbove(3000, failure))
+				for range others {
+					c.batch("small", 1, "other")
+				}
+				c.scrapes(4, names("m", 2000)...)
+				expect.Equal(t, "delivered samples", int(c.deliver(t, to("lts")).Delivered), 8000+others)
+				s.check(t, 8000+others)
+			})
+		}
+	}
+}
+
+// A destination that fails again and again gets a new connection, because its name may have another address by now.
+func TestFailingDestinationIsDialledAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		c, _ := newRig(t, func(*write) answer {
+			if dials.Load() == 1 {
+				return answer{status: 503}
+			}
+			return ok
+		})
+		dial := c.dial
+		c.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			dials.Add(1)
+			return dial(ctx, network, address)
+		}
+		c.batch("", 1, "a")
+		expect.Equal(t, "delivered samples", c.deliver(t, to("lts")).Delivered, 1)
 	})
 }

@@ -34,7 +34,8 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 	return refused, nil
 }
 
-// sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses.
+// sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. It
+// returns a failed attempt only if the request must be divided: requests are smaller by now, and a part of the stretch is delivered.
 func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, error) {
 	for {
 		if err := s.waitForSlot(ctx); err != nil {
@@ -64,6 +65,9 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		}
 		if s.mustReadAnew(r) {
 			return answer, errReadAnew
+		}
+		if from := r.tenant.stretch; from != nil && !from.isUndelivered() && isUnanswered(answer) && r.samples > uint64(s.pace.get().samples) {
+			return answer, nil
 		}
 	}
 }
@@ -109,6 +113,10 @@ func (d *delivery) waitForSlot(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// failuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new connection. A proxy may fail
+// because of the size, or the destination's name may have another address by now.
+const failuresUntilChange = 3
+
 // noteAnswer frees the slot of a request, and decides when the next one may follow.
 func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	d.mu.Lock()
@@ -118,9 +126,12 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	close(d.changed)
 	d.changed = make(chan struct{})
 	d.accepts.Store(acceptsSamples(answer))
-	d.isUnanswered = answer.Outcome == client.TimedOut || answer.Outcome == client.Retry
-	if answer.Outcome == client.Limited || answer.Outcome == client.TimedOut {
+	d.isUnanswered = isUnanswered(answer)
+	if answer.Outcome == client.Limited || answer.Outcome == client.TimedOut || d.isUnanswered && d.failures >= failuresUntilChange {
 		d.pace.halveRequests(r.samples)
+	}
+	if d.isUnanswered && d.failures >= failuresUntilChange {
+		d.target.client.Close()
 	}
 	switch {
 	case acceptsSamples(answer):
@@ -131,6 +142,11 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	case d.isUnanswered:
 		d.beginPause(Retrying, answer.String(), answer.RetryAfter)
 	}
+}
+
+// isUnanswered says whether an attempt has failed without a word about its samples or its tenant.
+func isUnanswered(a client.Answer) bool {
+	return a.Outcome == client.Retry || a.Outcome == client.TimedOut
 }
 
 // acceptsSamples says whether a destination accepts samples, by its answer to a request. Samples that are refused only for their time count
