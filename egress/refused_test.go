@@ -1,10 +1,14 @@
 package egress_test
 
 import (
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
@@ -131,4 +135,31 @@ func TestRefusedSeriesAreForgotten(t *testing.T) {
 			}
 		}
 	})
+}
+
+// One target has old timestamps, and the storage refuses each request with one of its series. The other targets lose nothing.
+func TestOldTargetCostsNoOtherSamples(t *testing.T) {
+	for _, text := range []string{"out of bounds", "out of order sample"} {
+		run(t, text, func(t *testing.T) {
+			c, s := newRig(t, func(w *write) answer {
+				if slices.ContainsFunc(w.samples, func(p point) bool { return strings.HasPrefix(p.series, "old") }) {
+					return answer{status: 400, body: text}
+				}
+				return ok
+			})
+			for scrape := range int64(4) {
+				var req prompb.WriteRequest
+				for _, name := range slices.Concat(names("a", 100), names("old", 400), names("z", 1500)) {
+					at := 1 + scrape
+					if !strings.HasPrefix(name, "old") {
+						at += time.Now().UnixMilli()
+					}
+					req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: labelsOf(name), Samples: []prompb.Sample{{Timestamp: at}}})
+				}
+				c.write("", &req)
+			}
+			expect.Equal(t, "delivered samples", c.deliver(t, to("lts")).Delivered, 4*1600)
+			s.check(t, 4*1600)
+		})
+	}
 }

@@ -35,7 +35,7 @@ type Part struct {
 
 const (
 	// repeatedMax is how many records in a row must be refused for their time one by one. After that, a refused batch counts as refused as
-	// a whole.
+	// a whole if its newest record is refused.
 	repeatedMax = 16
 	// exactMax is up to how many records are asked for one by one, whatever repeatedMax says.
 	exactMax = 128

@@ -91,6 +91,13 @@ func (f *finder) sendInOrder(ctx context.Context, records []int32) error {
 	}
 	for batches := len(records); len(records) > 0; {
 		n := f.countRecords(records, batches)
+		if repeated >= repeatedMax { // the batch is probably refused, and its newest record is enough to show that
+			if err := f.sendHalves(ctx, records[:n], &repeated); err != nil {
+				return err
+			}
+			records = records[n:]
+			continue
+		}
 		answer, err := f.Send(ctx, records[:n])
 		switch {
 		case err != nil:
@@ -126,19 +133,35 @@ func (f *finder) countRecords(records []int32, batches int) (n int) {
 	return n
 }
 
-// divideBatch halves the records of one batch, down to single ones. If repeatedMax of them in a row are refused, the rest counts as refused
-// as well.
+// divideBatch halves the refused records of one batch, down to single ones.
 func (f *finder) divideBatch(ctx context.Context, p Part, repeated *int) error {
 	switch {
 	case !p.Answer.Reason.AboutTime() || p.Answer.Partial:
 		return f.divide(ctx, p)
-	case len(p.Records) == 1 || *repeated >= repeatedMax:
+	case len(p.Records) == 1:
 		*repeated++
 		f.noteRefused(p)
 		return nil
 	}
-	middle := len(p.Records) / 2
-	for _, half := range [][]int32{p.Records[:middle], p.Records[middle:]} {
+	return f.sendHalves(ctx, p.Records, repeated)
+}
+
+// sendHalves sends records of one batch in two halves. After repeatedMax refusals in a row, it sends the newest record first. If that is
+// refused for its time, all records count as refused.
+func (f *finder) sendHalves(ctx context.Context, records []int32, repeated *int) error {
+	if *repeated >= repeatedMax {
+		i := f.findNewest(records)
+		switch answer, err := f.Send(ctx, records[i:i+1]); {
+		case err != nil:
+			return err
+		case answer.Reason.AboutTime() && !answer.Partial:
+			f.noteRefused(Part{Records: records, Answer: answer})
+			return nil
+		case answer.Outcome == client.Delivered:
+			records = slices.Concat(records[:i], records[i+1:])
+		}
+	}
+	for half := range slices.Chunk(records, max(1, (len(records)+1)/2)) {
 		answer, err := f.Send(ctx, half)
 		if err == nil && answer.Outcome == client.Delivered {
 			*repeated = min(*repeated, 0)
@@ -150,4 +173,18 @@ func (f *finder) divideBatch(ctx context.Context, p Part, repeated *int) error {
 		}
 	}
 	return nil
+}
+
+// findNewest returns the position of the newest record among those that are the first of their series. So this record may be sent before
+// the others. Of equally new records it returns the last one.
+func (f *finder) findNewest(records []int32) (newest int) {
+	seen := make(map[uint64]bool, len(records))
+	for i, number := range records {
+		r := &f.Records[number]
+		if !seen[r.Series] && r.Newest >= f.Records[records[newest]].Newest {
+			newest = i
+		}
+		seen[r.Series] = true
+	}
+	return newest
 }
