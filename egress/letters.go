@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// letterBytes is the size in the log of a dead letter without its body, rounded up.
-	letterBytes = 2 << 10
 	// lettersPerSecond is how many bytes of dead letters a delivery may write in the long run. lettersBurst is how many it may write at
 	// once.
 	lettersPerSecond = 256 << 10
@@ -80,8 +78,9 @@ func (s *session) storeLetter(l *letter) error {
 		if part.Counts.Samples() == 0 {
 			continue
 		}
-		s.letters.ReserveN(s.Now(), len(part.Body)+letterBytes)
-		if err := s.makeRoom(int64(len(part.Body))); err != nil {
+		size := len(part.Body) + fsm.LetterOverhead
+		s.letters.ReserveN(s.Now(), size)
+		if err := s.makeRoom(int64(size)); err != nil {
 			return fmt.Errorf("make room for dead letters: %w", err)
 		}
 		err := s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetter{

@@ -84,7 +84,8 @@ func TestRetryOfUncountedLetter(t *testing.T) {
 func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRig(t, refuseSeries("bad"))
-		c.lead(c.egressWith(egress.Options{DeadLetterMaxBytes: 100}, to("lts")))
+		const limit = 100 + 2*fsm.LetterOverhead
+		c.lead(c.egressWith(egress.Options{DeadLetterMaxBytes: limit}, to("lts")))
 		for i := range int64(4) {
 			c.batch("", i+1, "bad", "a")
 			c.drained(t, "lts")
@@ -94,7 +95,7 @@ func TestFullDeadLetterStoreDropsOldest(t *testing.T) {
 			t.Error(outcome(d))
 		}
 		oldest := slices.ContainsFunc(c.state.DeadLetters(), func(letter fsm.StoredLetter) bool { return letter.Index == 2 })
-		if oldest || c.state.DeadLetterBytes() > 100 {
+		if oldest || c.state.DeadLetterBytes() > limit {
 			t.Errorf("the oldest letter is there: %v; all take %d bytes", oldest, c.state.DeadLetterBytes())
 		}
 	})
@@ -366,5 +367,20 @@ func TestPartlyWrittenDeadLetterStays(t *testing.T) {
 		s.program(func(*write) answer { return answer{status: 400, body: "series limit", header: writtenHeaders(1)} })
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID})
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 1, dead letters 2, dropped map[]")
+	})
+}
+
+// One refused series makes a small dead letter with each scrape. Their number is limited, because each has an answer and names too.
+func TestSmallDeadLettersAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, refuseSeries("bad"))
+		c.lead(c.egressWith(egress.Options{DeadLetterMaxBytes: 10 << 10}, to("lts")))
+		for i := range int64(50) {
+			c.batch("", i+1, "bad", "a")
+			c.drained(t, "lts")
+		}
+		if n := len(c.state.DeadLetters()); n < 5 || n > 10 {
+			t.Errorf("%d dead letters in 10 KiB, want 5 to 10", n)
+		}
 	})
 }

@@ -43,6 +43,12 @@ type DeadLetter struct {
 	Body        []byte        `json:"body"` // the refused samples: a remote-write body as a snappy block
 }
 
+// LetterOverhead is about the size of a dead letter without its body.
+const LetterOverhead = 1 << 10
+
+// Size returns how much of the room for dead letters this one takes.
+func (l *DeadLetter) Size() int64 { return int64(len(l.Body)) + LetterOverhead }
+
 func (l *DeadLetter) codeFields(c *codec) {
 	l.codeAllButBody(c)
 	c.remainingBytes(&l.Body)
@@ -119,7 +125,7 @@ func (s *state) sortedLetters() []*StoredLetter {
 
 func (s *state) removeLetter(l *StoredLetter) {
 	delete(s.deadLetters, l.ID)
-	s.letterBytes -= int64(len(l.Body))
+	s.letterBytes -= l.Size()
 }
 
 // applyTo stores the dead letter. Its samples are counted later, when the cursor of the destination passes l.Index.
@@ -137,7 +143,7 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 	stored := &StoredLetter{DeadLetter: *l}
 	stored.Body = bytes.Clone(l.Body) // l.Body is a part of the entry, which belongs to the log
 	s.deadLetters[l.ID] = stored
-	s.letterBytes += int64(len(l.Body))
+	s.letterBytes += l.Size()
 	return nil
 }
 
@@ -210,7 +216,7 @@ func (s *state) dropLetter(l *StoredLetter, reason string) {
 	}
 }
 
-// trimLetters drops dead letters until the bodies of the others take at most the given number of bytes. It begins with the oldest dead
+// trimLetters drops dead letters until the others take at most the given number of bytes. It begins with the oldest dead
 // letters of the largest groups, so that no group pushes out the dead letters of others.
 func (s *state) trimLetters(bytes int64) {
 	letters := slices.SortedFunc(maps.Values(s.deadLetters), func(a, b *StoredLetter) int {
@@ -219,7 +225,7 @@ func (s *state) trimLetters(bytes int64) {
 	held := make(map[GroupID]int64)
 	heldFrom := make(map[*StoredLetter]int64, len(letters)) // size of a dead letter and of all newer dead letters of its group
 	for _, l := range slices.Backward(letters) {
-		held[l.Group] += int64(len(l.Body))
+		held[l.Group] += l.Size()
 		heldFrom[l] = held[l.Group]
 	}
 	slices.SortStableFunc(letters, func(a, b *StoredLetter) int { return cmp.Compare(heldFrom[b], heldFrom[a]) })

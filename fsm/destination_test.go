@@ -145,7 +145,7 @@ func (m *machine) checkLetters(want string) {
 	}
 	d := m.destination()
 	got := fmt.Sprintf("letters %v of %d bytes: %d dead, %d waiting, %d delivered, dropped %v",
-		ids, m.DeadLetterBytes(), d.DeadLetter, d.Backlog.Samples, d.Delivered, d.Dropped)
+		ids, m.DeadLetterBytes()-int64(len(ids))*fsm.LetterOverhead, d.DeadLetter, d.Backlog.Samples, d.Delivered, d.Dropped)
 	if got != want {
 		m.t.Fatalf("got  %s\nwant %s", got, want)
 	}
@@ -200,7 +200,7 @@ func TestTrimRemovesOldestCountedLetters(t *testing.T) {
 	young.Time = 1
 	m.must(young)
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: "x"}) // is counted
-	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 13})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 13 + 2*fsm.LetterOverhead})
 	m.checkLetters("letters [y a] of 12 bytes: 1 dead, 10 waiting, 5 delivered, dropped map[dead_letters_full:4]")
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim})
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: "a"})
@@ -216,7 +216,7 @@ func TestTrimRemovesLettersOfLargestGroup(t *testing.T) {
 		m.must(l)
 	}
 	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
-	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 24})
+	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 24 + 4*fsm.LetterOverhead})
 	m.checkLetters("letters [x y 3 4] of 24 bytes: 7 dead, 0 waiting, 10 delivered, dropped map[dead_letters_full:3]")
 }
 

@@ -263,7 +263,7 @@ func (f *FSM) DeadLettersToRetry(destination string) (list []DeadLetter) {
 	return list
 }
 
-// DeadLetterBytes returns the size of the bodies of all dead letters.
+// DeadLetterBytes returns the size of all dead letters, see DeadLetter.Size.
 func (f *FSM) DeadLetterBytes() int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -101,7 +101,7 @@ func decodeSnapshot(data []byte) (state, error) {
 	s.codeFields(&c)
 	for _, l := range s.sortedLetters() {
 		l.Body = bytes.Clone(c.takeBytes(c.length(0)))
-		s.letterBytes += int64(len(l.Body))
+		s.letterBytes += l.Size()
 		if d := s.destinations[l.Destination]; l.Retrying && d != nil {
 			d.retrying = d.retrying.Plus(l.backlog())
 		}

@@ -39,7 +39,7 @@ type state struct {
 	groups       groups
 	destinations map[string]*Destination
 	deadLetters  map[string]*StoredLetter // dead letters by ID
-	letterBytes  int64                    // size of the bodies of all dead letters
+	letterBytes  int64                    // size of all dead letters
 	// parked is the cursor of the last destination at the time when that destination was forgotten. Without a destination the floor does
 	// not go beyond it.
 	parked uint64
