@@ -28,6 +28,7 @@ type usagePeriod struct {
 func (p *usagePeriod) codeFields(c *codec) {
 	c.uints(&p.last, &p.bytes)
 	codeMap(c, &p.groups, compareGroups, (*GroupID).codeFields, codeCount)
+	c.require(len(p.groups) > 0, "a period has no groups")
 }
 
 func (u *usage) codeFields(c *codec) {
