@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
+	"github.com/zeebo/xxh3"
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/refusal"
@@ -78,7 +78,7 @@ func (r *refusedSeries) hasTenant(tenant string) bool {
 	return false
 }
 
-func seriesKey(tenant string, series uint64) uint64 { return series ^ xxhash.Sum64String(tenant) }
+func seriesKey(tenant string, series uint64) uint64 { return series ^ xxh3.HashString(tenant) }
 
 // lockSeries returns a function that says whether a series is known to be refused. The function may be called until unlockSeries.
 func (r *refusedSeries) lockSeries(tenant string) (known func(series uint64) bool) {

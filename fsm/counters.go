@@ -139,7 +139,7 @@ func (b *GroupCounters) checkCounts(g *Group) error {
 	}
 	for name, change := range b.Standby {
 		var sum StandbyCounters
-		if known := g.findSource(name); known != nil {
+		if known := g.FindSource(name); known != nil {
 			sum = known.Standby
 		}
 		if sum.Add(change); !change.Balanced() || sum.Buffered < 0 || sum.BufferedBytes < 0 {

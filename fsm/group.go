@@ -52,10 +52,10 @@ func (g *Group) codeFields(c *codec) {
 	codeList(c, &g.History, (*PastSwitchover).codeFields)
 	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).codeFields)
 	c.countsByName(&g.Switchovers)
-	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.findSource(g.Current) != nil),
+	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")
 	for i := range g.Sources {
-		c.require(g.findSource(g.Sources[i].Name) == &g.Sources[i], "sources are out of order")
+		c.require(g.FindSource(g.Sources[i].Name) == &g.Sources[i], "sources are out of order")
 	}
 }
 

@@ -43,7 +43,7 @@ func (m *groups) forgetIdleGroups(now int64) bool {
 // findOrAddSource returns a source of a group, and adds the source if it is new. A group with SourcesMax sources first forgets one that
 // nobody needs. If all are needed, the result is the source without a name. The pointer is valid until the next call.
 func (m *groups) findOrAddSource(g *Group, name string) *Source {
-	if known := g.findSource(name); known != nil {
+	if known := g.FindSource(name); known != nil {
 		return known
 	}
 	m.forgetSources(g)

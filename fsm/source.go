@@ -28,8 +28,8 @@ func (g *Group) sourceIndex(name string) (i int, known bool) {
 	return slices.BinarySearchFunc(g.Sources, name, func(s Source, name string) int { return strings.Compare(s.Name, name) })
 }
 
-// findSource returns the source of a group with the given name, or nil. The pointer is valid until the group gains or loses a source.
-func (g *Group) findSource(name string) *Source {
+// FindSource returns the source of a group with the given name, or nil. The pointer is valid until the group gains or loses a source.
+func (g *Group) FindSource(name string) *Source {
 	if i, known := g.sourceIndex(name); known {
 		return &g.Sources[i]
 	}
@@ -69,7 +69,7 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	if g == nil {
 		return fmt.Errorf("%s: %w", o.Op, s.groups.unknownGroup(o.Group))
 	}
-	source := g.findSource(o.Source)
+	source := g.FindSource(o.Source)
 	if source == nil && o.Op != OpUnpin {
 		var names []string
 		for _, other := range g.Sources {

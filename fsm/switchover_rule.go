@@ -197,7 +197,7 @@ func (r *rule) hasBelievableClock(a Arrival) bool {
 
 // weightOf returns the weight that an operator has set for a source, else the weight in the source's requests.
 func (r *rule) weightOf(name string) uint64 {
-	if s := r.g.findSource(name); s != nil && s.AdminWeight != nil {
+	if s := r.g.FindSource(name); s != nil && s.AdminWeight != nil {
 		return *s.AdminWeight
 	}
 	if !r.p.RequestWeight {

@@ -119,14 +119,12 @@ func (d *lastDrop) allowsNext(first uint64, now time.Time) bool {
 	return true
 }
 
-// largestBacklog returns the destination with the largest backlog, and its size. The name is empty if there is no backlog.
-func largestBacklog(state *fsm.FSM) (name string, bytes uint64) {
+// largestBacklog returns the size of the largest backlog of all destinations.
+func largestBacklog(state *fsm.FSM) (bytes uint64) {
 	for _, destination := range state.Destinations() {
-		if destination.Backlog.Bytes > bytes {
-			name, bytes = destination.Name, destination.Backlog.Bytes
-		}
+		bytes = max(bytes, destination.Backlog.Bytes)
 	}
-	return name, bytes
+	return bytes
 }
 
 // neededBytes returns how many bytes of the log the destinations still need. If a tenant has a cursor of its own, the log keeps every entry
@@ -135,8 +133,7 @@ func neededBytes(state *fsm.FSM) uint64 {
 	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.Tenants) > 0 }) {
 		return math.MaxUint64
 	}
-	_, bytes := largestBacklog(state)
-	return bytes
+	return largestBacklog(state)
 }
 
 // dropShare says how much is dropped at once: a tenth of the backlog, or of its max_backlog_bytes. If it were less, batches would be

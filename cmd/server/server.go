@@ -197,7 +197,7 @@ func (s *Server) openLog() error {
 		maxBytes:     int64(c.Storage.MaxBytes),
 		minFreeBytes: int64(c.Storage.MinFreeBytes),
 		log:          s.log,
-		backlogBytes: func() uint64 { _, bytes := largestBacklog(s.state); return bytes },
+		backlogBytes: func() uint64 { return largestBacklog(s.state) },
 		neededBytes:  func() uint64 { return neededBytes(s.state) },
 		logger:       s.options.Logger.With("component", "storage"),
 	}

@@ -41,7 +41,7 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 			continue // an empty name stands for metadata without a source
 		}
 		status := SourceStatus{Name: name, State: StateStandby, Weight: s.weight, LastSeen: s.pace.last, Interval: s.pace.interval, Newest: s.newest}
-		if replicated := findReplicatedSource(&state, name); replicated != nil {
+		if replicated := state.FindSource(name); replicated != nil {
 			status.Newest = max(status.Newest, replicated.Newest)
 			if replicated.AdminWeight != nil {
 				status.Weight = *replicated.AdminWeight
@@ -60,15 +60,6 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 	}
 	slices.SortFunc(list, func(a, b SourceStatus) int { return strings.Compare(a.Name, b.Name) })
 	return list
-}
-
-// findReplicatedSource returns the source with this name in the replicated state, or nil.
-func findReplicatedSource(g *fsm.Group, name string) *fsm.Source {
-	i, known := slices.BinarySearchFunc(g.Sources, name, func(s fsm.Source, name string) int { return strings.Compare(s.Name, name) })
-	if !known {
-		return nil
-	}
-	return &g.Sources[i]
 }
 
 const (
