@@ -29,7 +29,7 @@ const (
 // Options are the settings of an Egress, and the parts of the node that it uses.
 type Options struct {
 	State      *fsm.FSM
-	Log        Log
+	Log        fsm.Log
 	Node       Node
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

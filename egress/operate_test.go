@@ -348,7 +348,7 @@ func TestGapInLogStopsDelivery(t *testing.T) {
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
 			status := statusOf(e, "lts")
-			return status.State == egress.Blocked && strings.Contains(status.Error, egress.ErrReclaimed.Error())
+			return status.State == egress.Blocked && strings.Contains(status.Error, errReclaimed.Error())
 		})
 		if d := c.destination("lts"); d.Cursor != 1 {
 			t.Errorf("%+v", d)

@@ -9,8 +9,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -36,7 +34,7 @@ const (
 // one small delays.
 func (s *session) readStretches(ctx context.Context, at uint64, read chan<- *stretch) error {
 	log := s.openLog(s.cursorID, at)
-	defer func() { _ = log.entries.Close() }()
+	defer log.entries.Close()
 	var next *stretch
 	var lingered <-chan time.Time
 	var out chan<- *stretch // nil until next may be handed out
@@ -120,7 +118,7 @@ type batch struct {
 // logReader reads the log for a cursor.
 type logReader struct {
 	cursorID
-	entries  Reader
+	entries  fsm.LogReader
 	state    *fsm.FSM
 	at       uint64 // the last index that was read
 	last     batch
@@ -137,34 +135,34 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 		r.returned = false
 		return &r.last, nil
 	}
-	e, err := r.entries.Next(limit)
+	index, entry, err := r.entries.Next(limit)
 	if errors.Is(err, io.EOF) {
 		return nil, io.EOF
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the log after %d: %w", r.at, err)
 	}
-	if e.Index != r.at+1 {
-		return nil, fmt.Errorf("the log goes on at %d, want %d", e.Index, r.at+1)
+	if index != r.at+1 {
+		return nil, fmt.Errorf("the log goes on at %d, want %d", index, r.at+1)
 	}
-	r.at, r.last = e.Index, batch{index: e.Index}
+	r.at, r.last = index, batch{index: index}
 	kind := fsm.Kind(0)
-	if e.Type == raft.LogCommand {
-		kind, err = fsm.PeekKind(e.Data)
+	if len(entry) > 0 {
+		kind, err = fsm.PeekKind(entry)
 	}
 	switch {
 	case err != nil:
 	case kind != fsm.KindBatch:
-		r.last.bookkeeping = len(e.Data)
-	case r.state.NotAccepted(e.Index):
+		r.last.bookkeeping = len(entry)
+	case r.state.NotAccepted(index):
 		r.last.kind = rejectedBatch
 	default:
-		if r.last.Batch, err = fsm.DecodeBatch(e.Data); !r.apart || r.last.Group.Tenant == r.tenant {
+		if r.last.Batch, err = fsm.DecodeBatch(entry); !r.apart || r.last.Group.Tenant == r.tenant {
 			r.last.kind = acceptedBatch
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("entry %d: %w", e.Index, err)
+		return nil, fmt.Errorf("entry %d: %w", index, err)
 	}
 	return &r.last, nil
 }
@@ -209,7 +207,7 @@ func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 func (o *Options) readLog(ctx context.Context, c cursorID, after, limit uint64) iter.Seq2[*batch, error] {
 	return func(yield func(*batch, error) bool) {
 		log := o.openLog(c, after)
-		defer func() { _ = log.entries.Close() }()
+		defer log.entries.Close()
 		for {
 			next, err := log.next(limit)
 			if ctx.Err() != nil {
@@ -220,26 +218,4 @@ func (o *Options) readLog(ctx context.Context, c cursorID, after, limit uint64) 
 			}
 		}
 	}
-}
-
-// Entry is one entry of the log. Data is valid until the next call of Reader.Next.
-type Entry struct {
-	Index uint64
-	Type  raft.LogType // for raft.LogCommand, Data is a command for the FSM
-	Data  []byte
-}
-
-// ErrReclaimed is wrapped in the error of Reader.Next if the log no longer has the entry.
-var ErrReclaimed = errors.New("egress: the log does not reach back to the cursor")
-
-// Reader reads the log forwards.
-type Reader interface {
-	// Next returns the next entry at or below limit. After io.EOF it may be called again, and returns entries that were committed since.
-	Next(limit uint64) (Entry, error)
-	Close() error
-}
-
-// Log opens readers of this node's log.
-type Log interface {
-	Reader(from uint64) Reader
 }

@@ -147,7 +147,11 @@ func (c *cluster) operate(command any) {
 	}
 }
 
-func (c *cluster) Reader(from uint64) egress.Reader { return &memReader{c: c, at: from} }
+var errReclaimed = errors.New("the entry was deleted")
+
+func (c *cluster) First() uint64 { return 1 }
+
+func (c *cluster) Reader(from uint64) fsm.LogReader { return &memReader{c: c, at: from} }
 
 type memReader struct {
 	c   *cluster
@@ -155,14 +159,14 @@ type memReader struct {
 	buf []byte
 }
 
-func (r *memReader) Next(limit uint64) (egress.Entry, error) {
+func (r *memReader) Next(limit uint64) (uint64, []byte, error) {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	if r.c.reclaimed {
-		return egress.Entry{}, egress.ErrReclaimed
+		return 0, nil, errReclaimed
 	}
 	if r.at > limit || r.at > uint64(len(r.c.entries)) {
-		return egress.Entry{}, io.EOF
+		return 0, nil, io.EOF
 	}
 	for i := range r.buf { // what the last Next returned is no longer valid
 		r.buf[i] = 0xee
@@ -171,10 +175,10 @@ func (r *memReader) Next(limit uint64) (egress.Entry, error) {
 	r.buf = append(r.buf[:0], log.Data...)
 	r.at++
 	r.c.read = max(r.c.read, log.Index)
-	return egress.Entry{Index: log.Index, Type: log.Type, Data: r.buf}, nil
+	return log.Index, r.buf, nil
 }
 
-func (r *memReader) Close() error { return nil }
+func (r *memReader) Close() {}
 
 // batch commits one sample of each named series, all with the same time.
 func (c *cluster) batch(tenant string, t int64, names ...string) {

@@ -33,7 +33,7 @@ var (
 type Deps struct {
 	State       State
 	Node        Node
-	Log         Log
+	Log         fsm.Log
 	Gate        Gate                    // returns an error while no write can be accepted; if nil, writes are always accepted
 	GroupGate   func(fsm.GroupID) error // returns an error while this group cannot write, but others can; if nil, every group can
 	StandbyDir  string                  // directory of the standby buffer
@@ -49,7 +49,7 @@ type Handler struct {
 	options   atomic.Pointer[Options]
 	state     State
 	node      Node
-	entries   Log
+	entries   fsm.Log
 	gate      Gate
 	groupGate func(fsm.GroupID) error
 	now       func() time.Time

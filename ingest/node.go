@@ -45,13 +45,3 @@ type Gate func() error
 
 // Peer is another node of the cluster.
 type Peer = standby.Node
-
-type (
-	// Log is this node's log, from which the cutoffs of switchovers are built.
-	Log = switchover.Log
-	// LogReader reads the log forwards.
-	LogReader = switchover.LogReader
-)
-
-// ErrReclaimed is the error of a LogReader whose next entry was already deleted from the log.
-var ErrReclaimed = switchover.ErrReclaimed

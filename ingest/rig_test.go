@@ -378,7 +378,7 @@ func (l *replicatedLog) apply(entry []byte) settled {
 // First and Reader show the log to switchovers.
 func (l *replicatedLog) First() uint64 { return 1 }
 
-func (l *replicatedLog) Reader(from uint64) ingest.LogReader { return &logReader{l, from} }
+func (l *replicatedLog) Reader(from uint64) fsm.LogReader { return &logReader{l, from} }
 
 type logReader struct {
 	log  *replicatedLog
@@ -395,7 +395,7 @@ func (r *logReader) Next(limit uint64) (uint64, []byte, error) {
 	return r.next - 1, r.log.entries[r.next-2], nil
 }
 
-func (r *logReader) Close() error { return nil }
+func (r *logReader) Close() {}
 
 // ofKind returns the entries of a kind.
 func (l *replicatedLog) ofKind(kind fsm.Kind) (list [][]byte) {

@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/wal"
@@ -90,49 +88,19 @@ func (n egressNode) Propose(ctx context.Context, entry []byte) (any, error) {
 
 func (n egressNode) Lease() error { return n.node.Leadership().Lease() }
 
-// ingestLog opens readers of the log for ingest, which makes cutoffs from it.
-type ingestLog struct{ log *wal.WAL }
+// commandLog adapts the log to fsm.Log.
+type commandLog struct{ log *wal.WAL }
 
-func (l ingestLog) First() uint64 { return l.log.Info().FirstIndex }
+func (l commandLog) First() uint64 { return l.log.Info().FirstIndex }
 
-func (l ingestLog) Reader(from uint64) ingest.LogReader {
-	return ingestReader{logReader{l.log.Reader(from)}}
-}
+func (l commandLog) Reader(from uint64) fsm.LogReader { return commandReader{l.log.Reader(from)} }
 
-type ingestReader struct{ logReader }
+type commandReader struct{ *wal.Reader }
 
-func (r ingestReader) Next(limit uint64) (uint64, []byte, error) {
+func (r commandReader) Next(limit uint64) (uint64, []byte, error) {
 	entry, err := r.Reader.Next(limit)
-	if errors.Is(err, wal.ErrReclaimed) {
-		err = errors.Join(ingest.ErrReclaimed, err)
-	}
 	if entry.Type != raft.LogCommand {
 		entry.Data = nil
 	}
 	return entry.Index, entry.Data, err
-}
-
-// egressLog opens readers of the log for egress.
-type egressLog struct{ log *wal.WAL }
-
-func (l egressLog) Reader(from uint64) egress.Reader {
-	return egressReader{logReader{l.log.Reader(from)}}
-}
-
-type egressReader struct{ logReader }
-
-func (r egressReader) Next(limit uint64) (egress.Entry, error) {
-	entry, err := r.Reader.Next(limit)
-	if errors.Is(err, wal.ErrReclaimed) {
-		err = errors.Join(egress.ErrReclaimed, err)
-	}
-	return egress.Entry{Index: entry.Index, Type: entry.Type, Data: entry.Data}, err
-}
-
-// logReader is a wal.Reader whose Close returns an error, as the interfaces of ingest and egress want it.
-type logReader struct{ *wal.Reader }
-
-func (r logReader) Close() error {
-	r.Reader.Close()
-	return nil
 }

@@ -215,7 +215,7 @@ func (s *Server) openDataPath() error {
 	s.ingest = ingest.New(ingestOptions(c), ingest.Deps{
 		State:       s.state,
 		Node:        ingestNode{&s.core},
-		Log:         ingestLog{s.log},
+		Log:         commandLog{s.log},
 		Gate:        s.gate.Check,
 		GroupGate:   s.gate.CheckGroup,
 		StandbyDir:  c.Storage.Path,
@@ -227,7 +227,7 @@ func (s *Server) openDataPath() error {
 	})
 	s.egress = egress.New(egress.Options{
 		State:              s.state,
-		Log:                egressLog{s.log},
+		Log:                commandLog{s.log},
 		Node:               egressNode{&s.core},
 		Now:                s.options.Now,
 		Logger:             s.options.Logger,

@@ -14,24 +14,6 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// Log is this node's log. Cutoffs are built from it.
-type Log interface {
-	// First returns the lowest index in the log.
-	First() uint64
-	Reader(from uint64) LogReader
-}
-
-// LogReader reads the log forwards.
-type LogReader interface {
-	// Next returns the next entry. If the entry's index is above limit, it returns io.EOF. If the entry was deleted from the log, it
-	// returns ErrReclaimed, wrapped. data is valid until the next call. It is empty if the entry is not for the replicated state.
-	Next(limit uint64) (index uint64, data []byte, err error)
-	Close() error
-}
-
-// ErrReclaimed is the error of LogReader.Next if the next entry was already deleted from the log.
-var ErrReclaimed = errors.New("the log does not reach back to the entries from which cutoffs are built")
-
 const (
 	// believedAhead limits how far a sample may be ahead of its batch's time. A sample that is further ahead sets no cutoff. A cutoff far
 	// in the future would remove all samples of the new source.
@@ -89,22 +71,16 @@ func (m *Switchovers) buildCutoffs(ctx context.Context, list []*Switchover) erro
 func (m *Switchovers) readBatches(ctx context.Context, b *cutoffBuilder, from uint64) error {
 	limit := m.deps.State.Applied()
 	reader := m.deps.Log.Reader(from)
-	defer func() { _ = reader.Close() }()
+	defer reader.Close()
 	for ctx.Err() == nil {
 		index, data, err := reader.Next(limit)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			return err
+			return fmt.Errorf("read the log from index %d on: %w", from, err)
 		}
-		if len(data) == 0 {
-			continue
-		}
-		if kind, err := fsm.PeekKind(data); err != nil || kind != fsm.KindBatch {
-			continue
-		}
-		if m.deps.State.NotAccepted(index) {
+		if kind, err := fsm.PeekKind(data); err != nil || kind != fsm.KindBatch || m.deps.State.NotAccepted(index) {
 			continue
 		}
 		batch, err := fsm.DecodeBatch(data)

@@ -38,7 +38,7 @@ type Options struct {
 // Deps are the parts of the node that Switchovers use.
 type Deps struct {
 	State  State
-	Log    Log
+	Log    fsm.Log
 	Buffer *standby.Buffer
 	// Backfill writes buffered requests into the log, and removes them from the buffer. Each series keeps its order. After an error, the
 	// requests that were not written are still in the buffer. After ErrCurrentChanged, the backfill is not tried again.

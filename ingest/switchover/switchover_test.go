@@ -72,9 +72,9 @@ func newSwitchovers(t *testing.T, entry []byte) (*switchover.Switchovers, *state
 // shortLog is a log with one entry, or a reader of that log.
 type shortLog struct{ entry []byte }
 
-func (l *shortLog) First() uint64                      { return 1 }
-func (l *shortLog) Reader(uint64) switchover.LogReader { return &shortLog{l.entry} }
-func (l *shortLog) Close() error                       { return nil }
+func (l *shortLog) First() uint64               { return 1 }
+func (l *shortLog) Reader(uint64) fsm.LogReader { return &shortLog{l.entry} }
+func (l *shortLog) Close()                      {}
 func (l *shortLog) Next(uint64) (index uint64, entry []byte, err error) {
 	if l.entry == nil {
 		return 0, nil, io.EOF
