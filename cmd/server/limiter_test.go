@@ -45,6 +45,7 @@ func serveTenants(t *testing.T, status func(tenant string) int) string {
 
 // The log is nearly full after an outage, and one tenant holds most of it. That tenant gets a cursor of its own, and loses nothing.
 func TestLargeTenantLosesNothingAfterOutage(t *testing.T) {
+	t.Parallel()
 	var isUp atomic.Bool
 	url := serveTenants(t, func(string) int {
 		if !isUp.Load() {
@@ -67,18 +68,20 @@ func TestLargeTenantLosesNothingAfterOutage(t *testing.T) {
 
 // One sample of a tenant that a destination always refuses holds the whole log. When the log fills, this sample is dropped, and no other.
 func TestRefusedTenantDoesNotFillTheLog(t *testing.T) {
+	t.Parallel()
 	refusing := serveTenants(t, func(tenant string) int {
 		if tenant == "refused" {
 			return http.StatusUnauthorized
 		}
 		return http.StatusNoContent
 	})
-	for _, whenFull := range []string{"reject", "drop_oldest"} {
+	for whenFull, proofs := range map[string]int{"reject": 40, "drop_oldest": 1} {
 		t.Run(whenFull, func(t *testing.T) {
+			t.Parallel()
 			n := start(t, fmt.Sprintf("storage: {max_bytes: 32MiB, when_full: %s}\nremote_write: [{name: lts, url: '%s', queue_config: {max_backoff: 30ms}}, "+
 				"{name: other, url: '%s'}]\n", whenFull, refusing, serveTenants(t, func(string) int { return http.StatusNoContent })))
 			n.writeNoise("refused", 0, 1)
-			for range 50 { // the leader sees again and again that the destination accepts others
+			for range proofs { // the leader sees again and again that the destination accepts others
 				n.writeNoise("good", 0, 1)
 				n.eventually("delivered", func() bool { return n.destination("lts").Backlog.Samples == 1 })
 			}

@@ -67,14 +67,10 @@ var forAllTests = []string{module + "test/expect", module + "test/leaks"}
 
 // All imports between packages follow the drawing of the package comment.
 func TestImportsFollowTheDrawing(t *testing.T) {
-	cmd := exec.Command("go", "list", "-f",
-		`{{$p := .ImportPath}}{{range .Imports}}{{$p}} {{.}}{{"\n"}}{{end}}{{range .TestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}{{range .XTestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}`,
-		"./...")
-	cmd.Dir = filepath.Join("..", "..")
-	out, err := cmd.Output()
-	expect.NoError(t, err)
+	out := listPackages(t,
+		`{{$p := .ImportPath}}{{range .Imports}}{{$p}} {{.}}{{"\n"}}{{end}}{{range .TestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}{{range .XTestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}`)
 	seen := map[string]bool{}
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
 			continue
@@ -128,4 +124,24 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 	if violation(module+"fsm", "net/http") != "" {
 		t.Error("packages of others are not part of the drawing")
 	}
+}
+
+// Tests are outside their package, so that a redesign does not break them. The name of a file says if it is an exception.
+func TestTestsAreOutsideTheirPackages(t *testing.T) {
+	files := strings.Fields(listPackages(t, `{{if ne .Name "main"}}{{range .TestGoFiles}}{{$.ImportPath}}/{{.}} {{end}}{{end}}`))
+	expect.Equal(t, "some files were found", len(files) > 0, true)
+	for _, file := range files {
+		if areaOf(file) != "test" && path.Base(file) != "export_test.go" && !strings.HasSuffix(file, "_internal_test.go") {
+			t.Errorf("%s: expected a package name that ends in _test, or a file name that ends in _internal_test.go", file)
+		}
+	}
+}
+
+// listPackages returns what `go list` prints for all packages with this template.
+func listPackages(t *testing.T, template string) string {
+	cmd := exec.Command("go", "list", "-f", template, "./...")
+	cmd.Dir = filepath.Join("..", "..")
+	out, err := cmd.Output()
+	expect.NoError(t, err)
+	return string(out)
 }

@@ -6,9 +6,7 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -50,11 +48,4 @@ func TestPanicFreesMemoryOfScan(t *testing.T) {
 	if used, large := l.budget.used.Load(), l.budget.large.Load(); used != 0 || large != 0 {
 		t.Errorf("%d bytes are charged, and %d large scans are counted", used, large)
 	}
-}
-
-// DropOldest drops the oldest buffered request of a source.
-func DropOldest(h *Handler, group fsm.GroupID, name string) {
-	source := standby.Source{Group: group, Name: name}
-	oldest, _ := h.standbys.OldestArrival(source)
-	h.standbys.DropBefore(source, oldest+1)
 }
