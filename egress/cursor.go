@@ -113,7 +113,7 @@ func (d *delivery) createsTenantCursor(s *stretch) bool {
 // if its counts do not add up. It does not panic, because each next leader would panic at the same place.
 func (s *stretch) sumTallies(last uint64) (*tally, error) {
 	if s.after != last {
-		return nil, fmt.Errorf("egress: BUG: a stretch begins after %d, delivered up to %d", s.after, last)
+		return nil, fmt.Errorf("BUG: a stretch begins after %d, delivered up to %d", s.after, last)
 	}
 	t := &tally{}
 	t.addTally(&s.tally)
@@ -123,7 +123,7 @@ func (s *stretch) sumTallies(last uint64) (*tally, error) {
 		t.addTally(&tp.unread)
 	}
 	if n := t.countOutcomes(); n != t.Samples {
-		return nil, fmt.Errorf("egress: BUG: entries %d to %d: %d samples left the backlog, %d are accounted for", s.after+1, s.to, t.Samples, n)
+		return nil, fmt.Errorf("BUG: entries %d to %d: %d samples left the backlog, %d are accounted for", s.after+1, s.to, t.Samples, n)
 	}
 	return t, nil
 }
@@ -140,7 +140,7 @@ func (o *Options) moveCursor(ctx context.Context, c *fsm.Cursor) error {
 	if there && at == c.To || !there && c.Apart {
 		return nil // an earlier proposal of this command was committed after all
 	}
-	return fmt.Errorf("egress: move cursor of %q from %d to %d: %w", c.Destination, c.From, c.To, err)
+	return fmt.Errorf("move cursor of %q from %d to %d: %w", c.Destination, c.From, c.To, err)
 }
 
 // proposeUntilCommitted proposes a command until it is committed, ctx ends or leadership is lost. The command may be applied twice without

@@ -23,10 +23,10 @@ const (
 
 var (
 	// errSessionOver ends a session that was asked to stop, or whose cursor was removed or moved. The next session begins at the cursor.
-	errSessionOver = errors.New("egress: the session is over")
+	errSessionOver = errors.New("the session is over")
 	// errReadAnew ends a session whose waiting batches must be read from the log again. Requests must become smaller, or samples became too
 	// old while they waited. Or the destination speaks only remote write 1.0, in which batches of 2.0 may be much larger.
-	errReadAnew = errors.New("egress: the waiting batches must be read again")
+	errReadAnew = errors.New("the waiting batches must be read again")
 )
 
 // delivery sends the batches of the log to one destination while this node leads, in one session after the other. It remembers what the

@@ -79,11 +79,11 @@ func (e *Egress) Reload(list []Destination) error {
 	var errs []error
 	for _, d := range list {
 		if targets[d.Name] != nil {
-			errs = append(errs, fmt.Errorf("egress: two destinations are named %q", d.Name))
+			errs = append(errs, fmt.Errorf("two destinations are named %q", d.Name))
 		}
 		c, err := d.newClient("highlander/"+cmp.Or(e.options.Version, "unknown"), e.options.Node.Lease, e.options.Dial)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("egress: destination %q: %w", d.Name, err))
+			errs = append(errs, fmt.Errorf("destination %q: %w", d.Name, err))
 		}
 		targets[d.Name] = &target{Destination: d, public: cmp.Or(d.PublicURL, d.URL), client: c}
 	}
@@ -166,7 +166,7 @@ func (e *Egress) Quiesce(ctx context.Context) error {
 		select {
 		case <-d.done:
 		case <-ctx.Done():
-			return fmt.Errorf("egress: destination %q still has a request in flight: %w", d.destination, ctx.Err())
+			return fmt.Errorf("destination %q still has a request in flight: %w", d.destination, ctx.Err())
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // errNotDelivering is the error of commands on a node that does not lead.
-var errNotDelivering = errors.New("egress: this node does not deliver to the destination: ask the leader")
+var errNotDelivering = errors.New("this node does not deliver to the destination: ask the leader")
 
 // Skip drops a destination's backlog up to an index, and counts its samples as dropped{skipped}. Index zero means the whole backlog. It
 // works on the leader only.
@@ -29,10 +29,10 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 		to = applied
 	}
 	if to > applied {
-		return fmt.Errorf("egress: cannot skip to %d: the log ends at %d", to, applied)
+		return fmt.Errorf("cannot skip to %d: the log ends at %d", to, applied)
 	}
 	if to < dest.Cursor && len(dest.Tenants) == 0 {
-		return fmt.Errorf("egress: cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
+		return fmt.Errorf("cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
 	}
 	if err := e.dropBacklog(ctx, cursorID{destination: name}, to, 0, DroppedSkipped); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (e *Egress) findDestination(name string) (fsm.Destination, error) {
 	for _, d := range e.options.State.Destinations() {
 		names = append(names, d.Name)
 	}
-	return dest, fmt.Errorf("egress: no destination %q; there are: %s", name, strings.Join(names, ", "))
+	return dest, fmt.Errorf("no destination %q; there are: %s", name, strings.Join(names, ", "))
 }
 
 // listCursorIDs lists the cursors of a destination, its own first.

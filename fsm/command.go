@@ -68,10 +68,10 @@ var ErrInvalid = errors.New("invalid command")
 
 // Why an entry or a snapshot cannot be decoded. A node stops if its log holds an entry that it cannot decode.
 var (
-	ErrVersion  = errors.New("fsm: unknown version")
-	ErrKind     = errors.New("fsm: unknown kind of entry")
-	ErrEntry    = errors.New("fsm: malformed entry")
-	ErrSnapshot = errors.New("fsm: malformed snapshot")
+	ErrVersion  = errors.New("unknown version")
+	ErrKind     = errors.New("unknown kind of entry")
+	ErrEntry    = errors.New("malformed entry")
+	ErrSnapshot = errors.New("malformed snapshot")
 )
 
 // PeekKind returns the kind of an entry without decoding the rest. A version or kind that this build does not know is an error.
@@ -93,12 +93,12 @@ func PeekKind(entry []byte) (Kind, error) {
 func Encode(c any) ([]byte, error) {
 	kind := slices.IndexFunc(commands, func(known fielded) bool { return known != nil && reflect.TypeOf(known) == reflect.TypeOf(c) })
 	if kind < 0 {
-		return nil, fmt.Errorf("fsm: encode: %w: %T", ErrKind, c)
+		return nil, fmt.Errorf("encode: %w: %T", ErrKind, c)
 	}
 	e := newWriter([]byte{Version, byte(kind)})
 	c.(fielded).codeFields(&e)
 	if e.err != nil {
-		return nil, fmt.Errorf("fsm: encode: %w: %w", ErrInvalid, e.err)
+		return nil, fmt.Errorf("encode: %w: %w", ErrInvalid, e.err)
 	}
 	return e.data[:e.at], nil
 }

@@ -88,7 +88,7 @@ func (f *FSM) ApplyBatch(entries []*raft.Log) []any {
 				f.responses = append(f.responses, response)
 				continue
 			}
-			f.broken = fmt.Errorf("fsm: apply entry %d: %w", entry.Index, err)
+			f.broken = fmt.Errorf("apply entry %d: %w", entry.Index, err)
 		}
 		f.responses = append(f.responses, f.broken)
 	}

@@ -24,7 +24,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if f.broken != nil {
-		return nil, fmt.Errorf("fsm: snapshot: %w", f.broken)
+		return nil, fmt.Errorf("snapshot: %w", f.broken)
 	}
 	return f.state.encodeSnapshot()
 }
@@ -34,7 +34,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	data, err := io.ReadAll(r)
 	if err != nil {
-		return fmt.Errorf("fsm: read snapshot: %w", err)
+		return fmt.Errorf("read snapshot: %w", err)
 	}
 	restored, err := decodeSnapshot(data)
 	if err != nil {
@@ -43,7 +43,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.broken != nil {
-		return fmt.Errorf("fsm: restore: %w", f.broken)
+		return fmt.Errorf("restore: %w", f.broken)
 	}
 	f.state = restored
 	f.wakeReaders()
@@ -62,7 +62,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	for _, part := range append(s, binary.LittleEndian.AppendUint32(nil, sum)) {
 		if _, err := sink.Write(part); err != nil {
 			_ = sink.Cancel() // the error of Write says more than the error of Cancel
-			return fmt.Errorf("fsm: write snapshot: %w", err)
+			return fmt.Errorf("write snapshot: %w", err)
 		}
 	}
 	return sink.Close()
@@ -76,7 +76,7 @@ func (s *state) encodeSnapshot() (snapshot, error) {
 	c.makeSpace(4096 + 20*len(s.requests.slots) + 128*len(s.groups.byID)) // about the size of the encoded state
 	s.codeFields(&c)
 	if c.err != nil {
-		return nil, fmt.Errorf("fsm: snapshot: %w", c.err)
+		return nil, fmt.Errorf("snapshot: %w", c.err)
 	}
 	parts := snapshot{c.data[:c.at]}
 	for _, l := range s.sortedLetters() {

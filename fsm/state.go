@@ -110,10 +110,7 @@ func (s *state) applyEntry(index uint64, entry []byte) (response any, err error)
 	if op, ok := c.(*ClusterOp); ok && op.FeatureLevel > FeatureLevel {
 		return nil, errBuildTooOld(op.FeatureLevel)
 	}
-	if err := c.(command).applyTo(s, index); err != nil {
-		return fmt.Errorf("fsm: %w", err), nil
-	}
-	return nil, nil
+	return c.(command).applyTo(s, index), nil
 }
 
 // errUnknownName returns an error that lists the known names, but no more than fit on a screen.

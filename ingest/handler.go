@@ -107,7 +107,7 @@ func (h *Handler) Drain(ctx context.Context) error {
 	case <-drained:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("ingest: requests in flight: %w", context.Cause(ctx))
+		return fmt.Errorf("requests in flight: %w", context.Cause(ctx))
 	}
 }
 

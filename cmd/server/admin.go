@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
@@ -104,11 +103,8 @@ func adminStatus(err error) int {
 	return http.StatusConflict
 }
 
-// packageName matches the names of packages in an error text. An operator does not need them.
-var packageName = regexp.MustCompile(`\b(cluster|egress|fsm|ingest|wal): `)
-
 func respondError(w http.ResponseWriter, err error) {
-	respond(w, adminStatus(err), map[string]string{"error": packageName.ReplaceAllString(err.Error(), "")})
+	respond(w, adminStatus(err), map[string]string{"error": err.Error()})
 }
 
 // commandHandler serves one admin command whose arguments come as a JSON object, and logs the command.
