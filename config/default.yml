@@ -47,7 +47,7 @@ sources:
   failover_timeout: 15s             # silence after which a standby takes over
   preempt_after: 10s                # how long a source of higher weight must send before it takes over
   max_lag: 1m                       # how far the current source may be behind a standby
-  forget_after: 1h                  # silent sources and groups
+  forget_after: 1h                  # the buffered requests of a silent source are dropped
   overrides: []                     # for some tenants and groups; the first match counts
     # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m}
 

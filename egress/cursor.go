@@ -15,8 +15,8 @@ const (
 	// A cursor command is due commitEvery after a delivery, or when commitBytes stored bytes are delivered.
 	commitEvery = 200 * time.Millisecond
 	commitBytes = 4 << 20
-	// commitEverySparing is used instead of commitEvery when the log has little room.
-	commitEverySparing = time.Minute
+	// commitEveryWithLittleRoom is used instead of commitEvery when the log has little room.
+	commitEveryWithLittleRoom = time.Minute
 	// uncommittedMax bounds the stored bytes that are sent, or being sent, and not yet committed. They may be sent again after a change of
 	// leader.
 	uncommittedMax = 2 * stretchStoredMax
@@ -81,8 +81,8 @@ func (d *delivery) commitStretches(ctx context.Context, at uint64, delivered <-c
 			}
 			command.addTally(outcome)
 			command.To = s.to
-			if due == nil && d.Sparing() {
-				due = time.After(commitEverySparing)
+			if due == nil && d.HasLittleRoom() {
+				due = time.After(commitEveryWithLittleRoom)
 			} else if due == nil {
 				due = time.After(commitEvery)
 			}

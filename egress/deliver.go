@@ -59,12 +59,12 @@ func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, de
 		idle := time.Now()
 		select {
 		case next = <-read:
-		case <-time.After(lookEvery): // an operator may want dead letters sent again
+		case <-time.After(checkInterval): // an operator may want dead letters sent again
 			continue
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if len(s.refusalsToForget) > 0 && !s.Sparing() {
+		if len(s.refusalsToForget) > 0 && !s.HasLittleRoom() {
 			if err := s.awaitCursor(ctx, 0); err != nil {
 				return err
 			}

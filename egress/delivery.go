@@ -34,16 +34,16 @@ var (
 type delivery struct {
 	cursorID
 	*Options
-	target   *target // nil: the leader's configuration file does not name the destination
-	logger   *slog.Logger
-	show     *display
-	metrics  *metrics
-	pace     *pace
-	refused  *refusedSeries
-	others   *delivery     // in the delivery of a single tenant: the delivery for all other tenants
-	accepted atomic.Uint64 // number of requests whose samples the destination has accepted
-	speaks   atomic.Uint32 // the newest wire.Protocol that the destination accepts
-	accepts  atomic.Bool   // the destination accepted the samples of the last answered request
+	target         *target // nil: the leader's configuration file does not name the destination
+	logger         *slog.Logger
+	status         *deliveryStatus
+	metrics        *metrics
+	pace           *pace
+	refused        *refusedSeries
+	others         *delivery     // in the delivery of a single tenant: the delivery for all other tenants
+	accepted       atomic.Uint64 // number of requests whose samples the destination has accepted
+	newestProtocol atomic.Uint32 // the newest wire.Protocol that the destination accepts
+	accepts        atomic.Bool   // the destination accepted the samples of the last answered request
 	// delivers says whether a tenant with a cursor of its own has its samples accepted.
 	delivers func(tenant string) bool
 
@@ -63,7 +63,7 @@ type delivery struct {
 	done        chan struct{}
 	end         context.CancelCauseFunc // ends the goroutine when no request is in flight any more
 	cancelSends context.CancelFunc      // ends the goroutine at once
-	idle        bool                    // the destination may get no requests, and show has the reason
+	idle        bool                    // the destination may get no requests, and status has the reason
 }
 
 // newDelivery returns a delivery for a cursor. others is the delivery for all tenants without a cursor of their own.
@@ -73,7 +73,7 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 		log = log.With("tenant", c.tenant)
 	}
 	d := &delivery{
-		cursorID: c, Options: o, target: t, logger: log, show: &display{log: log, now: o.Now, state: Up, since: o.Now()}, metrics: m,
+		cursorID: c, Options: o, target: t, logger: log, status: &deliveryStatus{log: log, now: o.Now, state: Up, since: o.Now()}, metrics: m,
 		refused: newRefusedSeries(o.Now), changed: make(chan struct{}), done: make(chan struct{}), end: func(error) {}, cancelSends: func() {},
 	}
 	close(d.done)
@@ -84,7 +84,7 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 	if c.apart {
 		d.others, d.pace.others = others, others.pace
 	}
-	d.speaks.Store(uint32(t.Protocol))
+	d.newestProtocol.Store(uint32(t.Protocol))
 	return d
 }
 
@@ -95,7 +95,7 @@ func (d *delivery) hasCursor(tenant string) bool {
 }
 
 // protocol returns the version of remote write in which requests are sent to the destination.
-func (d *delivery) protocol() wire.Protocol { return wire.Protocol(d.speaks.Load()) }
+func (d *delivery) protocol() wire.Protocol { return wire.Protocol(d.newestProtocol.Load()) }
 
 // oldestAllowed is the time of the oldest samples that may be sent.
 func (d *delivery) oldestAllowed() int64 {
@@ -109,7 +109,7 @@ func (d *delivery) oldestAllowed() int64 {
 func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 	if state, why := d.whyIdle(dest); state != "" {
 		d.stop(stopWithin)
-		d.show.set(state, why)
+		d.status.set(state, why)
 		d.idle = true
 		return
 	}
@@ -120,7 +120,7 @@ func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 	}
 	if d.idle {
 		d.idle = false
-		d.show.set(Up, "")
+		d.status.set(Up, "")
 	}
 	sendCtx, cancelSends := context.WithCancel(ctx)
 	running, end := context.WithCancelCause(sendCtx)
@@ -173,7 +173,7 @@ func (d *delivery) run(ctx, sendCtx context.Context) {
 			continue
 		}
 		if ctx.Err() == nil && d.Node.Lease() == nil {
-			d.show.set(Blocked, err.Error())
+			d.status.set(Blocked, err.Error())
 		}
 		_ = sleep(ctx, backoff(failures, 100*time.Millisecond, restartPause))
 	}

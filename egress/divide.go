@@ -84,7 +84,7 @@ func (b *block) wholeBody() []byte {
 	return body
 }
 
-// buildShards reads the batches of a tenant one by one, and puts their series into up to 2^n requests by the first bits of their hashes.
+// buildShards reads the batches of a tenant one by one. It puts their series into up to 2^n requests by the first bits of their hashes.
 // Series that the destination is known to refuse go into a request of their own. A batch that cannot be decoded, or not be written in the
 // destination's protocol, is dropped and counted. Another attempt would fail as well, and the other batches should not wait. fits is false
 // if a request is too large and can be divided further.

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// lookEvery is how often the leader compares the registered destinations with its file, and a delivery without samples looks for dead
-	// letters that are to be sent again.
-	lookEvery = 250 * time.Millisecond
+	// checkInterval is how often the leader compares the registered destinations with its file. An idle delivery looks for dead
+	// letters to retry as often.
+	checkInterval = 250 * time.Millisecond
 	// registerWithin is how long the leader tries to register one destination before it looks at the others.
 	registerWithin = time.Second
 )
@@ -36,11 +36,11 @@ type Options struct {
 	Version    string // version of highlander, for the User-Agent header
 	// DeadLetterMaxBytes bounds all dead letters together; zero means 16 MiB.
 	DeadLetterMaxBytes int64
-	// Sparing says that the log has little room: then cursors move less often, and refused samples are dropped and counted instead of
+	// HasLittleRoom says that the log has little room: then cursors move less often, and refused samples are dropped and counted instead of
 	// stored.
-	Sparing func() bool
-	Now     func() time.Time
-	Dial    config.DialContextFunc // opens connections to destinations; nil means TCP
+	HasLittleRoom func() bool
+	Now           func() time.Time
+	Dial          config.DialContextFunc // opens connections to destinations; nil means TCP
 }
 
 // Egress sends the batches of the log to the configured destinations while its node leads.
@@ -48,10 +48,10 @@ type Egress struct {
 	options Options
 	changed chan struct{} // capacity 1; a value lets Lead look at the destinations now
 
-	// steering is locked while deliveries are started or stopped.
-	steering sync.Mutex
-	quiet    bool                // Quiesce was called: no more deliveries are started
-	metrics  map[string]*metrics // metrics of each destination, by its name
+	// startStop is locked while deliveries are started or stopped.
+	startStop sync.Mutex
+	quiesced  bool                // Quiesce was called: no more deliveries are started
+	metrics   map[string]*metrics // metrics of each destination, by its name
 
 	mu         sync.Mutex
 	targets    map[string]*target
@@ -108,7 +108,7 @@ func (e *Egress) Reload(list []Destination) error {
 func (e *Egress) Lead(ctx context.Context) error {
 	e.beginLeading()
 	defer e.endLeading()
-	ticker := time.NewTicker(lookEvery)
+	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	for {
 		e.updateDeliveries(ctx)
@@ -122,21 +122,21 @@ func (e *Egress) Lead(ctx context.Context) error {
 }
 
 func (e *Egress) beginLeading() {
-	e.steering.Lock()
-	defer e.steering.Unlock()
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.leading {
 		panic("BUG: egress leads twice")
 	}
-	e.leading, e.quiet = true, false
+	e.leading, e.quiesced = true, false
 	clear(e.problems)
 }
 
 // endLeading waits until all deliveries have ended. The context of Lead has ended already.
 func (e *Egress) endLeading() {
-	e.steering.Lock()
-	defer e.steering.Unlock()
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
 	for _, d := range e.currentDeliveries() {
 		d.stop(0)
 	}
@@ -155,9 +155,9 @@ func (e *Egress) currentDeliveries() map[cursorID]*delivery {
 // Quiesce ends delivery in an orderly way before a shutdown: nothing new is sent, what is in flight may finish until ctx ends, and what is
 // finished is committed. Lead goes on, idle, until its context ends.
 func (e *Egress) Quiesce(ctx context.Context) error {
-	e.steering.Lock()
-	defer e.steering.Unlock()
-	e.quiet = true
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
+	e.quiesced = true
 	deliveries := e.currentDeliveries()
 	for _, d := range deliveries {
 		d.end(errSessionOver)
@@ -174,9 +174,9 @@ func (e *Egress) Quiesce(ctx context.Context) error {
 
 // updateDeliveries registers the destinations of the file, and starts and stops deliveries as needed.
 func (e *Egress) updateDeliveries(ctx context.Context) {
-	e.steering.Lock()
-	defer e.steering.Unlock()
-	if e.quiet {
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
+	if e.quiesced {
 		return
 	}
 	e.mu.Lock()
@@ -270,7 +270,7 @@ func (e *Egress) deliveryFor(c cursorID, t *target) *delivery {
 	}
 	d := newDelivery(c, t, &e.options, m, running[cursorID{destination: c.destination}])
 	if old != nil {
-		d.show, d.idle = old.show, old.idle
+		d.status, d.idle = old.status, old.idle
 	}
 	d.delivers = func(tenant string) bool {
 		own := e.currentDeliveries()[cursorID{c.destination, true, tenant}]

@@ -62,7 +62,7 @@ func (tp *tenantPart) makeLetters() (list []*letter) {
 func (s *session) storeLetter(l *letter) error {
 	slices.Sort(l.records)
 	tally, samples := &l.request.tenant.tally, l.request.countSamples(l.records)
-	if s.Sparing() || !s.hasBudget() {
+	if s.HasLittleRoom() || !s.hasBudget() {
 		tally.dropSamples(DroppedRefused, samples)
 		return nil
 	}

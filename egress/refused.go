@@ -221,7 +221,7 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 // addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it sends one record for each
 // cause of refusals again. If the destination accepts that record, all series with this cause are sent with the next stretch.
 func (s *session) addKnownRefused(ctx context.Context, next *stretch) error {
-	again := slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp.known != nil }) && !s.Sparing() && s.refused.isRetryDue()
+	again := slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp.known != nil }) && !s.HasLittleRoom() && s.refused.isRetryDue()
 	if again {
 		if err := s.awaitCursor(ctx, next.stored); err != nil {
 			return err
@@ -281,7 +281,7 @@ func (s *session) acceptsOtherSeries(ctx context.Context, next *stretch, answer 
 	return false, nil
 }
 
-// sampleFromElsewhere returns a request with one sample from the log after a stretch, to test whether a destination that accepts nothing of
+// sampleFromElsewhere returns a request with one sample from the log after a stretch. It tests whether a destination that accepts nothing of
 // the stretch accepts anything else. The sample is the oldest one of its series, and the stretch does not have that series. Each call
 // chooses a sample at random. may says which tenants are allowed. found is nil if they have no such sample. more says whether the log has
 // any batch of them behind the stretch.

@@ -30,14 +30,14 @@ type refusedSeries struct {
 	now func() time.Time
 
 	mu      sync.Mutex
-	series  map[uint64]*refusedOne // refused series, by hash of tenant and labels
-	causes  map[cause]*cause       // causes of refusals, by tenant, job and status
-	changes int                    // number of changes; requests that were built before the last change must be built again
+	series  map[uint64]*refusedEntry // refused series, by hash of tenant and labels
+	causes  map[cause]*cause         // causes of refusals, by tenant, job and status
+	changes int                      // number of changes; requests that were built before the last change must be built again
 	asked   time.Time
 	pause   time.Duration
 }
 
-type refusedOne struct {
+type refusedEntry struct {
 	*cause
 	came time.Time // when the log last had samples of the series
 }
@@ -50,7 +50,7 @@ type cause struct {
 }
 
 func newRefusedSeries(now func() time.Time) *refusedSeries {
-	return &refusedSeries{now: now, series: map[uint64]*refusedOne{}, causes: map[cause]*cause{}, changes: 1}
+	return &refusedSeries{now: now, series: map[uint64]*refusedEntry{}, causes: map[cause]*cause{}, changes: 1}
 }
 
 // version returns a number that grows with each change of the remembered series.
@@ -115,7 +115,7 @@ func (r *refusedSeries) rememberRefused(from *request, p refusal.Part) {
 			c.Answer, r.causes[id] = p.Answer.Text, c
 		}
 		c.Series++
-		r.series[key] = &refusedOne{c, now}
+		r.series[key] = &refusedEntry{c, now}
 		if now.Sub(r.asked) > 2*askAgainMax { // nothing was refused for a long time, so the pauses begin anew
 			r.pause = askAgainFirst
 		}
@@ -173,7 +173,7 @@ func (r *refusedSeries) partsByAnswer(from *request) []refusal.Part {
 	for _, i := range from.validRecords() {
 		one := r.series[seriesKey(from.tenant.name, from.records[i].Series)]
 		if one == nil { // the series was forgotten after the request was made
-			one = &refusedOne{cause: &cause{}}
+			one = &refusedEntry{cause: &cause{}}
 		}
 		n, known := at[one.cause]
 		if !known {

@@ -49,7 +49,7 @@ func TestRefusedSamplesWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad"))
 		c.batch("", 1, "bad", "good")
-		stop := c.lead(c.egressWith(egress.Options{Sparing: func() bool { return true }}, to("lts")))
+		stop := c.lead(c.egressWith(egress.Options{HasLittleRoom: func() bool { return true }}, to("lts")))
 		expect.EventuallyTrue(t, "the good sample", func() bool { return s.count() == 1 })
 		c.batch("", 2, "good") // this batch is sent after the outcome of the first one is known
 		expect.EventuallyTrue(t, "the next one", func() bool { return s.count() == 2 })

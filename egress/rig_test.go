@@ -307,8 +307,8 @@ func (c *cluster) egressWith(o egress.Options, list ...egress.Destination) *egre
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Sparing == nil {
-		o.Sparing = func() bool { return false }
+	if o.HasLittleRoom == nil {
+		o.HasLittleRoom = func() bool { return false }
 	}
 	if o.Now == nil {
 		o.Now = time.Now

@@ -53,7 +53,7 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		switch answer.Outcome {
 		case client.Retry, client.TimedOut, client.Cancelled:
 		case client.WrongProtocol:
-			if s.speaks.Swap(uint32(wire.V1)) != uint32(wire.V1) {
+			if s.newestProtocol.Swap(uint32(wire.V1)) != uint32(wire.V1) {
 				s.logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", answer.String())
 			}
 			return answer, errReadAnew
@@ -137,8 +137,8 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	case acceptsSamples(answer):
 		d.failures, d.failedAlone = 0, 0
 		d.accepted.Add(1)
-		d.show.set(Up, "")
-		r.tenant.taken.Store(true)
+		d.status.set(Up, "")
+		r.tenant.accepted.Store(true)
 	case d.isUnanswered:
 		d.beginPause(Retrying, answer.String(), answer.RetryAfter)
 	}
@@ -165,7 +165,7 @@ func (d *delivery) pauseAfter(state, why string, asked time.Duration) {
 // beginPause begins a pause in which nothing is sent. It is as long as the destination has asked for, or longer. Requests that fail side by
 // side count as one failure. The caller holds the lock.
 func (d *delivery) beginPause(state, why string, asked time.Duration) {
-	d.show.set(state, why)
+	d.status.set(state, why)
 	d.metrics.retries.Inc()
 	now := time.Now()
 	if !now.Before(d.until) {

@@ -46,7 +46,7 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 	return nil
 }
 
-// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or empty, and counts
+// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or empty. It counts
 // them as dropped{full}. It works on the leader only.
 func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) error {
 	dest, err := e.findDestination(name)
@@ -87,10 +87,10 @@ func lowestCursor(d *fsm.Destination) (c cursorID, at uint64) {
 // dropBacklog stops a delivery, moves its cursor, and lets the delivery start again. Samples are counted from the headers of their batches.
 // It drops batches up to the index to, or until so many bytes have left the backlog. Zero bytes mean no bound.
 func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, reason string) error {
-	e.steering.Lock()
-	defer e.steering.Unlock()
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
 	d := e.currentDeliveries()[c]
-	if d == nil || e.quiet {
+	if d == nil || e.quiesced {
 		return errNotDelivering
 	}
 	d.stop(stopWithin)

@@ -88,7 +88,7 @@ func (e *Egress) Status() []Status {
 
 // describeDeliveries adds to a status what only the leader's deliveries to the destination know.
 func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveries map[cursorID]*delivery) {
-	s.State, s.Error, s.Since = d.show.get()
+	s.State, s.Error, s.Since = d.status.get()
 	s.Speed = d.metrics.speed.Load()
 	if s.Refused = d.refused.listCauses(); s.State == Up && len(s.Refused) > 0 {
 		s.Error = s.Refused[0].String()
@@ -102,7 +102,7 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 		apart.mu.Lock()
 		isUnanswered, failedAlone := apart.isUnanswered, apart.failedAlone
 		apart.mu.Unlock()
-		switch state, why, since := apart.show.get(); {
+		switch state, why, since := apart.status.get(); {
 		case state != Retrying && state != Blocked:
 		case !isUnanswered || failedAlone > 1:
 			s.Tenants = append(s.Tenants, RefusedTenant{c.tenant, why, failedAlone >= stuckAfter})
@@ -115,8 +115,8 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 	}
 }
 
-// lookMax bounds the entries that are read to find the oldest batch of a backlog.
-const lookMax = 4096
+// ageSearchMax bounds the entries that are read to find the oldest batch of a backlog.
+const ageSearchMax = 4096
 
 // ageOfBacklog reads the log for the first batch above the cursor. Every node has the same log, so this works on followers as well.
 func (e *Egress) ageOfBacklog(dest *fsm.Destination) time.Duration {
@@ -124,7 +124,7 @@ func (e *Egress) ageOfBacklog(dest *fsm.Destination) time.Duration {
 		return 0
 	}
 	c, cursor := lowestCursor(dest)
-	for next, err := range e.options.readLog(context.Background(), c, cursor, min(e.options.State.Applied(), cursor+lookMax)) {
+	for next, err := range e.options.readLog(context.Background(), c, cursor, min(e.options.State.Applied(), cursor+ageSearchMax)) {
 		if err != nil {
 			e.options.Logger.Warn("the age of a backlog is unknown, the log cannot be read", "destination", c.destination, "err", err)
 			break
@@ -136,8 +136,8 @@ func (e *Egress) ageOfBacklog(dest *fsm.Destination) time.Duration {
 	return 0
 }
 
-// display is the state of one delivery as Status shows it. Its changes are logged for debugging: operators see problems instead.
-type display struct {
+// deliveryStatus is the state of one delivery as Status shows it. Its changes are logged for debugging: operators see problems instead.
+type deliveryStatus struct {
 	log *slog.Logger
 	now func() time.Time
 
@@ -148,7 +148,7 @@ type display struct {
 }
 
 // set changes the shown state. err says why the destination is not up.
-func (d *display) set(state, err string) {
+func (d *deliveryStatus) set(state, err string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.state != state {
@@ -158,7 +158,7 @@ func (d *display) set(state, err string) {
 	d.state, d.err = state, err
 }
 
-func (d *display) get() (state, err string, since time.Time) {
+func (d *deliveryStatus) get() (state, err string, since time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.state, d.err, d.since

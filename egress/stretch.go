@@ -41,7 +41,7 @@ type tenantPart struct {
 	requests []*request
 	known    *request      // request with the series that the destination is known to refuse
 	refused  []refusedPart // refused samples that become dead letters
-	taken    atomic.Bool   // the destination has accepted some samples of this part
+	accepted atomic.Bool   // the destination has accepted some samples of this part
 
 	mu    sync.Mutex // protects tally while requests are sent side by side
 	tally tally      // what became of the samples
@@ -67,7 +67,7 @@ func (s *stretch) requests() (list []*request) {
 
 // isUndelivered says whether the destination has accepted no sample of the stretch.
 func (s *stretch) isUndelivered() bool {
-	return !slices.ContainsFunc(s.byTenant, func(tp *tenantPart) bool { return tp.taken.Load() })
+	return !slices.ContainsFunc(s.byTenant, func(tp *tenantPart) bool { return tp.accepted.Load() })
 }
 
 // hasOlder says whether a part has samples from before a time.

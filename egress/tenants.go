@@ -167,7 +167,7 @@ func (s *session) acceptsOtherTenants(ctx context.Context, next *stretch, away *
 	if !s.tenants.hasOthers(away.name) {
 		return false, nil
 	}
-	if slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp != away && tp.taken.Load() }) {
+	if slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp != away && tp.accepted.Load() }) {
 		return true, nil
 	}
 	other, _, err := s.sampleFromElsewhere(ctx, next, func(tenant string) bool {

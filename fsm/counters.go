@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Counters adds to the counters that only the leader knows. Origin names the leader that counted, by node UUID and term. Seq numbers the
+// Counters adds to the counters that only the leader knows. Origin is a random id of the leadership that counted. Seq numbers the
 // commands of one Origin from 1, so that Apply can ignore a command that it has applied before.
 type Counters struct {
 	Origin string          `json:"origin"`
@@ -179,7 +179,7 @@ func (m *groups) addCounters(b *GroupCounters, at int64) {
 	}
 }
 
-// origin is a leader, named by node UUID and term, that has committed Counters.
+// origin is a leadership that has committed Counters.
 type origin struct {
 	name string
 	seq  uint64 // Seq of the last Counters command from this leader

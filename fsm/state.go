@@ -29,7 +29,7 @@ const (
 	DestinationsMax = 256
 	TenantsMax      = 16    // tenants with a cursor of their own at one destination; the leader reads the log separately for each
 	RequestsMax     = 16384 // accepted batches that are remembered, to recognise a request that comes twice
-	OriginsMax      = 64    // leaders whose last Counters.Seq is remembered, by node and term
+	OriginsMax      = 64    // leaderships whose last Counters.Seq is remembered
 )
 
 // state is the replicated state: everything that a snapshot holds.

@@ -60,7 +60,7 @@ func (l *leadership) noteArrival(rq *request) (err error) {
 // still leads. Otherwise the next leader may have collected all buffered requests already, and would miss this request.
 func (l *leadership) bufferRequest(ctx context.Context, rq *request) (a answer, err error) {
 	if rq.scan == nil && (rq.seen.NeedsBodyCheck() || rq.protocol == wire.V2) { // the answer to a remote write 2.0 request needs counts, which only the decoded body has
-		l.metrics.looks.Inc()
+		l.metrics.standbysDecoded.Inc()
 		if err = l.scanBody(rq); err != nil {
 			return a, err
 		}

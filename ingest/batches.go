@@ -24,7 +24,7 @@ var (
 )
 
 // buildBatchBodies builds the bodies of the request's batches. Usually the received body becomes the only batch. It is rewritten if samples
-// are deduplicated, if wire.Request.Rewrite demands it, or if it is too large for one entry, or would be too large as remote write 1.0. If
+// are deduplicated, or if wire.Request.Rewrite demands it. It is divided if it is too large for one entry, or for a conversion to 1.0. If
 // deduplication leaves nothing, there is no batch.
 func (rq *request) buildBatchBodies() error {
 	rq.parts, rq.duplicate = rq.parts[:0], false

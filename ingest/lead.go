@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	tickInterval    = 500 * time.Millisecond // how often the switchover rule is asked
-	ticksToCommit   = 4                      // ticks between two commits of the counters
-	ticksToForget   = 120                    // ticks between two searches for silent sources
-	farewellTimeout = time.Second            // how long a leader that stops may take to commit the last counters
+	tickInterval      = 500 * time.Millisecond // how often the switchover rule is asked
+	ticksToCommit     = 4                      // ticks between two commits of the counters
+	ticksToForget     = 120                    // ticks between two searches for silent sources
+	lastCommitTimeout = time.Second            // how long a leader that stops may take to commit the last counters
 
 	linesPerSecond, linesBurst = 1, 100 // limits for log lines about events that a client can cause very often
 )
@@ -165,7 +165,7 @@ func (l *leadership) commitLastCounters(ctx context.Context) {
 	if !l.node.IsLeader() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewellTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
 	if err := l.commitAllCounters(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		l.log.Warn("the last counters before the end of this leadership were not written to the log", "err", err)

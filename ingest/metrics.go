@@ -11,7 +11,7 @@ import (
 type metrics struct {
 	durations            [len(table)]prometheus.Observer // metrics: time until the answer, for each outcome
 	forwarded            prometheus.Counter
-	looks                prometheus.Counter
+	standbysDecoded      prometheus.Counter
 	exemplarsRejected    prometheus.Counter
 	groups               prometheus.Gauge
 	cutoffs, switchovers prometheus.Histogram
@@ -24,9 +24,9 @@ func newMetrics(reg prometheus.Registerer, b *budget) *metrics {
 			Name: "highlander_ingest_forwarded_requests_total",
 			Help: "Write requests that this node forwarded to the leader.",
 		}),
-		looks: f.NewCounter(prometheus.CounterOpts{
-			Name: "highlander_ingest_standby_looks_total",
-			Help: "Standby requests that were opened for their newest timestamp or their counts.",
+		standbysDecoded: f.NewCounter(prometheus.CounterOpts{
+			Name: "highlander_ingest_standby_requests_decoded_total",
+			Help: "Standby requests that were decoded for their newest timestamp or their counts.",
 		}),
 		exemplarsRejected: f.NewCounter(prometheus.CounterOpts{
 			Name: "highlander_ingest_exemplars_rejected_total",

@@ -44,7 +44,7 @@ func TestStandbyRequestsAreScannedNowAndThen(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		c.live(61*time.Second, "a", "b")
 		// Every five seconds of sixty, and once at the beginning.
-		if n := c.leading().metric("highlander_ingest_standby_looks_total"); n < 12 || n > 14 {
+		if n := c.leading().metric("highlander_ingest_standby_requests_decoded_total"); n < 12 || n > 14 {
 			t.Errorf("%v looks at 60 requests", n)
 		}
 		for _, s := range c.leading().Sources(groupG) {

@@ -144,7 +144,7 @@ func (s *Server) onClose(name string, run func() error) {
 func (s *Server) Close() (failed error) {
 	s.endLead()
 	for _, step := range slices.Backward(s.cleanups) {
-		s.logger.Debug("closing", "step", step.name)
+		s.logger.Debug("stopping: the next step begins", "step", step.name)
 		if err := step.run(); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("close %s: %w", step.name, err))
 		}

@@ -174,7 +174,7 @@ func (s *Server) openLog() error {
 		return err
 	}
 	if s.options.Config.Storage.MaxBytes == 0 {
-		s.logger.Info("limit of the log derived from the disk", "max_bytes", int64(c.Storage.MaxBytes))
+		s.logger.Info("storage.max_bytes is not set, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
 	}
 	s.log, err = wal.Open(wal.Options{
 		Dir:          filepath.Join(c.Storage.Path, "wal"),
@@ -234,7 +234,7 @@ func (s *Server) openDataPath() error {
 		Registerer:         s.registry,
 		Version:            s.options.Version,
 		DeadLetterMaxBytes: int64(c.Storage.DeadLetterMaxBytes),
-		Sparing:            s.reserve.IsOnlyReserveLeft,
+		HasLittleRoom:      s.reserve.IsOnlyReserveLeft,
 	})
 	return s.egress.Reload(egressDestinations(c))
 }

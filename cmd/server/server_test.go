@@ -411,7 +411,7 @@ func TestDerivedLimit(t *testing.T) {
 		if got := int64(s.Config().Storage.MaxBytes); err != nil || got != limit {
 			t.Errorf("max_bytes: %s: after a reload the limit is %d, want %d (%v)", tt.set, got, limit, err)
 		}
-		if text := log.String(); strings.Count(text, "derived") != tt.derived || strings.Contains(text, "need a restart") {
+		if text := log.String(); strings.Count(text, "storage.max_bytes is not set") != tt.derived || strings.Contains(text, "need a restart") {
 			t.Errorf("max_bytes: %s: want %d lines about a derived limit, and none about a restart:\n%s", tt.set, tt.derived, text)
 		}
 	}

@@ -116,9 +116,9 @@ func (s *storage) checkDisk(now time.Time) error {
 	if (next.full != "") != wasFull {
 		s.log.SaveSpace(!wasFull)
 		if wasFull {
-			s.logger.Debug("storage has room again", "free_bytes", next.freeBytes, "wal_bytes", next.walBytes)
+			s.logger.Debug("the disk has room again", "free_bytes", next.freeBytes, "wal_bytes", next.walBytes)
 		} else {
-			s.logger.Debug("storage is full", "reason", next.full, "free_bytes", next.freeBytes, "wal_bytes", next.walBytes)
+			s.logger.Debug("the log has reached a limit of the disk", "reason", next.full, "free_bytes", next.freeBytes, "wal_bytes", next.walBytes)
 		}
 	}
 	return nil

@@ -30,11 +30,11 @@ func (u *upkeep) runOnLeader(ctx context.Context) error {
 			continue // wait until all members answer: one may have an older version, or a configuration file with more destinations
 		}
 		if err := u.raiseFeatureLevel(ctx, members); err != nil && ctx.Err() == nil {
-			u.logger.Debug("cannot raise the feature level yet", "err", err)
+			u.logger.Debug("cannot write into the log that all nodes support a newer format; the leader tries again", "err", err)
 		}
 		for _, name := range u.findUnusedDestinations(members, u.options.Now()) {
 			if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.options.Now().UnixMilli()}); err != nil {
-				u.logger.Debug("destination not forgotten yet", "destination", name, "err", err)
+				u.logger.Debug("cannot forget a destination that no configuration names; the leader tries again", "destination", name, "err", err)
 				continue
 			}
 			u.logger.Info("destination forgotten: no configuration has named it for a day, and nothing waits for it", "destination", name)

@@ -129,7 +129,7 @@ func (t *Tracker) ForgetUnknown(id fsm.GroupID, source string) {
 	}
 }
 
-// Forget forgets a source at the wish of an operator. If the source sends again, it counts as a new source.
+// Forget forgets a source at an operator's command. If the source sends again, it counts as a new source.
 func (t *Tracker) Forget(id fsm.GroupID, source string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

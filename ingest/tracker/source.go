@@ -27,7 +27,7 @@ type Source struct {
 	behind            recentMin     // how far newest was behind the present time, in milliseconds; negative if the source's clock is ahead
 	gainedAt          time.Time     // when the source's samples last came closer to the present time
 	readable          bool          // the source has sent a valid body; without one it does not become current
-	nextLook          time.Time     // when the next body of this standby is to be decoded
+	nextBodyCheck     time.Time     // when the next body of this standby is to be decoded
 	lag               time.Duration // smallest lag of the source: the time from the newest sample of a request to its arrival; valid if lagKnown
 	lagKnown          bool
 	rejectedAsStandby bool // the source's last request as a standby was rejected, so its samples are newer than newest
@@ -57,11 +57,11 @@ func (s *Source) NeedsBodyCheck() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	now := s.group.deps.Now()
-	if now.Before(s.nextLook) {
+	if now.Before(s.nextBodyCheck) {
 		return false
 	}
 	policy := s.group.policy(s.Group)
-	s.nextLook = now.Add(min(policy.PreemptAfter, policy.FailoverTimeout) / 2)
+	s.nextBodyCheck = now.Add(min(policy.PreemptAfter, policy.FailoverTimeout) / 2)
 	return true
 }
 
@@ -87,7 +87,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	s.readable = true
 	s.flow.noteSamplesPerByte(c.Samples(), bytes)
 	if c.Samples() == 0 {
-		s.nextLook = time.Time{} // metadata does not show how new the samples are, so the next body is decoded too
+		s.nextBodyCheck = time.Time{} // metadata does not show how new the samples are, so the next body is decoded too
 		s.metadata.noteMetadata(g.deps.Now())
 		return
 	}
