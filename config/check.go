@@ -163,7 +163,7 @@ func checkJoin(c *checker) {
 		c.fail("cluster.join", "expected this node's own address %s in the list, as on all other nodes", own)
 	}
 	if len(list) == 2 {
-		c.warn("cluster.join", "two nodes cannot do without either of them; expected one, or three")
+		c.warn("cluster.join", "a cluster of two nodes stops if either of them fails; expected one node, or three")
 	}
 }
 

@@ -29,7 +29,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 		letters: rate.NewLimiter(lettersPerSecond, lettersBurst), uncommitted: semaphore.NewWeighted(uncommittedMax),
 	}
 	if !d.apart {
-		s.tenants = &tenants{delivery: d, left: map[string]uint64{}}
+		s.tenants = &tenants{delivery: d, deferredUpTo: map[string]uint64{}}
 	}
 	if err := s.discardUncommittedLetters(at); err != nil {
 		return err

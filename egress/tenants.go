@@ -27,8 +27,8 @@ const (
 // tenants decides which tenants have a cursor of their own. The delivery of a single tenant has none: the pointer is nil.
 type tenants struct {
 	*delivery
-	left   map[string]uint64 // by tenant, the last index that was left to the tenant's own cursor; perhaps not yet committed
-	waited time.Time         // when the others last waited in vain for a tenant to catch up
+	deferredUpTo map[string]uint64 // by tenant, the last index that was passed to its own cursor; perhaps not yet committed
+	waited       time.Time         // when the others last waited in vain for a tenant to catch up
 }
 
 // leaveOutTenants leaves the tenants with cursors of their own out of a stretch. While the destination is behind, a tenant that fills much
@@ -54,7 +54,7 @@ func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
 		changed := t.State.Changed()
 		d, _ := t.State.Destination(t.destination)
 		own, apart := d.Tenants[tenant]
-		if !apart && d.Cursor >= t.left[tenant] {
+		if !apart && d.Cursor >= t.deferredUpTo[tenant] {
 			return false
 		}
 		if own.Backlog.Entries > rejoinEntries || time.Since(t.waited) < rejoinAgain || !t.delivers(tenant) {
@@ -76,7 +76,7 @@ func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
 func (t *tenants) separateTenant(next *stretch, tp *tenantPart) {
 	next.byTenant = slices.DeleteFunc(next.byTenant, func(other *tenantPart) bool { return other == tp })
 	next.tally.deferToTenant(tp.name, tp.backlog.Plus(tp.unread.leavingBacklog()))
-	t.left[tp.name] = next.to
+	t.deferredUpTo[tp.name] = next.to
 }
 
 // hasOwnCursor says whether a tenant has a cursor of its own, or will have one.
@@ -85,7 +85,7 @@ func (t *tenants) hasOwnCursor(tenant string) bool {
 		return false
 	}
 	cursor, _, _, apart := t.State.Cursors(t.destination, tenant)
-	return apart || t.left[tenant] > cursor
+	return apart || t.deferredUpTo[tenant] > cursor
 }
 
 // hasOthers says whether there are other tenants without a cursor of their own.
@@ -96,9 +96,9 @@ func (t *tenants) hasOthers(tenant string) bool {
 // hasRoom says whether one more tenant may get a cursor.
 func (t *tenants) hasRoom() bool {
 	d, _ := t.State.Destination(t.destination)
-	maps.DeleteFunc(t.left, func(_ string, index uint64) bool { return index <= d.Cursor })
+	maps.DeleteFunc(t.deferredUpTo, func(_ string, index uint64) bool { return index <= d.Cursor })
 	n := len(d.Tenants)
-	for name := range t.left {
+	for name := range t.deferredUpTo {
 		if _, known := d.Tenants[name]; !known {
 			n++
 		}

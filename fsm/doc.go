@@ -8,7 +8,7 @@
 // command.go lists the commands. Each has its fields, their format and what it changes in one file. FSM is the lock in front of the state.
 // Four more files are about the size of state and log:
 //
-//	room.go      groups and sources that make room for others
+//	forget.go    groups and sources that make room for others
 //	requests.go  the latest batches, to recognise a second copy
 //	floor.go     the retention floor
 //	usage.go     how much of the log each group holds

@@ -36,7 +36,7 @@
 //	backfill.go     backfill: buffered requests of the new source go through the cutoffs into the log
 //	switchover/     then live requests of the new source are accepted; the cutoffs end later
 //
-// counters.go counts samples that are in no batch. budget.go limits the memory of requests. Package tracker records what the leader knows
+// counters.go counts samples that are in no batch. memory_budget.go limits all requests. Package tracker records what the leader knows
 // about the sources. DECISIONS.md has the reasons.
 //
 // # Invariants

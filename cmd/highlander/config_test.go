@@ -81,7 +81,7 @@ remote_write:
 		{old: "web.yml", new: "no.yml", status: exitFailed, want: ":1: web.config_file: cannot read the file"},
 		{old: "web.yml", new: "wrong.yml", status: exitFailed, want: ":1: web.config_file: " + dir + "/wrong.yml: "},
 		{old: "join: [10.0.0.1:6746, ", new: "join: [", status: exitFailed, want: ":4: cluster.join: expected this node's own address 10.0.0.1:6746 in the list"},
-		{old: ", 10.0.0.3:6746", status: exitDone, want: ":4: cluster.join: two nodes cannot do without either of them; expected one, or three"},
+		{old: ", 10.0.0.3:6746", status: exitDone, want: ":4: cluster.join: a cluster of two nodes stops if either of them fails; expected one node, or three"},
 		{old: "/api/v1/write", status: exitDone, want: ":11: remote_write[0].url: there is no path in http://lts.example; for example: http://lts.example/api/v1/push"},
 		{old: "lts.example/", new: "10.0.0.2:6745/", status: exitFailed, want: ":11: remote_write[0].url: expected the storage's URL, got highlander's own"},
 		{old: "lts.example/", new: "localhost:6745/", status: exitFailed, want: ":11: remote_write[0].url: expected the storage's URL, got highlander's own"},

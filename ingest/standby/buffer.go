@@ -71,7 +71,7 @@ type Buffer struct {
 	metrics *metrics
 
 	mu      sync.Mutex // mu guards all fields below
-	index   index
+	index   requestIndex
 	latest  int64       // latest arrival time that this node knows
 	lead    *leadership // state that exists only while this node leads; nil unless Lead runs
 	session string      // id of the session in which a leader may change this buffer
@@ -199,7 +199,7 @@ func (b *Buffer) Read(it *Item) ([]byte, error) { return b.appendBody(make([]byt
 func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {
 	body, err := it.place.appendBody(dst)
 	b.mu.Lock()
-	isBuffered := b.index.has(it)
+	isBuffered := b.index.hasRequest(it)
 	b.mu.Unlock()
 	if !isBuffered { // the body's disk space may have been freed before it was read
 		return dst, errGone
@@ -213,7 +213,7 @@ func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {
 // Remove removes a request from the buffer. The request counts as backfilled if its samples are in the log, otherwise as discarded.
 func (b *Buffer) Remove(it *Item, backfilled bool) bool {
 	removed := b.changeIndex(func() []*Item {
-		if !b.index.has(it) {
+		if !b.index.hasRequest(it) {
 			return nil
 		}
 		if backfilled && b.lead != nil {

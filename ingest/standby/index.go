@@ -9,9 +9,9 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// index finds buffered requests by their id, or by their source in order of arrival. It also adds up their sizes. It has no lock, and does
+// requestIndex finds buffered requests by their id, or by their source in order of arrival. It also adds up their sizes. It has no lock, and does
 // not read or write the disk.
-type index struct {
+type requestIndex struct {
 	byID   map[fsm.RequestID]*Item
 	queues map[Source]*queue
 	used   int64 // space of all requests in the buffer
@@ -45,19 +45,19 @@ func (it *Item) Size() int { return it.place.size }
 // the buffer's size.
 const requestsMax = 1 << 20
 
-func newIndex(maxBytes int64) index {
-	return index{byID: make(map[fsm.RequestID]*Item), queues: make(map[Source]*queue), max: maxBytes}
+func newIndex(maxBytes int64) requestIndex {
+	return requestIndex{byID: make(map[fsm.RequestID]*Item), queues: make(map[Source]*queue), max: maxBytes}
 }
 
 // countedSpace returns how much of the buffer's size limit a body uses.
-func (x *index) countedSpace(size int) int64 { return max(spaceOnDisk(size), x.max/requestsMax) }
+func (x *requestIndex) countedSpace(size int) int64 { return max(spaceOnDisk(size), x.max/requestsMax) }
 
 // isSpaceScarce says whether less than a quarter of the buffer is free.
-func (x *index) isSpaceScarce() bool { return x.used > x.max-x.max/4 }
+func (x *requestIndex) isSpaceScarce() bool { return x.used > x.max-x.max/4 }
 
 // hasRoom says whether a source may add a body. While less than a quarter of the buffer is free, no source may have more than an equal
 // share. One more share is kept for a new source.
-func (x *index) hasRoom(s Source, size int) bool {
+func (x *requestIndex) hasRoom(s Source, size int) bool {
 	own := x.countedSpace(size)
 	if x.used+own > x.max {
 		return false
@@ -68,11 +68,11 @@ func (x *index) hasRoom(s Source, size int) bool {
 	return !x.isSpaceScarce() || own <= x.max/int64(len(x.queues)+1)
 }
 
-// has says whether a request is still in the buffer.
-func (x *index) has(it *Item) bool { return x.byID[it.ID] == it }
+// hasRequest says whether a request is still in the buffer.
+func (x *requestIndex) hasRequest(it *Item) bool { return x.byID[it.ID] == it }
 
 // allRequests returns all buffered requests: one source after the other, each in order of arrival.
-func (x *index) allRequests() iter.Seq[*Item] {
+func (x *requestIndex) allRequests() iter.Seq[*Item] {
 	return func(yield func(*Item) bool) {
 		for _, q := range x.queues {
 			for _, it := range q.items {
@@ -85,7 +85,7 @@ func (x *index) allRequests() iter.Seq[*Item] {
 }
 
 // add adds a request to the index, which must not have a request with the same id.
-func (x *index) add(s Source, it *Item) {
+func (x *requestIndex) add(s Source, it *Item) {
 	q := x.queues[s]
 	if q == nil {
 		q = &queue{source: s}
@@ -102,7 +102,7 @@ func (x *index) add(s Source, it *Item) {
 }
 
 // addSizes adds the size of a request to the sums in its queue and in the index. If sign is -1, it subtracts the size.
-func (x *index) addSizes(it *Item, sign int64) {
+func (x *requestIndex) addSizes(it *Item, sign int64) {
 	space := sign * x.countedSpace(it.Size())
 	it.queue.bytes += sign * int64(it.Size())
 	it.queue.used += space
@@ -116,7 +116,7 @@ func (q *queue) countArrivedBefore(arrived int64) int {
 }
 
 // remove removes a request from the index. The caller frees its disk space.
-func (x *index) remove(it *Item) {
+func (x *requestIndex) remove(it *Item) {
 	at := it.queue.countArrivedBefore(it.Arrived)
 	for it.queue.items[at] != it { // two leaders may have given the same arrival time to different requests
 		at++
@@ -125,7 +125,7 @@ func (x *index) remove(it *Item) {
 }
 
 // removeBefore removes the requests of a source that arrived before a time, and returns them. The caller frees their disk space.
-func (x *index) removeBefore(s Source, arrived int64) []*Item {
+func (x *requestIndex) removeBefore(s Source, arrived int64) []*Item {
 	q := x.queues[s]
 	if q == nil {
 		return nil
@@ -133,7 +133,7 @@ func (x *index) removeBefore(s Source, arrived int64) []*Item {
 	return x.removeRange(q, 0, q.countArrivedBefore(arrived))
 }
 
-func (x *index) removeRange(q *queue, from, to int) []*Item {
+func (x *requestIndex) removeRange(q *queue, from, to int) []*Item {
 	removed := slices.Clone(q.items[from:to])
 	if from == 0 { // the usual case: the oldest requests are removed, and no other request has to be moved
 		clear(q.items[:to])

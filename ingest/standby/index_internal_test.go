@@ -20,7 +20,7 @@ func TestRequestsStayInOrderOfArrival(t *testing.T) {
 		case random.IntN(50) == 0:
 			before := random.Int64N(100)
 			for _, it := range x.removeBefore(s, before) {
-				if it.Arrived >= before || x.has(it) {
+				if it.Arrived >= before || x.hasRequest(it) {
 					t.Fatalf("a request of %d was removed before %d", it.Arrived, before)
 				}
 			}

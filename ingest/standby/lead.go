@@ -19,8 +19,8 @@ const (
 // leadership is the state of a Buffer while this node leads. Buffer.mu guards it. On other nodes it is nil.
 type leadership struct {
 	ctx      context.Context
-	voters   int        // number of voters besides this node
-	sessions []*session // one session for each voter that this node reaches
+	voters   int             // number of voters besides this node
+	sessions []*voterSession // one session for each voter that this node reaches
 	counts   map[Source]*requestCounts
 	// listed is for sources that are backfilled. It has the arrival time of the youngest request that List has returned, or math.MaxInt64
 	// after the backfill. If a voter sends an older request later, this node does not take it.
@@ -124,7 +124,7 @@ func (b *Buffer) awaitCopy(ctx context.Context, it *Item) error {
 		b.mu.Unlock()
 		return ErrNoCopy
 	}
-	if l.voters == 0 || it.copies != 0 || !b.index.has(it) {
+	if l.voters == 0 || it.copies != 0 || !b.index.hasRequest(it) {
 		b.mu.Unlock()
 		return nil
 	}

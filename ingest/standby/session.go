@@ -32,9 +32,9 @@ const (
 	fullPause    = 20 * time.Millisecond
 )
 
-// session copies the leader's standby buffer to one voter. A voter accepts only the session that was opened last. Any error ends the
+// voterSession copies the leader's standby buffer to one voter. A voter accepts only the session that was opened last. Any error ends the
 // session. The next session then finds out which requests the voter lacks.
-type session struct {
+type voterSession struct {
 	*Buffer
 	id    string
 	voter Node
@@ -54,7 +54,7 @@ func (b *Buffer) copyToVoter(ctx context.Context, voter Node, asked func()) {
 	patience := time.AfterFunc(askTimeout, asked)
 	defer patience.Stop()
 	for failing := false; ; {
-		s := &session{
+		s := &voterSession{
 			Buffer: b, id: uuid.NewString(), voter: voter, wake: make(chan struct{}, 1), heard: func() { patience.Reset(askTimeout) },
 		}
 		err := s.run(ctx, func() {
@@ -85,12 +85,12 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // run opens the session, and copies requests to the voter until an error occurs or ctx ends.
-func (s *session) run(ctx context.Context, opened func()) error {
-	held, err := s.register()
+func (s *voterSession) run(ctx context.Context, opened func()) error {
+	held, err := s.startQueueingCopies()
 	if err != nil {
 		return err
 	}
-	defer s.unregister()
+	defer s.stopQueueingCopies()
 	if err := s.exchangeMissingRequests(ctx, held); err != nil {
 		return err
 	}
@@ -121,9 +121,9 @@ func (s *session) run(ctx context.Context, opened func()) error {
 	}
 }
 
-// register adds the session to the leadership, so that new requests are queued for its voter. It returns the requests that are already
+// startQueueingCopies adds the session to the leadership, so that new requests are queued for its voter. It returns the requests that are already
 // buffered.
-func (s *session) register() (held []*Item, err error) {
+func (s *voterSession) startQueueingCopies() (held []*Item, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var taken uint64
@@ -138,11 +138,11 @@ func (s *session) register() (held []*Item, err error) {
 	return slices.AppendSeq(make([]*Item, 0, len(s.index.byID)), s.index.allRequests()), nil
 }
 
-// unregister removes the session from the leadership. The voter may have lost its copies, so they no longer count.
-func (s *session) unregister() {
+// stopQueueingCopies removes the session from the leadership. The voter may have lost its copies, so they no longer count.
+func (s *voterSession) stopQueueingCopies() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lead.sessions = slices.DeleteFunc(s.lead.sessions, func(other *session) bool { return other == s })
+	s.lead.sessions = slices.DeleteFunc(s.lead.sessions, func(other *voterSession) bool { return other == s })
 	for it := range s.index.allRequests() {
 		it.copies &^= s.bit
 	}
@@ -150,7 +150,7 @@ func (s *session) unregister() {
 
 // newDropCommand returns a command that says which requests a voter may drop. It also commits the counts of these requests. If the commit
 // fails, the command is empty.
-func (s *session) newDropCommand(ctx context.Context) dropCommand {
+func (s *voterSession) newDropCommand(ctx context.Context) dropCommand {
 	s.mu.Lock()
 	s.latest = max(s.latest, s.deps.Now().UnixMicro()) // the next leader continues its arrival clock from here
 	o := dropCommand{Latest: s.latest, Sources: make([]oldestOf, 0, len(s.index.queues))}
@@ -170,7 +170,7 @@ func (s *session) newDropCommand(ctx context.Context) dropCommand {
 
 // takePendingRequests returns the next requests to copy to the voter: new ones in their order, then missing ones. mustPause says whether a
 // pause must follow.
-func (s *session) takePendingRequests() (items []*Item, mustPause bool) {
+func (s *voterSession) takePendingRequests() (items []*Item, mustPause bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size := 0
@@ -178,7 +178,7 @@ func (s *session) takePendingRequests() (items []*Item, mustPause bool) {
 		for len(*from) > 0 && size < copyBytesMax {
 			it := (*from)[0]
 			(*from)[0], *from = nil, (*from)[1:]
-			if s.index.has(it) && it.copies&s.bit == 0 {
+			if s.index.hasRequest(it) && it.copies&s.bit == 0 {
 				items = append(items, it)
 				size += it.Size()
 			}
@@ -191,7 +191,7 @@ func (s *session) takePendingRequests() (items []*Item, mustPause bool) {
 }
 
 // sendCopies sends a drop command and copies of requests to the voter.
-func (s *session) sendCopies(ctx context.Context, o dropCommand, items []*Item) error {
+func (s *voterSession) sendCopies(ctx context.Context, o dropCommand, items []*Item) error {
 	body, err := appendJSONFrame(s.message[:0], o), error(nil)
 	for _, it := range items {
 		if body, err = s.appendRequestFrame(body, it); err != nil && !errors.Is(err, errGone) {
@@ -213,15 +213,15 @@ func (s *session) sendCopies(ctx context.Context, o dropCommand, items []*Item) 
 }
 
 // noteCopy notes that the voter has a copy of a request.
-func (s *session) noteCopy(it *Item) {
-	if s.index.has(it) {
+func (s *voterSession) noteCopy(it *Item) {
+	if s.index.hasRequest(it) {
 		it.copies |= s.bit
 		it.endWaitForCopy()
 	}
 }
 
 // post sends a message to the voter, and calls read with the answer. It returns an error if no data is sent or received for silenceMax.
-func (s *session) post(ctx context.Context, path string, message []byte, read func(io.Reader) error) error {
+func (s *voterSession) post(ctx context.Context, path string, message []byte, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silence := time.AfterFunc(silenceMax, cancel)
@@ -275,7 +275,7 @@ var (
 
 // exchangeMissingRequests compares the buffers of this node and the voter. It queues the requests that the voter lacks, and stores the
 // requests that this node lacks.
-func (s *session) exchangeMissingRequests(ctx context.Context, held []*Item) error {
+func (s *voterSession) exchangeMissingRequests(ctx context.Context, held []*Item) error {
 	inventory := make([]byte, 0, len(held)*inventoryEntryBytes)
 	for _, it := range held {
 		inventory = binary.BigEndian.AppendUint64(append(inventory, it.ID[:]...), uint64(it.Arrived))
@@ -312,7 +312,7 @@ func (s *session) exchangeMissingRequests(ctx context.Context, held []*Item) err
 
 // noteCopiesOnVoter notes which requests in held the voter has, and queues the others for copying. lacks has the positions of the others in
 // held, in ascending order.
-func (s *session) noteCopiesOnVoter(held []*Item, lacks []int) {
+func (s *voterSession) noteCopiesOnVoter(held []*Item, lacks []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.missing = make([]*Item, 0, len(lacks))
@@ -327,7 +327,7 @@ func (s *session) noteCopiesOnVoter(held []*Item, lacks []int) {
 }
 
 // storeMissingRequest stores a request that the voter has and this node lacks.
-func (s *session) storeMissingRequest(frame []byte) error {
+func (s *voterSession) storeMissingRequest(frame []byte) error {
 	r, arrived, err := decodeRequestFrame(frame)
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@
 //
 //	measures.go   estimates intervals and rates, and finds recent minima
 //	clock.go      decides which sample times are believed, because the leader's clock may be wrong as well
-//	room.go       forgets silent sources, to make room for new ones
+//	forget.go     forgets silent sources, to make room for new ones
 //	servers.go    finds several servers that use one name
 //	status.go     returns the figures for the status page
 //

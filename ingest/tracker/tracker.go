@@ -90,7 +90,7 @@ func (t *Tracker) policy(id fsm.GroupID) fsm.Policy {
 	return o.Override(id, o.Policy)
 }
 
-// Request describes a write request by its source.
+// Request says which source has sent a write request, and how large the request is.
 type Request struct {
 	Group        fsm.GroupID
 	Source       string

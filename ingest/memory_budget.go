@@ -18,14 +18,14 @@ type budget struct {
 	large atomic.Int32 // number of scans that take more than largeScanBytes
 
 	mu       sync.Mutex
-	arriving list.List // bodies that are being read (type arrival), in the order in which they began
+	arriving list.List // bodies that are being read (type arrivingBody), in the order in which they began
 }
 
 // arrivalMin is the time that every body gets to arrive. If memory is short after that, highlander stops reading the body.
 const arrivalMin = time.Second
 
-// arrival is a body that is being read.
-type arrival struct {
+// arrivingBody is a body that is being read.
+type arrivingBody struct {
 	began time.Time
 	conn  *http.ResponseController
 }
@@ -33,7 +33,7 @@ type arrival struct {
 func (b *budget) addArrivingBody(conn *http.ResponseController) (end func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	e := b.arriving.PushBack(arrival{time.Now(), conn})
+	e := b.arriving.PushBack(arrivingBody{time.Now(), conn})
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -47,8 +47,8 @@ func (b *budget) stopSlowBodies() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	for e := b.arriving.Front(); e != nil && now.Sub(e.Value.(arrival).began) >= arrivalMin; e = b.arriving.Front() {
-		_ = e.Value.(arrival).conn.SetReadDeadline(now) // an error means that the connection is closed
+	for e := b.arriving.Front(); e != nil && now.Sub(e.Value.(arrivingBody).began) >= arrivalMin; e = b.arriving.Front() {
+		_ = e.Value.(arrivingBody).conn.SetReadDeadline(now) // an error means that the connection is closed
 		b.arriving.Remove(e)
 	}
 }

@@ -47,7 +47,7 @@ func (m *groups) findOrAddSource(g *Group, name string) *Source {
 		return known
 	}
 	m.forgetSources(g)
-	if len(g.Sources) >= SourcesMax && !m.evictSource(g) {
+	if len(g.Sources) >= SourcesMax && !m.forgetOldestSource(g) {
 		name = ""
 	}
 	i, known := g.sourceIndex(name)
@@ -61,13 +61,13 @@ func (m *groups) findOrAddSource(g *Group, name string) *Source {
 // forgetSources forgets sources of a group that nobody needs, while all groups together have more than SourcesAllMax. The group keeps at
 // least sourcesGranted. Sources that are needed stay, even if that is more than SourcesAllMax.
 func (m *groups) forgetSources(g *Group) {
-	for m.sources > SourcesAllMax && len(g.Sources) > sourcesGranted && m.evictSource(g) {
+	for m.sources > SourcesAllMax && len(g.Sources) > sourcesGranted && m.forgetOldestSource(g) {
 	}
 }
 
-// evictSource forgets the source of a group whose newest sample is the oldest. It spares the current source, sources with buffered
+// forgetOldestSource forgets the source of a group whose newest sample is the oldest. It spares the current source, sources with buffered
 // requests, and sources that an operator's command names. It returns false if there is no source to forget.
-func (m *groups) evictSource(g *Group) bool {
+func (m *groups) forgetOldestSource(g *Group) bool {
 	var oldest *Source
 	for i := range g.Sources {
 		s := &g.Sources[i]

@@ -78,7 +78,7 @@ func (t *Tracker) forgetLongestSilent(groups iter.Seq[*group], n int, searched *
 	forgotten := 0
 	for _, s := range silent {
 		if forgotten < n && t.deps.Forget(s.Group, s.Name) {
-			s.remove()
+			s.removeFromTracker()
 			forgotten++
 		}
 	}
@@ -93,8 +93,8 @@ func (s *Source) silenceUntilForgotten() time.Duration {
 	return max(s.silenceTimeout(), s.group.deps.AnswerTime) - s.group.deps.Now().Sub(s.lastHeard())
 }
 
-// remove forgets a source. If this was the last source of its group, it also forgets the group. The caller holds mu.
-func (s *Source) remove() {
+// removeFromTracker forgets a source. If this was the last source of its group, it also forgets the group. The caller holds mu.
+func (s *Source) removeFromTracker() {
 	g := s.group
 	delete(g.sources, s.Name)
 	if len(g.sources) == 0 {
@@ -113,7 +113,7 @@ func (t *Tracker) ForgetSilent() {
 	t.forEachGroup(func(g *group) {
 		for _, s := range g.sources {
 			if t.deps.Now().Sub(s.lastHeard()) >= t.deps.Options().ForgetAfter && t.deps.Forget(g.id, s.Name) {
-				s.remove()
+				s.removeFromTracker()
 			}
 		}
 	})
@@ -134,7 +134,7 @@ func (t *Tracker) Forget(id fsm.GroupID, source string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.findSource(id, source); s != nil {
-		s.remove()
+		s.removeFromTracker()
 	}
 }
 
