@@ -25,7 +25,7 @@ type builder struct {
 // buildRequests makes the requests for a stretch of the log. Requests that it made for the present set of refused series stay. In the
 // common case it joins a tenant's bodies and never decodes them. Otherwise it divides the tenant's series among several requests.
 func (b *builder) buildRequests(s *stretch) error {
-	version, limits, bytes := b.refused.version(), s.limits, b.target.Queue.MaxBytesPerSend
+	version := b.refused.version()
 	for _, tp := range s.byTenant {
 		if tp.version == version || len(tp.batches) == 0 { // its requests are made already, or it needs none
 			continue
@@ -35,26 +35,42 @@ func (b *builder) buildRequests(s *stretch) error {
 		}
 		tp.discardRequests()
 		tp.version = version
-		n, samples := 0, tp.backlog.Samples // 2^n requests are needed
-		if samples > uint64(limits.samples/limits.requests) || tp.decoded > bytes && len(tp.batches) > 1 {
-			n = max(bits.Len(uint(limits.requests-1)), bits.Len64(samples/uint64(limits.samples+1)), bits.Len64(uint64(tp.decoded/(bytes+1))))
-		}
-		if n == 0 && !b.needsDecoding(tp) {
-			bodies, parts := make([][]byte, len(tp.batches)), make([]batchPart, len(tp.batches))
-			for i := range tp.batches {
-				from := &tp.batches[i]
-				bodies[i], parts[i] = from.Body, batchPart{from, int(from.Counts.Series)}
-			}
-			if body, err := joinBodies(s.protocol, bodies); err == nil {
-				tp.requests = []*request{{tenant: tp, protocol: s.protocol, body: body, samples: samples, batches: parts, joined: true}}
-				continue
-			}
+		n := b.countShardBits(tp)
+		if n == 0 && !b.needsDecoding(tp) && tp.joinBatches() {
+			continue
 		}
 		if err := b.divideTenantPart(tp, n); err != nil {
 			return fmt.Errorf("entries %d to %d: %w", s.after+1, s.to, err)
 		}
 	}
 	return nil
+}
+
+// countShardBits returns n, so that a tenant's part fits into 2^n requests. In the common case n is 0.
+func (b *builder) countShardBits(tp *tenantPart) int {
+	limits, samples, bytesMax := tp.stretch.limits, tp.backlog.Samples, b.target.Queue.MaxBytesPerSend
+	if samples <= uint64(limits.samples/limits.requests) && (tp.decoded <= bytesMax || len(tp.batches) == 1) {
+		return 0
+	}
+	forPace := bits.Len(uint(limits.requests - 1))
+	forSamples := bits.Len64(samples / uint64(limits.samples+1))
+	forBytes := bits.Len64(uint64(tp.decoded / (bytesMax + 1)))
+	return max(forPace, forSamples, forBytes)
+}
+
+// joinBatches makes one request of all batches, without decoding them. It returns false if a body is damaged.
+func (tp *tenantPart) joinBatches() bool {
+	bodies, parts := make([][]byte, len(tp.batches)), make([]batchPart, len(tp.batches))
+	for i := range tp.batches {
+		from := &tp.batches[i]
+		bodies[i], parts[i] = from.Body, batchPart{from, int(from.Counts.Series)}
+	}
+	body, err := joinBodies(tp.stretch.protocol, bodies)
+	if err != nil {
+		return false
+	}
+	tp.requests = []*request{{tenant: tp, protocol: tp.stretch.protocol, body: body, samples: tp.backlog.Samples, batches: parts, joined: true}}
+	return true
 }
 
 // needsDecoding says whether a tenant's batches must be decoded before they are sent. In remote write 2.0, exemplars may be in a series

@@ -77,8 +77,8 @@ func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, de
 			return context.Cause(ctx)
 		}
 		s.pace.noteStretch(next, idle)
-		s.tenants.leaveOutTenants(ctx, next)
-		if err := s.builder.buildRequests(next); err != nil {
+		s.tenants.leaveOutTenants(ctx, next)                  // only while the destination refuses a tenant, or is behind
+		if err := s.builder.buildRequests(next); err != nil { // readStretches has built those of a full stretch already
 			return err
 		}
 		refused, err := s.sendRequests(ctx, next.requests())

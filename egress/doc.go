@@ -6,7 +6,7 @@
 //
 //	deliver.go          runSession starts the three. deliverStretches calls the steps from buildRequests to storeRefused
 //	read.go             readStretches ─▶ fillStretch ─▶ next, addBatch: batches of the log become a stretch
-//	build.go            buildRequests: the bodies of the stretch are joined to one request
+//	build.go            buildRequests: the bodies of each tenant are joined to one request
 //	send.go             sendRequests ─▶ sendRequest: the same again until an answer decides
 //	client/client.go      Send ─▶ sendOnce: one attempt
 //	client/classify.go    classify: from the answer to an outcome
@@ -14,7 +14,7 @@
 //	cursor.go           commitStretches ─▶ moveCursor ─▶ proposeUntilCommitted: the cursor moves behind the stretch
 //
 // A stretch is the part of the log that the next requests carry, and a tenantPart is what it holds of one tenant. While one stretch is in
-// flight the next is read and built, so memory holds few, whatever the backlog. At the end of the log, readStretches waits until the FSM
+// flight the next is read, so memory holds few, whatever the backlog. At the end of the log, readStretches waits until the FSM
 // has changed. All requests of a stretch are decided before the next stretch begins: one cursor, and nothing to remember about parts of the
 // log.
 //

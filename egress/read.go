@@ -74,8 +74,8 @@ func (s *stretch) isWorthSending() bool { return s.entries > 0 || s.bookkeeping 
 
 // fillStretch adds entries of the log to a stretch, until the stretch is full or the cursor may go no further.
 func (s *session) fillStretch(ctx context.Context, log *logReader, next *stretch) error {
-	cursor, limit, there := s.cursorAndLimit(s.State)
-	if !there || cursor > next.to { // the cursor was removed, or a new one was made further on: the next session begins there
+	cursor, limit, there := s.cursorAndLimit(s.State) // for a whole destination, the limit is the last applied index
+	if !there || cursor > next.to {                   // the cursor was removed, or a new one was made further on: the next session begins there
 		return errSessionOver
 	}
 	for !next.full && ctx.Err() == nil {

@@ -35,7 +35,7 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 }
 
 // sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. It
-// returns a failed attempt only if the request must be divided: requests are smaller by now, and a part of the stretch is delivered.
+// returns a failed attempt only if the request must be divided.
 func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, error) {
 	for {
 		if err := s.waitForSlot(ctx); err != nil {
@@ -51,13 +51,13 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		}
 		s.noteAnswer(r, answer)
 		switch answer.Outcome {
-		case client.Retry, client.TimedOut, client.Cancelled:
+		case client.Retry, client.TimedOut, client.Cancelled: // the request is sent again
 		case client.WrongProtocol:
 			if s.newestProtocol.Swap(uint32(wire.V1)) != uint32(wire.V1) {
 				s.logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", answer.String())
 			}
 			return answer, errReadAnew
-		default:
+		default: // delivered or refused
 			return answer, nil
 		}
 		if ctx.Err() != nil {
@@ -66,7 +66,7 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		if s.mustReadAnew(r) {
 			return answer, errReadAnew
 		}
-		if from := r.tenant.stretch; from != nil && !from.isUndelivered() && isUnanswered(answer) && r.samples > uint64(s.pace.get().samples) {
+		if isUnanswered(answer) && s.mustDivide(r) {
 			return answer, nil
 		}
 	}
@@ -83,6 +83,11 @@ func (d *delivery) mustReadAnew(r *request) bool {
 		return false
 	}
 	return r.samples > uint64(d.pace.get().samples) || r.tenant.hasOlder(d.oldestAllowed())
+}
+
+// mustDivide says whether a failed request must be divided: requests are smaller by now, and a part of its stretch is delivered.
+func (d *delivery) mustDivide(r *request) bool {
+	return r.tenant.stretch != nil && !r.tenant.stretch.isUndelivered() && r.samples > uint64(d.pace.get().samples)
 }
 
 // waitForSlot waits until one more request may be sent. While the destination fails, one request is sent at a time, after a growing pause.

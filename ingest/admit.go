@@ -25,7 +25,7 @@ const attemptsMax = 5
 // bufferOrWrite puts a standby's request into the standby buffer, and the current source's request into the log. If another source becomes
 // current meanwhile, bufferOrWrite starts again.
 func (l *leadership) bufferOrWrite(ctx context.Context, rq *request) (a answer, err error) {
-	if err = l.noteArrival(rq); err != nil {
+	if err = l.authorizeAndTrack(rq); err != nil {
 		return a, err
 	}
 	for range attemptsMax {
@@ -42,9 +42,9 @@ func (l *leadership) bufferOrWrite(ctx context.Context, rq *request) (a answer, 
 	return a, err
 }
 
-// noteArrival tells the tracker that the source has sent a request. It returns an error if the client may not write to the group, or if
+// authorizeAndTrack tells the tracker that the source has sent a request. It returns an error if the client may not write to the group, or if
 // there are too many sources.
-func (l *leadership) noteArrival(rq *request) (err error) {
+func (l *leadership) authorizeAndTrack(rq *request) (err error) {
 	if err = rq.options.checkPermission(&rq.client, &rq.from); err != nil {
 		return err
 	}
@@ -107,6 +107,7 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 			return a, l.chooseFirstSource(ctx, rq.from.Group)
 		}
 		rq.epoch = epoch
+		// AwaitBackfill returns nil at once, unless the group has just switched over.
 		if rq.switchover, err = l.switchovers.AwaitBackfill(ctx, rq.from.Group, epoch); err != nil {
 			return a, err
 		}

@@ -15,7 +15,7 @@ type outcome uint8
 const (
 	buffered    outcome = iota // a standby's request is in the standby buffer
 	accepted                   // the samples are in the log, from this request or from an earlier copy of the request
-	rejected                   // the sender must correct something; the good series of the request were accepted
+	rejected                   // the sender must correct something; if only some series are bad, the others were accepted
 	forbidden                  // the client may not write to this tenant or group
 	badMethod                  // the HTTP method is not POST
 	tooLarge                   // the body exceeds a size limit

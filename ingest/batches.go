@@ -47,7 +47,12 @@ func (rq *request) buildBatchBodies() error {
 // deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover.
 func (rq *request) deduplicate() {
 	s, counts := rq.switchover, rq.scan.Counts
-	if s == nil || counts.Samples() == 0 || !rq.backfill && s.NoteLiveRequest(counts) && !s.AwaitsFirstSamples() {
+	needsCutoffs := s != nil && counts.Samples() > 0
+	if needsCutoffs && !rq.backfill {
+		isAboveAll := s.NoteLiveRequest(counts)
+		needsCutoffs = !isAboveAll || s.AwaitsFirstSamples() // the first sample of each series shows its gap
+	}
+	if !needsCutoffs {
 		rq.deduplicated = rq.scan.DropUpTo(rq.sourceLabels(), nil, nil) // drops nothing, and forgets what an earlier attempt has dropped
 		return
 	}

@@ -216,14 +216,14 @@ func (l *leadership) admitParts(ctx context.Context, parts []request) []answer {
 }
 
 // countRejectedSeries counts the rejected series of a divided body, and returns them by reason. Series count for no source if their labels
-// name none, or if noteArrival fails for their source.
+// name none, or if authorizeAndTrack fails for their source.
 func (l *leadership) countRejectedSeries(rq *request, shares []share) (all rejections) {
 	for _, s := range shares {
 		if len(s.wrong) == 0 {
 			continue
 		}
 		part := request{options: rq.options, client: rq.client, from: s.owner}
-		if l.noteArrival(&part) != nil {
+		if l.authorizeAndTrack(&part) != nil {
 			part.from = rq.identityWithoutSource()
 		}
 		l.counters.updateSourceCounts(part.source(), func(c *sourceCounts) { c.addRejected(s.wrong) })

@@ -8,7 +8,7 @@
 //	handler.go    serve, takeRequest: all steps at a glance
 //	identify.go   identify: reads client, tenant, group, source and format from URL and headers
 //	body.go       readBody: reads the body, within limits of time and memory
-//	admit.go      admitRequest, bufferOrWrite: is the source current in its group?
+//	admit.go      admitRequest, bufferOrWrite: may the client write, and is the source current in its group?
 //	                bufferRequest, for a standby: into the standby buffer, on two nodes ─▶ 202
 //	                writeToLog, for the current source: the next three files ─▶ 204
 //	scan.go         scanBody: decodes and checks the series
@@ -29,12 +29,15 @@
 //
 // # The way of a switchover, on the leader
 //
+// The current source has sent nothing for failover_timeout, and a standby has newer samples. The switchover begins the group's next epoch.
+// The cutoff of a series is the time of its newest sample from the old source. Only newer samples of the new source go into the log.
+//
 //	lead.go         checkGroups asks about all groups, twice a second
 //	switchovers.go  proposeSwitchover: tracker/decide.go collects what the leader has seen, and the rule in fsm.Decide chooses a source
 //	                awaitSwitchover: the switchover is in the log, and starts
 //	switchover/     Run builds its cutoffs, then backfillSource calls the next file
 //	backfill.go     backfill: buffered requests of the new source go through the cutoffs into the log
-//	switchover/     then live requests of the new source are accepted; the cutoffs end later
+//	switchover/     then its live requests go on, which have waited in AwaitBackfill; the cutoffs end later
 //
 // counters.go counts samples that are in no batch. memory_budget.go limits all requests. Package tracker records what the leader knows
 // about the sources. DECISIONS.md has the reasons.

@@ -161,7 +161,7 @@ func (h *Handler) takeRequest(w http.ResponseWriter, r *http.Request, rq *reques
 	}
 	if err != nil {
 		if rq.from.Source != "" {
-			_ = l.noteArrival(rq) // the source is alive, even if its request failed; an error of noteArrival changes nothing here
+			_ = l.authorizeAndTrack(rq) // the source is alive, even if its request failed; an error of authorizeAndTrack changes nothing here
 		}
 		return a, err
 	}

@@ -23,7 +23,8 @@ const (
 	none          = math.MinInt64 // a time before every sample time
 )
 
-// Cutoffs are the cutoffs of one switchover. They do not change after they are built.
+// Cutoffs has, for each series, the newest sample time in the log before one switchover, plus the clock skew guard. The new source's
+// samples up to that time are deduplicated. Cutoffs do not change after they are built.
 type Cutoffs struct {
 	state      fsm.OpenSwitchover
 	series     map[uint64]int64 // cutoffs by series hash, including the clock skew guard

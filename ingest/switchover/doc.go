@@ -1,9 +1,9 @@
 // Package switchover lets a new current source continue where the old one stopped.
 //
-//	entry in the log ─▶ FindOrStart ─▶ buildCutoffs ─▶ backfill ─▶ admitLiveRequests ─▶ endCutoffs
+//	entry in the log ─▶ FindOrStart ─▶ Run ─▶ runSwitchover ─▶ backfillSource ─▶ admitLiveRequests ─▶ endCutoffs
 //
 // The functions of switchover.go stand in this order. FindOrStart reads the replicated state, and starts each switchover that it has not
-// seen before. cutoffs.go reads the log once, and builds the cutoffs of all switchovers that have none yet. Package ingest writes the
+// seen before. Run calls cutoffs.go, which builds the cutoffs of all new switchovers in one pass over the log. Package ingest writes the
 // buffered requests into the log (Deps.Backfill). figures.go counts what the group's history shows, and measures the gap between the two
 // sources.
 //

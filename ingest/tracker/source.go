@@ -130,7 +130,7 @@ func (s *Source) lastHeard() time.Time {
 	return latestTime(s.pace.last, s.group.since, s.group.allRejected)
 }
 
-// isSilent says whether the source has sent nothing for its silenceTimeout.
+// isSilent says whether the source has sent nothing for its silenceTimeout. It causes no switchover: fsm.Decide does.
 func (s *Source) isSilent(now time.Time) bool { return now.Sub(s.lastHeard()) > s.silenceTimeout() }
 
 // silenceTimeout is how long a source may send nothing before it counts as silent.
