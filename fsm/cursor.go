@@ -26,12 +26,12 @@ type Cursor struct {
 	Time       int64             `json:"time"`
 }
 
-func (c *Cursor) codeFields(f *codec) {
+func (c *Cursor) readOrWrite(f *codec) {
 	f.names(&c.Destination, &c.Tenant)
 	f.require(c.Destination != "", "no destination")
 	f.uints(&c.From, &c.To, &c.Entries, &c.Samples, &c.Bytes, &c.Delivered, &c.DeadLetter)
 	f.bool(&c.Apart)
-	codeMapByName(f, &c.Deferred, (*Backlog).codeFields)
+	codeMapByName(f, &c.Deferred, (*Backlog).readOrWrite)
 	f.countsByReason(&c.Dropped)
 	f.ints(&c.Time)
 }
@@ -43,9 +43,9 @@ type TenantCursor struct {
 	Backlog Backlog
 }
 
-func (t *TenantCursor) codeFields(c *codec) {
+func (t *TenantCursor) readOrWrite(c *codec) {
 	c.uints(&t.Cursor)
-	t.Backlog.codeFields(c)
+	t.Backlog.readOrWrite(c)
 }
 
 // CursorOf returns the tenant's own cursor at this destination, or the destination's cursor if the tenant has none.

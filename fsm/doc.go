@@ -15,7 +15,7 @@
 //
 // # Format
 //
-// An entry is Version, its Kind, and the fields in the order of codeFields. A snapshot is written by the same functions, see codec.go and
+// An entry is Version, its Kind, and the fields in the order of readOrWrite. A snapshot is written by the same functions, see codec.go and
 // snapshot.go. Bodies come last. A field that is added later belongs to a new Version or Kind.
 //
 // # Invariants

@@ -14,7 +14,7 @@ type GroupID struct {
 	Name   string `json:"group"`
 }
 
-func (id *GroupID) codeFields(c *codec) { c.names(&id.Tenant, &id.Name) }
+func (id *GroupID) readOrWrite(c *codec) { c.names(&id.Tenant, &id.Name) }
 
 func compareGroups(a, b GroupID) int {
 	return cmp.Or(strings.Compare(a.Tenant, b.Tenant), strings.Compare(a.Name, b.Name))
@@ -41,16 +41,16 @@ type Group struct {
 	touched int64 // latest time at which the group received samples or was changed
 }
 
-func (g *Group) codeFields(c *codec) {
-	g.ID.codeFields(c)
+func (g *Group) readOrWrite(c *codec) {
+	g.ID.readOrWrite(c)
 	c.names(&g.Current, &g.Pinned, &g.Promoted)
 	c.uints(&g.Epoch)
 	c.ints(&g.Since, &g.Watermark, &g.touched)
-	codeList(c, &g.Sources, (*Source).codeFields)
-	g.Samples.codeFields(c)
-	g.Standby.codeFields(c)
-	codeList(c, &g.History, (*PastSwitchover).codeFields)
-	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).codeFields)
+	codeList(c, &g.Sources, (*Source).readOrWrite)
+	g.Samples.readOrWrite(c)
+	g.Standby.readOrWrite(c)
+	codeList(c, &g.History, (*PastSwitchover).readOrWrite)
+	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).readOrWrite)
 	c.countsByName(&g.Switchovers)
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")
@@ -76,8 +76,8 @@ type groups struct {
 	open    map[*Group]struct{} // groups whose last switchover still needs its cutoffs
 }
 
-func (m *groups) codeFields(c *codec) {
-	codePointers(c, m.sorted(), (*Group).codeFields, func(g *Group) {
+func (m *groups) readOrWrite(c *codec) {
+	codePointers(c, m.sorted(), (*Group).readOrWrite, func(g *Group) {
 		c.require(m.byID[g.ID] == nil, "a group comes twice")
 		m.byID[g.ID] = g
 		m.sources += len(g.Sources)

@@ -13,14 +13,14 @@ type requestPart struct {
 	part uint32
 }
 
-func (p *requestPart) codeFields(c *codec) {
+func (p *requestPart) readOrWrite(c *codec) {
 	c.fixedBytes(p.id[:])
 	codeSmallNumbers(c, &p.part)
 }
 
-func (m *requests) codeFields(c *codec) {
+func (m *requests) readOrWrite(c *codec) {
 	c.uints(&m.next)
-	codeList(c, &m.slots, (*requestPart).codeFields)
+	codeList(c, &m.slots, (*requestPart).readOrWrite)
 	if c.reading {
 		for _, p := range m.slots {
 			m.known[p] = struct{}{}

@@ -15,12 +15,12 @@ type Source struct {
 	Standby     StandbyCounters
 }
 
-func (s *Source) codeFields(c *codec) {
+func (s *Source) readOrWrite(c *codec) {
 	c.names(&s.Name)
 	codeOptional(c, &s.AdminWeight, codeCount)
 	c.ints(&s.Newest)
 	c.uints(&s.Received)
-	s.Standby.codeFields(c)
+	s.Standby.readOrWrite(c)
 	c.require(s.Standby.Balanced() && s.Standby.Buffered >= 0 && s.Standby.BufferedBytes >= 0, "source contradicts itself")
 }
 
@@ -55,9 +55,9 @@ type SourceOp struct {
 	Time   int64   `json:"time"`
 }
 
-func (o *SourceOp) codeFields(c *codec) {
+func (o *SourceOp) readOrWrite(c *codec) {
 	c.operation(&o.Op, OpPin, OpUnpin, OpPromote, OpWeight, OpForget)
-	o.Group.codeFields(c)
+	o.Group.readOrWrite(c)
 	c.names(&o.Source)
 	c.require(o.Source != "" || o.Op == OpUnpin, "no source")
 	c.uints(&o.Weight)

@@ -60,21 +60,21 @@ func newState() state {
 	}
 }
 
-// codeFields reads or writes the whole state, but for the bodies of dead letters.
-func (s *state) codeFields(c *codec) {
+// readOrWrite reads or writes the whole state, but for the bodies of dead letters.
+func (s *state) readOrWrite(c *codec) {
 	c.uints(&s.applied, &s.featureLevel, &s.parked)
-	s.marks.codeFields(c)
-	s.usage.codeFields(c)
+	s.marks.readOrWrite(c)
+	s.usage.readOrWrite(c)
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")
-	s.requests.codeFields(c)
-	codeList(c, &s.origins, (*origin).codeFields)
-	s.groups.codeFields(c)
-	codePointers(c, s.sortedDestinations(), (*Destination).codeFields, func(d *Destination) {
+	s.requests.readOrWrite(c)
+	codeList(c, &s.origins, (*origin).readOrWrite)
+	s.groups.readOrWrite(c)
+	codePointers(c, s.sortedDestinations(), (*Destination).readOrWrite, func(d *Destination) {
 		c.require(s.destinations[d.Name] == nil && d.Cursor <= s.applied, "destination contradicts the others")
 		s.destinations[d.Name] = d
 	})
-	codePointers(c, s.sortedLetters(), (*StoredLetter).codeFields, func(l *StoredLetter) {
+	codePointers(c, s.sortedLetters(), (*StoredLetter).readOrWrite, func(l *StoredLetter) {
 		c.require(s.destinations[l.Destination] != nil && s.deadLetters[l.ID] == nil, "dead letter contradicts the others")
 		s.deadLetters[l.ID] = l
 	})

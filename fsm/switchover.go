@@ -19,8 +19,8 @@ type Switchover struct {
 	CutoffsFrom uint64 `json:"cutoffs_from,omitempty"`
 }
 
-func (e *Switchover) codeFields(c *codec) {
-	e.Group.codeFields(c)
+func (e *Switchover) readOrWrite(c *codec) {
+	e.Group.readOrWrite(c)
 	c.names(&e.To, &e.Reason)
 	c.require(e.To != "" && e.Reason != "", "no source or no reason")
 	c.uints(&e.FromEpoch, &e.CutoffsFrom)
@@ -40,7 +40,7 @@ type PastSwitchover struct {
 	LargestGap   int64 // largest gap that the switchover left in a series, in milliseconds
 }
 
-func (p *PastSwitchover) codeFields(c *codec) {
+func (p *PastSwitchover) readOrWrite(c *codec) {
 	c.names(&p.From, &p.To, &p.Reason)
 	c.uints(&p.Epoch, &p.Backfilled, &p.Deduplicated)
 	c.ints(&p.At, &p.Boundary, &p.LargestGap)
@@ -59,7 +59,7 @@ type OpenSwitchover struct {
 // as the cutoff of all series.
 func (o OpenSwitchover) HoldsLog() bool { return o.From > 0 }
 
-func (o *OpenSwitchover) codeFields(c *codec) {
+func (o *OpenSwitchover) readOrWrite(c *codec) {
 	c.uints(&o.Epoch, &o.From, &o.Index)
 	c.ints(&o.Boundary)
 	c.require(o.From <= o.Index, "cutoffs begin behind their switchover")
@@ -165,8 +165,8 @@ type SwitchoverEnd struct {
 	Boundary int64 `json:"boundary,omitempty"` // with LogOnly: time of the newest sample from which the cutoffs were built
 }
 
-func (e *SwitchoverEnd) codeFields(c *codec) {
-	e.Group.codeFields(c)
+func (e *SwitchoverEnd) readOrWrite(c *codec) {
+	e.Group.readOrWrite(c)
 	c.uints(&e.Epoch)
 	c.ints(&e.Time, &e.Boundary)
 	c.bool(&e.LogOnly)

@@ -25,14 +25,14 @@ type usagePeriod struct {
 	groups map[GroupID]uint64
 }
 
-func (p *usagePeriod) codeFields(c *codec) {
+func (p *usagePeriod) readOrWrite(c *codec) {
 	c.uints(&p.last, &p.bytes)
-	codeMap(c, &p.groups, compareGroups, (*GroupID).codeFields, codeCount)
+	codeMap(c, &p.groups, compareGroups, (*GroupID).readOrWrite, codeCount)
 	c.require(len(p.groups) > 0, "a period has no groups")
 }
 
-func (u *usage) codeFields(c *codec) {
-	codeList(c, &u.periods, (*usagePeriod).codeFields)
+func (u *usage) readOrWrite(c *codec) {
+	codeList(c, &u.periods, (*usagePeriod).readOrWrite)
 	c.require(slices.IsSortedFunc(u.periods, func(a, b usagePeriod) int { return cmp.Compare(a.last, b.last) }), "periods are out of order")
 	if c.reading {
 		for i := range u.periods {

@@ -128,7 +128,7 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 // that are in no batch.
 func (l *leadership) answerWrittenRequest(ctx context.Context, rq *request) (a answer, err error) {
 	wrong := listRejections(&rq.scan.Request)
-	if err = l.countSamplesBeforeAnswer(ctx, rq, wrong); err != nil {
+	if err = l.countUnwrittenSamples(ctx, rq, wrong); err != nil {
 		return a, err
 	}
 	a = answer{outcome: accepted, written: newWrittenCounts(rq.scan.Counts)}

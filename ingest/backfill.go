@@ -110,7 +110,7 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			// If an earlier leader began this switchover, it has counted the requests whose good samples were all in the log, unless it
 			// died too early.
 			if !rq.switchover.Continued || len(rq.futures) > 0 {
-				r.l.countSamplesWithoutBatch(rq, listRejections(&rq.scan.Request))
+				r.l.addUnwrittenToCounters(rq, listRejections(&rq.scan.Request))
 			}
 			r.l.standbys.Remove(r.items[i], true)
 		}

@@ -18,7 +18,7 @@ import (
 // The replicated state counts the samples of each batch itself. This file counts everything else, and writes the counts into the log as
 // entries of their own:
 //
-//	countSamplesWithoutBatch: deduplicated, duplicate and rejected samples ─┐
+//	addUnwrittenToCounters: deduplicated, duplicate and rejected samples ─┐
 //	standby.Buffer.TakeCounts: requests of standbys ────────────────────────┴▶ counters ─▶ takeCountsForEntry ─▶ log ─▶ fsm.Counters
 //
 // The counts are written every two seconds, before other nodes drop buffered requests, and before an answer to a request with deduplicated
@@ -101,11 +101,11 @@ func (c *counters) addSwitchoverFigures(s *switchover.Switchover, d fsm.Switchov
 	}
 }
 
-// countSamplesBeforeAnswer counts the samples of a request that are in no batch. If some are deduplicated, it also commits the counters.
+// countUnwrittenSamples counts the samples of a request that are in no batch. If some are deduplicated, it also commits the counters.
 // Otherwise their count would be lost if the leader dies after the answer.
-func (l *leadership) countSamplesBeforeAnswer(ctx context.Context, rq *request, wrong rejections) error {
+func (l *leadership) countUnwrittenSamples(ctx context.Context, rq *request, wrong rejections) error {
 	if rq.deduplicated == 0 {
-		l.countSamplesWithoutBatch(rq, wrong)
+		l.addUnwrittenToCounters(rq, wrong)
 		return nil
 	}
 	c, id := l.counters, rq.requestID()
@@ -117,7 +117,7 @@ func (l *leadership) countSamplesBeforeAnswer(ctx context.Context, rq *request, 
 	c.uncommitted[id] = struct{}{}
 	c.mu.Unlock()
 	if !counted {
-		l.countSamplesWithoutBatch(rq, wrong)
+		l.addUnwrittenToCounters(rq, wrong)
 	}
 	if err := c.commit(ctx); err != nil {
 		return fmt.Errorf("deduplicated samples cannot be counted now; try again: %w", err)
@@ -128,8 +128,8 @@ func (l *leadership) countSamplesBeforeAnswer(ctx context.Context, rq *request, 
 	return nil
 }
 
-// countSamplesWithoutBatch counts the samples of a request that are in no batch: rejected, deduplicated and duplicate ones.
-func (l *leadership) countSamplesWithoutBatch(rq *request, wrong rejections) {
+// addUnwrittenToCounters counts the samples of a request that are in no batch: rejected, deduplicated and duplicate ones.
+func (l *leadership) addUnwrittenToCounters(rq *request, wrong rejections) {
 	l.metrics.exemplarsRejected.Add(float64(rq.scan.Rejected.Exemplars))
 	stored, backfilled := rq.scan.Counts.Samples()-rq.deduplicated, uint64(0)
 	if rq.backfill {
@@ -209,7 +209,7 @@ func (c *counters) commit(ctx context.Context) error {
 		}
 		c.pending = nil
 		if err, failed := response.(error); failed {
-			c.h.log.Error("counters are in the log, but the replicated state did not accept them", "err", err)
+			c.h.log.Error("some counts of samples are lost, because they did not add up; no sample is lost", "err", err)
 		}
 	}
 	return errNoLeader // this node no longer leads, and the next leader has counters of its own

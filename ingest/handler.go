@@ -86,7 +86,7 @@ func New(o Options, d Deps) *Handler {
 	return h
 }
 
-// Reload replaces the options. Requests in flight keep most of the old options.
+// Reload replaces the options. Requests in flight keep the old options, except the limits of memory and of sources.
 func (h *Handler) Reload(o Options) {
 	o = o.withDefaults()
 	h.budget.max.Store(o.MaxInflightBytes)

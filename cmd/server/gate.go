@@ -32,7 +32,7 @@ func (g *gate) Check() error {
 	}
 	reason := g.rejection.Load()
 	if errors.Is(reason, errNoDestination) || errors.Is(reason, errUnregistered) {
-		g.update() // a destination may have been registered since the last update: then this node is ready, and must take writes
+		g.update() // writes are rejected until the log names all destinations, which may have happened just now
 		reason = g.rejection.Load()
 	}
 	return reason

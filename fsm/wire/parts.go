@@ -128,7 +128,7 @@ func (c *cutter) writeBody(most, target int) (raw []byte, counts Counts, others,
 	r, w := c.r, &c.r.writer
 	w.reset()
 	w.beginRequest(r)
-	hasRoom := func() bool { return others+fragments == 0 || others+fragments < most && w.size() < target }
+	hasRoom := func() bool { return others+fragments == 0 || others+fragments < most && w.bodyBytes() < target }
 	for ; others < len(c.others) && hasRoom(); others++ {
 		x := c.others[others]
 		if w.series = append(w.series, r.raw[x.start:x.end]...); x.metadata {

@@ -40,7 +40,7 @@ func (w *writer) memory() int {
 		memoryOf(w.labels) + memoryOf(w.refs) + memoryOf(w.metadata) + max(w.most, len(w.index))*indexBytes
 }
 
-func (w *writer) size() int { return len(w.symbols) + len(w.series) }
+func (w *writer) bodyBytes() int { return len(w.symbols) + len(w.series) }
 
 // finishBody returns the new body, in dst's memory.
 func (w *writer) finishBody(dst []byte, p Protocol) []byte {

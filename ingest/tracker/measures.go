@@ -162,6 +162,6 @@ func (m *recentMin) noteValue(value int64, at time.Time, period time.Duration) {
 	m.last = at
 }
 
-// hasFallen says whether the smallest value of this period is below that of the period before, by more than slack. Periods must be so long
+// isBelowLastPeriod says whether the smallest value of this period is below that of the period before, by more than slack. Periods must be so long
 // that normal ups and downs fit into each of them.
-func (m *recentMin) hasFallen(slack int64) bool { return m.now < m.before-slack }
+func (m *recentMin) isBelowLastPeriod(slack int64) bool { return m.now < m.before-slack }

@@ -83,7 +83,7 @@ func TestCatchingUpDiffersFromLagging(t *testing.T) {
 		var m recentMin
 		fallen := -15
 		for s := range tt.seconds {
-			if m.noteValue(int64(tt.lag(s))*1000, begin.Add(time.Duration(s)*time.Second), 7500*time.Millisecond); m.hasFallen(gainSlack) {
+			if m.noteValue(int64(tt.lag(s))*1000, begin.Add(time.Duration(s)*time.Second), 7500*time.Millisecond); m.isBelowLastPeriod(gainSlack) {
 				fallen = s
 			}
 		}

@@ -103,7 +103,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 		return // the source's clock is wrong, so its sample times say nothing
 	}
 	s.newest = max(s.newest, newest)
-	if s.behind.noteValue(present.UnixMilli()-s.newest, now, s.silenceTimeout()/2); s.behind.hasFallen(gainSlack) {
+	if s.behind.noteValue(present.UnixMilli()-s.newest, now, s.silenceTimeout()/2); s.behind.isBelowLastPeriod(gainSlack) {
 		s.gainedAt = now
 	}
 	name, _, _ := g.deps.State.Current(g.id)
