@@ -65,7 +65,7 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 		var tasks sync.WaitGroup
 		tasks.Go(l.verifyRepeatedly)
 		tasks.Go(func() { l.answerQuestions(l.askVoters) })
-		tasks.Go(func() { i.node.membership.maintainNodes(l.ctx, i) })
+		tasks.Go(func() { i.node.membership.promoteAndRemoveNodes(l.ctx, i) })
 		lead(l.ctx)
 		tasks.Wait()
 	}()

@@ -106,7 +106,7 @@ func (m *membership) makeChange(ctx context.Context, request changeRequest) erro
 }
 
 // addNode adds a new node, which has no vote yet. If the node is known, addNode notes its new address. When a new node has caught up,
-// maintainNodes gives it a vote and removes the lost node of the same name.
+// promoteAndRemoveNodes gives it a vote and removes the lost node of the same name.
 func (m *membership) addNode(ctx context.Context, i *instance, peer transport.Peer) error {
 	peer.Cluster = i.own.Cluster
 	if err := errors.Join(checkName(peer.Name), peer.Check()); err != nil {
@@ -242,13 +242,13 @@ func (m *membership) transferLeadershipTo(ctx context.Context, i *instance, name
 	return i.transferLeadership(ctx, &next)
 }
 
-// maintainNodes gives votes to new nodes that have caught up, and removes nodes that were replaced, while this node leads.
-func (m *membership) maintainNodes(ctx context.Context, i *instance) {
+// promoteAndRemoveNodes gives votes to new nodes that have caught up, and removes nodes that were replaced, while this node leads.
+func (m *membership) promoteAndRemoveNodes(ctx context.Context, i *instance) {
 	for ctx.Err() == nil {
 		if members := i.members(); len(votersOf(members)) < len(members) {
 			m.node.poller.poll(ctx) // a node waits for its vote, and the poll tells whether it has caught up
 		}
-		changed, err := m.maintainOnce(ctx, i)
+		changed, err := m.promoteOrRemoveOne(ctx, i)
 		if err != nil && ctx.Err() == nil {
 			m.node.logger.Warn("a cluster membership change failed, it is tried again", "err", err)
 		}
@@ -262,8 +262,8 @@ func (m *membership) maintainNodes(ctx context.Context, i *instance) {
 	}
 }
 
-// maintainOnce makes at most one change. It removes a lost node just before the node that replaces it gets its vote.
-func (m *membership) maintainOnce(ctx context.Context, i *instance) (changed bool, err error) {
+// promoteOrRemoveOne makes at most one change. It removes a lost node just before the node that replaces it gets its vote.
+func (m *membership) promoteOrRemoveOne(ctx context.Context, i *instance) (changed bool, err error) {
 	select {
 	case m.changing <- struct{}{}:
 		defer func() { <-m.changing }()

@@ -170,7 +170,8 @@ func (p *poller) askNodes(ctx context.Context, i *instance, seen *observation) (
 	return reports
 }
 
-// noteCaughtUp notes which nodes have caught up. The goal of the poll before is enough: under load, a slower node is always a little behind.
+// noteCaughtUp notes which nodes have caught up. The goal of the poll before is enough: under load, a slower node is always a little
+// behind.
 func (o *observation) noteCaughtUp(before *observation) {
 	o.caughtUp = make(map[string]bool)
 	for uuid, status := range o.statuses {

@@ -85,7 +85,7 @@ func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, de
 		if err != nil {
 			return err
 		}
-		if err := s.storeRefused(ctx, next, refused); err != nil {
+		if err := s.storeDeadLetters(ctx, next, refused); err != nil {
 			return err
 		}
 		select {

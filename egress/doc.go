@@ -4,13 +4,13 @@
 // A delivery works in sessions, and each begins at the committed cursor. A session has three goroutines, and each stretch of the log goes
 // through them once:
 //
-//	deliver.go          runSession starts the three. deliverStretches calls the steps from buildRequests to storeRefused
+//	deliver.go          runSession starts the three. deliverStretches calls the steps from buildRequests to storeDeadLetters
 //	read.go             readStretches ─▶ fillStretch ─▶ next, addBatch: batches of the log become a stretch
 //	build.go            buildRequests: the bodies of each tenant are joined to one request
 //	send.go             sendRequests ─▶ sendRequest: the same again until an answer decides
 //	client/client.go      Send ─▶ sendOnce: one attempt
 //	client/classify.go    classify: from the answer to an outcome
-//	refused.go          storeRefused: in the common case nothing is refused, and it does nothing
+//	refused.go          storeDeadLetters: in the common case nothing is refused, and it does nothing
 //	cursor.go           commitStretches ─▶ moveCursor ─▶ proposeUntilCommitted: the cursor moves behind the stretch
 //
 // A stretch is the part of the log that the next requests carry, and a tenantPart is what it holds of one tenant. While one stretch is in

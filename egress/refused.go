@@ -25,9 +25,9 @@ type refusedPart struct {
 	refusal.Part
 }
 
-// storeRefused finds out which samples of the refused requests the destination does not accept, and stores these as dead letters. When it
-// returns, the outcome of each sample of the stretch is known.
-func (s *session) storeRefused(ctx context.Context, next *stretch, refused []*request) error {
+// storeDeadLetters finds out which samples of the refused requests the destination does not accept, and stores these as dead letters. When
+// it returns, the outcome of each sample of the stretch is known.
+func (s *session) storeDeadLetters(ctx context.Context, next *stretch, refused []*request) error {
 	if err := s.decideRefused(ctx, next, refused); err != nil {
 		return err
 	}
@@ -281,8 +281,8 @@ func (s *session) acceptsOtherSeries(ctx context.Context, next *stretch, answer 
 	return false, nil
 }
 
-// sampleFromElsewhere returns a request with one sample from the log after a stretch. It tests whether a destination that accepts nothing of
-// the stretch accepts anything else. The sample is the oldest one of its series, and the stretch does not have that series. Each call
+// sampleFromElsewhere returns a request with one sample from the log after a stretch. It tests whether a destination that accepts nothing
+// of the stretch accepts anything else. The sample is the oldest one of its series, and the stretch does not have that series. Each call
 // chooses a sample at random. may says which tenants are allowed. found is nil if they have no such sample. more says whether the log has
 // any batch of them behind the stretch.
 func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may func(tenant string) bool) (found *request, more bool, err error) {

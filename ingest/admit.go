@@ -42,8 +42,8 @@ func (l *leadership) bufferOrWrite(ctx context.Context, rq *request) (a answer, 
 	return a, err
 }
 
-// authorizeAndTrack tells the tracker that the source has sent a request. It returns an error if the client may not write to the group, or if
-// there are too many sources.
+// authorizeAndTrack tells the tracker that the source has sent a request. It returns an error if the client may not write to the group, or
+// if there are too many sources.
 func (l *leadership) authorizeAndTrack(rq *request) (err error) {
 	if err = rq.options.checkPermission(&rq.client, &rq.from); err != nil {
 		return err

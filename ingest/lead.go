@@ -247,7 +247,7 @@ func (h *Handler) Sources(id fsm.GroupID) []tracker.SourceStatus {
 // PartialSource is a current source that delivers fewer samples than a standby of its group.
 type PartialSource = tracker.Partial
 
-// PartialSources lists the partial sources that this node has seen since it leads.
+// PartialSources lists the current sources that send clearly fewer samples than a standby. Only the leader knows them.
 func (h *Handler) PartialSources() []PartialSource {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.PartialSources()

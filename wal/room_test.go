@@ -201,8 +201,8 @@ func TestLogGoesOnAfterFullDirectory(t *testing.T) {
 	expect.NoError(t, diff(w, m))
 }
 
-// The directory has no space left when the name of a new segment is synced. The next start may find that segment or not, so the log must end.
-// Otherwise it would add entries to the segment before, and the next start would not find them.
+// The directory has no space left when the name of a new segment is synced. The next start may find that segment or not, so the log must
+// end. Otherwise it would add entries to the segment before, and the next start would not find them.
 func TestUnsyncedSegmentEndsTheLog(t *testing.T) {
 	fsys := newMemFS()
 	o, fatal, last := inPlace(fsys), 0, uint64(0)

@@ -128,7 +128,7 @@ func (p *Port) handleConnection(raw net.Conn) {
 	p.pending.remove(raw)
 	if err != nil {
 		err = fmt.Errorf("connection from %s: %w", raw.RemoteAddr(), err)
-		p.opts.Logger.Debug("connection refused", "err", err)
+		p.opts.Logger.Debug("this node has refused a connection", "err", err)
 		if p.opts.Refused != nil {
 			p.opts.Refused(g, err)
 		}

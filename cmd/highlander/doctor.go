@@ -53,7 +53,7 @@ func (d *doctor) addFinding(severity, text, action string) {
 	d.found = append(d.found, finding{severity, text, action})
 }
 
-func (d *doctor) isCritical() bool {
+func (d *doctor) hasCriticalFinding() bool {
 	return slices.ContainsFunc(d.found, func(f finding) bool { return f.Severity == server.Critical })
 }
 
@@ -64,7 +64,7 @@ func runDoctor(c *invocation) error {
 	if err := d.checkConfig(c, noNode); err != nil {
 		return err
 	}
-	if !d.isCritical() { // with a wrong configuration, errors of the network checks would mislead
+	if !d.hasCriticalFinding() { // with a wrong configuration, errors of the network checks would mislead
 		d.checkNodes()
 		d.checkDestinations(c.String("tenant"))
 	}
@@ -77,7 +77,7 @@ func runDoctor(c *invocation) error {
 		d.addFinding(doc.Problems[0].Severity, "the cluster has "+server.CountText(len(doc.Problems), "problem"), "For more: highlander status")
 	}
 	err := c.out.print(d.found, func() { printFindings(c.out, d.found) })
-	if err == nil && d.isCritical() {
+	if err == nil && d.hasCriticalFinding() {
 		return errPrinted
 	}
 	return err

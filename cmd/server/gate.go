@@ -81,9 +81,9 @@ func (g *gate) findRejection() error {
 	return nil
 }
 
-// checkRegistered returns an error if no destination is registered. The first leader of a cluster registers the destinations of its file
-// one after another. Writes are rejected until all are registered: otherwise the last one would miss samples. A destination that a reload
-// adds gets only the samples that arrive after its registration.
+// checkRegistered returns an error until the first destinations are registered. The first leader of a cluster registers the destinations of
+// its file one after another. Writes are rejected until all are registered: otherwise the last one would miss samples. A destination that a
+// reload adds gets only the samples that arrive after its registration.
 func (g *gate) checkRegistered() error {
 	switch none := len(g.state.Destinations()) == 0; {
 	case none && len(g.Config().RemoteWrite) == 0:

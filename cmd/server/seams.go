@@ -62,7 +62,7 @@ func writeEntriesOfNextLevel(ctx context.Context, s *core) error {
 			continue
 		}
 		if _, _, err := s.node.Propose(fsm.EncodeFuture(s.options.Now()), upkeepInterval).Wait(ctx); err != nil {
-			s.logger.Warn("a test entry of the next feature level was not written", "err", err)
+			s.logger.Warn("the test of upgrades could not write its entry in a newer format", "err", err)
 		}
 	}
 	return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// requestIndex finds buffered requests by their id, or by their source in order of arrival. It also adds up their sizes. It has no lock, and does
-// not read or write the disk.
+// requestIndex finds buffered requests by their id, or by their source in order of arrival. It also adds up their sizes. It has no lock,
+// and does not read or write the disk.
 type requestIndex struct {
 	byID   map[fsm.RequestID]*Item
 	queues map[Source]*queue
@@ -49,8 +49,8 @@ func newIndex(maxBytes int64) requestIndex {
 	return requestIndex{byID: make(map[fsm.RequestID]*Item), queues: make(map[Source]*queue), max: maxBytes}
 }
 
-// countedSpace returns how much of the buffer's size limit a body uses.
-func (x *requestIndex) countedSpace(size int) int64 { return max(spaceOnDisk(size), x.max/requestsMax) }
+// spaceForBody returns how much of the buffer's size limit a body uses.
+func (x *requestIndex) spaceForBody(size int) int64 { return max(spaceOnDisk(size), x.max/requestsMax) }
 
 // isSpaceScarce says whether less than a quarter of the buffer is free.
 func (x *requestIndex) isSpaceScarce() bool { return x.used > x.max-x.max/4 }
@@ -58,7 +58,7 @@ func (x *requestIndex) isSpaceScarce() bool { return x.used > x.max-x.max/4 }
 // hasRoom says whether a source may add a body. While less than a quarter of the buffer is free, no source may have more than an equal
 // share. One more share is kept for a new source.
 func (x *requestIndex) hasRoom(s Source, size int) bool {
-	own := x.countedSpace(size)
+	own := x.spaceForBody(size)
 	if x.used+own > x.max {
 		return false
 	}
@@ -103,7 +103,7 @@ func (x *requestIndex) add(s Source, it *Item) {
 
 // addSizes adds the size of a request to the sums in its queue and in the index. If sign is -1, it subtracts the size.
 func (x *requestIndex) addSizes(it *Item, sign int64) {
-	space := sign * x.countedSpace(it.Size())
+	space := sign * x.spaceForBody(it.Size())
 	it.queue.bytes += sign * int64(it.Size())
 	it.queue.used += space
 	x.used += space

@@ -37,7 +37,7 @@ func TestRequestsStayInOrderOfArrival(t *testing.T) {
 		for s, q := range x.queues {
 			var bytes, space int64
 			for _, it := range q.items {
-				bytes, space, requests = bytes+int64(it.Size()), space+x.countedSpace(it.Size()), requests+1
+				bytes, space, requests = bytes+int64(it.Size()), space+x.spaceForBody(it.Size()), requests+1
 			}
 			if used += space; q.bytes != bytes || q.used != space || len(q.items) == 0 || !slices.IsSortedFunc(q.items, func(a, b *Item) int { return int(a.Arrived - b.Arrived) }) {
 				t.Fatalf("%s: %d bytes in %d, want %d in %d, in order", s.Name, q.bytes, q.used, bytes, space)
@@ -47,7 +47,7 @@ func TestRequestsStayInOrderOfArrival(t *testing.T) {
 			t.Fatalf("%d bytes are used by %d requests, want %d by %d", x.used, len(x.byID), used, requests)
 		}
 	}
-	if large := newIndex(1 << 40); large.countedSpace(100) != 1<<20 {
+	if large := newIndex(1 << 40); large.spaceForBody(100) != 1<<20 {
 		t.Error("the number of requests in a large buffer is not bounded")
 	}
 }

@@ -121,8 +121,8 @@ func (s *voterSession) run(ctx context.Context, opened func()) error {
 	}
 }
 
-// startQueueingCopies adds the session to the leadership, so that new requests are queued for its voter. It returns the requests that are already
-// buffered.
+// startQueueingCopies adds the session to the leadership, so that new requests are queued for its voter. It returns the requests that are
+// already buffered.
 func (s *voterSession) startQueueingCopies() (held []*Item, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,8 +30,8 @@ type Received struct {
 	Samples  []history.Sample
 }
 
-// Storage is the fake long-term storage: a remote-write receiver in the test's process. It records the samples that it takes, and has faults
-// when a test asks for them. Its address stays the same while it is down.
+// Storage is the fake long-term storage: a remote-write receiver in the test's process. It records the samples that it takes, and has
+// faults when a test asks for them. Its address stays the same while it is down.
 type Storage struct {
 	Name string
 	Log  *history.Log
@@ -116,8 +116,8 @@ func Always(reply Reply) func(*Received) *Reply {
 	return func(*Received) *Reply { return &reply }
 }
 
-// IfSeries returns a function for Storage.Refuse. It gives the reply to requests that have a series with this text in its labels, and takes all
-// others.
+// IfSeries returns a function for Storage.Refuse. It gives the reply to requests that have a series with this text in its labels, and takes
+// all others.
 func IfSeries(text string, reply Reply) func(*Received) *Reply {
 	return func(got *Received) *Reply {
 		if slices.ContainsFunc(got.Samples, func(s history.Sample) bool { return strings.Contains(s.Series, text) }) {
