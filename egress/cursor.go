@@ -154,7 +154,7 @@ func (o *Options) proposeUntilCommitted(ctx context.Context, command any) error 
 		response, err := o.Node.Propose(ctx, entry)
 		if err == nil {
 			if no, ok := response.(error); ok {
-				return notApplied{no}
+				return declinedCommand{no}
 			}
 			return nil
 		}
@@ -173,12 +173,12 @@ type Node interface {
 	Lease() error
 }
 
-// notApplied is the FSM's answer to a committed command that it did not apply. Another proposal of the command would change nothing.
-type notApplied struct{ error }
+// declinedCommand is the FSM's answer to a committed command that it did not apply. Another proposal of the command would change nothing.
+type declinedCommand struct{ error }
 
-func (n notApplied) Unwrap() error { return n.error }
+func (n declinedCommand) Unwrap() error { return n.error }
 
-func isNotApplied(err error) bool { return errors.As(err, new(notApplied)) }
+func isDeclinedCommand(err error) bool { return errors.As(err, new(declinedCommand)) }
 
 // Reasons for which samples are dropped: keys of fsm.Cursor.Dropped and values of the label `reason`.
 const (

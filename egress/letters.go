@@ -115,7 +115,7 @@ func (s *session) discardUncommittedLetters(cursor uint64) error {
 		if d.Destination != s.destination || d.Index <= cursor || !s.handlesTenant(d.Group.Tenant) {
 			continue
 		}
-		if err := s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: d.ID, Time: s.Now().UnixMilli()}); err != nil && !isNotApplied(err) {
+		if err := s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: d.ID, Time: s.Now().UnixMilli()}); err != nil && !isDeclinedCommand(err) {
 			return fmt.Errorf("discard dead letter %s: %w", d.ID, err)
 		}
 	}
@@ -166,7 +166,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 		} else {
 			s.refused.retrySoon()
 		}
-		if err := s.proposeUntilCommitted(s.sendCtx, op); err != nil && !isNotApplied(err) {
+		if err := s.proposeUntilCommitted(s.sendCtx, op); err != nil && !isDeclinedCommand(err) {
 			return fmt.Errorf("send dead letter %s: %w", d.ID, err)
 		}
 	}

@@ -7,7 +7,7 @@ import "time"
 // KindFuture is a kind of entry that only the next version of highlander knows.
 var KindFuture = Kind(len(commands))
 
-// SupportNextLevel turns this build into the next version, which knows one more feature level and one more kind of entry. Call it before
+// SupportNextLevel is for tests of upgrades. It turns this build into the next version, which knows one more kind of entry. Call it before
 // anything else.
 func SupportNextLevel() {
 	FeatureLevel++

@@ -27,7 +27,7 @@ func parseSpareName(file string) (number uint64, ok bool) {
 	return number, err == nil && spareName(number) == file
 }
 
-func isSpareName(file string) bool {
+func isNameOfSpareSegment(file string) bool {
 	_, ok := parseSpareName(file)
 	return ok
 }

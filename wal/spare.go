@@ -118,7 +118,7 @@ func (p *sparePool) recycleFile(f File, path string) (recycled bool, err error) 
 	if p.isFull() {
 		return false, p.removeFile(f, path)
 	}
-	if !isSpareName(filepath.Base(path)) {
+	if !isNameOfSpareSegment(filepath.Base(path)) {
 		to := p.nextPath()
 		if err = p.fs.Rename(OpRecycleRename, path, to); err == nil {
 			path = to

@@ -140,7 +140,7 @@ func (s *Store) setDamagedAside(first, last uint64) error {
 		if replaces || first > s.newestSnapshot().index+1 {
 			return fmt.Errorf("%w: snapshot %s: wrong checksum, and the log from index %d to %d cannot replace it", ErrDamaged, path, first, last)
 		}
-		s.Logger.Warn("renaming a damaged snapshot, which is not needed: the log has its entries", "file", aside, "index", damaged.index)
+		s.Logger.Warn("renaming a damaged snapshot, which is not needed: the state is rebuilt from the log", "file", aside, "index", damaged.index)
 		if err := os.Rename(path, aside); err != nil {
 			return fmt.Errorf("snapshots: %w", err)
 		}

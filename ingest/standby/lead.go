@@ -34,7 +34,7 @@ func (b *Buffer) Lead(ctx context.Context, counted map[Source]fsm.StandbyCounter
 	ctx, cancel := context.WithCancel(ctx)
 	l := b.beginLeadership(ctx, counted)
 	defer b.endLeadership()
-	var tasks, asking sync.WaitGroup
+	var tasks, collecting sync.WaitGroup
 	defer tasks.Wait()
 	defer cancel()
 	ticks := time.NewTicker(votersInterval)
@@ -46,14 +46,14 @@ func (b *Buffer) Lead(ctx context.Context, counted map[Source]fsm.StandbyCounter
 			if copying[name] != nil {
 				continue
 			}
-			asked := func() {}
+			collected := func() {}
 			if isFirst && voter.Reachable {
-				asking.Add(1)
-				asked = sync.OnceFunc(asking.Done)
+				collecting.Add(1)
+				collected = sync.OnceFunc(collecting.Done)
 			}
 			ctx, cancel := context.WithCancel(ctx)
 			copying[name] = cancel
-			tasks.Go(func() { b.copyToVoter(ctx, voter, asked) })
+			tasks.Go(func() { b.copyToVoter(ctx, voter, collected) })
 		}
 		for name, stop := range copying {
 			if _, votes := voters[name]; !votes {
@@ -66,7 +66,7 @@ func (b *Buffer) Lead(ctx context.Context, counted map[Source]fsm.StandbyCounter
 		b.mu.Unlock()
 		if isFirst {
 			tasks.Go(func() {
-				if asking.Wait(); ctx.Err() == nil {
+				if collecting.Wait(); ctx.Err() == nil {
 					ready()
 				}
 			})

@@ -20,14 +20,14 @@ import (
 const (
 	// sessionPause is how long the leader waits before it opens the next session with a voter.
 	sessionPause = time.Second
-	// askTimeout is how long a new leader waits for a voter that sends no data, before it goes on without the voter's requests.
-	askTimeout = 2 * time.Second
+	// collectTimeout is how long a new leader waits for a voter that sends no data, before it goes on without the voter's requests.
+	collectTimeout = 2 * time.Second
 	// silenceMax is how long a session lasts without any data in either direction. After that, the session ends.
 	silenceMax = 5 * time.Second
 	// dropInterval is how often the leader tells a voter which requests it may drop.
 	dropInterval = 5 * time.Second
-	// copyBytesMax limits the bodies in one message to a voter; only the last body may exceed it. The leader pauses after a full message
-	// with missing requests. So a voter gets at most about 50 MiB of them a second.
+	// A message to a voter is full when its bodies reach copyBytesMax. While a voter catches up, the leader waits for fullPause after each
+	// full message. So catching up takes at most about 50 MiB a second.
 	copyBytesMax = 1 << 20
 	fullPause    = 20 * time.Millisecond
 )
@@ -47,18 +47,18 @@ type voterSession struct {
 	message []byte  // the last message to the voter, whose memory is used again
 }
 
-// copyToVoter copies requests to a voter until ctx ends. When a session fails, it opens another one. It calls asked when this node has the
-// voter's requests, or when the voter has sent no data for askTimeout.
-func (b *Buffer) copyToVoter(ctx context.Context, voter Node, asked func()) {
-	defer asked()
-	patience := time.AfterFunc(askTimeout, asked)
+// copyToVoter copies requests to a voter until ctx ends. When a session fails, it opens another one. A session first fetches the requests
+// that only the voter has. collected is called after that, or when the voter has sent no data for collectTimeout.
+func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) {
+	defer collected()
+	patience := time.AfterFunc(collectTimeout, collected)
 	defer patience.Stop()
 	for failing := false; ; {
 		s := &voterSession{
-			Buffer: b, id: uuid.NewString(), voter: voter, wake: make(chan struct{}, 1), heard: func() { patience.Reset(askTimeout) },
+			Buffer: b, id: uuid.NewString(), voter: voter, wake: make(chan struct{}, 1), heard: func() { patience.Reset(collectTimeout) },
 		}
 		err := s.run(ctx, func() {
-			asked()
+			collected()
 			if failing {
 				b.deps.Logger.Info("standbys' requests can be copied to a node again", "node", voter.Name)
 				failing = false
