@@ -137,9 +137,9 @@ func TestRefusedSeriesAreForgotten(t *testing.T) {
 	})
 }
 
-// One target has old timestamps, and the storage refuses each request with one of its series. The other targets lose nothing.
+// One target has old or repeated timestamps, and the storage refuses each request with one of its series. The other targets lose nothing.
 func TestOldTargetCostsNoOtherSamples(t *testing.T) {
-	for _, text := range []string{"out of bounds", "out of order sample"} {
+	for text, ahead := range map[string]int64{"out of bounds": -7e6, "out of order sample": -7e6, "duplicate sample for timestamp": 1} {
 		run(t, text, func(t *testing.T) {
 			c, s := newRig(t, func(w *write) answer {
 				if slices.ContainsFunc(w.samples, func(p point) bool { return strings.HasPrefix(p.series, "old") }) {
@@ -150,9 +150,9 @@ func TestOldTargetCostsNoOtherSamples(t *testing.T) {
 			for scrape := range int64(4) {
 				var req prompb.WriteRequest
 				for _, name := range slices.Concat(names("a", 100), names("old", 400), names("z", 1500)) {
-					at := 1 + scrape
-					if !strings.HasPrefix(name, "old") {
-						at += time.Now().UnixMilli()
+					at := time.Now().UnixMilli() + scrape
+					if strings.HasPrefix(name, "old") {
+						at += ahead
 					}
 					req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: labelsOf(name), Samples: []prompb.Sample{{Timestamp: at}}})
 				}
@@ -162,4 +162,17 @@ func TestOldTargetCostsNoOtherSamples(t *testing.T) {
 			s.check(t, 4*1600)
 		})
 	}
+}
+
+// The storage has the first samples of a series already. After them, the search sends many batches at once again.
+func TestSearchSpeedsUpAfterRepeatedSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, likePrometheus)
+		s.last["a"] = 30
+		c.scrapes(3000, "a")
+		c.deliver(t, to("lts"))
+		if n := s.requests(); n > 100 {
+			t.Errorf("%d requests for 3000 batches", n)
+		}
+	})
 }

@@ -35,7 +35,7 @@ type Part struct {
 
 const (
 	// repeatedMax is how many records in a row must be refused for their time one by one. After that, a refused batch counts as refused as
-	// a whole if its newest record is refused.
+	// a whole if its newest and its last record are refused.
 	repeatedMax = 16
 	// exactMax is up to how many records are asked for one by one, whatever repeatedMax says.
 	exactMax = 128
@@ -58,7 +58,7 @@ type Search struct {
 // Find takes a refused request apart until it knows which of its records the destination refuses: all other records are delivered when it
 // returns. The destination must be known to accept other samples.
 func (s Search) Find(ctx context.Context, request Part) (refused []Part, err error) {
-	f := &finder{Search: s}
+	f := &finder{Search: s, accepted: make(map[uint64]bool)}
 	if request.Answer.Outcome == client.Limited { // a limit says nothing about the records, and may be over
 		request, err = f.sendPart(ctx, request, request.Records)
 	}
@@ -73,8 +73,28 @@ func (s Search) Find(ctx context.Context, request Part) (refused []Part, err err
 type finder struct {
 	Search
 
-	mu      sync.Mutex
-	refused []Part
+	mu       sync.Mutex
+	refused  []Part
+	accepted map[uint64]bool // series of which the destination has accepted a record in this search
+}
+
+// sendRecords sends records, and remembers their series if the destination accepts them.
+func (f *finder) sendRecords(ctx context.Context, records []int32) (client.Answer, error) {
+	answer, err := f.Send(ctx, records)
+	if err == nil && answer.Outcome == client.Delivered {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, i := range records {
+			f.accepted[f.Records[i].Series] = true
+		}
+	}
+	return answer, err
+}
+
+func (f *finder) hasAcceptedSeries(records []int32) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(records, func(i int32) bool { return f.accepted[f.Records[i].Series] })
 }
 
 // noteRefused notes that the destination refuses the records of a part. What it has stored already it refuses for its time: such records
@@ -100,7 +120,7 @@ func (f *finder) spendBudget() bool {
 
 // sendPart sends some records of a refused part. It returns them with the destination's answer.
 func (f *finder) sendPart(ctx context.Context, of Part, records []int32) (Part, error) {
-	answer, err := f.Send(ctx, records)
+	answer, err := f.sendRecords(ctx, records)
 	return Part{Records: records, Answer: answer, stored: of.stored || of.Answer.Partial}, err
 }
 

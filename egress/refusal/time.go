@@ -35,7 +35,7 @@ func (f *finder) divideTooOld(ctx context.Context, p Part) error {
 		return f.divideByRegion(ctx, rest)
 	}
 	newest := own[len(own)-1:]
-	answer, err := f.Send(ctx, newest)
+	answer, err := f.sendRecords(ctx, newest)
 	if err != nil {
 		return err
 	}
@@ -91,14 +91,14 @@ func (f *finder) sendInOrder(ctx context.Context, records []int32) error {
 	}
 	for batches := len(records); len(records) > 0; {
 		n := f.countRecords(records, batches)
-		if repeated >= repeatedMax { // the batch is probably refused, and its newest record is enough to show that
+		if repeated >= repeatedMax { // the batch is probably refused, and one or two records are enough to show that
 			if err := f.sendHalves(ctx, records[:n], &repeated); err != nil {
 				return err
 			}
 			records = records[n:]
 			continue
 		}
-		answer, err := f.Send(ctx, records[:n])
+		answer, err := f.sendRecords(ctx, records[:n])
 		switch {
 		case err != nil:
 			return err
@@ -146,12 +146,17 @@ func (f *finder) divideBatch(ctx context.Context, p Part, repeated *int) error {
 	return f.sendHalves(ctx, p.Records, repeated)
 }
 
-// sendHalves sends records of one batch in two halves. After repeatedMax refusals in a row, it sends the newest record first. If that is
-// refused for its time, all records count as refused.
+// sendHalves sends records of one batch in two halves. After repeatedMax refusals in a row, it sends the newest and the last record first.
+// If both are refused for their time, all records count as refused. A series that was accepted before is never given up in this way.
 func (f *finder) sendHalves(ctx context.Context, records []int32, repeated *int) error {
-	if *repeated >= repeatedMax {
-		i := f.findNewest(records)
-		switch answer, err := f.Send(ctx, records[i:i+1]); {
+	if *repeated >= repeatedMax && !f.hasAcceptedSeries(records) {
+		i, last := f.findNewestAndLast(records)
+		answer, err := f.sendRecords(ctx, records[i:i+1])
+		if err == nil && answer.Reason.AboutTime() && i != last {
+			i = last
+			answer, err = f.sendRecords(ctx, records[i:i+1])
+		}
+		switch {
 		case err != nil:
 			return err
 		case answer.Reason.AboutTime() && !answer.Partial:
@@ -162,7 +167,7 @@ func (f *finder) sendHalves(ctx context.Context, records []int32, repeated *int)
 		}
 	}
 	for half := range slices.Chunk(records, max(1, (len(records)+1)/2)) {
-		answer, err := f.Send(ctx, half)
+		answer, err := f.sendRecords(ctx, half)
 		if err == nil && answer.Outcome == client.Delivered {
 			*repeated = min(*repeated, 0)
 		} else if err == nil {
@@ -175,16 +180,19 @@ func (f *finder) sendHalves(ctx context.Context, records []int32, repeated *int)
 	return nil
 }
 
-// findNewest returns the position of the newest record among those that are the first of their series. So this record may be sent before
-// the others. Of equally new records it returns the last one.
-func (f *finder) findNewest(records []int32) (newest int) {
+// findNewestAndLast returns two positions in records. It looks only at the first record of each series, which may be sent before all
+// others.
+func (f *finder) findNewestAndLast(records []int32) (newest, last int) {
 	seen := make(map[uint64]bool, len(records))
 	for i, number := range records {
 		r := &f.Records[number]
-		if !seen[r.Series] && r.Newest >= f.Records[records[newest]].Newest {
+		if seen[r.Series] {
+			continue
+		}
+		seen[r.Series], last = true, i
+		if r.Newest >= f.Records[records[newest]].Newest {
 			newest = i
 		}
-		seen[r.Series] = true
 	}
-	return newest
+	return newest, last
 }
