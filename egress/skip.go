@@ -89,10 +89,11 @@ func lowestCursor(d *fsm.Destination) (c cursorID, at uint64) {
 func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, reason string) error {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()
-	d := e.currentDeliveries()[c]
-	if d == nil || e.quiesced {
+	whole := e.currentDeliveries()[cursorID{destination: c.destination}]
+	if whole == nil || e.quiesced {
 		return errNotDelivering
 	}
+	d := e.deliveryFor(c, whole.target) // a tenant's new cursor may have no delivery yet
 	d.stop(stopWithin)
 	defer notify(e.changed)
 	at, limit, there := d.cursorAndLimit(d.State)
