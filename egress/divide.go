@@ -235,10 +235,7 @@ func (s *shard) addSeries(req *wire.Request, i int, hash uint64, from *batch) {
 		s.hash = hash
 	}
 	s.several = s.several || hash != s.hash
-	if n := len(s.batches); n == 0 || s.batches[n-1].index != from.index {
-		s.batches = append(s.batches, batchPart{from, 0})
-	}
-	s.batches[len(s.batches)-1].series++
+	s.countSeriesOf(from)
 	s.samples += req.Series[i].Counts.Samples()
 	s.bytes += int64(req.Size(i))
 }

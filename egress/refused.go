@@ -85,9 +85,6 @@ func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*r
 // is false if the destination accepts nothing at all: then nothing is known about the samples.
 func (s *session) searchRefused(ctx context.Context, next *stretch, r *request, takes bool) (decided bool, err error) {
 	answer := r.answer
-	if isUnanswered(answer) { // the request is only divided, as after a 429
-		answer.Outcome, takes = client.Limited, true
-	}
 	if err := s.builder.openRequest(r); err != nil {
 		return false, err
 	}
@@ -168,7 +165,7 @@ func (s *session) tryRecord(ctx context.Context, r *request, i int32, send recor
 // offerRecords sends some records of a decoded request until the destination has accepted them, or has refused them or their tenant.
 func (s *session) offerRecords(ctx context.Context, r *request, records []int32) (client.Answer, error) {
 	s.metrics.probes.Inc()
-	part, err := r.withRecords(records)
+	part, err := r.withRecords(records, false)
 	if err != nil {
 		return client.Answer{}, err
 	}
@@ -179,13 +176,6 @@ func (s *session) offerRecords(ctx context.Context, r *request, records []int32)
 func (s *session) sendRecords(ctx context.Context, r *request, records []int32) (client.Answer, error) {
 	for {
 		answer, err := s.offerRecords(ctx, r, records)
-		if err == nil && isUnanswered(answer) {
-			if len(records) == 1 {
-				continue
-			}
-			answer.Outcome = client.Limited
-			return answer, nil
-		}
 		if err != nil || !refusesTenant(answer) {
 			return answer, err
 		}

@@ -15,13 +15,14 @@ const decodedMax = 256 << 20
 
 // request is one request to the destination. No two requests of a stretch share a series.
 type request struct {
-	tenant   *tenantPart
-	protocol wire.Protocol
-	body     []byte
-	samples  uint64
-	batches  []batchPart // the batches from which the request is made
-	joined   bool        // the body was joined from those of the batches, and never decoded
-	answer   client.Answer
+	tenant      *tenantPart
+	protocol    wire.Protocol
+	body        []byte
+	samples     uint64
+	batches     []batchPart // the batches from which the request is made; empty in a search, and for a dead letter
+	isOneSeries bool        // halve has found that the request cannot be divided
+	joined      bool        // the body was joined from those of the batches, and never decoded
+	answer      client.Answer
 
 	// These fields are set by openBody. There is a record for each series of each batch.
 	decoded *wire.Request
@@ -112,10 +113,10 @@ func (r *request) validRecords() []int32 {
 }
 
 // withRecords returns a new request with some records of a decoded request. Several goroutines may call it.
-func (r *request) withRecords(records []int32) (*request, error) {
+func (r *request) withRecords(records []int32, withMetadata bool) (*request, error) {
 	r.tenant.mu.Lock()
 	defer r.tenant.mu.Unlock()
-	parts, err := r.decoded.Parts(records, false, false, wire.Unbounded)
+	parts, err := r.decoded.Parts(records, false, withMetadata, wire.Unbounded)
 	if err != nil {
 		return nil, err
 	}
@@ -123,6 +124,36 @@ func (r *request) withRecords(records []int32) (*request, error) {
 		return nil, fmt.Errorf("%d series of tenant %q became %d bodies", len(records), r.tenant.name, len(parts))
 	}
 	return &request{tenant: r.tenant, protocol: r.protocol, body: parts[0].Body, samples: r.countSamples(records)}, nil
+}
+
+// halve divides the series of a decoded request between two requests. It returns the request itself if that has only one series.
+func (r *request) halve() (halves []*request, err error) {
+	var first, last []int32
+	if records := r.validRecords(); len(records) > 0 {
+		first, last = refusal.Search{Records: r.records}.Halve(records)
+	}
+	if r.isOneSeries = len(first) == 0; r.isOneSeries {
+		return []*request{r}, nil
+	}
+	for i, records := range [][]int32{first, last} {
+		half, err := r.withRecords(records, i == 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range records {
+			half.countSeriesOf(r.batches[r.records[n].Batch].batch)
+		}
+		halves = append(halves, half)
+	}
+	return halves, nil
+}
+
+// countSeriesOf notes that the next series of the request comes from this batch.
+func (r *request) countSeriesOf(from *batch) {
+	if n := len(r.batches); n == 0 || r.batches[n-1].index != from.index {
+		r.batches = append(r.batches, batchPart{from, 0})
+	}
+	r.batches[len(r.batches)-1].series++
 }
 
 // countSamples adds up the samples of some records.

@@ -14,10 +14,10 @@ import (
 // sendRequests sends requests side by side, until the destination has accepted or refused each of them. It counts the samples of accepted
 // requests as delivered. It returns the refused requests.
 func (s *session) sendRequests(ctx context.Context, requests []*request) (refused []*request, err error) {
-	all, ctx := errgroup.WithContext(ctx)
+	all, sending := errgroup.WithContext(ctx)
 	for _, r := range requests {
 		all.Go(func() (err error) {
-			r.answer, err = s.sendRequest(ctx, r)
+			r.answer, err = s.sendRequest(sending, r)
 			return err
 		})
 	}
@@ -25,9 +25,16 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 		return nil, err
 	}
 	for _, r := range requests {
-		if r.answer.Outcome == client.Delivered {
+		switch {
+		case r.answer.Outcome == client.Delivered:
 			r.tenant.tally.Delivered += r.samples
-		} else {
+		case isUnanswered(r.answer):
+			more, err := s.sendInHalves(ctx, r)
+			if err != nil {
+				return nil, err
+			}
+			refused = append(refused, more...)
+		default:
 			refused = append(refused, r)
 		}
 	}
@@ -87,7 +94,19 @@ func (d *delivery) mustReadAnew(r *request) bool {
 
 // mustDivide says whether a failed request must be divided: requests are smaller by now, and a part of its stretch is delivered.
 func (d *delivery) mustDivide(r *request) bool {
-	return r.tenant.stretch != nil && !r.tenant.stretch.isUndelivered() && r.samples > uint64(d.pace.get().samples)
+	return len(r.batches) > 0 && !r.isOneSeries && !r.tenant.stretch.isUndelivered() && r.samples > uint64(d.pace.get().samples)
+}
+
+// sendInHalves divides the series of a request between two requests, and sends these as sendRequests does.
+func (s *session) sendInHalves(ctx context.Context, r *request) (refused []*request, err error) {
+	if err := s.builder.openRequest(r); err != nil {
+		return nil, err
+	}
+	halves, err := r.halve()
+	if err != nil {
+		return nil, err
+	}
+	return s.sendRequests(ctx, halves)
 }
 
 // waitForSlot waits until one more request may be sent. While the destination fails, one request is sent at a time, after a growing pause.

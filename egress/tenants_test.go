@@ -1,12 +1,16 @@
 package egress_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -277,4 +281,38 @@ func TestTenantIsStuckOnlyWhileOthersAreAccepted(t *testing.T) {
 		}
 		expect.Equal(t, "stuck", statusOf(e, "lts").Tenants[0].IsStuck, true)
 	})
+}
+
+// The request of a tenant fails until it is divided. Whatever the answer to its halves is, the other tenant gets each sample once.
+func TestDividedRequestIsAnOrdinaryOne(t *testing.T) {
+	for _, then := range []int{204, 403, 429} {
+		run(t, fmt.Sprint(then), func(t *testing.T) {
+			failures, largest := 0, 0
+			c, s := newRig(t, func(w *write) answer {
+				if w.tenant() == "good" {
+					return ok
+				}
+				if failures++; failures <= 6 {
+					return answer{status: 503}
+				}
+				largest = max(largest, w.size)
+				return answer{status: then}
+			})
+			c.batch("good", 1, "g")
+			c.batch("large", 1, names("m", 3000)...)
+			metadata := prompb.MetricMetadata{MetricFamilyName: "m", Help: strings.Repeat("h", 1000)}
+			c.write("large", &prompb.WriteRequest{Metadata: slices.Repeat([]prompb.MetricMetadata{metadata}, 500)})
+			d := to("lts")
+			d.Queue.MaxBackoff = time.Second
+			c.lead(c.egress(d))
+			time.Sleep(time.Second)
+			c.batch("good", 2, "g")
+			expect.EventuallyTrue(t, "both samples of the other tenant", func() bool { return s.count() >= 2 })
+			s.program(nil)
+			c.drained(t, "lts")
+			s.check(t, 3002)
+			expect.Equal(t, "repeated samples", s.repeated, 0)
+			expect.Equal(t, "a half has the metadata", largest > 500_000, true)
+		})
+	}
 }
