@@ -151,10 +151,11 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	d.changed = make(chan struct{})
 	d.accepts.Store(acceptsSamples(answer))
 	d.isUnanswered = isUnanswered(answer)
-	if answer.Outcome == client.Limited || answer.Outcome == client.TimedOut || d.isUnanswered && d.failures >= failuresUntilChange {
+	keepsFailing := d.isUnanswered && d.failures >= failuresUntilChange
+	if answer.Outcome == client.Limited || answer.Outcome == client.TimedOut || keepsFailing {
 		d.pace.halveRequests(r.samples)
 	}
-	if d.isUnanswered && d.failures >= failuresUntilChange {
+	if keepsFailing {
 		d.target.client.Close()
 	}
 	switch {

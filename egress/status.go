@@ -44,7 +44,7 @@ type RefusedTenant struct {
 	IsStuck bool // the tenant has failed stuckAfter times in a row, and each time the destination accepted others in between
 }
 
-// stuckAfter is how many failures show that a destination does not take a tenant. With the default pauses they take two minutes or more.
+// stuckAfter is how many failures show that a destination does not take a tenant. With the default pauses they take about two minutes.
 const stuckAfter = 30
 
 // String describes the refusal for people.

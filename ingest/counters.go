@@ -18,7 +18,7 @@ import (
 // The replicated state counts the samples of each batch itself. This file counts everything else, and writes the counts into the log as
 // entries of their own:
 //
-//	addUnwrittenToCounters: deduplicated, duplicate and rejected samples ─┐
+//	addUnwrittenToCounters: deduplicated, duplicate and rejected samples ───┐
 //	standby.Buffer.TakeCounts: requests of standbys ────────────────────────┴▶ counters ─▶ takeCountsForEntry ─▶ log ─▶ fsm.Counters
 //
 // The counts are written every two seconds, before other nodes drop buffered requests, and before an answer to a request with deduplicated

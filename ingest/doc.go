@@ -39,8 +39,8 @@
 //	backfill.go     backfill: buffered requests of the new source go through the cutoffs into the log
 //	switchover/     then its live requests go on, which have waited in AwaitBackfill; the cutoffs end later
 //
-// counters.go counts samples that are in no batch. memory_budget.go limits all requests. Package tracker records what the leader knows
-// about the sources. DECISIONS.md has the reasons.
+// counters.go counts samples that are in no batch. memory_budget.go limits the memory of requests. Package tracker records what the leader
+// knows about the sources. DECISIONS.md has the reasons.
 //
 // # Invariants
 //
