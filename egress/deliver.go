@@ -49,7 +49,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 }
 
 // deliverStretches delivers one stretch of the log after the other. It hands a stretch on when each of its samples is delivered, stored as
-// a dead letter, or counted as dropped. When ctx ends, it begins no more requests.
+// a dead letter, counted as dropped, or left to its tenant's cursor. When ctx ends, it begins no more requests.
 func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, delivered chan<- *stretch) error {
 	for {
 		if err := s.sendDeadLetters(ctx); err != nil {

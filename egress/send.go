@@ -41,8 +41,8 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 	return refused, nil
 }
 
-// sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. It
-// returns a failed attempt only if the request must be divided.
+// sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. A failed
+// attempt without an error means that the request must be divided.
 func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, error) {
 	for {
 		if err := s.waitForSlot(ctx); err != nil {

@@ -107,7 +107,7 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 			return a, l.chooseFirstSource(ctx, rq.from.Group)
 		}
 		rq.epoch = epoch
-		// AwaitBackfill returns nil at once, unless the group has just switched over.
+		// AwaitBackfill returns at once and without a switchover, unless the group has just switched over.
 		if rq.switchover, err = l.switchovers.AwaitBackfill(ctx, rq.from.Group, epoch); err != nil {
 			return a, err
 		}

@@ -16,7 +16,7 @@
 //	admit.go        answerWrittenRequest: 204, or 400 if some series were rejected
 //	answer.go     write: sends the answer. Its table maps each outcome to a status
 //
-// Most of these functions are methods of leadership (lead.go), which exists while this node leads and embeds the Handler.
+// The steps that only a leader takes are mostly methods of leadership (lead.go), which exists while this node leads and embeds the Handler.
 //
 // Two kinds of requests take a longer way:
 //
