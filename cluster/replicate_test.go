@@ -398,7 +398,8 @@ func (c slowConn) Write(p []byte) (int, error) {
 // A follower behind a slow link catches up, although one RPC with large entries takes longer than Raft's timeout.
 func TestFollowerCatchesUpOverSlowLink(t *testing.T) {
 	var slowAddress atomic.Value
-	rig, nodes, leader := startCluster(t, 3, func(n *node) {
+	alone := struct{ testing.TB }{t} // not parallel: on a busy machine its large entries would starve the other tests
+	rig, nodes, leader := startCluster(alone, 3, func(n *node) {
 		withOptions(func(o *cluster.Options) {
 			o.SetDial(func(ctx context.Context, to string) (net.Conn, error) {
 				conn, err := n.rig.network.dialer(n.address)(ctx, to)
