@@ -154,11 +154,7 @@ func (s *state) countBatch(index uint64, b *Batch, verdict Verdict) {
 		return
 	}
 	g.Samples.Accepted += n
-	reached, believed := b.Counts.MaxTime, b.Time+futureMax.Milliseconds()
-	if reached > believed { // perhaps one series alone has a wrong time, so the oldest sample of the batch counts
-		reached = b.Counts.MinTime
-	}
-	if n > 0 && reached <= believed {
+	if reached, isBelieved := b.Counts.BelievedTime(b.Time + futureMax.Milliseconds()); n > 0 && isBelieved {
 		from.Newest = max(from.Newest, reached)
 		if b.Flags&FlagWithoutSource == 0 {
 			g.Watermark = max(g.Watermark, reached)

@@ -61,3 +61,12 @@ func (p Protocol) String() string {
 	}
 	return "unknown protocol"
 }
+
+// BelievedTime returns the newest sample time. If that is above limit, perhaps one series alone is wrong, so it returns the oldest time.
+// isBelieved is false if that is above limit too.
+func (c Counts) BelievedTime(limit int64) (ms int64, isBelieved bool) {
+	if c.MaxTime <= limit {
+		return c.MaxTime, true
+	}
+	return c.MinTime, c.MinTime <= limit
+}

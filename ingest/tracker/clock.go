@@ -53,14 +53,9 @@ func (t *Tracker) BatchTime(id fsm.GroupID) time.Time {
 	return t.deps.Now()
 }
 
-// newestTime returns the newest sample time of a request. If that is in the future, perhaps one series alone is wrong. Then it returns the
-// oldest time, as the replicated state does. isBelieved is false if that is in the future too. The caller holds mu.
+// newestTime returns how new the samples of a request are, by the same rule as the replicated state. The caller holds mu.
 func (g *group) newestTime(c wire.Counts) (ms int64, isBelieved bool) {
-	limit := g.presentTime().Add(g.deps.Options().Policy.GuardFuture).UnixMilli()
-	if c.MaxTime <= limit {
-		return c.MaxTime, true
-	}
-	return c.MinTime, c.MinTime <= limit
+	return c.BelievedTime(g.presentTime().Add(g.deps.Options().Policy.GuardFuture).UnixMilli())
 }
 
 // clockErrorMax is the largest error that a clock is believed to have. A sample time that is further ahead does not come from a clock. It
