@@ -388,11 +388,7 @@ func TestSmallDeadLettersAreLimited(t *testing.T) {
 // A tenant gets its own cursor while a skip stops the delivery. Its backlog is skipped too.
 func TestSkipWithNewTenantCursor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newRig(t, refuseTenant("bad", answer{status: 401}))
-		c.batch("bad", 1, "b")
-		c.batch("good", 1, "g")
-		e := c.egress(to("lts"))
-		c.lead(e)
+		c, s, e := leadWithRefusedTenant(t, 401)
 		time.Sleep(egress.Linger + s.latency/2) // the requests are in flight
 		expect.NoError(t, e.Skip(t.Context(), "lts", 0))
 		expect.Equal(t, "batches in the backlog", c.destination("lts").Backlog.Entries, 0)

@@ -30,6 +30,16 @@ func refuseTenant(tenant string, a answer) func(*write) answer {
 	}
 }
 
+// leadWithRefusedTenant starts to deliver one sample each of the tenants "bad" and "good". The storage answers "bad" with this status.
+func leadWithRefusedTenant(t *testing.T, status int) (*cluster, *storage, *egress.Egress) {
+	c, s := newRig(t, refuseTenant("bad", answer{status: status}))
+	c.batch("bad", 1, "b")
+	c.batch("good", 1, "g")
+	e := c.egress(to("lts"))
+	c.lead(e)
+	return c, s, e
+}
+
 // awaitOwnCursor waits until a tenant has a cursor of its own.
 func (c *cluster) awaitOwnCursor(tenant string) {
 	expect.EventuallyTrue(c.t, "a cursor for "+tenant, func() bool { return c.destination("lts").Tenants[tenant].Backlog.Entries > 0 })
@@ -168,11 +178,7 @@ func TestFloodingTenantDoesNotDelayOthers(t *testing.T) {
 // EGR-1: a tenant has batches on both sides of the destination's cursor. A skip drops each of them once.
 func TestSkipWithTenantCursor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, refuseTenant("bad", answer{status: 401}))
-		e := c.egress(to("lts"))
-		c.batch("bad", 1, "b")
-		c.batch("good", 1, "g")
-		c.lead(e)
+		c, _, e := leadWithRefusedTenant(t, 401)
 		c.awaitOwnCursor("bad")
 		c.operate(&fsm.DestinationOp{Op: fsm.OpPause, Name: "lts"})
 		awaitState(t, e, egress.Paused)
@@ -253,12 +259,8 @@ func TestLimitedRetryDoesNotDelayOthers(t *testing.T) {
 // The only tenant with samples has a cursor of its own when the storage goes down. The status shows an outage, and no refused tenant.
 func TestOutageShowsWithOnlyATenantCursor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newRig(t, refuseTenant("busy", answer{status: 429}))
-		c.batch("busy", 1, "b")
-		c.batch("idle", 1, "i")
-		e := c.egress(to("lts"))
-		c.lead(e)
-		c.awaitOwnCursor("busy")
+		c, s, e := leadWithRefusedTenant(t, 429)
+		c.awaitOwnCursor("bad")
 		s.program(func(*write) answer { return answer{status: 503} })
 		awaitState(t, e, egress.Retrying)
 		expect.Equal(t, "refused tenants", len(statusOf(e, "lts").Tenants), 0)
@@ -268,11 +270,7 @@ func TestOutageShowsWithOnlyATenantCursor(t *testing.T) {
 // A tenant is stuck only after many failures, between which the destination has accepted others. Other failures may be an outage.
 func TestTenantIsStuckOnlyWhileOthersAreAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newRig(t, refuseTenant("bad", answer{status: 401}))
-		c.batch("bad", 1, "b")
-		c.batch("good", 1, "g")
-		e := c.egress(to("lts"))
-		c.lead(e)
+		c, _, e := leadWithRefusedTenant(t, 401)
 		time.Sleep(20 * time.Second)
 		for i := range int64(egress.StuckAfter) {
 			expect.Equal(t, "stuck too early", statusOf(e, "lts").Tenants[0].IsStuck, false)
