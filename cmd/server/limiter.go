@@ -67,7 +67,7 @@ func (l *logLimiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
 
 // dropStuckTenants drops the oldest batches of tenants that a destination refuses and that hold more than their share. It is not enough to
 // reject their writes: the log keeps everything after the cursor of such a tenant, so the samples of all tenants would fill it.
-// A tenant that is only behind loses nothing, and neither does any tenant during an outage.
+// A tenant that is only behind loses nothing. An outage alone does not make a tenant count as stuck.
 func (l *logLimiter) dropStuckTenants(ctx context.Context, found shares) {
 	for _, status := range l.egress.Status() {
 		d, _ := l.state.Destination(status.Name)

@@ -205,7 +205,7 @@ func (m *Switchovers) runSwitchover(ctx context.Context, s *Switchover) {
 	holdsLog := s.state.HoldsLog()
 	for !s.canEndCutoffs() || !m.endCutoffs(ctx, s) {
 		if holdsLog && s.now().Sub(s.liveAt) >= holdMargins*s.margin {
-			holdsLog = !m.stopRetainingLog(ctx, s)
+			holdsLog = !m.stopHoldingLog(ctx, s)
 		}
 		select {
 		case <-ticks.C:
@@ -320,9 +320,9 @@ func (s *Switchover) canEndCutoffs() bool {
 	return s.passed.Load() && s.now().Sub(*s.needed.Load()) >= s.margin
 }
 
-// stopRetainingLog lets all nodes delete the entries from which the cutoffs were built. The new source may never send again, and then the
+// stopHoldingLog lets all nodes delete the entries from which the cutoffs were built. The new source may never send again, and then the
 // log would fill the disks. It returns false if that failed.
-func (m *Switchovers) stopRetainingLog(ctx context.Context, s *Switchover) bool {
+func (m *Switchovers) stopHoldingLog(ctx context.Context, s *Switchover) bool {
 	return m.deps.Commit(ctx, &fsm.SwitchoverEnd{
 		Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli(), LogOnly: true, Boundary: s.cutoffs.highest - s.cutoffs.guard,
 	}) == nil
