@@ -158,3 +158,15 @@ func TestLaggingShardBesideAnotherGroup(t *testing.T) {
 		c.failsOver(a, b)
 	})
 }
+
+// Both servers start with clocks that are two hours ahead, and are corrected. The standby buffer does not hold two hours from then on.
+func TestCorrectedSourceClocksAreForgotten(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		a.clock, b.clock = 2*time.Hour, 2*time.Hour
+		c.run(time.Minute, a, b)
+		a.clock, b.clock = 0, 0
+		c.run(25*time.Minute, a, b)
+		c.expectBuffered()
+	})
+}

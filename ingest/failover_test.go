@@ -432,3 +432,26 @@ func TestReleasedSwitchoverKeepsHighestCutoff(t *testing.T) {
 		expect.Equal(c, "samples of the series", len(c.delivered()["new"]), 1)
 	})
 }
+
+// TRK-1: a storage is slower than the sources, so the log is full every few seconds. A source is replaced if it dies, and only then.
+func TestFailoverWhileLogIsOftenFull(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		a.byLabels, b.byLabels = true, true
+		c.run(time.Minute, a, b)
+		fillAndFree := func(full time.Duration) {
+			for range 10 {
+				c.leading().refuseAll("the log is full")
+				c.run(full, a, b)
+				c.leading().gate.Store(nil)
+				c.run(4*time.Second, a, b)
+			}
+		}
+		fillAndFree(time.Minute)
+		c.expectSwitchovers(0)
+		a.kill()
+		fillAndFree(6 * time.Second)
+		c.current("g", "b")
+		c.checkNoGap(a, b)
+	})
+}

@@ -82,6 +82,9 @@ func (h *Handler) Lead(ctx context.Context) error {
 			return nil
 		case <-ticks.C:
 		}
+		if l.gate() == nil {
+			l.tracker.NoteAccepting(tickInterval)
+		}
 		l.checkGroups(ctx)
 		if n%ticksToForget == 0 {
 			l.tracker.ForgetSilent()

@@ -69,7 +69,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 
 // clockAhead returns how far the source's recent samples were ahead of the time when they arrived.
 func (s *Source) clockAhead() time.Duration {
-	return time.Duration(max(0, -min(s.behind.now, s.behind.before))) * time.Millisecond
+	return time.Duration(max(0, -s.behind.smallest())) * time.Millisecond
 }
 
 // NoteDelivered notes that a request of the current source is in the log.
@@ -128,5 +128,5 @@ func (d *deliveryEstimate) noteRequest(epoch uint64, now time.Time, newest int64
 // deliveredUpTo returns the sample time up to which the source has delivered everything. It returns false until it has seen requests of
 // this epoch for the whole period.
 func (d *deliveryEstimate) deliveredUpTo(epoch uint64, now time.Time, memory time.Duration) (int64, bool) {
-	return min(d.newest.now, d.newest.before), epoch == d.epoch && !d.since.IsZero() && now.Sub(d.since) >= memory
+	return d.newest.smallest(), epoch == d.epoch && !d.since.IsZero() && now.Sub(d.since) >= memory
 }

@@ -162,6 +162,8 @@ func (m *recentMin) noteValue(value int64, at time.Time, period time.Duration) {
 	m.last = at
 }
 
+func (m *recentMin) smallest() int64 { return min(m.now, m.before) }
+
 // isBelowLastPeriod says whether the smallest value of this period is below that of the period before, by more than slack. Periods must be
 // so long that normal ups and downs fit into each of them.
 func (m *recentMin) isBelowLastPeriod(slack int64) bool { return m.now < m.before-slack }

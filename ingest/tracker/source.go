@@ -30,20 +30,23 @@ type Source struct {
 	nextBodyCheck     time.Time     // when the next body of this standby is to be decoded
 	lag               time.Duration // smallest lag of the source: the time from the newest sample of a request to its arrival; valid if lagKnown
 	lagKnown          bool
-	rejectedAsStandby bool // the source's last request as a standby was rejected, so its samples are newer than newest
+	recentLag         recentMin     // the lag in nanoseconds, in periods of lagMemory
+	acceptingAtLast   time.Duration // Tracker.accepting at the last request of the source
+	rejectedAsStandby bool          // the source's last request as a standby was rejected, so its samples are newer than newest
 	servers           servers
 	metadata          metadataStreak
 }
 
 // noteRequest notes that the source has sent a request. The caller holds mu.
 func (s *Source) noteRequest(r Request, now time.Time) {
-	if allRejected := s.group.allRejected; !s.steadySince.IsZero() && allRejected.After(s.pace.last) {
+	if allRejected := s.unheardUntil(); !s.steadySince.IsZero() && allRejected.After(s.pace.last) {
 		s.pace.last = allRejected // all requests were rejected unread, so a source that only labels name could not be seen
 		s.flow.skipUntil(allRejected)
 	}
 	if s.steadySince.IsZero() || s.isSilent(now) {
 		s.steadySince, s.freshSince = now, time.Time{}
 	}
+	s.acceptingAtLast = s.group.accepting
 	s.pace.noteRequest(now)
 	s.metadata.noteRequest()
 	s.group.longestKnown = false
@@ -94,10 +97,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	now, present := g.deps.Now(), g.presentTime()
 	newest, isBelieved := g.newestTime(c)
 	if !g.isTooFarAhead(newest) {
-		// The lag is negative if the source's clock is ahead of the leader's clock.
-		if lag := g.ArrivalTime().Sub(time.UnixMilli(newest)); !s.lagKnown || lag < s.lag {
-			s.lag, s.lagKnown = lag, true
-		}
+		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
 	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing
@@ -118,6 +118,22 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	}
 }
 
+// lagMemory is how long a clock that was far ahead must be right until it counts as corrected.
+const lagMemory = 5 * time.Minute
+
+// noteLag notes the lag of a request. The lag is negative if the source's clock is ahead of the leader's clock. The smallest lag stays,
+// unless the clock was far ahead and is corrected.
+func (s *Source) noteLag(lag time.Duration, now time.Time) {
+	s.recentLag.noteValue(int64(lag), now, lagMemory)
+	recent, guard := time.Duration(s.recentLag.smallest()), s.group.deps.Options().Policy.GuardFuture
+	switch {
+	case !s.lagKnown || lag < s.lag:
+		s.lag, s.lagKnown = lag, true
+	case s.lag < -guard && recent.Abs() <= guard:
+		s.lag = min(recent, 0)
+	}
+}
+
 // freshnessTolerance is how much older a standby's newest sample may be than that of the current source. Up to then the standby counts as
 // fresh. Two servers scrape the same target up to an interval apart. Prometheus also waits up to five seconds for a request to fill.
 func freshnessTolerance(a, b *Source) time.Duration {
@@ -127,7 +143,16 @@ func freshnessTolerance(a, b *Source) time.Duration {
 // lastHeard returns when the source last sent a request. This leader could not hear the source before its election, or while all requests
 // were rejected. If such a time ended later, lastHeard returns the end of that time.
 func (s *Source) lastHeard() time.Time {
-	return latestTime(s.pace.last, s.group.since, s.group.allRejected)
+	return latestTime(s.pace.last, s.group.since, s.unheardUntil())
+}
+
+// unheardUntil returns when all requests were last rejected, which may explain the silence of the source. It returns the zero time if the
+// source had enough time between the rejections. Otherwise a log that is full again and again would prevent each switchover.
+func (s *Source) unheardUntil() time.Time {
+	if g := s.group; g.allRejected.After(s.pace.last) && g.accepting-s.acceptingAtLast < 2*s.silenceTimeout() {
+		return g.allRejected
+	}
+	return time.Time{}
 }
 
 // isSilent says whether the source has sent nothing for its silenceTimeout. It causes no switchover: fsm.Decide does.
@@ -160,7 +185,7 @@ func (s *Source) samplesPerSecond() float64 {
 	if s == nil {
 		return math.NaN()
 	}
-	now, allRejected := s.group.deps.Now(), s.group.allRejected
+	now, allRejected := s.group.deps.Now(), s.unheardUntil()
 	if allRejected.After(s.pace.last) {
 		now = now.Add(s.pace.last.Sub(allRejected))
 	}

@@ -46,8 +46,9 @@ type Tracker struct {
 	since        time.Time
 	firstArrival time.Time // result of ArrivalTime when this leader began
 
-	mu          sync.Mutex // mu guards all fields below, all groups and all sources
-	allRejected time.Time  // when all requests were last rejected; zero: that never happened
+	mu          sync.Mutex    // mu guards all fields below, all groups and all sources
+	allRejected time.Time     // when all requests were last rejected; zero: that never happened
+	accepting   time.Duration // for how long this leader has accepted requests, all such times together
 	groups      map[fsm.GroupID]*group
 	tenants     map[string]*tenant
 	sources     int       // number of sources in all groups
@@ -148,6 +149,13 @@ func (t *Tracker) NoteAllRejected() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.allRejected = t.deps.Now()
+}
+
+// NoteAccepting notes that requests were accepted during the last period.
+func (t *Tracker) NoteAccepting(period time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.accepting += period
 }
 
 // LearnInterval estimates the usual interval of a standby from the arrival times of its buffered requests, in Unix microseconds. Earlier
