@@ -36,10 +36,9 @@ func (b *background) enqueue(job func() error) {
 	})
 }
 
-// wait returns when every job is done.
-func (b *background) wait() {
+// idle returns a channel that is closed when all present jobs are done.
+func (b *background) idle() <-chan struct{} {
 	b.mu.Lock()
-	newest := b.newest
-	b.mu.Unlock()
-	<-newest
+	defer b.mu.Unlock()
+	return b.newest
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -114,6 +115,10 @@ func (s *segmentFiles) refillSpares() {
 // later time it makes a spare file: first for the entries, then for the bytes after them.
 const secureAttempts = 4
 
+// spareWaitMax is how long secureRoom waits for the background jobs. They may remove hundreds of segments, which the watchdog would take
+// for a hanging disk.
+const spareWaitMax = 500 * time.Millisecond
+
 // secureRoom makes spare files until a group commit has room, and leave more bytes after it. tail is the room in the last segment, 0 if the
 // group commit does not fit there. enough is false if the disk has no space for the spare files.
 func (s *segmentFiles) secureRoom(bytes, leave, tail int64) (enough bool, err error) {
@@ -124,7 +129,10 @@ func (s *segmentFiles) secureRoom(bytes, leave, tail int64) (enough bool, err er
 			return true, nil
 		}
 		if look == 0 {
-			s.background.wait()
+			select {
+			case <-s.background.idle():
+			case <-time.After(spareWaitMax):
+			}
 			continue
 		}
 		size := int64(0)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -230,4 +232,22 @@ func TestUnsyncedSegmentEndsTheLog(t *testing.T) {
 	if got, err := w.LastIndex(); got != last || err != nil || fatal != 1 {
 		t.Errorf("last index %d, want %d; Fatal was called %d times (%v)", got, last, fatal, err)
 	}
+}
+
+// After an outage, a slow disk takes a minute to remove the delivered segments. New entries do not wait for that.
+func TestRemovalOfManySegmentsIsNoHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := time.Second
+		o := inPlace(slowFS(wal.OpRecycleRemove, &slow))
+		w := mustOpen(t, wal.Options{Dir: o.Dir, FS: o.FS, SegmentBytes: wal.SegmentBytesMin, Fatal: func(err error) { t.Error(err) }})
+		defer mustClose(t, w)
+		for index := uint64(1); index <= 70; index++ {
+			logs := sized(index, 1, wal.SegmentBytesMin/2, 1)
+			expect.Equal(t, "room", w.Room(logs, 0), true)
+			expect.NoError(t, w.StoreLogs(logs))
+			if index == 60 {
+				expect.NoError(t, w.DeleteRange(1, 59))
+			}
+		}
+	})
 }

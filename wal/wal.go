@@ -242,7 +242,7 @@ func (w *WAL) Close() error {
 	if w.closed.Swap(true) {
 		return nil
 	}
-	w.files.background.wait()
+	<-w.files.background.idle()
 	var err error
 	if tail := w.view.Load().tail; tail.segment != nil && w.failure.firstError() == nil {
 		err = w.files.first.writeEndMark(tail)
@@ -252,6 +252,6 @@ func (w *WAL) Close() error {
 
 func (w *WAL) closeFiles() error {
 	w.watchdog.stop()
-	w.files.background.wait()
+	<-w.files.background.idle()
 	return errors.Join(w.files.spares.closeFiles(), w.files.first.file.Close(), w.view.Load().closeFiles())
 }
