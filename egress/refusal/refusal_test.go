@@ -19,13 +19,14 @@ import (
 // storage is a fake storage. It refuses a whole request for one bad sample, as Prometheus does, or stores the good samples of a refused
 // request, as Mimir does. It refuses samples that are older than the newest of their series, and others for a reason that the test sets.
 type storage struct {
-	refuses   func(refusal.Record) client.Reason
-	delivered func(refusal.Record) bool // before
-	older     client.Reason             // what it says of samples that are older than the newest; OutOfOrder if empty
-	partial   bool
-	most      int            // records at once; zero: any
-	above     client.Outcome // of requests with more records than most; TooLarge if zero
-	fails     int            // the number of the request that ends with an error; zero: none
+	refuses    func(refusal.Record) client.Reason
+	delivered  func(refusal.Record) bool // before
+	older      client.Reason             // what it says of samples that are older than the newest; OutOfOrder if empty
+	partial    bool
+	namesFirst bool           // the answer is about the first bad sample; otherwise bad labels come before bad times
+	most       int            // records at once; zero: any
+	above      client.Outcome // of requests with more records than most; TooLarge if zero
+	fails      int            // the number of the request that ends with an error; zero: none
 
 	records  []refusal.Record
 	mu       sync.Mutex
@@ -60,7 +61,7 @@ func (s *storage) Send(_ context.Context, part []int32) (client.Answer, error) {
 		if reason == "" {
 			good = append(good, i)
 			newest[r.Series] = r.Newest
-		} else if answer.Reason == "" || reason == client.Other { // labels are looked at first
+		} else if answer.Reason == "" || reason == client.Other && !s.namesFirst {
 			answer.Outcome, answer.Reason = client.Refused, reason
 		}
 	}
@@ -213,6 +214,12 @@ func TestSearchFindsRefusedSamples(t *testing.T) {
 		{"too old: half", scrapes(500, 100), &storage{refuses: olderThan(51)}, 4096, any, 50, 1600}, // one series loses the rest; each batch of each range is asked for
 		{"too old: one batch", scrapes(500, 100), &storage{refuses: olderThan(2)}, 4096, any, 100, 60},
 		{"too old: all but one batch", scrapes(500, 100), &storage{refuses: olderThan(100)}, 4096, any, 100, 2300},
+		{"too old, and the newest one is invalid", scrapes(500, 3), &storage{refuses: func(r refusal.Record) client.Reason {
+			if place(r) == 1 && r.Newest == 3 {
+				return client.Other
+			}
+			return olderThan(2)(r)
+		}, namesFirst: true}, 4096, any, 1, 100},
 		{"one in the future is refused with the same words", future, &storage{refuses: func(r refusal.Record) client.Reason { // it must not take the others with it
 			if r.Newest > 1 {
 				return client.TooOld

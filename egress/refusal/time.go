@@ -39,11 +39,12 @@ func (f *finder) divideTooOld(ctx context.Context, p Part) error {
 	if err != nil {
 		return err
 	}
-	if answer.Reason == client.TooOld {
+	f.noteRefused(Part{Records: own[:len(own)-1], Answer: p.Answer})
+	if answer.Outcome != client.Delivered {
+		f.noteRefused(Part{Records: newest, Answer: answer})
+	}
+	if answer.Reason == client.TooOld { // otherwise the time limit may lie between records of this part
 		limit = max(limit, f.Records[newest[0]].Newest)
-		f.noteRefused(Part{Records: own, Answer: p.Answer})
-	} else { // the time limit lies between records of this part
-		f.noteRefused(Part{Records: own[:len(own)-1], Answer: p.Answer})
 	}
 	old, young := splitRecords(others, func(r int32) bool { return f.Records[r].Newest <= limit })
 	f.noteRefused(Part{Records: old, Answer: p.Answer})
