@@ -87,7 +87,7 @@ var settings = []Setting{
 	{Key: "sources.failover_timeout", Usage: "`TIME` silence after which a standby takes over"},
 	{Key: "sources.preempt_after", Usage: "`TIME` how long a source of higher weight must send before it takes over"},
 	{Key: "sources.max_lag", Usage: "`TIME` how far the current source may be behind a standby before that takes over"},
-	{Key: "sources.forget_after", Usage: "`TIME` silence after which sources and groups are forgotten"},
+	{Key: "sources.forget_after", Usage: "`TIME` silence after which the buffered requests of a source are dropped"},
 
 	{Key: "standby.buffer_bytes", Usage: "`SIZE` disk for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
 	{Key: "standby.margin", Usage: "`TIME` how long delivered samples stay in the log for a switchover; more than the longest scrape interval and the sources' remote_timeout"},

@@ -24,7 +24,7 @@ func (m *groups) forgetIdleGroups(now int64) bool {
 	held := make(map[string]int)
 	for _, g := range m.byID {
 		hasCommands := g.Pinned != "" || g.Promoted != "" || slices.ContainsFunc(g.Sources, func(s Source) bool { return s.AdminWeight != nil })
-		if g.ID != (GroupID{}) && !hasCommands && g.Standby.Buffered == 0 && g.OpenSwitchover == nil &&
+		if g.ID != (GroupID{}) && !hasCommands && g.Standby.Buffered == 0 && (g.OpenSwitchover == nil || !g.OpenSwitchover.HoldsLog()) &&
 			(g.Current == "" && g.Samples.Accepted == 0 || now-g.touched >= groupIdleMin.Milliseconds()) {
 			idle = append(idle, g)
 			held[g.ID.Tenant]++
@@ -34,10 +34,16 @@ func (m *groups) forgetIdleGroups(now int64) bool {
 		return cmp.Or(cmp.Compare(held[b.ID.Tenant], held[a.ID.Tenant]), cmp.Compare(a.touched, b.touched), compareGroups(a.ID, b.ID))
 	})
 	for _, g := range idle[:min(len(idle), groupsForgotten)] {
-		m.sources -= len(g.Sources)
-		delete(m.byID, g.ID)
+		m.forgetGroup(g)
 	}
 	return len(idle) > 0
+}
+
+// forgetGroup forgets a group with its counters and history. Its batches stay in the log, and are delivered.
+func (m *groups) forgetGroup(g *Group) {
+	m.sources -= len(g.Sources)
+	delete(m.byID, g.ID)
+	delete(m.open, g)
 }
 
 // findOrAddSource returns a source of a group, and adds the source if it is new. A group with SourcesMax sources first forgets one that

@@ -36,6 +36,11 @@ func (g *Group) FindSource(name string) *Source {
 	return nil
 }
 
+// HasOtherSources says whether the group has other sources than this one. Metadata without a source does not count.
+func (g *Group) HasOtherSources(name string) bool {
+	return slices.ContainsFunc(g.Sources, func(s Source) bool { return s.Name != name && s.Name != "" })
+}
+
 // Operations of SourceOp. DestinationOp has OpForget as well.
 const (
 	OpPin     = "pin"
@@ -46,7 +51,7 @@ const (
 )
 
 // SourceOp is an operator's command about a source. Op is pin, unpin, promote, weight or forget. The command does not change the current
-// source: the leader proposes a switchover afterwards.
+// source: the leader proposes a switchover afterwards. A group is forgotten with its last source.
 type SourceOp struct {
 	Op     string  `json:"op"`
 	Group  GroupID `json:"group"`
@@ -91,12 +96,14 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 		return refuse(ErrOverruled, fmt.Sprintf("%q is pinned, unpin it first", g.Pinned))
 	case o.Op == OpPromote:
 		g.Promoted = o.Source
-	case g.Current == o.Source:
-		return refuse(ErrInUse, "it is the current source")
+	case g.Current == o.Source && g.HasOtherSources(o.Source):
+		return refuse(ErrInUse, "it is the current source; promote another source, or forget the others first")
 	case g.Pinned == o.Source:
 		return refuse(ErrInUse, "it is pinned, unpin it first")
 	case source.Standby.Buffered != 0:
 		return refuse(ErrInUse, "requests of it are in the standby buffer")
+	case !g.HasOtherSources(o.Source):
+		s.groups.forgetGroup(g)
 	default: // OpForget
 		if g.Promoted == o.Source {
 			g.Promoted = ""

@@ -215,21 +215,21 @@ func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source s
 }
 
 // ForgetSource forgets a source and drops its buffered requests. An operator's command calls it before it removes the source from the
-// replicated state. It returns an error if requests are buffered and the source may still send, because the next request would bring the
-// source back. Requests that arrive during the call stay in the buffer.
+// replicated state. A source that is current or has buffered requests must be silent, because its next request would bring it
+// back. Requests that arrive during the call stay in the buffer.
 func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
 	l, until := h.leadership.Load(), h.standbys.LatestArrival().UnixMicro()+1
 	state, _ := h.state.Group(id)
-	if l == nil || state.Current == source || state.Pinned == source {
+	if l == nil || state.Pinned == source || state.Current == source && state.HasOtherSources(source) {
 		return nil // the operator's command will fail later, and its error says why
 	}
 	key := standby.Source{Group: id, Name: source}
 	_, buffered := h.standbys.OldestArrival(key)
-	if buffered {
-		if left := l.tracker.SilenceUntilForgotten(id, source); left > 0 {
-			return fmt.Errorf("%w: the standby buffer has requests of this source, and the source may still send; stop the source, and try again in %v",
-				fsm.ErrInUse, left.Round(time.Second)+time.Second)
-		}
+	switch left := l.tracker.SilenceUntilForgotten(id, source); {
+	case left > 0 && (buffered || state.Current == source):
+		return fmt.Errorf("%w: the source may still send; stop the source, and try again in %v", fsm.ErrInUse, left.Round(time.Second)+time.Second)
+	case buffered && state.Current == source:
+		return fmt.Errorf("%w: the source is being backfilled; try again", fsm.ErrInUse)
 	}
 	l.tracker.Forget(id, source)
 	if buffered {

@@ -48,11 +48,36 @@ func TestForgetSilentSourceWithBuffer(t *testing.T) {
 		if g := c.group("g"); len(g.Sources) != 1 || g.Standby.Buffered != 0 || g.Standby.Discarded == 0 || len(c.leading().Sources(groupG)) != 1 {
 			t.Errorf("sources %+v, standby %+v", g.Sources, g.Standby)
 		}
-		for _, source := range []string{"a", "unheard of"} {
-			if err := c.leading().ForgetSource(c.Context(), groupG, source); err != nil {
-				t.Errorf("%s is for the log to refuse: %v", source, err)
-			}
-		}
+		expect.NoError(t, c.leading().ForgetSource(c.Context(), groupG, "unheard of")) // the log refuses this command
+	})
+}
+
+// A pair is shut down just after a switchover. Its group is forgotten with the last source. A new pair of that name starts afresh.
+func TestGroupIsForgottenWithItsLastSource(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		a, b := newPair()
+		c.run(time.Minute, a, b)
+		c.promote("b")
+		c.run(time.Minute, a, b)
+		c.promote("a")
+		c.run(20*time.Second, a)
+		expect.NoError(t, c.forget("b"))
+		expect.Equal(t, "a current source that sends stays", errors.Is(c.forget("a"), fsm.ErrInUse), true)
+		c.says("c", 202)
+		c.promote("c")
+		pass(3 * time.Minute)
+		expect.NoError(t, errors.Join(c.forget("a"), c.forget("c")))
+		pass(toldAfter)
+		expect.Equal(t, "groups", len(c.Groups()), 0)
+
+		a, b = newPair()
+		c.run(6*time.Minute, a, b)
+		c.expectBuffered()
+		a.kill()
+		c.run(time.Minute, b)
+		c.expectSwitchovers(1)
+		expect.Equal(t, "the standby was backfilled", c.lastSwitchover().Backfilled > 0, true)
+		c.says("b", 204)
 	})
 }
 

@@ -145,7 +145,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a pinned source that nobody remembers", "group_without_standby", Critical, "Group prod is pinned to a", "highlander source unpin prod", func(l *observation) {
 			l.groups[0].Pinned, l.groups[0].Sources[0] = "a", SourceStatus{Name: "a"}
 		}},
-		{"a silent group", "group_without_standby", Warning, "Group prod sends nothing: a and b are silent", "Start Prometheus a and b", func(l *observation) {
+		{"a silent group", "group_without_standby", Warning, "Group prod sends nothing: a and b are silent", "forget prod b`, then `highlander source forget prod a`", func(l *observation) {
 			l.groups[0].Sources = []SourceStatus{heard("a", 120), heard("b", 100)}
 		}},
 		{"sources that are rejected", "", "", "", "", func(l *observation) {

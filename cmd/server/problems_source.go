@@ -81,12 +81,30 @@ func (g *GroupStatus) reportWithoutStandby(now time.Time, report func(Problem)) 
 		return
 	case len(heard) == 0:
 		p.Text = fmt.Sprintf("%s sends nothing: %s", group, silentText(missed))
-		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander.", listText(missed))
+		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
+			listText(missed), g.forgetCommands())
 	default:
 		p.Text = fmt.Sprintf("%s has no standby: %s", group, silentText(missed))
 		p.Action = fmt.Sprintf("Start Prometheus %s. If it is gone for good: %s", listText(missed), sourceCommand("forget", g.id(), missed[0]))
 	}
 	report(p)
+}
+
+// forgetCommands returns the commands that remove a group. The current source must be forgotten last.
+func (g *GroupStatus) forgetCommands() string {
+	var commands []string
+	if g.Pinned != "" {
+		commands = append(commands, sourceCommand("unpin", g.id()))
+	}
+	for i := range g.Sources {
+		if name := g.Sources[i].Name; name != g.Current && name != "" {
+			commands = append(commands, sourceCommand("forget", g.id(), name))
+		}
+	}
+	if g.Current != "" {
+		commands = append(commands, sourceCommand("forget", g.id(), g.Current))
+	}
+	return strings.Join(commands, ", then ")
 }
 
 func silentText(sources []string) string {

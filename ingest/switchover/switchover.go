@@ -115,7 +115,7 @@ func (m *Switchovers) FindOrStart(id fsm.GroupID) *Switchover {
 	m.mu.RLock()
 	s := m.groups[id]
 	m.mu.RUnlock()
-	if s != nil && s.Epoch >= state.Epoch {
+	if s != nil && s.state.Index >= state.Index { // epochs begin anew if a group is forgotten, indexes do not
 		return s
 	}
 	return m.startSwitchover(id)
@@ -126,7 +126,7 @@ func (m *Switchovers) startSwitchover(id fsm.GroupID) *Switchover {
 	defer m.mu.Unlock()
 	g, _ := m.deps.State.Group(id) // read the state again, now under the lock: the switchover may have ended
 	before := m.groups[id]
-	if g.OpenSwitchover == nil || before != nil && before.Epoch >= g.OpenSwitchover.Epoch {
+	if g.OpenSwitchover == nil || before != nil && before.state.Index >= g.OpenSwitchover.Index {
 		return before
 	}
 	if before != nil {
@@ -195,22 +195,27 @@ func (m *Switchovers) withoutCutoffs() (list []*Switchover) {
 	return list
 }
 
-// runSwitchover backfills the buffered requests of the new source. Later it ends the cutoffs, when they are no longer needed.
+// runSwitchover backfills the buffered requests of the new source. Later it ends the cutoffs, when they are no longer needed. It returns
+// when the switchover is no longer open. A command that fails is proposed again at the next check.
 func (m *Switchovers) runSwitchover(ctx context.Context, s *Switchover) {
 	if !m.backfillSource(ctx, s) {
 		return
 	}
-	ticks := time.NewTicker(checkInterval)
-	defer ticks.Stop()
-	holdsLog := s.state.HoldsLog()
-	for !s.canEndCutoffs() || !m.endCutoffs(ctx, s) {
-		if holdsLog && s.now().Sub(s.liveAt) >= holdMargins*s.margin {
-			holdsLog = !m.stopHoldingLog(ctx, s)
+	for ticks := time.Tick(checkInterval); ; {
+		switch open, _ := m.deps.State.OpenSwitchover(s.Source.Group); {
+		case open.Index != s.state.Index:
+			m.removeSwitchover(s)
+			return
+		case s.canEndCutoffs():
+			_ = m.deps.Commit(ctx, s.endCommand())
+		case open.HoldsLog() && s.now().Sub(s.liveAt) >= holdMargins*s.margin:
+			// The new source may never send again. The log would fill the disks if it were kept for the cutoffs.
+			end := s.endCommand()
+			end.LogOnly, end.Boundary = true, s.cutoffs.highest-s.cutoffs.guard
+			_ = m.deps.Commit(ctx, end)
 		}
 		select {
-		case <-ticks.C:
-		case <-s.replaced:
-			return
+		case <-ticks:
 		case <-ctx.Done():
 			return
 		}
@@ -320,24 +325,16 @@ func (s *Switchover) canEndCutoffs() bool {
 	return s.passed.Load() && s.now().Sub(*s.needed.Load()) >= s.margin
 }
 
-// stopHoldingLog lets all nodes delete the entries from which the cutoffs were built. The new source may never send again, and then the
-// log would fill the disks. It returns false if that failed.
-func (m *Switchovers) stopHoldingLog(ctx context.Context, s *Switchover) bool {
-	return m.deps.Commit(ctx, &fsm.SwitchoverEnd{
-		Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli(), LogOnly: true, Boundary: s.cutoffs.highest - s.cutoffs.guard,
-	}) == nil
+// endCommand returns the command that ends the cutoffs.
+func (s *Switchover) endCommand() *fsm.SwitchoverEnd {
+	return &fsm.SwitchoverEnd{Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli()}
 }
 
-// endCutoffs writes into the log that the cutoffs have ended. It returns false if that failed.
-func (m *Switchovers) endCutoffs(ctx context.Context, s *Switchover) bool {
-	end := &fsm.SwitchoverEnd{Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli()}
-	if err := m.deps.Commit(ctx, end); err != nil && !errors.Is(err, fsm.ErrEpoch) { // ErrEpoch: the cutoffs have ended, or another switchover has followed
-		return false
-	}
+// removeSwitchover frees the cutoffs of a switchover that is no longer open.
+func (m *Switchovers) removeSwitchover(s *Switchover) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.groups[s.Source.Group] == s {
 		delete(m.groups, s.Source.Group)
 	}
-	return true
 }

@@ -116,10 +116,7 @@ type deliveryEstimate struct {
 }
 
 func (d *deliveryEstimate) noteRequest(epoch uint64, now time.Time, newest int64, memory time.Duration) {
-	if epoch < d.epoch {
-		return
-	}
-	if epoch > d.epoch || d.since.IsZero() {
+	if epoch != d.epoch || d.since.IsZero() { // the epoch is smaller if the group was forgotten and has come back
 		*d = deliveryEstimate{epoch: epoch, since: now}
 	}
 	d.newest.noteValue(newest, now, memory)
