@@ -22,6 +22,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/pipes"
 )
 
 // storage is a fake destination whose answers a test programs.
@@ -78,43 +79,15 @@ const (
 func (c *cluster) newStorage(fn func(*write) answer) *storage {
 	s := &storage{t: c.t, latency: time.Millisecond, answer: fn,
 		last: map[string]int64{}, stored: map[point]bool{}, disorder: map[string]int{}}
-	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: s}
-	c.dial = listener.dial
-	go func() { _ = server.Serve(listener) }()
-	c.t.Cleanup(func() { expect.NoError(c.t, server.Close()) })
+	dial := pipes.Serve(c.t, s)
+	c.dial = func(_ context.Context, _, address string) (net.Conn, error) {
+		if address != storageAddress {
+			return nil, syscall.ECONNREFUSED
+		}
+		return dial()
+	}
 	return s
 }
-
-// pipeListener accepts the connections that its method dial opens.
-type pipeListener struct {
-	conns  chan net.Conn
-	closed chan struct{}
-}
-
-func (p pipeListener) dial(_ context.Context, _, address string) (net.Conn, error) {
-	if address != storageAddress {
-		return nil, syscall.ECONNREFUSED
-	}
-	client, server := net.Pipe()
-	select {
-	case p.conns <- server:
-		return client, nil
-	case <-p.closed:
-		return nil, syscall.ECONNREFUSED
-	}
-}
-
-func (p pipeListener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-p.conns:
-		return conn, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p pipeListener) Close() error   { close(p.closed); return nil }
-func (p pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
 func (s *storage) program(fn func(*write) answer) {
 	s.mu.Lock()

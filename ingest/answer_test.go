@@ -20,6 +20,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/pipes"
 )
 
 func (n *node) refuseAll(reason string) {
@@ -162,9 +163,9 @@ func TestBodySizes(t *testing.T) {
 // stall starts clients that send only the beginning of a request. The returned function requires that each of them gets 503 and that its
 // connection is closed.
 func (c *cluster) stall(clients int, beginnings ...string) (expectEnd func()) {
-	dial, answers := c.listen(c.leading()), make(chan string, clients)
+	dial, answers := pipes.Serve(c, c.leading()), make(chan string, clients)
 	for i := range clients {
-		conn := dial()
+		conn := expect.Value(dial())
 		go func() {
 			defer conn.Close()
 			_, _ = fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: x\r\n", beginnings[i%len(beginnings)])
@@ -214,7 +215,7 @@ func TestSlowBodiesMakeRoom(t *testing.T) {
 func TestConnectionSurvivesBodyTimeout(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		c.interfere(everything, func() error { time.Sleep(3 * time.Second); return nil })
-		conn := c.listen(c.leading())()
+		conn := expect.Value(pipes.Serve(c, c.leading())())
 		defer conn.Close()
 		body := c.sample("__name__", "up")
 		go fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(body), body)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -249,31 +248,6 @@ type roundTripFunc func(*http.Request) (*http.Response, error)
 func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 func (n *node) forwardTo(f roundTripFunc) { n.toLeader.Store(&f) }
-
-// listen serves connections in memory, and returns a function that opens one.
-func (c *cluster) listen(handler http.Handler) (dial func() net.Conn) {
-	l, server := make(pipes), &http.Server{Handler: handler}
-	go func() { _ = server.Serve(l) }()
-	c.Cleanup(func() { _ = server.Close() })
-	return func() net.Conn {
-		client, server := net.Pipe()
-		l <- server
-		return client
-	}
-}
-
-// pipes is a listener that accepts the connections in a channel.
-type pipes chan net.Conn
-
-func (p pipes) Accept() (net.Conn, error) {
-	if conn, ok := <-p; ok {
-		return conn, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (p pipes) Close() error   { close(p); return nil }
-func (p pipes) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
 // replicatedLog applies each entry at once to a real state machine. A test can make entries fail.
 type replicatedLog struct {
