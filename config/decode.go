@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/prometheus/model/relabel"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -187,7 +188,7 @@ var quotedPattern = regexp.MustCompile(" `[^`]*`")
 
 var linePattern = regexp.MustCompile(`^(?:yaml: )?line ([0-9]+): (.*)$`)
 
-// checkKeys reports the keys in n, at any depth, that the type t does not have.
+// checkKeys reports the keys in n, at any depth, that the type t does not have. It also fills in empty texts of relabelling rules.
 func (d *decoder) checkKeys(n *yaml.Node, t reflect.Type, key string) {
 	n = resolveAlias(n)
 	for t.Kind() == reflect.Pointer {
@@ -199,9 +200,18 @@ func (d *decoder) checkKeys(n *yaml.Node, t reflect.Type, key string) {
 			d.checkKeys(item, t.Elem(), fmt.Sprintf("%s[%d]", key, i))
 		}
 	case n.Kind == yaml.MappingNode && t.Kind() == reflect.Struct:
-		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) { d.checkKeys(value, f.Type, path) })
+		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) {
+			if t == reflect.TypeFor[relabel.Config]() && slices.Contains(textsOfRelabelRule, f.Name) && value.Tag == "!!null" {
+				value.SetString("")
+			}
+			d.checkKeys(value, f.Type, path)
+		})
 	}
 }
+
+// textsOfRelabelRule are the fields for which Prometheus reads a missing value as an empty text. This YAML library would keep their
+// defaults, and the default regex matches everything.
+var textsOfRelabelRule = []string{"Regex", "Replacement", "Separator"}
 
 // warnings returns one warning for all ignored keys, and one for each value that was replaced by an allowed one.
 func (d *decoder) warnings() []Warning {

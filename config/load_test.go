@@ -320,3 +320,15 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// As in Prometheus, `regex:` without a value matches only an empty label. The default regex would drop all series.
+func TestEmptyRelabelValuesAreEmptyTexts(t *testing.T) {
+	c := mustParse(t, "remote_write: [{name: a, url: 'http://x', write_relabel_configs: [{regex: , separator: ~, action: drop}]}]")
+	shown, _, err := config.Parse(expect.Value(c.Marshal()))
+	expect.NoError(t, err)
+	for _, c := range []config.Config{c, shown} {
+		rule := c.RemoteWrite[0].WriteRelabelConfigs[0]
+		expect.Equal(t, "the regex matches a name", rule.Regex.MatchString("up"), false)
+	}
+	expect.Equal(t, "separator", c.RemoteWrite[0].WriteRelabelConfigs[0].Separator, "")
+}
