@@ -76,7 +76,7 @@ func (d *decoder) visitKeys(n *yaml.Node, t reflect.Type, key string, visit func
 	d.merging = d.merging[:len(d.merging)-1]
 	lines := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		k, path := n.Content[i], joinKeys(key, n.Content[i].Value)
+		k, path := n.Content[i], joinKeys(key, maskAfterColon(n.Content[i].Value))
 		if k.Tag == "!!merge" {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"strings"
 
 	promconfig "github.com/prometheus/common/config"
 	"go.yaml.in/yaml/v3"
@@ -79,18 +80,31 @@ func maskHTTPHeaders(h *promconfig.Headers) *promconfig.Headers {
 	return masked
 }
 
-// sensitiveParameter matches names of URL parameters whose values are not shown.
-var sensitiveParameter = regexp.MustCompile(`(?i)(pass|pwd|secret|token|key|auth|cred|sig)`)
+// sensitiveParameter matches names of URL parameters whose values are not shown. InfluxDB calls its password p.
+var sensitiveParameter = regexp.MustCompile(`(?i)(pass|pwd|secret|token|key|auth|cred|sig|^p$)`)
+
+// maskAfterColon hides what follows a colon in a key. Without a space after the colon, YAML takes the value for a part of the key.
+func maskAfterColon(key string) string {
+	if name, _, found := strings.Cut(key, ":"); found {
+		return name + ":" + secretMask
+	}
+	return key
+}
+
+// URLMask stands for a secret in a URL.
+const URLMask = "xxxxx"
 
 // RedactURL returns a URL that can be shown, logged and committed. It hides the password, and the values of parameters whose names suggest
 // a secret. A text that is no URL is masked completely.
 func RedactURL(raw string) string {
 	u, err := url.Parse(raw)
-	if err != nil {
+	if err != nil || u.Host == "" && strings.Contains(raw, "@") {
 		return secretMask
 	}
 	if _, ok := u.User.Password(); ok {
-		u.User = url.UserPassword(u.User.Username(), "xxxxx")
+		u.User = url.UserPassword(u.User.Username(), URLMask)
+	} else if u.User != nil { // a user without a password is a token
+		u.User = url.User(URLMask)
 	}
 	query := u.Query()
 	changed := false
@@ -99,7 +113,7 @@ func RedactURL(raw string) string {
 			continue
 		}
 		for i := range values {
-			values[i] = "xxxxx"
+			values[i] = URLMask
 		}
 		changed = true
 	}

@@ -218,7 +218,7 @@ func (c *checker) validateHeader(key, name string) {
 	case reserved, canonical == "Transfer-Encoding":
 		c.fail(key, "expected headers that the protocol does not set itself, got %q", name)
 	case !headerPattern.MatchString(name):
-		c.fail(key, "expected the name of a header, got %q", name)
+		c.fail(key, "expected the name of a header, got %q", maskAfterColon(name))
 	}
 }
 
