@@ -100,6 +100,11 @@ func (r RemoteWrite) decidingText() string {
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		parts = append(parts, "header", name, m.Headers[name])
 	}
+	if m.HTTP.HTTPHeaders != nil {
+		for _, name := range slices.Sorted(maps.Keys(m.HTTP.HTTPHeaders.Headers)) {
+			parts = append(append(parts, "header", name), m.HTTP.HTTPHeaders.Headers[name].Values...)
+		}
+	}
 	for _, rule := range r.WriteRelabelConfigs {
 		parts = append(parts, "relabel", yamlOf(rule))
 	}

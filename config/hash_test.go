@@ -45,6 +45,8 @@ func TestHashCoversSharedSettingsOnly(t *testing.T) {
 		{"protobuf_message: io.prometheus.write.v2.Request", "protobuf_message: prometheus.WriteRequest"},
 		{"X-Scope-OrgID: t", "X-Scope-OrgID: u"},
 		{"X-Scope-OrgID: t", "X-Scope-OrgID: t, X-B: c"},
+		{"headers: {X-Scope-OrgID: t}", "http_headers: {X-Scope-OrgID: {values: [v]}}"},
+		{"headers: {X-Scope-OrgID: t}", "http_headers: {X-Scope-OrgID: {values: [w]}}"},
 		{"username: u", "username: v"},
 		{"regex: x", "regex: y"},
 		{"max_backlog_bytes: 1GiB", "max_backlog_bytes: 2GiB"},
