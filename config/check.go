@@ -54,6 +54,13 @@ func (c *Config) Check(now time.Time) ([]Warning, error) {
 	return c.check(checks, now)
 }
 
+// CheckReload validates the configuration, and looks at the files and destinations that it names. Unlike Check, it ignores the
+// addresses and certificates of the cluster: trouble there must not keep an operator from fixing a destination.
+func (c *Config) CheckReload() error {
+	_, err := c.check(append(slices.Clip(rules), checkFilesExist, checkDestinationCertificates, checkDestinationURLs), time.Time{})
+	return err
+}
+
 func (c *Config) check(list []func(*checker), now time.Time) ([]Warning, error) {
 	found := &checker{Config: c, now: now}
 	for _, check := range list {
@@ -135,6 +142,9 @@ func checkClusterCertificates(c *checker) {
 func checkDestinationCertificates(c *checker) {
 	for i := range c.RemoteWrite {
 		t := c.RemoteWrite[i].HTTP.TLSConfig
+		if pem, err := os.ReadFile(t.CAFile); err == nil && !x509.NewCertPool().AppendCertsFromPEM(pem) {
+			c.fail(destinationKey(i, "tls_config.ca_file"), "expected a certificate in PEM")
+		}
 		if t.CertFile == "" || t.KeyFile == "" || !isReadable(t.CertFile, t.KeyFile) {
 			continue
 		}

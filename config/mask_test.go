@@ -74,6 +74,7 @@ func TestErrorsShowNoSecret(t *testing.T) {
 		{"url: u:SECRET@x/w", "remote_write[0].url"},
 		{"basic_auth: {username: u, password:SECRET}", "password:<secret>"},
 		{"headers: {X-Key:SECRET}", "X-Key:<secret>"},
+		{`headers: {X-Key: "SECRET\n"}`, "expected a value of one line"},
 		{"url: gopher://u:SECRET@x", "remote_write[0].url"},
 		{"url: http://u:SECRET@x:port", "remote_write[0].url"},
 		{"url: ftp://x?token=SECRET", "remote_write[0].url"},

@@ -164,7 +164,7 @@ func validateDestinations(c *checker) {
 		c.requireOneOf(key("protobuf_message"), r.ProtobufMessage, MessageV1, MessageV2)
 		c.requirePositive(key("remote_timeout"), r.RemoteTimeout)
 		for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
-			c.validateHeader(key("headers"), name)
+			c.validateHeader(key("headers"), name, r.Headers[name])
 		}
 		// Prometheus' library checks the other authentication methods.
 		if kind, _, _ := strings.Cut(r.authKind(), " "); r.SigV4 != nil && kind != "sigv4" {
@@ -208,8 +208,8 @@ func (c *checker) validateURL(key, raw string) {
 	}
 }
 
-// validateHeader reports headers that the protocol or another key sets.
-func (c *checker) validateHeader(key, name string) {
+// validateHeader reports headers that cannot be sent, or that the protocol or another key sets.
+func (c *checker) validateHeader(key, name, value string) {
 	canonical := http.CanonicalHeaderKey(name)
 	_, reserved := promconfig.ReservedHeaders[canonical]
 	switch {
@@ -219,6 +219,8 @@ func (c *checker) validateHeader(key, name string) {
 		c.fail(key, "expected headers that the protocol does not set itself, got %q", name)
 	case !headerPattern.MatchString(name):
 		c.fail(key, "expected the name of a header, got %q", maskAfterColon(name))
+	case strings.ContainsAny(value, "\r\n\x00"):
+		c.fail(key, "expected a value of one line for %q", name)
 	}
 }
 

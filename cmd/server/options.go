@@ -141,7 +141,10 @@ func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string,
 func applicableConfig(now *config.Config, next config.Config) config.Config {
 	running := *now
 	running.Sources, running.RemoteWrite, running.Storage.WhenFull = next.Sources, next.RemoteWrite, next.Storage.WhenFull
-	running.Web.MaxBodyBytes, running.Web.Permissions = next.Web.MaxBodyBytes, next.Web.Permissions
+	running.Web.MaxBodyBytes = next.Web.MaxBodyBytes
+	if next.Web.ConfigFile == now.Web.ConfigFile { // the users of another file are unknown until a restart, so all of them would get 403
+		running.Web.Permissions = next.Web.Permissions
+	}
 	running.Cluster.Join = next.Cluster.Join // cluster.join is used when the node starts with an empty disk
 	return running
 }

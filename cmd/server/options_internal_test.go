@@ -67,6 +67,8 @@ func TestReloadKeepsSettingsOfTheStart(t *testing.T) {
 	if keys := strings.Join(findRestartSections(&got, &next), " "); keys != "storage web standby" {
 		t.Errorf("said to need a restart: %s", keys)
 	}
+	next.Web.ConfigFile = "web.yml"
+	expect.Equal(t, "permissions for users that are not in force", len(applicableConfig(&now, next).Web.Permissions), 0)
 	next = now
 	next.Storage.WhenFull = config.DropOldest
 	if got = applicableConfig(&now, next); len(findRestartSections(&got, &next)) > 0 {

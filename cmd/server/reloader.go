@@ -48,7 +48,7 @@ func (r *reloader) reload() error {
 			return err
 		}
 	}
-	if err := next.Validate(); err != nil {
+	if err := next.CheckReload(); err != nil {
 		return err
 	}
 	if err := r.egress.Reload(egressDestinations(&next)); err != nil {

@@ -358,6 +358,13 @@ func TestReload(t *testing.T) {
 	if err := n.Reload(); err == nil || !strings.Contains(err.Error(), "remote_wride") {
 		t.Fatalf("a bad file was taken: %v", err)
 	}
+	for keys, want := range map[string]string{
+		"bearer_token_file: /nowhere":           "cannot read the file",
+		"tls_config: {ca_file: " + n.file + "}": "expected a certificate in PEM",
+	} {
+		n.configure("remote_write: [{name: lts, url: '" + first.URL + "', " + keys + "}]\n")
+		expect.Error(t, n.Reload(), nil, want)
+	}
 	if got := n.Config().Hash(); got != hash {
 		t.Fatal("a bad file changed the configuration")
 	}
