@@ -94,8 +94,6 @@ var prometheusKeys = map[string]string{
 // positionalName returns the name of the n-th `--remote-write.url`, counted from 0.
 func positionalName(n int) string { return fmt.Sprintf("remote-%d", n) }
 
-var positionalPattern = regexp.MustCompile(`^remote-[0-9]+$`)
-
 // AddRemoteWrite adds the destination of a flag `--remote-write.url`. Its name is its position among these flags: remote-0, remote-1, ….
 func (c *Config) AddRemoteWrite(url, origin string) {
 	position := 0
@@ -113,8 +111,7 @@ func (c *Config) AddRemoteWrite(url, origin string) {
 
 func destinationKey(i int, key string) string { return fmt.Sprintf("remote_write[%d].%s", i, key) }
 
-// validateDestinationNames reports names that two destinations have, and names in the file that are reserved for `--remote-write.url`. A
-// name must be unique, because the cursor of a destination is stored under it.
+// validateDestinationNames reports names that two destinations have. The cursor of a destination is stored under its name.
 func validateDestinationNames(c *checker) {
 	seen := map[string]int{}
 	for i, r := range c.RemoteWrite {
@@ -127,8 +124,6 @@ func validateDestinationNames(c *checker) {
 			c.fail(key, "%s, got %q", fault, r.Name)
 		case twice:
 			c.fail(key, "expected a name of its own, got %q like remote_write[%d]", r.Name, first)
-		case !r.Positional && positionalPattern.MatchString(r.Name):
-			c.fail(key, "expected a name that is not reserved for --remote-write.url, got %q", r.Name)
 		default:
 			seen[r.Name] = i
 		}

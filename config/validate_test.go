@@ -49,7 +49,6 @@ func TestValidateErrorsNameKeyAndLine(t *testing.T) {
 		{"remote_write:\n  - url: http://x", `line 2: remote_write[0].name: name is missing; for example: name: x`},
 		{"remote_write:\n  - name: a b\n    url: http://x", `line 2: remote_write[0].name: expected a name without spaces`},
 		{lts("  - name: a\n    url: http://y"), `line 4: remote_write[1].name: expected a name of its own, got "a" like remote_write[0]`},
-		{"remote_write:\n  - name: remote-0\n    url: http://x", `line 2: remote_write[0].name: expected a name that is not reserved for --remote-write.url, got "remote-0"`},
 		{"remote_write:\n  - name: a", `line 2: remote_write[0].url: expected a URL such as http://lts.example/api/v1/write, got ""`},
 		{"remote_write:\n  - name: a\n    url: ftp://x", `line 3: remote_write[0].url: expected a URL such as http://lts.example/api/v1/write, got "ftp://x"`},
 		{lts("    protobuf_message: v2"), `line 4: remote_write[0].protobuf_message: expected prometheus.WriteRequest or io.prometheus.write.v2.Request, got "v2"`},

@@ -140,9 +140,9 @@ func (d *delivery) whyIdle(dest *fsm.Destination) (state, why string) {
 		return Paused, ""
 	case d.target == nil:
 		return Blocked, "not in the leader's configuration: put it back there, or forget it"
-	case positional.MatchString(d.destination) && dest.URL != d.target.public:
-		return Blocked, fmt.Sprintf("the name is only a position and belongs to %s, the leader's flags say %s: "+
-			"name the destination in the file, or forget %s", dest.URL, d.target.public, d.destination)
+	case d.target.Positional && dest.URL != d.target.public:
+		return Blocked, fmt.Sprintf("the backlog is for %s, but the leader's flag says %s: to send it there, replace the flag by a destination "+
+			"with the name %[3]s in the file; to drop it, run `highlander destination forget %[3]s`", dest.URL, d.target.public, d.destination)
 	}
 	return "", ""
 }

@@ -1,7 +1,6 @@
 package egress
 
 import (
-	"regexp"
 	"time"
 
 	"github.com/prometheus/common/config"
@@ -15,7 +14,9 @@ import (
 // Destination is one remote_write endpoint as the operator configured it. The configuration was checked, and has filled in every default.
 // Reload reads a Destination once and never changes it.
 type Destination struct {
-	Name          string // name of the destination in the log
+	Name string // name of the destination in the log
+	// Positional says that Name, such as remote-1, is only a position on the command line. Then the cursor must not be used for another URL.
+	Positional    bool
 	URL           string
 	PublicURL     string        // the URL as logs and the status show it; empty: the same as URL
 	Protocol      wire.Protocol // the newest version of remote write that the destination gets
@@ -37,10 +38,6 @@ type Queue struct {
 	MaxBackoff        time.Duration
 	SampleAgeLimit    time.Duration // older samples are dropped and counted; zero means no limit
 }
-
-// positional matches the names that URLs given by flags get. Such a name, like remote-1, is only a position on the command line. So the
-// cursor with this name must not be used for another URL.
-var positional = regexp.MustCompile(`^remote-[0-9]+$`)
 
 // target is a destination with its client.
 type target struct {

@@ -213,7 +213,7 @@ func (e *Egress) registerDestinations(ctx context.Context, targets map[string]*t
 	for _, name := range slices.Sorted(maps.Keys(targets)) {
 		t := targets[name]
 		dest, known := e.options.State.Destination(name)
-		if known && (dest.URL == t.public || positional.MatchString(name)) {
+		if known && (dest.URL == t.public || t.Positional) {
 			continue
 		}
 		once, cancel := context.WithTimeout(ctx, registerWithin)
@@ -292,7 +292,7 @@ func (e *Egress) Configured(name string) bool {
 		return false
 	}
 	dest, known := e.options.State.Destination(name)
-	return !known || dest.URL == t.public || !positional.MatchString(name)
+	return !known || dest.URL == t.public || !t.Positional
 }
 
 // notify puts a value into a channel of capacity one, unless it has one.

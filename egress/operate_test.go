@@ -229,7 +229,9 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		s := c.newStorage(nil)
 		c.register("remote-0", "http://elsewhere.example/api/v1/write")
 		c.batch("", 1, "a")
-		e := c.egress(to("remote-0"))
+		byFlag := to("remote-0")
+		byFlag.Positional = true
+		e := c.egress(byFlag)
 		c.lead(e)
 		expect.EventuallyTrue(t, "blocked", func() bool {
 			status := statusOf(e, "remote-0")
@@ -248,6 +250,18 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 		})
 		c.batch("", 2, "a")
 		c.drained(t, "remote-0")
+		s.check(t, 1)
+	})
+}
+
+// The URL in a flag was mistyped. A destination of the file takes over its name and its backlog.
+func TestFileTakesOverPositionalName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		s := c.newStorage(nil)
+		c.register("remote-0", "http://mistyped.example/api/v1/write")
+		c.batch("", 1, "a")
+		c.deliver(t, to("remote-0"))
 		s.check(t, 1)
 	})
 }

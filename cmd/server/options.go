@@ -111,6 +111,7 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 	}
 	return egress.Destination{
 		Name:          r.Name,
+		Positional:    r.Positional,
 		URL:           r.URL,
 		PublicURL:     config.RedactURL(r.URL),
 		Protocol:      protocol,
