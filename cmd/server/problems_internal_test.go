@@ -262,7 +262,7 @@ func TestProblemNamesUnreachableNodes(t *testing.T) {
 	if len(p) != 1 || p[0].Severity != Critical || p[0].Text != "n1 rejects writes: 1 of 3 nodes is left, which is no majority; n2 and n3 do not answer" {
 		t.Errorf("%+v", p)
 	}
-	if want := "stop n1 and run there: `highlander cluster recover --config.file /etc/h.yml`"; !strings.HasSuffix(p[0].Action, want) {
+	if want := "stop n1 and run there: `highlander cluster recover --config.file /etc/h.yml --storage.path ./data`"; !strings.HasSuffix(p[0].Action, want) {
 		t.Errorf("%s, want %s", p[0].Action, want)
 	}
 	l.certificates = []config.Certificate{{Usage: "cluster", Ends: l.now}}

@@ -135,7 +135,8 @@ func findNoMajority(l *observation, report func(Problem)) {
 			l.self, leftText(c.reachable, c.voters), silent, verbForm(len(c.silentVoters), "does", "do"))
 		recovery := "`highlander cluster recover`, with the flags of this node"
 		if l.configFile != "" {
-			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s`", shellWord(l.configFile))
+			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s --storage.path %s`",
+				shellWord(l.configFile), shellWord(l.config.Storage.Path))
 		}
 		p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. If their disks are lost for good, stop %s and run there: %s", silent, l.self, recovery)
 	case l.leaderless != nil:

@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"os/user"
 	"path/filepath"
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/wal"
+	"golang.org/x/sys/unix"
 )
 
 // Recover makes a stopped node a cluster of one. This cluster has a new UUID, and every batch that the node holds. It is for a cluster that
@@ -19,6 +22,9 @@ import (
 func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logger) (err error) {
 	if !cluster.HasNode(c.Storage.Path) { // a mistyped path must not become a new data directory
 		return fmt.Errorf("recover: there is no node's data in %s (--storage.path says which data directory is meant)", c.Storage.Path)
+	}
+	if err := checkOwner(c.Storage.Path); err != nil {
+		return fmt.Errorf("recover: %w", err)
 	}
 	alone := c
 	alone.Cluster.Join = nil // no other node is left that could send its data to this one
@@ -46,6 +52,19 @@ func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logg
 		Force:            force,
 		Logger:           logger,
 	})
+}
+
+// checkOwner returns an error if the node's files belong to another user. That user could not open the files that this process makes.
+func checkOwner(dir string) error {
+	var log unix.Stat_t
+	if unix.Stat(filepath.Join(dir, "wal"), &log) != nil || int(log.Uid) == os.Geteuid() {
+		return nil // opening the directory reports a missing log
+	}
+	name := fmt.Sprint("#", log.Uid)
+	if owner, err := user.LookupId(fmt.Sprint(log.Uid)); err == nil {
+		name = owner.Username
+	}
+	return fmt.Errorf("the files in %s belong to user %s: put `sudo -u %s` before this command", dir, name, shellWord(name))
 }
 
 // explainDamage adds advice to an error about damaged files in a data directory, if no crash can have caused the damage.

@@ -35,3 +35,15 @@ func TestRecoverLeavesOtherDirectoriesAlone(t *testing.T) {
 		t.Errorf("left behind: %v, error %v", left, err)
 	}
 }
+
+// If root recovered the node of another user, that user could not open the new files.
+func TestRecoverRefusesFilesOfAnotherUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can give files to another user")
+	}
+	c := config.Default()
+	c.Storage.Path = t.TempDir()
+	log := filepath.Join(c.Storage.Path, "wal")
+	expect.NoError(t, os.MkdirAll(filepath.Join(log, "segment"), 0o700), os.Chown(log, 54321, 54321))
+	expect.Error(t, server.Recover(t.Context(), c, false, slog.New(slog.DiscardHandler)), nil, "sudo -u '#54321'")
+}
