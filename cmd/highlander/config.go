@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
@@ -33,19 +32,27 @@ func configCommand(p *program) *cli.Command {
 	}
 }
 
-// loadAndCheck reads a configuration file, and checks everything in it that needs no network.
-func loadAndCheck(file string, now time.Time) (config.Config, []config.Warning, error) {
+// loadConfig reads a configuration file. Environment variables replace its values, as they do for a node.
+func (c *invocation) loadConfig(file string) (config.Config, []config.Warning, error) {
 	cfg, warnings, err := config.Load(file)
 	if err != nil {
 		return cfg, warnings, err
 	}
-	more, err := cfg.Check(now)
-	return cfg, append(warnings, more...), err
+	override, err := c.readOverrides()
+	if err == nil {
+		err = override(&cfg)
+	}
+	return cfg, warnings, err
 }
 
 func checkConfigFile(c *invocation) error {
 	file := c.Args().First()
-	cfg, warnings, err := loadAndCheck(file, c.now())
+	cfg, warnings, err := c.loadConfig(file)
+	if err != nil {
+		return err
+	}
+	more, err := cfg.Check(c.now())
+	warnings = append(warnings, more...)
 	if err == nil && len(cfg.RemoteWrite) == 0 { // a running node reports this as the problem destination_unconfigured
 		warnings = append(warnings, config.Warning{Origin: file,
 			Text: "there is no destination, so that writes are rejected; add one under remote_write, or run the node with --remote-write.url"})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestConfigCommands(t *testing.T) {
@@ -37,6 +38,14 @@ func TestConfigCommands(t *testing.T) {
 			t.Errorf("%s: status %d, %q, %q", tt.file, status, p.out.String(), p.errOut.String())
 		}
 	}
+}
+
+// In a container, a variable often has the node's address, which the file needs to be valid.
+func TestConfigCheckReadsEnvironment(t *testing.T) {
+	file := write(t, filepath.Join(t.TempDir(), "h.yml"), "cluster: {bind_address: '0.0.0.0:6746', insecure: true}")
+	p := newTestProgram()
+	p.env["HIGHLANDER_CLUSTER_ADVERTISE_ADDRESS"] = "n1:6746"
+	expect.Equal(t, "exit status", p.run([]string{"config", "check", file}), exitDone)
 }
 
 // `config check` finds files that are missing or do not fit together. Each case is one change to a correct configuration.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -44,9 +45,10 @@ const fine = "ok"
 
 // doctor checks a configuration, and collects what it finds.
 type doctor struct {
-	ctx    context.Context
-	config config.Config
-	found  []finding
+	ctx        context.Context
+	config     config.Config
+	found      []finding
+	backlogAge time.Duration // age of the oldest backlog in the cluster
 }
 
 func (d *doctor) addFinding(severity, text, action string) {
@@ -61,6 +63,9 @@ func runDoctor(c *invocation) error {
 	var doc server.Document
 	noNode := c.nodeClient().status(&doc)
 	d := &doctor{ctx: c.ctx}
+	for i := range doc.Destinations {
+		d.backlogAge = max(d.backlogAge, time.Duration(doc.Destinations[i].Backlog.OldestSeconds*float64(time.Second)))
+	}
 	if err := d.checkConfig(c, noNode); err != nil {
 		return err
 	}
@@ -108,21 +113,20 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 	if _, err := os.Stat(packagedConfig); file == "" && noNode != nil && err == nil {
 		file = packagedConfig
 	}
-	var warnings []config.Warning
-	switch {
-	case file != "":
-		d.config, warnings, err = loadAndCheck(file, c.now())
-	case noNode == nil: // the node runs without a file: flags and environment variables configure it
-		if d.config, _, err = config.Parse([]byte(inForce.YAML)); err == nil { // its warnings are left out: the node has written this text, not the operator
-			for i := range d.config.RemoteWrite {
-				d.config.RemoteWrite[i].Positional = true
-			}
-			warnings, err = d.config.Check(c.now())
-		}
-	default:
+	if file == "" && noNode != nil {
 		return fmt.Errorf("%w; to check a file, name it: highlander doctor FILE", noNode)
 	}
-	for _, w := range warnings {
+	var warnings, more []config.Warning
+	running, _, errRunning := config.Parse([]byte(inForce.YAML)) // the operator has not written this text, so its warnings are left out
+	if file == "" {
+		d.config, err = running, errRunning
+	} else if d.config, warnings, err = c.loadConfig(file); err == nil {
+		d.addFlagsOfNode(&running, inForce.ByFlags)
+	}
+	if err == nil {
+		more, err = d.config.Check(c.now())
+	}
+	for _, w := range append(warnings, more...) {
 		d.addFinding(server.Warning, w.String(), "")
 	}
 	if err == nil {
@@ -133,6 +137,17 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 		d.addFinding(server.Critical, text, "")
 	}
 	return nil
+}
+
+// addFlagsOfNode adds what the running node has from its flags, and what a file often lacks: its own address, and some destinations.
+func (d *doctor) addFlagsOfNode(running *config.Config, destinations []string) {
+	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
+	for _, r := range running.RemoteWrite {
+		isSame := func(other config.RemoteWrite) bool { return other.Name == r.Name }
+		if slices.Contains(destinations, r.Name) && !slices.ContainsFunc(d.config.RemoteWrite, isSame) {
+			d.config.RemoteWrite = append(d.config.RemoteWrite, r)
+		}
+	}
 }
 
 // doctorTimeout bounds each network request of the doctor. The two test samples for a destination together may take twice as long.
@@ -243,6 +258,10 @@ func (d *doctor) checkDestinations(tenant string) {
 			}
 			d.checkClock(r.Name, date)
 		}
+		if strings.Contains(r.URL, config.URLMask) {
+			d.addFinding(server.Warning, r.Name+" is not tried: the node does not show the secret in its URL", "Put the destination into a file.")
+			continue
+		}
 		d.probeDestination(r, tenant)
 	}
 }
@@ -250,11 +269,22 @@ func (d *doctor) checkDestinations(tenant string) {
 // oldSample is the age of the old test sample. A storage that takes only recent samples refuses it.
 const oldSample = 2 * time.Hour
 
+// oldBacklog is the age of a backlog from which the doctor sends no sample of now. After that sample, a storage may refuse the backlog as
+// too old.
+const oldBacklog = 10 * time.Minute
+
 func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	ctx, cancel := context.WithTimeout(d.ctx, 2*doctorTimeout)
 	defer cancel()
-	now := time.Now()
-	_, err := server.ProbeDestination(ctx, r, tenant, now)
+	now, hasOldBacklog := time.Now(), d.backlogAge >= oldBacklog
+	if hasOldBacklog {
+		now = now.Add(-d.backlogAge)
+	}
+	tooOld, err := server.ProbeDestination(ctx, r, tenant, now)
+	if hasOldBacklog && (err == nil || tooOld) {
+		d.addFinding(fine, r.Name+" answers; it gets no sample of now while an old backlog waits", "")
+		return
+	}
 	// The old sample comes second: an empty storage accepts a first sample of any age.
 	tooOld, errOld := server.ProbeDestination(ctx, r, tenant, now.Add(-oldSample))
 	switch {

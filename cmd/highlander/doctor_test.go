@@ -117,8 +117,26 @@ func TestDoctor(t *testing.T) {
 	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ remote-0 takes samples, also old ones") || strings.Contains(out, "! ") {
 		t.Errorf("a node without a file: status %d, %s", status, out)
 	}
+	write(t, file, "{}")
+	a.answers["GET /v1/config"] = server.ConfigInForce{File: file, YAML: string(text), ByFlags: []string{"remote-0"}}
+	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ remote-0 takes samples") {
+		t.Errorf("a node with a file and a flag: status %d, %s", status, out)
+	}
 	if _, out, _ := a.do("doctor", file, "--output", "json"); !json.Valid([]byte(out)) {
 		t.Errorf("not JSON: %s", out)
 	}
 	newTestProgram().check(t, "doctor --storage.path "+t.TempDir(), exitFailed, "highlander doctor FILE")
+}
+
+// After a sample of now, a Prometheus would refuse a backlog of three hours.
+func TestDoctorSendsNothingNewerThanBacklog(t *testing.T) {
+	storage := fakeStorage(t, func(_ http.ResponseWriter, age time.Duration) {
+		expect.Equal(t, "the sample is as old as the backlog", age >= 3*time.Hour, true)
+	})
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/config"] = server.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w}]"}
+	a.answers["GET /v1/status"] = server.Document{Destinations: []server.DestinationStatus{{Backlog: server.Backlog{OldestSeconds: 3 * 3600}}}}
+	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ lts answers") {
+		t.Errorf("status %d, %s", status, out)
+	}
 }

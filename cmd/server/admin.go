@@ -255,8 +255,9 @@ func (h *adminHandler) changeDestination(ctx context.Context, a DestinationChang
 
 // ConfigInForce is the configuration that a node runs with, for `highlander config show`.
 type ConfigInForce struct {
-	File string `json:"file"` // path of the file; empty if the node runs without one
-	YAML string `json:"yaml"` // the configuration without secrets
+	File    string   `json:"file"`               // path of the file; empty if the node runs without one
+	YAML    string   `json:"yaml"`               // the configuration without secrets
+	ByFlags []string `json:"by_flags,omitempty"` // names of the destinations from --remote-write.url
 }
 
 func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {
@@ -265,5 +266,11 @@ func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {
 		respondError(w, err)
 		return
 	}
-	respond(w, http.StatusOK, ConfigInForce{YAML: string(text), File: h.options.ConfigFile})
+	inForce := ConfigInForce{YAML: string(text), File: h.options.ConfigFile}
+	for _, r := range h.Config().RemoteWrite {
+		if r.Positional {
+			inForce.ByFlags = append(inForce.ByFlags, r.Name)
+		}
+	}
+	respond(w, http.StatusOK, inForce)
 }
