@@ -95,6 +95,10 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 // classifyRefusal classifies a refusal by its text, which has a line for each fault. The first fault that is not about time decides.
 func (a *Answer) classifyRefusal(r Request, body string) {
 	a.Outcome = Delivered // this stays if the endpoint has refused only exemplars or metadata
+	isPartial := storesGoodSamples(a.Status, body)
+	if isPartial { // the counts in such a refusal may be wrong: Mimir counts all samples as written, and Cortex often none
+		a.Written, a.Confirmed = 0, false
+	}
 	if a.Confirmed && a.Written >= r.Samples && r.Samples > 0 {
 		return
 	}
@@ -113,7 +117,7 @@ func (a *Answer) classifyRefusal(r Request, body string) {
 	if a.Outcome == Delivered && a.Confirmed { // the endpoint has not stored all samples, and no line says why
 		a.Outcome, a.Reason = Refused, Other
 	}
-	a.Partial = a.Outcome == Refused && (a.Written > 0 || !a.Confirmed && storesGoodSamples(a.Status, body))
+	a.Partial = a.Outcome == Refused && (a.Written > 0 || isPartial)
 }
 
 // storesGoodSamples says whether the answer comes from a receiver that stores the good samples of a refused request: Mimir, Cortex, and
@@ -137,6 +141,7 @@ var refusals = []struct {
 	outcome Outcome
 	reason  Reason
 }{
+	{"received an exemplar", Delivered, ""},
 	{"too far in the future", Refused, Other},
 	{"out of order labels", Refused, Other}, // Thanos names all faults in one line, so this text comes before those about time
 	{"label set contains", Refused, Other},
@@ -158,6 +163,9 @@ var refusals = []struct {
 	{"out of order exemplar", Delivered, ""},
 	{"exemplars not ingested", Delivered, ""},
 	{"the exemplar has been rejected", Delivered, ""},
+	{"received a metric metadata", Delivered, ""},
+	{"metadata limit of", Delivered, ""},
+	{"label values were", Delivered, ""}, // Mimir has shortened them, and stored the samples
 }
 
 // refusedWith500 are the beginnings of answers that Prometheus gives with status 500 although it will never take the samples. It stores

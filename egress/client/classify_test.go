@@ -177,6 +177,10 @@ func TestClassifyExemplars(t *testing.T) {
 		want   client.Outcome
 		reason client.Reason
 	}{
+		{400, nil, "received an exemplar whose timestamp is too far in the future (err-mimir-exemplar-too-far-in-future)", client.Delivered, ""},
+		{400, nil, "received a metric metadata with no metric name (err-mimir-metadata-missing-metric-name)", client.Delivered, ""},
+		{400, nil, "user=a: per-user metric metadata limit of 5 exceeded", client.Delivered, ""},
+		{400, nil, "received some series whose label value lengths exceed the limit; label values were truncated", client.Delivered, ""},
 		{400, nil, cortex, client.Delivered, ""},
 		{409, nil, thanos + "add 2 exemplars: out of order exemplar", client.Delivered, ""},
 		{409, nil, thanos + "2 errors: add 1 samples: out of order sample; add 2 exemplars: out of order exemplar",
@@ -187,6 +191,19 @@ func TestClassifyExemplars(t *testing.T) {
 		a := answerTo(t, client.Request{Protocol: wire.V2, Samples: 10}, tt.status, tt.header, tt.body)
 		if a.Outcome != tt.want || a.Reason != tt.reason {
 			t.Errorf("%d, %v, %q: %s, %q", tt.status, tt.header, tt.body, a.Outcome, a.Reason)
+		}
+	}
+}
+
+// When they refuse some samples, Mimir says that it has written all, and Cortex none. Both have stored the good ones.
+func TestWrongWrittenCountsAreIgnored(t *testing.T) {
+	for written, body := range map[string]string{
+		"10": "received a series with an invalid label: 'a.b' (err-mimir-label-invalid)",
+		"0":  "maxFailure (quorum) on a given error family: per-user series limit of 1000 exceeded",
+	} {
+		a := answerTo(t, client.Request{Protocol: wire.V2, Samples: 10}, 400, http.Header{samplesWritten: {written}}, body)
+		if a.Outcome != client.Refused || !a.Partial || a.Confirmed {
+			t.Errorf("%s: %+v", body, a)
 		}
 	}
 }
