@@ -19,16 +19,21 @@ func TestRandomTrouble(t *testing.T) {
 	}
 	for seed := range rounds {
 		for _, shards := range []int{1, 3} {
-			run(t, fmt.Sprintf("seed %d, shards %d", seed, shards), func(t *testing.T) { runWithFaults(t, uint64(seed), shards) })
+			run(t, fmt.Sprintf("seed %d, shards %d", seed, shards), func(t *testing.T) { runWithFaults(t, uint64(seed), shards, false) })
+			if seed%4 == 3 {
+				run(t, fmt.Sprintf("seed %d, shards %d, hidden faults", seed, shards), func(t *testing.T) { runWithFaults(t, uint64(seed), shards, true) })
+			}
 		}
 	}
 }
 
-func runWithFaults(t *testing.T, seed uint64, shards int) {
+func isBad(p point) bool { return p.series == "bad_00001" && p.t%3 == 0 }
+
+func runWithFaults(t *testing.T, seed uint64, shards int, hides bool) {
 	r, own := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // random decisions of the storage, and of the test
 	c, s := newRig(t, nil)
 	calm, away := false, false // away: tenant "t" is turned away
-	isBad := func(p point) bool { return p.series == "bad_00001" && p.t%3 == 0 }
+	s.hides = hides
 	verdict := func(w *write) answer {
 		switch {
 		case seed%4 == 3:
@@ -143,6 +148,7 @@ func (s *storage) checkNothingIsLost(t *testing.T, c *cluster, d fsm.Destination
 	lost, falsely := 0, 0
 	for _, p := range accepted {
 		switch {
+		case s.hides && isBad(p): // in a repeated request, no answer shows that this sample is refused
 		case !s.stored[p] && !dead[p]:
 			lost++
 		case s.stored[p] && dead[p] && p.series != "bad_00001": // of a refused series all may become dead letters

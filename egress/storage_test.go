@@ -29,6 +29,7 @@ import (
 type storage struct {
 	t       testing.TB
 	latency time.Duration // time until an answer arrives
+	hides   bool          // for the method cortex: a sample out of order hides other faults of a request, as in the real Cortex
 	strict  bool          // a request that cannot be read is answered 400, as by real storages
 
 	mu          sync.Mutex
@@ -202,17 +203,20 @@ func likePrometheus(w *write) answer {
 // refuses for another reason.
 func (s *storage) cortex(w *write, isBad func(point) bool) answer {
 	var good []point
-	refusal, newest := "", map[string]int64{}
+	bad, late, newest := "", "", map[string]int64{}
 	for _, p := range w.samples {
 		switch {
 		case isBad(p):
-			refusal = "label value too long for metric"
+			bad = "label value too long for metric"
 		case p.t < max(s.last[p.series], newest[p.series]):
-			refusal = cmp.Or(refusal,
-				"maxFailure (quorum) on a given error family, addr=, rpc error: code = Code(400) desc = user=t: err: out of order sample")
+			late = "maxFailure (quorum) on a given error family, addr=, rpc error: code = Code(400) desc = user=t: err: out of order sample"
 		default:
 			good, newest[p.series] = append(good, p), p.t
 		}
+	}
+	refusal := cmp.Or(bad, late)
+	if s.hides {
+		refusal = cmp.Or(late, bad)
 	}
 	if w.samples = good; refusal != "" {
 		return answer{status: 400, body: refusal, store: true}

@@ -105,6 +105,7 @@ func TestOneTenantIsLimitedWhileAnotherIsRefused(t *testing.T) {
 	for _, first := range []string{"refused", "limited"} {
 		run(t, first+" first", func(t *testing.T) {
 			c, s := newRig(t, nil)
+			s.hides = true
 			s.latency = 3 * time.Millisecond // most requests are retries, so their number depends on this time
 			limit := rate.NewLimiter(20_000, 4000)
 			s.program(func(w *write) answer {

@@ -4,6 +4,7 @@
 //	refused for what is in it   halves, between groups, then jobs, then series, side by side
 //	refused for its time        ranges of hashes side by side, each in the order of the log, batch by batch
 //	refused as too old          one sample tells for all that are older
+//	good samples stored         if repeated samples hide the fault: only the newest record of each series
 //	limited (429)               halves, until the destination accepts that many at once; nothing is refused by a limit
 //
 // Invariants:

@@ -3,6 +3,7 @@ package refusal
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -129,13 +130,46 @@ func (f *finder) divide(ctx context.Context, p Part) error {
 	switch {
 	case !p.Answer.Reason.AboutTime():
 		return f.divideSeries(ctx, f.listSeries(p.Records), p, false)
-	case p.stored || p.Answer.Partial:
+	case p.stored:
+		return f.divideStored(ctx, p)
+	case p.Answer.Partial:
 		f.noteRefused(p)
 		return nil
 	case p.Answer.Reason == client.TooOld:
 		return f.divideTooOld(ctx, p)
 	}
 	return f.divideByRegion(ctx, p.Records)
+}
+
+// divideStored finds the refused series of a part whose good samples the destination has stored. It refuses the repeated samples as out of
+// order, and that answer hides all other faults. But it accepts the newest sample of a series again. So only the newest record of each
+// series is sent, and decides for the older ones.
+func (f *finder) divideStored(ctx context.Context, p Part) error {
+	older := make(map[int32][]int32) // by the newest record of their series
+	for _, one := range f.listSeries(p.Records) {
+		last := len(one.records) - 1
+		older[one.records[last]] = one.records[:last]
+	}
+	if len(older) == len(p.Records) {
+		return nil // the newest records themselves are refused for their time
+	}
+	newest, err := f.sendPart(ctx, p, slices.Sorted(maps.Keys(older)))
+	if err != nil || newest.Answer.Outcome == client.Delivered {
+		return err
+	}
+	err = f.divide(ctx, newest)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i, refused := range f.refused {
+		var more []int32
+		for _, record := range refused.Records {
+			more = append(more, older[record]...)
+		}
+		if len(more) > 0 {
+			f.refused[i].Records = slices.Sorted(slices.Values(append(more, refused.Records...)))
+		}
+	}
+	return err
 }
 
 // series has those records of a part that belong to one series.

@@ -231,6 +231,8 @@ func TestSearchFindsRefusedSamples(t *testing.T) {
 		// repeated it has.
 		{"partial, for its time", scrapes(100, 5), &storage{refuses: none, partial: true, delivered: func(r refusal.Record) bool { return place(r) == 4 && r.Batch < 3 }}, 100, 1, 0, 1},
 		{"partial", scrapes(100, 5), &storage{refuses: is(42), partial: true}, 100, 5, 0, 100},
+		{"partial, and repeated samples hide the bad ones", scrapes(100, 5), &storage{refuses: is(42), partial: true, namesFirst: true}, 100, 5, 0, 100},
+		{"the same, and limited", scrapes(300, 25), &storage{refuses: is(42), partial: true, namesFirst: true, most: 4000, above: client.Limited}, 100, 25, 0, 100},
 		{"partial, and limited at first", scrapes(300, 25), &storage{refuses: is(42), partial: true, most: 4000, above: client.Limited}, 100, 25, 0, 100},
 		{"the same, for its time", scrapes(300, 25), &storage{refuses: olderThan(2), partial: true, most: 4000, above: client.Limited}, 100, 2, 0, 4},
 	} {
