@@ -49,7 +49,7 @@ type Egress struct {
 	changed chan struct{} // capacity 1; a value lets Lead look at the destinations now
 
 	// startStop is locked while deliveries are started or stopped.
-	startStop sync.Mutex
+	startStop longLock
 	quiesced  bool                // Quiesce was called: no more deliveries are started
 	metrics   map[string]*metrics // metrics of each destination, by its name
 
@@ -67,7 +67,7 @@ func New(o Options) *Egress {
 	}
 	o.Logger = o.Logger.With("component", "egress")
 	return &Egress{
-		options: o, changed: make(chan struct{}, 1), metrics: map[string]*metrics{},
+		options: o, startStop: make(longLock, 1), changed: make(chan struct{}, 1), metrics: map[string]*metrics{},
 		targets: map[string]*target{}, deliveries: map[cursorID]*delivery{}, problems: map[string]string{},
 	}
 }
@@ -302,3 +302,9 @@ func notify(c chan struct{}) {
 	default:
 	}
 }
+
+// longLock is a mutex that is held while time passes. A goroutine that waits for a sync.Mutex would stop the clock of testing/synctest.
+type longLock chan struct{}
+
+func (l longLock) Lock()   { l <- struct{}{} }
+func (l longLock) Unlock() { <-l }

@@ -151,37 +151,38 @@ func rules(t *testing.T, list ...string) []*relabel.Config {
 	return out
 }
 
-// This test runs on the real clock. Skip waits for a hanging request while Lead waits for a mutex, which stops the clock of synctest.
 func TestSkip(t *testing.T) {
-	c, s := newRig(t, func(*write) answer { return answer{hang: true} })
-	c.scrapes(20, "a", "b")
-	e := c.egress(to("lts"))
-	expect.Error(t, e.Skip(t.Context(), "lts", 0), nil, "this node does not deliver to the destination: ask the leader")
-	c.lead(e)
-	expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() > 0 })
-	for _, step := range []struct {
-		name string
-		to   uint64
-		says string // the error
-		want string // cursor, and samples in the backlog
-	}{
-		{"nobody", 0, "there are: lts", "1 40"}, {"lts", 1 << 40, "ends at", "1 40"}, {"lts", 6, "", "6 30"}, {"lts", 3, "is at 6 already", "6 30"}, {"lts", 0, "", "21 0"},
-	} {
-		err := e.Skip(t.Context(), step.name, step.to)
-		if d := c.destination("lts"); fmt.Sprint(d.Cursor, d.Backlog.Samples) != step.want || !d.Balanced() || err != nil != (step.says != "") || err != nil && !strings.Contains(err.Error(), step.says) {
-			t.Errorf("skip %s to %d: %v, %+v", step.name, step.to, err, d)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, func(*write) answer { return answer{hang: true} })
+		c.scrapes(20, "a", "b")
+		e := c.egress(to("lts"))
+		expect.Error(t, e.Skip(t.Context(), "lts", 0), nil, "this node does not deliver to the destination: ask the leader")
+		c.lead(e)
+		expect.EventuallyTrue(t, "in flight", func() bool { return s.requests() > 0 })
+		for _, step := range []struct {
+			name string
+			to   uint64
+			says string // the error
+			want string // cursor, and samples in the backlog
+		}{
+			{"nobody", 0, "there are: lts", "1 40"}, {"lts", 1 << 40, "ends at", "1 40"}, {"lts", 6, "", "6 30"}, {"lts", 3, "is at 6 already", "6 30"}, {"lts", 0, "", "21 0"},
+		} {
+			err := e.Skip(t.Context(), step.name, step.to)
+			if d := c.destination("lts"); fmt.Sprint(d.Cursor, d.Backlog.Samples) != step.want || !d.Balanced() || err != nil != (step.says != "") || err != nil && !strings.Contains(err.Error(), step.says) {
+				t.Errorf("skip %s to %d: %v, %+v", step.name, step.to, err, d)
+			}
 		}
-	}
-	c.batch("", 100, "a", "b")
-	c.batch("", 101, "a")
-	if err := e.DropOldest(t.Context(), "lts", 1); err != nil { // one batch
-		t.Fatal(err)
-	}
-	s.program(nil)
-	if got, want := outcome(c.drained(t, "lts")), "delivered 1, dead letters 0, dropped map[full:2 skipped:40]"; got != want {
-		t.Errorf("%s; want %s", got, want)
-	}
-	s.check(t, 1)
+		c.batch("", 100, "a", "b")
+		c.batch("", 101, "a")
+		if err := e.DropOldest(t.Context(), "lts", 1); err != nil { // one batch
+			t.Fatal(err)
+		}
+		s.program(nil)
+		if got, want := outcome(c.drained(t, "lts")), "delivered 1, dead letters 0, dropped map[full:2 skipped:40]"; got != want {
+			t.Errorf("%s; want %s", got, want)
+		}
+		s.check(t, 1)
+	})
 }
 
 func TestPauseResumeForget(t *testing.T) {
@@ -406,5 +407,21 @@ func TestSkipWithNewTenantCursor(t *testing.T) {
 		time.Sleep(egress.Linger + s.latency/2) // the requests are in flight
 		expect.NoError(t, e.Skip(t.Context(), "lts", 0))
 		expect.Equal(t, "batches in the backlog", c.destination("lts").Backlog.Entries, 0)
+	})
+}
+
+// Each drop cancels the request in flight. Requests to a slow destination become so small that some end before the next drop.
+func TestSlowDestinationGetsSamplesBetweenDrops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, nil)
+		s.program(func(w *write) answer { return answer{status: 204, hang: len(w.samples) > 3000} })
+		c.scrapes(30, names("m", 1000)...)
+		e := c.egress(to("lts"))
+		c.lead(e)
+		for range 5 {
+			time.Sleep(time.Second)
+			expect.NoError(t, e.DropOldest(t.Context(), "lts", 1))
+		}
+		expect.Equal(t, "some samples are delivered", c.destination("lts").Delivered > 0, true)
 	})
 }
