@@ -1,9 +1,12 @@
 package wire_test
 
 import (
+	"bytes"
+	"fmt"
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func BenchmarkV1(b *testing.B) { benchSteps(b, wire.V1) }
@@ -57,6 +60,21 @@ func benchSteps(b *testing.B, p wire.Protocol) {
 				if step.run(); err != nil {
 					b.Fatal(err)
 				}
+			}
+		})
+	}
+}
+
+// The time for each byte of a series that is cut into many entries must not grow with its length.
+func BenchmarkLongSeries(b *testing.B) {
+	for _, mebibytes := range []int{1, 16} {
+		b.Run(fmt.Sprint(mebibytes, "MiB"), func(b *testing.B) {
+			raw := bytesField(numSeriesV1, append(element(wire.V1, 0, 1), bytes.Repeat(bytesField(numSamples, nil), mebibytes<<19)...))
+			var r wire.Request
+			expect.NoError(b, r.Scan(raw, wire.V1, pairs))
+			b.SetBytes(int64(len(raw)))
+			for b.Loop() {
+				expect.Value(r.Parts(nil, true, true, 0))
 			}
 		})
 	}

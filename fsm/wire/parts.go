@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"sort"
 )
 
 // ErrUncuttable is returned, wrapped, by Parts if one sample with its labels is larger than maxStored. Scan rejects such series for
@@ -21,6 +22,40 @@ type fragment struct {
 	series int
 	// The fragment has the samples that begin at or after from, and before to. The first fragment of a series also has the exemplars.
 	from, to int32
+}
+
+// sampleRuns says where samples follow each other in the series that is being cut. Each fragment needs the other fields of the series, and
+// jumps over the runs to find them. Otherwise the time to write a series would grow with the square of its length.
+type sampleRuns struct {
+	series *Series
+	runs   []span
+}
+
+// findIn finds the runs of a series, unless they are known.
+func (s *sampleRuns) findIn(r *Request, series *Series) {
+	if s.series == series {
+		return
+	}
+	s.series, s.runs = series, s.runs[:0]
+	f := r.fieldsOf(series)
+	for f.next() {
+		switch last := len(s.runs) - 1; {
+		case !r.Protocol.seriesField(f.num).isSample():
+		case last >= 0 && int(s.runs[last].end) == f.head:
+			s.runs[last].end = int32(f.end)
+		default:
+			s.runs = append(s.runs, span{int32(f.head), int32(f.end)})
+		}
+	}
+}
+
+// endOfRun returns the end of the run that has the current field. For a field in no known run, it returns the end of the field.
+func (s *sampleRuns) endOfRun(f *fields) int {
+	i := sort.Search(len(s.runs), func(i int) bool { return int(s.runs[i].end) > f.head })
+	if i < len(s.runs) && int(s.runs[i].start) <= f.head {
+		return int(s.runs[i].end)
+	}
+	return f.end
 }
 
 // wholeSeries returns series i as one fragment.

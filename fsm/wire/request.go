@@ -64,6 +64,7 @@ type Request struct {
 	scanner   scanner
 	hasher    hasher
 	fragments []fragment
+	runs      sampleRuns
 	writer    writer
 }
 
@@ -111,7 +112,7 @@ type Series struct {
 
 // Reset forgets the last body and keeps the buffers. MaxStored and Reserve stay.
 func (r *Request) Reset() {
-	r.raw = nil
+	r.raw, r.runs = nil, sampleRuns{}
 	r.Series, r.Identities = r.Series[:0], r.Identities[:0]
 	r.Counts, r.Rejected = Counts{}, Counts{}
 	r.Bad, r.Partial, r.Rewrite = 0, 0, false
@@ -158,6 +159,8 @@ func (r *Request) Labels(i int, dst []Label) []Label {
 		if f.num == fieldLabels {
 			l := locateLabel(&f)
 			dst = append(dst, Label{r.textAt(l.name), r.textAt(l.value)})
+		} else {
+			f.pos = r.runs.endOfRun(&f)
 		}
 	}
 	return dst

@@ -97,7 +97,11 @@ func (w *writer) translateRef(r *Request, old uint32) uint32 {
 // writeSeries writes a series or a fragment of it, and adds the number of written items to counts.
 func (w *writer) writeSeries(r *Request, p fragment, strip bool, counts *Counts) {
 	s := &r.Series[p.series]
-	whole := p.from == s.start && p.to == s.end && !r.cutoffOf(p.series).drops
+	isCut := p.from != s.start || p.to != s.end
+	if isCut {
+		r.runs.findIn(r, s)
+	}
+	whole := !isCut && !r.cutoffOf(p.series).drops
 	if whole {
 		counts.Add(&s.Counts)
 		if r.Protocol == V1 && s.canonical && !s.partial {
@@ -201,7 +205,12 @@ func (w *writer) writeFields(r *Request, p fragment) (c Counts) {
 			w.readMetadata(&m, &f)
 			continue
 		case sampleField, histogramField:
-			if f.head < int(p.from) || f.head >= int(p.to) {
+			if f.head < int(p.from) {
+				f.pos = min(r.runs.endOfRun(&f), int(p.from))
+				continue
+			}
+			if f.head >= int(p.to) {
+				f.pos = r.runs.endOfRun(&f)
 				continue
 			}
 			t := sampleTimeOf(&f, r.Protocol, k)
