@@ -44,7 +44,7 @@ func (h *webHandler) routes() http.Handler {
 	for pattern, handler := range map[string]http.Handler{
 		"GET /{$}":           http.HandlerFunc(h.servePage),
 		"GET /api/v1/status": http.HandlerFunc(h.reporter.serveStatus),
-		"GET /metrics":       promhttp.HandlerFor(h.registry, promhttp.HandlerOpts{Registry: h.registry}),
+		"GET /metrics":       promhttp.HandlerFor(h.registry, promhttp.HandlerOpts{Registry: h.registry, CoalesceGather: true}),
 	} {
 		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, handler))
 	}
