@@ -14,6 +14,8 @@ import (
 const (
 	// problemBytesMax bounds the size of all texts in the list. That is enough for some hundred problems.
 	problemBytesMax = 64 << 10
+	// problemsOfKindMin is how many problems of each kind stay in a full list. Many silent groups must not hide a node that is down.
+	problemsOfKindMin = 10
 	// problemLasts is how long a problem must last to be logged. The election of a leader causes shorter problems, which are not worth a
 	// line.
 	problemLasts = 3 * time.Second
@@ -58,11 +60,12 @@ func (p *problemList) update(found []Problem, now time.Time, logged bool) {
 	slices.SortStableFunc(list, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), a.Since.Compare(b.Since), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject))
 	})
-	for i, size := 0, 0; i < len(list); i++ {
-		if size += len(list[i].Text) + len(list[i].Action) + len(list[i].Detail) + len(list[i].Subject); size > problemBytesMax {
-			list = list[:i]
-		}
-	}
+	size, ofKind := 0, map[string]int{}
+	list = slices.DeleteFunc(list, func(f Problem) bool {
+		size += len(f.Text) + len(f.Action) + len(f.Detail) + len(f.Subject)
+		ofKind[f.Kind]++
+		return size > problemBytesMax && ofKind[f.Kind] > problemsOfKindMin
+	})
 	for _, f := range list {
 		k := p.known[f.id()]
 		if k == nil {

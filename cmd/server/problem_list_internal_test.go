@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // loggedList is the problem list of one node, together with its log output.
@@ -131,4 +134,6 @@ func TestProblemsAreBounded(t *testing.T) {
 	if err != nil || len(text) > 2*problemBytesMax || len(list) < 10 || list[0].Subject != "first" || len(m.known) != len(list) {
 		t.Errorf("%d problems in %d bytes, %d known, the first is %+v, %v", len(list), len(text), len(m.known), list[0], err)
 	}
+	m.update(append(slices.Concat(list, list), Problem{Kind: "node_down", Severity: Warning}), after(2), false)
+	expect.Equal(t, "the last problem of a full list", m.list()[len(m.list())-1].Kind, "node_down")
 }
