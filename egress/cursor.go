@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -186,6 +187,8 @@ const (
 	DroppedRelabel = "relabel"
 	// DroppedTooOld: samples that were older than sample_age_limit when their request was prepared, or older than the destination takes.
 	DroppedTooOld = "too_old"
+	// DroppedOutOfOrder: samples that the destination refused because their series has a newer sample.
+	DroppedOutOfOrder = string(client.OutOfOrder)
 	// DroppedSkipped: samples that were passed over by an operator's `destination skip`.
 	DroppedSkipped = "skipped"
 	// DroppedFull: samples that made room under `when_full: drop_oldest`.

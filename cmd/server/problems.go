@@ -78,6 +78,7 @@ var (
 		{kindUnconfigured, findDestinationUnconfigured, ""},
 		{"group_without_standby", findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
+		{"samples_dropped", findSamplesDropped, ""},
 		{"samples_too_old", findSamplesTooOld, ""},
 		{"series_refused", findSeriesRefused, ""},
 		{"share_used_up", findShareUsedUp, "the log has room for %s again"},
@@ -112,6 +113,8 @@ type observation struct {
 	config *config.Config
 	disk   diskState
 
+	noStandbyRoom error // why the disk has no room for the standby buffer; nil if it has
+
 	configFile string // path of the configuration file; empty if the node runs without one
 
 	foreign    error // another cluster takes this node for one of its own nodes; nil if none does
@@ -128,7 +131,7 @@ type observation struct {
 	registered    map[string]fsm.Destination
 	registering   bool
 	destinations  []egress.Status
-	tooOld        tooOldCounts
+	drops         dropCounts
 	view          leaderView
 	overBacklog   []backlogExcess
 	shares        shares
@@ -163,7 +166,7 @@ type problemFinder struct {
 	problems       *problemList
 	certificates   []config.Certificate
 	certificatesAt time.Time // when the files of the certificates were last read
-	tooOld         tooOldCounts
+	drops          dropCounts
 }
 
 const (
@@ -191,7 +194,7 @@ func (f *problemFinder) update() {
 	destinations := f.state.Destinations()
 	f.history.addPoints(destinations, now)
 	if l.leaderless == nil { // a node that is not ready may still read old drops from its log, which are no news
-		f.tooOld = f.tooOld.update(destinations, now)
+		f.drops = f.drops.update(destinations, now)
 	}
 	logs := isNoMajority // each node logs its own no_majority, and the leader logs all other problems
 	switch leader, known := f.node.Leader(); {
@@ -233,7 +236,7 @@ func (f *problemFinder) observeNode(now time.Time) *observation {
 		f.certificates, f.certificatesAt = f.Config().Certificates(), time.Now()
 	}
 	return &observation{
-		now: now, self: f.identity.Name, config: f.Config(), disk: f.storage.State(),
+		now: now, self: f.identity.Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
 		foreign: f.node.ForeignDialed(), leaderless: f.node.Ready(), certificates: f.certificates,
 		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(),
 	}
@@ -248,7 +251,7 @@ func (f *problemFinder) observeCluster(l *observation) {
 	for _, d := range f.state.Destinations() {
 		l.registered[d.Name] = d
 	}
-	l.registering, l.destinations, l.tooOld = f.egress.Registering(), f.egress.Status(), f.tooOld
+	l.registering, l.destinations, l.drops = f.egress.Registering(), f.egress.Status(), f.drops
 	l.rejection, l.overBacklog, l.shares = f.gate.rejection.Load(), f.gate.overBacklog(), f.gate.shares.Load()
 	l.partials, l.nameConflicts, l.past = f.ingest.PartialSources(), f.ingest.NameConflicts(), f.history.read()
 }

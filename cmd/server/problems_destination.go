@@ -53,8 +53,8 @@ func (l *observation) backlogText(name string) string {
 	return text
 }
 
-// findDestinationBehind finds destinations that take samples more slowly than they arrive. It also finds backlogs that have reached their
-// max_backlog_bytes, because of which all writes are rejected.
+// findDestinationBehind finds destinations that are paused, or take samples more slowly than they arrive. It also finds backlogs that
+// have reached their max_backlog_bytes, because of which all writes are rejected.
 func findDestinationBehind(l *observation, report func(Problem)) {
 	full := map[string]bool{}
 	for _, over := range l.overBacklog {
@@ -69,7 +69,15 @@ func findDestinationBehind(l *observation, report func(Problem)) {
 		})
 	}
 	for _, d := range l.destinations {
-		if !full[d.Name] && d.State == egress.Up && d.Oldest >= behindAfter && !l.past.hasShrunk(d.Name, l.registered[d.Name].Backlog.Samples, l.now) {
+		switch {
+		case full[d.Name] || d.Oldest < behindAfter:
+		case d.State == egress.Paused:
+			report(Problem{
+				Subject: d.Name, Detail: l.backlogText(d.Name),
+				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, DurationText(d.Oldest)),
+				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", shellWord(d.Name)),
+			})
+		case d.State == egress.Up && !l.past.hasShrunk(d.Name, l.registered[d.Name].Backlog.Samples, l.now):
 			report(Problem{
 				Subject: d.Name, Detail: l.backlogText(d.Name),
 				Text:   fmt.Sprintf("%s takes fewer samples than come in: it is %s behind", d.Name, DurationText(d.Oldest)),

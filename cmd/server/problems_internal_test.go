@@ -112,15 +112,29 @@ func TestKindsOfProblems(t *testing.T) {
 			l.destinations[0].Refused = []egress.RefusedJob{{Job: "node", Series: 3, Answer: "label value too long"}, {Job: "x", Series: 1}}
 		}},
 		{"samples that are too old for the storage", "samples_too_old", Critical, "lts has refused samples as too old: they are lost", "`highlander destination pause lts`", func(l *observation) {
-			l.tooOld = tooOldCounts{"lts": {samples: 1234, since: l.now.Add(-time.Hour), last: l.now.Add(-time.Minute)}}
+			l.drops = dropCounts{{"lts", egress.DroppedTooOld}: {samples: 1234, since: l.now.Add(-time.Hour), last: l.now.Add(-time.Minute)}}
 		}},
 		{"samples that are too old for the storage or for highlander", "samples_too_old", Warning, "sample_age_limit", "`highlander destination pause lts`", func(l *observation) {
-			l.tooOld = tooOldCounts{"lts": {samples: 1, last: l.now}}
+			l.drops = dropCounts{{"lts", egress.DroppedTooOld}: {samples: 1, last: l.now}}
 			l.config.RemoteWrite = []config.RemoteWrite{{Name: "lts", QueueConfig: config.QueueConfig{SampleAgeLimit: 1}}}
 		}},
 		{"samples that were too old hours ago", "", "", "", "", func(l *observation) {
-			l.tooOld = tooOldCounts{"lts": {samples: 1, last: l.now.Add(-tooOldMemory)}}
+			l.drops = dropCounts{{"lts", egress.DroppedTooOld}: {samples: 1, last: l.now.Add(-lossMemory)}}
 		}},
+		{"drop_oldest", "samples_dropped", Critical, "The oldest samples for lts were dropped", "max_backlog_bytes", func(l *observation) {
+			l.drops = dropCounts{{"lts", egress.DroppedFull}: {samples: 1, last: l.now.Add(-10 * time.Minute)}}
+		}},
+		{"out of order all the time", "samples_dropped", Warning, "lts keeps refusing samples", "same labels", func(l *observation) {
+			l.drops = dropCounts{{"lts", egress.DroppedOutOfOrder}: {samples: 1, since: began, last: l.now}}
+		}},
+		{"out of order after a change of leader", "", "", "", "", func(l *observation) {
+			l.drops = dropCounts{{"lts", egress.DroppedOutOfOrder}: {samples: 1, since: l.now, last: l.now}}
+		}},
+		{"a long pause", "destination_behind", Warning, "lts is paused", "highlander destination resume lts", func(l *observation) {
+			l.destinations[0].State, l.destinations[0].Oldest = egress.Paused, time.Hour
+		}},
+		{"a log that fills in bursts", "disk_short", Warning, "has little room", "", func(l *observation) { l.disk.nearlyFull = true }},
+		{"no room for standbys", "disk_short", Warning, "has little room", "", func(l *observation) { l.noStandbyRoom = errors.New("short") }},
 		{"a refused tenant", "tenant_refused", Warning, `lts takes nothing of tenant "team": over quota`, "limits", func(l *observation) {
 			l.destinations[0].Tenants = []egress.RefusedTenant{{Tenant: "team", Answer: "over quota"}}
 		}},
@@ -215,27 +229,27 @@ func TestKindsOfProblems(t *testing.T) {
 }
 
 // Samples that were dropped before a node started are no news. Later ones count from the first to the last, with pauses in between.
-func TestTooOldCounts(t *testing.T) {
-	var counts tooOldCounts
+func TestDropCounts(t *testing.T) {
+	var counts dropCounts
 	for _, look := range []struct {
 		at      int
 		dropped uint64
-		want    tooOldCount
+		want    dropCount
 	}{
-		{0, 100, tooOldCount{total: 100}},
-		{1, 103, tooOldCount{total: 103, samples: 3, since: after(1), last: after(1)}},
-		{1000, 104, tooOldCount{total: 104, samples: 4, since: after(1), last: after(1000)}},
-		{1001, 104, tooOldCount{total: 104, samples: 4, since: after(1), last: after(1000)}},
-		{9000, 106, tooOldCount{total: 106, samples: 2, since: after(9000), last: after(9000)}},
-		{9001, 0, tooOldCount{samples: 2, since: after(9000), last: after(9000)}}, // forgotten and registered again
+		{0, 100, dropCount{total: 100}},
+		{1, 103, dropCount{total: 103, samples: 3, since: after(1), last: after(1)}},
+		{1000, 104, dropCount{total: 104, samples: 4, since: after(1), last: after(1000)}},
+		{1001, 104, dropCount{total: 104, samples: 4, since: after(1), last: after(1000)}},
+		{9000, 106, dropCount{total: 106, samples: 2, since: after(9000), last: after(9000)}},
+		{9001, 0, dropCount{samples: 2, since: after(9000), last: after(9000)}}, // forgotten and registered again
 	} {
 		counts = counts.update([]fsm.Destination{{Name: "lts", Dropped: map[string]uint64{egress.DroppedTooOld: look.dropped}}}, after(look.at))
-		if got := counts["lts"]; got != look.want {
+		if got := counts[dropID{"lts", egress.DroppedTooOld}]; got != look.want {
 			t.Errorf("after %d s: %+v, want %+v", look.at, got, look.want)
 		}
 	}
 	counts = counts.update([]fsm.Destination{{Name: "new", Dropped: map[string]uint64{egress.DroppedTooOld: 5}}}, after(9002))
-	if len(counts) != 1 || counts["new"].samples != 5 {
+	if len(counts) != len(dropMemory) || counts[dropID{"new", egress.DroppedTooOld}].samples != 5 {
 		t.Errorf("a new destination: %+v, want 5 samples", counts)
 	}
 }

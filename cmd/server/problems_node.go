@@ -52,6 +52,11 @@ func findDiskShort(l *observation, report func(Problem)) {
 	case !l.disk.fillsSince.IsZero() && l.now.Sub(l.disk.fillsSince) >= growthWindow:
 		p.Text, p.Effect = fmt.Sprintf("The log of %s will soon be full", l.self), DataAtRisk
 		p.Detail = fmt.Sprintf("It is full in %s.", SecondsText(l.disk.timeToFull))
+	case l.disk.nearlyFull || l.noStandbyRoom != nil:
+		p.Text, p.Detail = fmt.Sprintf("The log of %s has little room", l.self), "More than three quarters of its room are used."
+		if l.noStandbyRoom != nil {
+			p.Detail = fmt.Sprintf("Requests of standbys are rejected: %s.", l.noStandbyRoom)
+		}
 	default:
 		return
 	}
