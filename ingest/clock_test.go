@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // The leader's clock is wrong or is set. The current source stays, and when it ends later, its standby continues without a gap.
@@ -88,6 +89,7 @@ func TestStandbyWithClockAheadWaits(t *testing.T) {
 			if n := c.group("g").Standby.Buffered; n > 150 {
 				c.Errorf("%d requests of a clock that is ahead are buffered", n)
 			}
+			expect.Equal(c, "clock in the status", c.leading().Sources(groupG)[1].ClockAhead.Round(time.Second), b.clock)
 			if seconds > 60 { // its samples are not believed: it can take over from nobody
 				for _, s := range c.leading().Sources(groupG) {
 					if s.Newest > c.now().Add(time.Minute).UnixMilli() {

@@ -100,15 +100,16 @@ type GroupStatus struct {
 
 // SourceStatus is one source of a group. Times are absent if this node does not know them.
 type SourceStatus struct {
-	Name            string    `json:"name"`
-	Weight          uint64    `json:"weight"`
-	State           string    `json:"state"` // current, standby, silent
-	FirstRequestAt  time.Time `json:"first_request_at,omitzero"`
-	LastRequestAt   time.Time `json:"last_request_at,omitzero"`
-	IntervalSeconds float64   `json:"interval_seconds,omitzero"` // usual time between two requests of the source
-	NewestSampleAt  time.Time `json:"newest_sample_at,omitzero"`
-	Coverage        float64   `json:"coverage"`
-	Received        uint64    `json:"received"`
+	Name              string    `json:"name"`
+	Weight            uint64    `json:"weight"`
+	State             string    `json:"state"` // current, standby, silent
+	FirstRequestAt    time.Time `json:"first_request_at,omitzero"`
+	LastRequestAt     time.Time `json:"last_request_at,omitzero"`
+	IntervalSeconds   float64   `json:"interval_seconds,omitzero"` // usual time between two requests of the source
+	NewestSampleAt    time.Time `json:"newest_sample_at,omitzero"`
+	ClockAheadSeconds float64   `json:"clock_ahead_seconds,omitzero"`
+	Coverage          float64   `json:"coverage"`
+	Received          uint64    `json:"received"`
 }
 
 // GroupSamples balance: received = accepted + deduplicated + duplicate + the sum of rejected.

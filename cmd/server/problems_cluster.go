@@ -112,27 +112,40 @@ const (
 	sourceClockErrorMax = 30 * time.Second
 )
 
+const clockAdvice = "Let a time service such as chrony set the clock; `timedatectl` says whether it does."
+
 func findClockDiffers(l *observation, report func(Problem)) {
-	add := func(subject, text string) {
-		report(Problem{Subject: subject, Text: text, Action: "Let a time service such as chrony set the clock; `timedatectl` says whether it does."})
-	}
 	for name, r := range l.reports {
 		ahead, is := r.Time.Sub(l.now), "ahead of"
 		if ahead < 0 {
 			is = "behind"
 		}
 		if name != l.self && !r.Time.IsZero() && ahead.Abs() > clockErrorMax {
-			add(name, fmt.Sprintf("The clock of %s is %s the one of %s by %s", name, is, l.self, DurationText(ahead.Abs())))
+			text := fmt.Sprintf("The clock of %s is %s the one of %s by %s", name, is, l.self, DurationText(ahead.Abs()))
+			report(Problem{Subject: name, Text: text, Action: clockAdvice})
 		}
 	}
 	for _, g := range l.groups {
+		isStored := slices.ContainsFunc(g.Sources, func(s SourceStatus) bool { return !s.isSilent(l.now) && (s.Name == g.Current || !s.isAhead()) })
 		for _, source := range g.Sources {
-			if ahead := source.NewestSampleAt.Sub(l.now); ahead > sourceClockErrorMax {
-				add(subjectOf(g.id(), source.Name), fmt.Sprintf("The clock of source %s of %s is ahead by %s: it is not made current", source.Name, groupText(g.id()), DurationText(ahead)))
+			if !source.isAhead() || source.isSilent(l.now) {
+				continue
 			}
+			p := Problem{
+				Subject: subjectOf(g.id(), source.Name), Action: clockAdvice,
+				Text:   fmt.Sprintf("The clock of source %s of %s is ahead by %s", source.Name, groupText(g.id()), SecondsText(source.ClockAheadSeconds)),
+				Detail: "A standby that is more than a minute ahead does not take over.",
+			}
+			if !isStored {
+				p.Effect, p.Text = DataAtRisk, p.Text+", and the current source is silent"
+			}
+			report(p)
 		}
 	}
 }
+
+// isAhead says whether the clock of a source is so far ahead that this is a problem.
+func (s *SourceStatus) isAhead() bool { return s.ClockAheadSeconds > sourceClockErrorMax.Seconds() }
 
 // findCountersDiffer checks the two equations that the replicated state fulfils after every entry.
 func findCountersDiffer(l *observation, report func(Problem)) {

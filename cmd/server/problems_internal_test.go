@@ -63,7 +63,10 @@ func TestKindsOfProblems(t *testing.T) {
 			l.reports["n2"] = nodeReport{Hashes: l.reports["n2"].Hashes, Time: l.now.Add(90 * time.Second)}
 		}},
 		{"a source's clock is ahead", "clock_differs", Warning, "The clock of source b of group prod is ahead by 5m", "timedatectl", func(l *observation) {
-			l.groups[0].Sources[1].NewestSampleAt = l.now.Add(5 * time.Minute)
+			l.groups[0].Sources[1].ClockAheadSeconds, l.groups[0].Sources[1].NewestSampleAt = 300, began
+		}},
+		{"only a standby that is ahead sends", "clock_differs", Critical, "the current source is silent", "timedatectl", func(l *observation) {
+			l.groups[0].Sources[0], l.groups[0].Sources[1].ClockAheadSeconds = SourceStatus{Name: "a"}, 300
 		}},
 		{"counters", "counters_differ", Warning, "The counters of destination lts do not add up", "report it", func(l *observation) { l.registered["lts"] = fsm.Destination{Name: "lts", Accepted: 1} }},
 		{"no answer", "destination_down", Warning, "lts takes nothing: connection refused", "storage runs", func(l *observation) {

@@ -123,7 +123,8 @@ func findSourceBehind(l *observation, report func(Problem)) {
 				allowed += time.Duration(l.config.Sources.PreemptAfter)
 				action += " If its log says that the standby buffer is full, raise standby.buffer_bytes."
 			}
-			if lag := l.now.Sub(source.NewestSampleAt); l.rejection == nil && !source.isSilent(l.now) && !source.NewestSampleAt.IsZero() && lag > allowed {
+			isKnown := l.rejection == nil && !source.isSilent(l.now) && !source.isAhead() && !source.NewestSampleAt.IsZero()
+			if lag := l.now.Sub(source.NewestSampleAt); isKnown && lag > allowed {
 				report(Problem{
 					Subject: subjectOf(g.id(), source.Name),
 					Text:    fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old", source.Name, groupText(g.id()), DurationText(lag)),

@@ -239,6 +239,7 @@ func (r *reporter) sourceStatus(group fsm.Group) []SourceStatus {
 		status := &list[i]
 		status.Weight, status.Coverage, status.State = seen.Weight, seen.Coverage, seen.State
 		status.NewestSampleAt, status.IntervalSeconds = timeOf(seen.Newest), seen.Interval.Seconds()
+		status.ClockAheadSeconds = seen.ClockAhead.Seconds()
 		if !seen.LastSeen.IsZero() {
 			status.LastRequestAt = seen.LastSeen.UTC()
 			if status.FirstRequestAt.IsZero() {

@@ -29,6 +29,7 @@ type Source struct {
 	readable          bool          // the source has sent a valid body; without one it does not become current
 	nextBodyCheck     time.Time     // when the next body of this standby is to be decoded
 	lag               time.Duration // smallest lag of the source: the time from the newest sample of a request to its arrival; valid if lagKnown
+	ahead             recentMin     // how far the samples were ahead of the present time, in milliseconds, also if they are not believed
 	lagKnown          bool
 	recentLag         recentMin     // the lag in nanoseconds, in periods of lagMemory
 	acceptingAtLast   time.Duration // Tracker.accepting at the last request of the source
@@ -97,6 +98,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	now, present := g.deps.Now(), g.presentTime()
 	newest, isBelieved := g.newestTime(c)
 	if !g.isTooFarAhead(newest) {
+		s.ahead.noteValue(max(newest, 0)-present.UnixMilli(), now, aheadMemory)
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
 	if !isBelieved {
@@ -117,6 +119,9 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 		}
 	}
 }
+
+// aheadMemory is how long all samples of a source must be in the future until the status says that its clock is ahead.
+const aheadMemory = time.Minute
 
 // lagMemory is how long a clock that was far ahead must be right until it counts as corrected.
 const lagMemory = 5 * time.Minute

@@ -17,13 +17,14 @@ const (
 
 // SourceStatus is what the leader knows about a source.
 type SourceStatus struct {
-	Name     string
-	State    string
-	Weight   uint64        // the source's weight: set by an admin, or otherwise named in its requests
-	LastSeen time.Time     // time of the source's last request; zero: this leader has seen none
-	Interval time.Duration // usual time between the source's requests; 0: not known yet
-	Newest   int64         // newest sample time of the source, also while it is a standby; Unix milliseconds
-	Coverage float64       // the source's samples per second, divided by those of the current source; 0: not known yet
+	Name       string
+	State      string
+	Weight     uint64        // the source's weight: set by an admin, or otherwise named in its requests
+	LastSeen   time.Time     // time of the source's last request; zero: this leader has seen none
+	Interval   time.Duration // usual time between the source's requests; 0: not known yet
+	Newest     int64         // newest sample time of the source, also while it is a standby; Unix milliseconds
+	ClockAhead time.Duration // how far all recent samples were in the future; 0 if they were not
+	Coverage   float64       // the source's samples per second, divided by those of the current source; 0: not known yet
 }
 
 // Sources returns the status of each source in a group, sorted by name.
@@ -41,6 +42,7 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 			continue // an empty name stands for metadata without a source
 		}
 		status := SourceStatus{Name: name, State: StateStandby, Weight: s.weight, LastSeen: s.pace.last, Interval: s.pace.interval, Newest: s.newest}
+		status.ClockAhead = time.Duration(max(0, s.ahead.smallest())) * time.Millisecond
 		if replicated := state.FindSource(name); replicated != nil {
 			status.Newest = max(status.Newest, replicated.Newest)
 			if replicated.AdminWeight != nil {
