@@ -24,7 +24,7 @@ func (m *groups) forgetIdleGroups(now int64) bool {
 	held := make(map[string]int)
 	for _, g := range m.byID {
 		hasCommands := g.Pinned != "" || g.Promoted != "" || slices.ContainsFunc(g.Sources, func(s Source) bool { return s.AdminWeight != nil })
-		if g.ID != (GroupID{}) && !hasCommands && g.Standby.Buffered == 0 && (g.OpenSwitchover == nil || !g.OpenSwitchover.HoldsLog()) &&
+		if g.ID != (GroupID{}) && !hasCommands && g.Standby.Buffered == 0 && g.OpenSwitchover == nil &&
 			(g.Current == "" && g.Samples.Accepted == 0 || now-g.touched >= groupIdleMin.Milliseconds()) {
 			idle = append(idle, g)
 			held[g.ID.Tenant]++

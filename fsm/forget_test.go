@@ -119,3 +119,15 @@ func TestLargestGroupsFitIntoBytes(t *testing.T) {
 		}
 	}
 }
+
+// Only its own operation removes a group. The log may hold a refused `forget` of a current source, which must stay refused.
+func TestForgetGroup(t *testing.T) {
+	m := ready(t)
+	m.refuses(fsm.ErrInUse, "current", &fsm.SourceOp{Op: fsm.OpForget, Group: prod, Source: "a"})
+	m.count(1, fsm.GroupCounters{Group: prod, Standby: map[string]fsm.StandbyCounters{"b": {}}})
+	m.refuses(fsm.ErrInUse, "other sources", &fsm.SourceOp{Op: fsm.OpForgetGroup, Group: prod, Source: "a"})
+	m.must(&fsm.SourceOp{Op: fsm.OpForget, Group: prod, Source: "b"})
+	m.must(&fsm.SourceOp{Op: fsm.OpForgetGroup, Group: prod, Source: "a"})
+	expect.Equal(t, "groups", len(m.Groups()), 0)
+	checkState(t, m.FSM)
+}

@@ -48,10 +48,12 @@ const (
 	OpPromote = "promote"
 	OpWeight  = "weight"
 	OpForget  = "forget"
+	// OpForgetGroup forgets the last source of a group, which may be current, and the group itself.
+	OpForgetGroup = "forget_group"
 )
 
-// SourceOp is an operator's command about a source. Op is pin, unpin, promote, weight or forget. The command does not change the current
-// source: the leader proposes a switchover afterwards. A group is forgotten with its last source.
+// SourceOp is an operator's command about a source. Op is one of the operations above. The command does not change the current
+// source: the leader proposes a switchover afterwards.
 type SourceOp struct {
 	Op     string  `json:"op"`
 	Group  GroupID `json:"group"`
@@ -61,7 +63,7 @@ type SourceOp struct {
 }
 
 func (o *SourceOp) readOrWrite(c *codec) {
-	c.operation(&o.Op, OpPin, OpUnpin, OpPromote, OpWeight, OpForget)
+	c.operation(&o.Op, OpPin, OpUnpin, OpPromote, OpWeight, OpForget, OpForgetGroup)
 	o.Group.readOrWrite(c)
 	c.names(&o.Source)
 	c.require(o.Source != "" || o.Op == OpUnpin, "no source")
@@ -96,13 +98,15 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 		return refuse(ErrOverruled, fmt.Sprintf("%q is pinned, unpin it first", g.Pinned))
 	case o.Op == OpPromote:
 		g.Promoted = o.Source
-	case g.Current == o.Source && g.HasOtherSources(o.Source):
+	case o.Op == OpForgetGroup && g.HasOtherSources(o.Source):
+		return refuse(ErrInUse, "the group has other sources")
+	case o.Op == OpForget && g.Current == o.Source:
 		return refuse(ErrInUse, "it is the current source; promote another source, or forget the others first")
 	case g.Pinned == o.Source:
 		return refuse(ErrInUse, "it is pinned, unpin it first")
 	case source.Standby.Buffered != 0:
 		return refuse(ErrInUse, "requests of it are in the standby buffer")
-	case !g.HasOtherSources(o.Source):
+	case o.Op == OpForgetGroup:
 		s.groups.forgetGroup(g)
 	default: // OpForget
 		if g.Promoted == o.Source {

@@ -20,7 +20,11 @@ func (c *cluster) forget(source string) error {
 	if err := c.leading().ForgetSource(c.Context(), groupG, source); err != nil {
 		return err
 	}
-	c.commit(&fsm.SourceOp{Op: fsm.OpForget, Group: groupG, Source: source, Time: c.now().UnixMilli()})
+	op := fsm.OpForget
+	if g := c.group("g"); !g.HasOtherSources(source) {
+		op = fsm.OpForgetGroup
+	}
+	c.commit(&fsm.SourceOp{Op: op, Group: groupG, Source: source, Time: c.now().UnixMilli()})
 	return nil
 }
 

@@ -29,7 +29,7 @@ func sourceCommand(p *program) *cli.Command {
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("unpin", "Group GROUP is not pinned any more."))},
 			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; beats the weight in requests",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("weight", "Source SOURCE of group GROUP has weight WEIGHT."))},
-			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is gone for good",
+			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is gone for good; with the last one, its group",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
 			{Name: "history", ArgsUsage: "GROUP", Usage: "the switchovers of a group, and why they happened",
 				Flags: readFlags(tenant()), Action: p.action(showSwitchovers)},

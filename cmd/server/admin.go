@@ -186,8 +186,12 @@ func (h *adminHandler) changeSource(ctx context.Context, a SourceChange) error {
 		return err
 	}
 	if a.Op == "forget" {
+		g, _ := h.state.Group(id)
 		if err := h.ingest.ForgetSource(ctx, id, a.Source); err != nil {
 			return err
+		}
+		if g.FindSource(a.Source) != nil && !g.HasOtherSources(a.Source) {
+			a.Op = fsm.OpForgetGroup
 		}
 	}
 	if err := h.commit(ctx, &fsm.SourceOp{Op: a.Op, Group: id, Source: a.Source, Weight: a.Weight, Time: h.options.Now().UnixMilli()}); err != nil {
