@@ -96,7 +96,7 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 func (a *Answer) classifyRefusal(r Request, body string) {
 	a.Outcome = Delivered // this stays if the endpoint has refused only exemplars or metadata
 	isPartial := storesGoodSamples(a.Status, body)
-	if isPartial { // the counts in such a refusal may be wrong: Mimir counts all samples as written, and Cortex often none
+	if isPartial && (a.Written == 0 || a.Written >= r.Samples) { // wrong counts: Mimir counts all samples as written, and Cortex often none
 		a.Written, a.Confirmed = 0, false
 	}
 	if a.Confirmed && a.Written >= r.Samples && r.Samples > 0 {
@@ -113,6 +113,9 @@ func (a *Answer) classifyRefusal(r Request, body string) {
 		if !reason.AboutTime() {
 			break
 		}
+	}
+	if isPartial && a.Reason == Other { // a search finds the refused series, which is better than their number
+		a.Written, a.Confirmed = 0, false
 	}
 	if a.Outcome == Delivered && a.Confirmed { // the endpoint has not stored all samples, and no line says why
 		a.Outcome, a.Reason = Refused, Other

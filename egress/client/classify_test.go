@@ -198,6 +198,7 @@ func TestClassifyExemplars(t *testing.T) {
 // When they refuse some samples, Mimir says that it has written all, and Cortex none. Both have stored the good ones.
 func TestWrongWrittenCountsAreIgnored(t *testing.T) {
 	for written, body := range map[string]string{
+		"7":  "series has too many labels", // this count is right, but a search makes dead letters
 		"10": "received a series with an invalid label: 'a.b' (err-mimir-label-invalid)",
 		"0":  "maxFailure (quorum) on a given error family: per-user series limit of 1000 exceeded",
 	} {
@@ -206,6 +207,8 @@ func TestWrongWrittenCountsAreIgnored(t *testing.T) {
 			t.Errorf("%s: %+v", body, a)
 		}
 	}
+	a := answerTo(t, client.Request{Protocol: wire.V2, Samples: 10}, 400, http.Header{samplesWritten: {"3"}}, "timestamp too old")
+	expect.Equal(t, "a believable count", a.Written, 3)
 }
 
 // The error text for operators is the line of the answer that decided its meaning.
