@@ -54,10 +54,15 @@ func (c *Config) Check(now time.Time) ([]Warning, error) {
 	return c.check(checks, now)
 }
 
-// CheckReload validates the configuration, and looks at the files and destinations that it names. Unlike Check, it ignores the
-// addresses and certificates of the cluster: trouble there must not keep an operator from fixing a destination.
+// CheckReload validates the configuration, and looks at the files and URLs of its destinations. Unlike Check, it does not look at the
+// certificates of the cluster: trouble there must not keep an operator from fixing a destination.
 func (c *Config) CheckReload() error {
-	_, err := c.check(append(slices.Clip(rules), checkFilesExist, checkDestinationCertificates, checkDestinationURLs), time.Time{})
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	reloaded := *c
+	reloaded.Cluster.TLS, reloaded.Web.ConfigFile = TLS{}, ""
+	_, err := reloaded.check([]func(*checker){checkFilesExist, checkDestinationCertificates, checkDestinationURLs}, time.Time{})
 	return err
 }
 
@@ -198,12 +203,15 @@ func checkDestinationURLs(c *checker) {
 
 // isOwnAddress says whether a URL leads to the web port of this node or of another node of the cluster.
 func (c *Config) isOwnAddress(u *url.URL) bool {
-	_, port, err := net.SplitHostPort(c.Web.ListenAddress)
+	listen, port, err := net.SplitHostPort(c.Web.ListenAddress)
 	if err != nil || u.Port() != port {
 		return false
 	}
+	if isLoopback(u.Hostname()) {
+		return isLoopback(listen) || isUnspecified(listen)
+	}
 	nodes := append([]string{c.Cluster.AdvertiseAddress, c.Cluster.BindAddress}, c.Cluster.Join...)
-	return isLoopback(u.Hostname()) || slices.ContainsFunc(nodes, func(address string) bool {
+	return slices.ContainsFunc(nodes, func(address string) bool {
 		host, _, err := net.SplitHostPort(address)
 		return err == nil && host == u.Hostname()
 	})

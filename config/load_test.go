@@ -332,3 +332,11 @@ func TestEmptyRelabelValuesAreEmptyTexts(t *testing.T) {
 	}
 	expect.Equal(t, "separator", c.RemoteWrite[0].WriteRelabelConfigs[0].Separator, "")
 }
+
+// A reload is refused if a destination is highlander itself. Missing certificates of the cluster do not prevent it.
+func TestCheckReload(t *testing.T) {
+	c := mustParse(t, "cluster: {tls: {ca_file: /no, cert_file: /no, key_file: /no}}\nremote_write: [{name: a, url: 'http://localhost:6745/w'}]")
+	expect.Error(t, c.CheckReload(), nil, "highlander's own")
+	c.Web.ListenAddress = "10.0.0.1:6745"
+	expect.NoError(t, c.CheckReload())
+}
