@@ -269,8 +269,8 @@ func (d *doctor) checkDestinations(tenant string) {
 // oldSample is the age of the old test sample. A storage that takes only recent samples refuses it.
 const oldSample = 2 * time.Hour
 
-// oldBacklog is the age of a backlog from which the doctor sends no sample of now. After that sample, a storage may refuse the backlog as
-// too old.
+// oldBacklog is the age of a backlog from which the doctor sends no sample with the present time. After that sample, a storage may
+// refuse the backlog as too old.
 const oldBacklog = 10 * time.Minute
 
 func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
@@ -281,8 +281,13 @@ func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 		now = now.Add(-d.backlogAge)
 	}
 	tooOld, err := server.ProbeDestination(ctx, r, tenant, now)
-	if hasOldBacklog && (err == nil || tooOld) {
-		d.addFinding(fine, r.Name+" answers; it gets no sample of now while an old backlog waits", "")
+	if hasOldBacklog && tooOld {
+		d.addFinding(server.Warning, fmt.Sprintf("%s refuses a sample as old as the oldest backlog: %s", r.Name, err),
+			"Allow old samples there: out_of_order_time_window in Prometheus and Mimir.")
+		return
+	}
+	if hasOldBacklog && err == nil {
+		d.addFinding(fine, r.Name+" takes a sample as old as the oldest backlog; newer ones are not tried while that waits", "")
 		return
 	}
 	// The old sample comes second: an empty storage accepts a first sample of any age.

@@ -136,7 +136,7 @@ func TestDoctorSendsNothingNewerThanBacklog(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.answers["GET /v1/config"] = server.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w}]"}
 	a.answers["GET /v1/status"] = server.Document{Destinations: []server.DestinationStatus{{Backlog: server.Backlog{OldestSeconds: 3 * 3600}}}}
-	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ lts answers") {
+	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ lts takes a sample as old as") {
 		t.Errorf("status %d, %s", status, out)
 	}
 }

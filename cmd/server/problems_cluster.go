@@ -136,7 +136,7 @@ func findClockDiffers(l *observation, report func(Problem)) {
 				Text:   fmt.Sprintf("The clock of source %s of %s is ahead by %s", source.Name, groupText(g.id()), SecondsText(source.ClockAheadSeconds)),
 				Detail: "A standby that is more than a minute ahead does not take over.",
 			}
-			if !isStored {
+			if !isStored && g.Current != "" {
 				p.Effect, p.Text = DataAtRisk, p.Text+", and the current source is silent"
 			}
 			report(p)
