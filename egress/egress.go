@@ -303,7 +303,7 @@ func notify(c chan struct{}) {
 	}
 }
 
-// longLock is a mutex that is held while time passes. A goroutine that waits for a sync.Mutex would stop the clock of testing/synctest.
+// longLock is a mutex whose holder waits for timers. A goroutine that waits for a sync.Mutex would stop the clock of testing/synctest.
 type longLock chan struct{}
 
 func (l longLock) Lock()   { l <- struct{}{} }

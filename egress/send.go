@@ -152,8 +152,8 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	d.accepts.Store(acceptsSamples(answer))
 	d.isUnanswered = isUnanswered(answer)
 	keepsFailing := d.isUnanswered && d.failures >= failuresUntilChange
-	tookTooLong := answer.Outcome == client.TimedOut || answer.Outcome == client.Cancelled // each drop of old batches cancels a slow request
-	if answer.Outcome == client.Limited || tookTooLong || keepsFailing {
+	isUnfinished := answer.Outcome == client.TimedOut || answer.Outcome == client.Cancelled // drop_oldest may cancel each large request
+	if answer.Outcome == client.Limited || isUnfinished || keepsFailing {
 		d.pace.halveRequests(r.samples)
 	}
 	if keepsFailing {

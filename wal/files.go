@@ -115,8 +115,8 @@ func (s *segmentFiles) refillSpares() {
 // later time it makes a spare file: first for the entries, then for the bytes after them.
 const secureAttempts = 4
 
-// spareWaitMax is how long secureRoom waits for the background jobs. They may remove hundreds of segments, which the watchdog would take
-// for a hanging disk.
+// spareWaitMax is how long secureRoom waits for the background jobs. They may remove hundreds of segments. If an append waited for
+// that, the watchdog would report a hanging disk.
 const spareWaitMax = 500 * time.Millisecond
 
 // secureRoom makes spare files until a group commit has room, and leave more bytes after it. tail is the room in the last segment, 0 if the

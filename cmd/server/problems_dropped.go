@@ -13,12 +13,12 @@ import (
 // lossMemory is how long a problem stays after the last dropped sample: an operator who was woken must still see it.
 const lossMemory = 30 * time.Minute
 
-// dropMemory has the reasons for dropped samples that are a problem, each with the pause after which the problem is over.
+// dropMemory has the reasons for dropped samples that are a problem, each with the time without drops after which the problem is over.
 var dropMemory = map[string]time.Duration{
 	egress.DroppedTooOld: lossMemory, egress.DroppedFull: lossMemory, egress.DroppedOutOfOrder: 2 * time.Minute,
 }
 
-// dropCounts has the samples that were dropped lately. Every node counts them, so a new leader knows since when. After the pause in
+// dropCounts has the samples that were dropped lately. Every node counts them, so a new leader knows since when. After the time in
 // dropMemory the count begins anew.
 type dropCounts map[dropID]dropCount
 
@@ -74,7 +74,7 @@ func findSamplesDropped(l *observation, report func(Problem)) {
 			report(p)
 		} else if p, found := l.describeDrops(d.Name, egress.DroppedOutOfOrder); found && l.now.Sub(p.Since) >= outOfOrderAfter {
 			p.Text = d.Name + " keeps refusing samples as out of order"
-			p.Action = "See in the log of the storage which series these are. Mostly two groups or two targets send the same labels."
+			p.Action = "See in the log of the storage which series these are. Usually two groups or two targets send the same labels."
 			report(p)
 		}
 	}

@@ -141,9 +141,9 @@ func (f *finder) divide(ctx context.Context, p Part) error {
 	return f.divideByRegion(ctx, p.Records)
 }
 
-// divideStored finds the refused series of a part whose good samples the destination has stored. It refuses the repeated samples as out of
-// order, and that answer hides all other faults. But it accepts the newest sample of a series again. So only the newest record of each
-// series is sent, and decides for the older ones.
+// divideStored finds the refused series of a part whose good samples the destination has stored. The destination refuses the repeated
+// samples as out of order, and that answer hides all other faults. But the newest sample of a series is accepted again. So only the newest
+// record of each series is sent, and decides for the older ones.
 func (f *finder) divideStored(ctx context.Context, p Part) error {
 	older := make(map[int32][]int32) // by the newest record of their series
 	for _, one := range f.listSeries(p.Records) {

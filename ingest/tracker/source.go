@@ -120,7 +120,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	}
 }
 
-// aheadMemory is how long all samples of a source must be in the future until the status says that its clock is ahead.
+// aheadMemory is how long a request with right times keeps the status from saying that the clock of its source is ahead.
 const aheadMemory = time.Minute
 
 // lagMemory is how long a clock that was far ahead must be right until it counts as corrected.
@@ -152,7 +152,8 @@ func (s *Source) lastHeard() time.Time {
 }
 
 // unheardUntil returns when all requests were last rejected, which may explain the silence of the source. It returns the zero time if the
-// source had enough time between the rejections. Otherwise a log that is full again and again would prevent each switchover.
+// source has sent nothing during two timeouts in which requests were accepted, all such times together. The first timeout may pass before
+// a rejection, and the second one after it. Without this limit, a log that is full again and again would prevent each switchover.
 func (s *Source) unheardUntil() time.Time {
 	if g := s.group; g.allRejected.After(s.pace.last) && g.accepting-s.acceptingAtLast < 2*s.silenceTimeout() {
 		return g.allRejected
