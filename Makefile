@@ -44,7 +44,8 @@ deps:
 # Tests wait most of the time, for elections above all. So four packages are tested at once, also on two cores, and then four
 # clusters of real processes run side by side. More would starve each other: therefore the packages that have clusters are
 # tested one after another, and after all others.
-CLUSTERS := -p 1 -parallel 4
+# Their results are never taken from the cache, which does not notice a new binary.
+CLUSTERS := -p 1 -parallel 4 -count=1
 
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
 test: export CGO_ENABLED := 0
@@ -57,7 +58,7 @@ test: deps build vet
 test-release: export HIGHLANDER_RELEASE := 1
 test-release: test
 	scripts/deps podman runc ip man systemctl
-	cd test/packages && go test -timeout 15m ./...
+	cd test/packages && go test -count=1 -timeout 15m ./...
 
 vet:
 	go vet ./...
