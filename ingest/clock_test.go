@@ -76,7 +76,7 @@ func TestClockStepDoesNotEndCutoffs(t *testing.T) {
 
 // A standby whose clock is ahead does not take over because of that. It does when the current source really lags.
 func TestStandbyWithClockAheadWaits(t *testing.T) {
-	for _, seconds := range []time.Duration{30, 45, 50, 55, 60, 63, 66, 70, 3600} {
+	for _, seconds := range []time.Duration{30, 45, 50, 55, 60, 63, 66, 70, 3600, 400 * 86400} {
 		runCase(t, fmt.Sprint(int(seconds), " seconds"), 3, func(c *cluster) {
 			a, b := newPair()
 			a.lags = []time.Duration{4 * time.Second, 4 * time.Second}

@@ -25,11 +25,11 @@ type Source struct {
 	fullerSince       time.Time     // since when the source sends clearly more samples than the current source; zero: it does not
 	newest            int64         // newest believable sample time, Unix milliseconds; 0: none yet
 	behind            recentMin     // how far newest was behind the present time, in milliseconds; negative if the source's clock is ahead
+	ahead             recentMin     // how far the samples were ahead of the present time, in nanoseconds, also if they are not believed
 	gainedAt          time.Time     // when the source's samples last came closer to the present time
 	readable          bool          // the source has sent a valid body; without one it does not become current
 	nextBodyCheck     time.Time     // when the next body of this standby is to be decoded
 	lag               time.Duration // smallest lag of the source: the time from the newest sample of a request to its arrival; valid if lagKnown
-	ahead             recentMin     // how far the samples were ahead of the present time, in milliseconds, also if they are not believed
 	lagKnown          bool
 	recentLag         recentMin     // the lag in nanoseconds, in periods of lagMemory
 	acceptingAtLast   time.Duration // Tracker.accepting at the last request of the source
@@ -97,8 +97,8 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	}
 	now, present := g.deps.Now(), g.presentTime()
 	newest, isBelieved := g.newestTime(c)
+	s.ahead.noteValue(int64(time.UnixMilli(newest).Sub(present)), now, aheadMemory)
 	if !g.isTooFarAhead(newest) {
-		s.ahead.noteValue(max(newest, 0)-present.UnixMilli(), now, aheadMemory)
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
 	if !isBelieved {

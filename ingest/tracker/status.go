@@ -42,7 +42,7 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 			continue // an empty name stands for metadata without a source
 		}
 		status := SourceStatus{Name: name, State: StateStandby, Weight: s.weight, LastSeen: s.pace.last, Interval: s.pace.interval, Newest: s.newest}
-		status.ClockAhead = time.Duration(max(0, s.ahead.smallest())) * time.Millisecond
+		status.ClockAhead = time.Duration(max(0, s.ahead.smallest())).Round(time.Millisecond)
 		if replicated := state.FindSource(name); replicated != nil {
 			status.Newest = max(status.Newest, replicated.Newest)
 			if replicated.AdminWeight != nil {
