@@ -49,6 +49,7 @@ type doctor struct {
 	config     config.Config
 	found      []finding
 	backlogAge time.Duration // age of the oldest backlog in the cluster
+	byFlags    []string      // names of the destinations that the running node has from its flags
 }
 
 func (d *doctor) addFinding(severity, text, action string) {
@@ -108,7 +109,7 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 		if err := c.nodeClient().get("/v1/config", &inForce); err != nil {
 			return err
 		}
-		file = inForce.File
+		file, d.byFlags = inForce.File, inForce.ByFlags
 	}
 	if _, err := os.Stat(packagedConfig); file == "" && noNode != nil && err == nil {
 		file = packagedConfig
@@ -121,7 +122,7 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 	if file == "" {
 		d.config, err = running, errRunning
 	} else if d.config, warnings, err = c.loadConfig(file); err == nil {
-		d.addFlagsOfNode(&running, inForce.ByFlags)
+		d.addFlagsOfNode(&running)
 	}
 	if err == nil {
 		more, err = d.config.Check(c.now())
@@ -140,17 +141,17 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 }
 
 // addFlagsOfNode adds what the running node has from its flags, and what a file often lacks: its own address, and some destinations.
-func (d *doctor) addFlagsOfNode(running *config.Config, destinations []string) {
+func (d *doctor) addFlagsOfNode(running *config.Config) {
 	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
 	for _, r := range running.RemoteWrite {
 		isSame := func(other config.RemoteWrite) bool { return other.Name == r.Name }
-		if slices.Contains(destinations, r.Name) && !slices.ContainsFunc(d.config.RemoteWrite, isSame) {
+		if slices.Contains(d.byFlags, r.Name) && !slices.ContainsFunc(d.config.RemoteWrite, isSame) {
 			d.config.RemoteWrite = append(d.config.RemoteWrite, r)
 		}
 	}
 }
 
-// doctorTimeout bounds each network request of the doctor. The two test samples for a destination together may take twice as long.
+// doctorTimeout bounds each network request of the doctor. A test sample may take twice as long.
 const doctorTimeout = 5 * time.Second
 
 // checkNodes reports nodes of cluster.join that do not answer. It also reports a list that does not name this node exactly once.
@@ -258,11 +259,14 @@ func (d *doctor) checkDestinations(tenant string) {
 			}
 			d.checkClock(r.Name, date)
 		}
-		if strings.Contains(r.URL, config.URLMask) {
+		switch {
+		case slices.Contains(d.byFlags, r.Name) && strings.Contains(r.URL, config.URLMask):
 			d.addFinding(server.Warning, r.Name+" is not tried: the node does not show the secret in its URL", "Put the destination into a file.")
-			continue
+		case d.backlogAge >= oldBacklog:
+			d.probeForBacklog(r, tenant)
+		default:
+			d.probeDestination(r, tenant)
 		}
-		d.probeDestination(r, tenant)
 	}
 }
 
@@ -273,37 +277,53 @@ const oldSample = 2 * time.Hour
 // refuse the backlog as too old.
 const oldBacklog = 10 * time.Minute
 
-func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
-	ctx, cancel := context.WithTimeout(d.ctx, 2*doctorTimeout)
-	defer cancel()
-	now, hasOldBacklog := time.Now(), d.backlogAge >= oldBacklog
-	if hasOldBacklog {
-		now = now.Add(-d.backlogAge)
-	}
-	tooOld, err := server.ProbeDestination(ctx, r, tenant, now)
-	if hasOldBacklog && tooOld {
-		d.addFinding(server.Warning, fmt.Sprintf("%s refuses a sample as old as the oldest backlog: %s", r.Name, err),
-			"Allow old samples there: out_of_order_time_window in Prometheus and Mimir.")
-		return
-	}
-	if hasOldBacklog && err == nil {
-		d.addFinding(fine, r.Name+" takes a sample as old as the oldest backlog; newer ones are not tried while that waits", "")
-		return
-	}
-	// The old sample comes second: an empty storage accepts a first sample of any age.
-	tooOld, errOld := server.ProbeDestination(ctx, r, tenant, now.Add(-oldSample))
-	switch {
-	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		d.addFinding(server.Critical, r.Name+" does not answer", "See that it runs, and that this machine reaches "+config.RedactURL(r.URL)+".")
-	case err != nil:
-		d.addFinding(server.Critical, r.Name+" takes no samples: "+err.Error(),
-			"See that it runs, and that its url and credentials are right. If it wants a tenant, name one: --tenant NAME")
+// probeForBacklog sends a destination one sample that is as old as the oldest backlog.
+func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
+	switch tooOld, err := d.sendSample(r, tenant, d.backlogAge); {
 	case tooOld:
-		d.addFinding(server.Warning, fmt.Sprintf("%s takes samples, but none that are %s old: %s", r.Name, server.DurationText(oldSample), errOld),
-			"Allow old samples there: out_of_order_time_window in Prometheus and Mimir. Otherwise it refuses its backlog after a long outage.")
-	case errOld != nil:
-		d.addFinding(server.Warning, r.Name+" takes samples, but not each time: "+errOld.Error(), "")
+		d.addFinding(server.Warning, fmt.Sprintf("%s refuses a sample as old as the oldest backlog: %s", r.Name, err), allowOldSamples)
+	case err != nil:
+		d.reportFailedProbe(r, err)
+	default:
+		d.addFinding(fine, r.Name+" takes a sample as old as the oldest backlog; newer ones are not tried while that waits", "")
+	}
+}
+
+// probeDestination sends a destination a new sample, and then an old one. An empty storage would accept a first sample of any age.
+func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
+	if _, err := d.sendSample(r, tenant, 0); err != nil {
+		d.reportFailedProbe(r, err)
+		return
+	}
+	switch tooOld, err := d.sendSample(r, tenant, oldSample); {
+	case tooOld:
+		d.addFinding(server.Warning, fmt.Sprintf("%s takes samples, but none that are %s old: %s", r.Name, server.DurationText(oldSample), err),
+			allowOldSamples+" Otherwise it refuses its backlog after a long outage.")
+	case err != nil:
+		d.addFinding(server.Warning, r.Name+" takes samples, but not each time: "+err.Error(), "")
 	default:
 		d.addFinding(fine, r.Name+" takes samples, also old ones", "")
 	}
+}
+
+const allowOldSamples = "Allow old samples there: out_of_order_time_window in Prometheus and Mimir."
+
+var errNoAnswer = errors.New("no answer")
+
+func (d *doctor) sendSample(r *config.RemoteWrite, tenant string, age time.Duration) (tooOld bool, err error) {
+	ctx, cancel := context.WithTimeoutCause(d.ctx, 2*doctorTimeout, errNoAnswer)
+	defer cancel()
+	if tooOld, err = server.ProbeDestination(ctx, r, tenant, time.Now().Add(-age)); err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	return tooOld, err
+}
+
+func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
+	if errors.Is(err, errNoAnswer) {
+		d.addFinding(server.Critical, r.Name+" does not answer", "See that it runs, and that this machine reaches "+config.RedactURL(r.URL)+".")
+		return
+	}
+	d.addFinding(server.Critical, r.Name+" takes no samples: "+err.Error(),
+		"See that it runs, and that its url and credentials are right. If it wants a tenant, name one: --tenant NAME")
 }
