@@ -140,7 +140,7 @@ func (d *decoder) decodeList(n *yaml.Node, v reflect.Value, key string) {
 // decodeLeaf decodes a value that is not a struct of this package.
 func (d *decoder) decodeLeaf(n *yaml.Node, v reflect.Value, key string) {
 	before := len(d.errs)
-	d.checkKeys(n, v.Type(), key)
+	d.prepareLeaf(n, v.Type(), key)
 	if len(d.errs) > before {
 		return
 	}
@@ -188,8 +188,9 @@ var quotedPattern = regexp.MustCompile(" `[^`]*`")
 
 var linePattern = regexp.MustCompile(`^(?:yaml: )?line ([0-9]+): (.*)$`)
 
-// checkKeys reports the keys in n, at any depth, that the type t does not have. It also fills in empty texts of relabelling rules.
-func (d *decoder) checkKeys(n *yaml.Node, t reflect.Type, key string) {
+// prepareLeaf prepares n for a library's decoder. It reports the keys, at any depth, that the type t does not have. It also fills in
+// empty texts of relabelling rules.
+func (d *decoder) prepareLeaf(n *yaml.Node, t reflect.Type, key string) {
 	n = resolveAlias(n)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -197,14 +198,14 @@ func (d *decoder) checkKeys(n *yaml.Node, t reflect.Type, key string) {
 	switch {
 	case n.Kind == yaml.SequenceNode && t.Kind() == reflect.Slice:
 		for i, item := range n.Content {
-			d.checkKeys(item, t.Elem(), fmt.Sprintf("%s[%d]", key, i))
+			d.prepareLeaf(item, t.Elem(), fmt.Sprintf("%s[%d]", key, i))
 		}
 	case n.Kind == yaml.MappingNode && t.Kind() == reflect.Struct:
 		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) {
 			if t == reflect.TypeFor[relabel.Config]() && slices.Contains(textsOfRelabelRule, f.Name) && value.Tag == "!!null" {
 				value.SetString("")
 			}
-			d.checkKeys(value, f.Type, path)
+			d.prepareLeaf(value, f.Type, path)
 		})
 	}
 }

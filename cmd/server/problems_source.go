@@ -97,7 +97,7 @@ func (g *GroupStatus) forgetCommands() string {
 		commands = append(commands, sourceCommand("unpin", g.id()))
 	}
 	for i := range g.Sources {
-		if name := g.Sources[i].Name; name != g.Current && name != "" {
+		if name := g.Sources[i].Name; name != g.Current {
 			commands = append(commands, sourceCommand("forget", g.id(), name))
 		}
 	}

@@ -10,10 +10,11 @@ import (
 	"os/user"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/wal"
-	"golang.org/x/sys/unix"
 )
 
 // Recover makes a stopped node a cluster of one. This cluster has a new UUID, and every batch that the node holds. It is for a cluster that
