@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -66,6 +67,7 @@ var (
 		{kindDiskShort, findDiskShort, "the log of %s has room again"},
 		{"join_unconfigured", findJoinUnconfigured, ""},
 		{"reload_failed", findReloadFailed, "%s has read its configuration file"},
+		{"requests_rejected", findRequestsRejected, ""},
 	}
 	// clusterProblems are the kinds that the leader finds in the cluster.
 	clusterProblems = []kind{
@@ -121,6 +123,7 @@ type observation struct {
 	leaderless error // why this node is not ready: no leader is known, or the node has not caught up with it; nil if it is ready
 	reload     error // error of the last reload; nil if it succeeded
 
+	rejections   []port.Rejection
 	certificates []config.Certificate
 	members      []cluster.NodeStatus
 	reports      map[string]nodeReport // reports of the members that answer, by name of the node
@@ -161,6 +164,8 @@ type problemFinder struct {
 	reporter *reporter
 	reloader *reloader
 	history  *history
+
+	rejections port.Rejections // of the web port
 
 	mu             sync.Mutex // held during an update
 	problems       *problemList
@@ -238,7 +243,7 @@ func (f *problemFinder) observeNode(now time.Time) *observation {
 	return &observation{
 		now: now, self: f.identity.Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
 		foreign: f.node.ForeignDialed(), leaderless: f.node.Ready(), certificates: f.certificates,
-		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(),
+		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(), rejections: f.rejections.List(),
 	}
 }
 

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -109,6 +111,33 @@ func findReloadFailed(l *observation, report func(Problem)) {
 			Text:    fmt.Sprintf("%s cannot use its configuration file: %s", l.self, l.reload),
 			Detail:  "The last good configuration stays in force.",
 			Action:  fmt.Sprintf("Fix the file, see whether it is right with `highlander config check %s`, and reload.", shellWord(l.configFile)),
+		})
+	}
+}
+
+// rejectedAfter is how long requests must be rejected to be a problem. Single ones are normal: vmagent first tries its own protocol.
+const rejectedAfter = time.Minute
+
+// rejectionActions say what to do about rejected write requests, by their status.
+var rejectionActions = map[int]string{
+	http.StatusUnauthorized:          "Give the sender a user and a password of web.config_file.",
+	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
+	http.StatusNotFound:              "End the sender's remote_write url with /api/v1/write.",
+	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config.",
+}
+
+// findRequestsRejected finds senders that lose samples because of their own mistake. It is only a warning, because any client can cause it.
+func findRequestsRejected(l *observation, report func(Problem)) {
+	for _, r := range l.rejections {
+		if r.Last.Sub(r.Since) < rejectedAfter {
+			continue
+		}
+		report(Problem{
+			Subject: fmt.Sprintf("%d of %s", r.Status, l.self), Since: r.Since,
+			Text: fmt.Sprintf("%s answers %d to writes from %s: %s", l.self, r.Status, r.Client, r.Reason),
+			Detail: fmt.Sprintf("%s of all senders, the last one %s ago. Prometheus does not send rejected samples again.",
+				CountText(r.Requests, "request"), DurationText(max(l.now.Sub(r.Last), time.Second))),
+			Action: cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the whole answer."),
 		})
 	}
 }

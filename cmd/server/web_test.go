@@ -161,3 +161,35 @@ func TestHealthChecksOfLoadBalancers(t *testing.T) {
 		t.Errorf("a leader that stops: %d %s", code, text)
 	}
 }
+
+// A sender that is rejected again and again loses its samples, so the status reports it. A single rejection is no problem, nor is a browser.
+func TestRejectedRequestsAreAProblem(t *testing.T) {
+	cert, key := selfSigned(t, "n1")
+	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), webUsers+"tls_server_config: {cert_file: "+cert+", key_file: "+key+"}\n")
+	n := start(t, withDestination(newStorage(t).URL)+"web: {config_file: "+web+"}\n")
+	send := func(url, encoding string) {
+		r := expect.Value(http.NewRequest(http.MethodPost, url, strings.NewReader("no Snappy")))
+		r.Header.Set("Content-Encoding", encoding)
+		expect.NoError(t, expect.Value(n.client.Do(r)).Body.Close())
+	}
+	problems := func() (texts string) {
+		for _, p := range n.status().Problems {
+			if p.Kind == "requests_rejected" {
+				texts += p.Text + "\n"
+			}
+		}
+		return texts
+	}
+	send(n.url+"/api/v1/write", "zstd")
+	for range 2 {
+		n.get("/api/v1/write")
+		send("https://rig:wrong@"+n.address+"/api/v1/write", "snappy")
+		send(n.url+"/api/v2/write", "snappy")
+		n.ahead.Add(int64(time.Minute))
+	}
+	n.eventually("reported", func() bool {
+		return problems() == "n1 answers 401 to writes from 127.0.0.1: Unauthorized\nn1 answers 404 to writes from 127.0.0.1: 404 page not found\n"
+	})
+	n.ahead.Add(int64(5 * time.Minute))
+	n.eventually("over", func() bool { return problems() == "" })
+}

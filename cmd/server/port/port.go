@@ -18,6 +18,9 @@ import (
 
 // Port is a listener and the HTTP server that answers there.
 type Port struct {
+	// Rejections, if set before Serve, gets the write requests that this port rejects.
+	Rejections *Rejections
+
 	name        string // name of the port in errors
 	listener    net.Listener
 	server      *http.Server
@@ -26,7 +29,8 @@ type Port struct {
 
 // New returns a port that allows connectionsMax connections. It answers requests after Serve is called.
 func New(name string, listener net.Listener, connectionsMax int, server *http.Server) *Port {
-	p := &Port{name, listener, server, &connections{max: connectionsMax, open: map[net.Conn]*list.Element{}}}
+	p := &Port{name: name, listener: listener, server: server}
+	p.connections = &connections{max: connectionsMax, open: map[net.Conn]*list.Element{}}
 	server.ConnState = p.connections.noteState
 	return p
 }
@@ -51,15 +55,18 @@ func (p *Port) Serve(configFile string, logger *slog.Logger) error {
 }
 
 func (p *Port) serve(configFile string, logger *slog.Logger) error {
-	if configFile == "" {
-		return p.server.Serve(p.listener)
+	if configFile != "" {
+		c := newCredentials(configFile, p.server.Handler)
+		p.server.Handler = http.HandlerFunc(notePassed)
+		err := web.Serve(closedListener{p.listener}, p.server, &web.FlagConfig{WebConfigFile: &configFile}, logger)
+		if !errors.Is(err, errUnopened) {
+			return err
+		}
+		c.toolkit, p.server.Handler = p.server.Handler, c
 	}
-	c := newCredentials(configFile, p.server.Handler)
-	p.server.Handler = http.HandlerFunc(notePassed)
-	if err := web.Serve(closedListener{p.listener}, p.server, &web.FlagConfig{WebConfigFile: &configFile}, logger); !errors.Is(err, errUnopened) {
-		return err
+	if p.Rejections != nil {
+		p.server.Handler = p.Rejections.watchAnswers(p.server.Handler)
 	}
-	c.toolkit, p.server.Handler = p.server.Handler, c
 	if p.server.TLSConfig != nil && p.server.TLSConfig.GetConfigForClient != nil {
 		return p.server.ServeTLS(p.listener, "", "")
 	}

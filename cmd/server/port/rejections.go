@@ -1,0 +1,98 @@
+package port
+
+import (
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// rejectionMemory is the time without a rejected request after which a Rejection is over. Sources may send only every two minutes.
+	rejectionMemory = 5 * time.Minute
+	// reasonBytesMax bounds the part of an answer that is kept.
+	reasonBytesMax = 300
+)
+
+// Rejection is a run of write requests that got the same status from 400 to 499. Prometheus does not send such requests again.
+type Rejection struct {
+	Status      int
+	Requests    int
+	Since, Last time.Time
+	Client      string // address of the last request, without the port
+	Reason      string // text of the last answer
+}
+
+// Rejections remembers the write requests that a port has rejected. It sees all answers, also those to a wrong password or a wrong path.
+type Rejections struct {
+	Now func() time.Time
+
+	mu       sync.Mutex
+	byStatus map[int]Rejection
+}
+
+// List returns the rejections that are not over.
+func (r *Rejections) List() []Rejection {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(r.byStatus)), r.isOver)
+}
+
+func (r *Rejections) isOver(run Rejection) bool { return r.Now().Sub(run.Last) >= rejectionMemory }
+
+// watchAnswers notes the write requests that next rejects. Browsers and port scanners do not count, because they encode no body.
+func (r *Rejections) watchAnswers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if request.Header["Content-Encoding"] == nil {
+			next.ServeHTTP(w, request)
+			return
+		}
+		answer := &answerRecorder{ResponseWriter: w}
+		if next.ServeHTTP(answer, request); answer.isRejection() {
+			r.noteAnswer(answer, request.RemoteAddr)
+		}
+	})
+}
+
+func (r *Rejections) noteAnswer(answer *answerRecorder, address string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	run := r.byStatus[answer.status]
+	if r.isOver(run) {
+		run = Rejection{Status: answer.status, Since: r.Now()}
+	}
+	run.Requests++
+	run.Last, run.Reason = r.Now(), strings.TrimSpace(strings.ToValidUTF8(string(answer.reason), ""))
+	run.Client, _, _ = net.SplitHostPort(address)
+	if r.byStatus == nil {
+		r.byStatus = map[int]Rejection{}
+	}
+	r.byStatus[run.Status] = run
+}
+
+// answerRecorder keeps the status of an answer, and the beginning of its text if it is a rejection.
+type answerRecorder struct {
+	http.ResponseWriter
+	status int
+	reason []byte
+}
+
+func (a *answerRecorder) isRejection() bool { return a.status >= 400 && a.status < 500 }
+
+func (a *answerRecorder) WriteHeader(status int) {
+	a.status = status
+	a.ResponseWriter.WriteHeader(status)
+}
+
+func (a *answerRecorder) Write(text []byte) (int, error) {
+	if a.isRejection() {
+		a.reason = append(a.reason, text[:min(len(text), reasonBytesMax-len(a.reason))]...)
+	}
+	return a.ResponseWriter.Write(text)
+}
+
+// Unwrap lets http.ResponseController set the deadlines of the connection.
+func (a *answerRecorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }
