@@ -58,6 +58,7 @@ type Client struct {
 	secrets    secrets
 	tenanted   bool          // the options name a tenant, which replaces that of each request
 	bandwidth  *rate.Limiter // limits the bytes per second; nil: no limit
+	tookZstd   atomic.Bool   // the endpoint has accepted zstd lately, so one failure proves nothing
 	snappyOnly atomic.Bool   // the endpoint has shown that it cannot read zstd
 }
 
@@ -160,10 +161,13 @@ func (c *Client) Send(ctx context.Context, r Request) Answer {
 	switch first.Status {
 	case http.StatusBadRequest, http.StatusUnsupportedMediaType, http.StatusInternalServerError: // perhaps the endpoint cannot read zstd
 	default:
+		if first.Outcome == Delivered {
+			c.tookZstd.Store(true)
+		}
 		return first
 	}
 	second := c.sendOnce(ctx, r, r.Body, "snappy")
-	if second.Outcome == Delivered {
+	if second.Outcome == Delivered && !c.tookZstd.Swap(false) {
 		c.snappyOnly.Store(true)
 	}
 	return second

@@ -267,6 +267,15 @@ func TestZstdIsUsedWhereAccepted(t *testing.T) {
 	}
 }
 
+func TestOneServerErrorDoesNotEndZstd(t *testing.T) {
+	s := &storage{unread: 500}
+	c, r := open(t, client.Options{URL: serve(t, s.ServeHTTP)}), request()
+	r.Zstd = true
+	for _, s.encodings = range [][]string{{"zstd"}, {"snappy"}, {"zstd"}} {
+		expect.Equal(t, "outcome", c.Send(t.Context(), r).Outcome, client.Delivered)
+	}
+}
+
 // The server of OAuth 2.0 tokens never answers. The attempt ends all the same.
 func TestHangingTokenServerEndsTheAttempt(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
