@@ -31,7 +31,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	if !d.apart {
 		s.tenants = &tenants{delivery: d, deferredUpTo: map[string]uint64{}}
 	}
-	if err := s.discardUncommittedLetters(at); err != nil {
+	if err := s.discardUncommittedLetters(sendCtx, at); err != nil {
 		return err
 	}
 	committing, stopCommitting := context.WithCancel(context.WithoutCancel(ctx))
@@ -51,7 +51,9 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 // deliverStretches delivers one stretch of the log after the other. It hands a stretch on when each of its samples is delivered, stored as
 // a dead letter, counted as dropped, or left to its tenant's cursor. When ctx ends, it begins no more requests.
 func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, delivered chan<- *stretch) error {
+	sometimes := rate.Sometimes{Interval: 10 * time.Second}
 	for {
+		sometimes.Do(s.refused.forgetGone)
 		if err := s.sendDeadLetters(ctx); err != nil {
 			return err
 		}

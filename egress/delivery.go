@@ -80,7 +80,7 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 	if t == nil {
 		return d
 	}
-	d.pace = newPace(t.Queue, nil)
+	d.pace = newPace(t.Queue)
 	if c.apart {
 		d.others, d.pace.others = others, others.pace
 	}

@@ -185,14 +185,16 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 	e.registerDestinations(ctx, targets)
 	gone := e.currentDeliveries()
 	for _, dest := range e.options.State.Destinations() {
+		refused := 0
 		for _, c := range listCursorIDs(&dest) {
 			delete(gone, c)
 			d := e.deliveryFor(c, targets[dest.Name])
 			d.startOrStop(ctx, &dest)
-			if !c.apart && d.target != nil {
-				d.metrics.shards.Set(float64(d.pace.get().requests))
-				d.metrics.series.Set(float64(d.refused.countSeries()))
-			}
+			refused += d.refused.countSeries()
+		}
+		if d := e.deliveryFor(cursorID{destination: dest.Name}, targets[dest.Name]); d.target != nil {
+			d.metrics.shards.Set(float64(d.pace.get().requests))
+			d.metrics.series.Set(float64(refused))
 		}
 	}
 	for c, d := range gone {

@@ -108,15 +108,16 @@ func (s *session) makeRoom(size int64) error {
 	return s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: max(s.DeadLetterMaxBytes-s.DeadLetterMaxBytes/8-size, 0), Time: s.Now().UnixMilli()})
 }
 
-// discardUncommittedLetters removes the dead letters that an earlier leader stored, but whose batches no cursor has passed. Those batches
-// are sent again, and refused samples are stored again.
-func (s *session) discardUncommittedLetters(cursor uint64) error {
-	for _, d := range s.State.DeadLetters() {
-		if d.Destination != s.destination || d.Index <= cursor || !s.handlesTenant(d.Group.Tenant) {
+// discardUncommittedLetters removes the dead letters that an earlier session stored, but whose batches no cursor has passed. Those batches
+// are sent again or dropped, and their samples are counted then.
+func (d *delivery) discardUncommittedLetters(ctx context.Context, cursor uint64) error {
+	for _, l := range d.State.DeadLetters() {
+		if l.Destination != d.destination || l.Index <= cursor || !d.handlesTenant(l.Group.Tenant) {
 			continue
 		}
-		if err := s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: d.ID, Time: s.Now().UnixMilli()}); err != nil && !isDeclinedCommand(err) {
-			return fmt.Errorf("discard dead letter %s: %w", d.ID, err)
+		err := d.proposeUntilCommitted(ctx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: l.ID, Time: d.Now().UnixMilli()})
+		if err != nil && !isDeclinedCommand(err) {
+			return fmt.Errorf("discard dead letter %s: %w", l.ID, err)
 		}
 	}
 	return nil

@@ -226,6 +226,10 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 			},
 			want: "delivered 2, dead letters 1, dropped map[]",
 		},
+		"413 for two samples together": {
+			log:    func(c *cluster) { c.batch("", 1, "a", "b") },
+			answer: answerAbove(1, answer{status: 413}), want: "delivered 2, dead letters 0, dropped map[]",
+		},
 		"429 for requests above a tenant's burst limit": {
 			log:    func(c *cluster) { c.scrapes(30, names("m", 500)...) },
 			answer: answerAbove(4000, answer{status: 429}), want: "delivered 15000, dead letters 0, dropped map[]",

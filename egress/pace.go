@@ -47,6 +47,11 @@ type pace struct {
 	now limits
 	max limits
 
+	tooLarge struct { // the limit that answers 413 have shown
+		samples int
+		until   time.Time
+	}
+
 	last struct { // the last stretch that was sent
 		began    time.Time
 		samples  uint64
@@ -59,8 +64,8 @@ type pace struct {
 	before float64 // the most samples a second with half as many requests
 }
 
-func newPace(q Queue, others *pace) *pace {
-	return &pace{others: others, now: limits{min(samplesFirst, q.MaxSamplesPerSend), 1}, max: limits{q.MaxSamplesPerSend, q.MaxShards}}
+func newPace(q Queue) *pace {
+	return &pace{now: limits{min(samplesFirst, q.MaxSamplesPerSend), 1}, max: limits{q.MaxSamplesPerSend, q.MaxShards}}
 }
 
 // get returns the limits for the next requests. A tenant with a cursor of its own has no more requests in flight than all others together.
@@ -105,8 +110,8 @@ func (p *pace) isBehind() bool {
 // raiseLimits allows larger requests, and then more requests side by side. The arguments say in how many requests the last stretch was
 // sent, and with how many samples a second. The caller holds the lock.
 func (p *pace) raiseLimits(requests int, rate float64) {
-	if p.now.samples < p.max.samples {
-		p.now.samples = min(2*p.now.samples, p.max.samples)
+	if most := p.samplesMax(); p.now.samples < most {
+		p.now.samples = min(2*p.now.samples, most)
 		return
 	}
 	if requests != p.now.requests { // the last stretch was made before the number of requests changed
@@ -135,10 +140,21 @@ func (p *pace) halveRequests(samples uint64) {
 	p.now.samples = min(p.now.samples, max(int(samples/2), samplesSmall))
 }
 
-// halveMaximum limits all further requests to half the size of a request that the destination refused as too large.
+// tooLargeMemory is how long a 413 limits requests. After that they may grow again: an operator may have raised the destination's limit.
+const tooLargeMemory = 10 * time.Minute
+
+// halveMaximum limits requests for tooLargeMemory to half the size of a request that the destination refused as too large.
 func (p *pace) halveMaximum(samples uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.max.samples = max(min(p.max.samples, int(samples/2)), 1)
-	p.now.samples = min(p.now.samples, p.max.samples)
+	most := max(min(p.samplesMax(), int(samples/2)), 1)
+	p.now.samples, p.tooLarge.samples, p.tooLarge.until = min(p.now.samples, most), most, time.Now().Add(tooLargeMemory)
+}
+
+// samplesMax returns up to how many samples requests may grow. The caller holds the lock.
+func (p *pace) samplesMax() int {
+	if time.Now().Before(p.tooLarge.until) {
+		return p.tooLarge.samples
+	}
+	return p.max.samples
 }

@@ -37,7 +37,7 @@ func testPace(t *testing.T) {
 		{"bblbbbb", limits{10_000, 2}},
 		{"tttttttttttttttttttt", limits{samplesSmall, 1}},
 	} {
-		p := newPace(Queue{MaxSamplesPerSend: 50_000, MaxShards: 12}, nil)
+		p := newPace(Queue{MaxSamplesPerSend: 50_000, MaxShards: 12})
 		for _, event := range tt.events {
 			switch event {
 			case 'b':
@@ -54,7 +54,7 @@ func testPace(t *testing.T) {
 			t.Errorf("%q: %+v, want %+v", tt.events, got, tt.want)
 		}
 	}
-	if p := newPace(Queue{MaxSamplesPerSend: 500, MaxShards: 4}, nil); p.get() != (limits{500, 1}) {
+	if p := newPace(Queue{MaxSamplesPerSend: 500, MaxShards: 4}); p.get() != (limits{500, 1}) {
 		t.Errorf("begins with %+v", p.get())
 	}
 }
@@ -63,7 +63,7 @@ func testPace(t *testing.T) {
 // time.
 func TestPaceDividesOnlyIfItIsFaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPace(Queue{MaxSamplesPerSend: samplesFirst, MaxShards: 16}, nil)
+		p := newPace(Queue{MaxSamplesPerSend: samplesFirst, MaxShards: 16})
 		divided := 0
 		for range trialPause + 4*trialStretches + 1 {
 			p.send(true, func(int) uint64 { return 1000 })

@@ -107,7 +107,9 @@ func (s *session) searchRefused(ctx context.Context, next *stretch, r *request, 
 	if err != nil {
 		return false, err
 	}
-	if answer.Outcome == client.TooLarge && len(refused) == 0 {
+	// In remote write 1.0, metadata can make a request with few samples too large. That says nothing about other requests.
+	mayBeMetadata := r.protocol == wire.V1 && r.decoded.Counts.Metadata > 0 && r.samples <= samplesSmall
+	if answer.Outcome == client.TooLarge && len(refused) == 0 && !mayBeMetadata {
 		s.pace.halveMaximum(r.samples)
 	}
 	s.countOutcome(r, records, refused)
@@ -296,7 +298,7 @@ func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may fun
 			more, stored = true, stored+len(b.Body)
 		}
 		s.builder.forEachSeries(b, func(req *wire.Request, i int) {
-			key := seriesKey(b.Group.Tenant, req.WrittenHash(i))
+			key := seriesKey(b.Group.Tenant, req.SeriesHash(i, wire.Labels{})) // the batches may differ in their protocols
 			known := seen[key]
 			seen[key] = true
 			if !ahead || known || req.Series[i].Counts.Samples() == 0 {

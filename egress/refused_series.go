@@ -169,12 +169,9 @@ func (r *refusedSeries) partsByAnswer(from *request) []refusal.Part {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var parts []refusal.Part
-	at := map[*cause]int{}
+	at, unknown := map[*cause]int{}, &refusedEntry{cause: &cause{}}
 	for _, i := range from.validRecords() {
-		one := r.series[seriesKey(from.tenant.name, from.records[i].Series)]
-		if one == nil { // the series was forgotten after the request was made
-			one = &refusedEntry{cause: &cause{}}
-		}
+		one := cmp.Or(r.series[seriesKey(from.tenant.name, from.records[i].Series)], unknown)
 		n, known := at[one.cause]
 		if !known {
 			n = len(parts)
@@ -198,8 +195,9 @@ func (r RefusedJob) String() string {
 	return fmt.Sprintf("refuses %d series of job %q: %s", r.Series, r.Job, r.Answer)
 }
 
-// listCauses returns the refused series by cause, the most frequent first. It forgets series of which the log had no samples for goneAfter.
-func (r *refusedSeries) listCauses() (list []RefusedJob) {
+// forgetGone forgets series of which the log had no samples for goneAfter. Call it between two stretches: a stretch that is being
+// delivered needs the causes of its series.
+func (r *refusedSeries) forgetGone() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
@@ -208,6 +206,12 @@ func (r *refusedSeries) listCauses() (list []RefusedJob) {
 			r.removeSeries(key)
 		}
 	}
+}
+
+// listCauses returns the refused series by cause, the most frequent first.
+func (r *refusedSeries) listCauses() (list []RefusedJob) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, c := range r.causes {
 		list = append(list, c.RefusedJob)
 	}

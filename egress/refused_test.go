@@ -126,6 +126,7 @@ func TestRefusedSeriesAreForgotten(t *testing.T) {
 			c.batch("", int64(i+1), step.series...)
 			c.drained(t, "lts")
 			passed.Add(int64(step.after))
+			time.Sleep(time.Minute) // the delivery looks for such series now and then
 			got := 0
 			for _, r := range statusOf(e, "lts").Refused {
 				got += r.Series
@@ -174,5 +175,65 @@ func TestSearchSpeedsUpAfterRepeatedSamples(t *testing.T) {
 		if n := s.requests(); n > 100 {
 			t.Errorf("%d requests for 3000 batches", n)
 		}
+	})
+}
+
+// One 413 does not make all later requests small: metadata may be its cause, or the operator raises the storage's limit.
+func TestRequestsGrowAgainAfter413(t *testing.T) {
+	for name, tt := range map[string]struct {
+		metadata []prompb.MetricMetadata
+		wait     time.Duration
+	}{"metadata": {metadata: []prompb.MetricMetadata{{Help: "long"}}}, "raised limit": {wait: time.Hour}} {
+		run(t, name, func(t *testing.T) {
+			c, s := newRig(t, answerAbove(1, answer{status: 413}))
+			c.write("", &prompb.WriteRequest{Metadata: tt.metadata})
+			c.batch("", 1, "a", "b", "c", "d")
+			c.deliver(t, to("lts"))
+			s.program(nil)
+			time.Sleep(tt.wait)
+			c.batch("", 2, "a") // its stretch was begun before the 413
+			c.drained(t, "lts")
+			c.scrapes(100, names("m", 100)...)
+			c.drained(t, "lts")
+			if n := s.requests(); n > 500 {
+				t.Errorf("%d requests for 100 batches", n)
+			}
+		})
+	}
+}
+
+// A refused series waits in a long outage. Its dead letter still has the storage's answer.
+func TestRefusedSeriesOutlastAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseSeries("bad"))
+		d := to("lts")
+		d.Queue.MaxBackoff = 10 * time.Second
+		e := c.egress(d)
+		c.lead(e)
+		c.batch("", 1, "bad", "good")
+		c.drained(t, "lts")
+		s.program(answerAbove(0, answer{status: 503}))
+		c.batch("", 2, "bad", "good")
+		time.Sleep(2 * egress.GoneAfter)
+		e.Status()
+		s.program(refuseSeries("bad"))
+		c.drained(t, "lts")
+		expect.Equal(t, "answer in the second dead letter", c.state.DeadLetters()[1].Answer, "bad series bad")
+	})
+}
+
+// A leader stores a dead letter and dies before its cursor moves. Skipped samples then count as dropped, so their dead letter must go.
+func TestSkipDiscardsUncountedLetters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, refuseSeries("bad"))
+		c.batch("", 1, "bad", "good")
+		c.loseCursors()
+		stop := c.lead(c.egress(to("lts")))
+		expect.EventuallyTrue(t, "a dead letter", func() bool { return len(c.state.DeadLetters()) == 1 })
+		c.depose(stop)
+		e := c.egress()
+		c.lead(e)
+		expect.Eventually(t, "the skip", func() error { return e.Skip(t.Context(), "lts", 0) })
+		expect.Equal(t, "dead letters", len(c.state.DeadLetters()), 0)
 	})
 }

@@ -100,6 +100,9 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 	if !there {
 		return nil
 	}
+	if err := d.discardUncommittedLetters(ctx, at); err != nil {
+		return err
+	}
 	dest, _ := d.State.Destination(c.destination)
 	var all fsm.Backlog
 	dropped := make(chan *stretch)

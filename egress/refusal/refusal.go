@@ -60,7 +60,8 @@ type Search struct {
 // returns. The destination must be known to accept other samples.
 func (s Search) Find(ctx context.Context, request Part) (refused []Part, err error) {
 	f := &finder{Search: s, accepted: make(map[uint64]bool)}
-	if request.Answer.Outcome == client.Limited { // a limit says nothing about the records, and may be over
+	// A limit says nothing about the records, and may be over. A single record may have been too large only with the rest of its request.
+	if outcome := request.Answer.Outcome; outcome == client.Limited || outcome == client.TooLarge && len(request.Records) == 1 {
 		request, err = f.sendPart(ctx, request, request.Records)
 	}
 	if err == nil && request.Answer.Outcome != client.Delivered {
