@@ -137,3 +137,17 @@ func TestDeposedLeaderChangesNoCopies(t *testing.T) {
 		old.mustHave("b", "1", "2")
 	})
 }
+
+// A new leader has no room for the requests that it lacks. It gets ready without them: otherwise no group could switch over.
+func TestLeaderWithoutRoomGetsReady(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		old, next := c.nodes[0], c.nodes[1]
+		next.set(func(n *node) { n.short = errors.New("no room") })
+		old.mustAdd("b", "one")
+		old.resign()
+		next.lead(nil)
+		next.set(func(n *node) { n.short = nil })
+		settle()
+		next.mustHave("b", "one")
+	})
+}

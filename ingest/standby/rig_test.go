@@ -125,7 +125,11 @@ func (n *node) lead(counted map[standby.Source]fsm.StandbyCounters) {
 		buffer.Lead(ctx, counted, func() { close(ready) })
 	}()
 	n.stop = func() { cancel(); <-done }
-	<-ready
+	select {
+	case <-ready:
+	case <-time.After(time.Hour):
+		n.c.Fatalf("%s does not get ready", n.name)
+	}
 }
 
 func (n *node) resign() {

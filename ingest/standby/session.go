@@ -22,6 +22,8 @@ const (
 	sessionPause = time.Second
 	// collectTimeout is how long a new leader waits for a voter that sends no data, before it goes on without the voter's requests.
 	collectTimeout = 2 * time.Second
+	// collectAttempts is how many sessions with a voter may fail, before a new leader goes on without the voter's requests.
+	collectAttempts = 10
 	// silenceMax is how long a session lasts without any data in either direction. After that, the session ends.
 	silenceMax = 5 * time.Second
 	// dropInterval is how often the leader tells a voter which requests it may drop.
@@ -48,12 +50,12 @@ type voterSession struct {
 }
 
 // copyToVoter copies requests to a voter until ctx ends. When a session fails, it opens another one. A session first fetches the requests
-// that only the voter has. collected is called after that, or when the voter has sent no data for collectTimeout.
+// that only the voter has. collected is called after that, or after collectTimeout without data, or after collectAttempts.
 func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) {
 	defer collected()
 	patience := time.AfterFunc(collectTimeout, collected)
 	defer patience.Stop()
-	for failing := false; ; {
+	for attempt, failing := 1, false; ; attempt++ {
 		s := &voterSession{
 			Buffer: b, id: uuid.NewString(), voter: voter, wake: make(chan struct{}, 1), heard: func() { patience.Reset(collectTimeout) },
 		}
@@ -67,6 +69,9 @@ func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) 
 		if ctx.Err() == nil && !failing {
 			b.deps.Logger.Warn("standbys' requests cannot be copied to a node", "node", voter.Name, "err", err)
 			failing = true
+		}
+		if attempt == collectAttempts {
+			collected()
 		}
 		if !sleep(ctx, sessionPause) {
 			return
