@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestFollowerForwardsToLeader(t *testing.T) {
@@ -32,6 +33,9 @@ func TestFollowerForwardsToLeader(t *testing.T) {
 		if w := follower.expect(400, []byte("rubbish"), by("g2", "a")); !strings.Contains(w.Body.String(), "snappy") {
 			t.Errorf("the leader's reason got lost: %q", w.Body)
 		}
+		follower.expect(202, body, by("g", "standby"))
+		const answers202 = "highlander_ingest_request_duration_seconds"
+		expect.Equal(t, "counted answers 202", leader.metric(answers202)+follower.metric(answers202), 1)
 		leader.refuseAll("storage is full")
 		if w := follower.expect(503, body, by("g", "x")); !strings.Contains(w.Body.String(), "storage is full") {
 			t.Errorf("the leader's reason got lost: %q", w.Body)

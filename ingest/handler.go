@@ -137,7 +137,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, forwarded bool) 
 		a = answerForError(err)
 	}
 	a.write(w, rq.protocol)
-	h.metrics.durations[a.outcome].Observe(time.Since(start).Seconds())
+	if !forwarded { // the follower counts a forwarded request
+		h.metrics.durations[a.outcome].Observe(time.Since(start).Seconds())
+	}
 }
 
 // takeRequest reads and admits a request if this node leads. Otherwise it forwards the request to the leader. A forwarded request is not

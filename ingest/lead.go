@@ -65,6 +65,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 	h.leadership.Store(l)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+	defer l.metrics.groups.Set(0)
 	defer l.counters.over.Store(true)
 	defer h.leadership.CompareAndSwap(l, nil)
 	buffering, endBuffering := context.WithCancel(context.WithoutCancel(ctx)) // the standby buffer keeps working until the last counters are committed

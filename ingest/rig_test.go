@@ -546,7 +546,7 @@ func (c *cluster) says(source string, status int) {
 	expect.Equal(c, "status of source "+source, c.say(source), status)
 }
 
-// metric returns the value of a counter or gauge of the node.
+// metric returns the value of a counter or gauge of the node, or the count of a histogram. It reads the first series.
 func (n *node) metric(name string) float64 {
 	n.cluster.Helper()
 	families, err := n.registry.Gather()
@@ -554,7 +554,7 @@ func (n *node) metric(name string) float64 {
 	for _, f := range families {
 		if f.GetName() == name {
 			m := f.GetMetric()[0]
-			return m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			return m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
 		}
 	}
 	n.cluster.Fatalf("there is no metric %s", name)
