@@ -54,7 +54,7 @@ func (n ingestNode) Confirm(ctx context.Context) error {
 
 func (n ingestNode) Leader() http.RoundTripper {
 	leader, known := n.node.Leader()
-	if !known || leader.UUID == n.identity.UUID {
+	if !known || leader.UUID == n.dir.Identity().UUID {
 		return nil
 	}
 	return n.node.RoundTripper(leader.UUID)
@@ -64,7 +64,7 @@ func (n ingestNode) Leader() http.RoundTripper {
 func (n ingestNode) Peers() []ingest.Peer {
 	var peers []ingest.Peer
 	for _, member := range n.node.Nodes() {
-		if member.UUID != n.identity.UUID {
+		if member.UUID != n.dir.Identity().UUID {
 			peers = append(peers, ingest.Peer{
 				Name: member.Name + "/" + member.UUID, Voter: member.Voter, Reachable: member.Reachable, Via: n.node.RoundTripper(member.UUID),
 			})

@@ -72,7 +72,7 @@ func (h *adminHandler) forwardToLeader(next http.Handler) http.Handler {
 		proxy := &httputil.ReverseProxy{
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetURL(&url.URL{Scheme: "http", Host: leader.Name})
-				p.Out.Header.Set(forwardedHeader, h.identity.Name)
+				p.Out.Header.Set(forwardedHeader, h.dir.Identity().Name)
 			},
 			Transport: h.node.RoundTripper(leader.UUID),
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {

@@ -102,7 +102,7 @@ func (g *gate) describeFullStorage() string {
 		return own
 	}
 	for _, member := range g.node.Nodes() {
-		if member.Reachable && member.Info.Full && member.UUID != g.identity.UUID {
+		if member.Reachable && member.Info.Full && member.UUID != g.dir.Identity().UUID {
 			return fmt.Sprintf("node %s is at its limit", member.Name)
 		}
 	}

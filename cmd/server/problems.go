@@ -214,7 +214,7 @@ func (f *problemFinder) update() {
 		}
 		p.update(mergeDiskShort(found), now, false)
 		logs = func(Problem) bool { return true }
-	case !known || leader.UUID == f.identity.UUID:
+	case !known || leader.UUID == f.dir.Identity().UUID:
 		p.update(slices.Concat(own, l.findProblems(leaderlessProblems)), now, false)
 		p.keepWithoutLeader(now)
 	default:
@@ -241,7 +241,7 @@ func (f *problemFinder) observeNode(now time.Time) *observation {
 		f.certificates, f.certificatesAt = f.Config().Certificates(), time.Now()
 	}
 	return &observation{
-		now: now, self: f.identity.Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
+		now: now, self: f.dir.Identity().Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
 		foreign: f.node.ForeignDialed(), leaderless: f.node.Ready(), certificates: f.certificates,
 		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(), rejections: f.rejections.List(),
 	}

@@ -71,7 +71,7 @@ func (r *reporter) readLocal(ctx context.Context) Document {
 	document := Document{
 		Problems: r.problems.list(),
 		Node: NodeStatus{
-			ID: r.identity.Name, UUID: r.identity.UUID, Role: stats.Role, Version: r.options.Version, ConfigHash: r.configHash(),
+			ID: r.dir.Identity().Name, UUID: r.dir.Identity().UUID, Role: stats.Role, Version: r.options.Version, ConfigHash: r.configHash(),
 		},
 		Cluster:      ClusterStatus{UUID: stats.Cluster, Term: stats.Term, FeatureLevel: r.state.FeatureLevel(), Nodes: describeMembers(r.node.Nodes())},
 		Groups:       r.groupStatus(groups),
@@ -106,7 +106,7 @@ const (
 // askLeader requests a JSON document from the leader.
 func (r *reporter) askLeader(ctx context.Context, path string, document any) error {
 	leader, known := r.node.Leader()
-	if !known || leader.UUID == r.identity.UUID {
+	if !known || leader.UUID == r.dir.Identity().UUID {
 		return errNoLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)

@@ -59,7 +59,7 @@ func (s *Server) Run(ctx context.Context) error {
 		defer stop(nil)
 		return s.stop()
 	})
-	s.logger.Info("node started", "node", s.identity.Name, "uuid", s.identity.UUID, "version", s.options.Version,
+	s.logger.Info("node started", "node", s.dir.Identity().Name, "uuid", s.dir.Identity().UUID, "version", s.options.Version,
 		"web", s.web.Address(), "config_hash", s.Config().Hash())
 	err := group.Wait()
 	return errors.Join(explainDamage(err, s.Config()), s.Close())

@@ -52,7 +52,6 @@ var equip func(*Options) error
 // Server is one node. Open puts it together, Run starts its parts, and stops them when its context ends.
 type Server struct {
 	core
-	dir      *cluster.Dir
 	registry *prometheus.Registry
 	cleanups []cleanup // undo the steps of Open
 
@@ -80,17 +79,17 @@ type Server struct {
 // core is what the parts of a node share: the packages, wired to each other, and the configuration in force. Open fills it, before Run
 // starts the parts.
 type core struct {
-	options  Options
-	config   atomic.Pointer[config.Config]
-	logger   *slog.Logger
-	identity cluster.Identity
-	log      *wal.WAL
-	reserve  reserve
-	storage  *storage
-	state    *fsm.FSM
-	ingest   *ingest.Handler
-	egress   *egress.Egress
-	node     *cluster.Node
+	options Options
+	config  atomic.Pointer[config.Config]
+	logger  *slog.Logger
+	dir     *cluster.Dir // has the identity of the node, which `cluster join` changes
+	log     *wal.WAL
+	reserve reserve
+	storage *storage
+	state   *fsm.FSM
+	ingest  *ingest.Handler
+	egress  *egress.Egress
+	node    *cluster.Node
 }
 
 // Config returns the configuration in force.
@@ -169,7 +168,6 @@ func (s *Server) openLog() error {
 		return err
 	}
 	s.onClose("data directory", dir.Close)
-	s.identity = dir.Identity()
 	s.dir = dir
 	if c.Storage.MaxBytes, err = resolveMaxBytes(c.Storage); err != nil {
 		return err
@@ -179,7 +177,7 @@ func (s *Server) openLog() error {
 	}
 	s.log, err = wal.Open(wal.Options{
 		Dir:          filepath.Join(c.Storage.Path, "wal"),
-		Held:         s.identity.HasEntries,
+		Held:         s.dir.Identity().HasEntries,
 		SegmentBytes: segmentBytes(c.Storage),
 		Logger:       s.options.Logger,
 		Registerer:   s.registry,

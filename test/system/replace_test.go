@@ -125,6 +125,9 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 	}
 	r.WaitVoters(3)
 	r.WaitSameCluster()
+	r.WaitEverywhere("the identity after the join", func(s harness.Status) error {
+		return expect.ErrorUnless(strings.Contains(fmt.Sprint(s.Cluster.Nodes), s.Node.UUID), "%+v is none of %+v", s.Node, s.Cluster.Nodes)
+	})
 
 	// Source b writes to the nodes that stay.
 	b := r.Source("b", r.Nodes[1:]...)
