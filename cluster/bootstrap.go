@@ -62,10 +62,8 @@ func (b *bootstrap) run(ctx context.Context) error {
 			logged, loggedAt = reason, time.Now()
 			b.node.logger.Info("this node does not belong to a cluster yet", "reason", reason)
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, bootstrapInterval) {
 			return nil
-		case <-time.After(bootstrapInterval):
 		}
 	}
 }
@@ -148,12 +146,13 @@ func (b *bootstrap) joinExisting(ctx context.Context, own Identity, answers []an
 			via = a.report
 		}
 	}
-	switch {
-	case via == nil:
+	if via == nil {
 		return "", false, nil
-	case via.listsNode(own.UUID) && via.Cluster != own.Cluster:
+	}
+	switch listed := via.addressOf(own.UUID); {
+	case listed != "" && via.Cluster != own.Cluster:
 		return fmt.Sprintf("cluster %s counts on this node, which has promised itself to %q", via.Cluster, own.Cluster), true, nil
-	case via.listsNode(own.UUID):
+	case listed == b.node.port.Address():
 		return "a node of cluster " + via.Cluster + ", waiting for its leader", true, nil
 	case own.Cluster != via.Cluster:
 		// The promise comes first. Then this node accepts the leader's connections as soon as the leader has added it.
@@ -191,7 +190,7 @@ func (b *bootstrap) startTogether(ctx context.Context, own Identity, answers []a
 		if r := a.report; r.UUID != own.UUID && r.Set == nil {
 			return fmt.Sprintf("waiting for %s (%s) to reach all nodes of its cluster.join", r.Name, r.Address), nil
 		} else if r.UUID != own.UUID && !slices.Equal(r.Set, set) {
-			return fmt.Sprintf("cluster.join of %s (%s) means %d nodes, %s; of this node %d, %s: make the lists the same",
+			return fmt.Sprintf("cluster.join of %s (%s) means %d nodes, %s; of this node %d, %s: make the lists the same, and restart",
 				r.Name, r.Address, len(r.Set), strings.Join(r.Set, " "), len(set), strings.Join(set, " ")), nil
 		}
 	}
@@ -212,7 +211,7 @@ func distinctNodes(answers []answer) (nodes []transport.Peer, reason string) {
 		if twin < 0 {
 			nodes = append(nodes, a.report.Peer)
 		} else if nodes[twin].UUID != a.report.UUID {
-			return nil, fmt.Sprintf("%s and %s both call themselves %q: give each node its own node.id", nodes[twin].Address, a.report.Address, a.report.Name)
+			return nil, fmt.Sprintf("%s and %s both call themselves %q: give each node its own node.id, and an empty data directory", nodes[twin].Address, a.report.Address, a.report.Name)
 		}
 	}
 	slices.SortFunc(nodes, func(a, b transport.Peer) int { return strings.Compare(a.UUID, b.UUID) })
@@ -263,13 +262,13 @@ const foreignMemory = 30 * time.Second
 // noteForeignDial gets each greeting that this node has refused. If this node is a cluster of one, it remembers greetings from Raft nodes
 // of another cluster.
 func (b *bootstrap) noteForeignDial(g transport.Greeting) {
-	if own := b.node.dir.Identity(); g.Stream == transport.StreamRaft && own.Alone && len(b.node.current.Load().members()) < 2 && len(b.node.opts.Join) == 0 && g.From.Cluster != own.Cluster {
+	if own := b.node.dir.Identity(); g.Stream == transport.StreamRaft && own.Alone && len(b.node.current.Load().members()) < 2 && g.From.Cluster != own.Cluster {
 		b.foreign.Store(&foreignDial{time.Now(), g.From})
 	}
 }
 
 // ForeignDialed returns an error while nodes of another cluster connect to this node as if it were one of theirs. This node has started
-// alone. Most likely its disk was lost and cluster.join is not configured. The other cluster would not get the writes that this node
+// alone. Most likely its disk was lost and cluster.join was not configured. The other cluster would not get the writes that this node
 // accepts.
 func (n *Node) ForeignDialed() error {
 	dial := n.bootstrap.foreign.Load()
@@ -277,5 +276,5 @@ func (n *Node) ForeignDialed() error {
 		return nil
 	}
 	from := dial.from
-	return fmt.Errorf("this node started alone, but %s (%s) of cluster %s takes it for a node of that cluster: configure cluster.join, or remove the node there", from.Name, from.Address, from.Cluster)
+	return fmt.Errorf("this node started alone, but %s (%s) of cluster %s takes it for a node of that cluster", from.Name, from.Address, from.Cluster)
 }

@@ -126,6 +126,11 @@ func TestStandaloneOnANewDiskNoticesItsOldCluster(t *testing.T) {
 	lost.join = nil
 	lost.start()
 	expect.EventuallyTrue(t, "foreign dials noticed", func() bool { return lost.ForeignDialed() != nil })
+	rig.waitForCluster(lost)
+	lost.stop()
+	lost.join = nodes[0].join // too late: the node has its own cluster by now
+	lost.start()
+	expect.EventuallyTrue(t, "foreign dials noticed again", func() bool { return lost.ForeignDialed() != nil })
 	rig.leader(nodes[:2]...)
 	alone := rig.node("n9").start()
 	rig.waitForCluster(alone)

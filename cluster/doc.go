@@ -11,6 +11,7 @@
 //	Leadership   does this node still lead? Which answer to use when         leadership.go
 //	Nodes        the status of all nodes                                     poll.go, requests.go
 //	Join, Leave, Remove, TransferLeadership; votes for new nodes             membership.go
+//	SplitNodes   nodes that follow another leader                            split.go
 //	Recover      make the last node of a lost majority a cluster of one      recover.go
 //
 // # Identity

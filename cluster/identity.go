@@ -153,8 +153,11 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	switch err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); {
+	case errors.Is(err, unix.EWOULDBLOCK):
 		return nil, errors.Join(fmt.Errorf("data directory %s is in use by another process (lock %s)", path, file), f.Close())
+	case err != nil:
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", file, err), f.Close())
 	}
 	return f, nil
 }
@@ -173,7 +176,7 @@ func (d *Dir) loadIdentity(name string, rejoin bool) error {
 	d.reserveSpace()
 	switch id := d.id; {
 	case name != "" && name != id.Name:
-		return fmt.Errorf("data directory %s belongs to node %q (uuid %s), not to %q: use another directory or that node's name", d.path, id.Name, id.UUID, name)
+		return fmt.Errorf("data directory %s belongs to node %q (uuid %s), not to %q: if this is that node, set node.id to %[2]q", d.path, id.Name, id.UUID, name)
 	case id.Left && !rejoin:
 		return fmt.Errorf("data directory %s: %w; start with --cluster.rejoin to empty it and join again", d.path, ErrLeft)
 	case id.Left:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,12 +85,26 @@ func (i *instance) members() []member {
 	return membersOf(i.raft.GetConfiguration().Configuration().Servers) // in this version of Raft, GetConfiguration does not wait
 }
 
+// isVoter reports whether a node has a vote in the latest Raft configuration that this node knows.
+func (i *instance) isVoter(uuid string) bool {
+	node, _ := findMember(i.members(), uuid)
+	return node.voter
+}
+
 // term returns Raft's current term, or 0 while Raft does not run.
 func (i *instance) term() uint64 {
 	if i == nil {
 		return 0
 	}
 	return i.raft.CurrentTerm()
+}
+
+// lastTerm returns the term of the last entry, which may be in a snapshot.
+func (i *instance) lastTerm() uint64 {
+	stats := i.raft.Stats()
+	ofLog, _ := strconv.ParseUint(stats["last_log_term"], 10, 64)
+	ofSnapshot, _ := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	return max(ofLog, ofSnapshot)
 }
 
 // checkCandidateRoom returns an error if this node has no room for the entries that a leader writes.
@@ -175,7 +190,7 @@ func (i *instance) raftConfig() *raft.Config {
 	config.Logger = newRaftLogger(opts.Logger)
 	config.NotifyCh = i.notify
 	config.HeartbeatTimeout = opts.HeartbeatTimeout
-	config.ElectionTimeout = opts.ElectionTimeout
+	config.ElectionTimeout = opts.HeartbeatTimeout
 	config.LeaderLeaseTimeout = opts.LeaseTimeout
 	config.CommitTimeout = min(50*time.Millisecond, opts.HeartbeatTimeout/4)
 	config.MaxAppendEntries = 64
@@ -237,5 +252,15 @@ func awaitFuture(ctx context.Context, future raft.Future) error {
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+}
+
+// sleep waits for a duration. It returns false if ctx ends before that.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

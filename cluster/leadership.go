@@ -28,6 +28,7 @@ type Leadership struct {
 	end       context.CancelCauseFunc
 	done      chan struct{}             // a channel that is closed when all work of this leadership has ended
 	verified  atomic.Pointer[time.Time] // when a majority last confirmed this leadership
+	split     atomic.Value              // the result of SplitNodes
 	questions chan chan error           // each caller of Confirm sends a channel for its answer
 }
 
@@ -64,6 +65,7 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 		i.node.logger.Info("this node leads", "term", i.raft.CurrentTerm(), "index", i.raft.LastIndex())
 		var tasks sync.WaitGroup
 		tasks.Go(l.verifyRepeatedly)
+		tasks.Go(l.watchForSplit)
 		tasks.Go(func() { l.answerQuestions(l.askVoters) })
 		tasks.Go(func() { i.node.membership.promoteAndRemoveNodes(l.ctx, i) })
 		lead(l.ctx)

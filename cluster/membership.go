@@ -34,7 +34,7 @@ type changeRequest struct {
 	Peer      transport.Peer `json:"peer,omitzero"`       // for opJoin: the new node
 	Node      string         `json:"node,omitempty"`      // for opRemove and opTransfer: name or UUID of the node
 	Leaving   bool           `json:"leaving,omitempty"`   // for opRemove: the node asks for its own removal
-	Force     bool           `json:"force,omitempty"`     // for opRemove: remove the node without a check whether it is alive or needed
+	Force     bool           `json:"force,omitempty"`     // for opRemove: remove the node although it is alive
 	Forwarded bool           `json:"forwarded,omitempty"` // another node has forwarded this request
 }
 
@@ -124,7 +124,7 @@ func (m *membership) addNode(ctx context.Context, i *instance, peer transport.Pe
 			return fmt.Errorf("%w: the name %q is that of a node that is alive (uuid %s, %s): give this one another node.id", errRefused, other.Name, other.UUID, other.Address)
 		}
 	}
-	if len(members) >= nodesMax {
+	if len(members) >= nodesMax && !slices.ContainsFunc(members, func(old member) bool { return old.Name == peer.Name }) {
 		return fmt.Errorf("%w: the cluster has %d nodes already", errRefused, len(members))
 	}
 	m.node.logger.Info("adding a node", "name", peer.Name, "uuid", peer.UUID, "address", peer.Address)
@@ -186,26 +186,23 @@ func (m *membership) removeNode(ctx context.Context, i *instance, request change
 	if old.voter && len(votersOf(i.members())) == 1 {
 		return fmt.Errorf("%w: %s is the only node that votes; a cluster needs one", errRefused, old.Name)
 	}
-	if old.UUID == i.own.UUID && (request.Leaving || request.Force) {
+	mayBeAlive := request.Leaving || request.Force
+	if old.UUID == i.own.UUID && mayBeAlive {
 		return cmp.Or(i.transferLeadership(ctx, nil), errNotHere)
 	}
-	if !request.Force {
-		if err := m.checkRemoval(ctx, i, old, request.Leaving); err != nil {
-			return err
-		}
-	}
-	if ctx.Err() != nil { // isAlive may have been interrupted: see setMember
-		return context.Cause(ctx)
+	err = m.checkRemoval(ctx, i, old, mayBeAlive)
+	if err = cmp.Or(context.Cause(ctx), err); err != nil { // isAlive may have been interrupted: see setMember
+		return err
 	}
 	m.node.logger.Info("removing a node", "name", old.Name, "uuid", old.UUID)
 	return awaitFuture(ctx, i.raft.RemoveServer(serverID(old.Peer), 0, changeTimeout))
 }
 
-// checkRemoval returns an error if the removal of a node would do harm: if the node is alive and does not leave by itself, or if the
+// checkRemoval returns an error if the removal of a node would do harm: if the node is alive and may not be, or if the
 // remaining nodes would be no majority.
-func (m *membership) checkRemoval(ctx context.Context, i *instance, old member, leaving bool) error {
-	if !leaving && m.isAlive(ctx, old.UUID) {
-		return fmt.Errorf("%w: %s is alive: run leave on it, or force its removal", errRefused, old.Name)
+func (m *membership) checkRemoval(ctx context.Context, i *instance, old member, mayBeAlive bool) error {
+	if !mayBeAlive && m.isAlive(ctx, old.UUID) {
+		return fmt.Errorf("%w: %s is alive: run `highlander cluster leave` on it, or add --force", errRefused, old.Name)
 	}
 	if !old.voter {
 		return nil
@@ -255,10 +252,7 @@ func (m *membership) promoteAndRemoveNodes(ctx context.Context, i *instance) {
 		if changed && err == nil {
 			continue
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(m.node.opts.seams.pollInterval / 5):
-		}
+		sleep(ctx, m.node.opts.seams.pollInterval/5)
 	}
 }
 
@@ -338,18 +332,12 @@ func (n *Node) Join(ctx context.Context, address string) error {
 		return err
 	}
 	i.cancel(errRestart)
-	for {
-		if _, votes := findMember(votersOf(n.current.Load().members()), next.UUID); votes {
-			return nil
+	return n.membership.retryChange(ctx, func() error {
+		if !n.current.Load().isVoter(next.UUID) {
+			return errors.New("joining goes on")
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("joining goes on: %w", context.Cause(ctx))
-		case <-n.done:
-			return errStopped
-		case <-time.After(changeRetry):
-		}
-	}
+		return nil
+	})
 }
 
 // checkJoin returns the report of the node at address, or the reason why this node cannot join that node's cluster.
@@ -367,7 +355,7 @@ func (m *membership) checkJoin(ctx context.Context, address string) (*nodeReport
 	case len(members) > 1:
 		return nil, fmt.Errorf("this node belongs to a cluster of %d; leave it first", len(members))
 	case m.node.opts.HoldsBatches():
-		return nil, errors.New("this node holds batches that would be lost; let it deliver them, then stop it, empty its directory and start it with cluster.join")
+		return nil, errors.New("this node has accepted samples; wait until its backlog is 0, then stop it, empty its directory and start it with cluster.join")
 	}
 	return answer.report, nil
 }
@@ -392,7 +380,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Remove takes a lost node out of the cluster. With force, it does not check whether the node is alive or needed.
+// Remove takes a lost node out of the cluster. With force, the node may be alive. The nodes that stay must have a majority.
 func (n *Node) Remove(ctx context.Context, nameOrUUID string, force bool) error {
 	return n.membership.requestChange(ctx, changeRequest{Op: opRemove, Node: nameOrUUID, Force: force})
 }

@@ -177,10 +177,13 @@ func TestRemoveAndTransfer(t *testing.T) {
 	rig.waitForCluster(others(rest, asked)...)
 }
 
-// A node of a cluster of two is removed only with force, since the other one could not go on without it.
-func TestRemovalThatCostsTheMajorityNeedsForce(t *testing.T) {
-	rig, nodes, leader := startCluster(t, 2)
-	other := others(nodes, leader)[0]
+// A live node is removed only with force. Even force removes no node that the majority needs.
+func TestRemovalKeepsTheMajority(t *testing.T) {
+	rig, nodes, leader := startCluster(t, 3)
+	other, dead := others(nodes, leader)[0], others(nodes, leader)[1]
+	dead.kill()
+	expect.Error(t, leader.Remove(patientContext(t), other.name, true), cluster.ErrRefused, "no majority")
+	expect.NoError(t, leader.Remove(patientContext(t), dead.name, false))
 	expect.Error(t, leader.Remove(patientContext(t), other.name, false), cluster.ErrRefused, "")
 	expect.NoError(t, leader.Remove(patientContext(t), other.name, true))
 	rig.waitForCluster(leader)
@@ -259,7 +262,7 @@ func TestJoinIsRefused(t *testing.T) {
 	check(joiner, empty.address, "belongs to no cluster yet")
 	check(twin, one.address, "is alive")
 	acked := rig.proposeBatches("mine", 10, 10, joiner)
-	check(joiner, one.address, "holds batches")
+	check(joiner, one.address, "has accepted samples")
 	joiner.mustHold(acked)
 	second := rig.node("n5", joiner.address).start()
 	rig.waitForCluster(joiner, second)
@@ -310,6 +313,20 @@ func TestNodesReturnUnderNewAddresses(t *testing.T) {
 		waitForStatus(nil)
 		rig.waitForCluster(nodes...)
 	}
+}
+
+// A new node has a wrong address at first. After the correction it joins. It is ready only when it votes.
+func TestNewNodeCorrectsItsAddress(t *testing.T) {
+	rig, one := startOne(t)
+	two := rig.node("n2", one.address)
+	withOptions(func(o *cluster.Options) { o.AdvertiseAddress = "wrong.test:1" })(two)
+	two.start()
+	expect.EventuallyTrue(t, "the new node is listed", func() bool { return len(one.Nodes()) == 2 })
+	two.stop()
+	two.edit = nil
+	two.start()
+	expect.Eventually(t, "the new node is ready", two.Ready)
+	expect.Equal(t, "it votes", two.statusOf(two).Voter, true)
 }
 
 // A node can send an HTTP request to another node by its UUID.

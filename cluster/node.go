@@ -183,7 +183,7 @@ func (n *Node) Stats() Stats {
 	return s
 }
 
-// Ready returns an error if this node cannot serve. It can if it knows a leader and has applied the entries that the leader had committed.
+// Ready returns an error if this node cannot serve. It can if it votes, knows a leader and has applied what the leader had committed.
 func (n *Node) Ready() error {
 	if n.IsLeader() {
 		return nil
@@ -202,6 +202,9 @@ func (n *Node) Ready() error {
 	applied, want := i.raft.AppliedIndex(), n.poller.last.Load().leaderCommits[0]
 	if want == 0 || applied < want {
 		return fmt.Errorf("catching up with the leader: applied index %d, want %d", applied, want)
+	}
+	if !i.isVoter(i.own.UUID) { // a script that waits for this node must not replace the next one yet
+		return errors.New("this node has no vote yet")
 	}
 	return nil
 }

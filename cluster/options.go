@@ -71,7 +71,6 @@ type Options struct {
 	Logger           *slog.Logger
 	Registerer       prometheus.Registerer
 	HeartbeatTimeout time.Duration // a follower that hears nothing from the leader for this long asks for votes; default 700 ms
-	ElectionTimeout  time.Duration // a candidate that has not won after this long tries again; default: HeartbeatTimeout
 	LeaseTimeout     time.Duration // a leader that reaches no majority for this long steps down; default 350 ms
 	// Fatal is called once when the disk fails or hangs, or the log is damaged. By then the node sends nothing more to other nodes. Run
 	// returns the same error.
@@ -94,7 +93,6 @@ type seams struct {
 func (o *Options) setDefaults() error {
 	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 128<<20)
 	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, 700*time.Millisecond)
-	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, o.HeartbeatTimeout)
 	o.LeaseTimeout = cmp.Or(o.LeaseTimeout, min(350*time.Millisecond, o.HeartbeatTimeout))
 	o.seams.trailing = cmp.Or(o.seams.trailing, 128)
 	o.seams.pollInterval = cmp.Or(o.seams.pollInterval, time.Second)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -21,14 +20,20 @@ type nodeReport struct {
 	HasEntries bool         `json:"held_entries,omitempty"`
 	Set        []string     `json:"set,omitempty"` // UUIDs of the nodes that have answered at the addresses of cluster.join, if all have
 	Leads      bool         `json:"leads,omitempty"`
-	Leader     string       `json:"leader,omitempty"` // UUID of the leader
+	Leader     string       `json:"leader,omitempty"`    // UUID of the leader
+	LastTerm   uint64       `json:"last_term,omitempty"` // term of the last entry; only while no leader is known, for Recover
 	Status     NodeStatus   `json:"status"`
 	Nodes      []NodeStatus `json:"nodes,omitempty"`
 }
 
-// listsNode reports whether the report names a node with that UUID as a member of the cluster.
-func (r *nodeReport) listsNode(uuid string) bool {
-	return slices.ContainsFunc(r.Nodes, func(node NodeStatus) bool { return node.UUID == uuid })
+// addressOf returns the address under which the report lists the node with that UUID. It is empty if that node is no member.
+func (r *nodeReport) addressOf(uuid string) string {
+	for _, node := range r.Nodes {
+		if node.UUID == uuid {
+			return node.Address
+		}
+	}
+	return ""
 }
 
 // NodeStatus is one node of the cluster as this node sees it. Reachable and the fields after it are from the last poll.
@@ -57,6 +62,9 @@ func (p *poller) makeReport() *nodeReport {
 		_, r.Leader, _ = strings.Cut(string(leader), "/")
 		if r.HasEntries { // without the mark on disk, the entries may still be deleted
 			r.Status.LastIndex, r.Status.CommitIndex, r.Status.AppliedIndex = i.raft.LastIndex(), i.raft.CommitIndex(), i.raft.AppliedIndex()
+		}
+		if r.Leader == "" {
+			r.LastTerm = i.lastTerm()
 		}
 	}
 	seen := p.last.Load()
@@ -98,10 +106,8 @@ func (p *poller) run(ctx context.Context) {
 		if p.node.Ready() != nil {
 			pause /= 5 // a node that is not ready polls more often
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
@@ -194,7 +200,7 @@ const unlistedMax = 2
 // tell it. If this node has had a vote, it was removed and ends. If it never had one, or has another address now, it asks to join again.
 func (p *poller) checkListed(ctx context.Context, reports []*nodeReport) {
 	own := p.node.dir.Identity()
-	if _, votes := findMember(votersOf(p.node.current.Load().members()), own.UUID); votes && own.HasEntries && !own.Voter {
+	if p.node.current.Load().isVoter(own.UUID) && own.HasEntries && !own.Voter {
 		p.changeIdentity(func(id *Identity) { id.Voter = true })
 	}
 	leader := slices.IndexFunc(reports, func(r *nodeReport) bool { return r.Leads && r.Cluster == own.Cluster && own.HasEntries })
@@ -202,11 +208,10 @@ func (p *poller) checkListed(ctx context.Context, reports []*nodeReport) {
 		p.unlisted.Store(0)
 		return
 	}
-	listed := slices.IndexFunc(reports[leader].Nodes, func(node NodeStatus) bool { return node.UUID == own.UUID })
-	switch {
-	case listed >= 0:
+	switch listed := reports[leader].addressOf(own.UUID); {
+	case listed != "":
 		p.unlisted.Store(0)
-		if reports[leader].Nodes[listed].Address == p.node.port.Address() {
+		if listed == p.node.port.Address() {
 			return
 		}
 	case p.unlisted.Add(1) < unlistedMax || p.node.leaving.Load():
@@ -226,7 +231,7 @@ func (p *poller) endRemovedNode() {
 		return
 	}
 	p.changeIdentity(func(id *Identity) { id.Left = true })
-	n.logger.Error("this node was removed from its cluster and stops; to join again as a new node, start it with --cluster.rejoin")
+	n.logger.Error("this node was removed from its cluster and stops; to join again as a new node, start it once more, with --cluster.rejoin")
 	n.end(errRemoved)
 }
 

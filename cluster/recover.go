@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -25,7 +26,7 @@ type RecoverOptions struct {
 	Join             []string
 	TLS              TLSFiles
 	Insecure         bool
-	// Force lets Recover go on although other nodes answer, unless one of them knows a leader.
+	// Force lets Recover go on although other nodes answer, unless one of them knows a leader or has a newer log.
 	Force  bool
 	Logger *slog.Logger // required, unlike the other fields
 
@@ -51,7 +52,7 @@ func Recover(ctx context.Context, dir *Dir, log raft.LogStore, opts RecoverOptio
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	if err := opts.checkRecoveryNeeded(ctx, dir, membersOf(end.Servers)); err != nil {
+	if err := opts.checkRecoveryNeeded(ctx, dir, end); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	cluster := uuid.NewString()
@@ -77,10 +78,10 @@ const askDuration = 5 * time.Second
 
 // checkRecoveryNeeded asks the other nodes, and returns an error if this node must not be recovered. A node that does not answer within
 // askDuration counts as lost.
-func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, members []member) error {
+func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, end raftstore.LogEnd) error {
 	own := dir.Identity()
 	addresses := slices.Clone(o.Join)
-	for _, node := range members {
+	for _, node := range membersOf(end.Servers) {
 		if node.UUID != own.UUID && !slices.Contains(addresses, node.Address) {
 			addresses = append(addresses, node.Address)
 		}
@@ -96,7 +97,7 @@ func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, membe
 	reports := make(map[string]*nodeReport) // the last report of each node of this cluster, by its name
 	unclear := make(map[string]error)       // errors by address: something answers there, but could not be asked for a leader
 	leads := false
-	for end := time.Now().Add(askDuration); time.Now().Before(end) && !leads; {
+	for until := time.Now().Add(askDuration); time.Now().Before(until) && !leads; {
 		for _, a := range askForReports(ctx, dialer, addresses) {
 			if a.err == nil {
 				delete(unclear, a.address)
@@ -110,26 +111,35 @@ func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, membe
 				leads = leads || r.Leads
 			case r.Leader != "" && !o.Force:
 				return fmt.Errorf("%s (%s) belongs to another cluster, which has a leader; perhaps that was recovered already: then move the data "+
-					"directory of this node away and start it, and it joins; else force the recovery", r.Name, r.Address)
+					"directory of this node away and start it, and it joins; else add --force", r.Name, r.Address)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, bootstrapInterval) {
 			return context.Cause(ctx)
-		case <-time.After(bootstrapInterval):
 		}
 	}
-	for _, r := range reports {
-		leads = leads || r.Leader != "" && r.Leader != own.UUID
+	return o.checkAnswers(own, end, reports, errors.Join(slices.Collect(maps.Values(unclear))...))
+}
+
+// checkAnswers returns an error if the answers of the other nodes forbid the recovery of this one.
+func (o RecoverOptions) checkAnswers(own Identity, end raftstore.LogEnd, reports map[string]*nodeReport, unclear error) error {
+	leads, newest := false, ""
+	for name, r := range reports {
+		leads = leads || r.Leads || r.Leader != "" && r.Leader != own.UUID
+		if cmp.Or(cmp.Compare(r.LastTerm, end.Term), cmp.Compare(r.Status.LastIndex, end.Index)) > 0 {
+			newest, end.Term, end.Index = name, r.LastTerm, r.Status.LastIndex
+		}
 	}
 	answer := "other nodes answer (" + strings.Join(slices.Sorted(maps.Keys(reports)), ", ") + ")"
 	switch {
 	case leads:
 		return fmt.Errorf("%s and have a leader: start this node, nothing needs to be recovered", answer)
-	case len(unclear) > 0:
-		return o.explainUnclearAnswers(errors.Join(slices.Collect(maps.Values(unclear))...))
+	case newest != "":
+		return fmt.Errorf("%s has a newer log than this node: start this node; if there is still no leader then, recover %[1]s instead", newest)
+	case unclear != nil:
+		return o.explainUnclearAnswers(unclear)
 	case len(reports) > 0 && !o.Force:
-		return fmt.Errorf("%s but have no leader: start this node; if there is still no leader then, force the recovery", answer)
+		return fmt.Errorf("%s but have no leader: start this node; if there is still no leader then, add --force", answer)
 	}
 	return nil
 }
@@ -137,7 +147,7 @@ func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, membe
 // explainUnclearAnswers returns an error if something answers at a node's address but could not be asked for a leader. The error says what
 // to do. With Force there is no error, unless it may be a node with a leader.
 func (o RecoverOptions) explainUnclearAnswers(unclear error) error {
-	advice := "force the recovery if this is no node of the cluster"
+	advice := "add --force if this is no node of the cluster"
 	switch {
 	case o.TLS == TLSFiles{} && !o.Insecure: // perhaps the command was started without the node's configuration; Force would be wrong then
 		advice = "give this command the configuration file or the flags that the stopped node runs with"

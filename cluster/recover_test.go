@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -48,6 +49,19 @@ func TestRecoverAsksTheOtherNodes(t *testing.T) {
 	first.mustHold(acked)
 }
 
+// Even with Force, Recover refuses a node that lacks entries of another node. They would be lost.
+func TestRecoverRefusesAnOlderLog(t *testing.T) {
+	rig, nodes, behind := startCluster(t, 3)
+	behind.kill()
+	rest := others(nodes, behind)
+	rig.proposeBatches("a", 20, 20, rest...)
+	rest[0].kill()
+	expect.Eventually(t, "the refusal", func() error {
+		err := behind.recover(force)
+		return expect.ErrorUnless(strings.Contains(fmt.Sprint(err), rest[1].name+" has a newer log"), "error %w", err)
+	})
+}
+
 // A port that closes the connection may expect TLS. Then Recover needs the node's TLS files, also with Force. A port that never answers
 // does not count as a node.
 func TestRecoverBesideUnclearAnswers(t *testing.T) {
@@ -67,7 +81,7 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 	insecure := func(o *cluster.RecoverOptions) { o.Insecure = true }
 	expect.Error(t, left.recover(join), nil, "perhaps it speaks TLS, which this node does only with cluster.tls; give this command the configuration file or the flags")
 	expect.Error(t, left.recover(force), nil, "give this command the configuration file or the flags that the stopped node runs with")
-	expect.Error(t, left.recover(insecure), nil, "force the recovery if this is no node of the cluster")
+	expect.Error(t, left.recover(insecure), nil, "add --force if this is no node of the cluster")
 	hangs.Store(true)
 	expect.NoError(t, left.recover())
 	hangs.Store(false)
@@ -105,6 +119,12 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	if err := left.ForeignDialed(); err != nil {
 		t.Errorf("a recovered node with a join list: %v", err)
 	}
+	gone[1].start() // the two old nodes elect a leader of their own
+	rig.eventuallyLed("both leaders notice the split", gone, func(old *node) error {
+		here, there := left.Leadership().SplitNodes(), old.Leadership().SplitNodes()
+		return expect.ErrorUnless(len(here) == 2 && slices.Equal(there, []string{left.name}), "%v and %v", here, there)
+	})
+	gone[1].kill()
 	gone[0].kill()
 	beside := func(o *cluster.RecoverOptions) { o.Join = []string{left.address} }
 	expect.Error(t, gone[0].recover(beside), nil, "perhaps that was recovered already")

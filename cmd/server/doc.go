@@ -35,8 +35,11 @@
 //	each node: shows the list, keeps a history of it ◀─(the leader's status, every two seconds)─┘
 //
 // Each kind of problems has a function that finds it in an observation, and a line in a table (problems.go). The kinds are those of the
-// design, and five more: join_unconfigured, a node that could not come back on an empty disk, or has done so and started a cluster of its
-// own; requests_rejected, samples_too_old and samples_dropped, which are about lost samples; and counters_differ, which is a defect.
+// design, and six more:
+//
+//	join_unconfigured, cluster_split                     there is a second cluster, or a new disk would start one
+//	requests_rejected, samples_too_old, samples_dropped  samples are lost
+//	counters_differ                                      highlander has a defect
 //
 // docs/guarantees.md lists the faults, with what a user sees of each and what is lost. It is part of this package's contract. DECISIONS.md
 // has the reasons.

@@ -72,6 +72,7 @@ var (
 	// clusterProblems are the kinds that the leader finds in the cluster.
 	clusterProblems = []kind{
 		{"clock_differs", findClockDiffers, ""},
+		{"cluster_split", findClusterSplit, ""},
 		{"configuration_differs", findConfigurationDiffers, ""},
 		{"counters_differ", findCountersDiffer, ""},
 		{"destination_behind", findDestinationBehind, "%s keeps up again"},
@@ -129,7 +130,8 @@ type observation struct {
 	reports      map[string]nodeReport // reports of the members that answer, by name of the node
 
 	// Only the leader knows the following facts.
-	rejection     error // why all writes are rejected, or nil; if they are, nobody knows which sources are silent
+	rejection     error    // why all writes are rejected, or nil; if they are, nobody knows which sources are silent
+	split         []string // names of the nodes that follow the leader of another cluster
 	groups        []GroupStatus
 	registered    map[string]fsm.Destination
 	registering   bool
@@ -252,6 +254,7 @@ func (f *problemFinder) observeCluster(l *observation) {
 	groups, _ := f.state.LargestGroups(shownBytesMax)
 	l.groups, l.reports = f.reporter.groupStatus(groups), readReports(l.members)
 	l.view = newView(l.groups, f.reporter.destinationStatus(), nil)
+	l.split = f.node.Leadership().SplitNodes()
 	l.registered = map[string]fsm.Destination{}
 	for _, d := range f.state.Destinations() {
 		l.registered[d.Name] = d

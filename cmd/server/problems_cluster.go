@@ -36,6 +36,17 @@ func countMembers(members []cluster.NodeStatus) memberCount {
 // failuresTolerated returns how many voters may still fail. If it is below zero, there is no majority.
 func (c *memberCount) failuresTolerated() int { return c.reachable - (c.voters/2 + 1) }
 
+func findClusterSplit(l *observation, report func(Problem)) {
+	if len(l.split) > 0 {
+		report(Problem{
+			Effect: DataAtRisk, Detail: "Each cluster may let another source through. Then the storage gets samples twice, or refuses them.",
+			Text: fmt.Sprintf("There is more than one cluster: %s %s not belong to that of %s", listText(l.split), verbForm(len(l.split), "does", "do"), l.self),
+			Action: "Send all writes to the cluster that is to stay. Wait until `highlander status` on the other nodes shows no backlog. " +
+				"Then stop all of them, and start them with cluster.join on empty data directories.",
+		})
+	}
+}
+
 func findNodeDown(l *observation, report func(Problem)) {
 	c := countMembers(l.members)
 	answers, spare := c.answers, "One more may fail."
@@ -46,13 +57,16 @@ func findNodeDown(l *observation, report func(Problem)) {
 	}
 	down := slices.DeleteFunc(slices.Sorted(maps.Keys(answers)), func(name string) bool { return answers[name] })
 	for _, name := range down {
+		if slices.Contains(l.split, name) {
+			continue
+		}
 		report(Problem{
 			Subject: name, Detail: spare,
 			Text:   fmt.Sprintf("%s is down, %s", name, leftText(len(answers)-len(down), len(answers))),
 			Action: fmt.Sprintf("Start %s. If it runs, `highlander status` on it says more. If its disk is lost, start it with an empty one. If it is gone for good: `highlander cluster remove %s`", name, shellWord(name)),
 		})
 	}
-	if listed, members := len(l.config.Cluster.Join), len(answers); members > 0 && listed > members {
+	if listed, members := len(l.config.Cluster.Join), len(answers); members > 0 && listed > members && len(l.split) == 0 {
 		report(Problem{
 			Subject: "the rest of the cluster", Detail: spare,
 			Text: fmt.Sprintf("cluster.join names %d nodes, but %s to the cluster: %s",

@@ -92,8 +92,9 @@ func findJoinUnconfigured(l *observation, report func(Problem)) {
 	if l.foreign != nil {
 		report(Problem{
 			Effect: WritesRejected, Subject: l.self,
-			Text:   fmt.Sprintf("%s rejects writes: %s", l.self, l.foreign),
-			Action: "Set cluster.join to the addresses of all nodes and restart this one. Or run on another node: `highlander cluster remove " + shellWord(l.self) + "`",
+			Text: fmt.Sprintf("%s rejects writes: %s", l.self, l.foreign),
+			Action: "Wait until this node has no backlog. Stop it, move its data directory away, set cluster.join to all nodes, and start it. " +
+				"Or run on another node: `highlander cluster remove " + shellWord(l.self) + "`",
 		})
 	} else if n := len(l.members); n > 1 && len(l.config.Cluster.Join) == 0 {
 		report(Problem{

@@ -19,7 +19,7 @@ import (
 
 // Recover makes a stopped node a cluster of one. This cluster has a new UUID, and every batch that the node holds. It is for a cluster that
 // has lost most of its nodes. If lost nodes come back, the new cluster refuses them. Recover fails while other nodes answer. With force it
-// goes on, unless they have a leader.
+// goes on, unless they have a leader or a newer log.
 func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logger) (err error) {
 	if !cluster.HasNode(c.Storage.Path) { // a mistyped path must not become a new data directory
 		return fmt.Errorf("recover: there is no node's data in %s (--storage.path says which data directory is meant)", c.Storage.Path)

@@ -163,6 +163,9 @@ func (s *Server) connectParts() {
 // openLog locks the data directory, opens the log, and makes the state, which is still empty.
 func (s *Server) openLog() error {
 	c := s.Config()
+	if s.options.Rejoin && len(c.Cluster.Join) == 0 {
+		return errors.New("--cluster.rejoin needs cluster.join with the addresses of all nodes: otherwise this node would start a second cluster")
+	}
 	dir, err := cluster.OpenDir(c.Storage.Path, c.Node.ID, s.options.Rejoin)
 	if err != nil {
 		return err

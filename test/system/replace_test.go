@@ -144,6 +144,8 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 		t.Errorf("the node that left ended with status %d, %v", code, err)
 	}
 	first.Start().WaitEnd("--cluster.rejoin")
+	first.Args = []string{"--cluster.rejoin"}
+	first.Start().WaitEnd("needs cluster.join")
 	r.Nodes = r.Nodes[1:]
 	b.Start().WaitStandby(1)
 	r.Nodes[0].Must("source", "promote", "g", "b")
