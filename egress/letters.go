@@ -20,6 +20,8 @@ const (
 	// once.
 	lettersPerSecond = 256 << 10
 	lettersBurst     = 4 << 20
+	// letterAttempts is how often a dead letter is sent without an answer until the backlog goes first. The letter may cause the failures.
+	letterAttempts = 3
 )
 
 // letter is a dead letter before it is stored: the refused samples of one source and job. Its records are numbers in request.records.
@@ -146,7 +148,10 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 		if !s.handlesTenant(d.Group.Tenant) {
 			continue
 		}
-		r := &request{tenant: &tenantPart{name: d.Group.Tenant}, protocol: min(d.Protocol, s.protocol()), body: d.Body, samples: d.Samples}
+		r := &request{
+			tenant: &tenantPart{name: d.Group.Tenant}, protocol: min(d.Protocol, s.protocol()), body: d.Body, samples: d.Samples,
+			attemptsMax: letterAttempts,
+		}
 		answer := client.Answer{Outcome: client.Refused}
 		var err error
 		if r.protocol != d.Protocol {
@@ -157,7 +162,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 		} else if answer, err = s.sendRequest(ctx, r); err != nil {
 			return err
 		}
-		if answer.Outcome == client.Limited {
+		if answer.Outcome == client.Limited || isUnanswered(answer) {
 			s.retryLettersAt = time.Now().Add(max(answer.RetryAfter, s.target.Queue.MaxBackoff))
 			return nil
 		}

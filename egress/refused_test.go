@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -235,5 +236,21 @@ func TestSkipDiscardsUncountedLetters(t *testing.T) {
 		c.lead(e)
 		expect.Eventually(t, "the skip", func() error { return e.Skip(t.Context(), "lts", 0) })
 		expect.Equal(t, "dead letters", len(c.state.DeadLetters()), 0)
+	})
+}
+
+// A storage fails for a dead letter alone. The backlog does not wait for it, and the letter is delivered when the storage is mended.
+func TestFailingDeadLetterHoldsNothingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
+		c.batch("", 1, "bad_a", "bad_b", "good")
+		c.deliver(t, to("lts"))
+		s.program(answerAbove(1, answer{status: 500}))
+		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID})
+		time.Sleep(2 * time.Second)
+		c.batch("", 2, "good")
+		expect.EventuallyTrue(t, "the next good sample", func() bool { return s.count() == 2 })
+		s.program(nil)
+		expect.Equal(t, "delivered samples", c.drained(t, "lts").Delivered, 4)
 	})
 }
