@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -45,10 +46,13 @@ func walDir(c *invocation) string { return filepath.Join(c.dataDir(), "wal") }
 
 // explainWALError adds advice to the error of a directory without a log.
 func explainWALError(dir string, err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no log in %s; say where the data directory is, for example: --storage.path /var/lib/highlander", dir)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
-	return err
+	if files, _ := os.ReadDir(dir); len(files) > 0 {
+		return fmt.Errorf("the log is damaged: %w", err)
+	}
+	return fmt.Errorf("there is no log in %s; say where the data directory is, for example: --storage.path /var/lib/highlander", dir)
 }
 
 // walSummary is the output of `wal info --output json`.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func (h *adminHandler) changeDeadLetters(ctx context.Context, a LetterChange) (e
 		return effect, fmt.Errorf("%w: op %q: expected retry or purge", errBadInput, a.Op)
 	}
 	if (a.LetterSelection != LetterSelection{}) && !slices.ContainsFunc(h.state.DeadLetters(), a.selects) {
-		return effect, fmt.Errorf("%w dead letter %q: `highlander dead-letter list` shows what there is", fsm.ErrUnknown, a.ID+a.Destination+a.Reason)
+		return effect, fmt.Errorf("%w dead letter %q: `highlander dead-letter list` shows what there is", fsm.ErrUnknown, cmp.Or(a.ID, a.Reason, a.Destination))
 	}
 	var mu sync.Mutex
 	var all errgroup.Group

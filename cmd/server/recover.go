@@ -77,9 +77,9 @@ func explainDamage(err error, c *config.Config) error {
 	dir := c.Storage.Path
 	if len(c.Cluster.Join) > 0 {
 		return fmt.Errorf("%w; this node cannot go on with these files: move %s away and start again with the same configuration; then it gets "+
-			"its data from the other nodes", err, dir)
+			"its data from the other nodes, if they have it; keep the old directory until then", err, dir)
 	}
-	return fmt.Errorf("%w; this node cannot go on with these files: move %s away and start again; no other node has the samples that it had not "+
-		"delivered, except those that its sources send again; `highlander wal verify --storage.path %s` and `highlander wal dump` show the rest; "+
-		"a node of a cluster starts with cluster.join and gets its data from the others", err, dir, dir)
+	return fmt.Errorf("%w; this node cannot go on with these files: `highlander wal verify --storage.path %s` shows the damage; "+
+		"if only raft.db is damaged, `highlander cluster recover` keeps the backlog; else move %[2]s away and start again; "+
+		"no other node has its backlog, unless it belongs to a cluster: then start it with cluster.join", err, dir)
 }
