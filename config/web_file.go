@@ -11,18 +11,23 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// WebFile has those parts of a web configuration file that highlander uses itself. Prometheus' toolkit reads the same file for TLS and
-// passwords.
+// WebFile has those parts of a web configuration file that highlander uses itself. Prometheus' toolkit reads the same file for TLS.
 type WebFile struct {
 	HTTP struct {
 		Headers map[string]string `yaml:"headers"`
 	} `yaml:"http_server_config"`
 	TLS struct {
-		CertFile string `yaml:"cert_file"`
+		CertFile     string   `yaml:"cert_file"`
+		Cert         string   `yaml:"cert"`
+		ClientAuth   string   `yaml:"client_auth_type"`
+		AllowedNames []string `yaml:"client_allowed_sans"`
 	} `yaml:"tls_server_config"`
 	RateLimit map[string]any    `yaml:"rate_limit"`
 	Users     map[string]string `yaml:"basic_auth_users"` // hashes of passwords, by user
 }
+
+// HasTLS says whether the file turns TLS on.
+func (f *WebFile) HasTLS() bool { return f.TLS.CertFile != "" || f.TLS.Cert != "" }
 
 // ParseWebFile reads the content of a web configuration file.
 func ParseWebFile(content []byte) (*WebFile, error) {
@@ -50,6 +55,9 @@ func validateWebFile(c *checker) {
 		c.fail("web.config_file", "expected no rate_limit in %s: it answers 429, and Prometheus drops the samples of such requests", c.Web.ConfigFile)
 	default:
 		for i, p := range c.Web.Permissions {
+			if len(p.Certificates) > 0 && !strings.Contains(file.TLS.ClientAuth, "Verify") {
+				c.fail(permissionKey(i, "certificates"), "expected client_auth_type RequireAndVerifyClientCert or VerifyClientCertIfGiven in %s", c.Web.ConfigFile)
+			}
 			for _, user := range p.Users {
 				if _, known := file.Users[user]; !known && !strings.Contains(user, "*") {
 					c.fail(permissionKey(i, "users"), "expected a user of basic_auth_users in %s, got %q", c.Web.ConfigFile, user)

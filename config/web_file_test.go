@@ -17,6 +17,7 @@ func TestWebFileIsValidated(t *testing.T) {
 		{"basic_auth_users: {a: [SECRET]}\nrate_limit: SECRET", "", "line 2: web.config_file: yaml"},
 		{users, "permissions: [{users: [team-a]}, {users: ['team-*', '*']}]", ""},
 		{users, "permissions: [{users: [team-a]}, {users: [tema-b]}]", `web.permissions[1].users: expected a user of basic_auth_users in `},
+		{users, "permissions: [{certificates: [a]}]", "web.permissions[0].certificates: expected client_auth_type"},
 		{"", "permissions: [{users: [team-a]}]", ""},
 	} {
 		path := filepath.Join(t.TempDir(), "web.yml")

@@ -42,7 +42,7 @@ func (s *Server) openPorts() error {
 		return fmt.Errorf("web.listen_address: %w", err)
 	}
 	s.web = port.New("web port", web, webConnectionLimit(), s.webServer())
-	s.web.Rejections = &s.finder.rejections
+	s.web.Rejections, s.finder.web = &port.Rejections{Now: s.options.Now}, s.web
 	s.onClose("web port", s.web.Close)
 	admin, err := listenAdmin(c.Storage.Path)
 	if err != nil {

@@ -122,6 +122,7 @@ type observation struct {
 
 	foreign    error // another cluster takes this node for one of its own nodes; nil if none does
 	leaderless error // why this node is not ready: no leader is known, or the node has not caught up with it; nil if it is ready
+	webFile    error // why the web port cannot use web.config_file; nil if it can
 	reload     error // error of the last reload; nil if it succeeded
 
 	rejections   []port.Rejection
@@ -166,8 +167,7 @@ type problemFinder struct {
 	reporter *reporter
 	reloader *reloader
 	history  *history
-
-	rejections port.Rejections // of the web port
+	web      *port.Port
 
 	mu             sync.Mutex // held during an update
 	problems       *problemList
@@ -245,7 +245,8 @@ func (f *problemFinder) observeNode(now time.Time) *observation {
 	return &observation{
 		now: now, self: f.dir.Identity().Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
 		foreign: f.node.ForeignDialed(), leaderless: f.node.Ready(), certificates: f.certificates,
-		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(), rejections: f.rejections.List(),
+		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(),
+		rejections: f.web.Rejections.List(), webFile: f.web.CheckFile(),
 	}
 }
 

@@ -2,12 +2,14 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -106,6 +108,18 @@ func findJoinUnconfigured(l *observation, report func(Problem)) {
 }
 
 func findReloadFailed(l *observation, report func(Problem)) {
+	if l.webFile != nil {
+		p := Problem{
+			Subject: "web.config_file of " + l.self,
+			Text:    fmt.Sprintf("%s cannot use %s: %s", l.self, l.config.Web.ConfigFile, l.webFile),
+			Detail:  "The last good passwords stay in force.",
+			Action:  "Correct the file or its certificates. The node reads them again by itself.",
+		}
+		if errors.Is(l.webFile, port.ErrHandshakes) {
+			p.Effect = WritesRejected
+		}
+		report(p)
+	}
 	if l.reload != nil {
 		report(Problem{
 			Subject: l.self,

@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -192,4 +194,23 @@ func TestRejectedRequestsAreAProblem(t *testing.T) {
 	})
 	n.ahead.Add(int64(5 * time.Minute))
 	n.eventually("over", func() bool { return problems() == "" })
+}
+
+// A change of the web configuration file also holds for open connections. If it breaks TLS, the status says so.
+func TestWebFileChangesWhileTheNodeRuns(t *testing.T) {
+	cert, key := selfSigned(t, "agent")
+	text := webUsers + "tls_server_config:\n cert_file: " + cert + "\n key_file: " + key + "\n client_auth_type: RequestClientCert\n"
+	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), text)
+	n := start(t, withDestination(newStorage(t).URL)+"web: {config_file: "+web+"}\n")
+	n.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{
+		InsecureSkipVerify: true, Certificates: []tls.Certificate{expect.Value(tls.LoadX509KeyPair(cert, key))},
+	}}
+	writeFile(t, web, text+" client_allowed_sans: [agent]")
+	expect.Equal(t, "status with an allowed name", n.write("", 1), http.StatusNoContent)
+	writeFile(t, web, text+" client_allowed_sans: [other]")
+	expect.Equal(t, "status after its removal", n.write("", 2), http.StatusForbidden)
+	writeFile(t, key, "no key")
+	n.eventually("reported", func() bool {
+		return slices.ContainsFunc(n.status().Problems, func(p server.Problem) bool { return p.Kind == "reload_failed" && p.Severity == server.Critical })
+	})
 }

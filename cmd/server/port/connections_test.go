@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,6 +88,28 @@ func TestConnectionsAreBounded(t *testing.T) {
 		third.Close()
 		expect.EventuallyTrue(t, "all connections to be closed", func() bool { return open() == 0 })
 	}
+}
+
+// One host keeps all connections busy. Another host is served all the same.
+func TestOneHostCannotTakeAllConnections(t *testing.T) {
+	var arrived atomic.Int32
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		arrived.Add(1)
+		_, _ = io.Copy(io.Discard, r.Body)
+	}))
+	port.New("test", server.Listener, 4, server.Config)
+	server.Start()
+	defer server.Close()
+	careless := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+	for range 4 {
+		conn := expect.Value(careless.Dial("tcp", server.Listener.Addr().String()))
+		defer conn.Close()
+		expect.Value(io.WriteString(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n"))
+	}
+	expect.EventuallyTrue(t, "four busy connections", func() bool { return arrived.Load() == 4 })
+	answer, err := server.Client().Get(server.URL)
+	expect.NoError(t, err)
+	answer.Body.Close()
 }
 
 // watchStates returns a function that waits until the port knows that these clients are idle. The server reports that after its answer.

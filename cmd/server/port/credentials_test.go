@@ -68,7 +68,7 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 	}
 	expect.Equal(t, "checks of the right password", rightChecks.Load(), 1)
 
-	writeFile(t, path, strings.ReplaceAll(webUsers, "team-a", "team-c"))
+	writeFile(t, path, strings.ReplaceAll(webUsers, "team-b", "team-c"))
 	client := 0
 	expect.EventuallyTrue(t, "another client to be served", func() bool {
 		client++ // one address in 256 shares the full queue of the flood
@@ -81,28 +81,27 @@ func TestKnownCredentialsPassAtOnce(t *testing.T) {
 	}
 }
 
-// A password that was checked against an older version of the file does not count as known.
+// A password counts only for the version of the file against which it was checked. An empty or broken file changes no password.
 func TestCredentialsWhileTheFileChanges(t *testing.T) {
-	path, checks := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), 0
-	handler := port.WithPasswordCheck(path, func(http.ResponseWriter, *http.Request) { t.Error("served") }, func(string) bool {
-		writeFile(t, path, webUsers)
-		checks++
-		return checks == 1 // the first version of the file lets every client pass
-	})
-	expect.Equal(t, "status during the change", logIn(handler, 0, "wrong").Code, http.StatusServiceUnavailable)
-	expect.Equal(t, "status after the change", logIn(handler, 0, "wrong").Code, http.StatusUnauthorized)
+	path := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}")
+	handler := port.WithPasswordCheck(path, serveNoContent, func(password string) bool { return password == "right-a" })
+	expect.Equal(t, "status without users", logIn(handler, 0, "wrong").Code, http.StatusNoContent)
+	for _, text := range []string{webUsers, "", "basic_auth_users: [", "basic_auth_users: {team-b: plain}"} {
+		writeFile(t, path, text)
+		expect.Equal(t, "status of a wrong password with "+text, logIn(handler, 0, "wrong").Code, http.StatusUnauthorized)
+		expect.Equal(t, "status of the right password with "+text, logIn(handler, 0, "right-a").Code, http.StatusNoContent)
+	}
+	writeFile(t, path, strings.ReplaceAll(webUsers, "team-a", "team-c"))
+	expect.Equal(t, "status of a removed user", logIn(handler, 0, "right-a").Code, http.StatusUnauthorized)
 }
 
-// If no users are configured, there is no password to check and no request waits.
-func TestPasswordsWithoutUsersDoNotQueue(t *testing.T) {
-	var checks atomic.Int32
-	handler := port.WithPasswordCheck(writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}"), nil, func(string) bool {
-		checks.Add(1)
-		<-t.Context().Done()
-		return false
-	})
-	for range 2 {
-		go logIn(handler, 0, "any")
+// No password is checked if no users are configured. A repeated wrong password is checked once.
+func TestPasswordsAreNotCheckedWithoutNeed(t *testing.T) {
+	for text, want := range map[string]int{"{}": 0, webUsers: 1} {
+		path, checks := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), text), 0
+		handler := port.WithPasswordCheck(path, serveNoContent, func(string) bool { checks++; return false })
+		logIn(handler, 0, "any")
+		logIn(handler, 0, "any")
+		expect.Equal(t, "checks", checks, want)
 	}
-	expect.EventuallyTrue(t, "two checks at once", func() bool { return checks.Load() == 2 })
 }

@@ -1,6 +1,6 @@
 // Package port serves HTTP at one address, and protects the node from its clients: a port has a limited number of connections, and
-// passwords that were correct once do not wait behind wrong ones. Prometheus' toolkit reads the web configuration file, for TLS and
-// passwords.
+// passwords that were correct once do not wait behind wrong ones. Prometheus' toolkit makes the TLS configuration from the web
+// configuration file.
 package port
 
 import (
@@ -11,6 +11,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/exporter-toolkit/web"
@@ -25,12 +27,13 @@ type Port struct {
 	listener    net.Listener
 	server      *http.Server
 	connections *connections
+	files       atomic.Pointer[webFiles] // nil without a web configuration file
 }
 
 // New returns a port that allows connectionsMax connections. It answers requests after Serve is called.
 func New(name string, listener net.Listener, connectionsMax int, server *http.Server) *Port {
 	p := &Port{name: name, listener: listener, server: server}
-	p.connections = &connections{max: connectionsMax, open: map[net.Conn]*list.Element{}}
+	p.connections = &connections{max: connectionsMax, open: map[net.Conn]*list.Element{}, ofHost: map[netip.Addr]int{}}
 	server.ConnState = p.connections.noteState
 	return p
 }
@@ -56,13 +59,16 @@ func (p *Port) Serve(configFile string, logger *slog.Logger) error {
 
 func (p *Port) serve(configFile string, logger *slog.Logger) error {
 	if configFile != "" {
-		c := newCredentials(configFile, p.server.Handler)
-		p.server.Handler = http.HandlerFunc(notePassed)
+		files, routes := &webFiles{path: configFile}, p.server.Handler
+		if _, err := files.readFile(); err != nil {
+			return err
+		}
 		err := web.Serve(closedListener{p.listener}, p.server, &web.FlagConfig{WebConfigFile: &configFile}, logger)
 		if !errors.Is(err, errUnopened) {
 			return err
 		}
-		c.toolkit, p.server.Handler = p.server.Handler, c
+		p.server.Handler = newCredentials(files, routes) // instead of the toolkit's handler
+		p.files.Store(files)
 	}
 	if p.Rejections != nil {
 		p.server.Handler = p.Rejections.watchAnswers(p.server.Handler)
@@ -73,7 +79,29 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 	return p.server.Serve(p.listener)
 }
 
-// closedListener accepts no connection. With it, the toolkit prepares the HTTP server for TLS and passwords, and returns at once.
+// CheckFile returns an error if the port cannot use its web configuration file as it is now. The last good passwords then stay in force.
+// Errors that wrap ErrHandshakes also keep clients from connecting.
+func (p *Port) CheckFile() error {
+	files := p.files.Load()
+	if files == nil {
+		return nil
+	}
+	good, err := files.readFile()
+	if err == nil {
+		err = web.Validate(files.path)
+	}
+	if err != nil && good.HasTLS() {
+		if _, broken := p.server.TLSConfig.GetConfigForClient(nil); broken != nil {
+			return fmt.Errorf("%w: %w", ErrHandshakes, err)
+		}
+	}
+	return err
+}
+
+// ErrHandshakes means that the port takes no new connections.
+var ErrHandshakes = errors.New("all TLS handshakes fail")
+
+// closedListener accepts no connection. With it, the toolkit prepares the HTTP server for TLS, and returns at once.
 type closedListener struct{ net.Listener }
 
 var errUnopened = errors.New("the port is not open yet")

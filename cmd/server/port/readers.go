@@ -1,7 +1,6 @@
 package port
 
 import (
-	"net"
 	"net/http"
 	"sync"
 )
@@ -30,7 +29,7 @@ func LimitRequests(total, perClient int, next http.Handler) http.Handler {
 		}
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		client, _, _ := net.SplitHostPort(r.RemoteAddr)
+		client := hostOf(r.RemoteAddr)
 		if !enter(client) {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too many readers; try again", http.StatusServiceUnavailable)

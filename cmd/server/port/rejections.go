@@ -2,7 +2,6 @@ package port
 
 import (
 	"maps"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -66,7 +65,7 @@ func (r *Rejections) noteAnswer(answer *answerRecorder, address string) {
 	}
 	run.Requests++
 	run.Last, run.Reason = r.Now(), strings.TrimSpace(strings.ToValidUTF8(string(answer.reason), ""))
-	run.Client, _, _ = net.SplitHostPort(address)
+	run.Client = hostOf(address)
 	if r.byStatus == nil {
 		r.byStatus = map[int]Rejection{}
 	}
