@@ -48,7 +48,7 @@ type Node struct {
 
 // Deps are the parts of the node that a Buffer uses.
 type Deps struct {
-	Dir   string        // directory of the buffer's files; created with the first file
+	Dir   string        // directory of the buffer's files
 	Nodes func() []Node // returns the other nodes; called twice a second
 	// Needed says whether the buffered requests of a source may still be needed. That is so if the source is a standby, or if its
 	// switchover may not be finished. The buffer is locked during the call.
@@ -66,9 +66,9 @@ type Deps struct {
 // Buffer holds the requests of standbys: all of them on the leader, copies on the other voters. It outlives a change of leader. Its index
 // knows the requests, and its disk has their bodies. While this node leads, a session for each other voter sends copies to it.
 type Buffer struct {
-	deps    Deps
-	disk    disk
-	metrics *metrics
+	deps     Deps
+	disk     disk
+	rejected prometheus.Counter
 
 	mu      sync.Mutex // mu guards all fields below
 	index   requestIndex
@@ -85,7 +85,7 @@ func New(maxBytes int64, d Deps) *Buffer {
 	}
 	d.Logger = d.Logger.With("component", "standby buffer")
 	b := &Buffer{deps: d, disk: disk{dir: d.Dir}, index: newIndex(maxBytes)}
-	b.metrics = newMetrics(d.Registerer, b)
+	b.rejected = registerMetrics(d.Registerer, b)
 	return b
 }
 
@@ -162,7 +162,7 @@ func (b *Buffer) writeBody(body []byte) (bodyPosition, error) {
 
 // noteRejection counts a rejected request. It logs the first rejection, and no other one until the buffer has room again.
 func (b *Buffer) noteRejection(s Source, err error) {
-	b.metrics.full.Inc()
+	b.rejected.Inc()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.rejects {

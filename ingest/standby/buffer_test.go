@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -122,14 +121,11 @@ func TestFullBufferLeavesRoomForOthers(t *testing.T) {
 func TestFailedDiskKeepsBufferedRequests(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		n := c.nodes[0]
-		dir := filepath.Join(n.dir, "buffer")
-		if err := os.WriteFile(dir, nil, 0o600); err != nil { // where the directory should be
-			t.Fatal(err)
-		}
+		expect.NoError(t, os.Remove(n.dir))
 		if err := n.add("b", "1"); err == nil {
 			t.Error("a request was buffered without a file")
 		}
-		expect.NoError(t, os.Remove(dir))
+		expect.NoError(t, os.Mkdir(n.dir, 0o700))
 		n.mustAdd("b", "1")
 		n.set(func(n *node) { n.short = errors.New("10 bytes are free") })
 		if err := n.add("b", "2"); err == nil || !strings.Contains(err.Error(), "10 bytes are free") {

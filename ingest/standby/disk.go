@@ -3,7 +3,6 @@ package standby
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
@@ -85,13 +84,7 @@ func (d *disk) reserveSpace(size int) (bodyPosition, error) {
 // this name, that file is emptied and used.
 func openNamelessFile(dir string) (*os.File, error) {
 	path := filepath.Join(dir, "standby-buffer")
-	const flags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
-	f, err := os.OpenFile(path, flags, 0o600)
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(dir, 0o700); err == nil {
-			f, err = os.OpenFile(path, flags, 0o600)
-		}
-	}
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func TestSpaceIsGivenBack(t *testing.T) {
 		n.DropBefore(source("dropped"), math.MaxInt64)
 		expectBlocks(30, 40)
 		n.mustHave("staying", staying...)
-		expect.Equal(c, "files with a name", len(expect.Value(os.ReadDir(filepath.Join(n.dir, "buffer")))), 0)
+		expect.Equal(c, "files with a name", len(expect.Value(os.ReadDir(n.dir))), 0)
 	})
 }
 

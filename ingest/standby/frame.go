@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -47,6 +48,33 @@ func decodeRequestFrame(frame []byte) (r Request, arrived int64, err error) {
 		err = fmt.Errorf("a buffered request has protocol %d and arrived at %d", b.Protocol, b.Time)
 	}
 	return Request{ID: b.RequestID, Source: Source{b.Group, b.Source}, Protocol: b.Protocol, Body: b.Body}, b.Time, err
+}
+
+// frames keeps the memory of frames for later messages.
+var frames = sync.Pool{New: func() any { return new([]byte) }}
+
+// forEachRequest calls store for each buffered request in the rest of a stream. The request's body is valid until store returns.
+func forEachRequest(stream io.Reader, store func(r Request, arrived int64) error) (err error) {
+	frame := frames.Get().(*[]byte)
+	defer func() {
+		if cap(*frame) <= 2*copyBytesMax {
+			frames.Put(frame)
+		}
+	}()
+	for {
+		if *frame, err = readFrame(stream, *frame); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		r, arrived, err := decodeRequestFrame(*frame)
+		if err == nil {
+			err = store(r, arrived)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // readFrame reads the next frame into buf, which grows while data arrives. It returns io.EOF at the end of the stream.

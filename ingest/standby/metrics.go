@@ -5,12 +5,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics are the metrics of this node's standby buffer.
-type metrics struct {
-	full prometheus.Counter
-}
-
-func newMetrics(reg prometheus.Registerer, b *Buffer) *metrics {
+// registerMetrics registers the metrics of this node's standby buffer. It returns the counter of rejected requests.
+func registerMetrics(reg prometheus.Registerer, b *Buffer) prometheus.Counter {
 	f := promauto.With(reg)
 	gauge := func(name, help string, value func() float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
@@ -36,8 +32,8 @@ func newMetrics(reg prometheus.Registerer, b *Buffer) *metrics {
 			}
 			return n
 		})
-	return &metrics{full: f.NewCounter(prometheus.CounterOpts{
+	return f.NewCounter(prometheus.CounterOpts{
 		Name: "highlander_standby_buffer_full_total",
 		Help: "Requests of standbys that were rejected because the buffer or the disk had no room.",
-	})}
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +43,7 @@ type node struct {
 	*standby.Buffer
 	c       *cluster
 	name    string
-	dir     string // parent directory of its buffers
+	dir     string // directory of its buffers
 	metrics *prometheus.Registry
 	stop    func() // ends the node's leadership
 
@@ -85,7 +84,7 @@ func (n *node) restart() {
 	n.resign()
 	n.metrics = prometheus.NewRegistry()
 	buffer := standby.New(n.c.bytes, standby.Deps{
-		Dir: filepath.Join(n.dir, "buffer"), Nodes: n.voters, Logger: slog.New(slog.NewTextHandler(&n.c.logs, nil)), Registerer: n.metrics,
+		Dir: n.dir, Nodes: n.voters, Logger: slog.New(slog.NewTextHandler(&n.c.logs, nil)), Registerer: n.metrics,
 		Needed: func(s standby.Source) (is bool) { n.set(func(n *node) { is = s.Name != n.current }); return is },
 		Commit: func(context.Context) (err error) { n.set(func(n *node) { err = n.counts }); return err },
 		Room:   func() (err error) { n.set(func(n *node) { err = n.short }); return err },

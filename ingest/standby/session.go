@@ -251,11 +251,7 @@ func (s *voterSession) post(ctx context.Context, path string, message []byte, re
 		return read(answer)
 	}
 	text, _ := io.ReadAll(io.LimitReader(answer, 1<<10))
-	err = fmt.Errorf("the node answered %s: %s", resp.Status, bytes.TrimSpace(text))
-	if resp.StatusCode == http.StatusInsufficientStorage {
-		err = errors.Join(errShort, err)
-	}
-	return err
+	return fmt.Errorf("the node answered %s: %s", resp.Status, bytes.TrimSpace(text))
 }
 
 // notifyingReader calls notice after each read.
@@ -293,21 +289,15 @@ func (s *voterSession) exchangeMissingRequests(ctx context.Context, held []*Item
 			return err
 		}
 		s.noteCopiesOnVoter(held, lacks)
-		for frame := []byte(nil); ; {
-			var err error
-			if frame, err = readFrame(stream, frame); errors.Is(err, io.EOF) {
-				return nil
-			}
-			if err == nil {
-				err = s.storeMissingRequest(frame)
-			}
-			switch {
+		return forEachRequest(stream, func(r Request, arrived int64) error {
+			switch err := s.storeMissingRequest(r, arrived); {
 			case errors.Is(err, errLate):
 				late++
-			case err != nil && !errors.Is(err, errUnneeded):
+			case !errors.Is(err, errUnneeded):
 				return err
 			}
-		}
+			return nil
+		})
 	})
 	if late > 0 {
 		s.deps.Logger.Warn("a node has sent buffered requests too late for the backfill, which had already reached newer ones", "node", s.voter.Name, "requests", late)
@@ -332,11 +322,7 @@ func (s *voterSession) noteCopiesOnVoter(held []*Item, lacks []int) {
 }
 
 // storeMissingRequest stores a request that the voter has and this node lacks.
-func (s *voterSession) storeMissingRequest(frame []byte) error {
-	r, arrived, err := decodeRequestFrame(frame)
-	if err != nil {
-		return err
-	}
+func (s *voterSession) storeMissingRequest(r Request, arrived int64) error {
 	it, err := s.storeRequest(r, arrived, func() (*Item, error) {
 		listed, begun := s.lead.listed[r.Source]
 		switch {

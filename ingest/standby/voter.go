@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync"
 
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -105,21 +104,10 @@ func (b *Buffer) openSession(session string, inventory []byte) (lacks []int, off
 
 // serveCopies handles a message of the leader, which contains a drop command and copies of requests.
 func (b *Buffer) serveCopies(w http.ResponseWriter, r *http.Request) {
-	err := b.applyLeaderMessage(r.Header.Get(headerSession), bufio.NewReader(r.Body))
-	switch {
-	case err == nil:
-		w.WriteHeader(http.StatusNoContent)
-	case errors.Is(err, errSession):
+	if err := b.applyLeaderMessage(r.Header.Get(headerSession), bufio.NewReader(r.Body)); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
-	case errors.Is(err, errShort):
-		http.Error(w, err.Error(), http.StatusInsufficientStorage)
-	default:
-		http.Error(w, err.Error(), http.StatusBadRequest)
 	}
 }
-
-// frames keeps the memory of frames for later messages.
-var frames = sync.Pool{New: func() any { return new([]byte) }}
 
 // applyLeaderMessage reads a message of the leader. First it executes the drop command, then it stores the copies.
 func (b *Buffer) applyLeaderMessage(session string, stream *bufio.Reader) error {
@@ -130,33 +118,12 @@ func (b *Buffer) applyLeaderMessage(session string, stream *bufio.Reader) error 
 	if err := b.runDropCommand(session, o); err != nil {
 		return err
 	}
-	frame := frames.Get().(*[]byte)
-	defer func() {
-		if cap(*frame) <= 2*copyBytesMax {
-			frames.Put(frame)
-		}
-	}()
-	for {
-		var err error
-		if *frame, err = readFrame(stream, *frame); errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil {
-			err = b.storeCopy(session, *frame)
-		}
-		if err != nil {
-			return err
-		}
-	}
+	return forEachRequest(stream, func(r Request, arrived int64) error { return b.storeCopy(session, r, arrived) })
 }
 
 // storeCopy stores a copy of a request. It does not check the size limit of the buffer, because the leader has done that.
-func (b *Buffer) storeCopy(session string, frame []byte) error {
-	r, arrived, err := decodeRequestFrame(frame)
-	if err != nil {
-		return err
-	}
-	_, err = b.storeRequest(r, arrived, func() (*Item, error) {
+func (b *Buffer) storeCopy(session string, r Request, arrived int64) error {
+	_, err := b.storeRequest(r, arrived, func() (*Item, error) {
 		if b.session != session {
 			return nil, errSession
 		}
@@ -177,6 +144,9 @@ func (b *Buffer) runDropCommand(session string, o dropCommand) (err error) {
 	b.changeIndex(func() (dropped []*Item) {
 		if b.session != session || session == "" {
 			err = errSession
+			return nil
+		}
+		if o.Latest == 0 { // most messages have an empty command
 			return nil
 		}
 		b.latest = max(b.latest, o.Latest)
