@@ -115,8 +115,5 @@ func (a *answer) write(w http.ResponseWriter, protocol wire.Protocol) {
 		w.WriteHeader(row.status)
 		return
 	}
-	header.Set("Content-Type", "text/plain; charset=utf-8")
-	header.Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(row.status)
-	_, _ = w.Write([]byte(a.reason + "\n")) // an error means that the sender has closed the connection
+	http.Error(w, a.reason, row.status)
 }

@@ -56,7 +56,7 @@ func (rq *request) identifyByLabels(labels wire.Identity) (owner tracker.Request
 	}
 	owner.Group.Name = cmp.Or(owner.Group.Name, labels.Group, rq.options.DefaultGroup)
 	for _, l := range [...]struct{ what, name string }{{"group", labels.Group}, {"source", labels.Source}} {
-		if err := checkName(l.name, rq.options.MaxNameBytes); err != nil {
+		if err := checkName(l.name); err != nil {
 			return owner, rejection{reason: reasonBadIdentity, detail: fmt.Sprintf("the label that names the %s: %v: %.64q", l.what, err, l.name)}
 		}
 	}

@@ -75,16 +75,16 @@ func (rq *request) identify(r *http.Request, forwarded bool) (err error) {
 		return bodyTooLargeError(o)
 	}
 	if !o.IgnoreTenant {
-		from.Group.Tenant, err = readParameterOrHeader(r, "", headerTenant, o)
+		from.Group.Tenant, err = readParameterOrHeader(r, "", headerTenant)
 	}
 	if err == nil {
-		from.Group.Name, err = readParameterOrHeader(r, paramGroup, headerGroup, o)
+		from.Group.Name, err = readParameterOrHeader(r, paramGroup, headerGroup)
 	}
 	if err == nil {
-		from.Source, err = readParameterOrHeader(r, paramSource, headerSource, o)
+		from.Source, err = readParameterOrHeader(r, paramSource, headerSource)
 	}
 	if err == nil && o.RequestWeight {
-		from.Weight, err = readWeight(r, o)
+		from.Weight, err = readWeight(r)
 	}
 	if err != nil {
 		return newAnswerError(rejected, err.Error())
@@ -138,8 +138,8 @@ func parseProtocol(header http.Header) (wire.Protocol, error) {
 	return 0, errors.New("Content-Type: proto must be " + protoV1 + " or " + protoV2)
 }
 
-func readWeight(r *http.Request, o *Options) (uint64, error) {
-	text, err := readParameterOrHeader(r, paramWeight, headerWeight, o)
+func readWeight(r *http.Request) (uint64, error) {
+	text, err := readParameterOrHeader(r, paramWeight, headerWeight)
 	if err != nil || text == "" {
 		return 0, err
 	}
@@ -152,7 +152,7 @@ func readWeight(r *http.Request, o *Options) (uint64, error) {
 
 // readParameterOrHeader returns the value of a URL parameter or, if that is missing, of a header. If the parameter or the header comes
 // twice with different values, it returns an error.
-func readParameterOrHeader(r *http.Request, param, header string, o *Options) (value string, err error) {
+func readParameterOrHeader(r *http.Request, param, header string) (value string, err error) {
 	from := param
 	if param != "" {
 		value, err = findURLParameter(r.URL.RawQuery, param)
@@ -166,7 +166,7 @@ func readParameterOrHeader(r *http.Request, param, header string, o *Options) (v
 		}
 	}
 	if err == nil {
-		err = checkName(value, o.MaxNameBytes)
+		err = checkName(value)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", from, err)
@@ -208,9 +208,9 @@ var (
 
 // checkName returns an error if a text cannot be the name of a tenant, group or source. Names become metric labels, log fields, table cells
 // and, for tenants, headers.
-func checkName(s string, bytesMax int) error {
-	if len(s) > bytesMax {
-		return fmt.Errorf("longer than %d bytes", bytesMax)
+func checkName(s string) error {
+	if len(s) > nameBytesMax {
+		return fmt.Errorf("longer than %d bytes", nameBytesMax)
 	}
 	if !utf8.ValidString(s) {
 		return errNameUTF8

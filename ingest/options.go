@@ -37,13 +37,16 @@ type Options struct {
 	MaxDecodedBytes  int64         // largest size of a decoded body
 	MaxInflightBytes int64         // largest memory of all bodies together, received and decoded
 	MaxSources       int           // largest number of sources in one group
-	MaxTenantSources int           // largest number of sources of one tenant; all tenants together may have twice as many
-	MaxNameBytes     int           // longest name of a tenant, group or source
 	BodyTimeout      time.Duration // longest time for a body to arrive
 
 	tracked    tracker.Options
 	sameTarget []wire.Pair // labels in which the same series of two servers may differ: Pairs, and Thanos' label `replica`
 }
+
+const (
+	nameBytesMax     = 256   // longest name of a tenant, group or source
+	tenantSourcesMax = 20000 // largest number of sources of one tenant; all tenants together may have twice as many
+)
 
 // withDefaults replaces zero values by defaults, and raises limits that would reject every request.
 func (o Options) withDefaults() Options {
@@ -54,14 +57,11 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.MaxDecodedBytes, 4*o.MaxBodyBytes)
 	setDefault(&o.MaxInflightBytes, 128<<20)
 	setDefault(&o.MaxSources, 100)
-	setDefault(&o.MaxTenantSources, 20000)
-	setDefault(&o.MaxNameBytes, 256)
 	setDefault(&o.BodyTimeout, 30*time.Second)
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
 	setDefault(&o.Policy.GuardFuture, time.Minute)
 	o.Policy.RequestWeight = o.RequestWeight
-	o.MaxNameBytes = min(o.MaxNameBytes, fsm.NameBytesMax)
 	o.MaxSources = min(o.MaxSources, fsm.SourcesMax)
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
@@ -70,7 +70,7 @@ func (o Options) withDefaults() Options {
 	o.MaxInflightBytes = max(o.MaxInflightBytes, 2*o.MaxBodyBytes+o.MaxDecodedBytes)
 	o.tracked = tracker.Options{
 		Policy: o.Policy, Override: o.Override, ForgetAfter: o.ForgetAfter, Margin: o.Margin,
-		MaxSources: o.MaxSources, MaxTenantSources: o.MaxTenantSources,
+		MaxSources: o.MaxSources, MaxTenantSources: tenantSourcesMax,
 	}
 	return o
 }

@@ -112,7 +112,7 @@ func hostWithoutPort(address string) string {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		host = ip.Unmap().String() // an IPv4 address gets the same text on all listeners; the zone of an IPv6 address may be any text
 	}
-	if host == "" || checkName(host, 255) != nil {
+	if host == "" || checkName(host) != nil {
 		return "unknown"
 	}
 	return host
