@@ -160,15 +160,9 @@ func (i *instance) startRaft() (err error) {
 		Stream: i.layer, Logger: config.Logger, MaxPool: 4, Timeout: 3 * time.Second,
 		MaxRPCsInFlight: 1, // no pipeline: it can block for ever after a follower has refused entries
 	})
-	filter := &rpcFilter{
-		in: network.Consumer(), out: make(chan raft.RPC), ended: i.ended,
-		checkRoom: opts.CheckFollowerRoom, checkSnapshot: i.store.CheckReceived, markHasEntries: i.markHasEntries, checkCandidateRoom: i.checkCandidateRoom, warnings: n.warnings,
-	}
-	go func() {
-		filter.run(i.store.NeedsRestart)
-		i.cancel(errRestart)
-	}()
-	var trans raft.Transport = &raftTransport{NetworkTransport: network, restored: i.store.NoteRestored, filter: filter}
+	filtered := &raftTransport{NetworkTransport: network, instance: i, passed: make(chan raft.RPC)}
+	go filtered.filterRPCs()
+	var trans raft.Transport = filtered
 	if opts.seams.wrapTransport != nil {
 		trans = opts.seams.wrapTransport(trans)
 	}

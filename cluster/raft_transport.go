@@ -6,76 +6,64 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftTransport is Raft's own transport with some additions. A node without room does not ask for votes. rpcFilter checks each RPC of
-// another node before Raft gets it, except heartbeats.
+// raftTransport is Raft's own transport with a filter, which checks each RPC of another node before Raft gets it, except heartbeats. The
+// filter passes on one RPC at a time. So the entries of one RPC are stored before the filter checks the room for the next ones.
+//
+// The filter refuses entries for which the log has no room, because Raft must never try to store them. A failed append would end the node.
+// After a rejected append, the leader would send a snapshot. The filter's refusal is an error of the transport: then the leader sends the
+// same entries again, at growing intervals. The filter passes on requests for votes, so this node still votes.
 type raftTransport struct {
 	*raft.NetworkTransport
-	restored func() // called when Raft has restored its state machine
-	filter   *rpcFilter
+	instance *instance
+	passed   chan raft.RPC
 }
 
 // RequestPreVote implements raft.WithPreVote. A node without room for the entries of a leader does not ask for votes: it would win, step
 // down, and win again. It still follows and votes.
 func (t *raftTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, request *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
-	if err := t.filter.checkCandidateRoom(); err != nil {
+	if err := t.instance.checkCandidateRoom(); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestPreVote(id, address, request, answer)
 }
 
 // Consumer returns the channel of the RPCs that have passed the filter. It implements raft.Transport.
-func (t *raftTransport) Consumer() <-chan raft.RPC { return t.filter.out }
+func (t *raftTransport) Consumer() <-chan raft.RPC { return t.passed }
 
 // SetHeartbeatHandler implements raft.Transport. raft.NewRaft calls it after it has restored the state machine. raftTransport uses that
 // call to tell the store.
 func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.restored()
+	t.instance.store.NoteRestored()
 	t.NetworkTransport.SetHeartbeatHandler(handle)
 }
 
-// rpcFilter stands between the network and Raft, and passes on one RPC at a time. So the entries of one RPC are stored before the filter
-// checks the room for the next ones. Heartbeats do not pass through the filter.
-//
-// The filter refuses entries for which the log has no room, because Raft must never try to store them. A failed append would end the node.
-// After a rejected append, the leader would send a snapshot. The filter's refusal is an error of the transport: then the leader sends the
-// same entries again, at growing intervals. The filter passes on requests for votes, so this node still votes.
-type rpcFilter struct {
-	in                 <-chan raft.RPC
-	out                chan raft.RPC
-	ended              chan struct{}
-	checkRoom          func([]*raft.Log) error                // returns an error if this node, as a follower, has no room for the entries
-	checkSnapshot      func(lastIndex, lastTerm uint64) error // returns an error if the snapshot is older than this node's data
-	markHasEntries     func() error                           // notes on disk that the node has entries, before their acknowledgement is sent
-	checkCandidateRoom func() error                           // returns an error if there is no room for the entries that a leader writes
-	warnings           *repeatedWarnings
-}
-
-// run passes on RPCs until the instance has ended, or until Raft needs a restart.
-func (f *rpcFilter) run(needsRestart func() bool) {
-	for !needsRestart() {
+// filterRPCs passes on RPCs until the instance has ended, or until Raft needs a restart.
+func (t *raftTransport) filterRPCs() {
+	defer t.instance.cancel(errRestart)
+	for !t.instance.store.NeedsRestart() {
 		select {
-		case rpc := <-f.in:
-			f.passRPC(rpc)
-		case <-f.ended:
+		case rpc := <-t.NetworkTransport.Consumer():
+			t.passRPC(rpc)
+		case <-t.instance.ended:
 			return
 		}
 	}
 }
 
-func (f *rpcFilter) passRPC(rpc raft.RPC) {
+func (t *raftTransport) passRPC(rpc raft.RPC) {
 	var refusal error
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if len(request.Entries) > 0 {
-			refusal = f.checkRoom(request.Entries)
+			refusal = t.instance.node.opts.CheckFollowerRoom(request.Entries)
 		}
 		if refusal != nil {
-			f.warnings.warn("the leader's entries are refused until the disk has room", "err", refusal)
+			t.instance.node.warnings.warn("the leader's entries are refused until the disk has room", "err", refusal)
 		}
 	case *raft.TimeoutNowRequest: // the leader wants this node to ask for votes
-		refusal = f.checkCandidateRoom()
+		refusal = t.instance.checkCandidateRoom()
 	case *raft.InstallSnapshotRequest:
-		if refusal = f.checkSnapshot(request.LastLogIndex, request.LastLogTerm); refusal != nil {
+		if refusal = t.instance.store.CheckReceived(request.LastLogIndex, request.LastLogTerm); refusal != nil {
 			_, _ = io.Copy(io.Discard, rpc.Reader) // read the snapshot to its end, because the next RPC follows on the same connection
 		}
 	}
@@ -85,20 +73,20 @@ func (f *rpcFilter) passRPC(rpc raft.RPC) {
 	}
 	answers := make(chan raft.RPCResponse, 1)
 	select {
-	case f.out <- raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answers}:
-	case <-f.ended:
+	case t.passed <- raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answers}:
+	case <-t.instance.ended:
 		return
 	}
 	select {
 	case answer := <-answers:
 		if answer.Error == nil && acknowledgesEntries(rpc.Command, answer.Response) {
-			answer.Error = f.markHasEntries()
+			answer.Error = t.instance.markHasEntries()
 		}
 		if answer.Error != nil {
-			f.warnings.warn("an RPC of another node failed", "err", answer.Error)
+			t.instance.node.warnings.warn("an RPC of another node failed", "err", answer.Error)
 		}
 		rpc.Respond(answer.Response, answer.Error)
-	case <-f.ended:
+	case <-t.instance.ended:
 	}
 }
 
