@@ -1,7 +1,7 @@
 package egress
 
 import (
-	"encoding/binary"
+	"bytes"
 	"fmt"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -44,44 +44,12 @@ func freeIfLarge(b []byte) []byte {
 type shard struct {
 	request
 	chunk  []byte   // series of remote write 1.0 that are not compressed yet
-	block  block    // compressed series of remote write 1.0
-	size   int      // expected size of the compressed block; zero: unknown
 	picks  []int32  // series of remote write 2.0 of the present batch
-	bodies [][]byte // bodies of remote write 2.0, made of earlier batches
+	bodies [][]byte // compressed parts of the request
 	bytes  int64    // decoded size of the request
 
 	hash    uint64 // hash of the first series in the request
 	several bool   // the request has more than one series
-}
-
-// block is a Snappy block that grows chunk by chunk. That works because a compressed chunk refers only to itself.
-type block struct {
-	data    []byte // room for the decoded length, and then the compressed chunks
-	decoded uint64
-}
-
-// addChunk compresses a chunk and appends it to the block, for which size bytes are expected. It uses memory for the compressed chunk, and
-// returns that memory for the next call.
-func (b *block) addChunk(chunk, memory []byte, size int) []byte {
-	if len(b.data) == 0 {
-		b.data = make([]byte, binary.MaxVarintLen32, binary.MaxVarintLen32+size)
-	}
-	memory = wire.Compress(memory, chunk)
-	_, n := binary.Uvarint(memory)
-	b.data = append(b.data, memory[n:]...)
-	b.decoded += uint64(len(chunk))
-	return memory
-}
-
-// wholeBody returns the block with its decoded length in front, which is a valid request body.
-func (b *block) wholeBody() []byte {
-	if len(b.data) == 0 {
-		return nil
-	}
-	length := binary.AppendUvarint(nil, b.decoded)
-	body := b.data[binary.MaxVarintLen32-len(length):]
-	copy(body, length)
-	return body
 }
 
 // buildShards reads the batches of a tenant one by one. It puts their series into up to 2^n requests by the first bits of their hashes.
@@ -97,9 +65,6 @@ func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 	}
 	for k := range shards {
 		shards[k].request, shards[k].chunk = request{tenant: tp, protocol: to}, b.chunks[k][:0]
-		if k < len(shards)-1 {
-			shards[k].size = int(tp.backlog.Bytes >> n)
-		}
 	}
 	for i := range tp.batches {
 		from := &tp.batches[i]
@@ -125,10 +90,11 @@ func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 	fits = true
 	for k := range shards {
 		s := &shards[k]
-		if err := s.finishBody(b); err != nil {
+		s.compressChunk(b)
+		if s.body, err = joinBodies(to, s.bodies); err != nil {
 			return false, err
 		}
-		b.chunks[k] = freeIfLarge(s.chunk)
+		b.chunks[k], s.bodies = freeIfLarge(s.chunk), nil
 		switch {
 		case len(s.body) == 0:
 		case k == len(shards)-1:
@@ -248,7 +214,7 @@ func (s *shard) compressBatch(b *builder, first bool) error {
 			s.chunk = b.req.AppendOthers(s.chunk)
 		}
 		if len(s.chunk) >= chunkBytes {
-			b.packed, s.chunk = s.block.addChunk(s.chunk, b.packed, s.size), s.chunk[:0]
+			s.compressChunk(b)
 		}
 		return nil
 	}
@@ -263,17 +229,12 @@ func (s *shard) compressBatch(b *builder, first bool) error {
 	return err
 }
 
-// finishBody makes the body of the request from the series that were added.
-func (s *shard) finishBody(b *builder) (err error) {
-	if s.protocol != wire.V1 {
-		s.body, err = joinBodies(s.protocol, s.bodies)
-		return err
-	}
+// compressChunk compresses the series of remote write 1.0 that wait. It copies the result, because Compress needs far more memory.
+func (s *shard) compressChunk(b *builder) {
 	if len(s.chunk) > 0 {
-		b.packed = s.block.addChunk(s.chunk, b.packed, s.size)
+		b.packed = wire.Compress(b.packed, s.chunk)
+		s.bodies, s.chunk = append(s.bodies, bytes.Clone(b.packed)), s.chunk[:0]
 	}
-	s.body = s.block.wholeBody()
-	return nil
 }
 
 // openRequest decodes a request. Damage in a joined body may show only here: then the batches are decoded one by one, and the good ones are
