@@ -111,7 +111,7 @@ func findReloadFailed(l *observation, report func(Problem)) {
 	if l.webFile != nil {
 		p := Problem{
 			Subject: "web.config_file of " + l.self,
-			Text:    fmt.Sprintf("%s cannot use %s: %s", l.self, l.config.Web.ConfigFile, l.webFile),
+			Text:    fmt.Sprintf("%s cannot use %s: %s", l.self, l.config.Web.ConfigFile, strings.Join(strings.Fields(l.webFile.Error()), " ")),
 			Detail:  "The last good passwords stay in force.",
 			Action:  "Correct the file or its certificates. The node reads them again by itself.",
 		}
