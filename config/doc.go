@@ -35,8 +35,8 @@
 // Destinations of `--remote-write.url` come in addition to those of the file. If they replaced them, the others' backlogs would grow
 // because of a flag that was meant to add one.
 //
-// Validate reads the web configuration file, if it is there: `rate_limit` answers 429, on which Prometheus drops samples, and a permission
-// for a user that does not exist would shut out a whole team. highlander cannot change the answer to 503: the toolkit gives it.
+// Validate reads the web configuration file, if it is there: `rate_limit` means 429, on which Prometheus drops samples, and a permission
+// for a user that does not exist would shut out a whole team.
 //
 // Relative paths of files (credentials, certificates, the web configuration) are relative to the configuration file, as in Prometheus.
 // `storage.path` is relative to the working directory, like its default and like the flag of the admin commands.

@@ -1,13 +1,17 @@
 package config
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"strings"
 
+	"github.com/prometheus/exporter-toolkit/web"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -32,7 +36,9 @@ func (f *WebFile) HasTLS() bool { return f.TLS.CertFile != "" || f.TLS.Cert != "
 // ParseWebFile reads the content of a web configuration file.
 func ParseWebFile(content []byte) (*WebFile, error) {
 	file := new(WebFile)
-	if err := yaml.Unmarshal(content, file); err != nil {
+	strict := yaml.NewDecoder(bytes.NewReader(content))
+	strict.KnownFields(true)
+	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New(quotedPattern.ReplaceAllString(err.Error(), "")) // the text may contain the hash of a password
 	}
 	return file, nil
@@ -50,9 +56,9 @@ func validateWebFile(c *checker) {
 	}
 	switch {
 	case err != nil:
-		c.fail("web.config_file", "%v", err)
+		c.fail("web.config_file", "%s: %v", c.Web.ConfigFile, err)
 	case len(file.RateLimit) > 0:
-		c.fail("web.config_file", "expected no rate_limit in %s: it answers 429, and Prometheus drops the samples of such requests", c.Web.ConfigFile)
+		c.fail("web.config_file", "expected no rate_limit in %s: it would answer 429, and Prometheus drops the samples of such requests", c.Web.ConfigFile)
 	default:
 		for i, p := range c.Web.Permissions {
 			if len(p.Certificates) > 0 && !strings.Contains(file.TLS.ClientAuth, "Verify") {

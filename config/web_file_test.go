@@ -13,8 +13,8 @@ func TestWebFileIsValidated(t *testing.T) {
 	for _, tt := range []struct{ file, web, want string }{
 		{users, "", ""},
 		{users + "rate_limit: {interval: 1s, burst: 5}", "", "line 2: web.config_file: expected no rate_limit in "},
-		{"basic_auth_users: [SECRET", "", "line 2: web.config_file: yaml"},
-		{"basic_auth_users: {a: [SECRET]}\nrate_limit: SECRET", "", "line 2: web.config_file: yaml"},
+		{"basic_auth_users: [SECRET", "", "web.yml: yaml"},
+		{"basic_auth_users: {a: [SECRET]}\nrate_limit: SECRET", "", "web.yml: yaml"},
 		{users, "permissions: [{users: [team-a]}, {users: ['team-*', '*']}]", ""},
 		{users, "permissions: [{users: [team-a]}, {users: [tema-b]}]", `web.permissions[1].users: expected a user of basic_auth_users in `},
 		{users, "permissions: [{certificates: [a]}]", "web.permissions[0].certificates: expected client_auth_type"},

@@ -22,7 +22,6 @@ type request struct {
 	batches     []batchPart // the batches from which the request is made; empty in a search, and for a dead letter
 	isOneSeries bool        // halve has found that the request cannot be divided
 	joined      bool        // the body was joined from those of the batches, and never decoded
-	attemptsMax int         // zero: the request is sent until it gets an answer
 	answer      client.Answer
 
 	// These fields are set by openBody. There is a record for each series of each batch.

@@ -42,9 +42,9 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 }
 
 // sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. A failed
-// attempt without an error means that the request must be divided, or has used up its attempts.
+// attempt without an error means that the request must be divided.
 func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, error) {
-	for attempt := 1; ; attempt++ {
+	for {
 		if err := s.waitForSlot(ctx); err != nil {
 			return client.Answer{}, err
 		}
@@ -73,7 +73,7 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		if s.mustReadAnew(r) {
 			return answer, errReadAnew
 		}
-		if isUnanswered(answer) && (s.mustDivide(r) || attempt == r.attemptsMax) {
+		if isUnanswered(answer) && s.mustDivide(r) {
 			return answer, nil
 		}
 	}

@@ -113,10 +113,10 @@ func findReloadFailed(l *observation, report func(Problem)) {
 			Subject: "web.config_file of " + l.self,
 			Text:    fmt.Sprintf("%s cannot use %s: %s", l.self, l.config.Web.ConfigFile, strings.Join(strings.Fields(l.webFile.Error()), " ")),
 			Detail:  "The last good passwords stay in force.",
-			Action:  "Correct the file or its certificates. The node reads them again by itself.",
+			Action:  "Correct the file or its certificates. The node reads them again by itself. If the change needs a restart, restart the node.",
 		}
-		if errors.Is(l.webFile, port.ErrHandshakes) {
-			p.Effect = WritesRejected
+		if errors.Is(l.webFile, port.ErrClosed) {
+			p.Effect, p.Detail = WritesRejected, ""
 		}
 		report(p)
 	}
@@ -130,8 +130,11 @@ func findReloadFailed(l *observation, report func(Problem)) {
 	}
 }
 
-// rejectedAfter is how long requests must be rejected to be a problem. Single ones are normal: vmagent first tries its own protocol.
-const rejectedAfter = time.Minute
+// Rejected requests are a problem if at least rejectedMin have come, for rejectedAfter or longer.
+const (
+	rejectedAfter = time.Minute
+	rejectedMin   = 5
+)
 
 // rejectionActions say what to do about rejected write requests, by their status.
 var rejectionActions = map[int]string{
@@ -144,13 +147,13 @@ var rejectionActions = map[int]string{
 // findRequestsRejected finds senders that lose samples because of their own mistake. It is only a warning, because any client can cause it.
 func findRequestsRejected(l *observation, report func(Problem)) {
 	for _, r := range l.rejections {
-		if r.Last.Sub(r.Since) < rejectedAfter {
+		if r.Last.Sub(r.Since) < rejectedAfter || r.Requests < rejectedMin {
 			continue
 		}
 		report(Problem{
 			Subject: fmt.Sprintf("%d of %s", r.Status, l.self), Since: r.Since,
 			Text: fmt.Sprintf("%s answers %d to writes from %s: %s", l.self, r.Status, r.Client, r.Reason),
-			Detail: fmt.Sprintf("%s of all senders, the last one %s ago. Prometheus does not send rejected samples again.",
+			Detail: fmt.Sprintf("%s got this status, the last one %s ago. Prometheus does not send rejected samples again.",
 				CountText(r.Requests, "request"), DurationText(max(l.now.Sub(r.Last), time.Second))),
 			Action: cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the whole answer."),
 		})

@@ -182,12 +182,13 @@ func TestRejectedRequestsAreAProblem(t *testing.T) {
 		}
 		return texts
 	}
-	send(n.url+"/api/v1/write", "zstd")
-	for range 2 {
+	send(n.url+"/api/v1/write", "gzip")
+	for range 5 {
+		send(n.url+"/api/v1/write", "zstd")
 		n.get("/api/v1/write")
 		send("https://rig:wrong@"+n.address+"/api/v1/write", "snappy")
 		send(n.url+"/api/v2/write", "snappy")
-		n.ahead.Add(int64(time.Minute))
+		n.ahead.Add(int64(20 * time.Second))
 	}
 	n.eventually("reported", func() bool {
 		return problems() == "n1 answers 401 to writes from 127.0.0.1: Unauthorized\nn1 answers 404 to writes from 127.0.0.1: 404 page not found\n"

@@ -45,7 +45,7 @@ func newCredentials(files *webFiles, next http.Handler) *credentials {
 // ServeHTTP serves a request, and tells ingest who the client is: the user whose password was correct, and the names in the verified
 // certificate.
 func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	file, _ := c.files.readFile() // Port.CheckFile reports the error
+	file, broken := c.files.readFile()
 	for name, value := range file.HTTP.Headers {
 		w.Header().Set(name, value)
 	}
@@ -54,10 +54,12 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var client ingest.Client
-	if len(file.Users) > 0 {
+	if len(file.Users) > 0 || broken != nil { // a broken file may be meant to add the first user
 		switch isRight, isKnown := c.checkPassword(file, r); {
+		case !isRight && broken != nil: // after a 401 the sender would drop its samples
+			rejectRequest(w, http.StatusServiceUnavailable, "the web configuration file has an error; try again")
+			return
 		case !isKnown:
-			w.Header().Set("Retry-After", "1")
 			rejectRequest(w, http.StatusServiceUnavailable, "too many passwords to check; try again")
 			return
 		case !isRight:
@@ -80,6 +82,9 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // rejectRequest answers with an error. net/http first waits for the request's body: a stranger must not hold a connection that way.
 func rejectRequest(w http.ResponseWriter, status int, text string) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second)) // it fails only if the connection is closed
+	if status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
 	http.Error(w, text, status)
 }
 

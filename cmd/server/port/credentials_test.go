@@ -86,9 +86,13 @@ func TestCredentialsWhileTheFileChanges(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), "{}")
 	handler := port.WithPasswordCheck(path, serveNoContent, func(password string) bool { return password == "right-a" })
 	expect.Equal(t, "status without users", logIn(handler, 0, "wrong").Code, http.StatusNoContent)
-	for _, text := range []string{webUsers, "", "basic_auth_users: [", "basic_auth_users: {team-b: plain}"} {
+	writeFile(t, path, "basic_auth_user: {}")
+	expect.Equal(t, "status with a mistyped key", logIn(handler, 0, "wrong").Code, http.StatusServiceUnavailable)
+	writeFile(t, path, webUsers)
+	expect.Equal(t, "status with users", logIn(handler, 0, "wrong").Code, http.StatusUnauthorized)
+	for _, text := range []string{strings.Replace(webUsers, "  team-b", "team-b", 1), "", "basic_auth_users: [", "basic_auth_users: {team-b: plain}"} {
 		writeFile(t, path, text)
-		expect.Equal(t, "status of a wrong password with "+text, logIn(handler, 0, "wrong").Code, http.StatusUnauthorized)
+		expect.Equal(t, "status of a wrong password with "+text, logIn(handler, 0, "wrong").Code, http.StatusServiceUnavailable)
 		expect.Equal(t, "status of the right password with "+text, logIn(handler, 0, "right-a").Code, http.StatusNoContent)
 	}
 	writeFile(t, path, strings.ReplaceAll(webUsers, "team-a", "team-c"))

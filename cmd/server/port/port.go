@@ -80,26 +80,29 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 }
 
 // CheckFile returns an error if the port cannot use its web configuration file as it is now. The last good passwords then stay in force.
-// Errors that wrap ErrHandshakes also keep clients from connecting.
+// Errors that wrap ErrClosed keep all clients out.
 func (p *Port) CheckFile() error {
 	files := p.files.Load()
 	if files == nil {
 		return nil
 	}
 	good, err := files.readFile()
+	if err != nil && len(good.Users) == 0 {
+		return fmt.Errorf("%w: %w", ErrClosed, err)
+	}
 	if err == nil {
 		err = web.Validate(files.path)
 	}
 	if err != nil && good.HasTLS() {
 		if _, broken := p.server.TLSConfig.GetConfigForClient(nil); broken != nil {
-			return fmt.Errorf("%w: %w", ErrHandshakes, err)
+			return fmt.Errorf("%w: %w", ErrClosed, err)
 		}
 	}
 	return err
 }
 
-// ErrHandshakes means that the port takes no new connections.
-var ErrHandshakes = errors.New("all TLS handshakes fail")
+// ErrClosed means that all TLS handshakes fail, or that all requests get 503.
+var ErrClosed = errors.New("the port serves no new client")
 
 // closedListener accepts no connection. With it, the toolkit prepares the HTTP server for TLS, and returns at once.
 type closedListener struct{ net.Listener }

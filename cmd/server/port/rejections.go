@@ -43,9 +43,10 @@ func (r *Rejections) List() []Rejection {
 func (r *Rejections) isOver(run Rejection) bool { return r.Now().Sub(run.Last) >= rejectionMemory }
 
 // watchAnswers notes the write requests that next rejects. Browsers and port scanners do not count, because they encode no body.
+// Nor does zstd: vmagent tries it first, and then sends the same samples with Snappy.
 func (r *Rejections) watchAnswers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if request.Header["Content-Encoding"] == nil {
+		if coding := request.Header.Get("Content-Encoding"); request.Method != http.MethodPost || coding == "" || coding == "zstd" {
 			next.ServeHTTP(w, request)
 			return
 		}
