@@ -222,7 +222,7 @@ func (t *tally) countLeaving(b fsm.Backlog) {
 	t.Bytes += b.Bytes
 }
 
-func (t *tally) leavingBacklog() fsm.Backlog {
+func (t *tally) takenFromBacklog() fsm.Backlog {
 	return fsm.Backlog{Entries: t.Entries, Samples: t.Samples, Bytes: t.Bytes}
 }
 
@@ -251,7 +251,7 @@ func (t *tally) dropSamples(reason string, samples uint64) {
 }
 
 func (t *tally) addTally(o *tally) {
-	t.countLeaving(o.leavingBacklog())
+	t.countLeaving(o.takenFromBacklog())
 	t.Delivered += o.Delivered
 	t.DeadLetter += o.DeadLetter
 	for reason, n := range o.Dropped {

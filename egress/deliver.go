@@ -16,7 +16,7 @@ type session struct {
 	sendCtx          context.Context     // the end of this context cancels the requests in flight
 	tenants          *tenants            // nil in the delivery of a single tenant
 	letters          *rate.Limiter       // limits how many bytes of dead letters are written
-	retryLettersAt   time.Time           // after a 429 or a failure, dead letters wait until this time, and the backlog does not
+	retryLettersAt   time.Time           // after a 429, dead letters wait until this time, and the backlog does not
 	refusalsToForget []func()            // each puts series that the destination accepts again back into the normal requests
 	uncommitted      *semaphore.Weighted // limits the stored bytes that are sent, or being sent, and not yet committed
 }

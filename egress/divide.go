@@ -229,7 +229,7 @@ func (s *shard) compressBatch(b *builder, first bool) error {
 	return err
 }
 
-// compressChunk compresses the series of remote write 1.0 that wait. It copies the result, because Compress needs far more memory.
+// compressChunk compresses the series of remote write 1.0 that wait. It copies the result out of a much larger buffer.
 func (s *shard) compressChunk(b *builder) {
 	if len(s.chunk) > 0 {
 		b.packed = wire.Compress(b.packed, s.chunk)

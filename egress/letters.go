@@ -20,8 +20,6 @@ const (
 	// once.
 	lettersPerSecond = 256 << 10
 	lettersBurst     = 4 << 20
-	// letterAttempts is how often a dead letter is sent without an answer until the backlog goes first. The letter may cause the failures.
-	letterAttempts = 3
 )
 
 // letter is a dead letter before it is stored: the refused samples of one source and job. Its records are numbers in request.records.
@@ -150,7 +148,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 		}
 		r := &request{
 			tenant: &tenantPart{name: d.Group.Tenant}, protocol: min(d.Protocol, s.protocol()), body: d.Body, samples: d.Samples,
-			attemptsMax: letterAttempts,
+			letter: d.ID,
 		}
 		answer := client.Answer{Outcome: client.Refused}
 		var err error
@@ -162,7 +160,7 @@ func (s *session) sendDeadLetters(ctx context.Context) error {
 		} else if answer, err = s.sendRequest(ctx, r); err != nil {
 			return err
 		}
-		if answer.Outcome == client.Limited || isUnanswered(answer) {
+		if answer.Outcome == client.Limited {
 			s.retryLettersAt = time.Now().Add(max(answer.RetryAfter, s.target.Queue.MaxBackoff))
 			return nil
 		}

@@ -47,7 +47,7 @@ type pace struct {
 	now limits
 	max limits
 
-	tooLarge struct { // the limit that answers 413 have shown
+	tooLarge struct { // the limit after a 413
 		samples int
 		until   time.Time
 	}

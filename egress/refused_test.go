@@ -239,8 +239,8 @@ func TestSkipDiscardsUncountedLetters(t *testing.T) {
 	})
 }
 
-// A storage fails for a dead letter alone. The backlog does not wait for it, and the letter is delivered when the storage is mended.
-func TestFailingDeadLetterHoldsNothingUp(t *testing.T) {
+// A storage fails for a dead letter alone. The backlog waits, to keep the order of samples, until the operator purges the letter.
+func TestPurgeEndsRetryOfDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
 		c.batch("", 1, "bad_a", "bad_b", "good")
@@ -249,8 +249,9 @@ func TestFailingDeadLetterHoldsNothingUp(t *testing.T) {
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID})
 		time.Sleep(2 * time.Second)
 		c.batch("", 2, "good")
-		expect.EventuallyTrue(t, "the next good sample", func() bool { return s.count() == 2 })
-		s.program(nil)
-		expect.Equal(t, "delivered samples", c.drained(t, "lts").Delivered, 4)
+		time.Sleep(time.Second)
+		s.check(t, 1)
+		c.operate(&fsm.DeadLetterOp{Op: fsm.OpPurge})
+		expect.Equal(t, "delivered samples", c.drained(t, "lts").Delivered, 2)
 	})
 }

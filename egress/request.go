@@ -22,6 +22,7 @@ type request struct {
 	batches     []batchPart // the batches from which the request is made; empty in a search, and for a dead letter
 	isOneSeries bool        // halve has found that the request cannot be divided
 	joined      bool        // the body was joined from those of the batches, and never decoded
+	letter      string      // id of the dead letter that the request carries, if any
 	answer      client.Answer
 
 	// These fields are set by openBody. There is a record for each series of each batch.

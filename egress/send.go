@@ -3,11 +3,13 @@ package egress
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
@@ -83,6 +85,9 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 // sample_age_limit. It returns false if the destination has accepted something of their stretch, or may do so with a request in flight:
 // that would be sent again.
 func (d *delivery) mustReadAnew(r *request) bool {
+	if r.letter != "" { // the dead letter may cause the failures, and an operator may have purged it
+		return !slices.ContainsFunc(d.State.DeadLettersToRetry(d.destination), func(l fsm.DeadLetter) bool { return l.ID == r.letter })
+	}
 	d.mu.Lock()
 	inFlight := d.inFlight
 	d.mu.Unlock()

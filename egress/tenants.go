@@ -75,7 +75,7 @@ func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
 // delivered are sent again.
 func (t *tenants) separateTenant(next *stretch, tp *tenantPart) {
 	next.byTenant = slices.DeleteFunc(next.byTenant, func(other *tenantPart) bool { return other == tp })
-	next.tally.deferToTenant(tp.name, tp.backlog.Plus(tp.unread.leavingBacklog()))
+	next.tally.deferToTenant(tp.name, tp.backlog.Plus(tp.unread.takenFromBacklog()))
 	t.deferredUpTo[tp.name] = next.to
 }
 

@@ -186,8 +186,8 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	began := time.Now()
 	attempt, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
-	seen := &sent{secrets: c.secrets}
-	resp, err := c.http.Do(c.newRequest(httptrace.WithClientTrace(attempt, seen.trace()), r, body, encoding))
+	seen := &sentHeaders{secrets: c.secrets}
+	resp, err := c.http.Do(c.newRequest(httptrace.WithClientTrace(attempt, seen.newHTTPTrace()), r, body, encoding))
 	if err != nil {
 		a = c.classifyError(ctx, attempt, err, seen)
 	} else {
@@ -238,7 +238,7 @@ func (c *Client) newRequest(ctx context.Context, r Request, body []byte, encodin
 }
 
 // classifyError classifies an attempt to which the endpoint gave no answer.
-func (c *Client) classifyError(parent, ctx context.Context, err error, seen *sent) Answer {
+func (c *Client) classifyError(parent, ctx context.Context, err error, seen *sentHeaders) Answer {
 	a := Answer{Outcome: Retry, Text: seen.maskSecrets(errorText(err))}
 	switch {
 	case parent.Err() != nil:

@@ -27,7 +27,8 @@
 //     make the caller skip good samples.
 //   - A 400 with counts that confirm all samples is a success: an exemplar was refused.
 //   - A request may travel as zstd, as vmagent sends it to VictoriaMetrics. There is no question beforehand: an endpoint that answers 400,
-//     415 or 500 gets the same request with Snappy at once, and only Snappy from then on if it takes that.
+//     415 or 500 gets the same request with Snappy at once, and only Snappy from then on if it takes that. After zstd has
+//     worked, this must happen twice in a row.
 //   - A request waits for bandwidth before it leaves, so that the time-out counts for the answer alone.
 //   - Credentials for AWS are looked up with the first request, not by New: if their server does not answer, the request is sent again
 //     later.

@@ -91,9 +91,9 @@ func newSecrets(o Options) (s secrets, tenanted bool) {
 	return s, tenanted
 }
 
-// sent remembers the credentials that one attempt has sent, and whether it has sent anything. The HTTP client adds credentials itself, so
+// sentHeaders remembers the credentials that one attempt has sent, and whether it has sent anything. The HTTP client adds credentials itself, so
 // they are known only then.
-type sent struct {
+type sentHeaders struct {
 	secrets secrets
 
 	mu     sync.Mutex
@@ -101,7 +101,7 @@ type sent struct {
 	values []string
 }
 
-func (s *sent) trace() *httptrace.ClientTrace {
+func (s *sentHeaders) newHTTPTrace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		WroteHeaderField: func(name string, values []string) {
 			if s.secrets.headers[http.CanonicalHeaderKey(name)] {
@@ -119,14 +119,14 @@ func (s *sent) trace() *httptrace.ClientTrace {
 }
 
 // hasSentHeaders says whether the headers of the request were sent.
-func (s *sent) hasSentHeaders() bool {
+func (s *sentHeaders) hasSentHeaders() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.any
 }
 
 // maskSecrets removes credentials from an endpoint's text.
-func (s *sent) maskSecrets(text string) string {
+func (s *sentHeaders) maskSecrets(text string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, value := range append(s.values, s.secrets.values...) {
