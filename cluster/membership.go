@@ -198,7 +198,7 @@ func (m *membership) removeNode(ctx context.Context, i *instance, request change
 	return awaitFuture(ctx, i.raft.RemoveServer(serverID(old.Peer), 0, changeTimeout))
 }
 
-// checkRemoval returns an error if the removal of a node would do harm: if the node is alive and may not be, or if the
+// checkRemoval returns an error if the removal of a node would do harm: if the node is alive and mayBeAlive is false, or if the
 // remaining nodes would be no majority.
 func (m *membership) checkRemoval(ctx context.Context, i *instance, old member, mayBeAlive bool) error {
 	if !mayBeAlive && m.isAlive(ctx, old.UUID) {

@@ -67,6 +67,8 @@ type Options struct {
 
 	Handler http.Handler // answers HTTP requests of other nodes over the cluster port
 	Info    func() Info
+	// ReloadedJoin returns Join as the configuration has it now. A leader looks for missing nodes there.
+	ReloadedJoin func() []string
 
 	Logger           *slog.Logger
 	Registerer       prometheus.Registerer

@@ -35,7 +35,7 @@ type RecoverOptions struct {
 
 // Recover makes this node a cluster of one, with a new cluster UUID. It is for the last node of a cluster that has lost its majority for
 // good. From then on all entries in its log count as committed. The node must be stopped. Recover asks the other nodes first, and refuses
-// if they have a leader. Nodes of the old cluster that come back later are refused. They can join again with an empty data directory.
+// if they have a leader or a newer log. Nodes of the old cluster that come back are refused. They can join with an empty data directory.
 //
 // Recover changes the cluster UUID first. Then it appends one entry to the log, in a new term: a configuration with this node alone. If
 // Recover is interrupted in between, no node of the old cluster talks to this one. The node does not start before Recover was run again,

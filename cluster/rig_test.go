@@ -158,6 +158,7 @@ func (n *node) options() cluster.Options {
 		Log: n.log, FSM: n.fsm, Floor: n.fsm.floor, SnapshotBytes: 1 << 20,
 		HoldsBatches: func() bool { return n.fsm.now().Batches > 0 },
 		Info:         func() cluster.Info { return cluster.Info{Version: "test"} },
+		ReloadedJoin: func() []string { return n.join },
 		Logger:       n.rig.logger.With("node", n.name),
 		Handler:      http.NotFoundHandler(), Registerer: n.metrics, Fatal: func(error) {},
 		CheckFollowerRoom: hasRoom, CheckLeaderRoom: hasRoom, CheckCandidateRoom: func() error { return nil },

@@ -46,7 +46,7 @@ const (
 const proofHint = "without cluster.tls, nodes must run as the same user, see the same files and connect directly; " +
 	"configure cluster.tls, or cluster.insecure if everybody who can connect is trusted, on all nodes"
 
-// loopbackKey is this node's loopback key, and the directory where the other nodes find it.
+// loopbackKey is a secret in this node's data directory. Another node on this machine proves that it can read the secret.
 type loopbackKey struct {
 	dir  string // absolute path of the data directory
 	text []byte

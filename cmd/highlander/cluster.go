@@ -33,7 +33,7 @@ func clusterCommand(p *program) *cli.Command {
 					"instead. Nodes of the old cluster that come back are refused; they can join with an empty data directory.\n" +
 					"Give this command the flags or the configuration file that the node runs with.",
 				Flags: nodeFlags(
-					&cli.BoolFlag{Name: "force", Category: "cluster", Usage: "go on although other nodes answer, unless they have a leader"},
+					&cli.BoolFlag{Name: "force", Category: "cluster", Usage: "go on unless other nodes have a leader or a newer log"},
 					&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Category: "cluster", Usage: "do not ask"},
 				),
 				Action: p.action(recoverCluster)},

@@ -41,8 +41,8 @@ func (g *gate) Check() error {
 // CheckGroup returns an error if the writes of this group are rejected while other groups may write.
 func (g *gate) CheckGroup(id fsm.GroupID) error { return g.shares.Load().Check(id) }
 
-// Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, knows a leader and has caught up with
-// it. The destinations of its file must be registered. If it leads, it must accept writes.
+// Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, votes, and has caught up with a
+// leader. The destinations of its file must be registered. If it leads, it must accept writes.
 func (g *gate) Ready() error {
 	if g.stopping.Load() {
 		return errStopping

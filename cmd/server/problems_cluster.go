@@ -40,9 +40,9 @@ func findClusterSplit(l *observation, report func(Problem)) {
 	if len(l.split) > 0 {
 		report(Problem{
 			Effect: DataAtRisk, Detail: "Each cluster may let another source through. Then the storage gets samples twice, or refuses them.",
-			Text: fmt.Sprintf("There is more than one cluster: %s %s not belong to that of %s", listText(l.split), verbForm(len(l.split), "does", "do"), l.self),
+			Text: fmt.Sprintf("There is more than one cluster: %s %s not in the same cluster as %s", listText(l.split), verbForm(len(l.split), "is", "are"), l.self),
 			Action: "Send all writes to the cluster that is to stay. Wait until `highlander status` on the other nodes shows no backlog. " +
-				"Then stop all of them, and start them with cluster.join on empty data directories.",
+				"Then stop the nodes of the other cluster, and start them with cluster.join on empty data directories.",
 		})
 	}
 }

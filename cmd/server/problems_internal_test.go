@@ -52,7 +52,7 @@ func TestKindsOfProblems(t *testing.T) {
 	}{
 		{"nothing", "", "", "", "", func(*observation) {}},
 		{"a node is down", "node_down", Warning, "n3 is down, 2 of 3 nodes are left", "highlander cluster remove n3", func(l *observation) { l.down(2) }},
-		{"a node in another cluster", "cluster_split", Critical, "n3 does not belong to that of n1", "no backlog", func(l *observation) {
+		{"a node in another cluster", "cluster_split", Critical, "n3 is not in the same cluster as n1", "no backlog", func(l *observation) {
 			l.down(2)
 			l.split = []string{"n3"}
 		}},

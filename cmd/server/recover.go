@@ -79,7 +79,7 @@ func explainDamage(err error, c *config.Config) error {
 		return fmt.Errorf("%w; this node cannot go on with these files: move %s away and start again with the same configuration; then it gets "+
 			"its data from the other nodes, if they have it; keep the old directory until then", err, dir)
 	}
-	return fmt.Errorf("%w; this node cannot go on with these files: `highlander wal verify --storage.path %s` shows the damage; "+
-		"if only raft.db is damaged, `highlander cluster recover` keeps the backlog; else move %[2]s away and start again; "+
-		"no other node has its backlog, unless it belongs to a cluster: then start it with cluster.join", err, dir)
+	return fmt.Errorf("%w; this node cannot go on with these files. `highlander wal verify --storage.path %s` shows the damage. "+
+		"If only raft.db is damaged, `highlander cluster recover --storage.path %[2]s` keeps the backlog. "+
+		"Otherwise move %[2]s away and start again: no other node has its backlog. Start a node of a cluster with cluster.join", err, dir)
 }

@@ -259,6 +259,7 @@ func (s *Server) openCluster(ctx context.Context) (err error) {
 		CheckCandidateRoom: s.reserve.CheckCandidate,
 		Handler:            s.peerRoutes(),
 		Info:               s.reporter.nodeInfo,
+		ReloadedJoin:       func() []string { return s.Config().Cluster.Join },
 		Logger:             s.options.Logger,
 		Registerer:         s.registry,
 		Fatal:              s.fatal,

@@ -71,6 +71,9 @@ func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) 
 			failing = true
 		}
 		if attempt == collectAttempts {
+			if errors.Is(err, errShort) {
+				b.deps.Logger.Warn("the disk has no room for the buffered requests of another node: a switchover may leave a gap", "node", voter.Name)
+			}
 			collected()
 		}
 		if !sleep(ctx, sessionPause) {

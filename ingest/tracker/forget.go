@@ -34,7 +34,7 @@ func (t *Tracker) makeRoom(id fsm.GroupID) error {
 	own, groups, searched := cmp.Or(t.tenants[id.Tenant], &tenant{}), maps.Values(t.groups), &t.searched
 	switch {
 	case own.sources >= o.MaxTenantSources:
-		groups, searched = t.groupsOf(id.Tenant), &own.searched
+		groups, searched = t.groupsOfTenant(id.Tenant), &own.searched
 	case t.sources < tenantsAtLimit*o.MaxTenantSources:
 		return nil
 	}
@@ -44,8 +44,8 @@ func (t *Tracker) makeRoom(id fsm.GroupID) error {
 	return fmt.Errorf("tenant %q has %d sources already, and all tenants have %d; silent ones make room, try again", id.Tenant, own.sources, t.sources)
 }
 
-// groupsOf returns the groups of a tenant.
-func (t *Tracker) groupsOf(tenant string) iter.Seq[*group] {
+// groupsOfTenant returns the groups of a tenant.
+func (t *Tracker) groupsOfTenant(tenant string) iter.Seq[*group] {
 	return func(yield func(*group) bool) {
 		for id, g := range t.groups {
 			if id.Tenant == tenant && !yield(g) {
