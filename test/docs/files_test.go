@@ -51,6 +51,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 		return file
 	}
 	write("mimir.password", "secret")
+	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "clients-ca.crt")))
 	here := strings.NewReplacer("/etc/highlander/", dir+"/", "/var/lib/highlander", dir+"/data")
 	checked := map[string]int{}
 	for _, page := range listPages(t) {
