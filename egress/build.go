@@ -65,18 +65,19 @@ func (tp *tenantPart) joinBatches() bool {
 		from := &tp.batches[i]
 		bodies[i], parts[i] = from.Body, batchPart{from, int(from.Counts.Series)}
 	}
-	body, err := joinBodies(tp.stretch.protocol, bodies)
+	protocol := tp.batches[0].Protocol
+	body, err := joinBodies(protocol, bodies)
 	if err != nil {
 		return false
 	}
-	tp.requests = []*request{{tenant: tp, protocol: tp.stretch.protocol, body: body, samples: tp.backlog.Samples, batches: parts, joined: true}}
+	tp.requests = []*request{{tenant: tp, protocol: protocol, body: body, samples: tp.backlog.Samples, batches: parts, joined: true}}
 	return true
 }
 
 // needsDecoding says whether a tenant's batches must be decoded before they are sent. In remote write 2.0, exemplars may be in a series
 // without samples: they are joined with the series that has the samples.
 func (b *builder) needsDecoding(tp *tenantPart) bool {
-	to := min(tp.stretch.protocol, b.protocol())
+	to := min(tp.batches[0].Protocol, b.protocol())
 	return b.rules != nil || b.refused.hasTenant(tp.name) || tp.hasOlder(b.oldestAllowed()) || slices.ContainsFunc(tp.batches, func(from batch) bool {
 		return from.Protocol != to || to == wire.V2 && from.Counts.Exemplars > 0
 	})

@@ -2,6 +2,7 @@ package egress
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -52,13 +53,19 @@ type shard struct {
 	several bool   // the request has more than one series
 }
 
-// buildShards reads the batches of a tenant one by one. It puts their series into up to 2^n requests by the first bits of their hashes.
-// Series that the destination is known to refuse go into a request of their own. A batch that cannot be decoded, or not be written in the
-// destination's protocol, is dropped and counted. Another attempt would fail as well, and the other batches should not wait. fits is false
-// if a request is too large and can be divided further.
+// buildShards makes up to 2^n requests for each protocol in a tenant's part. fits is false if a request is too large and can be divided
+// further.
 func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 	tp.discardRequests()
-	to := min(tp.stretch.protocol, b.protocol())
+	fitsV1, errV1 := b.buildShardsInProtocol(tp, n, wire.V1)
+	fitsV2, errV2 := b.buildShardsInProtocol(tp, n, wire.V2)
+	return fitsV1 && fitsV2, cmp.Or(errV1, errV2)
+}
+
+// buildShardsInProtocol reads the batches for one protocol. It puts their series into up to 2^n requests by the first bits of their hashes.
+// Series that the destination is known to refuse go into a request of their own. A batch that cannot be decoded, or not be written in the
+// destination's protocol, is dropped and counted. Another attempt would fail as well, and the other batches should not wait.
+func (b *builder) buildShardsInProtocol(tp *tenantPart, n int, to wire.Protocol) (fits bool, err error) {
 	shards := make([]shard, 1<<n+1)
 	for len(b.chunks) < len(shards) {
 		b.chunks = append(b.chunks, nil)
@@ -68,6 +75,9 @@ func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 	}
 	for i := range tp.batches {
 		from := &tp.batches[i]
+		if tp.stretch.protocols[from.Group] != to {
+			continue
+		}
 		samples := from.Counts.Samples()
 		dropped, err := b.readBatch(from, to)
 		if found := b.req.Counts.Samples() + dropped.countOutcomes(); err == nil && found > samples {
@@ -98,7 +108,7 @@ func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 		switch {
 		case len(s.body) == 0:
 		case k == len(shards)-1:
-			tp.known = &s.request
+			tp.known = append(tp.known, &s.request)
 		default:
 			tp.requests = append(tp.requests, &s.request)
 			fits = fits && (!s.several || s.samples <= uint64(tp.stretch.limits.samples) && (s.bytes <= b.target.Queue.MaxBytesPerSend || len(s.batches) == 1))

@@ -267,3 +267,28 @@ func TestFailingDestinationIsDialledAgain(t *testing.T) {
 		expect.Equal(t, "delivered samples", c.deliver(t, to("lts")).Delivered, 1)
 	})
 }
+
+// Groups with different protocols share a stretch, or a distant storage would get one batch for each round trip. A refused series of each
+// protocol becomes dead letters.
+func TestGroupsOfBothProtocolsAreSentTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseSeries("bad_1.0", "bad_2.0"))
+		d := to("lts")
+		d.Protocol = wire.V2
+		c.lead(c.egress(d))
+		for round := range int64(2) {
+			for i := range int64(100) {
+				for _, p := range []wire.Protocol{wire.V1, wire.V2} {
+					c.group = fmt.Sprintf("%d.0", p)
+					c.batchAs(p, 100*round+i+1, "good_"+c.group, "bad_"+c.group)
+				}
+			}
+			c.drained(t, "lts")
+		}
+		s.check(t, 400)
+		expect.Equal(t, "dead letters", c.destination("lts").DeadLetter, 400)
+		if n := s.requests(); n > 50 {
+			t.Errorf("%d requests for 400 batches", n)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package egress
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 const (
@@ -40,7 +42,7 @@ func (s *session) readStretches(ctx context.Context, at uint64, read chan<- *str
 	var out chan<- *stretch // nil until next may be handed out
 	for {
 		if next == nil {
-			next, lingered, out = &stretch{after: at, to: at, limits: s.pace.get()}, nil, nil
+			next, lingered, out = &stretch{after: at, to: at, limits: s.pace.get(), protocols: map[fsm.GroupID]wire.Protocol{}}, nil, nil
 		}
 		changed := s.State.Changed()
 		if err := s.fillStretch(ctx, log, next); err != nil {
@@ -181,16 +183,16 @@ func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedUnsendable)
 		return true
 	}
-	// A stretch has one protocol: batches of two protocols may hold the same series, and their requests would be sent side by side.
+	// Requests of both protocols are sent side by side. So a group has only one protocol in a stretch, and its series keep their order.
 	protocol, series, most := min(b.Protocol, s.protocol()), int(b.Counts.Series)+int(b.Counts.Metadata), s.target.Queue.MaxBytesPerSend
-	if next.stored > 0 && (next.protocol != protocol ||
+	if next.stored > 0 && (cmp.Or(next.protocols[b.Group], protocol) != protocol ||
 		next.series+series > stretchSeriesMax ||
 		next.samples+samples > next.limits.samplesInStretch() ||
 		next.decoded+decoded > min(most*int64(next.limits.requests), max(stretchDecodedMax, most)) ||
 		next.stored+stored > stretchStoredMax) {
 		return false
 	}
-	next.protocol = protocol
+	next.protocols[b.Group] = protocol
 	next.series += series
 	next.samples += samples
 	next.decoded += decoded

@@ -213,17 +213,18 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 // addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it sends one record for each
 // cause of refusals again. If the destination accepts that record, all series with this cause are sent with the next stretch.
 func (s *session) addKnownRefused(ctx context.Context, next *stretch) error {
-	again := slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp.known != nil }) && !s.HasLittleRoom() && s.refused.isRetryDue()
+	var known []*request
+	for _, tp := range next.byTenant {
+		known = append(known, tp.known...)
+	}
+	again := len(known) > 0 && !s.HasLittleRoom() && s.refused.isRetryDue()
 	if again {
 		if err := s.awaitCursor(ctx, next.stored); err != nil {
 			return err
 		}
 	}
-	for _, tp := range next.byTenant {
-		r := tp.known
-		if r == nil {
-			continue
-		}
+	for _, r := range known {
+		tp := r.tenant
 		if !again && !s.hasBudget() {
 			tp.tally.dropSamples(DroppedRefused, r.samples)
 			continue

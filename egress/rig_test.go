@@ -49,6 +49,7 @@ type cluster struct {
 	// moves, if set, decides what happens to a cursor command: applied or not, and what is answered.
 	moves func() (apply bool, err error)
 
+	group     string // name of the group of the next batches; default: g
 	deposed   atomic.Bool
 	reclaimed bool // the log has no entries any more
 }
@@ -247,7 +248,7 @@ func (c *cluster) raw(tenant string, raw []byte, p wire.Protocol) {
 // stored commits a body unchanged, even if it is damaged.
 func (c *cluster) stored(tenant string, body []byte, p wire.Protocol, counts wire.Counts) {
 	c.t.Helper()
-	b := fsm.Batch{Group: fsm.GroupID{Tenant: tenant, Name: "g"}, Source: "a", Part: 1, Parts: 1, Protocol: p,
+	b := fsm.Batch{Group: fsm.GroupID{Tenant: tenant, Name: cmp.Or(c.group, "g")}, Source: "a", Part: 1, Parts: 1, Protocol: p,
 		Counts: counts, Time: time.Now().UnixMilli(), Flags: fsm.FlagWithoutSource, Body: body}
 	c.mu.Lock()
 	binary.BigEndian.PutUint64(b.RequestID[:], uint64(len(c.entries)))

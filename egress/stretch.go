@@ -13,7 +13,7 @@ import (
 // stretch is a part of the log that is sent at once: the entries behind the index after, up to the index to.
 type stretch struct {
 	after, to uint64
-	protocol  wire.Protocol // remote-write version of the requests
+	protocols map[fsm.GroupID]wire.Protocol // remote-write version in which each group is sent
 	limits    limits
 	byTenant  []*tenantPart
 	full      bool      // the stretch takes no more batches
@@ -39,7 +39,7 @@ type tenantPart struct {
 
 	version  int // version of refusedSeries for which the requests were made; zero: there are no requests yet
 	requests []*request
-	known    *request      // request with the series that the destination is known to refuse
+	known    []*request    // the series that the destination is known to refuse, in one request for each protocol
 	refused  []refusedPart // refused samples that become dead letters
 	accepted atomic.Bool   // the destination has accepted some samples of this part
 
