@@ -130,7 +130,9 @@ func (d *Dialer) Dial(ctx context.Context, t Peer, stream Stream) (net.Conn, err
 			answer = &a
 			end()
 		}
-		failures = append(failures, a.err)
+		if a.address == t.Address || a.address == addresses[0] { // other nodes answer at the other addresses, which explains nothing
+			failures = append(failures, a.err)
+		}
 	}
 	if answer == nil {
 		return nil, errors.Join(failures...)
