@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -42,6 +43,8 @@ func (d *Document) Summary() string {
 		data = "data is at risk"
 	case effects[WritesRejected]:
 		data = "the sources keep their samples for about two hours"
+	case slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.Kind == kindRejected }):
+		data = "but some senders lose samples"
 	}
 	count := "No problem"
 	if len(d.Problems) > 0 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // All keys of the status document are lower-case, since programs read it.
@@ -38,4 +39,6 @@ func TestSummaryOfProblems(t *testing.T) {
 			t.Errorf("effects %q: %q, want %q", effects, got, want)
 		}
 	}
+	d := server.Document{Problems: []server.Problem{{Kind: "requests_rejected"}}}
+	expect.Equal(t, "summary", d.Summary(), "1 problem. Writes are taken, but some senders lose samples.")
 }

@@ -67,7 +67,7 @@ var (
 		{kindDiskShort, findDiskShort, "the log of %s has room again"},
 		{"join_unconfigured", findJoinUnconfigured, ""},
 		{"reload_failed", findReloadFailed, "%s has read its configuration file"},
-		{"requests_rejected", findRequestsRejected, ""},
+		{kindRejected, findRequestsRejected, ""},
 	}
 	// clusterProblems are the kinds that the leader finds in the cluster.
 	clusterProblems = []kind{
@@ -100,11 +100,12 @@ var (
 // allProblems are all kinds of problems.
 var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
 
-// Names of the kinds of problems that need code of their own: see mergeDiskShort, isNoMajority, endsAfter and upkeep.
+// Names of the kinds of problems that need code of their own: see mergeDiskShort, isNoMajority, endsAfter, Summary and upkeep.
 const (
 	kindDiskShort     = "disk_short"
 	kindUnconfigured  = "destination_unconfigured"
 	kindNoMajority    = "no_majority"
+	kindRejected      = "requests_rejected"
 	kindSourceTwice   = "source_twice"
 	kindSourceUnnamed = "source_unnamed"
 )
