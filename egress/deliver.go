@@ -12,13 +12,13 @@ import (
 // session is one run of a delivery. It begins at the committed cursor, and ends with an error or when the delivery must stop.
 type session struct {
 	*delivery
-	builder          *builder
-	sendCtx          context.Context     // the end of this context cancels the requests in flight
-	tenants          *tenants            // nil in the delivery of a single tenant
-	letters          *rate.Limiter       // limits how many bytes of dead letters are written
-	retryLettersAt   time.Time           // after a 429, dead letters wait until this time, and the backlog does not
-	refusalsToForget []func()            // each puts series that the destination accepts again back into the normal requests
-	uncommitted      *semaphore.Weighted // limits the stored bytes that are sent, or being sent, and not yet committed
+	builder        *builder
+	sendCtx        context.Context     // the end of this context cancels the requests in flight
+	tenants        *tenants            // nil in the delivery of a single tenant
+	letters        *rate.Limiter       // limits how many bytes of dead letters are written
+	retryLettersAt time.Time           // after a 429, dead letters wait until this time, and the backlog does not
+	endedCauses    []*cause            // the destination accepts their series again, so these go back into the normal requests
+	uncommitted    *semaphore.Weighted // limits the stored bytes that are sent, or being sent, and not yet committed
 }
 
 // runSession runs readStretches, deliverStretches and commitStretches until one of them fails or ctx ends. Each stretch of the log goes
@@ -66,14 +66,12 @@ func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, de
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if len(s.refusalsToForget) > 0 && !s.HasLittleRoom() {
+		if len(s.endedCauses) > 0 && !s.HasLittleRoom() {
 			if err := s.awaitCursor(ctx, 0); err != nil {
 				return err
 			}
-			for _, forgetRefusal := range s.refusalsToForget {
-				forgetRefusal()
-			}
-			s.refusalsToForget = nil
+			s.refused.forgetCauses(s.endedCauses)
+			s.endedCauses = nil
 		}
 		if err := s.uncommitted.Acquire(ctx, next.stored); err != nil {
 			return context.Cause(ctx)

@@ -31,10 +31,10 @@ func (s *session) storeDeadLetters(ctx context.Context, next *stretch, refused [
 	if err := s.decideRefused(ctx, next, refused); err != nil {
 		return err
 	}
-	if err := s.addKnownRefused(ctx, next); err != nil {
-		return err
-	}
 	for _, tp := range next.byTenant {
+		if err := s.addKnownRefused(ctx, tp); err != nil {
+			return err
+		}
 		for _, l := range tp.makeLetters() {
 			if err := s.storeLetter(l); err != nil {
 				return err
@@ -211,46 +211,39 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 }
 
 // addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it sends one record for each
-// cause of refusals again. If the destination accepts that record, all series with this cause are sent with the next stretch.
-func (s *session) addKnownRefused(ctx context.Context, next *stretch) error {
-	var known []*request
-	for _, tp := range next.byTenant {
-		known = append(known, tp.known...)
-	}
-	again := len(known) > 0 && !s.HasLittleRoom() && s.refused.isRetryDue()
-	if again {
-		if err := s.awaitCursor(ctx, next.stored); err != nil {
-			return err
-		}
-	}
-	for _, r := range known {
-		tp := r.tenant
-		if !again && !s.hasBudget() {
-			tp.tally.dropSamples(DroppedRefused, r.samples)
-			continue
-		}
+// cause of refusals again.
+func (s *session) addKnownRefused(ctx context.Context, tp *tenantPart) error {
+	for _, r := range tp.known {
 		if err := r.openBody(); err != nil {
 			return err
 		}
-		for _, p := range s.refused.partsByAnswer(r) {
-			if again {
-				// choose a series at random, and its oldest record: after a newer one, the destination would refuse it for its time
-				series := r.records[p.Records[rand.IntN(len(p.Records))]].Series
-				n := slices.IndexFunc(p.Records, func(i int32) bool { return r.records[i].Series == series })
-				takes, err := s.tryRecord(ctx, r, p.Records[n], s.offerRecords) // other tenants must not wait for this
-				if err != nil {
+		for _, p := range s.refused.partsByCause(r) {
+			if !s.HasLittleRoom() && s.refused.isRetryDue(p.cause) {
+				if err := s.retryOneRecord(ctx, r, &p); err != nil {
 					return err
 				}
-				if takes {
-					records := slices.Clone(p.Records)
-					s.refusalsToForget = append(s.refusalsToForget, func() { s.refused.forgetAccepted(r, records) })
-					p.Records = slices.Delete(p.Records, n, n+1)
-				}
 			}
-			tp.refused = append(tp.refused, refusedPart{r, p})
+			tp.refused = append(tp.refused, refusedPart{r, p.Part})
 		}
 	}
 	return nil
+}
+
+// retryOneRecord sends one record of a part again. If the destination accepts it, the record leaves the part. All series with this cause
+// are then sent from the next stretch on.
+func (s *session) retryOneRecord(ctx context.Context, r *request, p *knownPart) error {
+	if err := s.awaitCursor(ctx, r.tenant.stretch.stored); err != nil {
+		return err
+	}
+	// choose a series at random, and its oldest record: after a newer one, the destination would refuse it for its time
+	series := r.records[p.Records[rand.IntN(len(p.Records))]].Series
+	n := slices.IndexFunc(p.Records, func(i int32) bool { return r.records[i].Series == series })
+	takes, err := s.tryRecord(ctx, r, p.Records[n], s.offerRecords) // other tenants must not wait for this
+	if takes {
+		s.endedCauses = append(s.endedCauses, p.cause)
+		p.Records = slices.Delete(p.Records, n, n+1)
+	}
+	return err
 }
 
 // acceptsOtherSeries sends a sample of another series to a destination that accepts nothing of a request. It returns whether the

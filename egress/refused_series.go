@@ -31,10 +31,13 @@ type refusedSeries struct {
 
 	mu      sync.Mutex
 	series  map[uint64]*refusedEntry // refused series, by hash of tenant and labels
-	causes  map[cause]*cause         // causes of refusals, by tenant, job and status
-	changes int                      // number of changes; requests that were built before the last change must be built again
-	asked   time.Time
-	pause   time.Duration
+	causes  map[causeID]*cause
+	changes int // number of changes; requests that were built before the last change must be built again
+
+	// In each round of retries, one series of each cause is sent again.
+	round int
+	began time.Time     // when the present round began
+	pause time.Duration // time from the beginning of this round to the next one
 }
 
 type refusedEntry struct {
@@ -45,12 +48,19 @@ type refusedEntry struct {
 // cause is the reason for which series of one job are refused. Answers often name a single series, so the first answer stands for the whole
 // job.
 type cause struct {
-	RefusedJob
-	status int
+	causeID
+	answer string
+	series int // number of series that are refused for this cause
+	round  int // the round of retries in which the cause was found, or last tried
+}
+
+type causeID struct {
+	tenant, job string
+	status      int
 }
 
 func newRefusedSeries(now func() time.Time) *refusedSeries {
-	return &refusedSeries{now: now, series: map[uint64]*refusedEntry{}, causes: map[cause]*cause{}, changes: 1}
+	return &refusedSeries{now: now, series: map[uint64]*refusedEntry{}, causes: map[causeID]*cause{}, changes: 1}
 }
 
 // version returns a number that grows with each change of the remembered series.
@@ -71,7 +81,7 @@ func (r *refusedSeries) hasTenant(tenant string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for c := range r.causes {
-		if c.Tenant == tenant {
+		if c.tenant == tenant {
 			return true
 		}
 	}
@@ -108,28 +118,29 @@ func (r *refusedSeries) rememberRefused(from *request, p refusal.Part) {
 		if r.series[key] != nil || len(r.series) >= refusedMax {
 			continue
 		}
-		id := cause{RefusedJob{Tenant: from.tenant.name, Job: strings.Clone(from.labelValue(i, "job"))}, p.Answer.Status}
+		id := causeID{from.tenant.name, strings.Clone(from.labelValue(i, "job")), p.Answer.Status}
 		c := r.causes[id]
 		if c == nil {
-			c = &cause{id.RefusedJob, id.status}
-			c.Answer, r.causes[id] = p.Answer.Text, c
+			c = &cause{causeID: id, answer: p.Answer.Text, round: r.round}
+			r.causes[id] = c
 		}
-		c.Series++
+		c.series++
 		r.series[key] = &refusedEntry{c, now}
-		if now.Sub(r.asked) > 2*askAgainMax { // nothing was refused for a long time, so the pauses begin anew
-			r.pause = askAgainFirst
-		}
-		r.asked = now
 		r.changes++
+	}
+	if now.Sub(r.began) > r.pause+askAgainMax { // nothing was refused for a long time, so the pauses begin anew
+		r.began, r.pause = now, askAgainFirst
 	}
 }
 
-// forgetAccepted forgets the series of some records, because the destination accepts them.
-func (r *refusedSeries) forgetAccepted(from *request, records []int32) {
+// forgetCauses forgets all series with these causes, because the destination accepts them again.
+func (r *refusedSeries) forgetCauses(ended []*cause) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, i := range records {
-		r.removeSeries(seriesKey(from.tenant.name, from.records[i].Series))
+	for key, one := range r.series {
+		if slices.Contains(ended, one.cause) {
+			r.removeSeries(key)
+		}
 	}
 }
 
@@ -141,34 +152,42 @@ func (r *refusedSeries) removeSeries(key uint64) {
 	}
 	delete(r.series, key)
 	r.changes++
-	if one.Series--; one.Series == 0 {
-		delete(r.causes, cause{RefusedJob{Tenant: one.Tenant, Job: one.Job}, one.status})
+	if one.series--; one.series == 0 {
+		delete(r.causes, one.causeID)
 	}
 }
 
-// isRetryDue says whether refused series should be sent to the destination again. If so, the next pause begins.
-func (r *refusedSeries) isRetryDue() bool {
+// isRetryDue says whether a series with this cause should be sent again. It returns true once in each round. With many causes a round is
+// longer, so that the retries take little of the time.
+func (r *refusedSeries) isRetryDue(c *cause) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.now().Sub(r.asked) < r.pause {
-		return false
+	if r.now().Sub(r.began) >= r.pause {
+		r.round++
+		r.began, r.pause = r.now(), max(min(2*r.pause, askAgainMax), time.Duration(len(r.causes))*askAgainFirst)
 	}
-	r.asked, r.pause = r.now(), min(2*r.pause, askAgainMax)
-	return true
+	isDue := c.round < r.round
+	c.round = r.round
+	return isDue
 }
 
 // retrySoon ends the pause after which refused series are sent again: the destination has just accepted a dead letter.
 func (r *refusedSeries) retrySoon() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.asked, r.pause = time.Time{}, askAgainFirst
+	r.began, r.pause = time.Time{}, askAgainFirst
 }
 
-// partsByAnswer divides a request of refused series into parts. Each part has the series that were refused with one answer.
-func (r *refusedSeries) partsByAnswer(from *request) []refusal.Part {
+// knownPart has the records of a request whose series are known to be refused for one cause.
+type knownPart struct {
+	refusal.Part
+	cause *cause
+}
+
+// partsByCause divides a request of refused series into one part for each cause.
+func (r *refusedSeries) partsByCause(from *request) (parts []knownPart) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var parts []refusal.Part
 	at, unknown := map[*cause]int{}, &refusedEntry{cause: &cause{}}
 	for _, i := range from.validRecords() {
 		one := cmp.Or(r.series[seriesKey(from.tenant.name, from.records[i].Series)], unknown)
@@ -176,7 +195,8 @@ func (r *refusedSeries) partsByAnswer(from *request) []refusal.Part {
 		if !known {
 			n = len(parts)
 			at[one.cause] = n
-			parts = append(parts, refusal.Part{Answer: client.Answer{Outcome: client.Refused, Reason: client.Other, Status: one.status, Text: one.Answer}})
+			answer := client.Answer{Outcome: client.Refused, Reason: client.Other, Status: one.status, Text: one.answer}
+			parts = append(parts, knownPart{refusal.Part{Answer: answer}, one.cause})
 		}
 		parts[n].Records = append(parts[n].Records, i)
 	}
@@ -213,7 +233,7 @@ func (r *refusedSeries) listCauses() (list []RefusedJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.causes {
-		list = append(list, c.RefusedJob)
+		list = append(list, RefusedJob{c.tenant, c.job, c.series, c.answer})
 	}
 	slices.SortFunc(list, func(a, b RefusedJob) int {
 		return cmp.Or(b.Series-a.Series, cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Job, b.Job))

@@ -1,6 +1,7 @@
 package egress_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -82,30 +83,54 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 	})
 }
 
-// A refused series is tried again from time to time, while the others are delivered. So it is delivered when the storage accepts it,
-// without a command.
+// Refused series are tried again from time to time, while the others are delivered. So a job is delivered when the storage accepts it,
+// without a command. Its targets are in different stretches, and the storage goes on refusing another job, which comes more often.
 func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
-		e := c.egress(to("lts"))
-		c.lead(e)
-		c.batch("", 1, "bad_a", "bad_b", "a")
-		c.drained(t, "lts")
-		if list := statusOf(e, "lts").Refused; len(list) != 1 || list[0].Series != 2 {
-			t.Fatalf("refused: %+v", list)
-		}
-		s.program(nil)
-		at := int64(1)
-		expect.EventuallyTrue(t, "both are taken again", func() bool {
-			at++
-			c.batch("", at, "bad_a", "bad_b", "a")
-			return len(statusOf(e, "lts").Refused) == 0
+	for name, other := range map[string]func(at int64) string{
+		"the other job keeps its series": func(int64) string { return "wrong" },
+		"the other job has new series":   func(at int64) string { return fmt.Sprint("wrong_", at) },
+	} {
+		run(t, name, func(t *testing.T) {
+			limited, isLimit, at := names("limited", 20), true, int64(0)
+			c, s := newRig(t, func(w *write) answer {
+				for series := range w.series {
+					if strings.HasPrefix(series, "wrong") || isLimit && strings.HasPrefix(series, "limited") {
+						return answer{status: 400, body: "bad series"}
+					}
+				}
+				return ok
+			})
+			e := c.egress(to("lts"))
+			c.lead(e)
+			scrape := func(times int) (limitedSeries int) { // each takes ten seconds
+				for _, target := range slices.Repeat(limited, times) {
+					at++
+					c.write("", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+						Labels:  []prompb.Label{{Name: "__name__", Value: other(at)}, {Name: "job", Value: "other"}},
+						Samples: []prompb.Sample{{Timestamp: at}},
+					}}})
+					c.batch("", at, "good", target)
+					time.Sleep(time.Second / 2)
+				}
+				list := statusOf(e, "lts").Refused
+				if i := slices.IndexFunc(list, func(r egress.RefusedJob) bool { return r.Job == "test" }); i >= 0 {
+					return list[i].Series
+				}
+				return 0
+			}
+			expect.Equal(t, "refused series under the limit", scrape(12), len(limited))
+			s.mu.Lock()
+			isLimit = false
+			s.mu.Unlock()
+			expect.Equal(t, "refused series after it was raised", scrape(7), 0)
+			before := c.drained(t, "lts").Delivered
+			scrape(1)
+			got := c.drained(t, "lts")
+			expect.Equal(t, "delivered samples of a scrape", int(got.Delivered-before), 2*len(limited))
+			expect.Equal(t, "delivered samples and dead letters", got.Delivered+got.DeadLetter, uint64(3*at))
+			s.check(t, int(got.Delivered))
 		})
-		c.batch("", at+1, "bad_a", "bad_b", "a")
-		if got := c.drained(t, "lts"); got.Delivered+got.DeadLetter != uint64(3*at+3) || got.DeadLetter < 2 {
-			t.Errorf("%+v", got)
-		}
-	})
+	}
 }
 
 // A refused series that gets no more samples disappears from the status after a while.
