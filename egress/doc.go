@@ -33,7 +33,7 @@
 //	none, 5xx, 408, 425, 429    the same again, for ever, with growing pauses; Retry-After is honoured
 //	429, 408, 504, or too late  also: in requests of half the size, down to 2,000 samples
 //	none or 5xx, four times     also: in requests of half the size, on a new connection
-//	413                         in smaller requests
+//	413                         in smaller requests, which stay small for ten minutes; so they do after a slow failure
 //	415                         waiting batches are read again, and sent as 1.0; a 1.0 request: blocked
 //	400, 409, 422 for the time  counted as dropped, and passed
 //	400, 409, 422 otherwise     the refused series become dead letters, and are sent apart from then on

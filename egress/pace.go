@@ -47,7 +47,7 @@ type pace struct {
 	now limits
 	max limits
 
-	tooLarge struct { // the limit after a 413
+	tooLarge struct { // the limit that halveMaximum has set
 		samples int
 		until   time.Time
 	}
@@ -140,10 +140,11 @@ func (p *pace) halveRequests(samples uint64) {
 	p.now.samples = min(p.now.samples, max(int(samples/2), samplesSmall))
 }
 
-// tooLargeMemory is how long a 413 limits requests. After that they may grow again: an operator may have raised the destination's limit.
+// tooLargeMemory is how long halveMaximum limits requests. After that they may grow again: the destination's limit may have been raised.
 const tooLargeMemory = 10 * time.Minute
 
-// halveMaximum limits requests for tooLargeMemory to half the size of a request that the destination refused as too large.
+// halveMaximum limits requests for tooLargeMemory to half the size of a request that was too large, or took too long.
+// Meanwhile a destination that is behind gets more requests side by side.
 func (p *pace) halveMaximum(samples uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

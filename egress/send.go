@@ -146,6 +146,9 @@ func (d *delivery) waitForSlot(ctx context.Context) error {
 // because of the size, or the destination's name may have another address by now.
 const failuresUntilChange = 3
 
+// slowFailure is how long a failed request must have taken, so that its size may be the cause: a storage or a proxy has given up.
+const slowFailure = time.Second
+
 // noteAnswer frees the slot of a request, and decides when the next one may follow.
 func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	d.mu.Lock()
@@ -160,6 +163,9 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	isUnfinished := answer.Outcome == client.TimedOut || answer.Outcome == client.Cancelled // drop_oldest may cancel each large request
 	if answer.Outcome == client.Limited || isUnfinished || keepsFailing {
 		d.pace.halveRequests(r.samples)
+	}
+	if (answer.Outcome == client.TimedOut || keepsFailing) && answer.Took >= slowFailure && r.samples > samplesFirst {
+		d.pace.halveMaximum(max(r.samples, 2*samplesFirst)) // not below samplesFirst: the cause may also be an outage
 	}
 	if keepsFailing {
 		d.target.client.Close()

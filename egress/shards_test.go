@@ -1,6 +1,7 @@
 package egress_test
 
 import (
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -170,4 +171,34 @@ func TestShardsBelieveWrittenCounts(t *testing.T) {
 			t.Errorf("%d samples sent again", s.repeated)
 		}
 	})
+}
+
+// A storage needs long for each sample, and a proxy gives up after five seconds. Requests do not grow beyond that again and again: more are
+// sent side by side instead.
+func TestSlowStorageGetsShardsAfterTimeout(t *testing.T) {
+	for _, status := range []int{500, 504} {
+		run(t, fmt.Sprint(status), func(t *testing.T) {
+			const patience = 5 * time.Second
+			failures := 0
+			c, s := newRig(t, func(w *write) answer {
+				took := time.Duration(len(w.samples)) * 400 * time.Microsecond
+				w.samples = nil // to store them would make the test slow
+				w.storage.meanwhile(func() { time.Sleep(min(took, patience)) })
+				if took > patience {
+					failures++
+					return answer{status: status}
+				}
+				return ok
+			})
+			c.scrapes(100, names("m", 2000)...)
+			d := to("lts")
+			d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 30*time.Second, 20_000
+			c.lead(c.egress(d))
+			time.Sleep(10 * time.Minute)
+			expect.Equal(t, "delivered samples", c.destination("lts").Delivered, 200_000)
+			if failures > 4 || s.inFlightMax < 4 {
+				t.Errorf("%d requests failed, %d were sent at once", failures, s.inFlightMax)
+			}
+		})
+	}
 }
