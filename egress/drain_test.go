@@ -292,3 +292,20 @@ func TestGroupsOfBothProtocolsAreSentTogether(t *testing.T) {
 		}
 	})
 }
+
+// Samples pass sample_age_limit during an outage. They leave the backlog then, so that they do not fill the log until the outage ends.
+func TestAgeLimitShortensBacklogDuringOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, answerAbove(0, answer{status: 503}))
+		d := to("lts")
+		d.Queue.SampleAgeLimit, d.Queue.MaxBackoff = 3*time.Minute+30*time.Second, 5*time.Second
+		c.lead(c.egress(d))
+		for range 10 {
+			c.batch("", time.Now().UnixMilli(), "a")
+			time.Sleep(time.Minute)
+		}
+		expect.Equal(t, "samples in the backlog", c.destination("lts").Backlog.Samples, 3)
+		s.program(nil)
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 3, dead letters 0, dropped map[too_old:7]")
+	})
+}

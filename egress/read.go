@@ -183,6 +183,9 @@ func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedUnsendable)
 		return true
 	}
+	if next.stored == 0 && len(next.byTenant) > 0 && !s.accepts.Load() { // dropped batches must not wait for a destination that fails
+		return false
+	}
 	// Requests of both protocols are sent side by side. So a group has only one protocol in a stretch, and its series keep their order.
 	protocol, series, most := min(b.Protocol, s.protocol()), int(b.Counts.Series)+int(b.Counts.Metadata), s.target.Queue.MaxBytesPerSend
 	if next.stored > 0 && (cmp.Or(next.protocols[b.Group], protocol) != protocol ||
