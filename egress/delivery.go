@@ -40,6 +40,7 @@ type delivery struct {
 	metrics        *metrics
 	pace           *pace
 	refused        *refusedSeries
+	searched       searchedLog
 	others         *delivery     // in the delivery of a single tenant: the delivery for all other tenants
 	accepted       atomic.Uint64 // number of requests whose samples the destination has accepted
 	newestProtocol atomic.Uint32 // the newest wire.Protocol that the destination accepts
@@ -76,6 +77,7 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 		cursorID: c, Options: o, target: t, logger: log, status: &deliveryStatus{log: log, now: o.Now, state: Up, since: o.Now()}, metrics: m,
 		refused: newRefusedSeries(o.Now), changed: make(chan struct{}), done: make(chan struct{}), end: func(error) {}, cancelSends: func() {},
 	}
+	d.searched.newest = map[string]uint64{}
 	close(d.done)
 	if t == nil {
 		return d

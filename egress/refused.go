@@ -17,6 +17,8 @@ const (
 	tryMax = 20
 	// otherSeriesBytesMax bounds how much of the log is read to find a sample of another series than those that a destination refuses.
 	otherSeriesBytesMax = 8 << 20
+	// otherTenantsBytesMax bounds how much of other tenants is read for a wider choice, once there is such a sample.
+	otherTenantsBytesMax = 128 << 20
 )
 
 // refusedPart has some records of a request, which the destination refuses with one answer.
@@ -276,16 +278,20 @@ func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may fun
 	if !there {
 		return nil, false, errSessionOver
 	}
-	seen, candidates, stored := map[uint64]bool{}, 0, 0
-	for b, err := range s.readLog(ctx, s.cursorID, now.after, limit) {
+	seen, candidates, stored, passed := map[uint64]bool{}, 0, 0, 0
+	for b, err := range s.readLog(ctx, s.cursorID, s.searched.skipOthers(now.after, may), limit) {
 		if err != nil {
 			return nil, false, err
 		}
-		if b.kind != acceptedBatch || !may(b.Group.Tenant) {
-			continue
-		}
-		if stored >= otherSeriesBytesMax || len(seen) >= stretchSeriesMax {
+		if stored >= otherSeriesBytesMax || passed >= otherTenantsBytesMax || len(seen) >= stretchSeriesMax {
 			break
+		}
+		s.searched.noteEntry(b)
+		if b.kind != acceptedBatch || !may(b.Group.Tenant) {
+			if found != nil {
+				passed += len(b.Body)
+			}
+			continue
 		}
 		ahead := b.index > now.to
 		if ahead {
@@ -307,4 +313,29 @@ func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may fun
 		})
 	}
 	return found, more, nil
+}
+
+// searchedLog remembers what sampleFromElsewhere has read. Without it, each attempt would read the whole backlog for a tenant that has
+// nothing in it.
+type searchedLog struct {
+	to     uint64            // the highest index that was read
+	newest map[string]uint64 // by tenant, the highest index of a batch that was read
+}
+
+func (l *searchedLog) noteEntry(b *batch) {
+	l.to = max(l.to, b.index)
+	if b.kind == acceptedBatch {
+		l.newest[b.Group.Tenant] = max(l.newest[b.Group.Tenant], b.index)
+	}
+}
+
+// skipOthers returns behind which index a search for the allowed tenants begins. That is after, unless the part that was read has none of
+// their batches behind it.
+func (l *searchedLog) skipOthers(after uint64, may func(tenant string) bool) uint64 {
+	for tenant, index := range l.newest {
+		if index > after && may(tenant) {
+			return after
+		}
+	}
+	return max(after, l.to)
 }

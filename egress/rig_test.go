@@ -45,6 +45,7 @@ type cluster struct {
 	mu      sync.Mutex
 	entries []raft.Log
 	cursors int    // cursor commands proposed
+	reads   int    // entries that readers returned
 	read    uint64 // highest index that a reader returned
 	// moves, if set, decides what happens to a cursor command: applied or not, and what is answered.
 	moves func() (apply bool, err error)
@@ -112,6 +113,13 @@ func (c *cluster) lastRead() uint64 {
 	return c.read
 }
 
+// entriesRead returns how many entries all readers have returned.
+func (c *cluster) entriesRead() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reads
+}
+
 var errLost = errors.New("nobody knows what became of the proposal")
 
 // loseCursors lets no cursor command be committed until the leader is deposed.
@@ -175,6 +183,7 @@ func (r *memReader) Next(limit uint64) (uint64, []byte, error) {
 	log := r.c.entries[r.at-1]
 	r.buf = append(r.buf[:0], log.Data...)
 	r.at++
+	r.c.reads++
 	r.c.read = max(r.c.read, log.Index)
 	return log.Index, r.buf, nil
 }

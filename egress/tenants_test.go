@@ -315,3 +315,24 @@ func TestDividedRequestIsAnOrdinaryOne(t *testing.T) {
 		})
 	}
 }
+
+// A tenant with a backlog is limited or refused. To find samples of another tenant, the whole backlog is not read at each attempt.
+func TestBacklogIsNotReadForEachRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, refuseTenant("busy", answer{status: 429}))
+		c.batch("quiet", 1, "q")
+		d := to("lts")
+		d.Queue.MaxSamplesPerSend, d.Queue.MaxBackoff = 10, time.Second
+		c.deliver(t, d)
+		const backlog = 1000
+		for i := range int64(backlog) {
+			c.batch("busy", i+1, "b")
+		}
+		time.Sleep(time.Minute)
+		if n := c.entriesRead(); n > 2*backlog {
+			t.Errorf("%d entries were read for %d requests, the backlog has %d", n, s.requests(), backlog)
+		}
+		c.batch("quiet", 2, "q")
+		c.awaitOwnCursor("busy")
+	})
+}
