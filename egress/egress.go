@@ -139,6 +139,8 @@ func (e *Egress) endLeading() {
 	defer e.startStop.Unlock()
 	for _, d := range e.currentDeliveries() {
 		d.stop(0)
+		d.metrics.shards.Set(0)
+		d.metrics.series.Set(0)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()

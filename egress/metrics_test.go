@@ -32,6 +32,21 @@ func TestMetricsPassPromlint(t *testing.T) {
 	})
 }
 
+// A node that no longer leads knows no refused series. The maximum of all nodes would show them for ever.
+func TestDeposedLeaderShowsNoRefusedSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRig(t, refuseSeries("bad"))
+		reg := prometheus.NewRegistry()
+		stop := c.lead(c.egressWith(egress.Options{Registerer: reg}, to("lts")))
+		c.batch("", 1, "bad", "good")
+		c.drained(t, "lts")
+		refused := func() float64 { return expect.Value(reg.Gather())[0].Metric[0].Gauge.GetValue() } // its name is the first
+		expect.EventuallyTrue(t, "a refused series", func() bool { return refused() == 1 })
+		stop()
+		expect.Equal(t, "refused series", refused(), 0)
+	})
+}
+
 // The speed of a destination is that of its last successful requests. Failed requests do not change it.
 func TestSpeedFollowsRecentRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
