@@ -154,6 +154,13 @@ func (e *Egress) currentDeliveries() map[cursorID]*delivery {
 	return maps.Clone(e.deliveries)
 }
 
+// currentDelivery returns the delivery for a cursor, or nil.
+func (e *Egress) currentDelivery(c cursorID) *delivery {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.deliveries[c]
+}
+
 // Quiesce ends delivery in an orderly way before a shutdown: nothing new is sent, what is in flight may finish until ctx ends, and what is
 // finished is committed. Lead goes on, idle, until its context ends.
 func (e *Egress) Quiesce(ctx context.Context) error {
@@ -259,8 +266,7 @@ func (e *Egress) Registering() bool {
 // deliveryFor returns the delivery for a cursor, with the destination's present settings. It makes a new delivery if there is none, or if
 // the settings have changed.
 func (e *Egress) deliveryFor(c cursorID, t *target) *delivery {
-	running := e.currentDeliveries()
-	old := running[c]
+	old := e.currentDelivery(c)
 	if old != nil && old.target == t {
 		return old
 	}
@@ -272,12 +278,12 @@ func (e *Egress) deliveryFor(c cursorID, t *target) *delivery {
 		m = newMetrics(e.options.Registerer, c.destination)
 		e.metrics[c.destination] = m
 	}
-	d := newDelivery(c, t, &e.options, m, running[cursorID{destination: c.destination}])
+	d := newDelivery(c, t, &e.options, m, e.currentDelivery(cursorID{destination: c.destination}))
 	if old != nil {
 		d.status, d.idle = old.status, old.idle
 	}
 	d.delivers = func(tenant string) bool {
-		own := e.currentDeliveries()[cursorID{c.destination, true, tenant}]
+		own := e.currentDelivery(cursorID{c.destination, true, tenant})
 		return own != nil && own.accepts.Load()
 	}
 	e.mu.Lock()

@@ -89,7 +89,7 @@ func lowestCursor(d *fsm.Destination) (c cursorID, at uint64) {
 func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, reason string) error {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()
-	whole := e.currentDeliveries()[cursorID{destination: c.destination}]
+	whole := e.currentDelivery(cursorID{destination: c.destination})
 	if whole == nil || e.quiesced {
 		return errNotDelivering
 	}
