@@ -10,8 +10,6 @@ const (
 	samplesFirst = 10_000
 	// samplesSmall is a number of samples that every destination accepts in a request: Prometheus' default for max_samples_per_send.
 	samplesSmall = 2000
-	// maxShards is the largest max_shards that the configuration allows.
-	maxShards = 64
 )
 
 // limits bound the next stretch of the log, and the requests that carry it.
@@ -70,13 +68,12 @@ func newPace(q Queue) *pace {
 
 // get returns the limits for the next requests. A tenant with a cursor of its own has no more requests in flight than all others together.
 func (p *pace) get() limits {
-	most := maxShards
-	if p.others != nil {
-		most = p.others.get().requests
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return limits{p.now.samples, min(p.now.requests, most)}
+	if p.others != nil {
+		return limits{p.now.samples, min(p.now.requests, p.others.get().requests)}
+	}
+	return p.now
 }
 
 // noteStretch notes the next stretch, just before it is sent. The destination has had nothing to do since the time idle. If a full stretch
