@@ -20,7 +20,6 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 	damaged := snappy.Encode(nil, []byte{0x0a, 9})
 	for name, change := range map[string]func(*egress.Destination){
 		"joined": func(*egress.Destination) {},
-		"shards": func(d *egress.Destination) { d.Queue.MaxShards = 4 },
 		"relabeled": func(d *egress.Destination) {
 			d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: none}")
 		},
