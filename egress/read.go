@@ -104,14 +104,14 @@ func (s *session) fillStretch(ctx context.Context, log *logReader, next *stretch
 
 // Kinds of log entries, as a cursor sees them.
 const (
-	otherEntry    = iota // the entry is no batch, or a batch that belongs to another cursor
-	rejectedBatch        // the FSM has rejected the batch, so it is in no backlog
+	otherEntry       = iota // the entry is no batch, or a batch that belongs to another cursor
+	notAcceptedBatch        // the FSM has not accepted the batch, so it is in no backlog
 	acceptedBatch
 )
 
 // batch is an entry of the log as a cursor sees it. Body is valid until the next entry is read.
 type batch struct {
-	fsm.Batch   // empty if the entry is no batch, or a rejected one
+	fsm.Batch   // empty if the entry is no batch, or was not accepted
 	index       uint64
 	kind        int
 	bookkeeping int // size of an entry that is no batch; else zero
@@ -157,7 +157,7 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 	case kind != fsm.KindBatch:
 		r.last.bookkeeping = len(entry)
 	case r.state.NotAccepted(index):
-		r.last.kind = rejectedBatch
+		r.last.kind = notAcceptedBatch
 	default:
 		if r.last.Batch, err = fsm.DecodeBatch(entry); !r.apart || r.last.Group.Tenant == r.tenant {
 			r.last.kind = acceptedBatch
