@@ -198,7 +198,7 @@ const (
 	DroppedRefused = "refused"
 	// DroppedInvalid: samples that became invalid by relabelling, and cannot be sent.
 	DroppedInvalid = "invalid"
-	// DroppedUnsendable: samples of a batch whose body cannot be read, or not be written in the endpoint's protocol.
+	// DroppedUnsendable: samples of a batch whose body cannot be read, or not be written in the destination's protocol.
 	DroppedUnsendable = "unsendable"
 )
 

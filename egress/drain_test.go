@@ -49,7 +49,7 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 
 // A new destination is registered without its credentials. Its address is wrong at first, and its samples wait until the file has the right
 // one.
-func TestDrainDeadEndpointThenAlive(t *testing.T) {
+func TestWrongAddressIsCorrected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		s := c.newStorage(nil)

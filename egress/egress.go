@@ -103,8 +103,8 @@ func (e *Egress) Reload(list []Destination) error {
 	return nil
 }
 
-// Lead delivers until ctx ends. It returns when every goroutine it started has ended, which takes at most about a second however an
-// endpoint behaves: requests in flight are cancelled.
+// Lead delivers until ctx ends. It returns when every goroutine it started has ended, which takes at most about a second however a
+// destination behaves: requests in flight are cancelled.
 func (e *Egress) Lead(ctx context.Context) error {
 	e.beginLeading()
 	defer e.endLeading()

@@ -239,7 +239,7 @@ func TestPositionalNameKeepsItsURL(t *testing.T) {
 			return status.State == egress.Blocked && strings.Contains(status.Error, "elsewhere.example")
 		})
 		if s.requests() != 0 {
-			t.Error("another endpoint got the backlog")
+			t.Error("another destination got the backlog")
 		}
 		if e.Configured("remote-0") {
 			t.Error("it could not be forgotten")

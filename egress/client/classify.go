@@ -15,14 +15,14 @@ type Outcome uint8
 
 // The outcomes of an attempt, and what the caller does next.
 const (
-	Delivered     Outcome = iota // the endpoint has accepted the request
-	Retry                        // the endpoint or the network fails: send the request again later
-	Limited                      // the endpoint limits its senders: send again later, in smaller requests
-	TimedOut                     // the endpoint needs too long: send again later, in smaller requests
-	TooLarge                     // the endpoint takes no request of that size: divide it
-	WrongProtocol                // the endpoint does not speak remote write 2.0: send 1.0
+	Delivered     Outcome = iota // the destination has accepted the request
+	Retry                        // the destination or the network fails: send the request again later
+	Limited                      // the destination limits its senders: send again later, in smaller requests
+	TimedOut                     // the destination takes too long: send again later, in smaller requests
+	TooLarge                     // the destination takes no request of that size: divide it
+	WrongProtocol                // the destination does not speak remote write 2.0: send 1.0
 	Refused                      // something in the request is wrong; Answer.Reason says what
-	NotAllowed                   // the endpoint accepts nothing until an operator changes something
+	NotAllowed                   // the destination accepts nothing until an operator changes something
 	Cancelled                    // the caller's context has ended
 )
 
@@ -94,7 +94,7 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 
 // classifyRefusal classifies a refusal by its text, which has a line for each fault. The first fault that is not about time decides.
 func (a *Answer) classifyRefusal(r Request, body string) {
-	a.Outcome = Delivered // this stays if the endpoint has refused only exemplars or metadata
+	a.Outcome = Delivered // this stays if the destination has refused only exemplars or metadata
 	isPartial := storesGoodSamples(a.Status, body)
 	if isPartial && (a.Written == 0 || a.Written >= r.Samples) { // wrong counts: Mimir counts all samples as written, and Cortex often none
 		a.Written, a.Confirmed = 0, false
@@ -117,7 +117,7 @@ func (a *Answer) classifyRefusal(r Request, body string) {
 	if isPartial && a.Reason == Other { // a search finds the refused series, which is better than their number
 		a.Written, a.Confirmed = 0, false
 	}
-	if a.Outcome == Delivered && a.Confirmed { // the endpoint has not stored all samples, and no line says why
+	if a.Outcome == Delivered && a.Confirmed { // the destination has not stored all samples, and no line says why
 		a.Outcome, a.Reason = Refused, Other
 	}
 	a.Partial = a.Outcome == Refused && (a.Written > 0 || isPartial)
@@ -178,7 +178,7 @@ var refusedWith500 = []string{
 	"too old sample", // Prometheus until 2.49; for histograms of remote write 2.0 until 3.10
 }
 
-// classifyLine classifies one line of the text with which an endpoint explains a refusal.
+// classifyLine classifies one line of the text with which a destination explains a refusal.
 func classifyLine(status int, line string) (Outcome, Reason) {
 	if quoted := strings.IndexAny(line, `{'"`); quoted >= 0 && status != http.StatusConflict {
 		line = line[:quoted] // labels can have any text, so the line ends before them

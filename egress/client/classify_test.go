@@ -20,7 +20,7 @@ const (
 	histogramsWritten = "X-Prometheus-Remote-Write-Histograms-Written"
 )
 
-// answerTo sends a request to an endpoint that answers with this status, header and body.
+// answerTo sends a request to a destination that answers with this status, header and body.
 func answerTo(t *testing.T, r client.Request, status int, header http.Header, body string) client.Answer {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		maps.Copy(w.Header(), header)

@@ -31,7 +31,7 @@ const (
 	idleConnLifetime = 90 * time.Second
 )
 
-// Options describe an endpoint. Only URL is required.
+// Options describe a destination. Only URL is required.
 type Options struct {
 	Name      string // name of the connections in metrics of the HTTP library
 	URL       string
@@ -49,8 +49,8 @@ type Options struct {
 	Dial config.DialContextFunc
 }
 
-// Client makes single attempts against one endpoint, and never follows a redirect. It tries again only if the endpoint does not accept
-// zstd. Its methods may be called by several goroutines.
+// Client makes single attempts against one destination, and never follows a redirect. It tries again only if the destination does not
+// accept zstd. Its methods may be called by several goroutines.
 type Client struct {
 	options    Options
 	http       *http.Client
@@ -58,8 +58,8 @@ type Client struct {
 	secrets    secrets
 	tenanted   bool          // the options name a tenant, which replaces that of each request
 	bandwidth  *rate.Limiter // limits the bytes per second; nil: no limit
-	tookZstd   atomic.Bool   // the endpoint has accepted zstd lately, so one failure proves nothing
-	snappyOnly atomic.Bool   // the endpoint has shown that it cannot read zstd
+	tookZstd   atomic.Bool   // the destination has accepted zstd lately, so one failure proves nothing
+	snappyOnly atomic.Bool   // the destination has shown that it cannot read zstd
 }
 
 // Request is one remote-write request.
@@ -67,7 +67,7 @@ type Request struct {
 	Tenant   string
 	Protocol wire.Protocol
 	Body     []byte // the compressed request, a Snappy block. It must never change: the HTTP library may read it after Send has returned
-	Samples  uint64 // number of samples in Body, histograms included. The endpoint need not confirm a request without samples
+	Samples  uint64 // number of samples in Body, histograms included. The destination need not confirm a request without samples
 	// Zstd allows the client to send Body as zstd, which VictoriaMetrics reads. It saves more than half of the bytes, for 0.3 µs of CPU a
 	// sample: worth it where bandwidth is short.
 	Zstd bool
@@ -77,12 +77,12 @@ type Request struct {
 type Answer struct {
 	Outcome    Outcome
 	Reason     Reason        // why samples are refused, if Outcome is Refused
-	Status     int           // HTTP status; zero: the endpoint did not answer
-	Text       string        // the endpoint's text, or the error: one line without credentials
-	RetryAfter time.Duration // the pause that the endpoint asks for; zero: none
-	// Partial: the endpoint has stored the good samples of a request that it refuses.
+	Status     int           // HTTP status; zero: the destination did not answer
+	Text       string        // the destination's text, or the error: one line without credentials
+	RetryAfter time.Duration // the pause that the destination asks for; zero: none
+	// Partial: the destination has stored the good samples of a request that it refuses.
 	Partial bool
-	// Confirmed: the endpoint has counted the samples that it wrote, histograms included. Remote write 2.0 only.
+	// Confirmed: the destination has counted the samples that it wrote, histograms included. Remote write 2.0 only.
 	Confirmed bool
 	Written   uint64
 	Bytes     int           // size of the body, as it was sent
@@ -148,7 +148,7 @@ func (o Options) dialWithDeadline(ctx context.Context, network, address string) 
 // Close closes the connections that no request uses.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Send makes one attempt. If the endpoint may have refused only the compression with zstd, it makes a second attempt with Snappy.
+// Send makes one attempt. If the destination may have refused only the compression with zstd, it makes a second attempt with Snappy.
 func (c *Client) Send(ctx context.Context, r Request) Answer {
 	if !r.Zstd || r.Protocol != wire.V1 || c.snappyOnly.Load() {
 		return c.sendOnce(ctx, r, r.Body, "snappy")
@@ -159,7 +159,7 @@ func (c *Client) Send(ctx context.Context, r Request) Answer {
 	}
 	first := c.sendOnce(ctx, r, packed, "zstd")
 	switch first.Status {
-	case http.StatusBadRequest, http.StatusUnsupportedMediaType, http.StatusInternalServerError: // perhaps the endpoint cannot read zstd
+	case http.StatusBadRequest, http.StatusUnsupportedMediaType, http.StatusInternalServerError: // perhaps the destination cannot read zstd
 	default:
 		if first.Outcome == Delivered {
 			c.tookZstd.Store(true)
@@ -237,7 +237,7 @@ func (c *Client) newRequest(ctx context.Context, r Request, body []byte, encodin
 	return req
 }
 
-// classifyError classifies an attempt to which the endpoint gave no answer.
+// classifyError classifies an attempt to which the destination gave no answer.
 func (c *Client) classifyError(parent, ctx context.Context, err error, seen *sentHeaders) Answer {
 	a := Answer{Outcome: Retry, Text: seen.maskSecrets(errorText(err))}
 	switch {

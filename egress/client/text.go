@@ -64,13 +64,13 @@ func errorText(err error) string {
 // secretBytesMin is the length of the shortest credentials that are masked. To mask shorter values would hide harmless words.
 const secretBytesMin = 8
 
-// secrets are the credentials that must be removed from an endpoint's text: some servers repeat the request in their errors.
+// secrets are the credentials that must be removed from a destination's text: some servers repeat the request in their errors.
 type secrets struct {
-	values  []string        // parameters of the endpoint's URL
+	values  []string        // parameters of the destination's URL
 	headers map[string]bool // names of the headers whose values are secrets
 }
 
-// newSecrets lists the credentials of an endpoint. It also says whether the options name a tenant.
+// newSecrets lists the credentials of a destination. It also says whether the options name a tenant.
 func newSecrets(o Options) (s secrets, tenanted bool) {
 	s.headers = map[string]bool{"Authorization": true, "X-Amz-Security-Token": true}
 	for name := range o.Headers {
@@ -125,7 +125,7 @@ func (s *sentHeaders) hasSentHeaders() bool {
 	return s.any
 }
 
-// maskSecrets removes credentials from an endpoint's text.
+// maskSecrets removes credentials from a destination's text.
 func (s *sentHeaders) maskSecrets(text string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
