@@ -33,15 +33,16 @@
 //	none, 5xx, 408, 425, 429    the same again, for ever, with growing pauses; Retry-After is honoured
 //	429, 408, 504, or too late  also: in requests of half the size, down to 2,000 samples
 //	none or 5xx, four times     also: in requests of half the size, on a new connection
-//	413                         in smaller requests, which stay small for ten minutes; so they do after a slow failure
+//	413                         in smaller requests, which stay small for ten minutes
 //	415                         waiting batches are read again, and sent as 1.0; a 1.0 request: blocked
 //	400, 409, 422 for the time  counted as dropped, and passed
 //	400, 409, 422 otherwise     the refused series become dead letters, and are sent apart from then on
 //	other 3xx, 4xx              blocked: nothing moves, the same request is tried with growing pauses
-//	429 or one of those for     the tenant gets a cursor of its own until it has caught up (tenants.go)
+//	429, 3xx, other 4xx for     the tenant gets a cursor of its own until it has caught up (tenants.go)
 //	one tenant, others accepted
 //
-// A tenant that fills much of the backlog while the destination is behind gets such a cursor as well.
+// A tenant that fills much of the backlog while the destination is behind gets such a cursor as well. Requests that are halved after a slow
+// failure also stay small for ten minutes.
 //
 // # Invariants
 //
@@ -53,9 +54,10 @@
 //   - EGR-4: the lease is checked immediately before each send, and the end of leadership cancels the requests in flight.
 //   - EGR-5: what was sent and is not yet committed is at most uncommittedMax stored bytes, which are two stretches.
 //   - EGR-6: a cursor command applies only if its From is the cursor. One with an uncertain outcome is proposed again unchanged. A few
-//     entries that are no batches cause no cursor command: it is such an entry itself, so that would never end.
+//     entries that are no batches cause no cursor command. Otherwise each cursor command would cause the next one.
 //   - EGR-7: while a destination fails it gets one request at a time.
-//   - EGR-8: while a destination accepts nothing at all, its cursor does not move and no dead letter is made. The same holds for a tenant.
+//   - EGR-8: while a destination accepts nothing at all, its samples wait, and no further series counts as refused. The same holds for a
+//     tenant, unless it gets 400, 409 or 422 while other tenants are accepted.
 //   - EGR-9: Lead returns within about a second of its context's end, however a destination behaves, and leaves no goroutine. Only a
 //     request for an OAuth 2.0 token cannot be cancelled: it ends at remote_timeout.
 //
