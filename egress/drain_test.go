@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/prometheus/prompb"
+
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -296,10 +298,12 @@ func TestGroupsOfBothProtocolsAreSentTogether(t *testing.T) {
 // Samples pass sample_age_limit during an outage. They leave the backlog then, so that they do not fill the log until the outage ends.
 func TestAgeLimitShortensBacklogDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newRig(t, answerAbove(0, answer{status: 503}))
+		c, s := newRig(t, func(*write) answer { return answer{status: 503} })
 		d := to("lts")
 		d.Queue.SampleAgeLimit, d.Queue.MaxBackoff = 3*time.Minute+30*time.Second, 5*time.Second
 		c.lead(c.egress(d))
+		c.write("", &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{Help: "has no timestamp"}}})
+		time.Sleep(time.Second)
 		for range 10 {
 			c.batch("", time.Now().UnixMilli(), "a")
 			time.Sleep(time.Minute)

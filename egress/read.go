@@ -117,6 +117,14 @@ type batch struct {
 	bookkeeping int // size of an entry that is no batch; else zero
 }
 
+// timeRange returns the times of the oldest and the newest sample. For a batch without samples, both are the time when it was accepted.
+func (b *batch) timeRange() (oldest, newest int64) {
+	if b.Counts.Samples() == 0 {
+		return b.Time, b.Time
+	}
+	return b.Counts.MinTime, b.Counts.MaxTime
+}
+
 // logReader reads the log for a cursor.
 type logReader struct {
 	cursorID
@@ -173,7 +181,7 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 // and counts as added.
 func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 	samples, stored := b.Counts.Samples(), int64(len(b.Body))
-	if samples > 0 && b.Counts.MaxTime < s.oldestAllowed() {
+	if _, newest := b.timeRange(); newest < s.oldestAllowed() {
 		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedTooOld)
 		return true
 	}

@@ -70,9 +70,12 @@ func (s *stretch) isUndelivered() bool {
 	return !slices.ContainsFunc(s.byTenant, func(tp *tenantPart) bool { return tp.accepted.Load() })
 }
 
-// hasOlder says whether a part has samples from before a time.
+// hasOlder says whether a part has samples or metadata from before a time.
 func (tp *tenantPart) hasOlder(than int64) bool {
-	return slices.ContainsFunc(tp.batches, func(b batch) bool { return b.Counts.Samples() > 0 && b.Counts.MinTime < than })
+	return slices.ContainsFunc(tp.batches, func(b batch) bool {
+		oldest, _ := b.timeRange()
+		return oldest < than
+	})
 }
 
 // discardRequests forgets the requests of a part, and what became of their samples.
