@@ -30,6 +30,7 @@
 // # What follows an answer
 //
 //	2xx                         delivered; without Written headers, a 2.0 request is sent again as 1.0
+//	2xx with a web page         blocked: a proxy has answered instead of the storage
 //	none, 5xx, 408, 425, 429    the same again, for ever, with growing pauses; Retry-After is honoured
 //	429, 408, 504, or too late  also: in requests of half the size, down to 2,000 samples
 //	none or 5xx, four times     also: in requests of half the size, on a new connection

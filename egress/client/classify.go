@@ -2,6 +2,7 @@ package client
 
 import (
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,8 +48,14 @@ const (
 // AboutTime says whether samples are refused only for their time.
 func (r Reason) AboutTime() bool { return r == TooOld || r == OutOfOrder || r == Duplicate }
 
+// webPage matches the beginning of an HTML page. A proxy may answer 200 with its page for logins or for maintenance.
+var webPage = regexp.MustCompile(`(?i)^\s*<(!doctype\s+)?html`)
+
 // classify turns an HTTP answer into an outcome.
 func classify(r Request, status int, h http.Header, body string, now time.Time) Answer {
+	if status/100 == 2 && webPage.MatchString(body) {
+		return Answer{Outcome: NotAllowed, Status: status, Text: "the answer is a web page, which no storage sends; check the URL and the proxy"}
+	}
 	if strings.HasPrefix(strings.TrimSpace(body), "<") {
 		body = "" // an HTML page says no more than the status code
 	}

@@ -90,6 +90,23 @@ func TestClassifyStatus(t *testing.T) {
 	}
 }
 
+// A proxy may answer 200 with its page for logins or for maintenance. The storage has not got the samples then.
+func TestWebPageIsNoDelivery(t *testing.T) {
+	for body, want := range map[string]client.Outcome{
+		"\n<!DOCTYPE html>\n<title>Sign in</title>": client.NotAllowed,
+		"<html><body>Back soon</body></html>":       client.NotAllowed,
+		`<?xml version="1.0"?><Ok/>`:                client.Delivered,
+		`{"status":"success"}`:                      client.Delivered,
+	} {
+		for _, protocol := range []wire.Protocol{wire.V1, wire.V2} {
+			a := answerTo(t, client.Request{Protocol: protocol}, 200, nil, body)
+			if a.Outcome != want || strings.Contains(a.Text, "web page") != (want == client.NotAllowed) {
+				t.Errorf("%q, protocol %d: %s, %s", body, protocol, a.Outcome, a)
+			}
+		}
+	}
+}
+
 // These are the texts with which storages refuse samples. Those marked "seen" came from the real product, the others are from its source
 // code.
 func TestClassifyWords(t *testing.T) {
