@@ -235,6 +235,8 @@ func (m *membership) transferLeadershipTo(ctx context.Context, i *instance, name
 		return nil // the named node leads already
 	case !next.voter:
 		return fmt.Errorf("%w: %s has no vote yet", errRefused, name)
+	case !m.node.poller.hasCaughtUp(next.UUID): // Raft would take no entries while it waits for that node; a later attempt may succeed
+		return fmt.Errorf("%s is down or has not caught up with the leader", name)
 	}
 	return i.transferLeadership(ctx, &next)
 }

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,6 +176,26 @@ func TestRemoveAndTransfer(t *testing.T) {
 	expect.Error(t, asked.gone(), cluster.ErrRemoved, "")
 	expect.Error(t, asked.open(), cluster.ErrLeft, "")
 	rig.waitForCluster(others(rest, asked)...)
+}
+
+// An operator names a node that is down as the next leader. The leader does not begin that transfer, during which it would take no entries.
+func TestNoTransferToANodeThatIsDown(t *testing.T) {
+	rig, nodes, leader := startCluster(t, 3)
+	dead := others(nodes, leader)[0]
+	dead.kill()
+	rig.proposeBatches("a", 1, 1, nodes...)
+	rig.eventuallyLed("the transfer is not begun", nodes, func(leader *node) error {
+		ctx, cancel := rig.shortContext()
+		defer cancel()
+		transferred := make(chan error, 1)
+		go func() { transferred <- leader.TransferLeadership(ctx, dead.name) }()
+		var refusal error
+		for len(transferred) == 0 && refusal == nil {
+			_, refusal = leader.propose("x")
+		}
+		err := <-transferred
+		return cmp.Or(refusal, expect.ErrorUnless(strings.Contains(fmt.Sprint(err), dead.name+" is down"), "error %w", err))
+	})
 }
 
 // A live node is removed only with force. Even force removes no node that the majority needs.
