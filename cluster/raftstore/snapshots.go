@@ -17,6 +17,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// stateFile is the file of a snapshot in which Raft's store keeps the state.
+const stateFile = "state.bin"
+
 // snapshot has the parts of a snapshot's name: "term-index-milliseconds".
 type snapshot struct {
 	id          string
@@ -39,10 +42,7 @@ func openSnapshots(dir string) (*snapshotDir, error) {
 		return nil, fmt.Errorf("snapshots: %w", err)
 	}
 	s := &snapshotDir{path: filepath.Join(dir, SnapshotsDir), files: files}
-	leftovers, _ := filepath.Glob(s.pathOf("*" + TemporarySuffix)) // the only error would be an invalid pattern
-	for _, leftover := range leftovers {
-		err = errors.Join(err, os.RemoveAll(leftover))
-	}
+	err = s.removeUnfinished("*")
 	var damaged []snapshot
 	for _, found := range s.listSnapshots() {
 		meta, state, openErr := s.Open(found.id)
@@ -61,6 +61,16 @@ func openSnapshots(dir string) (*snapshotDir, error) {
 
 func (s *snapshotDir) pathOf(id string) string { return filepath.Join(s.path, id) }
 
+// removeUnfinished deletes the unfinished snapshots whose IDs match a pattern. A crash or a failed write leaves them behind.
+func (s *snapshotDir) removeUnfinished(pattern string) (err error) {
+	found, _ := filepath.Glob(s.pathOf(pattern + TemporarySuffix)) // the only error would be an invalid pattern
+	for _, dir := range found {
+		_ = os.Truncate(filepath.Join(dir, stateFile), 0) // Raft's store may still have the file open, which would keep its disk space
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	return err
+}
+
 // encodeMeta returns the copy of the metadata that is stored before the state.
 func encodeMeta(meta *raft.SnapshotMeta) []byte {
 	text, _ := json.Marshal(raft.SnapshotMeta{ // the error is always nil
@@ -78,7 +88,7 @@ func (s *snapshotDir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error)
 	want := encodeMeta(meta)
 	got := make([]byte, len(want))
 	_, err = io.ReadFull(state, got)
-	info, err2 := os.Stat(filepath.Join(s.path, id, "state.bin"))
+	info, err2 := os.Stat(filepath.Join(s.path, id, stateFile))
 	if errors.Join(err, err2) != nil || !bytes.Equal(got, want) || meta.ID != id {
 		state.Close()
 		return nil, nil, fmt.Errorf("%w: snapshot %s: its metadata are not those that it was made with", ErrDamaged, s.pathOf(id))
@@ -95,7 +105,24 @@ func (s *snapshotDir) Create(version raft.SnapshotVersion, index, term uint64, c
 			Version: version, Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
 		}))
 	}
-	return sink, err
+	if err != nil {
+		return nil, errors.Join(err, s.removeUnfinished(fmt.Sprintf("%d-%d-*", term, index)))
+	}
+	return tidySink{sink, s}, nil
+}
+
+// tidySink deletes a snapshot that could not be written. Raft's store would leave it behind, and so use up the rest of a full disk.
+type tidySink struct {
+	raft.SnapshotSink
+	dir *snapshotDir
+}
+
+func (s tidySink) Close() error {
+	return errors.Join(s.SnapshotSink.Close(), s.dir.removeUnfinished(s.ID()))
+}
+
+func (s tidySink) Cancel() error {
+	return errors.Join(s.SnapshotSink.Cancel(), s.dir.removeUnfinished(s.ID()))
 }
 
 // listSnapshots returns the undamaged snapshots, oldest first.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -412,6 +413,34 @@ func TestSnapshotDamageIsNoticed(t *testing.T) {
 	expect.NoError(t, os.Remove(filepath.Join(r.snapshotPath(id), "state.bin")))
 	if !isSetAside(id) {
 		t.Error("a snapshot without its state is taken")
+	}
+}
+
+// fullDisk is a transport that Raft's store calls when it has made the directory of a snapshot. From then on one file has no space.
+type fullDisk struct {
+	raft.Transport
+	snapshots, file string
+}
+
+func (d fullDisk) EncodePeer(raft.ServerID, raft.ServerAddress) []byte {
+	for _, dir := range expect.Value(filepath.Glob(filepath.Join(d.snapshots, "*"))) {
+		_ = os.Symlink("/dev/full", filepath.Join(dir, d.file))
+	}
+	return nil
+}
+
+// A snapshot for which the disk has no space leaves nothing behind. It would take the last space, which cursors and votes need.
+func TestFailedSnapshotLeavesNoFiles(t *testing.T) {
+	for _, file := range []string{"state.bin", "meta.json"} {
+		r := newRig(t)
+		disk := fullDisk{snapshots: r.snapshotPath(""), file: file}
+		sink, err := r.Create(1, 5, 1, raft.Configuration{Servers: []raft.Server{{}}}, 1, disk)
+		if err == nil {
+			_, err = sink.Write(make([]byte, 1<<20))
+			_ = sink.Cancel() // as Raft does
+		}
+		expect.Error(t, err, syscall.ENOSPC, "")
+		expect.Equal(t, file+": snapshots on disk", len(r.snapshotsOnDisk()), 0)
 	}
 }
 
