@@ -98,6 +98,21 @@ func crashOnce(t *testing.T, workload uint64, k, tear int) {
 	recoverFrom(t, second, 2, rng, next)
 }
 
+// The process is killed at each disk operation in turn, and starts again. Then the power fails. The log is still what that start has
+// shown: a follower may have acknowledged those entries without another write (WAL-8).
+func TestPowerFailsAfterAKill(t *testing.T) {
+	dry := newMemFS()
+	expect.NoError(t, runWorkload(t, dry, 0).err)
+	for k := 1; k <= dry.steps; k++ {
+		fsys := newMemFS()
+		fsys.crashAt = k
+		got := runWorkload(t, fsys, 0)
+		fsys.crashAt = 0 // the kernel still has the changes that were not synced
+		shown := openCrashed(t, k, fsys, got)
+		openCrashed(t, k, fsys.reboot(func() bool { return false }), outcome{before: shown, after: shown})
+	}
+}
+
 // Two crashes tear two group commits at the same place. Valid frames that remain of the first one never become part of the second one,
 // whether or not there is room for a new segment.
 func TestTornCommitsNeverJoin(t *testing.T) {

@@ -5,7 +5,7 @@
 //	             (segment full: begin the next one in a spare file)                                  files.go, spare.go
 //	GetLog, Reader ─▶ load the view ─▶ cache, else segment file; the checksum is verified            reader.go, cache.go, frame_reader.go
 //	DeleteRange ─▶ make the new bounds durable ─▶ publish ─▶ reuse or remove the deleted files       truncate.go
-//	Open ─▶ find the segments by names and bounds ─▶ read the last segment ─▶ repair its end         survey.go, scan.go
+//	Open ─▶ find the segments by names and bounds ─▶ read the last segment ─▶ repair, sync           survey.go, scan.go
 //
 // A group commit is the entries of one call of StoreLogs. A view is the state of the log at one moment. A spare file has its disk space
 // already, and becomes the next segment.

@@ -11,6 +11,7 @@ type Op string
 // The log's disk operations, about in the order in which a log needs them.
 const (
 	OpOpen           Op = "open"
+	OpOpenSync       Op = "open.sync"
 	OpRead           Op = "read"
 	OpFirstCreate    Op = "first.create"
 	OpFirstWrite     Op = "first.write"

@@ -135,6 +135,9 @@ func (w *WAL) repairDir(found survey, loaded loadedSegments) error {
 			return err
 		}
 	}
+	if err := w.syncFoundFiles(); err != nil {
+		return fmt.Errorf("wal: sync %s: %w", w.files.dir, err)
+	}
 	if loaded.view.last == 0 && loaded.view.tail.segment != nil {
 		// The log has a segment, but no complete group commit. So it is empty, and the next entry may have any index.
 		if err := w.deleteAll(); err != nil {
@@ -146,6 +149,16 @@ func (w *WAL) repairDir(found survey, loaded loadedSegments) error {
 	}
 	w.files.refillSpares()
 	return nil
+}
+
+// syncFoundFiles makes the log durable as Open has found it. The last process may have been killed between a write and its sync. A
+// follower acknowledges the entries that its log has, and does not write them again.
+func (w *WAL) syncFoundFiles() error {
+	err := errors.Join(w.files.first.file.Sync(OpOpenSync), w.files.fs.SyncDir(OpOpenSync, w.files.dir))
+	if tail := w.view.Load().tail; tail.segment != nil {
+		err = errors.Join(err, tail.file.Sync(OpOpenSync))
+	}
+	return err
 }
 
 // eraseFrames writes zeros over the frames of a torn group commit, up to the offset end. Else a later start could take them for newer
