@@ -45,9 +45,7 @@ type Node struct {
 
 // Open binds the cluster port and begins to answer other nodes. Raft starts in Run.
 func Open(ctx context.Context, opts Options) (*Node, error) {
-	if err := opts.setDefaults(); err != nil {
-		return nil, err
-	}
+	opts.setDefaults()
 	reset, err := saveState(opts.FSM)
 	if err != nil {
 		return nil, fmt.Errorf("state machine: %w", err)

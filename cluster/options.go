@@ -40,7 +40,7 @@ type StateMachine interface {
 type Options struct {
 	Dir              *Dir
 	BindAddress      string   // host:port on which the cluster port listens
-	AdvertiseAddress string   // host:port or host that the other nodes dial; default: the address on which the port listens
+	AdvertiseAddress string   // host:port that the other nodes dial; default: the address on which the port listens
 	Join             []string // host:port of every node of the cluster, this one included; default: a cluster of one
 	TLS              TLSFiles // certificate files for the cluster port; default: only nodes of this user on this machine can connect
 	Insecure         bool     // without TLS, everybody who can connect may speak as a node
@@ -92,16 +92,10 @@ type seams struct {
 	pollInterval  time.Duration
 }
 
-func (o *Options) setDefaults() error {
+func (o *Options) setDefaults() {
 	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 128<<20)
 	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, 700*time.Millisecond)
 	o.LeaseTimeout = cmp.Or(o.LeaseTimeout, min(350*time.Millisecond, o.HeartbeatTimeout))
 	o.seams.trailing = cmp.Or(o.seams.trailing, 128)
 	o.seams.pollInterval = cmp.Or(o.seams.pollInterval, time.Second)
-	for _, address := range o.Join {
-		if err := transport.CheckAddress("cluster.join", address); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -57,20 +57,12 @@ func CheckAddress(name, address string) error {
 }
 
 // advertisedAddress returns the address that this node tells the others. If configured is empty, that is the address on which the port
-// listens. If configured has no port, it gets the port of that address.
+// listens.
 func advertisedAddress(configured, bound string) (string, error) {
 	if configured == "" {
 		return bound, CheckAddress("cluster.bind_address", bound)
 	}
-	host, port, err := net.SplitHostPort(configured)
-	if err != nil {
-		host, port = configured, ""
-	}
-	if port == "" || port == "0" {
-		_, port, _ = net.SplitHostPort(bound)
-	}
-	address := net.JoinHostPort(host, port)
-	return address, CheckAddress("cluster.advertise_address", address)
+	return configured, CheckAddress("cluster.advertise_address", configured)
 }
 
 func isLoopback(host string) bool {

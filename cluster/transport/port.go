@@ -20,7 +20,7 @@ const pendingMax = 256
 type Options struct {
 	DialOptions
 	BindAddress      string       // host:port on which the cluster port listens
-	AdvertiseAddress string       // host:port or host that the other nodes dial; default: the address on which the port listens
+	AdvertiseAddress string       // host:port that the other nodes dial; default: the address on which the port listens
 	Handler          http.Handler // answers the HTTP requests of other nodes
 	// Refused is called when the port has refused a connection. g is empty if the port had another reason than the greeting.
 	Refused func(g Greeting, reason error)

@@ -129,7 +129,7 @@ func TestBindAndAdvertiseAddresses(t *testing.T) {
 	}{
 		{"127.0.0.1:0", "", false, "127.0.0.1:", false},
 		{"127.0.0.1:0", "n1.example:7000", false, "n1.example:7000", false},
-		{"127.0.0.1:0", "n1.example", false, "n1.example:", false},
+		{"127.0.0.1:0", "n1.example", false, "host:port", true},
 		{"localhost:0", "", false, "127.0.0.1:", false},
 		{"0.0.0.0:0", "n1.example:7000", false, "cluster.insecure", true},
 		{":0", "n1.example:7000", false, "cluster.insecure", true},
