@@ -17,6 +17,9 @@ const (
 	// lateAnswers is how long the remaining voters may still answer after a majority has answered. A cancelled HTTP request closes its
 	// connection, and the next one would need a new handshake.
 	lateAnswers = 100 * time.Millisecond
+	// downVoterDelay is how long a question to a voter that is down waits. Normally the other voters have answered by then, and it is never
+	// sent. That saves handshakes: a node that is down is looked for at the addresses of all nodes.
+	downVoterDelay = 2 * lateAnswers
 )
 
 // Leadership is the time while this node leads. It begins when the state machine has applied every entry of earlier leaders. All work of a
@@ -228,6 +231,9 @@ func (l *Leadership) askVoters() error {
 func (i *instance) askTerm(ctx context.Context, uuid string) (term uint64) {
 	if uuid == i.own.UUID {
 		return i.term()
+	}
+	if !i.node.poller.last.Load().statuses[uuid].Reachable && !sleep(ctx, downVoterDelay) {
+		return 0
 	}
 	if err := sendJSON(ctx, i.node.client, uuid, pathTerm, nil, &term); err != nil {
 		return 0

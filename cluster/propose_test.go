@@ -155,3 +155,20 @@ func TestConfirmNoticesLaterTerm(t *testing.T) {
 	rig.makeLeader(leader, nodes...)
 	expect.Error(t, leader.ConfirmStaleLeadership(t.Context(), term), cluster.ErrNotLeader, "know of no later term")
 }
+
+// While a node is down, Confirm does not look for it each time. Each search costs the other nodes a handshake.
+func TestConfirmDoesNotDialANodeThatIsDown(t *testing.T) {
+	const calls = 100
+	rig, nodes, leader := startCluster(t, 3)
+	dead := others(nodes, leader)[0]
+	dead.kill()
+	rig.eventuallyLed("few handshakes", nodes, func(leader *node) (err error) {
+		follower := others(nodes, leader, dead)[0]
+		before := follower.refusedForIdentity()
+		for range calls {
+			err = errors.Join(err, leader.Leadership().Confirm(patientContext(t)))
+		}
+		handshakes := follower.refusedForIdentity() - before // heartbeats and polls cause some
+		return errors.Join(err, expect.ErrorUnless(handshakes < calls*3/4, "%v handshakes for %d calls", handshakes, calls))
+	})
+}
