@@ -16,9 +16,9 @@ import (
 // The power fails at each disk operation of a workload in turn. Data that was not synced is lost, stays, or is torn sector by sector. The
 // reopened log equals the one before or after the interrupted call (WAL-1 to WAL-4), and takes new entries.
 func TestCrashAtEveryStep(t *testing.T) {
-	workloads, tears := uint64(2), 1
+	workloads := uint64(2)
 	if testing.Short() {
-		workloads, tears = 1, 1
+		workloads = 1
 	}
 	cases := 0
 	seen := map[wal.Op]bool{}
@@ -31,7 +31,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 			seen[op] = true
 		}
 		for k := 1; k <= dry.steps; k++ {
-			for tear := range tears + 2 {
+			for tear := range 3 { // unsynced data is lost, stays, or is torn
 				cases++
 				crashOnce(t, workload, k, tear)
 			}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,8 +24,6 @@ type Options struct {
 	Registerer   prometheus.Registerer
 	// Held says that this log has held entries before. Then Open refuses an empty directory: the log was lost.
 	Held bool
-	// StallTimeout is how long StoreLogs, DeleteRange or Room may take before the disk counts as hanging; default 5 s.
-	StallTimeout time.Duration
 	// Fatal is called once, with the first error after which the log must not be written any more. It must end the process, or at least its
 	// part in the cluster. It must not call the log, which may be locked. The default is to panic.
 	Fatal func(error)
@@ -41,7 +38,6 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, 64<<20)
 	o.CacheBytes = cmp.Or(o.CacheBytes, 8<<20)
-	o.StallTimeout = cmp.Or(o.StallTimeout, 5*time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.FS == nil {
 		o.FS = osFS{}
@@ -67,10 +63,7 @@ type WAL struct {
 	buffer []byte     // memory to encode a group commit, used again and again
 }
 
-var (
-	_ raft.LogStore          = (*WAL)(nil)
-	_ raft.MonotonicLogStore = (*WAL)(nil)
-)
+var _ raft.LogStore = (*WAL)(nil)
 
 // Open opens the log in a directory, or makes an empty one. It removes a group commit that a crash has interrupted. For other damage that
 // it finds it returns a *CorruptError. It does not read the entries of full segments: Reader checks them. The caller must hold a lock on
@@ -106,7 +99,7 @@ func Open(options Options) (*WAL, error) {
 
 func newWAL(o Options, first *boundsFile) *WAL {
 	w := &WAL{metrics: newMetrics(), failure: newFailure(o.Fatal), cache: newEntryCache(o.CacheBytes)}
-	w.watchdog = newWatchdog(o.StallTimeout, w.failure)
+	w.watchdog = newWatchdog(stallTimeout, w.failure)
 	w.files = &segmentFiles{
 		fs: o.FS, dir: o.Dir, logger: o.Logger.With("component", "wal"), recycled: w.metrics.recycled, first: first,
 		spares:     &sparePool{fs: o.FS, dir: o.Dir, size: o.SegmentBytes, most: sparesMax},
@@ -175,9 +168,6 @@ func eraseFrames(tail extent, end int64) error {
 	}
 	return nil
 }
-
-// IsMonotonic returns true: indexes have no gaps.
-func (w *WAL) IsMonotonic() bool { return true }
 
 // FirstIndex returns the lowest index, 0 for an empty log.
 func (w *WAL) FirstIndex() (uint64, error) { return w.view.Load().first, nil }

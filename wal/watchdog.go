@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// stallTimeout is how long StoreLogs, DeleteRange or Room may take before the disk counts as hanging.
+const stallTimeout = 5 * time.Second
+
 // watchdogTicks is how many times in a row the watchdog must find the same write unfinished. One long timer would also go off in a process
 // that was merely suspended for a while.
 const watchdogTicks = 5
