@@ -56,11 +56,8 @@ func runProgram(program string, args ...string) error {
 }
 
 // Break lets writes to the disk fail from now on, except those to blocks that the disk already uses.
-func (d *Disk) Break() { d.fatalIf(fillFileSystem(filepath.Join(d.store, "ballast"), d.store, 0)) }
-
-func (d *Disk) fatalIf(err error) {
-	d.t.Helper()
-	expect.NoError(d.t, err)
+func (d *Disk) Break() {
+	expect.NoError(d.t, fillFileSystem(filepath.Join(d.store, "ballast"), d.store, 0))
 }
 
 // Mend ends Break as an administrator would: it checks and repairs the file system. No process may use the disk.
@@ -71,7 +68,7 @@ func (d *Disk) Mend() {
 	if check := runProgram("e2fsck", "-fy", d.image()); check != nil && (!errors.As(check, &exit) || exit.ExitCode() > 1) { // 1: corrected
 		err = errors.Join(err, check)
 	}
-	d.fatalIf(errors.Join(err, d.mount()))
+	expect.NoError(d.t, err, d.mount())
 }
 
 // unmount waits until no loop device uses the image any more. Other programs, such as udev, may keep the device open for a moment, and the
@@ -159,5 +156,5 @@ func fillFileSystem(file, dir string, leave int64) error {
 // MakeRoom ends Fill: it removes the file that takes the space.
 func (d *Disk) MakeRoom() {
 	d.t.Helper()
-	d.fatalIf(os.Remove(d.fillerFile()))
+	expect.NoError(d.t, os.Remove(d.fillerFile()))
 }

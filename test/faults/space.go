@@ -2,17 +2,18 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
-	"os/exec"
 	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
-	"unsafe"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // mtu is large, so that the wire has fewer packets to carry.
@@ -41,10 +42,10 @@ func newSpace(name string, addr netip.Addr, index int) (*Space, error) {
 		if s.tun, err = openTUN("wire0"); err != nil {
 			return fmt.Errorf("make a TUN interface: %w", err)
 		}
-		return runIP(
-			[]string{"link", "set", "lo", "up"},
-			[]string{"addr", "add", addr.String() + "/24", "dev", "wire0"},
-			[]string{"link", "set", "wire0", "mtu", fmt.Sprint(mtu), "up"},
+		return errors.Join(
+			runProgram("ip", "link", "set", "lo", "up"),
+			runProgram("ip", "addr", "add", addr.String()+"/24", "dev", "wire0"),
+			runProgram("ip", "link", "set", "wire0", "mtu", fmt.Sprint(mtu), "up"),
 		)
 	})
 	if err != nil {
@@ -62,31 +63,16 @@ func (s *Space) close() {
 	}
 }
 
-func runIP(commands ...[]string) error {
-	for _, args := range commands {
-		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %v: %w: %s", args, err, out)
-		}
-	}
-	return nil
-}
-
 // openTUN makes a TUN interface in the network namespace of the calling thread. What the namespace sends can be read from the file.
 func openTUN(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
-	var request struct {
-		name  [unix.IFNAMSIZ]byte
-		flags uint16
-		_     [22]byte
-	}
-	copy(request.name[:], name)
-	request.flags = unix.IFF_TUN | unix.IFF_NO_PI
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.TUNSETIFF, uintptr(unsafe.Pointer(&request))); errno != 0 {
-		_ = unix.Close(fd)
-		return nil, errno
+	request := expect.Value(unix.NewIfreq(name))
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
+		return nil, errors.Join(err, unix.Close(fd))
 	}
 	return os.NewFile(uintptr(fd), name), nil
 }

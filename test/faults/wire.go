@@ -65,12 +65,10 @@ func NewWire(t testing.TB, seed uint64, names ...string) *Wire {
 		w.links = append(w.links, row)
 	}
 	for i, s := range w.spaces {
-		w.all.Add(1)
-		go w.readPackets(s)
+		w.all.Go(func() { w.readPackets(s) })
 		for j, to := range w.spaces {
 			if i != j {
-				w.all.Add(1)
-				go w.deliverPackets(w.links[i][j], to)
+				w.all.Go(func() { w.deliverPackets(w.links[i][j], to) })
 			}
 		}
 	}
@@ -97,7 +95,6 @@ func (w *Wire) Space(name string) *Space {
 
 // readPackets reads the packets that a space sends, and queues each for the space that it is for.
 func (w *Wire) readPackets(s *Space) {
-	defer w.all.Done()
 	buffer := make([]byte, mtu+64)
 	for {
 		n, err := s.tun.Read(buffer)
@@ -149,9 +146,6 @@ func (w *Wire) randomFloat() float64 {
 
 // deliverPackets delivers the packets of a queue in order, each when it is due. While the link is cut it drops them.
 func (w *Wire) deliverPackets(l *linkQueue, to *Space) {
-	defer w.all.Done()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for {
 		var p packet
 		select {
@@ -160,9 +154,8 @@ func (w *Wire) deliverPackets(l *linkQueue, to *Space) {
 			return
 		}
 		if d := time.Until(p.due); d > 0 {
-			timer.Reset(d)
 			select {
-			case <-timer.C:
+			case <-time.After(d):
 			case <-w.stop:
 				return
 			}

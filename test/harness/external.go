@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -112,7 +113,7 @@ func StartPrometheus(t testing.TB, o PrometheusOptions) *Prometheus {
 func (p *Prometheus) ReceiveURL() string { return "http://" + p.Web + "/api/v1/write" }
 
 func (o PrometheusOptions) config() Map {
-	interval := orDefault(o.Interval, "1s")
+	interval := cmp.Or(o.Interval, "1s")
 	config := Map{
 		"global": Map{
 			"scrape_interval": interval, "scrape_timeout": interval, "evaluation_interval": interval, "external_labels": o.Labels,
@@ -121,7 +122,7 @@ func (o PrometheusOptions) config() Map {
 	}
 	if len(o.Targets) > 0 {
 		config["scrape_configs"] = []Map{{
-			"job_name": orDefault(o.Job, "clock"), "params": Map{"scraper": []string{strconv.Itoa(o.Scraper)}},
+			"job_name": cmp.Or(o.Job, "clock"), "params": Map{"scraper": []string{strconv.Itoa(o.Scraper)}},
 			"static_configs": []Map{{"targets": o.Targets}},
 		}}
 	}

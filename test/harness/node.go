@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,11 +79,7 @@ func DestinationAt(name, url string) Map {
 
 // SetDestinations replaces remote_write in the node's configuration.
 func (n *Node) SetDestinations(destinations ...Map) {
-	list := make([]any, len(destinations))
-	for i, d := range destinations {
-		list[i] = d
-	}
-	n.Config["remote_write"] = list
+	n.Config["remote_write"] = destinations
 }
 
 // Set sets a key of a section, for instance Set("sources", "failover_timeout", "2s").
@@ -116,7 +113,7 @@ func (n *Node) Start() *Node {
 	n.WriteConfig()
 	args := append([]string{"run", "--config.file", n.ConfigFile()}, n.Args...)
 	binary, env := n.binary()
-	command := append(append(append([]string(nil), n.Prefix...), binary), args...)
+	command := slices.Concat(n.Prefix, []string{binary}, args)
 	n.Process = StartEnv(n.t, n.ID, env, command[0], command[1:]...)
 	return n
 }
@@ -198,12 +195,7 @@ func (n *Node) WriteURL() string { return n.URL("/api/v1/write") }
 
 var webClient = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-func (n *Node) client() *http.Client {
-	if n.Client != nil {
-		return n.Client
-	}
-	return webClient
-}
+func (n *Node) client() *http.Client { return cmp.Or(n.Client, webClient) }
 
 // Get reads a page of the node's web port.
 func (n *Node) Get(path string) (status int, body string, err error) {

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -75,7 +76,7 @@ const attemptTimeout = 5 * time.Second
 
 func (s *Source) setDefaults() {
 	s.once.Do(func() {
-		s.Series, s.Shards, s.Step = orDefault(s.Series, 20), orDefault(s.Shards, 1), orDefault(s.Step, 50*time.Millisecond)
+		s.Series, s.Shards, s.Step = cmp.Or(s.Series, 20), cmp.Or(s.Shards, 1), cmp.Or(s.Step, 50*time.Millisecond)
 		if s.Base.IsZero() {
 			s.Base = time.Now().Truncate(s.Step)
 		}
@@ -108,14 +109,6 @@ func incompressibleText(series, length int) string {
 		text[i] = byte('A' + random.IntN(58))
 	}
 	return string(text)
-}
-
-func orDefault[T comparable](v, otherwise T) T {
-	var zero T
-	if v == zero {
-		return otherwise
-	}
-	return v
 }
 
 // Burst sends n samples of every series as fast as they are answered. Each request has one sample of each series of a shard.
@@ -322,7 +315,7 @@ func (s *Source) newRequest(ctx context.Context, address string, body []byte) (*
 	if err != nil {
 		return nil, err
 	}
-	protocol := orDefault(s.Protocol, 1)
+	protocol := cmp.Or(s.Protocol, 1)
 	req.Header.Set("Content-Encoding", "snappy")
 	req.Header.Set("Content-Type", map[int]string{1: ContentV1, 2: ContentV2}[protocol])
 	req.Header.Set(version, versions[protocol])

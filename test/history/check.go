@@ -1,8 +1,9 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
-	"sort"
+	"slices"
 )
 
 // Rules say which invariants of the package comment a test suspends. The zero value demands all of them.
@@ -167,12 +168,8 @@ func (c *checker) findLosses() {
 		}
 		lost = append(lost, Violation{Lost, from.source, s, "acknowledged and not at the storage"})
 	}
-	sort.Slice(lost, func(i, j int) bool {
-		a, b := lost[i].Sample, lost[j].Sample
-		if a.Series != b.Series {
-			return a.Series < b.Series
-		}
-		return a.Time < b.Time
+	slices.SortFunc(lost, func(a, b Violation) int {
+		return cmp.Or(cmp.Compare(a.Sample.Series, b.Sample.Series), cmp.Compare(a.Sample.Time, b.Sample.Time))
 	})
 	c.found = append(c.found, lost...)
 }
