@@ -151,9 +151,9 @@ func (b *bootstrap) joinExisting(ctx context.Context, own Identity, answers []an
 	}
 	switch listed := via.addressOf(own.UUID); {
 	case listed != "" && via.Cluster != own.Cluster:
-		return fmt.Sprintf("cluster %s counts on this node, which has promised itself to %q", via.Cluster, own.Cluster), true, nil
+		return fmt.Sprintf("cluster %s lists this node, but this node belongs to cluster %q", via.Cluster, own.Cluster), true, nil
 	case listed == b.node.port.Address():
-		return "a node of cluster " + via.Cluster + ", waiting for its leader", true, nil
+		return "waiting for the leader of cluster " + via.Cluster, true, nil
 	case own.Cluster != via.Cluster:
 		// The promise comes first. Then this node accepts the leader's connections as soon as the leader has added it.
 		return "", true, b.node.dir.promiseTo(via.Cluster, false)

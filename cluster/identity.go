@@ -185,8 +185,8 @@ func (d *Dir) loadIdentity(name string, rejoin bool) error {
 	return nil
 }
 
-// createIdentity makes the identity of a new directory. It refuses a directory that has a log but no identity: nobody knows which cluster
-// the log belongs to, and whether its entries were acknowledged.
+// createIdentity makes the identity of a new directory. It refuses a directory that has a log but no identity. It is unknown which cluster
+// such a log belongs to, and whether its entries were acknowledged.
 func (d *Dir) createIdentity(name string) error {
 	if leftover := findLeftover(d.path); leftover != "" {
 		return fmt.Errorf("%w: data directory %s has %s but no %s: the identity of its node is lost", ErrDamaged, d.path, leftover, identityFile)

@@ -226,7 +226,7 @@ func (i *instance) stop() {
 }
 
 // closeProposals lets no further proposals through, and returns when all earlier ones are applied. When Raft stops, it never answers the
-// proposals in its queue. What is proposed while the node moves to another cluster would be lost.
+// proposals in its queue. And a node that moves to another cluster would lose the entries that it takes meanwhile.
 func (i *instance) closeProposals(ctx context.Context) error {
 	i.node.proposing.Lock()
 	i.proposalsClosed.Store(true)

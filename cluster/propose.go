@@ -15,7 +15,7 @@ import (
 var (
 	// ErrNotLeader means that this node does not lead, or cannot take proposals now. The proposal is not committed, and never will be.
 	ErrNotLeader = errors.New("this node is not the leader")
-	// ErrUncertain means that nobody knows whether the proposal is or will be committed.
+	// ErrUncertain means that the proposal may be committed, now or later, or never.
 	ErrUncertain = errors.New("outcome unknown")
 	// ErrUnknownNode means that a request names a node that is not in the cluster. The error's text lists the nodes of the cluster.
 	ErrUnknownNode = errors.New("no such node")

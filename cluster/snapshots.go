@@ -36,8 +36,8 @@ func (f *countingFSM) countUnsavedBytes(bytes int64) {
 	}
 }
 
-// takeSnapshots takes a snapshot whenever enough bytes were applied. About once a second it deletes the snapshots and entries that nobody
-// needs any more.
+// takeSnapshots takes a snapshot whenever enough bytes were applied. About once a second it deletes the snapshots and entries that are no
+// longer needed.
 func (i *instance) takeSnapshots(ctx context.Context) {
 	tick := time.NewTicker(i.node.opts.seams.pollInterval)
 	defer tick.Stop()

@@ -21,7 +21,7 @@ func (w *WAL) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs stores entries as one group commit: with one write and one fdatasync. When it returns nil, all of them are durable. After a
 // crash the log has either all of them or none. The first entry must follow the last one of the log, else StoreLogs returns ErrGap. An
-// empty log takes any first index. The cache keeps the pointers, so nobody may change the entries or their data afterwards.
+// empty log takes any first index. The cache keeps the pointers, so the entries and their data must not change afterwards.
 func (w *WAL) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil

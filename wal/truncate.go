@@ -2,7 +2,7 @@ package wal
 
 import "fmt"
 
-// DeleteRange removes the entries from low to high, both included. Raft calls it for three reasons, which follow from the range and the
+// DeleteRange removes the entries from low to high, both included. There are three cases, which follow from the range and the
 // log's bounds:
 //
 //	        first ············ last

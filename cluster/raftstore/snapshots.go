@@ -91,7 +91,7 @@ func (s *snapshotDir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error)
 	info, err2 := os.Stat(filepath.Join(s.path, id, stateFile))
 	if errors.Join(err, err2) != nil || !bytes.Equal(got, want) || meta.ID != id {
 		state.Close()
-		return nil, nil, fmt.Errorf("%w: snapshot %s: its metadata are not those that it was made with", ErrDamaged, s.pathOf(id))
+		return nil, nil, fmt.Errorf("%w: snapshot %s: its metadata have changed", ErrDamaged, s.pathOf(id))
 	}
 	meta.Size = info.Size() - int64(len(want))
 	return meta, state, nil

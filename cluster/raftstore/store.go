@@ -182,7 +182,7 @@ func (s *Store) lastTerm() (uint64, error) {
 	return entry.Term, err
 }
 
-// Reclaim deletes the snapshots and entries that nobody needs any more. It should be called after the retention floor has moved or a
+// Reclaim deletes the snapshots and entries that are no longer needed. It should be called after the retention floor has moved or a
 // snapshot was taken.
 func (s *Store) Reclaim() error {
 	if s.Stock {

@@ -33,7 +33,7 @@ func NewDisk(t testing.TB, dir string, mib int) *Disk {
 		t.Skip("NOT TESTED: no mount namespace of its own (root is needed)")
 	}
 	d := &Disk{Dir: dir, t: t, store: t.TempDir()}
-	t.Cleanup(func() { // what is not mounted, or cannot be unmounted, goes with this process
+	t.Cleanup(func() { // errors do not matter: all mounts end with this process
 		_, _ = unix.Unmount(dir, unix.MNT_DETACH), unix.Unmount(d.store, unix.MNT_DETACH)
 	})
 	err := unix.Mount("tmpfs", d.store, "tmpfs", 0, fmt.Sprintf("size=%dm", mib))
