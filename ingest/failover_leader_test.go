@@ -78,6 +78,22 @@ func TestNewLeaderKnowsIntervals(t *testing.T) {
 	}, func(o *ingest.Options) { o.Policy.FailoverTimeout = 4 * time.Second })
 }
 
+// A standby was cut off, and comes back after the current source has died. This leader has never seen it. The standby's first request has
+// old samples, but the requests just after it have the samples that are missing.
+func TestStandbyThatCatchesUpLeavesNoGap(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		a, b := newPair()
+		c.run(time.Minute, a, b)
+		b.cut = true
+		c.elect(1)
+		c.run(10*time.Minute, a, b)
+		a.kill()
+		c.run(time.Minute, b)
+		b.cut = false
+		c.failsOver(a, b)
+	})
+}
+
 // The body of a request arrives slowly, and meanwhile its node loses the leadership and wins it again. The request's source is new in a
 // full group. The old leadership has not heard the other sources for a while, but they do not count as silent, and none is forgotten.
 func TestEarlierLeadershipForgetsNoSource(t *testing.T) {

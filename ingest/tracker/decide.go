@@ -104,7 +104,8 @@ func (t *Tracker) DeliveredBefore(id fsm.GroupID, standby string) (arrived int64
 	if !ok {
 		return 0, false
 	}
-	return time.UnixMilli(reached).Add(-t.deps.Options().Margin - bufferSlack + s.believedLag(current)).UnixMicro(), true
+	lag := min(s.believedLag(current), max(current.lag, 0)) // a standby that lags more may have caught up since its last decoded body
+	return time.UnixMilli(reached).Add(-t.deps.Options().Margin - bufferSlack + lag).UnixMicro(), true
 }
 
 // deliveryEstimate estimates up to which sample time the current source has delivered everything. The shards of a source send in parallel,
