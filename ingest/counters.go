@@ -182,7 +182,8 @@ func (l *leadership) commitAllCounters(ctx context.Context) error {
 	return l.counters.commit(ctx)
 }
 
-// commit writes the counters into the log. Only one call at a time does that, the others wait.
+// commit writes the counters into the log. Only one call at a time does that, the others wait. Counts that arrive during its last entry
+// wait for the next call: otherwise a busy source could keep commit from ever returning.
 func (c *counters) commit(ctx context.Context) error {
 	select {
 	case c.committing <- struct{}{}:
@@ -190,10 +191,10 @@ func (c *counters) commit(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	for !c.over.Load() {
+	for isLast := false; !c.over.Load(); {
 		if c.pending == nil {
-			change := c.takeCountsForEntry(c.h.now())
-			if change == nil {
+			var change *fsm.Counters
+			if change, isLast = c.takeCountsForEntry(c.h.now()); change == nil {
 				return nil
 			}
 			entry, err := fsm.Encode(change)
@@ -211,6 +212,9 @@ func (c *counters) commit(ctx context.Context) error {
 		if err, failed := response.(error); failed {
 			c.h.log.Error("some counts of samples are lost, because they did not add up; no sample is lost", "err", err)
 		}
+		if isLast {
+			return nil
+		}
 	}
 	return errNoLeader // this node no longer leads, and the next leader has counters of its own
 }
@@ -219,12 +223,12 @@ func (c *counters) commit(ctx context.Context) error {
 const countersBytesMax = fsm.MaxEntryBytes / 4
 
 // takeCountsForEntry takes as many counts as fit into one log entry. It returns nil if there are none. It never divides the counts of one
-// source.
-func (c *counters) takeCountsForEntry(now time.Time) *fsm.Counters {
+// source. isLast says whether it has taken all counts.
+func (c *counters) takeCountsForEntry(now time.Time) (change *fsm.Counters, isLast bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.sources) == 0 && len(c.switchovers) == 0 {
-		return nil
+		return nil, true
 	}
 	size, groups := 0, make(map[fsm.GroupID]*fsm.GroupCounters)
 	groupOf := func(id fsm.GroupID) *fsm.GroupCounters {
@@ -252,11 +256,11 @@ func (c *counters) takeCountsForEntry(now time.Time) *fsm.Counters {
 		delete(c.sources, source)
 	}
 	c.number++
-	change := &fsm.Counters{Origin: c.origin, Seq: c.number, Time: now.UnixMilli()}
+	change = &fsm.Counters{Origin: c.origin, Seq: c.number, Time: now.UnixMilli()}
 	for _, g := range groups {
 		change.Groups = append(change.Groups, *g)
 	}
-	return change
+	return change, len(c.sources) == 0 && len(c.switchovers) == 0
 }
 
 func (s *sourceCounts) addToGroup(g *fsm.GroupCounters, name string) {

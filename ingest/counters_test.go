@@ -46,6 +46,22 @@ func TestCountersAreCommittedOnce(t *testing.T) {
 	})
 }
 
+// A busy source has a bad series in each request, so new counts arrive during each commit of the counters. The leader still finds silent
+// sources.
+func TestSteadyCountsDoNotStopFailover(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		c.run(time.Minute, a, b)
+		c.interfere(isA(fsm.KindCounters), func() error {
+			time.Sleep(10 * time.Millisecond)
+			c.leading().post(c.sample("no", "name"), by("other", "a"))
+			return nil
+		})
+		defer c.heal()
+		c.failsOver(a, b)
+	})
+}
+
 func TestCountersOfManySourcesTakeSeveralEntries(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		long := strings.Repeat("%3C", 200) // JSON needs six bytes for each
