@@ -95,22 +95,23 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 	if err = l.groupGate(rq.from.Group); err != nil {
 		return a, err
 	}
+	if !rq.from.NeverCurrent {
+		rq.epoch = epoch
+		// AwaitBackfill returns at once and without a switchover, unless the group has just switched over. A request that waits holds no
+		// decoded body, because the backfill needs that memory.
+		if rq.switchover, err = l.switchovers.AwaitBackfill(ctx, rq.from.Group, epoch, rq.releaseScan); err != nil {
+			return a, err
+		}
+	}
 	if err = l.scanBody(rq); err != nil {
 		return a, err
 	}
 	if !rq.scan.hasContent() {
 		return l.answerWrittenRequest(ctx, rq)
 	}
-	if !rq.from.NeverCurrent {
-		if epoch == 0 { // the group has no current source yet
-			rq.seen.SetReadable()
-			return a, l.chooseFirstSource(ctx, rq.from.Group)
-		}
-		rq.epoch = epoch
-		// AwaitBackfill returns at once and without a switchover, unless the group has just switched over.
-		if rq.switchover, err = l.switchovers.AwaitBackfill(ctx, rq.from.Group, epoch); err != nil {
-			return a, err
-		}
+	if epoch == 0 && !rq.from.NeverCurrent { // the group has no current source yet
+		rq.seen.SetReadable()
+		return a, l.chooseFirstSource(ctx, rq.from.Group)
 	}
 	if err = rq.buildBatchBodies(); err != nil {
 		return a, err

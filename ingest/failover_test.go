@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -170,6 +171,23 @@ func TestLiveRequestsWaitForBackfill(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Live requests that wait for a backfill do not hold the memory that the backfill needs. Here there is room for one decoded body.
+func TestWaitingRequestsLeaveMemoryForBackfill(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		large := func() []byte {
+			one := series(c.now(), "__name__", "m", "__replica__", "b", "cluster", "g", "long", strings.Repeat("x", 100<<10))
+			return bodyV1(c, slices.Repeat([]prompb.TimeSeries{one}, 7)...)
+		}
+		c.say("a")
+		pass(time.Second)
+		c.expect(202, large())
+		c.fail(isBackfill, errLost)
+		c.promote("b")
+		time.AfterFunc(time.Second, c.heal)
+		c.expect(204, large())
+	}, func(o *ingest.Options) { o.MaxBodyBytes, o.MaxDecodedBytes, o.MaxInflightBytes = 128<<10, 1<<20, 1 })
 }
 
 // SWO-2: the cutoff of each series is the newest sample that was delivered before the switchover. Every node finds the same cutoffs in the

@@ -275,14 +275,17 @@ func (s *Switchover) logSwitchover(logger *slog.Logger) {
 
 // AwaitBackfill waits until the current source's buffered requests are in the log, because its live requests must follow them. It returns
 // the switchover whose cutoffs apply to the live requests, or nil if there are no cutoffs, or no longer. It returns ErrCurrentChanged if
-// the epoch is over.
-func (m *Switchovers) AwaitBackfill(ctx context.Context, id fsm.GroupID, epoch uint64) (*Switchover, error) {
+// the epoch is over. It calls beforeWait if it must wait.
+func (m *Switchovers) AwaitBackfill(ctx context.Context, id fsm.GroupID, epoch uint64, beforeWait func()) (*Switchover, error) {
 	s := m.FindOrStart(id)
 	if s == nil {
 		return nil, nil
 	}
 	if s.Epoch != epoch {
 		return nil, ErrCurrentChanged
+	}
+	if !s.IsBackfilled() {
+		beforeWait()
 	}
 	select {
 	case <-s.backfilled:

@@ -40,7 +40,7 @@ func TestCutoffsWithoutTheBeginningOfTheLog(t *testing.T) {
 			ready := make(chan struct{})
 			close(ready)
 			go m.Run(t.Context(), ready)
-			got, err := m.AwaitBackfill(t.Context(), prod, 2)
+			got, err := m.AwaitBackfill(t.Context(), prod, 2, func() {})
 			expect.NoError(t, err)
 			known, _ := got.Cutoffs().ForLiveRequest(hash)
 			others, _ := got.Cutoffs().ForLiveRequest(hash + 1)
@@ -118,7 +118,7 @@ func TestEachSwitchoverIsBegunOnce(t *testing.T) {
 		for range 2 { // the second request would find a switchover that the first one has begun
 			s.switchOver(2)
 			s.meanwhile = func() { s.group.OpenSwitchover = nil }
-			if got, err := m.AwaitBackfill(t.Context(), prod, 2); got != nil || err != nil {
+			if got, err := m.AwaitBackfill(t.Context(), prod, 2, func() {}); got != nil || err != nil {
 				t.Errorf("%+v, %v; the request goes through no cutoffs", got, err)
 			}
 		}
@@ -129,7 +129,7 @@ func TestEachSwitchoverIsBegunOnce(t *testing.T) {
 			t.Error("two switchovers were begun for one entry")
 		}
 		var answer error
-		go func() { _, answer = m.AwaitBackfill(t.Context(), prod, 3) }()
+		go func() { _, answer = m.AwaitBackfill(t.Context(), prod, 3, func() {}) }()
 		synctest.Wait()
 		s.switchOver(4)
 		if got := m.FindOrStart(prod); got == begun {
