@@ -28,6 +28,9 @@ func (l *leadership) bufferOrWrite(ctx context.Context, rq *request) (a answer, 
 	if err = l.authorizeAndTrack(rq); err != nil {
 		return a, err
 	}
+	if err = l.groupGate(rq.from.Group); err != nil { // also for a standby: it would get ahead, take over and be backfilled
+		return a, err
+	}
 	for range attemptsMax {
 		current, epoch, _ := l.state.Current(rq.from.Group)
 		if isStandby := current != "" && current != rq.from.Source; isStandby && !rq.from.NeverCurrent {
@@ -92,9 +95,6 @@ func (l *leadership) bufferRequest(ctx context.Context, rq *request) (a answer, 
 // writeToLog writes a request of the current source to the log. If the group has no current source yet, writeToLog asks for a first source,
 // and returns ErrCurrentChanged. Then bufferOrWrite starts again.
 func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) (a answer, err error) {
-	if err = l.groupGate(rq.from.Group); err != nil {
-		return a, err
-	}
 	if !rq.from.NeverCurrent {
 		rq.epoch = epoch
 		// AwaitBackfill returns at once and without a switchover, unless the group has just switched over. A request that waits holds no

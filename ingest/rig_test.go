@@ -42,6 +42,8 @@ type cluster struct {
 	logger *slog.Logger
 	start  time.Time
 	change []func(*ingest.Options)
+
+	overShare atomic.Bool // all groups hold more than their share of the log
 }
 
 // node is one node of a cluster. A restart replaces its handler, with all that it had in memory.
@@ -140,6 +142,12 @@ func (n *node) restart() {
 		Gate: func() error {
 			if err := n.gate.Load(); err != nil {
 				return *err
+			}
+			return nil
+		},
+		GroupGate: func(fsm.GroupID) error {
+			if n.cluster.overShare.Load() {
+				return errors.New("the group holds too much of the log")
 			}
 			return nil
 		},

@@ -142,6 +142,22 @@ func TestWhichSourceIsCurrent(t *testing.T) {
 	}
 }
 
+// A group holds more than its share of the log. Its standby is rejected too. Otherwise it would take over because the current source lags,
+// and its backfill would go into the log.
+func TestStandbyDoesNotBypassShare(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		a, b := newPair()
+		a.interval, b.interval = 250*time.Millisecond, 250*time.Millisecond // as often as they repeat a rejected request
+		c.run(time.Minute, a, b)
+		before := c.group("g").Samples.Accepted
+		c.overShare.Store(true)
+		c.run(2*time.Minute, a, b)
+		c.expectSamples("g", fsm.SampleCounters{Accepted: before})
+		c.overShare.Store(false)
+		c.failsOver(a, b)
+	})
+}
+
 // An operator's weight counts more than that of a request. Weights and tenants of requests may be ignored.
 func TestWeights(t *testing.T) {
 	run(t, 1, func(c *cluster) {
