@@ -31,7 +31,7 @@ func (m *groups) forgetIdleGroups(now int64) bool {
 		}
 	}
 	slices.SortFunc(idle, func(a, b *Group) int {
-		return cmp.Or(cmp.Compare(held[b.ID.Tenant], held[a.ID.Tenant]), cmp.Compare(a.touched, b.touched), compareGroups(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(held[b.ID.Tenant], held[a.ID.Tenant]), cmp.Compare(a.touched, b.touched), a.ID.Compare(b.ID))
 	})
 	for _, g := range idle[:min(len(idle), groupsForgotten)] {
 		m.forgetGroup(g)

@@ -16,8 +16,9 @@ type GroupID struct {
 
 func (id *GroupID) readOrWrite(c *codec) { c.names(&id.Tenant, &id.Name) }
 
-func compareGroups(a, b GroupID) int {
-	return cmp.Or(strings.Compare(a.Tenant, b.Tenant), strings.Compare(a.Name, b.Name))
+// Compare orders groups by tenant, then by name.
+func (id GroupID) Compare(other GroupID) int {
+	return cmp.Or(strings.Compare(id.Tenant, other.Tenant), strings.Compare(id.Name, other.Name))
 }
 
 // Group is the state of one group. Times are Unix milliseconds.
@@ -88,7 +89,7 @@ func (m *groups) readOrWrite(c *codec) {
 }
 
 func (m *groups) sorted() []*Group {
-	return slices.SortedFunc(maps.Values(m.byID), func(a, b *Group) int { return compareGroups(a.ID, b.ID) })
+	return slices.SortedFunc(maps.Values(m.byID), func(a, b *Group) int { return a.ID.Compare(b.ID) })
 }
 
 var noGroup Group
@@ -152,7 +153,7 @@ func (f *FSM) LargestGroups(bytesMax int) (groups []Group, left int) {
 			break
 		}
 	}
-	slices.SortFunc(chosen, func(a, b *Group) int { return compareGroups(a.ID, b.ID) })
+	slices.SortFunc(chosen, func(a, b *Group) int { return a.ID.Compare(b.ID) })
 	return cloneAll(chosen, (*Group).clone), len(f.state.groups.byID) - len(chosen)
 }
 

@@ -27,7 +27,7 @@ type usagePeriod struct {
 
 func (p *usagePeriod) readOrWrite(c *codec) {
 	c.uints(&p.last, &p.bytes)
-	codeMap(c, &p.groups, compareGroups, (*GroupID).readOrWrite, codeCount)
+	codeMap(c, &p.groups, GroupID.Compare, (*GroupID).readOrWrite, codeCount)
 	c.require(len(p.groups) > 0, "a period has no groups")
 }
 
@@ -68,7 +68,7 @@ func (p *usagePeriod) keepLargestGroups() {
 			return
 		}
 		ids := slices.SortedFunc(maps.Keys(p.groups), func(a, b GroupID) int {
-			return cmp.Or(cmp.Compare(p.groups[b], p.groups[a]), compareGroups(a, b))
+			return cmp.Or(cmp.Compare(p.groups[b], p.groups[a]), a.Compare(b))
 		})
 		for _, id := range ids[usageGroupsMax:] {
 			bytes := p.groups[id]

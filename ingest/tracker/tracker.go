@@ -186,9 +186,7 @@ func (t *Tracker) Groups() []fsm.GroupID {
 	t.mu.Lock()
 	ids := slices.Collect(maps.Keys(t.groups))
 	t.mu.Unlock()
-	slices.SortFunc(ids, func(a, b fsm.GroupID) int {
-		return cmp.Or(strings.Compare(a.Tenant, b.Tenant), strings.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(ids, fsm.GroupID.Compare)
 	return ids
 }
 
