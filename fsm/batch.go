@@ -13,8 +13,11 @@ const (
 	BatchOverheadMax = 8 << 10                          // bytes for the fields of a batch or dead letter besides its body
 	MaxBodyBytes     = MaxEntryBytes - BatchOverheadMax // the largest body of a batch; a larger request becomes several batches
 	PartsMax         = 4096                             // the most batches that one request is divided into
-	futureMax        = time.Minute                      // sample times that are further ahead of Batch.Time are not believed
 )
+
+// FutureMax is how far a sample may be ahead of the leader's clock. The time of a later sample is not believed: it moves no watermark, and
+// sets no cutoff. The sample is accepted all the same.
+const FutureMax = time.Minute
 
 // RequestID identifies a write request, so that a request that comes twice is recognised. It is a hash of tenant, group, source and
 // received body. For a request of several batches, their sizes count as well.
@@ -154,7 +157,7 @@ func (s *state) countBatch(index uint64, b *Batch, verdict Verdict) {
 		return
 	}
 	g.Samples.Accepted += n
-	if reached, isBelieved := b.Counts.BelievedTime(b.Time + futureMax.Milliseconds()); n > 0 && isBelieved {
+	if reached, isBelieved := b.Counts.BelievedTime(b.Time + FutureMax.Milliseconds()); n > 0 && isBelieved {
 		from.Newest = max(from.Newest, reached)
 		if b.Flags&FlagWithoutSource == 0 {
 			g.Watermark = max(g.Watermark, reached)

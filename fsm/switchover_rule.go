@@ -48,8 +48,8 @@ type Policy struct {
 	FailoverTimeout, PreemptAfter, MaxLag time.Duration
 	// RequestWeight says whether the weight in a source's requests counts. A weight that an operator has set always counts.
 	RequestWeight bool
-	// GuardFuture is how far ahead of the leader's clock a sample may be and still be believed; 0 means one minute.
-	GuardFuture time.Duration
+	// ClockBehind is how far the leader's clock is behind the group's samples. It is no setting: the leader measures it.
+	ClockBehind time.Duration
 }
 
 // Decide is the switchover rule. It returns the switchover that the group needs now, or false. It is a pure function of its arguments.
@@ -192,7 +192,7 @@ func firstInOrder(names []string, compare func(a, b string) int) string {
 }
 
 func (r *rule) hasBelievableClock(a Arrival) bool {
-	return a.Newest <= r.now.Add(cmp.Or(r.p.GuardFuture, futureMax)).UnixMilli()
+	return a.Newest <= r.now.Add(r.p.ClockBehind+FutureMax).UnixMilli()
 }
 
 // weightOf returns the weight that an operator has set for a source, else the weight in the source's requests.

@@ -60,7 +60,6 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.BodyTimeout, 30*time.Second)
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
-	setDefault(&o.Policy.GuardFuture, time.Minute)
 	o.Policy.RequestWeight = o.RequestWeight
 	o.MaxSources = min(o.MaxSources, fsm.SourcesMax)
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series

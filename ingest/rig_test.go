@@ -122,7 +122,7 @@ func (n *node) setClock(ahead int64) {
 func testOptions() ingest.Options {
 	return ingest.Options{
 		Pairs: []wire.Pair{{Group: "cluster", Replica: "__replica__"}}, RequestWeight: true, ClockSkewGuard: guard,
-		Policy: fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, MaxLag: time.Minute, GuardFuture: time.Minute},
+		Policy: fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, MaxLag: time.Minute},
 	}
 }
 

@@ -8,16 +8,12 @@ import (
 	"io"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 const (
-	// believedAhead limits how far a sample may be ahead of its batch's time. A sample that is further ahead sets no cutoff. A cutoff far
-	// in the future would remove all samples of the new source.
-	believedAhead = time.Minute
 	// logDecodedMax limits the size of a decoded body. All bodies in the log are much smaller.
 	logDecodedMax = 64 << 20
 	none          = math.MinInt64 // a time before every sample time
@@ -118,7 +114,7 @@ func (b *cutoffBuilder) addBatch(index uint64, batch *fsm.Batch) error {
 	if err := b.scan.Scan(raw, batch.Protocol, b.labels); err != nil {
 		return err
 	}
-	believed := batch.Time + believedAhead.Milliseconds()
+	believed := batch.Time + fsm.FutureMax.Milliseconds() // a cutoff far in the future would remove all samples of the new source
 	for i := range b.scan.Series {
 		at := b.newestTimeUpTo(i, believed)
 		if at == none {

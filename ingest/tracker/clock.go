@@ -22,13 +22,13 @@ func (t *Tracker) ArrivalTime() time.Time { return t.firstArrival.Add(t.deps.Now
 type progress struct{ newest, at time.Time }
 
 // presentTime returns the time with which the sample times of a group are compared. Usually that is the time of the node's clock. If this
-// clock is behind the group's samples by more than half of GuardFuture, the samples decide. Otherwise a node whose clock was set back would
-// believe no sample.
+// clock is behind the group's samples by more than half of fsm.FutureMax, the samples decide. Otherwise a node whose clock was set back
+// would believe no sample.
 //
 // Only a sample that the node's clock confirms moves the group's time on. Otherwise each sample that is a little ahead would allow the next
 // sample to be further ahead. The caller holds mu.
 func (g *group) presentTime() time.Time {
-	now, tolerance := g.deps.Now(), g.deps.Options().Policy.GuardFuture/2
+	now, tolerance := g.deps.Now(), fsm.FutureMax/2
 	watermark := g.deps.State.Watermark(g.id)
 	if watermark == 0 {
 		return now
@@ -55,7 +55,7 @@ func (t *Tracker) BatchTime(id fsm.GroupID) time.Time {
 
 // newestTime returns how new the samples of a request are, by the same rule as the replicated state. The caller holds mu.
 func (g *group) newestTime(c wire.Counts) (ms int64, isBelieved bool) {
-	return c.BelievedTime(g.presentTime().Add(g.deps.Options().Policy.GuardFuture).UnixMilli())
+	return c.BelievedTime(g.presentTime().Add(fsm.FutureMax).UnixMilli())
 }
 
 // clockErrorMax is the largest error that a clock is believed to have. A sample time that is further ahead does not come from a clock. It

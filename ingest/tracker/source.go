@@ -130,11 +130,11 @@ const lagMemory = 5 * time.Minute
 // unless the clock was far ahead and is corrected.
 func (s *Source) noteLag(lag time.Duration, now time.Time) {
 	s.recentLag.noteValue(int64(lag), now, lagMemory)
-	recent, guard := time.Duration(s.recentLag.smallest()), s.group.deps.Options().Policy.GuardFuture
+	recent := time.Duration(s.recentLag.smallest())
 	switch {
 	case !s.lagKnown || lag < s.lag:
 		s.lag, s.lagKnown = lag, true
-	case s.lag < -guard && recent.Abs() <= guard:
+	case s.lag < -fsm.FutureMax && recent.Abs() <= fsm.FutureMax:
 		s.lag = min(recent, 0)
 	}
 }
@@ -199,9 +199,9 @@ func (s *Source) samplesPerSecond() float64 {
 }
 
 // believedLag returns how much older a standby's samples are than their arrival. The lag is negative if the standby's clock is ahead, but
-// by at most GuardFuture more than the current source's clock. Otherwise the standby's requests could not be dropped.
+// by at most fsm.FutureMax more than the current source's clock. Otherwise the standby's requests could not be dropped.
 func (s *Source) believedLag(current *Source) time.Duration {
-	least := -s.group.deps.Options().Policy.GuardFuture
+	least := -fsm.FutureMax
 	if current != nil && current.lagKnown {
 		least += min(current.lag, 0)
 	}

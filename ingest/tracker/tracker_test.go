@@ -36,7 +36,7 @@ type rig struct {
 
 func newRig() *rig {
 	r := &rig{clock: start, options: tracker.Options{
-		Policy:      fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second, GuardFuture: time.Minute},
+		Policy:      fsm.Policy{FailoverTimeout: 15 * time.Second, PreemptAfter: 10 * time.Second},
 		ForgetAfter: time.Hour, Margin: 90 * time.Second, MaxSources: 8, MaxTenantSources: 20,
 	}}
 	r.Tracker = tracker.New(time.Time{}, tracker.Deps{
