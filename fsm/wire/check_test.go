@@ -100,7 +100,10 @@ func checkSeries(t rapid.TB, r *wire.Request, all *reference) {
 		if name := r.MetricName(i); name == "" || !slices.Contains(want.labels, wire.Label{"__name__", name}) {
 			t.Fatalf("series %d: name %q, expected that of %q", i, name, want.labels)
 		}
-		rewrite = rewrite || s.Replica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.partial
+		hasReplica := slices.ContainsFunc(pairs.Pairs, func(p wire.Pair) bool {
+			return slices.ContainsFunc(want.labels, func(l wire.Label) bool { return l.Name == p.Replica })
+		})
+		rewrite = rewrite || hasReplica || !isCanonical(want.labels) || want.badExemplars() > 0 || want.partial
 		if want.partial {
 			partial++
 		}
@@ -162,19 +165,15 @@ func checkIdentities(t rapid.TB, r *wire.Request, all *reference) {
 	for _, l := range []wire.Labels{pairs, {Pairs: []wire.Pair{pairs.Pairs[1], pairs.Pairs[0]}}, others, {}} {
 		expect.NoError(t, again.Scan(all.raw, r.Protocol, l))
 		hashes, keys := map[string]uint64{}, map[uint64]string{}
-		counts := make([]int, len(again.Identities))
+		used := make([]bool, len(again.Identities))
 		for i := range all.series {
 			s, labels := &again.Series[i], all.series[i].labels
-			counts[s.Identity]++
+			used[s.Identity] = true
 			if s.Reason != "" { // of a label that is there twice, either value may count
 				continue
 			}
-			got, want := again.Identities[s.Identity], namedBy(labels, l)
-			replica := slices.ContainsFunc(l.Pairs, func(p wire.Pair) bool {
-				return slices.ContainsFunc(labels, func(l wire.Label) bool { return l.Name != "" && l.Name == p.Replica })
-			})
-			if got.Group != want.Group || got.Source != want.Source || s.Replica != replica {
-				t.Fatalf("series %d of pairs %v: identity %+v, replica label %v; expected %+v, %v", i, l.Pairs, got, s.Replica, want, replica)
+			if got, want := again.Identities[s.Identity], namedBy(labels, l); got != want {
+				t.Fatalf("series %d of pairs %v: identity %+v, expected %+v", i, l.Pairs, got, want)
 			}
 			key, hash := keyOf(labels, l), r.SeriesHash(i, l)
 			if h, known := hashes[key]; known && h != hash || keys[hash] != "" && keys[hash] != key {
@@ -183,9 +182,8 @@ func checkIdentities(t rapid.TB, r *wire.Request, all *reference) {
 			hashes[key], keys[hash] = hash, key
 		}
 		for i, id := range again.Identities {
-			first := slices.IndexFunc(again.Identities, func(o wire.Identity) bool { return o.Group == id.Group && o.Source == id.Source })
-			if id.Series != counts[i] || first != i {
-				t.Fatalf("identity %d is %+v, first at %d, and %d series have it", i, id, first, counts[i])
+			if first := slices.Index(again.Identities, id); !used[i] || first != i {
+				t.Fatalf("identity %d is %+v, first at %d; a series has it: %v", i, id, first, used[i])
 			}
 		}
 	}

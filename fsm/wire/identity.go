@@ -125,51 +125,41 @@ func (n *foundLabels) noteValue(w *watched, value span) {
 
 // identity returns the group and source of a series. They come from the first pair whose replica label has a value. A label with an empty
 // value counts as missing.
-func (n *foundLabels) identity(raw []byte) identityKey {
+func (n *foundLabels) identity(raw []byte) Identity {
 	if n.touched {
 		for _, v := range n.values {
 			if v[1].len() > 0 {
-				return identityKey{stringView(raw[v[0].start:v[0].end]), stringView(raw[v[1].start:v[1].end])}
+				return Identity{stringView(raw[v[0].start:v[0].end]), stringView(raw[v[1].start:v[1].end])}
 			}
 		}
 	}
-	return identityKey{}
+	return Identity{}
 }
-
-type identityKey struct{ group, source string }
 
 // findOrAddIdentity returns the index of a group and source in Request.Identities, and adds them if they are new. Usually the series before
 // has the same identity. Long names are cut, because many sources may share one enormous group name.
-func (s *scanner) findOrAddIdentity(key identityKey) (int32, error) {
+func (s *scanner) findOrAddIdentity(key Identity) (int32, error) {
 	r := s.r
-	key.group, key.source = key.group[:min(len(key.group), identityBytesMax)], key.source[:min(len(key.source), identityBytesMax)]
-	n := len(r.Identities)
+	key.Group, key.Source = key.Group[:min(len(key.Group), identityBytesMax)], key.Source[:min(len(key.Source), identityBytesMax)]
 	if len(r.Series) > 1 {
-		i := r.Series[len(r.Series)-2].Identity
-		id := &r.Identities[i]
-		if id.Source != key.source || id.Group != key.group {
-			known := false
-			if i, known = s.identities[key]; !known {
-				i = int32(n)
-			}
+		if i := r.Series[len(r.Series)-2].Identity; r.Identities[i] == key {
+			return i, nil
 		}
-		if int(i) < n {
-			r.Identities[i].Series++
+		if i, known := s.identities[key]; known {
 			return i, nil
 		}
 	}
+	n := len(r.Identities)
 	if n == identitiesMax && !r.isUnbounded() {
 		return 0, &LimitError{"different groups and sources in labels", identitiesMax}
 	}
 	r.Identities = slices.Grow(r.Identities, 1)[:n+1]
-	id := &r.Identities[n]
-	if id.Group != key.group || id.Source != key.source { // otherwise these strings are left from an earlier request, and are used again
-		id.Group, id.Source = strings.Clone(key.group), strings.Clone(key.source)
+	if r.Identities[n] != key { // otherwise these strings are left from an earlier request, and are used again
+		r.Identities[n] = Identity{strings.Clone(key.Group), strings.Clone(key.Source)}
 	}
-	id.Series = 1
 	if s.identities == nil {
-		s.identities = make(map[identityKey]int32)
+		s.identities = make(map[Identity]int32)
 	}
-	s.identities[identityKey{id.Group, id.Source}] = int32(n)
+	s.identities[r.Identities[n]] = int32(n)
 	return int32(n), nil
 }

@@ -139,7 +139,7 @@ func (s *scanner) noteIdentityLabel(series *Series, l labelSpan, prefix uint64, 
 	if w.replica {
 		s.r.replicas = append(s.r.replicas, span{int32(head), int32(end)})
 		series.n++
-		series.Replica, s.r.Rewrite = true, true
+		s.r.Rewrite = true
 	}
 }
 
@@ -165,7 +165,7 @@ func (s *scanner) readLabelRefs(series *Series, c *labelCheck) (readable bool) {
 		if name.watched != nil {
 			s.named.noteValue(name.watched, value.span)
 			if name.watched.replica {
-				series.Replica, r.Rewrite = true, true
+				r.Rewrite = true
 			}
 		}
 	}

@@ -89,10 +89,7 @@ type extra struct {
 
 // Identity is a group and source that the labels of series name. Both are empty if the labels name neither. Group alone is empty if a
 // series has a replica label and no group label.
-type Identity struct {
-	Group, Source string
-	Series        int // number of series with this identity, rejected series included
-}
+type Identity struct{ Group, Source string }
 
 // Series is one series of a request. Its group and source are Request.Identities[Identity].
 type Series struct {
@@ -100,7 +97,6 @@ type Series struct {
 	Reason   string // why the series is rejected: one of the Reason constants; empty if the series is accepted
 	Detail   string // error text for people: why the series, or a part of it, is rejected
 	Identity int32  // index into Request.Identities
-	Replica  bool   // the series has a replica label, which must be removed
 
 	canonical bool // the labels are in order, none comes twice, and each has a value
 	partial   bool // an exemplar or a text of the metadata is rejected

@@ -15,7 +15,7 @@ type scanner struct {
 	readable   int  // size of the memory that is reserved for reading one histogram or exemplar
 	matcher    labelMatcher
 	named      foundLabels
-	identities map[identityKey]int32
+	identities map[Identity]int32
 	labels     []Label  // labels of the series that is read
 	exemplar   []uint32 // label references of the exemplar that is read
 	histogram  nativeHistogram
