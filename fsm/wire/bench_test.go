@@ -43,7 +43,7 @@ func benchSteps(b *testing.B, p wire.Protocol) {
 		{"times", series(func(i int) { r.Times(i, func(int64) {}) })},
 		{"drop half", func() {
 			forgetHashes()
-			r.DropUpTo(pairs, func(hash uint64) (int64, bool) { return testTime + 1e3, hash&(1<<20) > 0 }, func(uint64, int64) {})
+			r.DropUpTo(pairs, func(hash uint64) int64 { return testTime + 1e3 - int64(hash&(1<<20)) }, func(uint64, int64) {})
 			parts()
 		}},
 		{"merge", func() { memory, err = merges[p](memory, body, body, body, body) }},

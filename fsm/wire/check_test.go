@@ -29,7 +29,7 @@ func checkBody(t rapid.TB, raw []byte, p wire.Protocol) {
 	checkSeries(t, &r, all)
 	checkIdentities(t, &r, all)
 	checkIndex(t, &r, all)
-	for variant := range 5 {
+	for variant := range 4 {
 		checkDropUpTo(t, &r, all, pairs, variant)
 	}
 	checkDropUpTo(t, &r, all, others, 1)
@@ -213,7 +213,7 @@ func checkIndex(t rapid.TB, r *wire.Request, all *reference) {
 	}
 }
 
-// checkDropUpTo drops samples. The cutoffs lie below, between and above the times of each series, and some series have none.
+// checkDropUpTo drops samples. The cutoffs lie below, between and at the times of each series.
 func checkDropUpTo(t rapid.TB, r *wire.Request, all *reference, l wire.Labels, variant int) {
 	t.Helper()
 	type firstSeen struct {
@@ -231,11 +231,11 @@ func checkDropUpTo(t rapid.TB, r *wire.Request, all *reference, l wire.Labels, v
 		expected++
 		hash := r.SeriesHash(i, l)
 		upTo, known := cutoffs[hash]
-		if place := (variant + len(keyOf(s.labels, l))) % 5; !known && place < 4 {
-			upTo, known = []int64{times[len(times)-1], times[(len(times)-1)/2], times[0] - 1, times[0]}[place], true
+		if place := (variant + len(keyOf(s.labels, l))) % 4; !known {
+			upTo = []int64{times[len(times)-1], times[(len(times)-1)/2], times[0] - 1, times[0]}[place]
 			cutoffs[hash] = upTo
 		}
-		isDropped := func(ms int64) bool { return known && ms <= upTo }
+		isDropped := func(ms int64) bool { return ms <= upTo }
 		above := slices.DeleteFunc(slices.Clone(times), isDropped)
 		dropped += uint64(len(times) - len(above))
 		if len(above) == 0 {
@@ -245,10 +245,9 @@ func checkDropUpTo(t rapid.TB, r *wire.Request, all *reference, l wire.Labels, v
 		s.items = slices.DeleteFunc(slices.Clone(s.items), func(x item) bool { return x.isSample() && isDropped(x.time) })
 		return true
 	})
-	n := r.DropUpTo(l, func(hash uint64) (int64, bool) {
+	n := r.DropUpTo(l, func(hash uint64) int64 {
 		asked++
-		upTo, known := cutoffs[hash]
-		return upTo, known
+		return cutoffs[hash]
 	}, func(hash uint64, first int64) { seen = append(seen, firstSeen{hash, first}) })
 	if n != dropped || asked != expected || !slices.Equal(seen, want) {
 		t.Fatalf("dropped %d, asked for %d cutoffs, seen %v; expected %d, %d, %v", n, asked, seen, dropped, expected, want)

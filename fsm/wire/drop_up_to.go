@@ -22,13 +22,12 @@ func (r *Request) cutoffOf(i int) cutoff {
 // DropUpTo makes Parts leave out the samples at or below their cutoffs. It returns the number of these samples, floats and histograms. The
 // cutoffs of an earlier call are forgotten.
 //
-// upTo returns the cutoff for the SeriesHash of a series. A series without a cutoff stays whole, and a nil upTo stands for no cutoffs at
-// all. A series that loses all its samples is left out, with its exemplars and, in 2.0, its metadata. A series that never had a sample
-// stays.
+// upTo returns the cutoff for the SeriesHash of a series. A nil upTo stands for no cutoffs at all. A series that loses all its samples is
+// left out, with its exemplars and, in 2.0, its metadata. A series that never had a sample stays.
 //
 // upTo is called once for each series that has samples and is not rejected. seen may be nil; it is called with the time of the oldest
 // remaining sample of each series.
-func (r *Request) DropUpTo(l Labels, upTo func(hash uint64) (cutoff int64, known bool), seen func(hash uint64, first int64)) (dropped uint64) {
+func (r *Request) DropUpTo(l Labels, upTo func(hash uint64) int64, seen func(hash uint64, first int64)) (dropped uint64) {
 	r.cutoffs = r.cutoffs[:0]
 	if upTo == nil {
 		return 0
@@ -38,8 +37,8 @@ func (r *Request) DropUpTo(l Labels, upTo func(hash uint64) (cutoff int64, known
 		s, c := &r.Series[i], cutoff{}
 		if s.Reason == "" && s.Counts.Samples() > 0 {
 			hash := r.hasher.hashSeries(r, s)
-			c.upTo, c.drops = upTo(hash)
-			c.drops = c.drops && s.Counts.MinTime <= c.upTo
+			c.upTo = upTo(hash)
+			c.drops = s.Counts.MinTime <= c.upTo
 			n, first := uint64(0), s.Counts.MinTime
 			switch {
 			case c.dropsAllSamples(s):

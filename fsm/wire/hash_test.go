@@ -69,7 +69,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		raw := manySamples(p, 200, 3)
 		body := wire.Compress(nil, raw)
 		merged := make([]byte, 0, 3*len(body))
-		cutoffOf := func(hash uint64) (int64, bool) { return testTime + int64(hash%4)*1000, hash%8 > 0 }
+		cutoffOf := func(hash uint64) int64 { return testTime + int64(hash%5)*1000 - 1000 }
 		seen := func(_ uint64, first int64) { newest = max(newest, first) }
 		pass := func() {
 			expect.NoError(t, r.Scan(raw, p, pairs))

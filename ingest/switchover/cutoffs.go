@@ -156,20 +156,20 @@ func (c *Cutoffs) addClockSkewGuard() {
 	}
 }
 
-// ForLiveRequest returns the cutoff of a series for live requests. Every series has a cutoff, so known is always true.
-func (c *Cutoffs) ForLiveRequest(hash uint64) (cutoff int64, known bool) {
+// ForLiveRequest returns the cutoff of a series for live requests.
+func (c *Cutoffs) ForLiveRequest(hash uint64) int64 {
 	if cutoff, known := c.series[hash]; known {
-		return cutoff, true
+		return cutoff
 	}
-	return c.others, true
+	return c.others
 }
 
 // ForBufferedRequest returns the cutoff of a series for buffered requests. It is later than for live requests if the log already has
 // samples of the series from the new source.
-func (c *Cutoffs) ForBufferedRequest(hash uint64) (cutoff int64, known bool) {
-	cutoff, _ = c.ForLiveRequest(hash)
+func (c *Cutoffs) ForBufferedRequest(hash uint64) int64 {
+	cutoff := c.ForLiveRequest(hash)
 	if backfilled, begun := c.backfilled[hash]; begun {
 		cutoff = max(cutoff, backfilled)
 	}
-	return cutoff, true
+	return cutoff
 }

@@ -42,10 +42,8 @@ func TestCutoffsWithoutTheBeginningOfTheLog(t *testing.T) {
 			go m.Run(t.Context(), ready)
 			got, err := m.AwaitBackfill(t.Context(), prod, 2, func() {})
 			expect.NoError(t, err)
-			known, _ := got.Cutoffs().ForLiveRequest(hash)
-			others, _ := got.Cutoffs().ForLiveRequest(hash + 1)
-			expect.Equal(t, "cutoff of the series in the log", known, 3500)
-			expect.Equal(t, "cutoff of other series", others, tt.others)
+			expect.Equal(t, "cutoff of the series in the log", got.Cutoffs().ForLiveRequest(hash), 3500)
+			expect.Equal(t, "cutoff of other series", got.Cutoffs().ForLiveRequest(hash+1), tt.others)
 			for _, at := range []int64{tt.highest, tt.highest + 1} {
 				passes := got.NoteLiveRequest(wire.Counts{MinTime: at, MaxTime: at})
 				expect.Equal(t, fmt.Sprint(at, " is above all cutoffs"), passes, at > tt.highest)
