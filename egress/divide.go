@@ -231,7 +231,7 @@ func (s *shard) compressBatch(b *builder, first bool) error {
 	if len(s.picks) == 0 {
 		return nil
 	}
-	parts, err := b.req.Parts(s.picks, false, first, wire.Unbounded)
+	parts, err := b.req.Parts(s.picks, first, wire.Unbounded)
 	for _, part := range parts {
 		s.bodies = append(s.bodies, part.Body)
 	}

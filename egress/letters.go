@@ -66,7 +66,7 @@ func (s *session) storeLetter(l *letter) error {
 		tally.dropSamples(DroppedRefused, samples)
 		return nil
 	}
-	parts, err := l.request.decoded.Parts(l.records, false, false, wire.DefaultMaxStored)
+	parts, err := l.request.decoded.Parts(l.records, false, wire.DefaultMaxStored)
 	if errors.Is(err, wire.ErrUncuttable) { // a series too large for one entry: only write_relabel_configs can make one
 		tally.dropSamples(DroppedRefused, samples)
 		return nil

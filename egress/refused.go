@@ -307,7 +307,7 @@ func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may fun
 			if candidates++; rand.IntN(candidates) > 0 { // each candidate is chosen with the same probability
 				return
 			}
-			if parts, err := req.Parts([]int32{int32(i)}, false, false, wire.Unbounded); err == nil && len(parts) == 1 {
+			if parts, err := req.Parts([]int32{int32(i)}, false, wire.Unbounded); err == nil && len(parts) == 1 {
 				found = &request{tenant: &tenantPart{name: b.Group.Tenant}, protocol: req.Protocol, body: parts[0].Body, samples: parts[0].Counts.Samples()}
 			}
 		})

@@ -117,7 +117,7 @@ func (r *request) validRecords() []int32 {
 func (r *request) withRecords(records []int32, withMetadata bool) (*request, error) {
 	r.tenant.mu.Lock()
 	defer r.tenant.mu.Unlock()
-	parts, err := r.decoded.Parts(records, false, withMetadata, wire.Unbounded)
+	parts, err := r.decoded.Parts(records, withMetadata, wire.Unbounded)
 	if err != nil {
 		return nil, err
 	}

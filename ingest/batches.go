@@ -33,7 +33,7 @@ func (rq *request) buildBatchBodies() error {
 		rq.parts = append(rq.parts, wire.Part{Body: rq.body, Counts: rq.scan.Counts})
 		return nil
 	}
-	parts, err := rq.scan.Parts(nil, true, true, fsm.MaxBodyBytes)
+	parts, err := rq.scan.Parts(nil, true, fsm.MaxBodyBytes)
 	if err != nil {
 		return fmt.Errorf("divide a request into batches: %w", err)
 	}

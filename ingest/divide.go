@@ -166,7 +166,7 @@ func (rq *request) sortSeriesBySource() []share {
 func (rq *request) buildRequestPerSource(shares []share) (parts []request, err error) {
 	hash := xxh3.Hash128(rq.body) // of the whole body, because a copy of the body may be divided differently
 	add := func(owner tracker.Request, series []int32) error {
-		bodies, err := rq.scan.Parts(series, true, len(series) == 0, wire.Unbounded)
+		bodies, err := rq.scan.Parts(series, len(series) == 0, wire.Unbounded)
 		for _, body := range bodies {
 			part := request{options: rq.options, protocol: rq.protocol, client: rq.client, from: owner, body: body.Body}
 			if owner.Source != "" {

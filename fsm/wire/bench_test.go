@@ -20,7 +20,7 @@ func benchSteps(b *testing.B, p wire.Protocol) {
 	var memory []byte
 	var err error
 	scan := func() { err = r.Scan(raw, p, pairs) }
-	parts := func() { _, err = r.Parts(nil, true, true, 0) }
+	parts := func() { _, err = r.Parts(nil, true, 0) }
 	forgetHashes := func() { r.SeriesHash(0, others) } // a Request remembers hashes for only one set of labels
 	series := func(fn func(i int)) func() {
 		return func() {
@@ -74,7 +74,7 @@ func BenchmarkLongSeries(b *testing.B) {
 			expect.NoError(b, r.Scan(raw, wire.V1, pairs))
 			b.SetBytes(int64(len(raw)))
 			for b.Loop() {
-				expect.Value(r.Parts(nil, true, true, 0))
+				expect.Value(r.Parts(nil, true, 0))
 			}
 		})
 	}

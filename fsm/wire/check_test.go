@@ -33,8 +33,10 @@ func checkBody(t rapid.TB, raw []byte, p wire.Protocol) {
 		checkDropUpTo(t, &r, all, pairs, variant)
 	}
 	checkDropUpTo(t, &r, all, others, 1)
-	checkParts(t, &r, all.accepted(&r), false, 0)
-	checkParts(t, &r, all.accepted(&r), true, 0)
+	checkParts(t, &r, all.accepted(&r), pairs, 0)
+	var plain wire.Request // as egress scans
+	expect.NoError(t, plain.Scan(raw, p, wire.Labels{}))
+	checkParts(t, &plain, all.accepted(&plain), wire.Labels{}, 0)
 	checkRelabel(t, &r, all)
 	checkMerge(t, p, raw, raw)
 	if p == wire.V2 {
@@ -43,7 +45,7 @@ func checkBody(t rapid.TB, raw []byte, p wire.Protocol) {
 	for _, limit := range []int{150, 400} {
 		small := wire.Request{MaxStored: limit}
 		if err := small.Scan(raw, p, pairs); err == nil {
-			checkParts(t, &small, all.accepted(&small), true, limit)
+			checkParts(t, &small, all.accepted(&small), pairs, limit)
 		}
 	}
 }
@@ -253,14 +255,14 @@ func checkDropUpTo(t rapid.TB, r *wire.Request, all *reference, l wire.Labels, v
 		t.Fatalf("dropped %d, asked for %d cutoffs, seen %v; expected %d, %d, %v", n, asked, seen, dropped, expected, want)
 	}
 	left.afterCutoffs = len(all.series) > 0
-	checkParts(t, r, left, false, 0)
+	checkParts(t, r, left, pairs, 0)
 	r.DropUpTo(l, nil, nil)
 }
 
-// checkParts writes the request into parts, which must hold exactly the expected series.
-func checkParts(t rapid.TB, r *wire.Request, want *reference, strip bool, limit int) []wire.Part {
+// checkParts writes the request into parts, which must hold exactly the expected series. The request was scanned with l.
+func checkParts(t rapid.TB, r *wire.Request, want *reference, l wire.Labels, limit int) []wire.Part {
 	t.Helper()
-	parts, err := r.Parts(nil, strip, true, limit)
+	parts, err := r.Parts(nil, true, limit)
 	if err != nil {
 		t.Fatalf("parts of at most %d: %v", limit, err)
 	}
@@ -274,10 +276,6 @@ func checkParts(t rapid.TB, r *wire.Request, want *reference, strip bool, limit 
 		checkPartCounts(t, p, raw, r.Protocol)
 		written = append(written, q)
 		counts.Add(&p.Counts)
-	}
-	l := wire.Labels{}
-	if strip {
-		l = pairs
 	}
 	if g, w := contentsOf(wire.Labels{}, written...), contentsOf(l, want); g != w {
 		t.Fatalf("parts hold\n%s\nexpected\n%s", g, w)
@@ -359,7 +357,7 @@ func checkMerge(t rapid.TB, p wire.Protocol, raws ...[]byte) {
 			return
 		}
 		want = append(want, decoded(t, raw, p).accepted(&r))
-		parts, err := r.Parts(nil, false, true, 0)
+		parts, err := r.Parts(nil, true, 0)
 		expect.NoError(t, err)
 		for _, part := range parts {
 			bodies = append(bodies, part.Body)

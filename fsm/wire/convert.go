@@ -30,7 +30,7 @@ type converter struct {
 
 func (c *converter) writeSeries(i int) {
 	r, dst, start := c.r, c.out, len(c.out)
-	for _, l := range r.writer.sortedLabels(r, i, false) {
+	for _, l := range r.writer.sortedLabels(r, i) {
 		dst = appendLabel(dst, l)
 	}
 	var m metadataV2

@@ -135,7 +135,7 @@ func checkCost(t *testing.T, raw []byte, p wire.Protocol) {
 	if r.Memory() > some+readFactor*len(raw) {
 		t.Fatalf("%d bytes are remembered of %d", r.Memory(), len(raw))
 	}
-	parts, err := r.Parts(nil, true, true, 0)
+	parts, err := r.Parts(nil, true, 0)
 	expect.NoError(t, err)
 	step := func(what string, fn func() error) {
 		t.Helper()
@@ -180,7 +180,7 @@ func TestPartsOfManySymbols(t *testing.T) {
 	r := scanned(t, raw, wire.V2, pairs)
 	if n := allocated(func() {
 		for range parts {
-			if _, err := r.Parts([]int32{0}, false, false, 0); err != nil {
+			if _, err := r.Parts([]int32{0}, false, 0); err != nil {
 				t.Fatal(err)
 			}
 		}

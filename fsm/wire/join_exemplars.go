@@ -21,7 +21,7 @@ func (r *Request) JoinExemplars(dst []byte) []byte {
 			continue
 		}
 		from := len(w.series)
-		w.writeLabels(r, i, false)
+		w.writeLabels(r, i)
 		w.writeFields(r, r.wholeSeries(i))
 		if len(alone) > 0 {
 			hash := r.SeriesHash(i, Labels{})

@@ -102,7 +102,7 @@ func (m *merger) addBody(i int, body []byte) error {
 	w.series = r.AppendOthers(w.series)
 	for i := range r.Series {
 		if r.isWritten(i) {
-			w.writeSeries(r, r.wholeSeries(i), false, &Counts{})
+			w.writeSeries(r, r.wholeSeries(i), &Counts{})
 		}
 	}
 	return nil

@@ -68,16 +68,16 @@ func (r *Request) isWritten(i int) bool {
 }
 
 // Parts writes the series in pick (nil: all series) into stored bodies of at most maxStored bytes each (zero: Request.MaxStored). It leaves
-// out series that Scan has rejected, and samples that DropUpTo drops. strip removes the replica labels. withOthers puts the fields besides
-// series in front: metadata of 1.0 and unknown fields.
+// out the series that Scan has rejected, the replica labels that Scan was given, and the samples that DropUpTo drops. withOthers puts the
+// fields besides series in front: metadata of 1.0 and unknown fields.
 //
 // A request is cut between series where possible, else between the samples of one series. Samples keep their order. If maxStored is below
 // WrittenOutMax, the texts of each 2.0 body, written out, take at most WrittenOutMax. The bodies are newly allocated.
-func (r *Request) Parts(pick []int32, strip, withOthers bool, maxStored int) ([]Part, error) {
+func (r *Request) Parts(pick []int32, withOthers bool, maxStored int) ([]Part, error) {
 	if maxStored <= 0 {
 		maxStored = r.maxStored()
 	}
-	c := cutter{r: r, strip: strip, max: maxStored, ratio: 3, fragments: r.fragments[:0]}
+	c := cutter{r: r, max: maxStored, ratio: 3, fragments: r.fragments[:0]}
 	if withOthers {
 		c.others = r.extra
 	}
@@ -99,7 +99,6 @@ func (r *Request) Parts(pick []int32, strip, withOthers bool, maxStored int) ([]
 // cutter divides a request into parts, and writes them.
 type cutter struct {
 	r         *Request
-	strip     bool
 	max       int
 	others    []extra    // metadata and unknown fields that are still to be written
 	fragments []fragment // series that are still to be written
@@ -175,7 +174,7 @@ func (c *cutter) writeBody(most, target int) (raw []byte, counts Counts, others,
 		if texts := counts.Texts + r.Series[p.series].Counts.Texts; texts > WrittenOutMax && c.max < WrittenOutMax && fragments > 0 {
 			break
 		}
-		w.writeSeries(r, p, c.strip, &counts)
+		w.writeSeries(r, p, &counts)
 	}
 	if r.Protocol == V1 {
 		return w.series, counts, others, fragments

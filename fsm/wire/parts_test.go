@@ -37,7 +37,7 @@ func noisyV1(samples, series int) *prompb.WriteRequest {
 func TestPartsOfLargeRequestV1(t *testing.T) {
 	raw := []byte(encoded(noisyV1(40_000, 30_000)))
 	r := scanned(t, raw, wire.V1, pairs)
-	parts := checkParts(t, r, decoded(t, raw, wire.V1), true, wire.DefaultMaxStored)
+	parts := checkParts(t, r, decoded(t, raw, wire.V1), pairs, wire.DefaultMaxStored)
 	total := 0
 	for i, p := range parts {
 		total += len(p.Body)
@@ -57,7 +57,7 @@ func TestPartsByPick(t *testing.T) {
 			raw = append(raw, bytesField(numMetadataV1, nil)...)
 		}
 		r := scanned(t, raw, p, pairs)
-		parts, err := r.Parts([]int32{3, 1, 0}, false, false, 0)
+		parts, err := r.Parts([]int32{3, 1, 0}, false, 0)
 		if err != nil || len(parts) != 1 {
 			t.Fatalf("%d parts, %v", len(parts), err)
 		}
@@ -67,7 +67,7 @@ func TestPartsByPick(t *testing.T) {
 		if want := "[{__name__ d}] [{__name__ a}] 2 0"; got != want {
 			t.Errorf("%s: %s, expected %s", p, got, want)
 		}
-		if parts, err := r.Parts([]int32{}, false, false, 0); err != nil || len(parts) != 0 {
+		if parts, err := r.Parts([]int32{}, false, 0); err != nil || len(parts) != 0 {
 			t.Errorf("%s: nothing picked gives %d parts, %v", p, len(parts), err)
 		}
 	}
@@ -76,11 +76,11 @@ func TestPartsByPick(t *testing.T) {
 // Parts fails only if maxStored is smaller than the MaxStored that Scan used.
 func TestPartsFailOnlyForSmallerSize(t *testing.T) {
 	r := scanned(t, request(wire.V1, []string{"__name__", "a"}), wire.V1, pairs)
-	if _, err := r.Parts(nil, false, true, 10); !errors.Is(err, wire.ErrUncuttable) {
+	if _, err := r.Parts(nil, true, 10); !errors.Is(err, wire.ErrUncuttable) {
 		t.Fatal(err)
 	}
 	expect.NoError(t, r.Scan(bytesField(numMetadataV1, bytesField(2, []byte("up"))), wire.V1, pairs))
-	if _, err := r.Parts(nil, false, true, 3); !errors.Is(err, wire.ErrUncuttable) {
+	if _, err := r.Parts(nil, true, 3); !errors.Is(err, wire.ErrUncuttable) {
 		t.Fatal(err)
 	}
 }
@@ -90,7 +90,7 @@ func TestExemplarsAreNotAlone(t *testing.T) {
 	raw := encodeAs(wire.V2, noisyV1(200, 0), writev2.Metadata{}, "")
 	r := wire.Request{MaxStored: 1000}
 	expect.NoError(t, r.Scan(raw, wire.V2, pairs))
-	parts := checkParts(t, &r, decoded(t, raw, wire.V2), true, 1000)
+	parts := checkParts(t, &r, decoded(t, raw, wire.V2), pairs, 1000)
 	for i, p := range parts {
 		if p.Counts.Samples() == 0 || len(parts) < 3 {
 			t.Errorf("part %d of %d: %+v", i, len(parts), p.Counts)

@@ -95,7 +95,7 @@ func (w *writer) translateRef(r *Request, old uint32) uint32 {
 }
 
 // writeSeries writes a series or a fragment of it, and adds the number of written items to counts.
-func (w *writer) writeSeries(r *Request, p fragment, strip bool, counts *Counts) {
+func (w *writer) writeSeries(r *Request, p fragment, counts *Counts) {
 	s := &r.Series[p.series]
 	isCut := p.from != s.start || p.to != s.end
 	if isCut {
@@ -105,12 +105,12 @@ func (w *writer) writeSeries(r *Request, p fragment, strip bool, counts *Counts)
 	if whole {
 		counts.Add(&s.Counts)
 		if r.Protocol == V1 && s.canonical && !s.partial {
-			w.copySeries(r, s, strip)
+			w.copySeries(r, s)
 			return
 		}
 	}
 	from := len(w.series)
-	w.writeLabels(r, p.series, strip)
+	w.writeLabels(r, p.series)
 	written := w.writeFields(r, p)
 	if !whole {
 		counts.Add(&written)
@@ -127,9 +127,9 @@ func (w *writer) endSeries(p Protocol, from int) {
 	w.series = frameField(w.series, from, num)
 }
 
-// copySeries copies a 1.0 series. With strip, it leaves out the replica labels.
-func (w *writer) copySeries(r *Request, s *Series, strip bool) {
-	if !strip || s.n == 0 {
+// copySeries copies a 1.0 series, without its replica labels.
+func (w *writer) copySeries(r *Request, s *Series) {
+	if s.n == 0 {
 		w.series = append(w.series, r.raw[s.head:s.end]...)
 		return
 	}
@@ -147,31 +147,31 @@ func (w *writer) copySeries(r *Request, s *Series, strip bool) {
 	w.series = append(w.series, r.raw[pos:s.end]...)
 }
 
-// writeLabels writes the labels of series i in order. With strip, it leaves out the replica labels.
-func (w *writer) writeLabels(r *Request, i int, strip bool) {
+// writeLabels writes the labels of series i in order, without the replica labels.
+func (w *writer) writeLabels(r *Request, i int) {
 	s := &r.Series[i]
 	if r.Protocol == V1 || !s.canonical {
-		w.writeNewLabels(r.Protocol, w.sortedLabels(r, i, strip))
+		w.writeNewLabels(r.Protocol, w.sortedLabels(r, i))
 		return
 	}
 	w.refs = w.refs[:0]
 	refs := r.labelRefs(s)
 	for k := 0; k < len(refs); k += 2 {
-		if name := r.symbols[refs[k]].watched; !strip || name == nil || !name.replica {
+		if name := r.symbols[refs[k]].watched; name == nil || !name.replica {
 			w.refs = append(w.refs, w.translateRef(r, refs[k]), w.translateRef(r, refs[k+1]))
 		}
 	}
 	w.series = appendPackedRefs(w.series, w.refs)
 }
 
-// sortedLabels returns the labels of series i in order, without labels that have no value. With strip, it leaves out the replica labels as
-// well. The slice is valid until the next call.
-func (w *writer) sortedLabels(r *Request, i int, strip bool) []Label {
+// sortedLabels returns the labels of series i in order, without replica labels and labels that have no value. The slice is valid until the
+// next call.
+func (w *writer) sortedLabels(r *Request, i int) []Label {
 	w.labels = r.Labels(i, w.labels[:0])
-	if r.Series[i].canonical && !strip {
+	if r.Series[i].canonical && len(r.scanner.matcher.pairs) == 0 {
 		return w.labels
 	}
-	w.labels = slices.DeleteFunc(w.labels, func(l Label) bool { return l.Value == "" || strip && r.scanner.matcher.isReplicaLabel(l.Name) })
+	w.labels = slices.DeleteFunc(w.labels, func(l Label) bool { return l.Value == "" || r.scanner.matcher.isReplicaLabel(l.Name) })
 	sortLabels(w.labels)
 	return w.labels
 }
