@@ -193,7 +193,7 @@ func TestStalledBodies(t *testing.T) {
 		}
 		c.expect(204, c.sample("__name__", "up"), by("g", "a"))
 		expectEnd()
-	}, func(o *ingest.Options) { o.BodyTimeout = 30 * time.Second })
+	})
 }
 
 // Clients that send the beginning of large bodies and then stop do not keep others from writing for long: their requests are given up.

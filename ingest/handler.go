@@ -34,8 +34,8 @@ type Deps struct {
 	State       State
 	Node        Node
 	Log         fsm.Log
-	Gate        Gate                    // returns an error while no write can be accepted; if nil, writes are always accepted
-	GroupGate   func(fsm.GroupID) error // returns an error while this group cannot write, but others can; if nil, every group can
+	Gate        Gate                    // returns an error while no write can be accepted
+	GroupGate   func(fsm.GroupID) error // returns an error while this group cannot write, but others can
 	StandbyDir  string                  // directory of the standby buffer
 	StandbyRoom func() error            // returns an error if the disk has no room for the standby buffer; if nil, there is always room
 	Fatal       func(error)             // ends the process
@@ -67,12 +67,6 @@ type Handler struct {
 
 // New returns a Handler. It starts no goroutine; call Lead while the node leads.
 func New(o Options, d Deps) *Handler {
-	if d.Gate == nil {
-		d.Gate = func() error { return nil }
-	}
-	if d.GroupGate == nil {
-		d.GroupGate = func(fsm.GroupID) error { return nil }
-	}
 	if d.Now == nil {
 		d.Now = time.Now
 	}

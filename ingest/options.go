@@ -36,7 +36,7 @@ type Options struct {
 	MaxBodyBytes     int64         // largest size of a body as received
 	MaxDecodedBytes  int64         // largest size of a decoded body
 	MaxInflightBytes int64         // largest memory of all bodies together, received and decoded
-	MaxSources       int           // largest number of sources in one group
+	MaxSources       int           // largest number of sources in one group; at most fsm.SourcesMax
 	BodyTimeout      time.Duration // longest time for a body to arrive
 
 	tracked    tracker.Options
@@ -61,7 +61,6 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
 	o.Policy.RequestWeight = o.RequestWeight
-	o.MaxSources = min(o.MaxSources, fsm.SourcesMax)
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
 	o.sameTarget = append(slices.Clone(o.Pairs), wire.Pair{Replica: "replica"})
