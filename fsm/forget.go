@@ -47,7 +47,7 @@ func (m *groups) forgetGroup(g *Group) {
 }
 
 // findOrAddSource returns a source of a group, and adds the source if it is new. A group with SourcesMax sources first forgets one that
-// nobody needs. If all are needed, the result is the source without a name. The pointer is valid until the next call.
+// is not needed. If all are needed, the result is the source without a name. The pointer is valid until the next call.
 func (m *groups) findOrAddSource(g *Group, name string) *Source {
 	if known := g.FindSource(name); known != nil {
 		return known
@@ -64,7 +64,7 @@ func (m *groups) findOrAddSource(g *Group, name string) *Source {
 	return &g.Sources[i]
 }
 
-// forgetSources forgets sources of a group that nobody needs, while all groups together have more than SourcesAllMax. The group keeps at
+// forgetSources forgets unneeded sources of a group, while all groups together have more than SourcesAllMax. The group keeps at
 // least sourcesGranted. Sources that are needed stay, even if that is more than SourcesAllMax.
 func (m *groups) forgetSources(g *Group) {
 	for m.sources > SourcesAllMax && len(g.Sources) > sourcesGranted && m.forgetOldestSource(g) {

@@ -9,7 +9,7 @@ import (
 
 // metrics are the metrics of this node alone. Package server exports the replicated counters.
 type metrics struct {
-	durations            [len(table)]prometheus.Observer // metrics: time until the answer, for each outcome
+	durations            [len(table)]prometheus.Observer // time until the answer, for each outcome
 	forwarded            prometheus.Counter
 	standbysDecoded      prometheus.Counter
 	exemplarsRejected    prometheus.Counter

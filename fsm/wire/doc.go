@@ -17,7 +17,7 @@
 //	fields.go               walk over the fields of a protobuf message
 //	request.go              Request: the results of a scan, and what can be asked of them
 //	scan.go                 scanner: reads a body into a Request; also labels.go, identity.go, sample.go, histogram.go, exemplar.go, limits.go
-//	parts.go, writer.go     cutter and writer: new bodies of scanned ones
+//	parts.go, writer.go     cutter and writer: write new bodies from scanned ones
 //	hash.go, drop_up_to.go  which series are the same, and which samples were delivered before
 //
 // # Invariants

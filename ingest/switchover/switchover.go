@@ -31,7 +31,7 @@ type State interface {
 // Options are the operator's settings for switchovers.
 type Options struct {
 	Labels         wire.Labels   // replica labels, in which the series of two sources differ
-	Margin         time.Duration // for which live requests must be above the cutoffs until these end
+	Margin         time.Duration // how long live requests must be above the cutoffs until these end
 	ClockSkewGuard time.Duration // largest difference to expect between the clocks of two sources
 }
 
