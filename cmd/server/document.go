@@ -43,14 +43,19 @@ func (d *Document) Summary() string {
 		data = "data is at risk"
 	case effects[WritesRejected]:
 		data = "the sources keep their samples for about two hours"
-	case slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.Kind == kindRejected }):
-		data = "but some senders lose samples"
+	case slices.ContainsFunc(d.Problems, losesSamples):
+		data = "but some samples are lost"
 	}
 	count := "No problem"
 	if len(d.Problems) > 0 {
 		count = CountText(len(d.Problems), "problem")
 	}
 	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
+}
+
+// losesSamples says whether samples are lost with this kind of problem, even if it is only a warning.
+func losesSamples(p Problem) bool {
+	return p.Kind == kindRejected || p.Kind == kindDropped || p.Kind == kindTooOld
 }
 
 // NodeStatus describes the node that answers.

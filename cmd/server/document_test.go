@@ -39,6 +39,8 @@ func TestSummaryOfProblems(t *testing.T) {
 			t.Errorf("effects %q: %q, want %q", effects, got, want)
 		}
 	}
-	d := server.Document{Problems: []server.Problem{{Kind: "requests_rejected"}}}
-	expect.Equal(t, "summary", d.Summary(), "1 problem. Writes are taken, but some senders lose samples.")
+	for _, kind := range []string{"requests_rejected", "samples_dropped", "samples_too_old"} {
+		d := server.Document{Problems: []server.Problem{{Kind: kind}}}
+		expect.Equal(t, kind, d.Summary(), "1 problem. Writes are taken, but some samples are lost.")
+	}
 }

@@ -81,8 +81,8 @@ var (
 		{kindUnconfigured, findDestinationUnconfigured, ""},
 		{"group_without_standby", findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
-		{"samples_dropped", findSamplesDropped, ""},
-		{"samples_too_old", findSamplesTooOld, ""},
+		{kindDropped, findSamplesDropped, ""},
+		{kindTooOld, findSamplesTooOld, ""},
 		{"series_refused", findSeriesRefused, ""},
 		{"share_used_up", findShareUsedUp, "the log has room for %s again"},
 		{"source_behind", findSourceBehind, ""},
@@ -106,6 +106,8 @@ const (
 	kindUnconfigured  = "destination_unconfigured"
 	kindNoMajority    = "no_majority"
 	kindRejected      = "requests_rejected"
+	kindDropped       = "samples_dropped"
+	kindTooOld        = "samples_too_old"
 	kindSourceTwice   = "source_twice"
 	kindSourceUnnamed = "source_unnamed"
 )

@@ -16,6 +16,8 @@ const lossMemory = 30 * time.Minute
 // dropMemory has the reasons for dropped samples that are a problem, each with the time without drops after which the problem is over.
 var dropMemory = map[string]time.Duration{
 	egress.DroppedTooOld: lossMemory, egress.DroppedFull: lossMemory, egress.DroppedOutOfOrder: 2 * time.Minute,
+	fsm.DroppedTrimmed: lossMemory, egress.DroppedRefused: lossMemory,
+	egress.DroppedInvalid: lossMemory, egress.DroppedUnsendable: lossMemory,
 }
 
 // dropCounts has the samples that were dropped lately. Every node counts them, so a new leader knows since when. After the time in
@@ -65,17 +67,44 @@ func (l *observation) describeDrops(destination, reason string) (Problem, bool) 
 // moment.
 const outOfOrderAfter = 10 * time.Minute
 
-// findSamplesDropped finds destinations that lose samples because their backlog had no room, or because the samples are out of order.
+const refusedAdvice = "Fix or drop the refused series: `highlander dead-letter list` shows what the storage says."
+
+// dropProblems describe the problem samples_dropped for each reason, the worst one first.
+var dropProblems = []struct {
+	reason, effect string
+	after          time.Duration // how long samples must be dropped to be a problem
+	text, action   string        // text is a format for the name of the destination
+}{
+	{
+		reason: egress.DroppedFull, effect: DataLost, text: "The oldest samples for %s were dropped to make room: they are lost",
+		action: "Make the storage take more samples. Or raise the limit that was reached: max_backlog_bytes or storage.max_bytes.",
+	}, {
+		reason: egress.DroppedUnsendable, text: "Samples for %s were dropped, because their batch cannot be read",
+		action: "The leader's log says why. `highlander wal verify` checks the log of a node.",
+	}, {
+		reason: egress.DroppedInvalid, text: "Samples for %s were dropped, because they have invalid labels after relabelling",
+		action: "Correct the write_relabel_configs of this destination, and reload.",
+	}, {
+		reason: egress.DroppedRefused, text: "Samples that %s refused were dropped: they could not be kept as dead letters",
+		action: refusedAdvice,
+	}, {
+		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
+		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",
+	}, {
+		reason: egress.DroppedOutOfOrder, after: outOfOrderAfter, text: "%s keeps refusing samples as out of order",
+		action: "See in the log of the storage which series these are. Usually two groups or two targets send the same labels.",
+	},
+}
+
+// findSamplesDropped reports one problem for each destination that loses samples, about the worst reason.
 func findSamplesDropped(l *observation, report func(Problem)) {
 	for _, d := range l.destinations {
-		if p, found := l.describeDrops(d.Name, egress.DroppedFull); found {
-			p.Effect, p.Text = DataLost, fmt.Sprintf("The oldest samples for %s were dropped to make room: they are lost", d.Name)
-			p.Action = "Make the storage take more samples. Or raise the limit that was reached: max_backlog_bytes or storage.max_bytes."
-			report(p)
-		} else if p, found := l.describeDrops(d.Name, egress.DroppedOutOfOrder); found && l.now.Sub(p.Since) >= outOfOrderAfter {
-			p.Text = d.Name + " keeps refusing samples as out of order"
-			p.Action = "See in the log of the storage which series these are. Usually two groups or two targets send the same labels."
-			report(p)
+		for _, drop := range dropProblems {
+			if p, found := l.describeDrops(d.Name, drop.reason); found && l.now.Sub(p.Since) >= drop.after {
+				p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, d.Name), drop.action
+				report(p)
+				break
+			}
 		}
 	}
 }

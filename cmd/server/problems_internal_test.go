@@ -131,6 +131,12 @@ func TestKindsOfProblems(t *testing.T) {
 		{"drop_oldest", "samples_dropped", Critical, "The oldest samples for lts were dropped", "max_backlog_bytes", func(l *observation) {
 			l.drops = dropCounts{{"lts", egress.DroppedFull}: {samples: 1, last: l.now.Add(-10 * time.Minute)}}
 		}},
+		{"no room for dead letters", "samples_dropped", Warning, "Dead letters of lts were dropped", "dead-letter list", func(l *observation) {
+			l.drops = dropCounts{}.update([]fsm.Destination{{Name: "lts", Dropped: map[string]uint64{fsm.DroppedTrimmed: 1}}}, l.now)
+		}},
+		{"spoiled labels", "samples_dropped", Warning, "have invalid labels", "write_relabel_configs", func(l *observation) {
+			l.drops = dropCounts{}.update([]fsm.Destination{{Name: "lts", Dropped: map[string]uint64{egress.DroppedInvalid: 1}}}, l.now)
+		}},
 		{"out of order all the time", "samples_dropped", Warning, "lts keeps refusing samples", "same labels", func(l *observation) {
 			l.drops = dropCounts{{"lts", egress.DroppedOutOfOrder}: {samples: 1, since: began, last: l.now}}
 		}},
