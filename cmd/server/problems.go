@@ -114,10 +114,11 @@ const (
 
 // observation holds the facts of one moment. Problems are found in them.
 type observation struct {
-	now    time.Time
-	self   string // name of this node
-	config *config.Config
-	disk   diskState
+	now     time.Time
+	started time.Time // when this node started
+	self    string    // name of this node
+	config  *config.Config
+	disk    diskState
 
 	noStandbyRoom error // why the disk has no room for the standby buffer; nil if it has
 
@@ -171,6 +172,7 @@ type problemFinder struct {
 	reloader *reloader
 	history  *history
 	web      *port.Port
+	started  time.Time
 
 	mu             sync.Mutex // held during an update
 	problems       *problemList
@@ -249,7 +251,7 @@ func (f *problemFinder) observeNode(now time.Time) *observation {
 		now: now, self: f.dir.Identity().Name, config: f.Config(), disk: f.storage.State(), noStandbyRoom: f.storage.CheckStandbyRoom(),
 		foreign: f.node.ForeignDialed(), leaderless: f.node.Ready(), certificates: f.certificates,
 		members: f.node.Nodes(), configFile: f.options.ConfigFile, reload: f.reloader.failed.Load(),
-		rejections: f.web.Rejections.List(), webFile: f.web.CheckFile(),
+		rejections: f.web.Rejections.List(), webFile: f.web.CheckFile(), started: f.started,
 	}
 }
 

@@ -21,7 +21,10 @@ import (
 func healthy() *observation {
 	c := config.Default()
 	c.Cluster.Join = []string{"n1", "n2", "n3"}
-	l := &observation{now: after(3600), self: "n1", config: &c, disk: diskState{timeToFull: math.Inf(1)}, configFile: "/etc/h.yml", reports: map[string]nodeReport{}}
+	l := &observation{
+		now: after(3600), started: began, self: "n1", config: &c, disk: diskState{timeToFull: math.Inf(1)}, configFile: "/etc/h.yml",
+		reports: map[string]nodeReport{},
+	}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		l.members = append(l.members, cluster.NodeStatus{Name: name, Voter: true, Reachable: true, Info: cluster.Info{ConfigHash: "x"}})
 		l.reports[name] = nodeReport{Hashes: map[string]string{"remote_write lts": "1"}, Time: l.now}
@@ -171,6 +174,19 @@ func TestKindsOfProblems(t *testing.T) {
 		}},
 		{"a pinned source that nobody remembers", "group_without_standby", Critical, "Group prod is pinned to a", "highlander source unpin prod", func(l *observation) {
 			l.groups[0].Pinned, l.groups[0].Sources[0] = "a", SourceStatus{Name: "a"}
+		}},
+		{"a standby that has not sent since all nodes started", "group_without_standby", Warning, "b is silent", "forget prod b", func(l *observation) {
+			l.groups[0].NewestSampleAt, l.groups[0].Sources[1] = l.now, SourceStatus{Name: "b"}
+		}},
+		{"the same, just after the start", "", "", "", "", func(l *observation) {
+			l.groups[0].NewestSampleAt, l.groups[0].Sources[1] = l.now, SourceStatus{Name: "b"}
+			l.groups[0].Sources[0].FirstRequestAt = l.now.Add(-silentAfter / 2)
+		}},
+		{"a group that has not sent since all nodes started", "group_without_standby", Warning, "sends nothing", "forget", func(l *observation) {
+			l.groups[0].NewestSampleAt, l.groups[0].Sources = began, []SourceStatus{{Name: "a"}, {Name: "b"}}
+		}},
+		{"the same, but it is gone for long", "", "", "", "", func(l *observation) {
+			l.groups[0].NewestSampleAt, l.groups[0].Sources = began.Add(-missedMax), []SourceStatus{{Name: "a"}, {Name: "b"}}
 		}},
 		{"a silent group", "group_without_standby", Warning, "Group prod sends nothing: a and b are silent", "forget prod b`, then `highlander source forget prod a`", func(l *observation) {
 			l.groups[0].Sources = []SourceStatus{heard("a", 120), heard("b", 100)}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,12 +47,12 @@ func (s *SourceStatus) isMissed(now, beside time.Time) bool {
 func findGroupWithoutStandby(l *observation, report func(Problem)) {
 	for i := range l.groups {
 		if l.rejection == nil {
-			l.groups[i].reportWithoutStandby(l.now, report)
+			l.groups[i].reportWithoutStandby(l.now, l.started, report)
 		}
 	}
 }
 
-func (g *GroupStatus) reportWithoutStandby(now time.Time, report func(Problem)) {
+func (g *GroupStatus) reportWithoutStandby(now, started time.Time, report func(Problem)) {
 	p := Problem{Subject: subjectOf(g.id(), "")}
 	var heard, missed []string
 	var first time.Time // when a source that still sends was first seen
@@ -63,8 +64,11 @@ func (g *GroupStatus) reportWithoutStandby(now time.Time, report func(Problem)) 
 			heard, first = append(heard, s.Name), s.FirstRequestAt
 		}
 	}
+	// After a restart of all nodes, no node knows when a silent source last sent. It is missed when it has had time to send, unless its
+	// whole group is gone for long.
+	missesUnknown := now.Sub(cmp.Or(first, started)) >= silentAfter && now.Sub(g.NewestSampleAt) <= missedMax
 	for i := range g.Sources {
-		if s := &g.Sources[i]; s.isSilent(now) && s.isMissed(now, first) {
+		if s := &g.Sources[i]; s.isSilent(now) && s.isMissed(now, first) || s.LastRequestAt.IsZero() && missesUnknown {
 			missed = append(missed, s.Name)
 			if p.Since.IsZero() || s.LastRequestAt.Before(p.Since) {
 				p.Since = s.LastRequestAt

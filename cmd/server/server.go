@@ -154,7 +154,10 @@ func (s *Server) connectParts() {
 	s.reporter = reporter{core: core, problems: &s.problems, history: &s.history}
 	s.problems = problemList{known: map[problemID]*knownProblem{}, history: &s.history}
 	s.problems.shown.Store([]Problem{})
-	s.finder = problemFinder{core: core, gate: &s.gate, reporter: &s.reporter, reloader: &s.reloader, problems: &s.problems, history: &s.history}
+	s.finder = problemFinder{
+		core: core, gate: &s.gate, reporter: &s.reporter, reloader: &s.reloader, problems: &s.problems, history: &s.history,
+		started: s.options.Now(),
+	}
 	s.adminHandler = adminHandler{core: core, reporter: &s.reporter, history: &s.history}
 	s.webHandler = webHandler{core: core, gate: &s.gate, reporter: &s.reporter, reloader: &s.reloader, history: &s.history, registry: s.registry}
 }
