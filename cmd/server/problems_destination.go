@@ -111,20 +111,28 @@ func findDestinationUnconfigured(l *observation, report func(Problem)) {
 
 // describeUnconfigured returns the problem of a registered destination that the leader's file does not name.
 func (l *observation) describeUnconfigured(d fsm.Destination) Problem {
+	forget := fmt.Sprintf("`highlander destination forget %s`", shellWord(d.Name))
 	p := Problem{
 		Subject: d.Name, Detail: l.backlogText(d.Name),
 		Text:   fmt.Sprintf("%s gets nothing: no node's configuration names it", d.Name),
-		Action: fmt.Sprintf("Put it back into the file of every node under this name, and reload. If it is not wanted any more: `highlander destination forget %s`", shellWord(d.Name)),
-	}
-	if i := slices.IndexFunc(l.destinations, func(other egress.Status) bool { return other.Configured && l.registered[other.Name].URL == d.URL }); i >= 0 {
-		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", l.destinations[i].Name)
+		Action: "Put it back into the file of every node under this name, and reload. If it is not wanted any more: " + forget,
 	}
 	if d.Backlog.Entries == 0 && d.DeadLetter == 0 {
 		p.Detail = fmt.Sprintf("It has all samples, and is forgotten after %s.", DurationText(unconfiguredMax))
 	}
+	hasSameURL := func(other egress.Status) bool { return other.Configured && l.registered[other.Name].URL == d.URL }
 	if nodes := configuredOn(d.Name, l.reports); len(nodes) > 0 {
 		p.Text = fmt.Sprintf("%s gets nothing: the configuration of %s, which leads, does not name it; the one of %s does", d.Name, l.self, listText(nodes))
 		p.Detail = l.backlogText(d.Name)
+	} else if i := slices.IndexFunc(l.destinations, hasSameURL); i >= 0 {
+		// With both names in the file, the storage would get each sample twice.
+		renamed := l.registered[l.destinations[i].Name]
+		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
+		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
+		if d.Backlog.Samples > renamed.Accepted {
+			p.Action = fmt.Sprintf("If so, %s does not get %s from before that change. To deliver them, change the name back to %s "+
+				"on every node, and reload. To give them up: %s", renamed.Name, CountText(d.Backlog.Samples-renamed.Accepted, "sample"), d.Name, forget)
+		}
 	}
 	return p
 }

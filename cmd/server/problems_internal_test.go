@@ -47,6 +47,22 @@ func (l *observation) down(node int) {
 	l.members[node].Reachable = false
 }
 
+// unconfigure takes lts out of the files of all nodes.
+func (l *observation) unconfigure() {
+	l.destinations[0].Configured = false
+	for _, r := range l.reports {
+		clear(r.Hashes)
+	}
+}
+
+// rename gives lts the name its. lts has a backlog, of which some samples were accepted after the change.
+func (l *observation) rename(backlog, acceptedSince uint64) {
+	l.unconfigure()
+	l.registered["lts"] = fsm.Destination{Name: "lts", Accepted: backlog, Backlog: fsm.Backlog{Entries: 1, Samples: backlog}}
+	l.registered["its"] = fsm.Destination{Name: "its", Accepted: acceptedSince, Delivered: acceptedSince}
+	l.destinations = append(l.destinations, egress.Status{Name: "its", Configured: true, State: egress.Up})
+}
+
 // Each kind of problem is found. Its text says what is wrong, and its action names the command or setting that helps.
 func TestKindsOfProblems(t *testing.T) {
 	for _, test := range []struct {
@@ -101,18 +117,13 @@ func TestKindsOfProblems(t *testing.T) {
 			l.destinations, l.registered = nil, nil
 		}},
 		{"in no file any more", "destination_unconfigured", Warning, "lts gets nothing: no node's configuration names it", "highlander destination forget lts", func(l *observation) {
-			l.destinations[0].Configured = false
-			for _, r := range l.reports {
-				clear(r.Hashes)
-			}
+			l.unconfigure()
 		}},
-		{"renamed", "destination_unconfigured", Warning, "was it renamed to its, which has the same URL?", "under this name", func(l *observation) {
-			l.destinations[0].Configured = false
-			l.registered["its"] = fsm.Destination{Name: "its"}
-			l.destinations = append(l.destinations, egress.Status{Name: "its", Configured: true, State: egress.Up})
-			for _, r := range l.reports {
-				clear(r.Hashes)
-			}
+		{"renamed", "destination_unconfigured", Warning, "was it renamed to its, which has the same URL?", "its gets all", func(l *observation) {
+			l.rename(7, 7)
+		}},
+		{"renamed with a backlog", "destination_unconfigured", Warning, "renamed", "its does not get 5 samples", func(l *observation) {
+			l.rename(12, 7)
 		}},
 		{"not in the leader's file", "destination_unconfigured", Warning, "which leads, does not name it; the one of n2 and n3 does", "reload", func(l *observation) {
 			l.destinations[0].Configured = false
