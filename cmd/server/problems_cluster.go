@@ -99,7 +99,8 @@ func findConfigurationDiffers(l *observation, report func(Problem)) {
 	}
 	report(Problem{
 		Text: text, Detail: "The configuration of the leader decides.",
-		Action: "Give every node the same file, and reload. `highlander config show` shows the configuration of a node.",
+		Action: "Give every node the same file, and reload. If the problem stays, restart one node after another: some keys need that. " +
+			"`highlander config show` shows the configuration of a node.",
 	})
 }
 

@@ -78,7 +78,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a node is being replaced", "", "", "", "", func(l *observation) {
 			l.members = append(l.members, cluster.NodeStatus{Name: "n3", Voter: true})
 		}},
-		{"another file on one node", "configuration_differs", Warning, "n2 has another configuration than n1 and n3: sources.max_lag", "reload", func(l *observation) {
+		{"another file on one node", "configuration_differs", Warning, "n2 has another configuration than n1 and n3: sources.max_lag", "restart", func(l *observation) {
 			l.members[1].Info.ConfigHash = "y"
 			l.reports["n2"].Hashes["sources.max_lag"] = "2"
 		}},
