@@ -352,12 +352,12 @@ func TestSmallerMarginReleasesTheLog(t *testing.T) {
 	}
 	deliver(300)
 	before := m.Floor()
-	m.SetMarginBytes(4 << 20)
+	m.SetMargin(0, 4<<20)
 	small := m.Floor()
 	if kept := int(m.index-small) / 2; small <= before || kept > 33 {
 		t.Errorf("the floor went from %d to %d: %d batches are kept", before, small, kept)
 	}
-	m.SetMarginBytes(32 << 20)
+	m.SetMargin(0, 32<<20)
 	if floor, start := m.Floor(), m.MarginStart(); floor != small || start < small {
 		t.Errorf("the floor went from %d to %d, cutoffs would be built from %d on", small, floor, start)
 	}

@@ -25,31 +25,31 @@ type Options struct {
 // FSM guards the replicated state with a lock. Raft calls Apply, ApplyBatch, StoreConfiguration, Snapshot and Restore, one after another.
 // All other methods may be called at any time, from any goroutine.
 type FSM struct {
-	margin time.Duration
-	fatal  func(error)
+	fatal func(error)
 
 	mu          sync.RWMutex // guards all fields below
 	state       state
-	marginBytes uint64 // Options.MarginBytes, or the value that SetMarginBytes has set later
-	lowestFloor uint64 // the margin never begins below this index, because the log may have deleted older entries
-	broken      error  // the error after which nothing is applied any more
+	margin      time.Duration // Options.Margin, or the value that SetMargin has set later
+	marginBytes uint64        // the same for Options.MarginBytes
+	lowestFloor uint64        // the margin never begins below this index, because the log may have deleted older entries
+	broken      error         // the error after which nothing is applied any more
 	changed     chan struct{}
 	responses   []any // responses to the entries of the last ApplyBatch
 }
 
 // New returns an FSM with an empty state.
 func New(o Options) *FSM {
-	f := &FSM{margin: min(cmp.Or(o.Margin, 90*time.Second), MarginMax), fatal: o.Fatal, state: newState()}
-	f.SetMarginBytes(o.MarginBytes)
+	f := &FSM{fatal: o.Fatal, state: newState()}
+	f.SetMargin(o.Margin, o.MarginBytes)
 	if f.fatal == nil {
 		f.fatal = func(err error) { panic("BUG: " + err.Error()) }
 	}
 	return f
 }
 
-// SetMarginBytes replaces Options.MarginBytes, because the space on the disk may have changed. A larger margin does not bring back entries
-// that the log may have deleted.
-func (f *FSM) SetMarginBytes(bytes int64) {
+// SetMargin replaces Options.Margin and Options.MarginBytes, because the configuration or the space on the disk may have changed. A larger
+// margin does not bring back entries that the log may have deleted.
+func (f *FSM) SetMargin(margin time.Duration, bytes int64) {
 	if bytes <= 0 {
 		bytes = 256 << 20
 	}
@@ -58,7 +58,7 @@ func (f *FSM) SetMarginBytes(bytes int64) {
 	if len(f.state.marks.list) > 0 {
 		f.lowestFloor = f.startOfMargin(f.margin+FloorSlack, f.marginBytes)
 	}
-	f.marginBytes = min(uint64(bytes), MarginBytesMax)
+	f.margin, f.marginBytes = min(cmp.Or(margin, 90*time.Second), MarginMax), min(uint64(bytes), MarginBytesMax)
 }
 
 var (

@@ -20,5 +20,8 @@ func (s *Server) NewWebServer() *http.Server { return s.webServer() }
 // AdminHandler returns the handler of the admin socket, for requests that an HTTP client refuses to send.
 func (s *Server) AdminHandler() http.Handler { return s.socketRoutes() }
 
+// CutoffsFrom returns the index from which the cutoffs of a switchover would be built now.
+func (s *Server) CutoffsFrom() uint64 { return s.state.MarginStart() }
+
 // EnforcedMaxBytes returns the size of the log at which writes are rejected. A test cannot fill the disk to observe a derived limit.
 func (s *Server) EnforcedMaxBytes() int64 { return s.storage.maxBytes }

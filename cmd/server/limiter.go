@@ -153,9 +153,8 @@ func (l *logLimiter) dropBytes(ctx context.Context, destination string, bytes ui
 func (l *logLimiter) compact(ctx context.Context) error {
 	var done uint64
 	for range ticks(ctx, compactionInterval) {
-		disk := l.storage.State()
-		l.state.SetMarginBytes(cutoffBytes(l.Config().Storage, disk))
-		if disk.full == "" {
+		l.updateMargin()
+		if l.storage.State().full == "" {
 			continue
 		}
 		if floor := l.state.Floor(); floor > done {

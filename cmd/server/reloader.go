@@ -64,6 +64,7 @@ func (r *reloader) reload() error {
 		r.logger.Warn("the configuration has a warning", "warning", warning.String())
 	}
 	r.config.Store(&running)
+	r.updateMargin()
 	r.logger.Info("configuration reloaded", "file", r.options.ConfigFile, "config_hash", running.Hash())
 	return nil
 }

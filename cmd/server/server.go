@@ -95,6 +95,12 @@ type core struct {
 // Config returns the configuration in force.
 func (c *core) Config() *config.Config { return c.config.Load() }
 
+// updateMargin adapts the part of the log that is kept for cutoffs to the configuration in force, and to the room on the disk.
+func (c *core) updateMargin() {
+	running := c.Config()
+	c.state.SetMargin(logMargin(running), cutoffBytes(running.Storage, c.storage.State()))
+}
+
 // latest is a value that one part replaces while others read it. Before the first Store it is zero.
 type latest[T any] struct{ value atomic.Pointer[T] }
 
@@ -192,10 +198,7 @@ func (s *Server) openLog() error {
 		return err
 	}
 	s.onClose("log", s.log.Close)
-	s.state = fsm.New(fsm.Options{
-		Margin: logMargin(c),
-		Fatal:  s.fatal,
-	})
+	s.state = fsm.New(fsm.Options{Fatal: s.fatal})
 	s.storage = &storage{
 		dir:          c.Storage.Path,
 		maxBytes:     int64(c.Storage.MaxBytes),
@@ -209,7 +212,7 @@ func (s *Server) openLog() error {
 		return err
 	}
 	s.reserve = reserve{s.log, s.storage, segmentBytes(c.Storage)}
-	s.state.SetMarginBytes(cutoffBytes(c.Storage, s.storage.State()))
+	s.updateMargin()
 	return nil
 }
 

@@ -391,6 +391,23 @@ func TestReload(t *testing.T) {
 	answer.Body.Close()
 }
 
+// A switchover needs the last batches of the old source, which are older than its failover_timeout. That holds after a reload as well.
+func TestReloadedFailoverTimeoutKeepsCutoffs(t *testing.T) {
+	file := withDestination(newStorage(t).URL)
+	n := start(t, file)
+	n.configure(file + "sources: {overrides: [{groups: [edge], failover_timeout: 10m}]}\n")
+	expect.NoError(t, n.Reload())
+	n.write("?highlander_group=edge&highlander_source=a", time.Now().UnixMilli())
+	last := n.status().Storage.LastIndex
+	for range 10 {
+		now := time.Now().Add(time.Duration(n.ahead.Add(int64(time.Minute))))
+		expect.Equal(t, "answer", n.write("?highlander_group=prod&highlander_source=a", now.UnixMilli()), http.StatusNoContent)
+	}
+	if from := n.CutoffsFrom(); from > last {
+		t.Errorf("cutoffs are built from index %d on, but the silent source has no batch after %d", from, last)
+	}
+}
+
 // The limit that a node derives from its disk counts everywhere, is logged once, and needs no restart after a reload.
 func TestDerivedLimit(t *testing.T) {
 	for _, tt := range []struct {
