@@ -123,25 +123,39 @@ func checkClusterCertificates(c *checker) {
 		c.fail("cluster.tls.key_file", "expected the key of %s: %s", t.CertFile, err)
 		return
 	}
-	pem, _ := os.ReadFile(t.CAFile) // this cannot fail: isReadable has read the file before
-	authority := x509.NewCertPool()
-	if !authority.AppendCertsFromPEM(pem) {
+	var unknown x509.UnknownAuthorityError
+	switch err := t.Verify(pair.Certificate, c.now); {
+	case errors.Is(err, errNoAuthority):
 		c.fail("cluster.tls.ca_file", "expected a certificate in PEM, as \"highlander tls ca\" makes it")
-		return
+	case errors.As(err, &unknown):
+		c.fail("cluster.tls.cert_file", "expected a certificate that the CA in %s has signed", t.CAFile)
+	case err != nil && c.now.Before(pair.Leaf.NotAfter):
+		c.fail("cluster.tls.cert_file", "%s", err)
 	}
-	between := x509.NewCertPool()
-	for _, der := range pair.Certificate[1:] {
+}
+
+var errNoAuthority = errors.New("cluster.tls.ca_file has no certificate")
+
+// Verify returns an error unless the CA has signed a node's certificate, and that is valid now. chain has the certificates in DER, the
+// node's own one first.
+func (t TLS) Verify(chain [][]byte, now time.Time) error {
+	authority, between := x509.NewCertPool(), x509.NewCertPool()
+	if pem, err := os.ReadFile(t.CAFile); err != nil || !authority.AppendCertsFromPEM(pem) {
+		return errNoAuthority
+	}
+	own, err := x509.ParseCertificate(chain[0])
+	if err != nil {
+		return err
+	}
+	for _, der := range chain[1:] {
 		if certificate, err := x509.ParseCertificate(der); err == nil {
 			between.AddCert(certificate)
 		}
 	}
-	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: authority, Intermediates: between, CurrentTime: c.now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-	var unknown x509.UnknownAuthorityError
-	if errors.As(err, &unknown) {
-		c.fail("cluster.tls.cert_file", "expected a certificate that the CA in %s has signed", t.CAFile)
-	} else if err != nil && c.now.Before(pair.Leaf.NotAfter) {
-		c.fail("cluster.tls.cert_file", "%s", err)
-	}
+	_, err = own.Verify(x509.VerifyOptions{
+		Roots: authority, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
+	return err
 }
 
 func checkDestinationCertificates(c *checker) {

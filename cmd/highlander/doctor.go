@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -160,7 +161,10 @@ func (d *doctor) checkNodes() {
 	for _, address := range d.config.Cluster.Join {
 		if d.isThisMachine(address) {
 			own = append(own, address)
-		} else if err := d.dialNode(address); err != nil {
+		} else if err := d.dialNode(address); errors.Is(err, errCertificate) {
+			d.addFinding(server.Critical, fmt.Sprintf("node %s has %s", address, err),
+				"Give all nodes the same ca.crt, and certificates that `highlander tls node` has made with this CA.")
+		} else if err != nil {
 			d.addFinding(server.Critical, fmt.Sprintf("node %s does not answer: %s", address, err), "Start highlander there, and see that this machine reaches the port.")
 		} else {
 			d.addFinding(fine, "node "+address+" answers", "")
@@ -198,8 +202,10 @@ func (d *doctor) isThisMachine(address string) bool {
 	})
 }
 
-// dialNode connects to the cluster port of another node, with this node's certificate if there is one. It does not verify the certificate
-// of the other node: the nodes do that.
+var errCertificate = errors.New("a wrong certificate")
+
+// dialNode connects to the cluster port of another node. With TLS, this node's CA must have signed the certificate of the other node.
+// Host names are not compared: the nodes do not compare them either.
 func (d *doctor) dialNode(address string) error {
 	ctx, cancel := context.WithTimeout(d.ctx, doctorTimeout)
 	defer cancel()
@@ -209,7 +215,14 @@ func (d *doctor) dialNode(address string) error {
 		if err != nil {
 			return err
 		}
-		dial = (&tls.Dialer{Config: &tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true}}).DialContext
+		verify := func(chain [][]byte, _ [][]*x509.Certificate) error {
+			if err := files.Verify(chain, time.Now()); err != nil {
+				return fmt.Errorf("%w: %w", errCertificate, err)
+			}
+			return nil
+		}
+		settings := &tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true, VerifyPeerCertificate: verify}
+		dial = (&tls.Dialer{Config: settings}).DialContext
 	}
 	conn, err := dial(ctx, "tcp", address)
 	if err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -126,6 +127,22 @@ func TestDoctor(t *testing.T) {
 		t.Errorf("not JSON: %s", out)
 	}
 	newTestProgram().check(t, "doctor --storage.path "+t.TempDir(), exitFailed, "highlander doctor FILE")
+}
+
+// A node whose certificate is of another CA does answer, but the cluster refuses it.
+func TestDoctorChecksCertificatesOfNodes(t *testing.T) {
+	own := makeCluster(t)
+	listen := func(dir string) string {
+		node := httptest.NewUnstartedServer(nil)
+		node.TLS = tlsConfig(t, dir, "n2")
+		node.StartTLS()
+		t.Cleanup(node.Close)
+		return node.Listener.Addr().String()
+	}
+	good, foreign, file := listen(own), listen(makeCluster(t)), filepath.Join(own, "h.yml")
+	const text = "cluster: {join: ['127.0.0.1:6746', '%s', '%s'], tls: {ca_file: ca.crt, cert_file: n1.crt, key_file: n1.key}}"
+	write(t, file, fmt.Sprintf(text, good, foreign))
+	checkNow(t, "doctor "+file+" --storage.path "+own, exitFailed, "✓ node "+good+" answers", "✗ node "+foreign+" has a wrong certificate")
 }
 
 // After a sample of now, a Prometheus would refuse a backlog of three hours.

@@ -14,11 +14,11 @@ import (
 )
 
 // checkNow runs a command with the real time.
-func checkNow(t *testing.T, line string, status int, text string) {
+func checkNow(t *testing.T, line string, status int, texts ...string) {
 	t.Helper()
 	p := newTestProgram()
 	p.now = time.Now
-	p.check(t, line, status, text)
+	p.check(t, line, status, texts...)
 }
 
 // makeCluster makes a CA and the certificates of two nodes with the commands of `highlander tls`.
