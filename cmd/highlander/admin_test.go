@@ -318,6 +318,7 @@ func TestHistoryAndDeadLetterTables(t *testing.T) {
 		}
 		golden(t, name+".golden", out)
 	}
+	a.check(t, "source history prod", exitFailed, "expected one of: prod --tenant team")
 }
 
 // If a node cannot be reached, the error says what is wrong and what to do.

@@ -109,7 +109,11 @@ func showSwitchovers(c *invocation) error {
 		if g.Tenant == tenant && g.Name == name {
 			return c.out.print(g.Switchovers, func() { printSwitchovers(c.out, g.Switchovers) })
 		}
-		others = append(others, strings.TrimPrefix(g.Tenant+"/"+g.Name, "/"))
+		arguments := g.Name
+		if g.Tenant != "" {
+			arguments += " --tenant " + g.Tenant
+		}
+		others = append(others, arguments)
 	}
 	if len(others) == 0 {
 		return errors.New("there is no group yet: no source has sent anything")
