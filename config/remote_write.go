@@ -41,7 +41,7 @@ type RemoteWrite struct {
 	SigV4 *sigv4.SigV4Config `yaml:"sigv4,omitempty"` // how to sign requests for AWS; nil: they are not signed
 
 	// Positional is true where the destination was named by its position among `--remote-write.url` flags: a new URL under such a name need
-	// not be the same endpoint.
+	// not be the same storage.
 	Positional bool `yaml:"-"`
 }
 

@@ -149,8 +149,8 @@ func validateTLS(c *checker) {
 	if t == (TLS{}) {
 		host, _, err := net.SplitHostPort(c.Cluster.BindAddress)
 		if err == nil && !isLoopback(host) && !c.Cluster.Insecure {
-			c.fail("cluster.bind_address", "other machines can reach %q, so that cluster.tls is needed; \"highlander tls\" makes the files. "+
-				"In a trusted network cluster.insecure: true does as well", c.Cluster.BindAddress)
+			c.fail("cluster.bind_address", "other machines can reach %q, so cluster.tls is needed; \"highlander tls\" makes the files. "+
+				"In a trusted network, you can set cluster.insecure: true instead", c.Cluster.BindAddress)
 		}
 		return
 	}

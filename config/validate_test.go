@@ -22,7 +22,7 @@ func TestValidateErrorsNameKeyAndLine(t *testing.T) {
 		{"web:\n  max_body_bytes: 2GiB", `line 2: web.max_body_bytes: expected more than 0 and at most 1GiB, got 2GiB`},
 		{"web:\n  max_body_bytes: 0", `line 2: web.max_body_bytes: expected more than 0`},
 		{"cluster:\n  bind_address: localhost", `line 2: cluster.bind_address: expected HOST:PORT or :PORT, for example :6745, got "localhost"`},
-		{"cluster:\n  bind_address: 10.0.0.1:6746", `line 2: cluster.bind_address: other machines can reach "10.0.0.1:6746", so that cluster.tls is needed`},
+		{"cluster:\n  bind_address: 10.0.0.1:6746", `line 2: cluster.bind_address: other machines can reach "10.0.0.1:6746", so cluster.tls is needed`},
 		{"cluster:\n  bind_address: 0.0.0.0:6746\n  insecure: true", `cluster.advertise_address: cluster.bind_address "0.0.0.0:6746" does not say where the other nodes reach this one; for example: advertise_address: 10.0.0.1:6746`},
 		{"cluster:\n  bind_address: :6746\n  insecure: true", `cluster.advertise_address: cluster.bind_address ":6746" does not say where`},
 		{"cluster:\n  advertise_address: '[::]:6746'", `line 2: cluster.advertise_address: expected an address that the other nodes can dial, got "[::]:6746"`},

@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} sends samples that are rejected: {{ $labels.reason }}"
           description: >-
-            They are lost, because Prometheus does not repeat a request that is answered 400. Its log has the whole reason. Mend
+            They are lost, because Prometheus does not repeat a request that is answered 400. Its log has the whole reason. Fix
             the series in the target or the rule that makes them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped

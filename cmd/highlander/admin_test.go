@@ -88,7 +88,7 @@ func TestAdminCommands(t *testing.T) {
 		{"source weight prod a 18446744073709551615", `POST /v1/source {"op":"weight","tenant":"","group":"prod","source":"a","weight":18446744073709551615}`, "Source a of group prod has weight 18446744073709551615."},
 		{"source forget SOURCE GROUP", `POST /v1/source {"op":"forget","tenant":"","group":"SOURCE","source":"GROUP","weight":0}`, "Source GROUP of group SOURCE is forgotten."},
 		{"destination pause lts", `POST /v1/destination {"op":"pause","name":"lts"}`, "Destination lts is paused. To go on: highlander destination resume lts"},
-		{"destination resume lts", `POST /v1/destination {"op":"resume","name":"lts"}`, "Destination lts is sent to again."},
+		{"destination resume lts", `POST /v1/destination {"op":"resume","name":"lts"}`, "Destination lts gets samples again."},
 		{"destination skip lts", `POST /v1/destination {"op":"skip","name":"lts"}`, "Dropped 1,234 samples of the backlog of lts."},
 		{"destination skip lts --to 9", `POST /v1/destination {"op":"skip","name":"lts","to":9}`, "Dropped 1,234 samples of the backlog of lts."},
 		{"destination --to=9 skip lts", `POST /v1/destination {"op":"skip","name":"lts","to":9}`, "Dropped 1,234 samples of the backlog of lts."},

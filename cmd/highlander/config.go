@@ -55,7 +55,7 @@ func checkConfigFile(c *invocation) error {
 	warnings = append(warnings, more...)
 	if err == nil && len(cfg.RemoteWrite) == 0 { // a running node reports this as the problem destination_unconfigured
 		warnings = append(warnings, config.Warning{Origin: file,
-			Text: "there is no destination, so that writes are rejected; add one under remote_write, or run the node with --remote-write.url"})
+			Text: "there is no destination, so writes are rejected; add one under remote_write, or run the node with --remote-write.url"})
 	}
 	for _, w := range warnings {
 		fmt.Fprintf(c.errOut, "warning: %s\n", w)

@@ -26,7 +26,7 @@ func TestConfigCommands(t *testing.T) {
 		file, out, errOut string
 		status            int
 	}{
-		{fine, fine + " is right: 1 node, 0 destinations, no TLS\n", "warning: " + fine + ": there is no destination, so that writes are rejected; " +
+		{fine, fine + " is right: 1 node, 0 destinations, no TLS\n", "warning: " + fine + ": there is no destination, so writes are rejected; " +
 			"add one under remote_write, or run the node with --remote-write.url\n", exitDone},
 		{unknown, "", "highlander: " + unknown + ":2: unknown key \"node.nam\"; expected one of: id\n", exitFailed},
 		{invalid, "", "highlander: " + invalid + ":2: storage.when_full: expected reject or drop_oldest, got \"x\"\n" +

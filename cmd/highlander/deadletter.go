@@ -113,7 +113,8 @@ func changeDeadLetters(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
 		selected := server.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
 		if (selected == server.LetterSelection{}) != c.Bool("all") {
-			return usageErrorf(c.Context, "expected an ID, --destination, --reason or --all (alone); \"highlander dead-letter list\" shows what there is")
+			return usageErrorf(c.Context,
+				"expected an ID, --destination, --reason or --all (alone); \"highlander dead-letter list\" shows all of them")
 		}
 		if op == "purge" {
 			if err := confirmPurge(c, selected); err != nil {

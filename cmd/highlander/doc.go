@@ -15,7 +15,7 @@
 //	CLI-3  A flag beats its environment variable, which beats the file, which beats the default. An empty variable is none.
 //	CLI-4  Nothing that came over the network reaches a terminal unquoted: sources choose their own names.
 //	CLI-5  With `--output json`, standard output holds JSON and nothing else. It has fields, not sentences.
-//	CLI-6  What drops samples says how many, and asks. Without a terminal it needs --yes.
+//	CLI-6  A command that drops samples says how many, and asks. Without a terminal it needs --yes.
 //	CLI-7  Without --wide no line of a table is longer than 100 characters. The useful columns come first; the rest is cut.
 //
 // # Checks

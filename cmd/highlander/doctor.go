@@ -29,7 +29,8 @@ func doctorCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "doctor", ArgsUsage: "[FILE]", Usage: "check configuration, nodes, clocks and destinations",
 		Description: "FILE is a configuration file; without it, that of the node that runs here. Each destination is sent two samples of\n" +
-			"the series highlander_doctor: one of now, and one that is two hours old. The exit status is 1 if something is wrong.",
+			"the series highlander_doctor: one of now, and one that is two hours old. If a backlog is ten minutes old or older,\n" +
+			"it is sent only one sample of that age. The exit status is 1 if something is wrong.",
 		Flags:  adminFlags(&cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose samples the destinations are sent (X-Scope-OrgID)"}),
 		Action: p.action(runDoctor),
 	}

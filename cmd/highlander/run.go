@@ -26,7 +26,9 @@ func runCommand(p *program) *cli.Command {
 		Description: "Each flag is also an environment variable: --storage.path is HIGHLANDER_STORAGE_PATH. Most are keys of the\n" +
 			"configuration file as well: storage.path. \"highlander config default\" prints a file with all keys. A flag beats\n" +
 			"the variable, and the variable beats the file. SIGHUP reloads the file.",
-		Flags:  nodeFlags(&cli.BoolFlag{Name: "cluster.rejoin", Category: "cluster", Usage: "start although this node has left its cluster"}),
+		Flags: nodeFlags(&cli.BoolFlag{
+			Name: "cluster.rejoin", Category: "cluster", Usage: "start although this node has left its cluster; empties its data directory",
+		}),
 		Action: p.action(runNode),
 	}
 }

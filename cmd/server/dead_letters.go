@@ -44,7 +44,8 @@ func (h *adminHandler) changeDeadLetters(ctx context.Context, a LetterChange) (e
 		return effect, fmt.Errorf("%w: op %q: expected retry or purge", errBadInput, a.Op)
 	}
 	if (a.LetterSelection != LetterSelection{}) && !slices.ContainsFunc(h.state.DeadLetters(), a.selects) {
-		return effect, fmt.Errorf("%w dead letter %q: `highlander dead-letter list` shows what there is", fsm.ErrUnknown, cmp.Or(a.ID, a.Reason, a.Destination))
+		return effect, fmt.Errorf("%w dead letter %q: `highlander dead-letter list` shows all of them",
+			fsm.ErrUnknown, cmp.Or(a.ID, a.Reason, a.Destination))
 	}
 	var mu sync.Mutex
 	var all errgroup.Group

@@ -15,7 +15,7 @@ import (
 )
 
 // logLimiter makes room in the log while this node leads. With `when_full: drop_oldest` it drops the oldest batches. With `when_full:
-// reject` it finds those who hold more than their share of the log, so that their writes are rejected.
+// reject` it finds the tenants and groups that hold more than their share of the log. Their writes are rejected.
 type logLimiter struct {
 	*core
 	gate *gate

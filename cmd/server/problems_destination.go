@@ -48,7 +48,7 @@ func (l *observation) backlogText(name string) string {
 	}
 	text += "."
 	if speed := l.view.destinations[name].BytesPerSecond; speed > 0 {
-		text += fmt.Sprintf(" Caught up about %s after its return.", SecondsText(max(1, float64(d.Backlog.Bytes)/float64(speed))))
+		text += fmt.Sprintf(" At its last speed, it needs about %s for them.", SecondsText(max(1, float64(d.Backlog.Bytes)/float64(speed))))
 	}
 	return text
 }

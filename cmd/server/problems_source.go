@@ -163,7 +163,7 @@ func findSourceTwice(l *observation, report func(Problem)) {
 		who := fmt.Sprintf("Several servers send as source %s of %s, from %s", c.Source, groupText(c.Group), listText(c.Hosts))
 		effect, action := "each sample is stored twice or more, and there is no standby", namingAdvice
 		if c.Apart {
-			effect = "they scrape different targets, and when one dies nobody takes over for it"
+			effect = "they scrape different targets, and none of them has a standby"
 			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url."
 		}
 		report(Problem{Subject: subjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action})
