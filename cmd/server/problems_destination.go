@@ -130,8 +130,9 @@ func (l *observation) describeUnconfigured(d fsm.Destination) Problem {
 		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
 		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
 		if d.Backlog.Samples > renamed.Accepted {
+			missing := CountText(d.Backlog.Samples-renamed.Accepted, "sample")
 			p.Action = fmt.Sprintf("If so, %s does not get %s from before that change. To deliver them, change the name back to %s "+
-				"on every node, and reload. To give them up: %s", renamed.Name, CountText(d.Backlog.Samples-renamed.Accepted, "sample"), d.Name, forget)
+				"on every node, and reload. To give them up: %s", renamed.Name, missing, d.Name, forget)
 		}
 	}
 	return p

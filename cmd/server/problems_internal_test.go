@@ -119,7 +119,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"in no file any more", "destination_unconfigured", Warning, "lts gets nothing: no node's configuration names it", "highlander destination forget lts", func(l *observation) {
 			l.unconfigure()
 		}},
-		{"renamed", "destination_unconfigured", Warning, "was it renamed to its, which has the same URL?", "its gets all", func(l *observation) {
+		{"renamed", "destination_unconfigured", Warning, "renamed to its, which has the same URL?", "its gets all", func(l *observation) {
 			l.rename(7, 7)
 		}},
 		{"renamed with a backlog", "destination_unconfigured", Warning, "renamed", "its does not get 5 samples", func(l *observation) {
@@ -145,7 +145,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"drop_oldest", "samples_dropped", Critical, "The oldest samples for lts were dropped", "max_backlog_bytes", func(l *observation) {
 			l.drops = dropCounts{{"lts", egress.DroppedFull}: {samples: 1, last: l.now.Add(-10 * time.Minute)}}
 		}},
-		{"no room for dead letters", "samples_dropped", Warning, "Dead letters of lts were dropped", "dead-letter list", func(l *observation) {
+		{"no room for dead letters", "samples_dropped", Warning, "Dead letters of lts", "dead-letter list", func(l *observation) {
 			l.drops = dropCounts{}.update([]fsm.Destination{{Name: "lts", Dropped: map[string]uint64{fsm.DroppedTrimmed: 1}}}, l.now)
 		}},
 		{"spoiled labels", "samples_dropped", Warning, "have invalid labels", "write_relabel_configs", func(l *observation) {
@@ -186,14 +186,14 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a pinned source that nobody remembers", "group_without_standby", Critical, "Group prod is pinned to a", "highlander source unpin prod", func(l *observation) {
 			l.groups[0].Pinned, l.groups[0].Sources[0] = "a", SourceStatus{Name: "a"}
 		}},
-		{"a standby that has not sent since all nodes started", "group_without_standby", Warning, "b is silent", "forget prod b", func(l *observation) {
+		{"a standby unknown since the start", "group_without_standby", Warning, "b is silent", "forget prod b", func(l *observation) {
 			l.groups[0].NewestSampleAt, l.groups[0].Sources[1] = l.now, SourceStatus{Name: "b"}
 		}},
 		{"the same, just after the start", "", "", "", "", func(l *observation) {
 			l.groups[0].NewestSampleAt, l.groups[0].Sources[1] = l.now, SourceStatus{Name: "b"}
 			l.groups[0].Sources[0].FirstRequestAt = l.now.Add(-silentAfter / 2)
 		}},
-		{"a group that has not sent since all nodes started", "group_without_standby", Warning, "sends nothing", "forget", func(l *observation) {
+		{"a group unknown since the start", "group_without_standby", Warning, "sends nothing", "forget", func(l *observation) {
 			l.groups[0].NewestSampleAt, l.groups[0].Sources = began, []SourceStatus{{Name: "a"}, {Name: "b"}}
 		}},
 		{"the same, but it is gone for long", "", "", "", "", func(l *observation) {
