@@ -31,15 +31,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group, running := errgroup.WithContext(running)
 	group.Go(func() error { return s.web.Serve(s.Config().Web.ConfigFile, s.logger) })
 	group.Go(func() error { return s.admin.Serve("", s.logger) })
-	group.Go(func() error {
-		for now := range ticks(running, storageInterval) {
-			if err := s.storage.checkDisk(now); err != nil {
-				return err
-			}
-			s.gate.update()
-		}
-		return nil
-	})
+	group.Go(func() error { return s.watchDisk(running) })
 	group.Go(func() error { return s.limiter.compact(running) })
 	group.Go(func() error { return s.finder.run(running) })
 	group.Go(func() error { return s.reporter.followLeader(running) })
@@ -63,6 +55,21 @@ func (s *Server) Run(ctx context.Context) error {
 		"web", s.web.Address(), "config_hash", s.Config().Hash())
 	err := group.Wait()
 	return errors.Join(explainDamage(err, s.Config()), s.Close())
+}
+
+// watchDisk checks the disk again and again, and closes or opens the gate for writes.
+func (s *Server) watchDisk(ctx context.Context) error {
+	wasReady := false
+	for now := range ticks(ctx, storageInterval) {
+		if !wasReady { // the node is still reading an old backlog from its log or from the leader, which is no growth
+			wasReady, s.storage.growth = s.node.Ready() == nil, growth{}
+		}
+		if err := s.storage.checkDisk(now); err != nil {
+			return err
+		}
+		s.gate.update()
+	}
+	return nil
 }
 
 // lead does the work of a leader. It returns when ctx ends, or when the server stops.

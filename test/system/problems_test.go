@@ -106,3 +106,19 @@ func TestUnnamedServersBehindOneAddressAreReported(t *testing.T) {
 		return expect.ErrorUnless(len(g.Sources) == 2 && len(s.Problems) == 0, "%+v %+v", g, s.Problems)
 	})
 }
+
+// A node that starts reads its backlog from the disk. That is no growth: the node must not say that its log will be full soon.
+func TestRestoredBacklogIsNoGrowth(t *testing.T) {
+	r := harness.NewRig(t, 1).Start()
+	r.Storage.Down()
+	r.Source("a").Burst(10)
+	n := r.Leader()
+	n.Stop()
+	n.Start().WaitReady()
+	time.Sleep(2 * time.Second) // a backlog counts as grown after a second
+	_, status, err := n.Get("/api/v1/status")
+	expect.NoError(t, err)
+	expect.Equal(t, "the status has a time until the log is full", strings.Contains(status, "time_to_full_seconds"), false)
+	r.Storage.Up()
+	r.Finish()
+}
