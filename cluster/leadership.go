@@ -63,8 +63,8 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 			return // leadership is lost, and Raft will report it next
 		}
 		l.verified.Store(&start)
-		i.leading.Store(l)
 		i.node.metrics.electionsWon.Inc()
+		i.leading.Store(l)
 		i.node.logger.Info("this node leads", "term", i.raft.CurrentTerm(), "index", i.raft.LastIndex())
 		var tasks sync.WaitGroup
 		tasks.Go(l.verifyRepeatedly)

@@ -238,7 +238,7 @@ func (m *membership) transferLeadershipTo(ctx context.Context, i *instance, name
 	case !m.node.poller.hasCaughtUp(next.UUID): // Raft would take no entries while it waits for that node; a later attempt may succeed
 		return fmt.Errorf("%s is down or has not caught up with the leader", name)
 	}
-	return i.transferLeadership(ctx, &next)
+	return cmp.Or(i.transferLeadership(ctx, &next), errNotHere) // another node may win, so the next leader gets the request as well
 }
 
 // promoteAndRemoveNodes gives votes to new nodes that have caught up, and removes nodes that were replaced, while this node leads.

@@ -170,7 +170,9 @@ func TestRemoveAndTransfer(t *testing.T) {
 	expect.NoError(t, asked.Remove(ctx, victim.dir.Identity().UUID, false))
 	rest := others(nodes, victim)
 	rig.waitForCluster(rest...)
+	won, led := asked.electionsWon(), asked.IsLeader()
 	expect.NoError(t, others(rest, asked)[0].TransferLeadership(ctx, asked.name))
+	expect.Equal(t, "the named node has led when the transfer ends", led || asked.electionsWon() > won, true)
 	rig.makeLeader(asked, rest...)
 	expect.NoError(t, asked.TransferLeadership(ctx, asked.name), asked.Remove(ctx, asked.name, true)) // the leader itself
 	expect.Error(t, asked.gone(), cluster.ErrRemoved, "")

@@ -244,9 +244,16 @@ func (n *node) statusOf(other *node) cluster.NodeStatus {
 
 // refusedForIdentity returns how many connections the node has refused because they were meant for another node or cluster.
 func (n *node) refusedForIdentity() float64 {
+	return n.counter("highlander_cluster_connections_refused_total", "identity")
+}
+
+func (n *node) electionsWon() float64 { return n.counter("highlander_raft_elections_won_total", "") }
+
+// counter returns the value of a counter. If the counter has a label, label is its value.
+func (n *node) counter(name, label string) float64 {
 	for _, family := range expect.Value(n.metrics.Gather()) {
 		for _, series := range family.GetMetric() {
-			if family.GetName() == "highlander_cluster_connections_refused_total" && series.GetLabel()[0].GetValue() == "identity" {
+			if family.GetName() == name && (label == "" || series.GetLabel()[0].GetValue() == label) {
 				return series.GetCounter().GetValue()
 			}
 		}
