@@ -43,7 +43,7 @@
 //	one tenant, others accepted
 //
 // A tenant that fills much of the backlog while the destination is behind gets such a cursor as well. Requests that are halved after a slow
-// failure also stay small for ten minutes.
+// failure also stay small for ten minutes, unless the destination answers fast again.
 //
 // # Invariants
 //

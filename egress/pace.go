@@ -46,8 +46,9 @@ type pace struct {
 	max limits
 
 	tooLarge struct { // the limit that halveMaximum has set
-		samples int
-		until   time.Time
+		samples   int
+		until     time.Time
+		perSample time.Duration // after a slow failure: the time that the request took for each sample; else zero
 	}
 
 	last struct { // the last stretch that was sent
@@ -140,13 +141,24 @@ func (p *pace) halveRequests(samples uint64) {
 // tooLargeMemory is how long halveMaximum limits requests. After that they may grow again: the destination's limit may have been raised.
 const tooLargeMemory = 10 * time.Minute
 
-// halveMaximum limits requests for tooLargeMemory to half the size of a request that was too large, or took too long.
-// Meanwhile a destination that is behind gets more requests side by side.
-func (p *pace) halveMaximum(samples uint64) {
+// halveMaximum limits requests for tooLargeMemory to half the size of a request that was too large, or took too long. took is zero in the
+// first case. Meanwhile a destination that is behind gets more requests side by side.
+func (p *pace) halveMaximum(samples uint64, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	most := max(min(p.samplesMax(), int(samples/2)), 1)
 	p.now.samples, p.tooLarge.samples, p.tooLarge.until = min(p.now.samples, most), most, time.Now().Add(tooLargeMemory)
+	p.tooLarge.perSample = took / time.Duration(max(samples, 1))
+}
+
+// noteDelivered ends the limit after a slow failure if the destination is more than twice as fast now. Then the cause was an outage, and
+// not the size.
+func (p *pace) noteDelivered(samples uint64, took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if 2*took < time.Duration(samples)*p.tooLarge.perSample {
+		p.tooLarge.until = time.Time{}
+	}
 }
 
 // samplesMax returns up to how many samples requests may grow. The caller holds the lock.

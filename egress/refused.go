@@ -112,7 +112,7 @@ func (s *session) searchRefused(ctx context.Context, next *stretch, r *request, 
 	// In remote write 1.0, metadata can make a request with few samples too large. That says nothing about other requests.
 	mayBeMetadata := r.protocol == wire.V1 && r.decoded.Counts.Metadata > 0 && r.samples <= samplesSmall
 	if answer.Outcome == client.TooLarge && len(refused) == 0 && !mayBeMetadata {
-		s.pace.halveMaximum(r.samples)
+		s.pace.halveMaximum(r.samples, 0)
 	}
 	s.countOutcome(r, records, refused)
 	return true, nil

@@ -165,7 +165,10 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 		d.pace.halveRequests(r.samples)
 	}
 	if (answer.Outcome == client.TimedOut || keepsFailing) && answer.Took >= slowFailure && r.samples > samplesFirst {
-		d.pace.halveMaximum(max(r.samples, 2*samplesFirst)) // not below samplesFirst: the cause may also be an outage
+		d.pace.halveMaximum(max(r.samples, 2*samplesFirst), answer.Took) // not below samplesFirst: the cause may also be an outage
+	}
+	if answer.Outcome == client.Delivered {
+		d.pace.noteDelivered(r.samples, answer.Took)
 	}
 	if keepsFailing {
 		d.target.client.Close()

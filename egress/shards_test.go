@@ -202,3 +202,31 @@ func TestSlowStorageGetsShardsAfterTimeout(t *testing.T) {
 		})
 	}
 }
+
+// One large request gets no answer, as when a load balancer restarts. The next answers are fast, so its size was not the cause. Requests
+// grow again at once: with small ones, a storage that is far away would fall behind.
+func TestRequestsGrowAgainAfterOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failed, largest := 0, 0
+		c, s := newRig(t, func(w *write) answer {
+			n := len(w.samples)
+			w.samples = nil // to store them would make the test slow
+			if failed == 0 && n > 10_000 {
+				failed = n
+				return answer{hang: true}
+			}
+			largest = max(largest, n)
+			return ok
+		})
+		s.latency = time.Second
+		c.scrapes(75, names("m", 2000)...)
+		d := to("lts")
+		d.RemoteTimeout, d.Queue.MaxShards = 30*time.Second, 1
+		c.lead(c.egress(d))
+		time.Sleep(time.Minute)
+		expect.Equal(t, "delivered samples", c.destination("lts").Delivered, 150_000)
+		if failed == 0 || largest < failed {
+			t.Errorf("a request of %d samples has failed, and the largest one after it had %d", failed, largest)
+		}
+	})
+}
