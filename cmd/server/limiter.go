@@ -54,11 +54,19 @@ func isAnyNearlyFull(members []cluster.NodeStatus) bool {
 const othersMemory = time.Hour
 
 // logUsage returns how many bytes of the log each group holds. Groups whose samples are all delivered are included, with 0 bytes.
+//
+// If labels name the sources, their metadata belongs to the default group. That must not limit the only pair to its share. So a group
+// without samples is left out, unless it holds most of the bytes.
 func (l *logLimiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
-	usage := l.state.LogUsage()
+	usage, all := l.state.LogUsage(), uint64(0)
+	for _, bytes := range usage {
+		all += bytes
+	}
 	since := now.Add(-othersMemory).UnixMilli()
 	for _, g := range l.state.Groups() {
-		if slices.ContainsFunc(g.Sources, func(s fsm.Source) bool { return s.Newest > since }) {
+		if g.Samples.Accepted == 0 && usage[g.ID] < all/2 {
+			delete(usage, g.ID)
+		} else if slices.ContainsFunc(g.Sources, func(s fsm.Source) bool { return s.Newest > since }) {
 			usage[g.ID] += 0
 		}
 	}

@@ -86,36 +86,64 @@ func TestAnyNearlyFull(t *testing.T) {
 	}
 }
 
+// limiterRig is a logLimiter with a state that has the destination lts.
+type limiterRig struct {
+	logLimiter
+	t   *testing.T
+	now time.Time
+}
+
+func newLimiterRig(t *testing.T) *limiterRig {
+	r := &limiterRig{logLimiter{core: &core{state: fsm.New(fsm.Options{})}}, t, time.Now()}
+	r.apply(expect.Value(fsm.Encode(&fsm.DestinationOp{Op: "register", Name: "lts", URL: "http://lts.example/w", Time: r.now.UnixMilli()})))
+	return r
+}
+
+func (r *limiterRig) apply(entry []byte) {
+	r.t.Helper()
+	if err, failed := r.state.Apply(&raft.Log{Index: r.state.Applied() + 1, Type: raft.LogCommand, Data: entry}).(error); failed {
+		r.t.Fatal(err)
+	}
+}
+
+// write applies a batch with one sample, or else with metadata only.
+func (r *limiterRig) write(id fsm.GroupID, bytes int, hasSample bool) {
+	r.t.Helper()
+	now := r.now.UnixMilli()
+	b := fsm.Batch{Group: id, RequestID: fsm.RequestID{byte(r.state.Applied())}, Part: 1, Parts: 1,
+		Protocol: wire.V1, Flags: fsm.FlagWithoutSource, Time: now, Body: make([]byte, bytes), Counts: wire.Counts{Metadata: 1}}
+	if hasSample {
+		b.Source, b.Counts = "a", wire.Counts{Series: 1, Floats: 1, MinTime: now, MaxTime: now}
+	}
+	r.apply(b.Append(nil))
+}
+
+// isRejected says whether a group is above its share, which is half of a log with 2,000 bytes.
+func (r *limiterRig) isRejected(id fsm.GroupID) bool {
+	return findShares(r.logUsage(r.now), 2000, 0.5).Check(id) != nil
+}
+
 // A destination refuses one tenant and has all samples of the others. The whole log is then charged to the refused tenant, and the others
 // can still write.
 func TestRefusedTenantIsChargedForTheLog(t *testing.T) {
-	s := logLimiter{core: &core{state: fsm.New(fsm.Options{})}}
 	const size = 1000
-	index, now := uint64(0), time.Now()
-	apply := func(entry []byte, err error) {
-		t.Helper()
-		expect.NoError(t, err)
-		index++
-		if err, failed := s.state.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: entry}).(error); failed {
-			t.Fatal(err)
-		}
-	}
-	apply(fsm.Encode(&fsm.DestinationOp{Op: "register", Name: "lts", URL: "http://lts.example/w", Time: now.UnixMilli()}))
-	for i, tenant := range []string{"refused", "other"} {
-		b := fsm.Batch{Group: fsm.GroupID{Tenant: tenant, Name: "g"}, Source: "a", RequestID: fsm.RequestID{byte(i + 1)}, Part: 1, Parts: 1,
-			Protocol: wire.V1, Flags: fsm.FlagWithoutSource, Time: now.UnixMilli(), Body: make([]byte, size),
-			Counts: wire.Counts{Series: 1, Floats: 1, MinTime: now.UnixMilli(), MaxTime: now.UnixMilli()}}
-		apply(b.Append(nil), nil)
-	}
-	apply(fsm.Encode(&fsm.Cursor{
-		Destination: "lts", From: 1, To: index, Time: now.UnixMilli(), Entries: 1, Samples: 1, Bytes: size, Delivered: 1,
+	r, refused, other := newLimiterRig(t), fsm.GroupID{Tenant: "refused", Name: "g"}, fsm.GroupID{Tenant: "other", Name: "g"}
+	r.write(refused, size, true)
+	r.write(other, size, true)
+	r.apply(expect.Value(fsm.Encode(&fsm.Cursor{
+		Destination: "lts", From: 1, To: r.state.Applied(), Time: r.now.UnixMilli(), Entries: 1, Samples: 1, Bytes: size, Delivered: 1,
 		Deferred: map[string]fsm.Backlog{"refused": {Entries: 1, Samples: 1, Bytes: size}},
-	}))
-	found := findShares(s.logUsage(now), 2000, 0.5)
-	if found.Check(fsm.GroupID{Tenant: "refused", Name: "g"}) == nil {
-		t.Error("the refused tenant is accepted")
-	}
-	if err := found.Check(fsm.GroupID{Tenant: "other", Name: "g"}); err != nil {
-		t.Errorf("another tenant is rejected: %v", err)
-	}
+	})))
+	expect.Equal(t, "the refused tenant is rejected", r.isRejected(refused), true)
+	expect.Equal(t, "another tenant is rejected", r.isRejected(other), false)
+}
+
+// Labels name the only pair. Its metadata has no labels, and so belongs to the default group. The pair may still use the whole log.
+func TestMetadataIsNoOtherUserOfTheLog(t *testing.T) {
+	r, pair, metadata := newLimiterRig(t), fsm.GroupID{Name: "prod"}, fsm.GroupID{Name: "default"}
+	r.write(pair, 1500, true)
+	r.write(metadata, 100, false)
+	expect.Equal(t, "the only pair is rejected", r.isRejected(pair), false)
+	r.write(metadata, 1500, false)
+	expect.Equal(t, "a flood of metadata is rejected", r.isRejected(metadata), true)
 }
