@@ -86,7 +86,7 @@ var dropProblems = []struct {
 		action: "Correct the write_relabel_configs of this destination, and reload.",
 	}, {
 		reason: egress.DroppedRefused, text: "Samples that %s refused were dropped: they could not be kept as dead letters",
-		action: refusedAdvice,
+		action: refusedAdvice + " If that list is empty, the storage has not named the series: see its log.",
 	}, {
 		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
 		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",
