@@ -48,8 +48,9 @@ const (
 // AboutTime says whether samples are refused only for their time.
 func (r Reason) AboutTime() bool { return r == TooOld || r == OutOfOrder || r == Duplicate }
 
-// webPage matches the beginning of an HTML page. A proxy may answer 200 with its page for logins or for maintenance.
-var webPage = regexp.MustCompile(`(?i)^\s*<(!doctype\s+)?html`)
+// webPage matches a tag of an HTML page. A proxy may answer 200 with its page for logins or for maintenance. The tag need not come first:
+// pages also begin with a comment, an XML declaration or a byte order mark.
+var webPage = regexp.MustCompile(`(?i)<(!doctype\s+html|html|head|body|meta|script)[\s>]`)
 
 // classify turns an HTTP answer into an outcome.
 func classify(r Request, status int, h http.Header, body string, now time.Time) Answer {

@@ -95,6 +95,11 @@ func TestWebPageIsNoDelivery(t *testing.T) {
 	for body, want := range map[string]client.Outcome{
 		"\n<!DOCTYPE html>\n<title>Sign in</title>": client.NotAllowed,
 		"<html><body>Back soon</body></html>":       client.NotAllowed,
+		"<!-- Copyright -->\n<!DOCTYPE html>":       client.NotAllowed,
+		"\ufeff<!doctype html>":                     client.NotAllowed,
+		`<?xml version="1.0"?><html>`:               client.NotAllowed,
+		`<script>location="/login"</script>`:        client.NotAllowed,
+		`<meta http-equiv="refresh" content="0">`:   client.NotAllowed,
 		`<?xml version="1.0"?><Ok/>`:                client.Delivered,
 		`{"status":"success"}`:                      client.Delivered,
 	} {
