@@ -118,11 +118,13 @@ func findSamplesTooOld(l *observation, report func(Problem)) {
 			continue
 		}
 		p.Effect, p.Text = DataLost, d.Name+" has refused samples as too old: they are lost"
-		p.Action = fmt.Sprintf("Stop the loss: `highlander destination pause %s`. Let the storage take older samples; in Prometheus, "+
-			"raise out_of_order_time_window and reload. Then: `highlander destination resume %[1]s`", shellWord(d.Name))
+		remedy := "Let the storage take older samples; in Prometheus, raise out_of_order_time_window and reload."
 		if slices.ContainsFunc(l.config.RemoteWrite, func(r config.RemoteWrite) bool { return r.Name == d.Name && r.QueueConfig.SampleAgeLimit > 0 }) {
 			p.Effect, p.Text = "", fmt.Sprintf("Samples for %s were dropped as too old, for its sample_age_limit or for the storage", d.Name)
+			remedy = "Raise sample_age_limit and reload every node. " + remedy
 		}
+		p.Action = fmt.Sprintf("Stop the loss: `highlander destination pause %s`. %s Then: `highlander destination resume %[1]s`",
+			shellWord(d.Name), remedy)
 		report(p)
 	}
 }

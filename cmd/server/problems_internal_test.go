@@ -135,7 +135,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"samples that are too old for the storage", "samples_too_old", Critical, "lts has refused samples as too old: they are lost", "`highlander destination pause lts`", func(l *observation) {
 			l.drops = dropCounts{{"lts", egress.DroppedTooOld}: {samples: 1234, since: l.now.Add(-time.Hour), last: l.now.Add(-time.Minute)}}
 		}},
-		{"samples that are too old for the storage or for highlander", "samples_too_old", Warning, "sample_age_limit", "`highlander destination pause lts`", func(l *observation) {
+		{"samples that are too old for the storage or for highlander", "samples_too_old", Warning, "sample_age_limit", "`highlander destination pause lts`. Raise sample_age_limit", func(l *observation) {
 			l.drops = dropCounts{{"lts", egress.DroppedTooOld}: {samples: 1, last: l.now}}
 			l.config.RemoteWrite = []config.RemoteWrite{{Name: "lts", QueueConfig: config.QueueConfig{SampleAgeLimit: 1}}}
 		}},
