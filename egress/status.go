@@ -49,7 +49,7 @@ const stuckAfter = 30
 
 // String describes the refusal for people.
 func (r RefusedTenant) String() string {
-	return fmt.Sprintf("takes nothing of tenant %q: %s", r.Tenant, r.Answer)
+	return fmt.Sprintf("refuses or limits tenant %q: %s", r.Tenant, r.Answer)
 }
 
 // Status returns what this node knows about all destinations, by name: those of the log, and those of the file that are not registered yet.

@@ -162,7 +162,7 @@ func TestKindsOfProblems(t *testing.T) {
 		}},
 		{"a log that fills in bursts", "disk_short", Warning, "has little room", "", func(l *observation) { l.disk.nearlyFull = true }},
 		{"no room for standbys", "disk_short", Warning, "has little room", "", func(l *observation) { l.noStandbyRoom = errors.New("short") }},
-		{"a refused tenant", "tenant_refused", Warning, `lts takes nothing of tenant "team": over quota`, "limits", func(l *observation) {
+		{"a refused tenant", "tenant_refused", Warning, `lts refuses or limits tenant "team": over quota`, "limits", func(l *observation) {
 			l.destinations[0].Tenants = []egress.RefusedTenant{{Tenant: "team", Answer: "over quota"}}
 		}},
 		{"a group that fills the log", "share_used_up", Critical, "Writes of group prod are rejected, so that the others can go on", "Fix the destination", func(l *observation) {
