@@ -162,7 +162,8 @@ func findSeriesRefused(l *observation, report func(Problem)) {
 		report(Problem{
 			Subject: d.Name, Text: text, Detail: "All other series are delivered. Refused samples are kept as dead letters: `highlander dead-letter list`",
 			Action: "Fix the series where they are made, drop them with write_relabel_configs, or raise the storage's limit. " +
-				fmt.Sprintf("Then send the refused samples again: `highlander dead-letter retry --destination %s`", shellWord(d.Name)),
+				"Then send the refused samples again. Most storages take them only with an out-of-order window: " +
+				fmt.Sprintf("`highlander dead-letter retry --destination %s`", shellWord(d.Name)),
 		})
 	}
 }

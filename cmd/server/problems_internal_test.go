@@ -129,7 +129,7 @@ func TestKindsOfProblems(t *testing.T) {
 			l.destinations[0].Configured = false
 			clear(l.reports["n1"].Hashes)
 		}},
-		{"refused series", "series_refused", Warning, `lts refuses 3 series of job "node": label value too long; and series of 1 more job`, "`highlander dead-letter retry --destination lts`", func(l *observation) {
+		{"refused series", "series_refused", Warning, `lts refuses 3 series of job "node": label value too long; and series of 1 more job`, "out-of-order window: `highlander dead-letter retry --destination lts`", func(l *observation) {
 			l.destinations[0].Refused = []egress.RefusedJob{{Job: "node", Series: 3, Answer: "label value too long"}, {Job: "x", Series: 1}}
 		}},
 		{"samples that are too old for the storage", "samples_too_old", Critical, "lts has refused samples as too old: they are lost", "`highlander destination pause lts`", func(l *observation) {
