@@ -63,15 +63,17 @@ func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 }
 
 // buildShardsInProtocol reads the batches for one protocol. It puts their series into up to 2^n requests by the first bits of their hashes.
-// Series that the destination is known to refuse go into a request of their own. A batch that cannot be decoded, or not be written in the
-// destination's protocol, is dropped and counted. Another attempt would fail as well, and the other batches should not wait.
+// The series that are sent apart get as many requests of their own. The withheld series go into one last request, which is not sent.
+//
+// A batch that cannot be decoded, or not be written in the destination's protocol, is dropped and counted. Another attempt would fail as
+// well, and the other batches should not wait.
 func (b *builder) buildShardsInProtocol(tp *tenantPart, n int, to wire.Protocol) (fits bool, err error) {
-	shards := make([]shard, 1<<n+1)
+	shards := make([]shard, 2<<n+1)
 	for len(b.chunks) < len(shards) {
 		b.chunks = append(b.chunks, nil)
 	}
 	for k := range shards {
-		shards[k].request, shards[k].chunk = request{tenant: tp, protocol: to}, b.chunks[k][:0]
+		shards[k].request, shards[k].chunk = request{tenant: tp, protocol: to, hasKnownRefused: k >= 1<<n}, b.chunks[k][:0]
 	}
 	for i := range tp.batches {
 		from := &tp.batches[i]
@@ -179,7 +181,7 @@ func (b *builder) scanBody(raw []byte, p wire.Protocol) error {
 // distributeSeries adds each series of b.req to a shard, unless the series is too old.
 func (b *builder) distributeSeries(tp *tenantPart, from *batch, shards []shard, n int, dropped *tally) {
 	oldest := b.oldestAllowed()
-	known := b.refused.lockSeries(tp.name)
+	causeOf := b.refused.lockSeries(tp.name)
 	defer b.refused.unlockSeries()
 	for i := range b.req.Series {
 		series := &b.req.Series[i]
@@ -193,8 +195,10 @@ func (b *builder) distributeSeries(tp *tenantPart, from *batch, shards []shard, 
 		}
 		hash := b.req.WrittenHash(i)
 		k := hash >> 1 >> (63 - n)
-		if known(hash) {
-			k = 1 << n
+		if c := causeOf(hash); c != nil && c.isSentApart {
+			k += 1 << n
+		} else if c != nil {
+			k = 2 << n
 		}
 		shards[k].addSeries(&b.req, i, hash, from)
 	}

@@ -37,7 +37,7 @@
 //	413                         in smaller requests, which stay small for ten minutes
 //	415                         waiting batches are read again, and sent as 1.0; a 1.0 request: blocked
 //	400, 409, 422 for the time  counted as dropped, and passed
-//	400, 409, 422 otherwise     the refused series become dead letters, and are sent apart from then on
+//	400, 409, 422 otherwise     the refused series become dead letters, and stay apart from the others from then on
 //	other 3xx, 4xx              blocked: nothing moves, the same request is tried with growing pauses
 //	429, 3xx, other 4xx for     the tenant gets a cursor of its own until it has caught up (tenants.go)
 //	one tenant, others accepted

@@ -51,6 +51,12 @@ func (s *session) storeDeadLetters(ctx context.Context, next *stretch, refused [
 func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*request) error {
 	sent, waiting, takes := next.requests(), []*request(nil), false
 	for len(refused)+len(waiting) > 0 {
+		for _, r := range refused {
+			if r.isRefusedAgain() {
+				r.tenant.known = append(r.tenant.known, r)
+			}
+		}
+		sent, refused = slices.DeleteFunc(sent, (*request).isRefusedAgain), slices.DeleteFunc(refused, (*request).isRefusedAgain)
 		takes = takes || len(refused) < len(sent) || slices.ContainsFunc(refused, func(r *request) bool { return acceptsSamples(r.answer) })
 		var undecided []*request
 		acceptsNothing := false
@@ -82,6 +88,10 @@ func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*r
 	}
 	return nil
 }
+
+// isRefusedAgain says whether the destination has refused series that were sent apart. It has stored their good samples, so no search is
+// needed.
+func (r *request) isRefusedAgain() bool { return r.hasKnownRefused && r.answer.Partial }
 
 // searchRefused finds the refused series and samples of a refused request. takes says that the destination accepts other samples. decided
 // is false if the destination accepts nothing at all: then nothing is known about the samples.
@@ -212,8 +222,8 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 	r.tenant.tally.Delivered += delivered
 }
 
-// addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it sends one record for each
-// cause of refusals again.
+// addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it tries each cause of
+// refusals again.
 func (s *session) addKnownRefused(ctx context.Context, tp *tenantPart) error {
 	for _, r := range tp.known {
 		if err := r.openBody(); err != nil {
@@ -221,7 +231,11 @@ func (s *session) addKnownRefused(ctx context.Context, tp *tenantPart) error {
 		}
 		for _, p := range s.refused.partsByCause(r) {
 			if !s.HasLittleRoom() && s.refused.isRetryDue(p.cause) {
-				if err := s.retryOneRecord(ctx, r, &p); err != nil {
+				retry := s.retryOneRecord
+				if p.cause.isSentApart {
+					retry = s.retryNewestRecords
+				}
+				if err := retry(ctx, r, &p); err != nil {
 					return err
 				}
 			}
@@ -244,6 +258,18 @@ func (s *session) retryOneRecord(ctx context.Context, r *request, p *knownPart) 
 	if takes {
 		s.endedCauses = append(s.endedCauses, p.cause)
 		p.Records = slices.Delete(p.Records, n, n+1)
+	}
+	return err
+}
+
+// retryNewestRecords finds out whether the destination has stored a whole part, and has refused its request for another cause. Then it
+// accepts the newest record of each series a second time, and the part is delivered.
+func (s *session) retryNewestRecords(ctx context.Context, r *request, p *knownPart) error {
+	answer, err := s.offerRecords(ctx, r, r.newestRecords(p.Records))
+	if err == nil && answer.Outcome == client.Delivered {
+		s.countOutcome(r, p.Records, nil)
+		s.refused.forgetDelivered(r, p.Records)
+		p.Records = nil
 	}
 	return err
 }

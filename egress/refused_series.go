@@ -24,8 +24,8 @@ const (
 	goneAfter = 5 * time.Minute
 )
 
-// refusedSeries remembers the series that the destination refuses, so that they are sent apart from the others. Only the leader remembers
-// them; the next leader finds them again.
+// refusedSeries remembers the series that the destination refuses, so that they stay out of the requests of the other series. Only the
+// leader remembers them; the next leader finds them again.
 type refusedSeries struct {
 	now func() time.Time
 
@@ -52,6 +52,10 @@ type cause struct {
 	answer string
 	series int // number of series that are refused for this cause
 	round  int // the round of retries in which the cause was found, or last tried
+
+	// isSentApart says that the destination stores the good samples of a refused request. Then the series are still sent, in requests of
+	// their own, because a search may have taken good series for refused ones. Otherwise they are withheld.
+	isSentApart bool
 }
 
 type causeID struct {
@@ -90,19 +94,20 @@ func (r *refusedSeries) hasTenant(tenant string) bool {
 
 func seriesKey(tenant string, series uint64) uint64 { return series ^ xxh3.HashString(tenant) }
 
-// lockSeries returns a function that says whether a series is known to be refused. The function may be called until unlockSeries.
-func (r *refusedSeries) lockSeries(tenant string) (known func(series uint64) bool) {
+// lockSeries returns a function that returns why a series is refused, or nil. The function may be called until unlockSeries.
+func (r *refusedSeries) lockSeries(tenant string) (causeOf func(series uint64) *cause) {
 	r.mu.Lock()
 	if len(r.series) == 0 {
-		return func(uint64) bool { return false }
+		return func(uint64) *cause { return nil }
 	}
 	now, salt := r.now(), seriesKey(tenant, 0)
-	return func(series uint64) bool {
+	return func(series uint64) *cause {
 		one := r.series[series^salt]
-		if one != nil {
-			one.came = now
+		if one == nil {
+			return nil
 		}
-		return one != nil
+		one.came = now
+		return one.cause
 	}
 }
 
@@ -121,7 +126,7 @@ func (r *refusedSeries) rememberRefused(from *request, p refusal.Part) {
 		id := causeID{from.tenant.name, strings.Clone(from.labelValue(i, "job")), p.Answer.Status}
 		c := r.causes[id]
 		if c == nil {
-			c = &cause{causeID: id, answer: p.Answer.Text, round: r.round}
+			c = &cause{causeID: id, answer: p.Answer.Text, round: r.round, isSentApart: p.Answer.Partial}
 			r.causes[id] = c
 		}
 		c.series++
@@ -139,6 +144,20 @@ func (r *refusedSeries) forgetCauses(ended []*cause) {
 	defer r.mu.Unlock()
 	for key, one := range r.series {
 		if slices.Contains(ended, one.cause) {
+			r.removeSeries(key)
+		}
+	}
+}
+
+// forgetDelivered forgets the series of some records, which the destination has accepted. The other series with their causes may be
+// accepted too, so their retry is due at once.
+func (r *refusedSeries) forgetDelivered(from *request, records []int32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, i := range records {
+		key := seriesKey(from.tenant.name, from.records[i].Series)
+		if one := r.series[key]; one != nil {
+			one.round = r.round - 1
 			r.removeSeries(key)
 		}
 	}

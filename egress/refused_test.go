@@ -1,6 +1,7 @@
 package egress_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -86,17 +87,25 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 // Refused series are tried again from time to time, while the others are delivered. So a job is delivered when the storage accepts it,
 // without a command. Its targets are in different stretches, and the storage goes on refusing another job, which comes more often.
 func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
-	for name, other := range map[string]func(at int64) string{
-		"the other job keeps its series": func(int64) string { return "wrong" },
-		"the other job has new series":   func(at int64) string { return fmt.Sprint("wrong_", at) },
+	for name, tt := range map[string]struct {
+		newSeries  int64 // how many new series the other job has in each request
+		likeCortex bool
+	}{
+		"the other job keeps its series":      {},
+		"the other job has new series":        {newSeries: 1},
+		"the storage stores the good samples": {likeCortex: true},
 	} {
 		run(t, name, func(t *testing.T) {
 			limited, isLimit, at := names("limited", 20), true, int64(0)
+			isBad := func(p point) bool {
+				return strings.HasPrefix(p.series, "wrong") || isLimit && strings.HasPrefix(p.series, "limited")
+			}
 			c, s := newRig(t, func(w *write) answer {
-				for series := range w.series {
-					if strings.HasPrefix(series, "wrong") || isLimit && strings.HasPrefix(series, "limited") {
-						return answer{status: 400, body: "bad series"}
-					}
+				if tt.likeCortex {
+					return w.storage.cortex(w, isBad)
+				}
+				if slices.ContainsFunc(w.samples, isBad) {
+					return answer{status: 400, body: "bad series"}
 				}
 				return ok
 			})
@@ -106,7 +115,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 				for _, target := range slices.Repeat(limited, times) {
 					at++
 					c.write("", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-						Labels:  []prompb.Label{{Name: "__name__", Value: other(at)}, {Name: "job", Value: "other"}},
+						Labels:  []prompb.Label{{Name: "__name__", Value: fmt.Sprint("wrong_", tt.newSeries*at)}, {Name: "job", Value: "other"}},
 						Samples: []prompb.Sample{{Timestamp: at}},
 					}}})
 					c.batch("", at, "good", target)
@@ -128,7 +137,11 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 			got := c.drained(t, "lts")
 			expect.Equal(t, "delivered samples of a scrape", int(got.Delivered-before), 2*len(limited))
 			expect.Equal(t, "delivered samples and dead letters", got.Delivered+got.DeadLetter, uint64(3*at))
-			s.check(t, int(got.Delivered))
+			if tt.likeCortex { // the job's samples were stored from the first moment, although they became dead letters until its retry
+				s.check(t, int(at)+8*len(limited))
+			} else {
+				s.check(t, int(got.Delivered))
+			}
 		})
 	}
 }
@@ -279,4 +292,33 @@ func TestPurgeEndsRetryOfDeadLetter(t *testing.T) {
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpPurge})
 		expect.Equal(t, "delivered samples", c.drained(t, "lts").Delivered, 2)
 	})
+}
+
+// A job meets the storage's limit on series. The storage goes on taking the job's old series, which lie between the new ones, and are too
+// many for a search. They all arrive, and the job is searched only once.
+func TestOldSeriesOutlastALimitOnSeries(t *testing.T) {
+	for name, oldOneIn := range map[string]int{"many old series": 4, "few old series": 400} {
+		run(t, name, func(t *testing.T) {
+			const series, scrapes = 8000, 12
+			c, s := newRig(t, func(w *write) answer {
+				return w.storage.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "new") })
+			})
+			list := names("new", series)
+			for i := 0; i < series; i += oldOneIn {
+				list[i] = fmt.Sprint("old_", i)
+			}
+			c.lead(c.egress(to("lts")))
+			searched := 0
+			for at := range int64(scrapes) {
+				c.batch("", at+1, list...)
+				time.Sleep(15 * time.Second)
+				searched = cmp.Or(searched, s.requests())
+			}
+			c.drained(t, "lts")
+			s.check(t, scrapes*series/oldOneIn)
+			if n := s.requests() - searched; n > 3*scrapes {
+				t.Errorf("%d requests for %d scrapes after the first one", n, scrapes)
+			}
+		})
+	}
 }

@@ -3,6 +3,8 @@ package egress
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/highlander-io/highlander/egress/client"
@@ -24,6 +26,8 @@ type request struct {
 	joined      bool        // the body was joined from those of the batches, and never decoded
 	letter      string      // id of the dead letter that the request carries, if any
 	answer      client.Answer
+
+	hasKnownRefused bool // all series of the request are known to be refused
 
 	// These fields are set by openBody. There is a record for each series of each batch.
 	decoded *wire.Request
@@ -141,12 +145,22 @@ func (r *request) halve() (halves []*request, err error) {
 		if err != nil {
 			return nil, err
 		}
+		half.hasKnownRefused = r.hasKnownRefused
 		for _, n := range records {
 			half.countSeriesOf(r.batches[r.records[n].Batch].batch)
 		}
 		halves = append(halves, half)
 	}
 	return halves, nil
+}
+
+// newestRecords returns the last one of the given records of each series.
+func (r *request) newestRecords(records []int32) []int32 {
+	newest := make(map[uint64]int32)
+	for _, i := range records {
+		newest[r.records[i].Series] = i
+	}
+	return slices.Sorted(maps.Values(newest))
 }
 
 // countSeriesOf notes that the next series of the request comes from this batch.

@@ -29,6 +29,12 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 	for _, r := range requests {
 		switch {
 		case r.answer.Outcome == client.Delivered:
+			if r.hasKnownRefused {
+				if err := r.openBody(); err != nil {
+					return nil, err
+				}
+				s.refused.forgetDelivered(r, r.validRecords())
+			}
 			r.tenant.tally.Delivered += r.samples
 		case isUnanswered(r.answer):
 			more, err := s.sendInHalves(ctx, r)

@@ -39,7 +39,7 @@ type tenantPart struct {
 
 	version  int // version of refusedSeries for which the requests were made; zero: there are no requests yet
 	requests []*request
-	known    []*request    // the series that the destination is known to refuse, in one request for each protocol
+	known    []*request    // series that are known to be refused: withheld ones, and those that are refused again
 	refused  []refusedPart // refused samples that become dead letters
 	accepted atomic.Bool   // the destination has accepted some samples of this part
 
