@@ -44,9 +44,9 @@ func (h *webHandler) routes() http.Handler {
 	for pattern, handler := range map[string]http.Handler{
 		"GET /{$}":           http.HandlerFunc(h.servePage),
 		"GET /api/v1/status": http.HandlerFunc(h.reporter.serveStatus),
-		"GET /metrics":       promhttp.HandlerFor(h.registry, promhttp.HandlerOpts{Registry: h.registry, CoalesceGather: true}),
+		"GET /metrics":       promhttp.HandlerFor(h.registry, promhttp.HandlerOpts{Registry: h.registry}),
 	} {
-		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, handler))
+		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, port.BuildOneAtATime(handler)))
 	}
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, "highlander is healthy.")

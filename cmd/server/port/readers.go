@@ -1,6 +1,7 @@
 package port
 
 import (
+	"bytes"
 	"net/http"
 	"sync"
 )
@@ -42,3 +43,27 @@ func LimitRequests(total, perClient int, next http.Handler) http.Handler {
 		next.ServeHTTP(w, r)
 	})
 }
+
+// BuildOneAtATime lets next build one answer at a time, in memory. Many answers at once would take the processors from the writes. An
+// answer is sent while the next one is built, so a client that does not read delays no other client.
+func BuildOneAtATime(next http.Handler) http.Handler {
+	building := make(chan struct{}, 1)
+	build := func(w http.ResponseWriter, r *http.Request) {
+		building <- struct{}{}
+		defer func() { <-building }()
+		next.ServeHTTP(w, r)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer := bufferedAnswer{ResponseWriter: w}
+		build(&answer, r)
+		_, _ = answer.body.WriteTo(w) // it fails only if the client is gone
+	})
+}
+
+// bufferedAnswer keeps the body of an answer in memory.
+type bufferedAnswer struct {
+	http.ResponseWriter
+	body bytes.Buffer
+}
+
+func (a *bufferedAnswer) Write(p []byte) (int, error) { return a.body.Write(p) }

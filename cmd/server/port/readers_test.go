@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/test/expect"
@@ -66,4 +68,35 @@ func TestReadersAreBounded(t *testing.T) {
 	if got := ask("10.0.0.1:4"); got != http.StatusOK {
 		t.Errorf("reader after the others have left: %d", got)
 	}
+}
+
+// Answers are built one after another, so that readers leave the processors to writes. A client that does not read delays no other one.
+func TestAnswersAreBuiltOneAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		handler := port.BuildOneAtATime(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, "begin ")
+			time.Sleep(time.Second)
+			_, _ = io.WriteString(w, "end")
+		}))
+		request, reading := httptest.NewRequest(http.MethodGet, "/", http.NoBody), make(chan struct{})
+		defer close(reading)
+		began := time.Now()
+		go handler.ServeHTTP(lateReader{httptest.NewRecorder(), reading}, request)
+		synctest.Wait()
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, request)
+		expect.Equal(t, "answer", w.Body.String(), "begin end")
+		expect.Equal(t, "time for two answers", time.Since(began), 2*time.Second)
+	})
+}
+
+// lateReader is a client that reads nothing until reading is closed.
+type lateReader struct {
+	http.ResponseWriter
+	reading chan struct{}
+}
+
+func (l lateReader) Write(p []byte) (int, error) {
+	<-l.reading
+	return len(p), nil
 }
