@@ -344,6 +344,25 @@ func TestMetadataDoesNotHideSamplesOfStandby(t *testing.T) {
 	})
 }
 
+// Neither do other bodies without new samples, for example those of a tool that uses the standby's URL.
+func TestUselessBodiesDoNotHideSamplesOfStandby(t *testing.T) {
+	for name, body := range map[string][]byte{
+		"history":      bodyV1(t, series(began.AddDate(-1, 0, 0), "__name__", "old")),
+		"microseconds": bodyV1(t, series(time.UnixMilli(began.UnixMicro()), "__name__", "ahead")),
+		"rubbish":      []byte("rubbish"),
+	} {
+		runCase(t, name, 1, func(c *cluster) {
+			c.live(time.Minute, "a", "b")
+			for range 30 {
+				pass(time.Second)
+				c.leading().post(body, by("g", "b"))
+				c.say("b")
+			}
+			c.current("g", "b")
+		})
+	}
+}
+
 // A server that stores no samples any more, for example on a full disk, still sends metadata. It is replaced, even if it was promoted.
 func TestSourceWithOnlyMetadataIsReplaced(t *testing.T) {
 	run(t, 1, func(c *cluster) {

@@ -56,17 +56,12 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 }
 
 // NeedsBodyCheck says whether the next body of a standby must be decoded, to see how new its samples are. That is so about twice in the
-// shorter one of preempt_after and failover_timeout: a standby without newer samples does not take over.
+// shorter one of preempt_after and failover_timeout: a standby without newer samples does not take over. Only a body with newer samples
+// counts as a check. Otherwise metadata, old samples or unreadable bodies could hide the new samples of the source.
 func (s *Source) NeedsBodyCheck() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
-	now := s.group.deps.Now()
-	if now.Before(s.nextBodyCheck) {
-		return false
-	}
-	policy := s.group.policy(s.Group)
-	s.nextBodyCheck = now.Add(min(policy.PreemptAfter, policy.FailoverTimeout) / 2)
-	return true
+	return !s.group.deps.Now().Before(s.nextBodyCheck)
 }
 
 // SetReadable notes that the source has sent a valid body. From then on it may become current.
@@ -91,7 +86,6 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	s.readable = true
 	s.flow.noteSamplesPerByte(c.Samples(), bytes)
 	if c.Samples() == 0 {
-		s.nextBodyCheck = time.Time{} // metadata does not show how new the samples are, so the next body is decoded too
 		s.metadata.noteMetadata(g.deps.Now())
 		return
 	}
@@ -104,7 +98,10 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing
 	}
-	s.newest = max(s.newest, newest)
+	if newest > s.newest {
+		policy := g.policy(s.Group)
+		s.newest, s.nextBodyCheck = newest, now.Add(min(policy.PreemptAfter, policy.FailoverTimeout)/2)
+	}
 	if s.behind.noteValue(present.UnixMilli()-s.newest, now, s.silenceTimeout()/2); s.behind.isBelowLastPeriod(gainSlack) {
 		s.gainedAt = now
 	}

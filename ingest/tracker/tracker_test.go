@@ -202,9 +202,10 @@ func TestBodiesAreCheckedWithinBothTimes(t *testing.T) {
 		r := newRig()
 		r.options.Policy.PreemptAfter = preemptAfter
 		s, err := r.arrive("", "g", "b")
-		if err != nil || !s.NeedsBodyCheck() || s.NeedsBodyCheck() {
-			t.Errorf("preempt_after %v: the first body must be decoded, and the next one not (%v)", preemptAfter, err)
-		}
+		expect.NoError(t, err)
+		expect.Equal(t, "the first body is decoded", s.NeedsBodyCheck(), true)
+		s.NoteCounts(wire.Counts{Series: 1, Floats: 1, MinTime: r.clock.UnixMilli(), MaxTime: r.clock.UnixMilli()}, 100)
+		expect.Equal(t, "the next body is decoded", s.NeedsBodyCheck(), false)
 		r.clock = r.clock.Add(r.options.Policy.FailoverTimeout / 2)
 		if !s.NeedsBodyCheck() {
 			t.Errorf("preempt_after %v: no body is decoded for half of failover_timeout", preemptAfter)
