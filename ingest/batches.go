@@ -34,6 +34,9 @@ func (rq *request) buildBatchBodies() error {
 		return nil
 	}
 	parts, err := rq.scan.Parts(nil, true, fsm.MaxBodyBytes)
+	if _, tooMany := errors.AsType[*wire.LimitError](err); tooMany {
+		return newAnswerError(tooLarge, err.Error())
+	}
 	if err != nil {
 		return fmt.Errorf("divide a request into batches: %w", err)
 	}

@@ -3,6 +3,7 @@ package ingest_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -292,6 +293,30 @@ func TestSharedSymbolsAreBounded(t *testing.T) {
 			t.Errorf("%d series of a request of %d bytes in the log, want about %d", n, rq.Size(), most)
 		}
 	})
+}
+
+// Each batch repeats the texts that its series refer to, so a small 2.0 request may need very many batches. It is rejected if they would
+// not fit into the memory for requests. A standby's request is dropped at its backfill.
+func TestRequestOfTooManyBatchesIsRejected(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		at := c.now().Add(fsm.FutureMax)
+		rq := sharing(50, func(s *writev2.TimeSeries) {
+			s.LabelsRefs, s.Samples[0].Timestamp = append(s.LabelsRefs, 3, 4+s.LabelsRefs[1]%2), at.UnixMilli()
+		})
+		for i := range 2 { // two texts that do not fit into one batch together
+			var text strings.Builder
+			for text.Len() < 130<<10 {
+				text.WriteString(rand.Text())
+			}
+			rq.Symbols[4+i] = text.String()
+		}
+		c.says("a", 204)
+		c.expectReason(413, "more than 33 batches; send smaller", encode(t, rq), by("g", "a"), asV2)
+		c.expect(202, encode(t, rq), by("g", "b"), asV2)
+		c.promote("b")
+		c.expectStandby("g", fsm.StandbyCounters{Discarded: 1})
+		c.leading().idle()
+	}, func(o *ingest.Options) { o.MaxBodyBytes, o.MaxInflightBytes = 1<<20, 8<<20 })
 }
 
 // exploding returns a 2.0 request with a good series, and one that would need ten megabytes as 1.0.

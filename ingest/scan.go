@@ -65,7 +65,8 @@ func (s *scan) decode(rq *request) error {
 }
 
 func (s *scan) scanSeries(rq *request) error {
-	s.MaxStored = fsm.MaxBodyBytes
+	// The memory of batches is not reserved, so the batches of one request must not be larger than the whole budget.
+	s.MaxStored, s.MaxParts = fsm.MaxBodyBytes, int(min(fsm.PartsMax, rq.options.MaxInflightBytes/fsm.MaxBodyBytes))
 	defer func() {
 		if s.isLarge {
 			s.isLarge = false

@@ -39,7 +39,7 @@ const DefaultMaxStored = 248 << 10
 // of them.
 const Unbounded = math.MaxInt32
 
-// LimitError is returned by Scan for a request that has too many items of one kind. The whole request is rejected.
+// LimitError is returned by Scan or Parts for a request that has too many items of one kind. The whole request is rejected.
 type LimitError struct {
 	What  string
 	Limit int
@@ -158,7 +158,7 @@ func memoryOf[T any](list []T) int { return cap(list) * int(unsafe.Sizeof(*new(T
 // Reset.
 func (r *Request) FreeLargeBuffers(most int) {
 	if r.Memory() > most {
-		*r = Request{MaxStored: r.MaxStored, Reserve: r.Reserve}
+		*r = Request{MaxStored: r.MaxStored, MaxParts: r.MaxParts, Reserve: r.Reserve}
 	}
 }
 

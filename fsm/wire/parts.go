@@ -89,6 +89,9 @@ func (r *Request) Parts(pick []int32, withOthers bool, maxStored int) ([]Part, e
 	}
 	r.fragments = c.fragments
 	for len(c.others)+len(c.fragments) > 0 {
+		if r.MaxParts > 0 && len(c.parts) == r.MaxParts {
+			return nil, &LimitError{"batches", r.MaxParts}
+		}
 		if err := c.writePart(); err != nil {
 			return nil, err
 		}

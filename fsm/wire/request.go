@@ -51,6 +51,8 @@ type Request struct {
 	// MaxStored is the largest size of a body that Parts will write. Set it before Scan; zero means DefaultMaxStored. Scan rejects a series
 	// that cannot be cut to this size.
 	MaxStored int
+	// MaxParts is the largest number of bodies that Parts may return. Zero means no limit.
+	MaxParts int
 	// Scan calls Reserve, if it is set, before it allocates memory for its results. If Reserve returns false, Scan returns ErrNoMemory.
 	Reserve func(bytes int64) bool
 
@@ -106,7 +108,7 @@ type Series struct {
 	from, n int32
 }
 
-// Reset forgets the last body and keeps the buffers. MaxStored and Reserve stay.
+// Reset forgets the last body and keeps the buffers. MaxStored, MaxParts and Reserve stay.
 func (r *Request) Reset() {
 	r.raw, r.runs = nil, sampleRuns{}
 	r.Series, r.Identities = r.Series[:0], r.Identities[:0]
