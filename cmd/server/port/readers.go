@@ -49,9 +49,12 @@ func LimitRequests(total, perClient int, next http.Handler) http.Handler {
 func BuildOneAtATime(next http.Handler) http.Handler {
 	building := make(chan struct{}, 1)
 	build := func(w http.ResponseWriter, r *http.Request) {
-		building <- struct{}{}
-		defer func() { <-building }()
-		next.ServeHTTP(w, r)
+		select {
+		case building <- struct{}{}:
+			defer func() { <-building }()
+			next.ServeHTTP(w, r)
+		case <-r.Context().Done(): // the client has given up
+		}
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := bufferedAnswer{ResponseWriter: w}

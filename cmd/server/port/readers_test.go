@@ -1,6 +1,7 @@
 package port_test
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/http"
@@ -83,6 +84,9 @@ func TestAnswersAreBuiltOneAtATime(t *testing.T) {
 		began := time.Now()
 		go handler.ServeHTTP(lateReader{httptest.NewRecorder(), reading}, request)
 		synctest.Wait()
+		gone, giveUp := context.WithCancel(t.Context())
+		giveUp()
+		handler.ServeHTTP(httptest.NewRecorder(), request.WithContext(gone)) // no answer is built for this client
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, request)
 		expect.Equal(t, "answer", w.Body.String(), "begin end")
