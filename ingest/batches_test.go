@@ -303,13 +303,7 @@ func TestRequestOfTooManyBatchesIsRejected(t *testing.T) {
 		rq := sharing(50, func(s *writev2.TimeSeries) {
 			s.LabelsRefs, s.Samples[0].Timestamp = append(s.LabelsRefs, 3, 4+s.LabelsRefs[1]%2), at.UnixMilli()
 		})
-		for i := range 2 { // two texts that do not fit into one batch together
-			var text strings.Builder
-			for text.Len() < 130<<10 {
-				text.WriteString(rand.Text())
-			}
-			rq.Symbols[4+i] = text.String()
-		}
+		rq.Symbols[4], rq.Symbols[5] = randomText(130<<10), randomText(130<<10) // they do not fit into one batch together
 		c.says("a", 204)
 		c.expectReason(413, "more than 33 batches; send smaller", encode(t, rq), by("g", "a"), asV2)
 		c.expect(202, encode(t, rq), by("g", "b"), asV2)
@@ -317,6 +311,25 @@ func TestRequestOfTooManyBatchesIsRejected(t *testing.T) {
 		c.expectStandby("g", fsm.StandbyCounters{Discarded: 1})
 		c.leading().idle()
 	}, func(o *ingest.Options) { o.MaxBodyBytes, o.MaxInflightBytes = 1<<20, 8<<20 })
+}
+
+// The same holds if labels name many sources in one body: the request of each source repeats the texts.
+func TestBodyOfTooLargePartsIsRejected(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		rq := sharing(50, func(s *writev2.TimeSeries) { s.LabelsRefs = append(s.LabelsRefs, 5, s.LabelsRefs[1], 3, 4) })
+		rq.Symbols[4], rq.Symbols[5] = randomText(130<<10), "__replica__"
+		c.expectReason(413, "one source in each request", encode(t, rq), asV2)
+		expect.Equal(t, "series in the log", len(c.stored()), 0)
+	}, func(o *ingest.Options) { o.MaxBodyBytes, o.MaxInflightBytes = 512<<10, 4<<20 })
+}
+
+// randomText returns a text that does not compress.
+func randomText(bytes int) string {
+	var text strings.Builder
+	for text.Len() < bytes {
+		text.WriteString(rand.Text())
+	}
+	return text.String()
 }
 
 // exploding returns a 2.0 request with a good series, and one that would need ten megabytes as 1.0.

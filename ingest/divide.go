@@ -164,10 +164,14 @@ func (rq *request) sortSeriesBySource() []share {
 // buildRequestPerSource makes a request of each share that has good series. It removes the labels that name the source. Metadata becomes a
 // request without a source.
 func (rq *request) buildRequestPerSource(shares []share) (parts []request, err error) {
-	hash := xxh3.Hash128(rq.body) // of the whole body, because a copy of the body may be divided differently
+	hash := xxh3.Hash128(rq.body)       // of the whole body, because a copy of the body may be divided differently
+	room := rq.options.MaxInflightBytes // in remote write 2.0, each new request repeats the texts that its series share with others
 	add := func(owner tracker.Request, series []int32) error {
 		bodies, err := rq.scan.Parts(series, len(series) == 0, wire.Unbounded)
 		for _, body := range bodies {
+			if room -= int64(len(body.Body)); room < 0 {
+				return newAnswerError(tooLarge, "the body is too large to be divided among its sources; send one source in each request")
+			}
 			part := request{options: rq.options, protocol: rq.protocol, client: rq.client, from: owner, body: body.Body}
 			if owner.Source != "" {
 				part.id = newRequestID(hash, part.source())
