@@ -82,7 +82,7 @@ func (b *bootstrap) startOrJoin(ctx context.Context, own Identity) (reason strin
 	if reason, found, err := b.joinExisting(ctx, own, answers); found || err != nil {
 		return reason, err
 	}
-	return b.startTogether(ctx, own, answers)
+	return b.startWithAllNodes(ctx, own, answers)
 }
 
 // startCluster notes on disk that this node belongs to a new cluster. The next Raft instance writes the first entry.
@@ -124,7 +124,7 @@ func askForReports(ctx context.Context, dialer *transport.Dialer, addresses []st
 	for i, address := range addresses {
 		all.Go(func() {
 			var report nodeReport
-			err := askNode(ctx, dialer, transport.Peer{Address: address}, pathReport, nil, &report)
+			err := sendJSONToPeer(ctx, dialer, transport.Peer{Address: address}, pathReport, nil, &report)
 			answers[i] = answer{address, &report, err}
 		})
 	}
@@ -158,21 +158,23 @@ func (b *bootstrap) joinExisting(ctx context.Context, own Identity, answers []an
 		// The promise comes first. Then this node accepts the leader's connections as soon as the leader has added it.
 		return "", true, b.node.dir.promiseTo(via.Cluster, false)
 	}
-	return b.requestJoin(ctx, via), true, nil
+	return b.askToJoin(ctx, via), true, nil
 }
 
-func (b *bootstrap) requestJoin(ctx context.Context, via *nodeReport) (reason string) {
+func (b *bootstrap) askToJoin(ctx context.Context, via *nodeReport) (reason string) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	if err := askNode(ctx, b.node.port.Dialer, via.Peer, pathChange, changeRequest{Op: opJoin, Peer: b.node.port.Self()}, &struct{}{}); err != nil {
+	request := changeRequest{Op: opJoin, Peer: b.node.port.Self()}
+	if err := sendJSONToPeer(ctx, b.node.port.Dialer, via.Peer, pathChange, request, &struct{}{}); err != nil {
 		return fmt.Sprintf("%s (%s) did not let this node join: %v", via.Name, via.Address, err)
 	}
 	return "joining cluster " + via.Cluster
 }
 
-// startTogether starts a cluster of all nodes of cluster.join. All of them must answer, have no data, and have found the same set of nodes.
-func (b *bootstrap) startTogether(ctx context.Context, own Identity, answers []answer) (reason string, err error) {
-	nodes, reason := distinctNodes(answers)
+// startWithAllNodes starts a cluster of all nodes of cluster.join. All of them must answer, have no data, and have found the same set of
+// nodes.
+func (b *bootstrap) startWithAllNodes(ctx context.Context, own Identity, answers []answer) (reason string, err error) {
+	nodes, reason := listDistinctNodes(answers)
 	var set []string
 	for _, node := range nodes {
 		set = append(set, node.UUID)
@@ -200,9 +202,9 @@ func (b *bootstrap) startTogether(ctx context.Context, own Identity, answers []a
 	return b.collectPromises(ctx, own, nodes, answers)
 }
 
-// distinctNodes returns the nodes that have answered, sorted by UUID. A node with two addresses counts once. If an address has not
+// listDistinctNodes returns the nodes that have answered, sorted by UUID. A node with two addresses counts once. If an address has not
 // answered, or two nodes have the same name, it returns the reason why no cluster can start.
-func distinctNodes(answers []answer) (nodes []transport.Peer, reason string) {
+func listDistinctNodes(answers []answer) (nodes []transport.Peer, reason string) {
 	for _, a := range answers {
 		if a.err != nil {
 			return nil, fmt.Sprintf("no answer from %s: %v", a.address, a.err)
@@ -228,7 +230,7 @@ func (b *bootstrap) collectPromises(ctx context.Context, own Identity, nodes []t
 		if a.report.UUID == own.UUID {
 			continue
 		}
-		if err := askNode(ctx, b.node.port.Dialer, a.report.Peer, pathPromise, request, &struct{}{}); err != nil {
+		if err := sendJSONToPeer(ctx, b.node.port.Dialer, a.report.Peer, pathPromise, request, &struct{}{}); err != nil {
 			return fmt.Sprintf("%s (%s) does not agree to start a cluster: %v", a.report.Name, a.address, err), nil
 		}
 	}

@@ -130,11 +130,11 @@ func OpenDir(path, name string, rejoin bool) (*Dir, error) {
 // HasNode reports whether a directory holds any data of a node.
 func HasNode(path string) bool {
 	_, err := os.Stat(filepath.Join(path, identityFile))
-	return err == nil || findLeftover(path) != ""
+	return err == nil || findLeftoverFile(path) != ""
 }
 
-// findLeftover returns the name of a file or a filled directory that belongs to a node. It does not look for the identity file.
-func findLeftover(path string) string {
+// findLeftoverFile returns the name of a file or a filled directory that belongs to a node. It does not look for the identity file.
+func findLeftoverFile(path string) string {
 	for _, name := range []string{raftstore.TermFile, raftstore.SnapshotsDir, logDir} {
 		info, err := os.Stat(filepath.Join(path, name))
 		if err != nil {
@@ -188,7 +188,7 @@ func (d *Dir) loadIdentity(name string, rejoin bool) error {
 // createIdentity makes the identity of a new directory. It refuses a directory that has a log but no identity. It is unknown which cluster
 // such a log belongs to, and whether its entries were acknowledged.
 func (d *Dir) createIdentity(name string) error {
-	if leftover := findLeftover(d.path); leftover != "" {
+	if leftover := findLeftoverFile(d.path); leftover != "" {
 		return fmt.Errorf("%w: data directory %s has %s but no %s: the identity of its node is lost", ErrDamaged, d.path, leftover, identityFile)
 	}
 	if name == "" {

@@ -67,9 +67,9 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 		i.leading.Store(l)
 		i.node.logger.Info("this node leads", "term", i.raft.CurrentTerm(), "index", i.raft.LastIndex())
 		var tasks sync.WaitGroup
-		tasks.Go(l.verifyRepeatedly)
+		tasks.Go(l.renewLease)
 		tasks.Go(l.watchForSplit)
-		tasks.Go(func() { l.answerQuestions(l.askVoters) })
+		tasks.Go(func() { l.answerConfirmCalls(l.askVoters) })
 		tasks.Go(func() { i.node.membership.promoteAndRemoveNodes(l.ctx, i) })
 		lead(l.ctx)
 		tasks.Wait()
@@ -91,9 +91,9 @@ func (i *instance) endLeadership(l *Leadership, cause error) {
 	}
 }
 
-// verifyRepeatedly asks a majority several times per heartbeat timeout whether this node still leads. Lease uses the time of the last
+// renewLease asks a majority several times per heartbeat timeout whether this node still leads. Lease uses the time of the last
 // confirmation.
-func (l *Leadership) verifyRepeatedly() {
+func (l *Leadership) renewLease() {
 	tick := time.NewTicker(l.instance.node.opts.HeartbeatTimeout / 7)
 	defer tick.Stop()
 	for {
@@ -178,9 +178,10 @@ func (l *Leadership) Confirm(ctx context.Context) error {
 	}
 }
 
-// answerQuestions answers the callers of Confirm until the leadership ends. All callers that wait share one question to the voters. Callers
-// that come while the voters are asked share the next question: the present one says nothing about leaders that were elected after it.
-func (l *Leadership) answerQuestions(ask func() error) {
+// answerConfirmCalls answers the callers of Confirm until the leadership ends. All callers that wait share one question to the voters.
+// Callers that come while the voters are asked share the next question: the present one says nothing about leaders that were elected after
+// it.
+func (l *Leadership) answerConfirmCalls(ask func() error) {
 	for {
 		var callers []chan error
 		select {

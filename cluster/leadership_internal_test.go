@@ -17,7 +17,7 @@ func TestWaitingCallersShareOneConfirmation(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		l := &Leadership{ctx: ctx, questions: make(chan chan error)}
 		asked := 0
-		go l.answerQuestions(func() error {
+		go l.answerConfirmCalls(func() error {
 			asked++
 			time.Sleep(time.Second)
 			return fmt.Errorf("answer %d", asked)

@@ -318,14 +318,14 @@ func (n *Node) Join(ctx context.Context, address string) error {
 	next := newIdentity(n.dir.Identity().Name)
 	next.Cluster = via.Cluster
 	request := changeRequest{Op: opJoin, Peer: transport.Peer{Name: next.Name, UUID: next.UUID, Address: n.port.Address()}}
-	err = n.membership.retryChange(ctx, func() error { return askNode(ctx, n.port.Dialer, via.Peer, pathChange, request, &struct{}{}) })
+	err = n.membership.retryChange(ctx, func() error { return sendJSONToPeer(ctx, n.port.Dialer, via.Peer, pathChange, request, &struct{}{}) })
 	if err != nil {
 		return err
 	}
 	if err := i.closeProposals(ctx); err != nil || n.opts.HoldsBatches() { // batches may have come since checkJoin
 		i.proposalsClosed.Store(false)
 		undo := changeRequest{Op: opRemove, Node: next.UUID, Force: true}
-		err = errors.Join(err, askNode(ctx, n.port.Dialer, via.Peer, pathChange, undo, &struct{}{}))
+		err = errors.Join(err, sendJSONToPeer(ctx, n.port.Dialer, via.Peer, pathChange, undo, &struct{}{}))
 		return errors.Join(fmt.Errorf("%w: this node may have accepted samples meanwhile, and would lose them by joining", errRefused), err)
 	}
 	n.logger.Info("leaving the cluster of one to join another", "address", address, "cluster", via.Cluster)

@@ -133,14 +133,14 @@ func (p *poller) poll(ctx context.Context) {
 		commit := report.Status.CommitIndex
 		seen.leaderCommits = [2]uint64{cmp.Or(seen.leaderCommits[1], commit), commit}
 		p.last.Store(seen)
-		p.checkListed(ctx, []*nodeReport{&report})
+		p.checkListedByLeader(ctx, []*nodeReport{&report})
 		return
 	}
 	seen.goal = i.raft.CommitIndex()
 	reports := p.askNodes(ctx, i, seen)
 	seen.noteCaughtUp(p.last.Load())
 	p.last.Store(seen)
-	p.checkListed(ctx, reports)
+	p.checkListedByLeader(ctx, reports)
 }
 
 // askNodes asks the other nodes for their reports, and notes each node's status in seen.
@@ -196,9 +196,10 @@ func (p *poller) hasCaughtUp(uuid string) bool { return p.last.Load().caughtUp[u
 // leader may list a removal that is never committed.
 const unlistedMax = 2
 
-// checkListed checks whether the leader still lists this node at its address. A removed follower has no other way to know, as Raft does not
-// tell it. If this node has had a vote, it was removed and ends. If it never had one, or has another address now, it asks to join again.
-func (p *poller) checkListed(ctx context.Context, reports []*nodeReport) {
+// checkListedByLeader checks whether the leader still lists this node at its address. A removed follower has no other way to know, as Raft
+// does not tell it. If this node has had a vote, it was removed and ends. If it never had one, or has another address now, it asks to join
+// again.
+func (p *poller) checkListedByLeader(ctx context.Context, reports []*nodeReport) {
 	own := p.node.dir.Identity()
 	if p.node.current.Load().isVoter(own.UUID) && own.HasEntries && !own.Voter {
 		p.changeIdentity(func(id *Identity) { id.Voter = true })
@@ -220,7 +221,7 @@ func (p *poller) checkListed(ctx context.Context, reports []*nodeReport) {
 		p.endRemovedNode()
 		return
 	}
-	result := p.node.bootstrap.requestJoin(ctx, reports[leader])
+	result := p.node.bootstrap.askToJoin(ctx, reports[leader])
 	p.node.logger.Info("asked to join again, as the leader does not list this node at its address", "result", result)
 }
 

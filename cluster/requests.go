@@ -100,8 +100,8 @@ func sendJSON(ctx context.Context, client *http.Transport, uuid, path string, re
 	return json.Unmarshal(text, answer)
 }
 
-// askNode sends one request to the node t, which need not belong to this cluster, and decodes the answer.
-func askNode(ctx context.Context, dialer *transport.Dialer, t transport.Peer, path string, request, answer any) error {
+// sendJSONToPeer sends one request to the node t, which need not belong to this cluster, and decodes the answer.
+func sendJSONToPeer(ctx context.Context, dialer *transport.Dialer, t transport.Peer, path string, request, answer any) error {
 	client := dialer.HTTPClient(func(string) (transport.Peer, error) { return t, nil })
 	defer client.CloseIdleConnections()
 	return sendJSON(ctx, client, "node", path, request, answer)

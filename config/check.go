@@ -76,22 +76,22 @@ func (c *Config) check(list []func(*checker), now time.Time) ([]Warning, error) 
 
 // checkFilesExist reads each file that a key names: keys of files end in _file, here and in Prometheus' libraries.
 func checkFilesExist(c *checker) {
-	walkFiles(reflect.ValueOf(c.Config).Elem(), "", func(key, path string) {
+	visitFilePaths(reflect.ValueOf(c.Config).Elem(), "", func(key, path string) {
 		if _, err := os.ReadFile(path); err != nil {
 			c.fail(key, "cannot read the file: %s", err)
 		}
 	})
 }
 
-func walkFiles(v reflect.Value, key string, visit func(key, path string)) {
+func visitFilePaths(v reflect.Value, key string, visit func(key, path string)) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			walkFiles(v.Elem(), key, visit)
+			visitFilePaths(v.Elem(), key, visit)
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			walkFiles(v.Index(i), fmt.Sprintf("%s[%d]", key, i), visit)
+			visitFilePaths(v.Index(i), fmt.Sprintf("%s[%d]", key, i), visit)
 		}
 	case reflect.Struct:
 		fields := fieldsOf(v.Type())
@@ -100,7 +100,7 @@ func walkFiles(v reflect.Value, key string, visit func(key, path string)) {
 			if strings.HasSuffix(name, "_file") && inner.Kind() == reflect.String && inner.String() != "" {
 				visit(joinKeys(key, name), inner.String())
 			} else {
-				walkFiles(inner, joinKeys(key, name), visit)
+				visitFilePaths(inner, joinKeys(key, name), visit)
 			}
 		}
 	}

@@ -44,11 +44,11 @@ func (d *decoder) decodeValue(n *yaml.Node, v reflect.Value, key string) {
 	n = resolveAlias(n)
 	switch t := v.Type(); {
 	case n.Tag == "!!null":
-	case isOwnStruct(t):
+	case isConfigStruct(t):
 		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) {
 			d.decodeValue(value, v.FieldByIndex(f.Index), path)
 		})
-	case t.Kind() == reflect.Slice && isOwnStruct(t.Elem()):
+	case t.Kind() == reflect.Slice && isConfigStruct(t.Elem()):
 		d.decodeList(n, v, key)
 	default:
 		d.decodeLeaf(n, v, key)
@@ -251,7 +251,7 @@ func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 	return fields
 }
 
-func isOwnStruct(t reflect.Type) bool {
+func isConfigStruct(t reflect.Type) bool {
 	return t.Kind() == reflect.Struct && t.PkgPath() == reflect.TypeFor[Config]().PkgPath()
 }
 

@@ -16,7 +16,7 @@ import (
 // without those that have their default. It contains no secret.
 func (c *Config) Hash() string {
 	var texts []string
-	for _, k := range c.decidingKeys() {
+	for _, k := range c.clusterWideKeys() {
 		texts = append(texts, k.text)
 	}
 	return hashOf(strings.Join(texts, "\n"))
@@ -26,7 +26,7 @@ func (c *Config) Hash() string {
 // sources.max_lag, or remote_write NAME.
 func (c *Config) Hashes() map[string]string {
 	hashes := map[string]string{}
-	for _, k := range c.decidingKeys() {
+	for _, k := range c.clusterWideKeys() {
 		hashes[k.key] = hashOf(k.text)
 	}
 	return hashes
@@ -37,14 +37,14 @@ func hashOf(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// decidingKey is a key that must be the same on all nodes, and whose value is not the default. text has its name and value.
-type decidingKey struct{ key, text string }
+// clusterWideKey is a key that must be the same on all nodes, and whose value is not the default. text has its name and value.
+type clusterWideKey struct{ key, text string }
 
-func (c *Config) decidingKeys() (keys []decidingKey) {
+func (c *Config) clusterWideKeys() (keys []clusterWideKey) {
 	defaults := Default()
 	for _, s := range settings {
 		if got := s.get(c); !s.Local && got != s.get(&defaults) {
-			keys = append(keys, decidingKey{s.Key, quotedLine(s.Key, got)})
+			keys = append(keys, clusterWideKey{s.Key, quotedLine(s.Key, got)})
 		}
 	}
 	if !slices.Equal(c.Sources.Labels, defaults.Sources.Labels) {
@@ -52,20 +52,20 @@ func (c *Config) decidingKeys() (keys []decidingKey) {
 		for _, pair := range c.Sources.Labels {
 			text += quotedLine("sources.labels", pair.Group, pair.Replica) + "\n"
 		}
-		keys = append(keys, decidingKey{"sources.labels", text + quotedLine("sources.labels.count", fmt.Sprint(len(c.Sources.Labels)))})
+		keys = append(keys, clusterWideKey{"sources.labels", text + quotedLine("sources.labels.count", fmt.Sprint(len(c.Sources.Labels)))})
 	}
 	if len(c.Sources.Overrides) > 0 {
-		keys = append(keys, decidingKey{"sources.overrides", quotedLine("sources.overrides", yamlOf(c.Sources.Overrides))})
+		keys = append(keys, clusterWideKey{"sources.overrides", quotedLine("sources.overrides", yamlOf(c.Sources.Overrides))})
 	}
 	if len(c.Web.Permissions) > 0 {
-		keys = append(keys, decidingKey{"web.permissions", quotedLine("web.permissions", yamlOf(c.Web.Permissions))})
+		keys = append(keys, clusterWideKey{"web.permissions", quotedLine("web.permissions", yamlOf(c.Web.Permissions))})
 	}
 	// Destinations are sorted, because their order decides nothing.
-	var destinations []decidingKey
+	var destinations []clusterWideKey
 	for _, r := range c.RemoteWrite {
-		destinations = append(destinations, decidingKey{"remote_write " + r.Name, r.decidingText()})
+		destinations = append(destinations, clusterWideKey{"remote_write " + r.Name, r.clusterWideText()})
 	}
-	slices.SortFunc(destinations, func(a, b decidingKey) int { return strings.Compare(a.text, b.text) })
+	slices.SortFunc(destinations, func(a, b clusterWideKey) int { return strings.Compare(a.text, b.text) })
 	return append(keys, destinations...)
 }
 
@@ -80,8 +80,8 @@ func yamlOf(value any) string {
 // quotedLine quotes its parts, so that different parts never give the same line.
 func quotedLine(parts ...string) string { return fmt.Sprintf("%q", parts) }
 
-// decidingText returns the settings of a destination that must be the same on all nodes: where it sends which samples, and how.
-func (r RemoteWrite) decidingText() string {
+// clusterWideText returns the settings of a destination that must be the same on all nodes: where it sends which samples, and how.
+func (r RemoteWrite) clusterWideText() string {
 	d := DefaultRemoteWrite()
 	m := r.masked()
 	parts := []string{"name", r.Name, "url", m.URL}

@@ -78,9 +78,9 @@ func (tp *tenantPart) joinBatches() bool {
 // without samples: they are joined with the series that has the samples.
 func (b *builder) needsDecoding(tp *tenantPart) bool {
 	to := min(tp.batches[0].Protocol, b.protocol())
-	return b.rules != nil || b.refused.hasTenant(tp.name) || tp.hasOlder(b.oldestAllowed()) || slices.ContainsFunc(tp.batches, func(from batch) bool {
-		return from.Protocol != to || to == wire.V2 && from.Counts.Exemplars > 0
-	})
+	mustConvert := func(from batch) bool { return from.Protocol != to || to == wire.V2 && from.Counts.Exemplars > 0 }
+	return b.rules != nil || b.refused.hasTenant(tp.name) || tp.hasBatchOlderThan(b.oldestAllowedTime()) ||
+		slices.ContainsFunc(tp.batches, mustConvert)
 }
 
 // joinBodies makes one request body of the stored bodies of several batches.

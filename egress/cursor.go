@@ -119,7 +119,7 @@ func (s *stretch) sumTallies(last uint64) (*tally, error) {
 	t := &tally{}
 	t.addTally(&s.tally)
 	for _, tp := range s.byTenant {
-		t.countLeaving(tp.backlog)
+		t.removeFromBacklog(tp.backlog)
 		t.addTally(&tp.tally)
 		t.addTally(&tp.unread)
 	}
@@ -216,7 +216,7 @@ func (b *batch) countBacklog() fsm.Backlog {
 	return fsm.Backlog{Entries: 1, Samples: b.Counts.Samples(), Bytes: uint64(len(b.Body))}
 }
 
-func (t *tally) countLeaving(b fsm.Backlog) {
+func (t *tally) removeFromBacklog(b fsm.Backlog) {
 	t.Entries += b.Entries
 	t.Samples += b.Samples
 	t.Bytes += b.Bytes
@@ -228,7 +228,7 @@ func (t *tally) takenFromBacklog() fsm.Backlog {
 
 // dropBatch takes a batch out of the backlog and counts its samples as dropped.
 func (t *tally) dropBatch(b *batch, reason string) {
-	t.countLeaving(b.countBacklog())
+	t.removeFromBacklog(b.countBacklog())
 	t.dropSamples(reason, b.Counts.Samples())
 }
 
@@ -251,7 +251,7 @@ func (t *tally) dropSamples(reason string, samples uint64) {
 }
 
 func (t *tally) addTally(o *tally) {
-	t.countLeaving(o.takenFromBacklog())
+	t.removeFromBacklog(o.takenFromBacklog())
 	t.Delivered += o.Delivered
 	t.DeadLetter += o.DeadLetter
 	for reason, n := range o.Dropped {

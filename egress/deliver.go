@@ -53,7 +53,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 func (s *session) deliverStretches(ctx context.Context, read <-chan *stretch, delivered chan<- *stretch) error {
 	sometimes := rate.Sometimes{Interval: 10 * time.Second}
 	for {
-		sometimes.Do(s.refused.forgetGone)
+		sometimes.Do(s.refused.forgetEndedSeries)
 		if err := s.sendDeadLetters(ctx); err != nil {
 			return err
 		}

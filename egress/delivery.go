@@ -24,9 +24,9 @@ const (
 var (
 	// errSessionOver ends a session that was asked to stop, or whose cursor was removed or moved. The next session begins at the cursor.
 	errSessionOver = errors.New("the session is over")
-	// errReadAnew ends a session whose waiting batches must be read from the log again. Requests must become smaller, or samples became too
-	// old while they waited. Or the destination speaks only remote write 1.0, in which batches of 2.0 may be much larger.
-	errReadAnew = errors.New("the waiting batches must be read again")
+	// errRereadBatches ends a session whose waiting batches must be read from the log again. Requests must become smaller, or samples
+	// became too old while they waited. Or the destination speaks only remote write 1.0, in which batches of 2.0 may be much larger.
+	errRereadBatches = errors.New("the waiting batches must be read again")
 )
 
 // delivery sends the batches of the log to one destination while this node leads, in one session after the other. It remembers what the
@@ -99,8 +99,8 @@ func (d *delivery) hasCursor(tenant string) bool {
 // protocol returns the version of remote write in which requests are sent to the destination.
 func (d *delivery) protocol() wire.Protocol { return wire.Protocol(d.newestProtocol.Load()) }
 
-// oldestAllowed is the time of the oldest samples that may be sent.
-func (d *delivery) oldestAllowed() int64 {
+// oldestAllowedTime is the time of the oldest samples that may be sent.
+func (d *delivery) oldestAllowedTime() int64 {
 	if d.target.Queue.SampleAgeLimit <= 0 {
 		return math.MinInt64
 	}
@@ -170,7 +170,7 @@ func (d *delivery) run(ctx, sendCtx context.Context) {
 			return // the destination was forgotten, or the tenant has caught up
 		}
 		err := d.runSession(ctx, sendCtx, at)
-		if errors.Is(err, errSessionOver) || errors.Is(err, errReadAnew) {
+		if errors.Is(err, errSessionOver) || errors.Is(err, errRereadBatches) {
 			failures = 0
 			continue
 		}

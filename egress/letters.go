@@ -62,7 +62,7 @@ func (tp *tenantPart) makeLetters() (list []*letter) {
 func (s *session) storeLetter(l *letter) error {
 	slices.Sort(l.records)
 	tally, samples := &l.request.tenant.tally, l.request.countSamples(l.records)
-	if s.HasLittleRoom() || !s.hasBudget() {
+	if s.HasLittleRoom() || !s.mayWriteDeadLetter() {
 		tally.dropSamples(DroppedRefused, samples)
 		return nil
 	}
@@ -80,7 +80,7 @@ func (s *session) storeLetter(l *letter) error {
 		}
 		size := len(part.Body) + fsm.LetterOverhead
 		s.letters.ReserveN(s.Now(), size)
-		if err := s.makeRoom(int64(size)); err != nil {
+		if err := s.makeRoomForLetter(int64(size)); err != nil {
 			return fmt.Errorf("make room for dead letters: %w", err)
 		}
 		err := s.proposeUntilCommitted(s.sendCtx, &fsm.DeadLetter{
@@ -96,12 +96,12 @@ func (s *session) storeLetter(l *letter) error {
 	return nil
 }
 
-// hasBudget says whether a dead letter may be written now. Its rate limit keeps refused samples from filling the log.
-func (s *session) hasBudget() bool { return s.letters.TokensAt(s.Now()) > 0 }
+// mayWriteDeadLetter says whether a dead letter may be written now. Its rate limit keeps refused samples from filling the log.
+func (s *session) mayWriteDeadLetter() bool { return s.letters.TokensAt(s.Now()) > 0 }
 
-// makeRoom drops the oldest dead letters if there is no room for a new one. It drops more than necessary, so that the next letters find
-// room as well.
-func (s *session) makeRoom(size int64) error {
+// makeRoomForLetter drops the oldest dead letters if there is no room for a new one. It drops more than necessary, so that the next letters
+// find room as well.
+func (s *session) makeRoomForLetter(size int64) error {
 	if s.State.DeadLetterBytes()+size <= s.DeadLetterMaxBytes {
 		return nil
 	}

@@ -45,7 +45,7 @@ type pace struct {
 	now limits
 	max limits
 
-	tooLarge struct { // the limit that halveMaximum has set
+	tooLarge struct { // the limit that halveLargestRequest has set
 		samples   int
 		until     time.Time
 		perSample time.Duration // after a slow failure: the time that the request took for each sample; else zero
@@ -138,12 +138,13 @@ func (p *pace) halveRequests(samples uint64) {
 	p.now.samples = min(p.now.samples, max(int(samples/2), samplesSmall))
 }
 
-// tooLargeMemory is how long halveMaximum limits requests. After that they may grow again: the destination's limit may have been raised.
+// tooLargeMemory is how long halveLargestRequest limits requests. After that they may grow again: the destination's limit may have been
+// raised.
 const tooLargeMemory = 10 * time.Minute
 
-// halveMaximum limits requests for tooLargeMemory to half the size of a request that was too large, or took too long. took is zero in the
-// first case. Meanwhile a destination that is behind gets more requests side by side.
-func (p *pace) halveMaximum(samples uint64, took time.Duration) {
+// halveLargestRequest limits requests for tooLargeMemory to half the size of a request that was too large, or took too long. took is zero
+// in the first case. Meanwhile a destination that is behind gets more requests side by side.
+func (p *pace) halveLargestRequest(samples uint64, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	most := max(min(p.samplesMax(), int(samples/2)), 1)

@@ -47,7 +47,7 @@ func testPace(t *testing.T) {
 			case 't':
 				p.halveRequests(uint64(p.get().samples))
 			case 'l':
-				p.halveMaximum(20_000, 0)
+				p.halveLargestRequest(20_000, 0)
 			}
 		}
 		if got := p.get(); got != tt.want {

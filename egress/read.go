@@ -181,7 +181,7 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 // and counts as added.
 func (s *session) addBatch(next *stretch, b *batch) (added bool) {
 	samples, stored := b.Counts.Samples(), int64(len(b.Body))
-	if _, newest := b.timeRange(); newest < s.oldestAllowed() {
+	if _, newest := b.timeRange(); newest < s.oldestAllowedTime() {
 		next.partOf(b.Group.Tenant).unread.dropBatch(b, DroppedTooOld)
 		return true
 	}

@@ -30,11 +30,11 @@ type refusedPart struct {
 // storeDeadLetters finds out which samples of the refused requests the destination does not accept, and stores these as dead letters. When
 // it returns, the outcome of each sample of the stretch is known.
 func (s *session) storeDeadLetters(ctx context.Context, next *stretch, refused []*request) error {
-	if err := s.decideRefused(ctx, next, refused); err != nil {
+	if err := s.resolveRefusedRequests(ctx, next, refused); err != nil {
 		return err
 	}
 	for _, tp := range next.byTenant {
-		if err := s.addKnownRefused(ctx, tp); err != nil {
+		if err := s.addKnownRefusedSeries(ctx, tp); err != nil {
 			return err
 		}
 		for _, l := range tp.makeLetters() {
@@ -46,9 +46,9 @@ func (s *session) storeDeadLetters(ctx context.Context, next *stretch, refused [
 	return nil
 }
 
-// decideRefused finds out which series and tenants of the refused requests the destination refuses. While the destination accepts nothing,
-// one request is tried at a time.
-func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*request) error {
+// resolveRefusedRequests finds out which series and tenants of the refused requests the destination refuses. While the destination accepts
+// nothing, one request is tried at a time.
+func (s *session) resolveRefusedRequests(ctx context.Context, next *stretch, refused []*request) error {
 	sent, waiting, takes := next.requests(), []*request(nil), false
 	for len(refused)+len(waiting) > 0 {
 		for _, r := range refused {
@@ -64,7 +64,7 @@ func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*r
 			decided := false
 			if !acceptsNothing && !refusesTenant(r.answer) {
 				var err error
-				if decided, err = s.searchRefused(ctx, next, r, takes); err != nil {
+				if decided, err = s.searchRefusedSeries(ctx, next, r, takes); err != nil {
 					return err
 				}
 				acceptsNothing = !decided
@@ -93,11 +93,11 @@ func (s *session) decideRefused(ctx context.Context, next *stretch, refused []*r
 // needed.
 func (r *request) isRefusedAgain() bool { return r.hasKnownRefused && r.answer.Partial }
 
-// searchRefused finds the refused series and samples of a refused request. takes says that the destination accepts other samples. decided
-// is false if the destination accepts nothing at all: then nothing is known about the samples.
-func (s *session) searchRefused(ctx context.Context, next *stretch, r *request, takes bool) (decided bool, err error) {
+// searchRefusedSeries finds the refused series and samples of a refused request. takes says that the destination accepts other samples.
+// decided is false if the destination accepts nothing at all: then nothing is known about the samples.
+func (s *session) searchRefusedSeries(ctx context.Context, next *stretch, r *request, takes bool) (decided bool, err error) {
 	answer := r.answer
-	if err := s.builder.openRequest(r); err != nil {
+	if err := s.builder.decodeRequest(r); err != nil {
 		return false, err
 	}
 	records := r.validRecords()
@@ -122,7 +122,7 @@ func (s *session) searchRefused(ctx context.Context, next *stretch, r *request, 
 	// In remote write 1.0, metadata can make a request with few samples too large. That says nothing about other requests.
 	mayBeMetadata := r.protocol == wire.V1 && r.decoded.Counts.Metadata > 0 && r.samples <= samplesSmall
 	if answer.Outcome == client.TooLarge && len(refused) == 0 && !mayBeMetadata {
-		s.pace.halveMaximum(r.samples, 0)
+		s.pace.halveLargestRequest(r.samples, 0)
 	}
 	s.countOutcome(r, records, refused)
 	return true, nil
@@ -197,8 +197,8 @@ func (s *session) sendRecords(ctx context.Context, r *request, records []int32) 
 		if answer.Outcome == client.Limited && r.countSamples(records) > samplesSmall && len(records) > 1 {
 			return answer, nil
 		}
-		if answer.Outcome == client.NotAllowed && s.tenants.hasOthers(r.tenant.name) { // then the tenant gets a cursor of its own
-			return answer, errReadAnew
+		if answer.Outcome == client.NotAllowed && s.tenants.hasOtherTenants(r.tenant.name) { // then the tenant gets a cursor of its own
+			return answer, errRereadBatches
 		}
 	}
 }
@@ -222,11 +222,11 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 	r.tenant.tally.Delivered += delivered
 }
 
-// addKnownRefused makes dead letters of the series that the destination is known to refuse. From time to time it tries each cause of
+// addKnownRefusedSeries makes dead letters of the series that the destination is known to refuse. From time to time it tries each cause of
 // refusals again.
-func (s *session) addKnownRefused(ctx context.Context, tp *tenantPart) error {
+func (s *session) addKnownRefusedSeries(ctx context.Context, tp *tenantPart) error {
 	for _, r := range tp.known {
-		if err := r.openBody(); err != nil {
+		if err := r.decodeBody(); err != nil {
 			return err
 		}
 		for _, p := range s.refused.partsByCause(r) {
@@ -277,7 +277,7 @@ func (s *session) retryNewestRecords(ctx context.Context, r *request, p *knownPa
 // acceptsOtherSeries sends a sample of another series to a destination that accepts nothing of a request. It returns whether the
 // destination accepts that sample. If the sample is refused, or if the log has none, a pause begins.
 func (s *session) acceptsOtherSeries(ctx context.Context, next *stretch, answer client.Answer) (bool, error) {
-	other, more, err := s.sampleFromElsewhere(ctx, next, func(tenant string) bool { return !s.tenants.hasOwnCursor(tenant) })
+	other, more, err := s.findSampleOfOtherSeries(ctx, next, func(tenant string) bool { return !s.tenants.hasOwnCursor(tenant) })
 	if err != nil {
 		return false, err
 	}
@@ -295,17 +295,17 @@ func (s *session) acceptsOtherSeries(ctx context.Context, next *stretch, answer 
 	return false, nil
 }
 
-// sampleFromElsewhere returns a request with one sample from the log after a stretch. It tests whether a destination that accepts nothing
-// of the stretch accepts anything else. The sample is the oldest one of its series, and the stretch does not have that series. Each call
-// chooses a sample at random. may says which tenants are allowed. found is nil if they have no such sample. more says whether the log has
-// any batch of them behind the stretch.
-func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may func(tenant string) bool) (found *request, more bool, err error) {
+// findSampleOfOtherSeries returns a request with one sample from the log after a stretch. It tests whether a destination that accepts
+// nothing of the stretch accepts anything else. The sample is the oldest one of its series, and the stretch does not have that series. Each
+// call chooses a sample at random. may says which tenants are allowed. found is nil if they have no such sample. more says whether the log
+// has any batch of them behind the stretch.
+func (s *session) findSampleOfOtherSeries(ctx context.Context, now *stretch, may func(tenant string) bool) (found *request, more bool, err error) {
 	_, limit, there := s.cursorAndLimit(s.State)
 	if !there {
 		return nil, false, errSessionOver
 	}
 	seen, candidates, stored, passed := map[uint64]bool{}, 0, 0, 0
-	for b, err := range s.readLog(ctx, s.cursorID, s.searched.skipOthers(now.after, may), limit) {
+	for b, err := range s.readLog(ctx, s.cursorID, s.searched.findSearchStart(now.after, may), limit) {
 		if err != nil {
 			return nil, false, err
 		}
@@ -341,7 +341,7 @@ func (s *session) sampleFromElsewhere(ctx context.Context, now *stretch, may fun
 	return found, more, nil
 }
 
-// searchedLog remembers what sampleFromElsewhere has read. Without it, each attempt would read the whole backlog for a tenant that has
+// searchedLog remembers what findSampleOfOtherSeries has read. Without it, each attempt would read the whole backlog for a tenant that has
 // nothing in it.
 type searchedLog struct {
 	to     uint64            // the highest index that was read
@@ -355,9 +355,9 @@ func (l *searchedLog) noteEntry(b *batch) {
 	}
 }
 
-// skipOthers returns behind which index a search for the allowed tenants begins. That is after, unless the part that was read has none of
-// their batches behind it.
-func (l *searchedLog) skipOthers(after uint64, may func(tenant string) bool) uint64 {
+// findSearchStart returns behind which index a search for the allowed tenants begins. That is after, unless the part that was read has none
+// of their batches behind it.
+func (l *searchedLog) findSearchStart(after uint64, may func(tenant string) bool) uint64 {
 	for tenant, index := range l.newest {
 		if index > after && may(tenant) {
 			return after

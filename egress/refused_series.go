@@ -234,9 +234,9 @@ func (r RefusedJob) String() string {
 	return fmt.Sprintf("refuses %d series of job %q: %s", r.Series, r.Job, r.Answer)
 }
 
-// forgetGone forgets series of which the log had no samples for goneAfter. Call it between two stretches: a stretch that is being
+// forgetEndedSeries forgets series of which the log had no samples for goneAfter. Call it between two stretches: a stretch that is being
 // delivered needs the causes of its series.
-func (r *refusedSeries) forgetGone() {
+func (r *refusedSeries) forgetEndedSeries() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()

@@ -29,7 +29,7 @@ type request struct {
 
 	hasKnownRefused bool // all series of the request are known to be refused
 
-	// These fields are set by openBody. There is a record for each series of each batch.
+	// These fields are set by decodeBody. There is a record for each series of each batch.
 	decoded *wire.Request
 	records []refusal.Record
 	labels  []wire.Label // reused memory for the labels of one series
@@ -41,9 +41,9 @@ type batchPart struct {
 	series int // how many series of the batch the request has
 }
 
-// countMissing counts the samples that the destination has not written, by the counts in its answer. The answer does not say which samples
-// these are. So they count as dropped, and the request as delivered.
-func (r *request) countMissing(a *client.Answer) {
+// countUnwrittenSamples counts the samples that the destination has not written, by the counts in its answer. The answer does not say which
+// samples these are. So they count as dropped, and the request as delivered.
+func (r *request) countUnwrittenSamples(a *client.Answer) {
 	if a.Outcome != client.Delivered && (a.Outcome != client.Refused || a.Written == 0) {
 		return
 	}
@@ -55,9 +55,9 @@ func (r *request) countMissing(a *client.Answer) {
 	a.Outcome = client.Delivered
 }
 
-// openBody decodes the body, unless that is done. Samples of invalid series count as dropped. Samples that this version of highlander has
+// decodeBody decodes the body, unless that is done. Samples of invalid series count as dropped. Samples that this version of highlander has
 // accepted are valid.
-func (r *request) openBody() error {
+func (r *request) decodeBody() error {
 	if r.decoded != nil {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 		switch {
 		case r.answer.Outcome == client.Delivered:
 			if r.hasKnownRefused {
-				if err := r.openBody(); err != nil {
+				if err := r.decodeBody(); err != nil {
 					return nil, err
 				}
 				s.refused.forgetDelivered(r, r.validRecords())
@@ -62,7 +62,7 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		})
 		s.metrics.observeAnswer(answer)
 		if answer.Confirmed {
-			r.countMissing(&answer)
+			r.countUnwrittenSamples(&answer)
 		}
 		s.noteAnswer(r, answer)
 		switch answer.Outcome {
@@ -71,15 +71,15 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 			if s.newestProtocol.Swap(uint32(wire.V1)) != uint32(wire.V1) {
 				s.logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", answer.String())
 			}
-			return answer, errReadAnew
+			return answer, errRereadBatches
 		default: // delivered or refused
 			return answer, nil
 		}
 		if ctx.Err() != nil {
 			return answer, context.Cause(ctx)
 		}
-		if s.mustReadAnew(r) {
-			return answer, errReadAnew
+		if s.mustRereadBatches(r) {
+			return answer, errRereadBatches
 		}
 		if isUnanswered(answer) && s.mustDivide(r) {
 			return answer, nil
@@ -87,10 +87,10 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 	}
 }
 
-// mustReadAnew says whether the batches of a failed request must be read again: requests are smaller by now, or samples have passed
+// mustRereadBatches says whether the batches of a failed request must be read again: requests are smaller by now, or samples have passed
 // sample_age_limit. It returns false if the destination has accepted something of their stretch, or may do so with a request in flight:
 // that would be sent again.
-func (d *delivery) mustReadAnew(r *request) bool {
+func (d *delivery) mustRereadBatches(r *request) bool {
 	if r.letter != "" { // the dead letter may cause the failures, and an operator may have purged it
 		return !slices.ContainsFunc(d.State.DeadLettersToRetry(d.destination), func(l fsm.DeadLetter) bool { return l.ID == r.letter })
 	}
@@ -100,7 +100,7 @@ func (d *delivery) mustReadAnew(r *request) bool {
 	if r.tenant.stretch == nil || inFlight > 0 || !r.tenant.stretch.isUndelivered() {
 		return false
 	}
-	return r.samples > uint64(d.pace.get().samples) || r.tenant.hasOlder(d.oldestAllowed())
+	return r.samples > uint64(d.pace.get().samples) || r.tenant.hasBatchOlderThan(d.oldestAllowedTime())
 }
 
 // mustDivide says whether a failed request must be divided: requests are smaller by now, and a part of its stretch is delivered.
@@ -110,7 +110,7 @@ func (d *delivery) mustDivide(r *request) bool {
 
 // sendInHalves divides the series of a request between two requests, and sends these as sendRequests does.
 func (s *session) sendInHalves(ctx context.Context, r *request) (refused []*request, err error) {
-	if err := s.builder.openRequest(r); err != nil {
+	if err := s.builder.decodeRequest(r); err != nil {
 		return nil, err
 	}
 	halves, err := r.halve()
@@ -171,7 +171,7 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 		d.pace.halveRequests(r.samples)
 	}
 	if (answer.Outcome == client.TimedOut || keepsFailing) && answer.Took >= slowFailure && r.samples > samplesFirst {
-		d.pace.halveMaximum(max(r.samples, 2*samplesFirst), answer.Took) // not below samplesFirst: the cause may also be an outage
+		d.pace.halveLargestRequest(max(r.samples, 2*samplesFirst), answer.Took) // not below samplesFirst: the cause may also be an outage
 	}
 	if answer.Outcome == client.Delivered {
 		d.pace.noteDelivered(r.samples, answer.Took)

@@ -70,8 +70,8 @@ func (s *stretch) isUndelivered() bool {
 	return !slices.ContainsFunc(s.byTenant, func(tp *tenantPart) bool { return tp.accepted.Load() })
 }
 
-// hasOlder says whether a part has samples or metadata from before a time.
-func (tp *tenantPart) hasOlder(than int64) bool {
+// hasBatchOlderThan says whether a part has samples or metadata from before a time.
+func (tp *tenantPart) hasBatchOlderThan(than int64) bool {
 	return slices.ContainsFunc(tp.batches, func(b batch) bool {
 		oldest, _ := b.timeRange()
 		return oldest < than

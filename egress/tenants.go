@@ -39,15 +39,16 @@ func (t *tenants) leaveOutTenants(ctx context.Context, next *stretch) {
 	}
 	behind := t.pace.isBehind()
 	for _, tp := range slices.Clone(next.byTenant) {
-		if t.staysApart(ctx, tp.name) || behind && floodPart*tp.backlog.Samples > next.samples && t.hasOthers(tp.name) && t.hasRoom() {
+		floods := behind && floodPart*tp.backlog.Samples > next.samples
+		if t.keepsOwnCursor(ctx, tp.name) || floods && t.hasOtherTenants(tp.name) && t.hasRoomForCursor() {
 			t.separateTenant(next, tp)
 		}
 	}
 }
 
-// staysApart says whether a tenant's samples are left to its own cursor. If a tenant has nearly caught up, the others wait for it. Without
-// that, new samples would always keep the tenant a little behind.
-func (t *tenants) staysApart(ctx context.Context, tenant string) bool {
+// keepsOwnCursor says whether a tenant's samples are left to its own cursor. If a tenant has nearly caught up, the others wait for it.
+// Without that, new samples would always keep the tenant a little behind.
+func (t *tenants) keepsOwnCursor(ctx context.Context, tenant string) bool {
 	timer := time.NewTimer(rejoinWithin)
 	defer timer.Stop()
 	for {
@@ -88,13 +89,13 @@ func (t *tenants) hasOwnCursor(tenant string) bool {
 	return apart || t.deferredUpTo[tenant] > cursor
 }
 
-// hasOthers says whether there are other tenants without a cursor of their own.
-func (t *tenants) hasOthers(tenant string) bool {
+// hasOtherTenants says whether there are other tenants without a cursor of their own.
+func (t *tenants) hasOtherTenants(tenant string) bool {
 	return t != nil && slices.ContainsFunc(t.State.Tenants(), func(other string) bool { return other != tenant && !t.hasOwnCursor(other) })
 }
 
-// hasRoom says whether one more tenant may get a cursor.
-func (t *tenants) hasRoom() bool {
+// hasRoomForCursor says whether one more tenant may get a cursor.
+func (t *tenants) hasRoomForCursor() bool {
 	d, _ := t.State.Destination(t.destination)
 	maps.DeleteFunc(t.deferredUpTo, func(_ string, index uint64) bool { return index <= d.Cursor })
 	n := len(d.Tenants)
@@ -129,13 +130,13 @@ func (s *session) separateRefusedTenants(ctx context.Context, next *stretch, ope
 		if err != nil {
 			return nil, err
 		}
-		if !others || !s.tenants.hasRoom() {
+		if !others || !s.tenants.hasRoomForCursor() {
 			s.pauseForTenant(answer)
-			if s.mustReadAnew(r) {
-				return nil, errReadAnew
+			if s.mustRereadBatches(r) {
+				return nil, errRereadBatches
 			}
 			if answer.Outcome == client.Limited && r.samples > samplesSmall { // perhaps the destination never accepts so many samples at once
-				if _, err := s.searchRefused(ctx, next, r, true); err != nil {
+				if _, err := s.searchRefusedSeries(ctx, next, r, true); err != nil {
 					return nil, err
 				}
 				open = slices.Delete(open, i, i+1)
@@ -164,13 +165,13 @@ func (d *delivery) pauseForTenant(a client.Answer) {
 // acceptsOtherTenants says whether the destination accepts samples of another tenant. If it has accepted none of this stretch, one sample
 // from further on in the log is sent.
 func (s *session) acceptsOtherTenants(ctx context.Context, next *stretch, away *tenantPart) (bool, error) {
-	if !s.tenants.hasOthers(away.name) {
+	if !s.tenants.hasOtherTenants(away.name) {
 		return false, nil
 	}
 	if slices.ContainsFunc(next.byTenant, func(tp *tenantPart) bool { return tp != away && tp.accepted.Load() }) {
 		return true, nil
 	}
-	other, _, err := s.sampleFromElsewhere(ctx, next, func(tenant string) bool {
+	other, _, err := s.findSampleOfOtherSeries(ctx, next, func(tenant string) bool {
 		wasTried := func(tp *tenantPart) bool { return tp.name == tenant && len(tp.requests) > 0 }
 		return !s.tenants.hasOwnCursor(tenant) && !slices.ContainsFunc(next.byTenant, wasTried)
 	})

@@ -50,7 +50,7 @@ const (
 	FlagBackfill
 )
 
-func (b *Batch) readOrWrite(c *codec) {
+func (b *Batch) encodeOrDecode(c *codec) {
 	c.names(&b.Group.Tenant, &b.Group.Name, &b.Source)
 	c.uints(&b.Epoch)
 	c.fixedBytes(b.RequestID[:])
@@ -70,7 +70,7 @@ func (b *Batch) Append(dst []byte) []byte {
 	const numbersMax = 154 // the most bytes that all fields besides names and body take
 	dst = slices.Grow(dst, numbersMax+len(b.Group.Tenant)+len(b.Group.Name)+len(b.Source)+len(b.Body))
 	c := newWriter(append(dst, Version, byte(KindBatch)))
-	b.readOrWrite(&c)
+	b.encodeOrDecode(&c)
 	if c.err != nil {
 		panic("BUG: " + c.err.Error())
 	}
@@ -95,7 +95,7 @@ func DecodeBatch(entry []byte) (b Batch, err error) {
 func (b *Batch) decode(entry []byte, borrows bool) error {
 	c := newEntryReader(entry)
 	c.borrows = borrows
-	b.readOrWrite(&c)
+	b.encodeOrDecode(&c)
 	return c.checkEntryEnd(KindBatch)
 }
 

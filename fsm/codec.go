@@ -12,7 +12,7 @@ import (
 )
 
 // codec writes values into data, or reads values from data. To code a value means either of the two. Each type lists its fields once, in
-// its method readOrWrite. Numbers are varints. Texts, lists and maps begin with their length, and maps are sorted by key. After
+// its method encodeOrDecode. Numbers are varints. Texts, lists and maps begin with their length, and maps are sorted by key. After
 // the first error, every value that is read is zero.
 //
 // While a codec writes, it does not change the values: other goroutines read the state at the same time.

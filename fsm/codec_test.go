@@ -88,7 +88,7 @@ func TestGoldenEntries(t *testing.T) {
 	}
 }
 
-// What an entry must fulfil is checked in readOrWrite, in both directions. Here are the faults that only an entry can have. FuzzDecode
+// What an entry must fulfil is checked in encodeOrDecode, in both directions. Here are the faults that only an entry can have. FuzzDecode
 // demands that Decode takes nothing that Encode refuses.
 func TestDecodeRefuses(t *testing.T) {
 	entry := func(kind fsm.Kind, fields ...string) []byte {

@@ -38,8 +38,8 @@ var commands = []fielded{
 	KindSwitchoverEnd: (*SwitchoverEnd)(nil), // switchover.go
 }
 
-// fielded is a type that can be written to the log and read from it. Its method readOrWrite does both, and checks the fields each time.
-type fielded interface{ readOrWrite(*codec) }
+// fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.
+type fielded interface{ encodeOrDecode(*codec) }
 
 // command is an entry of any kind but a batch. applyTo changes the state, or returns the reason why the state stays as it is. The Time of
 // most commands is there only for people who read the log.
@@ -96,7 +96,7 @@ func Encode(c any) ([]byte, error) {
 		return nil, fmt.Errorf("encode: %w: %T", ErrKind, c)
 	}
 	e := newWriter([]byte{Version, byte(kind)})
-	c.(fielded).readOrWrite(&e)
+	c.(fielded).encodeOrDecode(&e)
 	if e.err != nil {
 		return nil, fmt.Errorf("encode: %w: %w", ErrInvalid, e.err)
 	}
@@ -111,7 +111,7 @@ func Decode(entry []byte) (Kind, any, error) {
 	}
 	command := reflect.New(reflect.TypeOf(commands[kind]).Elem()).Interface().(fielded)
 	c := newEntryReader(entry)
-	command.readOrWrite(&c)
+	command.encodeOrDecode(&c)
 	if err := c.checkEntryEnd(kind); err != nil {
 		return 0, nil, err
 	}

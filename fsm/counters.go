@@ -15,11 +15,11 @@ type Counters struct {
 	Time   int64           `json:"time"`
 }
 
-func (b *Counters) readOrWrite(c *codec) {
+func (b *Counters) encodeOrDecode(c *codec) {
 	c.names(&b.Origin)
 	c.require(b.Origin != "", "no origin")
 	c.uints(&b.Seq)
-	codeList(c, &b.Groups, (*GroupCounters).readOrWrite)
+	codeList(c, &b.Groups, (*GroupCounters).encodeOrDecode)
 	c.ints(&b.Time)
 }
 
@@ -35,13 +35,13 @@ type GroupCounters struct {
 	Switchovers  []SwitchoverCounters       `json:"switchovers,omitempty"` // additions to the figures of past switchovers
 }
 
-func (b *GroupCounters) readOrWrite(c *codec) {
-	b.Group.readOrWrite(c)
+func (b *GroupCounters) encodeOrDecode(c *codec) {
+	b.Group.encodeOrDecode(c)
 	c.countsByName(&b.Received)
 	c.uints(&b.Deduplicated, &b.Duplicate)
 	c.countsByReason(&b.Rejected)
-	codeMapByName(c, &b.Standby, (*StandbyCounters).readOrWrite)
-	codeList(c, &b.Switchovers, (*SwitchoverCounters).readOrWrite)
+	codeMapByName(c, &b.Standby, (*StandbyCounters).encodeOrDecode)
+	codeList(c, &b.Switchovers, (*SwitchoverCounters).encodeOrDecode)
 }
 
 // SwitchoverCounters adds to the figures of one switchover in the group's history. Apply ignores it if the history no longer has a
@@ -53,7 +53,7 @@ type SwitchoverCounters struct {
 	LargestGap   int64  `json:"largest_gap_ms,omitempty"` // largest gap that the switchover left in a series, in milliseconds
 }
 
-func (b *SwitchoverCounters) readOrWrite(c *codec) {
+func (b *SwitchoverCounters) encodeOrDecode(c *codec) {
 	c.uints(&b.Epoch, &b.Backfilled, &b.Deduplicated)
 	c.ints(&b.LargestGap)
 }
@@ -68,7 +68,7 @@ type StandbyCounters struct {
 	Backfilled    uint64 `json:"backfilled,omitempty"`
 }
 
-func (b *StandbyCounters) readOrWrite(c *codec) {
+func (b *StandbyCounters) encodeOrDecode(c *codec) {
 	c.uints(&b.Requests, &b.Discarded, &b.Backfilled)
 	c.ints(&b.Buffered, &b.BufferedBytes)
 }
@@ -96,7 +96,7 @@ type SampleCounters struct {
 	Rejected     map[string]uint64 // rejected samples by reason
 }
 
-func (b *SampleCounters) readOrWrite(c *codec) {
+func (b *SampleCounters) encodeOrDecode(c *codec) {
 	c.uints(&b.Received, &b.Accepted, &b.Deduplicated, &b.Duplicate)
 	c.countsByName(&b.Rejected)
 }
@@ -185,7 +185,7 @@ type origin struct {
 	seq  uint64 // Seq of the last Counters command from this leader
 }
 
-func (o *origin) readOrWrite(c *codec) {
+func (o *origin) encodeOrDecode(c *codec) {
 	c.names(&o.name)
 	c.uints(&o.seq)
 }

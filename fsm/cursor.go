@@ -26,12 +26,12 @@ type Cursor struct {
 	Time       int64             `json:"time"`
 }
 
-func (c *Cursor) readOrWrite(f *codec) {
+func (c *Cursor) encodeOrDecode(f *codec) {
 	f.names(&c.Destination, &c.Tenant)
 	f.require(c.Destination != "", "no destination")
 	f.uints(&c.From, &c.To, &c.Entries, &c.Samples, &c.Bytes, &c.Delivered, &c.DeadLetter)
 	f.bool(&c.Apart)
-	codeMapByName(f, &c.Deferred, (*Backlog).readOrWrite)
+	codeMapByName(f, &c.Deferred, (*Backlog).encodeOrDecode)
 	f.countsByReason(&c.Dropped)
 	f.ints(&c.Time)
 }
@@ -43,9 +43,9 @@ type TenantCursor struct {
 	Backlog Backlog
 }
 
-func (t *TenantCursor) readOrWrite(c *codec) {
+func (t *TenantCursor) encodeOrDecode(c *codec) {
 	c.uints(&t.Cursor)
-	t.Backlog.readOrWrite(c)
+	t.Backlog.encodeOrDecode(c)
 }
 
 // CursorOf returns the tenant's own cursor at this destination, or the destination's cursor if the tenant has none.

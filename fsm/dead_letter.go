@@ -49,7 +49,7 @@ const LetterOverhead = 1 << 10
 // Size returns how much of the room for dead letters this one takes.
 func (l *DeadLetter) Size() int64 { return int64(len(l.Body)) + LetterOverhead }
 
-func (l *DeadLetter) readOrWrite(c *codec) {
+func (l *DeadLetter) encodeOrDecode(c *codec) {
 	l.codeAllButBody(c)
 	c.remainingBytes(&l.Body)
 }
@@ -57,7 +57,7 @@ func (l *DeadLetter) readOrWrite(c *codec) {
 // codeAllButBody reads or writes all fields of a dead letter but the body.
 func (l *DeadLetter) codeAllButBody(c *codec) {
 	c.names(&l.ID, &l.Destination, &l.Source)
-	l.Group.readOrWrite(c)
+	l.Group.encodeOrDecode(c)
 	codeSmallNumbers(c, &l.Protocol)
 	c.require(l.ID != "" && l.Destination != "" && l.Protocol != 0, "dead letter without ID, destination or protocol")
 	c.uints(&l.Index, &l.Samples)
@@ -93,7 +93,7 @@ type DeadLetterOp struct {
 	Time   int64  `json:"time"`
 }
 
-func (o *DeadLetterOp) readOrWrite(c *codec) {
+func (o *DeadLetterOp) encodeOrDecode(c *codec) {
 	c.operation(&o.Op, OpRetry, OpDelivered, OpRefused, OpPurge, OpTrim, OpDiscard)
 	c.names(&o.ID)
 	c.require(o.ID != "" || o.Op == OpPurge || o.Op == OpTrim, "no ID")
@@ -108,7 +108,7 @@ type StoredLetter struct {
 	moved    uint64 // samples that the retry moved from the destination's count of dead letters to its backlog
 }
 
-func (l *StoredLetter) readOrWrite(c *codec) {
+func (l *StoredLetter) encodeOrDecode(c *codec) {
 	l.codeAllButBody(c)
 	c.bool(&l.Retrying)
 	c.uints(&l.moved)

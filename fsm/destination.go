@@ -24,7 +24,7 @@ type DestinationOp struct {
 	Time int64  `json:"time"`
 }
 
-func (o *DestinationOp) readOrWrite(c *codec) {
+func (o *DestinationOp) encodeOrDecode(c *codec) {
 	c.operation(&o.Op, OpRegister, OpPause, OpResume, OpForget)
 	c.names(&o.Name)
 	c.require(o.Name != "", "no destination")
@@ -48,14 +48,14 @@ type Destination struct {
 	retrying   Backlog // the part of Backlog that consists of dead letters that are sent again
 }
 
-func (d *Destination) readOrWrite(c *codec) {
+func (d *Destination) encodeOrDecode(c *codec) {
 	c.names(&d.Name)
 	c.text("URL", &d.URL, URLBytesMax)
 	c.uints(&d.Cursor, &d.Accepted, &d.Delivered, &d.DeadLetter)
 	c.bool(&d.Paused)
 	c.countsByName(&d.Dropped)
-	d.Backlog.readOrWrite(c)
-	codeMapByName(c, &d.Tenants, (*TenantCursor).readOrWrite)
+	d.Backlog.encodeOrDecode(c)
+	codeMapByName(c, &d.Tenants, (*TenantCursor).encodeOrDecode)
 	c.require(d.Balanced() && len(d.Tenants) <= TenantsMax, "destination contradicts itself")
 	for _, t := range d.Tenants {
 		c.require(t.Backlog.Entries > 0 && t.Cursor < d.Cursor, "tenant's cursor contradicts its destination")
@@ -83,7 +83,7 @@ type Backlog struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-func (b *Backlog) readOrWrite(c *codec) { c.uints(&b.Entries, &b.Samples, &b.Bytes) }
+func (b *Backlog) encodeOrDecode(c *codec) { c.uints(&b.Entries, &b.Samples, &b.Bytes) }
 
 // minus returns b without part. fits is false if part is larger than b.
 func (b Backlog) minus(part Backlog) (rest Backlog, fits bool) {

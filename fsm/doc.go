@@ -15,8 +15,8 @@
 //
 // # Format
 //
-// An entry is Version, its Kind, and the fields in the order of readOrWrite. A snapshot is written by the same functions, see codec.go and
-// snapshot.go. Bodies come last. A field that is added later belongs to a new Version or Kind.
+// An entry is Version, its Kind, and the fields in the order of encodeOrDecode. A snapshot is written by the same functions, see codec.go
+// and snapshot.go. Bodies come last. A field that is added later belongs to a new Version or Kind.
 //
 // # Invariants
 //

@@ -12,7 +12,7 @@ type ClusterOp struct {
 	Time         int64  `json:"time"`
 }
 
-func (o *ClusterOp) readOrWrite(c *codec) {
+func (o *ClusterOp) encodeOrDecode(c *codec) {
 	c.uints(&o.FeatureLevel)
 	c.ints(&o.Time)
 }

@@ -53,7 +53,7 @@ type mark struct {
 	bytes uint64
 }
 
-func (k *mark) readOrWrite(c *codec) {
+func (k *mark) encodeOrDecode(c *codec) {
 	c.uints(&k.index, &k.bytes)
 	c.ints(&k.time)
 }
@@ -66,10 +66,10 @@ type marks struct {
 	list  []mark // the marks, ascending in index, time and bytes
 }
 
-func (m *marks) readOrWrite(c *codec) {
+func (m *marks) encodeOrDecode(c *codec) {
 	c.ints(&m.clock)
 	c.uints(&m.bytes)
-	codeList(c, &m.list, (*mark).readOrWrite)
+	codeList(c, &m.list, (*mark).encodeOrDecode)
 	for i, k := range m.list {
 		next := mark{math.MaxUint64, m.clock, m.bytes}
 		if i+1 < len(m.list) {

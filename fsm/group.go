@@ -14,7 +14,7 @@ type GroupID struct {
 	Name   string `json:"group"`
 }
 
-func (id *GroupID) readOrWrite(c *codec) { c.names(&id.Tenant, &id.Name) }
+func (id *GroupID) encodeOrDecode(c *codec) { c.names(&id.Tenant, &id.Name) }
 
 // Compare orders groups by tenant, then by name.
 func (id GroupID) Compare(other GroupID) int {
@@ -42,16 +42,16 @@ type Group struct {
 	touched int64 // latest time at which the group received samples or was changed
 }
 
-func (g *Group) readOrWrite(c *codec) {
-	g.ID.readOrWrite(c)
+func (g *Group) encodeOrDecode(c *codec) {
+	g.ID.encodeOrDecode(c)
 	c.names(&g.Current, &g.Pinned, &g.Promoted)
 	c.uints(&g.Epoch)
 	c.ints(&g.Since, &g.Watermark, &g.touched)
-	codeList(c, &g.Sources, (*Source).readOrWrite)
-	g.Samples.readOrWrite(c)
-	g.Standby.readOrWrite(c)
-	codeList(c, &g.History, (*PastSwitchover).readOrWrite)
-	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).readOrWrite)
+	codeList(c, &g.Sources, (*Source).encodeOrDecode)
+	g.Samples.encodeOrDecode(c)
+	g.Standby.encodeOrDecode(c)
+	codeList(c, &g.History, (*PastSwitchover).encodeOrDecode)
+	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).encodeOrDecode)
 	c.countsByName(&g.Switchovers)
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")
@@ -77,8 +77,8 @@ type groups struct {
 	open    map[*Group]struct{} // groups whose last switchover still needs its cutoffs
 }
 
-func (m *groups) readOrWrite(c *codec) {
-	codePointers(c, m.sorted(), (*Group).readOrWrite, func(g *Group) {
+func (m *groups) encodeOrDecode(c *codec) {
+	codePointers(c, m.sorted(), (*Group).encodeOrDecode, func(g *Group) {
 		c.require(m.byID[g.ID] == nil, "a group comes twice")
 		m.byID[g.ID] = g
 		m.sources += len(g.Sources)

@@ -13,14 +13,14 @@ type requestPart struct {
 	part uint32
 }
 
-func (p *requestPart) readOrWrite(c *codec) {
+func (p *requestPart) encodeOrDecode(c *codec) {
 	c.fixedBytes(p.id[:])
 	codeSmallNumbers(c, &p.part)
 }
 
-func (m *requests) readOrWrite(c *codec) {
+func (m *requests) encodeOrDecode(c *codec) {
 	c.uints(&m.next)
-	codeList(c, &m.slots, (*requestPart).readOrWrite)
+	codeList(c, &m.slots, (*requestPart).encodeOrDecode)
 	if c.reading {
 		for _, p := range m.slots {
 			m.known[p] = struct{}{}

@@ -74,7 +74,7 @@ func (snapshot) Release() {}
 func (s *state) encodeSnapshot() (snapshot, error) {
 	c := newWriter(append([]byte(snapshotMagic), SnapshotVersion))
 	c.makeSpace(4096 + 20*len(s.requests.slots) + 128*len(s.groups.byID)) // about the size of the encoded state
-	s.readOrWrite(&c)
+	s.encodeOrDecode(&c)
 	if c.err != nil {
 		return nil, fmt.Errorf("snapshot: %w", c.err)
 	}
@@ -98,7 +98,7 @@ func decodeSnapshot(data []byte) (state, error) {
 		return state{}, fmt.Errorf("%w: checksum %08x, want %08x", ErrSnapshot, got, want)
 	}
 	s, c := newState(), codec{data: data[:end], reading: true, at: frame}
-	s.readOrWrite(&c)
+	s.encodeOrDecode(&c)
 	for _, l := range s.sortedLetters() {
 		l.Body = bytes.Clone(c.takeBytes(c.length(0)))
 		s.letterBytes += l.Size()

@@ -15,12 +15,12 @@ type Source struct {
 	Standby     StandbyCounters
 }
 
-func (s *Source) readOrWrite(c *codec) {
+func (s *Source) encodeOrDecode(c *codec) {
 	c.names(&s.Name)
 	codeOptional(c, &s.AdminWeight, codeCount)
 	c.ints(&s.Newest)
 	c.uints(&s.Received)
-	s.Standby.readOrWrite(c)
+	s.Standby.encodeOrDecode(c)
 	c.require(s.Standby.Balanced() && s.Standby.Buffered >= 0 && s.Standby.BufferedBytes >= 0, "source contradicts itself")
 }
 
@@ -62,9 +62,9 @@ type SourceOp struct {
 	Time   int64   `json:"time"`
 }
 
-func (o *SourceOp) readOrWrite(c *codec) {
+func (o *SourceOp) encodeOrDecode(c *codec) {
 	c.operation(&o.Op, OpPin, OpUnpin, OpPromote, OpWeight, OpForget, OpForgetGroup)
-	o.Group.readOrWrite(c)
+	o.Group.encodeOrDecode(c)
 	c.names(&o.Source)
 	c.require(o.Source != "" || o.Op == OpUnpin, "no source")
 	c.uints(&o.Weight)

@@ -60,21 +60,21 @@ func newState() state {
 	}
 }
 
-// readOrWrite reads or writes the whole state, but for the bodies of dead letters.
-func (s *state) readOrWrite(c *codec) {
+// encodeOrDecode reads or writes the whole state, but for the bodies of dead letters.
+func (s *state) encodeOrDecode(c *codec) {
 	c.uints(&s.applied, &s.featureLevel, &s.parked)
-	s.marks.readOrWrite(c)
-	s.usage.readOrWrite(c)
+	s.marks.encodeOrDecode(c)
+	s.usage.encodeOrDecode(c)
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")
-	s.requests.readOrWrite(c)
-	codeList(c, &s.origins, (*origin).readOrWrite)
-	s.groups.readOrWrite(c)
-	codePointers(c, s.sortedDestinations(), (*Destination).readOrWrite, func(d *Destination) {
+	s.requests.encodeOrDecode(c)
+	codeList(c, &s.origins, (*origin).encodeOrDecode)
+	s.groups.encodeOrDecode(c)
+	codePointers(c, s.sortedDestinations(), (*Destination).encodeOrDecode, func(d *Destination) {
 		c.require(s.destinations[d.Name] == nil && d.Cursor <= s.applied, "destination contradicts the others")
 		s.destinations[d.Name] = d
 	})
-	codePointers(c, s.sortedLetters(), (*StoredLetter).readOrWrite, func(l *StoredLetter) {
+	codePointers(c, s.sortedLetters(), (*StoredLetter).encodeOrDecode, func(l *StoredLetter) {
 		c.require(s.destinations[l.Destination] != nil && s.deadLetters[l.ID] == nil, "dead letter contradicts the others")
 		s.deadLetters[l.ID] = l
 	})

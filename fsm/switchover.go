@@ -19,8 +19,8 @@ type Switchover struct {
 	CutoffsFrom uint64 `json:"cutoffs_from,omitempty"`
 }
 
-func (e *Switchover) readOrWrite(c *codec) {
-	e.Group.readOrWrite(c)
+func (e *Switchover) encodeOrDecode(c *codec) {
+	e.Group.encodeOrDecode(c)
 	c.names(&e.To, &e.Reason)
 	c.require(e.To != "" && e.Reason != "", "no source or no reason")
 	c.uints(&e.FromEpoch, &e.CutoffsFrom)
@@ -40,7 +40,7 @@ type PastSwitchover struct {
 	LargestGap   int64 // largest gap that the switchover left in a series, in milliseconds
 }
 
-func (p *PastSwitchover) readOrWrite(c *codec) {
+func (p *PastSwitchover) encodeOrDecode(c *codec) {
 	c.names(&p.From, &p.To, &p.Reason)
 	c.uints(&p.Epoch, &p.Backfilled, &p.Deduplicated)
 	c.ints(&p.At, &p.Boundary, &p.LargestGap)
@@ -59,7 +59,7 @@ type OpenSwitchover struct {
 // as the cutoff of all series.
 func (o OpenSwitchover) HoldsLog() bool { return o.From > 0 }
 
-func (o *OpenSwitchover) readOrWrite(c *codec) {
+func (o *OpenSwitchover) encodeOrDecode(c *codec) {
 	c.uints(&o.Epoch, &o.From, &o.Index)
 	c.ints(&o.Boundary)
 	c.require(o.From <= o.Index, "cutoffs begin behind their switchover")
@@ -96,7 +96,7 @@ func (m *groups) switchOver(e *Switchover, index uint64, marks *marks) error {
 	})
 	addToCount(&g.Switchovers, e.Reason, 1)
 	m.openSwitchover(g, e, index, marks.longestMarginStart())
-	if g.Promoted != to && !givesWayToPromotion(e.Reason) {
+	if g.Promoted != to && !isWeakerThanPromotion(e.Reason) {
 		g.Promoted = "" // the promotion ends, because another source took over
 	}
 	g.Current, g.Since = to, e.Time
@@ -113,15 +113,15 @@ func (e *Switchover) checkGroup(g *Group) error {
 		return fmt.Errorf("%w: it is current already", ErrEpoch)
 	case g.Pinned != "" && g.Pinned != e.To:
 		return fmt.Errorf("%w: %q is pinned", ErrOverruled, g.Pinned)
-	case g.Promoted != "" && g.Promoted == g.Current && givesWayToPromotion(e.Reason):
+	case g.Promoted != "" && g.Promoted == g.Current && isWeakerThanPromotion(e.Reason):
 		return fmt.Errorf("%w: %q was promoted", ErrOverruled, g.Promoted)
 	}
 	return nil
 }
 
-// givesWayToPromotion says whether a promotion is stronger than a switchover for this reason. Then the switchover does not end the
+// isWeakerThanPromotion says whether a promotion is stronger than a switchover for this reason. Then the switchover does not end the
 // promotion.
-func givesWayToPromotion(reason string) bool { return reason == ReasonWeight || reason == ReasonLag }
+func isWeakerThanPromotion(reason string) bool { return reason == ReasonWeight || reason == ReasonLag }
 
 // openSwitchover remembers from which index the cutoffs of a switchover are built. If the switchover before still needs its cutoffs, the
 // new cutoffs begin at the index of the old ones. The source in between may not have delivered everything that the first source had missed.
@@ -165,8 +165,8 @@ type SwitchoverEnd struct {
 	Boundary int64 `json:"boundary,omitempty"` // with LogOnly: time of the newest sample from which the cutoffs were built
 }
 
-func (e *SwitchoverEnd) readOrWrite(c *codec) {
-	e.Group.readOrWrite(c)
+func (e *SwitchoverEnd) encodeOrDecode(c *codec) {
+	e.Group.encodeOrDecode(c)
 	c.uints(&e.Epoch)
 	c.ints(&e.Time, &e.Boundary)
 	c.bool(&e.LogOnly)

@@ -25,14 +25,14 @@ type usagePeriod struct {
 	groups map[GroupID]uint64
 }
 
-func (p *usagePeriod) readOrWrite(c *codec) {
+func (p *usagePeriod) encodeOrDecode(c *codec) {
 	c.uints(&p.last, &p.bytes)
-	codeMap(c, &p.groups, GroupID.Compare, (*GroupID).readOrWrite, codeCount)
+	codeMap(c, &p.groups, GroupID.Compare, (*GroupID).encodeOrDecode, codeCount)
 	c.require(len(p.groups) > 0, "a period has no groups")
 }
 
-func (u *usage) readOrWrite(c *codec) {
-	codeList(c, &u.periods, (*usagePeriod).readOrWrite)
+func (u *usage) encodeOrDecode(c *codec) {
+	codeList(c, &u.periods, (*usagePeriod).encodeOrDecode)
 	c.require(slices.IsSortedFunc(u.periods, func(a, b usagePeriod) int { return cmp.Compare(a.last, b.last) }), "periods are out of order")
 	if c.reading {
 		for i := range u.periods {

@@ -48,7 +48,7 @@ func (buf *buffer) readFrom(r *http.Request, o *Options) error {
 				return nil
 			}
 			size := min(max(firstRead, readGrowth*int64(room)), whole)
-			if !buf.chargeBudget(size) {
+			if !buf.reserveMemory(size) {
 				return errOverloaded
 			}
 			if room = int(size); cap(buf.b) < room {

@@ -5,7 +5,7 @@
 //
 // Read these functions one after another, and you know what happens between POST and the answer:
 //
-//	handler.go    serve, takeRequest: all steps at a glance
+//	handler.go    serve, admitOrForward: all steps at a glance
 //	identify.go   identify: reads client, tenant, group, source and format from URL and headers
 //	body.go       readBody: reads the body, within limits of time and memory
 //	admit.go      admitRequest, bufferOrWrite: may the client write, and is the source current in its group?
@@ -20,7 +20,7 @@
 //
 // Two kinds of requests take a longer way:
 //
-//	forward.go    On a follower, takeRequest calls forward. The leader handles the request and answers.
+//	forward.go    On a follower, admitOrForward calls forward. The leader handles the request and answers.
 //	divide.go     If neither URL nor headers name the source, admitRequest calls admitByLabels. If the body has series of several
 //	              sources, it is divided into one request for each source. All of them go through admitRequest.
 //

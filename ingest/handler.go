@@ -125,7 +125,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, forwarded bool) 
 	err := rq.identify(r, forwarded)
 	var a answer
 	if err == nil {
-		a, err = h.takeRequest(w, r, rq, forwarded)
+		a, err = h.admitOrForward(w, r, rq, forwarded)
 	}
 	if err != nil {
 		a = answerForError(err)
@@ -136,10 +136,10 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, forwarded bool) 
 	}
 }
 
-// takeRequest reads and admits a request if this node leads. Otherwise it forwards the request to the leader. A forwarded request is not
+// admitOrForward reads and admits a request if this node leads. Otherwise it forwards the request to the leader. A forwarded request is not
 // forwarded again: nodes that disagree about the leader would send it in circles.
-func (h *Handler) takeRequest(w http.ResponseWriter, r *http.Request, rq *request, forwarded bool) (a answer, err error) {
-	if !h.beginRequest() {
+func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *request, forwarded bool) (a answer, err error) {
+	if !h.countRequestInFlight() {
 		return a, errStopping
 	}
 	defer h.serving.Done()
@@ -167,8 +167,8 @@ func (h *Handler) takeRequest(w http.ResponseWriter, r *http.Request, rq *reques
 	return l.admitRequest(ctx, rq)
 }
 
-// beginRequest counts a request as in flight until serving.Done is called. It returns false if the node is stopping.
-func (h *Handler) beginRequest() bool {
+// countRequestInFlight counts a request as in flight until serving.Done is called. It returns false if the node is stopping.
+func (h *Handler) countRequestInFlight() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.stopping {

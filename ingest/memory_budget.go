@@ -75,9 +75,9 @@ func newBuffer(b *budget) *buffer {
 // A usual request takes less than 1/usualShare of the budget. Only if such a request finds no memory, stopSlowBodies is called.
 const usualShare = 8
 
-// chargeBudget reserves memory in the budget before the memory is allocated. Afterwards the buffer has reserved at least n bytes in total.
+// reserveMemory reserves memory in the budget before the memory is allocated. Afterwards the buffer has reserved at least n bytes in total.
 // It returns false if the budget has no room.
-func (buf *buffer) chargeBudget(n int64) bool {
+func (buf *buffer) reserveMemory(n int64) bool {
 	more := n - buf.charged
 	if more <= 0 {
 		return true

@@ -40,7 +40,7 @@ type scan struct {
 
 var scans = sync.Pool{New: func() any {
 	s := new(scan)
-	s.Reserve = s.chargeResults
+	s.Reserve = s.reserveScanMemory
 	return s
 }}
 
@@ -55,7 +55,7 @@ func (s *scan) decode(rq *request) error {
 	if int64(size) > rq.options.MaxDecodedBytes {
 		return newAnswerError(tooLarge, fmt.Sprintf("the body is larger than %d bytes when decoded", rq.options.MaxDecodedBytes))
 	}
-	if !s.decoded.chargeBudget(int64(size)) {
+	if !s.decoded.reserveMemory(int64(size)) {
 		return errOverloaded
 	}
 	if s.decoded.b, err = wire.Decompress(s.decoded.b, rq.body, size); err != nil {
@@ -77,7 +77,7 @@ func (s *scan) scanSeries(rq *request) error {
 	switch {
 	case err != nil && !errors.Is(err, wire.ErrNoMemory):
 		return newAnswerError(rejected, err.Error())
-	case err == nil && s.decoded.chargeBudget(int64(len(s.decoded.b))+s.Need()):
+	case err == nil && s.decoded.reserveMemory(int64(len(s.decoded.b))+s.Need()):
 		return nil
 	}
 	if most := s.decoded.budget.max.Load(); s.decoded.wanted+int64(len(rq.body)) > most {
@@ -94,8 +94,8 @@ const (
 	largeScansMax = 2
 )
 
-// chargeResults reserves memory in the budget for the results of the scan, before that memory is allocated.
-func (s *scan) chargeResults(bytes int64) bool {
+// reserveScanMemory reserves memory in the budget for the results of the scan, before that memory is allocated.
+func (s *scan) reserveScanMemory(bytes int64) bool {
 	total, large := s.decoded.charged+bytes, &s.decoded.budget.large
 	if !s.isLarge && total > int64(len(s.decoded.b))+largeScanBytes {
 		if s.isLarge = large.Add(1) <= largeScansMax; !s.isLarge {
@@ -103,7 +103,7 @@ func (s *scan) chargeResults(bytes int64) bool {
 			return false
 		}
 	}
-	return s.decoded.chargeBudget(total)
+	return s.decoded.reserveMemory(total)
 }
 
 // scanPooledMax is the size of the largest scan that is kept for another request.

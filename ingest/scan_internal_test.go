@@ -35,7 +35,7 @@ func TestPanicFreesMemoryOfScan(t *testing.T) {
 	for panicked := false; !panicked; { // the pool may return another scan, which returns an error
 		s := new(scan)
 		s.Reserve = func(int64) bool {
-			s.Reserve = s.chargeResults
+			s.Reserve = s.reserveScanMemory
 			s.isLarge = l.budget.large.Add(1) > 0
 			panic("BUG: for this test")
 		}

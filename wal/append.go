@@ -145,7 +145,7 @@ func (w *WAL) beginSegment(base uint64, bytes int64) error {
 		w.files.trimSegment(v.tail)
 	}
 	w.cache.truncate(base)
-	w.publishView(v.continueWith(made))
+	w.publishView(v.withNewSegment(made))
 	w.files.refillSpares()
 	return nil
 }

@@ -99,7 +99,7 @@ func (s *segmentFiles) recycleUnusedFile(name string) error {
 // a spare one.
 func (s *segmentFiles) refillSpares() {
 	s.background.enqueue(func() error {
-		known := s.spares.countStock().short
+		known := s.spares.countSpares().short
 		err := s.spares.refillPool()
 		if !isNoSpace(err) {
 			return err
@@ -111,19 +111,19 @@ func (s *segmentFiles) refillSpares() {
 	})
 }
 
-// secureAttempts is how often secureRoom looks for room. After the first time it waits for spare files that are being made. After each
+// secureAttempts is how often allocateRoom looks for room. After the first time it waits for spare files that are being made. After each
 // later time it makes a spare file: first for the entries, then for the bytes after them.
 const secureAttempts = 4
 
-// spareWaitMax is how long secureRoom waits for the background jobs. They may remove hundreds of segments. If an append waited for
+// spareWaitMax is how long allocateRoom waits for the background jobs. They may remove hundreds of segments. If an append waited for
 // that, the watchdog would report a hanging disk.
 const spareWaitMax = 500 * time.Millisecond
 
-// secureRoom makes spare files until a group commit has room, and leave more bytes after it. tail is the room in the last segment, 0 if the
-// group commit does not fit there. enough is false if the disk has no space for the spare files.
-func (s *segmentFiles) secureRoom(bytes, leave, tail int64) (enough bool, err error) {
+// allocateRoom makes spare files until a group commit has room, and leave more bytes after it. tail is the room in the last segment, 0 if
+// the group commit does not fit there. enough is false if the disk has no space for the spare files.
+func (s *segmentFiles) allocateRoom(bytes, leave, tail int64) (enough bool, err error) {
 	for look := range secureAttempts {
-		stock := s.spares.countStock()
+		stock := s.spares.countSpares()
 		fits := tail > 0 || stock.largest >= frameStart+bytes
 		if fits && stock.room+tail-bytes >= leave {
 			return true, nil

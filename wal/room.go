@@ -28,7 +28,7 @@ func (w *WAL) Room(logs []*raft.Log, leave int64) bool {
 	if !inTail {
 		left = 0
 	}
-	enough, err := w.files.secureRoom(bytes, leave, left)
+	enough, err := w.files.allocateRoom(bytes, leave, left)
 	if enough && !inTail && !replaces && v.last > 0 { // replaced entries must be deleted first; an empty log may go on at any index
 		err = w.beginSegment(v.last+1, bytes)
 	}
@@ -59,12 +59,12 @@ func (w *WAL) selectNewEntries(logs []*raft.Log) (fresh []*raft.Log, replaces bo
 // Scarce reports whether the disk had no space for another spare file, and less than the given size is left in the log's files. It does not
 // wait for a writer.
 func (w *WAL) Scarce(bytes int64) bool {
-	return w.files.spares.countStock().short && w.roomLeft() < bytes
+	return w.files.spares.countSpares().short && w.roomLeft() < bytes
 }
 
 // roomLeft returns how many bytes of entries still fit into the last segment and the spare files.
 func (w *WAL) roomLeft() int64 {
-	return w.files.spares.countStock().room + w.view.Load().tail.roomLeft()
+	return w.files.spares.countSpares().room + w.view.Load().tail.roomLeft()
 }
 
 // SaveSpace switches the saving of disk space on or off. While it is on, the log keeps one spare file, and frees all other space that it
@@ -74,7 +74,7 @@ func (w *WAL) SaveSpace(short bool) {
 	if short {
 		most = sparesShort
 	}
-	w.files.background.enqueue(func() error { return w.files.spares.setLimit(most) })
+	w.files.background.enqueue(func() error { return w.files.spares.setSparesMax(most) })
 	w.RefillSpares()
 }
 

@@ -157,8 +157,8 @@ func (p *sparePool) removeFile(f File, path string) error {
 	return nil
 }
 
-// setLimit changes how many spare files are kept, and removes the surplus.
-func (p *sparePool) setLimit(most int) error {
+// setSparesMax changes how many spare files are kept, and removes the surplus.
+func (p *sparePool) setSparesMax(most int) error {
 	p.mu.Lock()
 	p.most = most
 	surplus := p.spares[:max(0, len(p.spares)-most)]
@@ -186,7 +186,7 @@ type stock struct {
 	short     bool  // the same as sparePool.short
 }
 
-func (p *sparePool) countStock() (s stock) {
+func (p *sparePool) countSpares() (s stock) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.short = p.short

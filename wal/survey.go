@@ -34,13 +34,13 @@ func surveyDir(fsys FS, dir string, first *boundsFile) (survey, error) {
 	}
 	slices.Sort(s.spares)
 	slices.SortFunc(found, func(a, b segmentName) int { return cmp.Compare(a.id, b.id) })
-	s.live, s.dead = splitLiving(found, s.bounds.lowest)
-	return s, s.checkLowest()
+	s.live, s.dead = splitLiveSegments(found, s.bounds.lowest)
+	return s, s.checkLowestSegment()
 }
 
-// splitLiving separates live segments, which belong to the log, from dead ones, which were deleted. A segment is dead if its id is below
-// lowest, or if a later segment has the same or a lower base.
-func splitLiving(found []segmentName, lowest uint64) (live, dead []segmentName) {
+// splitLiveSegments separates live segments, which belong to the log, from dead ones, which were deleted. A segment is dead if its id is
+// below lowest, or if a later segment has the same or a lower base.
+func splitLiveSegments(found []segmentName, lowest uint64) (live, dead []segmentName) {
 	for _, n := range found {
 		if n.id < lowest {
 			dead = append(dead, n)
@@ -55,8 +55,8 @@ func splitLiving(found []segmentName, lowest uint64) (live, dead []segmentName) 
 	return live, dead
 }
 
-// checkLowest returns an error if the lowest segment of the log is missing.
-func (s *survey) checkLowest() error {
+// checkLowestSegment returns an error if the lowest segment of the log is missing.
+func (s *survey) checkLowestSegment() error {
 	b := s.bounds
 	switch {
 	case len(s.live) == 0 && b.first == 0 && s.mark.segment < b.lowest:

@@ -43,7 +43,7 @@ func (w *WAL) deletePrefix(first uint64) error {
 	if err := w.files.first.changeBounds(first, v.findExtent(first).id); err != nil {
 		return err
 	}
-	w.publishView(v.startAt(first))
+	w.publishView(v.withFirstIndex(first))
 	return nil
 }
 

@@ -40,8 +40,8 @@ func (v *view) extents() iter.Seq[extent] {
 	}
 }
 
-// continueWith returns the view after a new last segment was begun. The older entries at its base and above it are gone.
-func (v *view) continueWith(tail *segment) *view {
+// withNewSegment returns the view after a new last segment was begun. The older entries at its base and above it are gone.
+func (v *view) withNewSegment(tail *segment) *view {
 	index := tail.base
 	cut := view{first: v.first, last: min(v.last, index-1), tail: emptyExtent(tail)}
 	for e := range v.extents() {
@@ -53,8 +53,8 @@ func (v *view) continueWith(tail *segment) *view {
 	return &cut
 }
 
-// startAt returns the view after the entries below an index were deleted. The view must contain that index.
-func (v *view) startAt(index uint64) *view {
+// withFirstIndex returns the view after the entries below an index were deleted. The view must contain that index.
+func (v *view) withFirstIndex(index uint64) *view {
 	started := *v
 	started.first = index
 	for len(started.sealed) > 0 && started.sealed[0].last < index {

@@ -231,7 +231,7 @@ type Info struct {
 
 // Info describes the log as it is now.
 func (w *WAL) Info() Info {
-	info, spares := w.view.Load().describe(), w.files.spares.countStock()
+	info, spares := w.view.Load().describe(), w.files.spares.countSpares()
 	info.Spares, info.Scarce = spares.files, spares.short
 	info.DiskBytes += spares.diskBytes
 	return info

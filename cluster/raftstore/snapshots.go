@@ -108,20 +108,20 @@ func (s *snapshotDir) Create(version raft.SnapshotVersion, index, term uint64, c
 	if err != nil {
 		return nil, errors.Join(err, s.removeUnfinished(fmt.Sprintf("%d-%d-*", term, index)))
 	}
-	return tidySink{sink, s}, nil
+	return selfDeletingSink{sink, s}, nil
 }
 
-// tidySink deletes a snapshot that could not be written. Raft's store would leave it behind, and so use up the rest of a full disk.
-type tidySink struct {
+// selfDeletingSink deletes a snapshot that could not be written. Raft's store would leave it behind, and so use up the rest of a full disk.
+type selfDeletingSink struct {
 	raft.SnapshotSink
 	dir *snapshotDir
 }
 
-func (s tidySink) Close() error {
+func (s selfDeletingSink) Close() error {
 	return errors.Join(s.SnapshotSink.Close(), s.dir.removeUnfinished(s.ID()))
 }
 
-func (s tidySink) Cancel() error {
+func (s selfDeletingSink) Cancel() error {
 	return errors.Join(s.SnapshotSink.Cancel(), s.dir.removeUnfinished(s.ID()))
 }
 

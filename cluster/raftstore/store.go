@@ -108,7 +108,7 @@ func (s *Store) Snapshots() (base uint64, count int) {
 func (s *Store) completeInstallation() error {
 	first, last, err := firstAndLastIndex(s.Log)
 	if err == nil {
-		err = s.setDamagedAside(first, last)
+		err = s.renameDamagedSnapshots(first, last)
 	}
 	if err != nil {
 		return err
@@ -128,9 +128,9 @@ func (s *Store) completeInstallation() error {
 	return s.Log.DeleteRange(first, last)
 }
 
-// setDamagedAside renames damaged snapshots, so that a person can look at them. It returns an error if older snapshots and the log cannot
-// replace a damaged one.
-func (s *Store) setDamagedAside(first, last uint64) error {
+// renameDamagedSnapshots renames damaged snapshots, so that a person can look at them. It returns an error if older snapshots and the log
+// cannot replace a damaged one.
+func (s *Store) renameDamagedSnapshots(first, last uint64) error {
 	for _, damaged := range s.damaged {
 		path, aside := s.pathOf(damaged.id), filepath.Join(s.Dir, damaged.id+".damaged")
 		replaces, err := s.replacesLog(damaged, first, last)

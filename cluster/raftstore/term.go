@@ -92,10 +92,10 @@ func createTermStore(path, cluster string, term uint64) (*TermStore, error) {
 		return nil, fmt.Errorf("%s: %w", draft, err)
 	}
 	err = errors.Join(
-		bolt.Set(keyTerm, sealValue(keyTerm, uint64Bytes(term))),
-		bolt.Set(keyVoteTerm, sealValue(keyVoteTerm, uint64Bytes(0))),
-		bolt.Set(keyVoteCandidate, sealValue(keyVoteCandidate, nil)),
-		bolt.Set(keyCluster, sealValue(keyCluster, []byte(cluster))),
+		bolt.Set(keyTerm, appendChecksum(keyTerm, uint64Bytes(term))),
+		bolt.Set(keyVoteTerm, appendChecksum(keyVoteTerm, uint64Bytes(0))),
+		bolt.Set(keyVoteCandidate, appendChecksum(keyVoteCandidate, nil)),
+		bolt.Set(keyCluster, appendChecksum(keyCluster, []byte(cluster))),
 		bolt.Set(keyPadding, make([]byte, pageBytes/4)),
 		bolt.Close(),
 	)
@@ -173,8 +173,8 @@ func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second, PageSize: pageBytes}})
 }
 
-// sealValue returns the value with a checksum of key and value at its end, in 4 bytes, big endian.
-func sealValue(key, value []byte) []byte {
+// appendChecksum returns the value with a checksum of key and value at its end, in 4 bytes, big endian.
+func appendChecksum(key, value []byte) []byte {
 	sum := crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 	return binary.BigEndian.AppendUint32(append([]byte{}, value...), sum)
 }
@@ -202,8 +202,8 @@ func (s *TermStore) callBolt(call func() error) (err error) {
 // Set implements raft.StableStore. After an error, the file may have the old or the new value, so the node must stop.
 func (s *TermStore) Set(key, value []byte) error {
 	written := make(chan struct{})
-	go watchWrite(written, s.fatal)
-	err := s.callBolt(func() error { return s.bolt.Set(key, sealValue(key, value)) })
+	go failIfWriteHangs(written, s.fatal)
+	err := s.callBolt(func() error { return s.bolt.Set(key, appendChecksum(key, value)) })
 	close(written)
 	if err != nil {
 		err = fmt.Errorf("term and vote: %s: %w", s.path, err)
@@ -212,9 +212,9 @@ func (s *TermStore) Set(key, value []byte) error {
 	return err
 }
 
-// watchWrite ends the node if a write hangs, because Raft would wait for ever. It waits in several steps: one long timer would also end a
-// process that was suspended for a while.
-func watchWrite(written <-chan struct{}, fatal func(error)) {
+// failIfWriteHangs ends the node if a write hangs, because Raft would wait for ever. It waits in several steps: one long timer would also
+// end a process that was suspended for a while.
+func failIfWriteHangs(written <-chan struct{}, fatal func(error)) {
 	const steps, limit = 5, 5 * time.Second
 	for range steps {
 		select {
@@ -236,7 +236,7 @@ func (s *TermStore) Get(key []byte) (value []byte, err error) {
 		return nil, err
 	}
 	value = sealed[:max(0, len(sealed)-4)]
-	if string(sealValue(key, value)) != string(sealed) {
+	if string(appendChecksum(key, value)) != string(sealed) {
 		return nil, fmt.Errorf("the value %s has a wrong checksum", key)
 	}
 	return value, nil

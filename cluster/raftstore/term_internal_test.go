@@ -11,7 +11,7 @@ func TestHangingWriteOfTermAndVoteIsFatal(t *testing.T) {
 	for takes, want := range map[time.Duration]int{4 * time.Second: 0, 6 * time.Second: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			written, fatal := make(chan struct{}), make(chan error, 2)
-			go watchWrite(written, func(err error) { fatal <- err })
+			go failIfWriteHangs(written, func(err error) { fatal <- err })
 			time.Sleep(takes)
 			close(written)
 			synctest.Wait()

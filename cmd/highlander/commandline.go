@@ -34,8 +34,8 @@ type commandLine struct {
 	help    bool
 }
 
-// inLibraryOrder returns the words of the command line in the order that urfave/cli expects.
-func (l *commandLine) inLibraryOrder() []string {
+// reorderForLibrary returns the words of the command line in the order that urfave/cli expects.
+func (l *commandLine) reorderForLibrary() []string {
 	return slices.Concat(strings.Fields(l.name), l.flags, []string{"--"}, l.args)
 }
 
@@ -51,7 +51,7 @@ func rootCommand(app *cli.App) *cli.Command {
 // parseCommandLine reads a command line, in which flags may stand anywhere. The commands of app say which words are commands and flags.
 func parseCommandLine(app *cli.App, words []string) (*commandLine, error) {
 	l := &commandLine{command: rootCommand(app), name: app.Name}
-	known := flagsBelow(l.command)
+	known := collectFlags(l.command)
 	for len(words) > 0 {
 		var err error
 		word := words[0]
@@ -92,7 +92,7 @@ func (l *commandLine) takeFlag(known map[string]cli.Flag, word string, rest []st
 	flag, ok := known[name]
 	if !ok {
 		if len(l.command.Subcommands) == 0 {
-			known = flagsBelow(l.command)
+			known = collectFlags(l.command)
 		}
 		return nil, l.usageErrorf("unknown flag --%s%s", name, didYouMean("--", name, slices.Collect(maps.Keys(known))))
 	}
@@ -132,7 +132,7 @@ func (l *commandLine) takeCommand(word string) error {
 
 // checkFlagsAndArguments compares the given flags and arguments with those that the command takes.
 func (l *commandLine) checkFlagsAndArguments() error {
-	own := flagsBelow(l.command)
+	own := collectFlags(l.command)
 	for _, flag := range l.flags {
 		name, value, _ := strings.Cut(flag[2:], "=")
 		if _, ok := own[name]; !ok {
@@ -183,11 +183,12 @@ func didYouMean(prefix, wrong string, valid []string) string {
 	return ""
 }
 
-// flagsBelow returns the flags of a command and of all its subcommands, by name. A flag may stand before the subcommand that it belongs to.
-func flagsBelow(c *cli.Command) map[string]cli.Flag {
+// collectFlags returns the flags of a command and of all its subcommands, by name. A flag may stand before the subcommand that it belongs
+// to.
+func collectFlags(c *cli.Command) map[string]cli.Flag {
 	flags := map[string]cli.Flag{}
 	for _, sub := range c.Subcommands {
-		maps.Copy(flags, flagsBelow(sub))
+		maps.Copy(flags, collectFlags(sub))
 	}
 	for _, flag := range c.Flags {
 		for _, name := range flag.Names() {

@@ -83,7 +83,7 @@ func (p *program) run(args []string) int {
 		printHelp(p.out, line.command, line.name)
 		return exitDone
 	}
-	if err := app.Run(line.inLibraryOrder()); err != nil {
+	if err := app.Run(line.reorderForLibrary()); err != nil {
 		return p.reportError(err)
 	}
 	return exitDone
@@ -140,15 +140,15 @@ func (p *program) app() *cli.App {
 		DisableSliceFlagSeparator: true,
 		ExitErrHandler:            func(*cli.Context, error) {},
 	}
-	quietLibrary(app.Commands)
+	turnOffLibraryOutput(app.Commands)
 	return app
 }
 
-// quietLibrary stops urfave/cli from adding help commands and from printing errors itself.
-func quietLibrary(commands []*cli.Command) {
+// turnOffLibraryOutput stops urfave/cli from adding help commands and from printing errors itself.
+func turnOffLibraryOutput(commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelp = true
 		c.OnUsageError = func(c *cli.Context, err error, _ bool) error { return usageErrorf(c, "%s", err) }
-		quietLibrary(c.Subcommands)
+		turnOffLibraryOutput(c.Subcommands)
 	}
 }

@@ -221,7 +221,7 @@ func TestCommandsAreComplete(t *testing.T) {
 		if c.Usage == "" || c.Action == nil {
 			t.Errorf("%s: no usage or no action", path)
 		}
-		for name, f := range flagsBelow(c) {
+		for name, f := range collectFlags(c) {
 			_, isSwitch := f.(*cli.BoolFlag)
 			if before, seen := switches[name]; seen && before != isSwitch {
 				t.Errorf("--%s is a switch at one command only", name)
@@ -239,7 +239,7 @@ func TestCommandsAreComplete(t *testing.T) {
 func TestReadingCommandsWithoutURL(t *testing.T) {
 	var without []string
 	leaves(newTestProgram().app().Commands, "", func(path string, c *cli.Command) {
-		flags := flagsBelow(c)
+		flags := collectFlags(c)
 		if flags["admin.socket"] == nil || flags["url"] != nil || !strings.Contains("list show", c.Name) {
 			return
 		}

@@ -55,7 +55,7 @@ func (c *invocation) nodeClient() *nodeClient {
 			base = "http://" + base
 		}
 		n.where, n.base, n.web = config.RedactURL(base), base, true
-		if flagsBelow(c.Command)["url"] == nil { // the node on this machine must not get a command that is meant for another node
+		if collectFlags(c.Command)["url"] == nil { // the node on this machine must not get a command that is meant for another node
 			n.unfit = usageErrorf(c.Context, "%s names the web port of a node, but this command needs the admin socket: run it on that node, with --storage.path DIR", origin)
 		}
 		return n
@@ -169,7 +169,7 @@ func (n *nodeClient) explainError(err error) error {
 
 // suggestOtherMachine returns the advice for a machine on which no node runs.
 func (n *nodeClient) suggestOtherMachine() string {
-	if flagsBelow(n.command.Command)["url"] != nil {
+	if collectFlags(n.command.Command)["url"] != nil {
 		return "ask another machine's node with --url http://n1:6745"
 	}
 	return "run this command on a machine with a node"

@@ -170,7 +170,7 @@ func runNode(c *invocation) error {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
-	ctx, restore := untilSignal(c.ctx)
+	ctx, restore := contextUntilSignal(c.ctx)
 	defer restore()
 	if err := c.runServer(ctx, options, hangups); err != nil && !errors.Is(err, context.Canceled) {
 		return err
@@ -179,8 +179,8 @@ func runNode(c *invocation) error {
 	return nil
 }
 
-// untilSignal returns a context that ends with the first SIGINT or SIGTERM. A second signal ends the process at once.
-func untilSignal(parent context.Context) (ctx context.Context, restore context.CancelFunc) {
+// contextUntilSignal returns a context that ends with the first SIGINT or SIGTERM. A second signal ends the process at once.
+func contextUntilSignal(parent context.Context) (ctx context.Context, restore context.CancelFunc) {
 	ctx, restore = signal.NotifyContext(parent, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, restore)
 	return ctx, restore

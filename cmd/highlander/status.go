@@ -36,7 +36,7 @@ func showStatus(c *invocation) error {
 	case c.out.json:
 		return usageErrorf(c.Context, "--watch: expected --output table")
 	}
-	ctx, restore := untilSignal(c.ctx)
+	ctx, restore := contextUntilSignal(c.ctx)
 	defer restore()
 	c.ctx = ctx // a signal also cancels a request to the node
 	ticks := time.NewTicker(c.watchInterval)

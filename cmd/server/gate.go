@@ -75,7 +75,7 @@ func (g *gate) findRejection() error {
 	if full := g.describeFullStorage(); full != "" {
 		return fmt.Errorf("storage is full: %s", full)
 	}
-	if over := g.overBacklog(); len(over) > 0 && g.Config().Storage.WhenFull != config.DropOldest {
+	if over := g.listOversizedBacklogs(); len(over) > 0 && g.Config().Storage.WhenFull != config.DropOldest {
 		return errors.New(over[0].String())
 	}
 	return nil
@@ -120,8 +120,8 @@ func (e backlogExcess) String() string {
 	return fmt.Sprintf("the backlog of destination %s is at its max_backlog_bytes", e.destination)
 }
 
-// overBacklog lists the destinations whose backlog is larger than their max_backlog_bytes.
-func (g *gate) overBacklog() (list []backlogExcess) {
+// listOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes.
+func (g *gate) listOversizedBacklogs() (list []backlogExcess) {
 	for _, destination := range g.Config().RemoteWrite {
 		bound := uint64(destination.MaxBacklogBytes)
 		if state, known := g.state.Destination(destination.Name); known && bound > 0 && state.Backlog.Bytes > bound {

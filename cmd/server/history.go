@@ -84,8 +84,8 @@ func (h *history) addEvent(next event) {
 	}
 }
 
-// copyEarlier adds those points and events of another node's history that are older than this node's first ones.
-func (h *history) copyEarlier(p past) {
+// addOlderHistory adds those points and events of another node's history that are older than this node's first ones.
+func (h *history) addOlderHistory(p past) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	backlogs := map[string][]point{}
@@ -98,9 +98,9 @@ func (h *history) copyEarlier(p past) {
 	h.past = past{backlogs, append(earlier, h.past.Events...)}
 }
 
-// hasShrunk says whether the backlog of a destination is smaller than it was behindAfter ago. It is also true if the earlier size is not
-// known.
-func (p past) hasShrunk(destination string, samples uint64, now time.Time) bool {
+// backlogHasShrunk says whether the backlog of a destination is smaller than it was behindAfter ago. It is also true if the earlier size is
+// not known.
+func (p past) backlogHasShrunk(destination string, samples uint64, now time.Time) bool {
 	for _, p := range p.Backlogs[destination] {
 		if now.Sub(p.At) <= behindAfter+historyInterval && now.Sub(p.At) >= behindAfter-historyInterval {
 			return samples < p.Samples

@@ -26,7 +26,7 @@ func TestBacklogHistoryIsBounded(t *testing.T) {
 		t.Errorf("%d points from %+v on, want %d from 9 on", len(got), got[0], points+1)
 	}
 	now := got[points].At
-	if h.read().hasShrunk("lts", uint64(points+9), now) || !h.read().hasShrunk("lts", 20, now) || !h.read().hasShrunk("unknown", 1, now) {
+	if h.read().backlogHasShrunk("lts", uint64(points+9), now) || !h.read().backlogHasShrunk("lts", 20, now) || !h.read().backlogHasShrunk("unknown", 1, now) {
 		t.Error("a backlog that grows is said to shrink, or the other way")
 	}
 	h.addPoints(nil, now.Add(time.Hour))
@@ -44,7 +44,7 @@ func TestBacklogHistoryIsCopiedFromLeader(t *testing.T) {
 	}
 	fresh.addPoints(backlogOf(5), after(60*5))
 	fresh.addEvent(event{At: after(60 * 5)})
-	fresh.copyEarlier(old.read())
+	fresh.addOlderHistory(old.read())
 	fresh.addEvent(event{At: after(60 * 2)})
 	var samples []uint64
 	for _, p := range fresh.read().Backlogs["lts"] {

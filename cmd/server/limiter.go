@@ -90,10 +90,10 @@ func (l *logLimiter) dropStuckTenants(ctx context.Context, found shares) {
 // dropOldest drops the oldest batches of each backlog that is above its max_backlog_bytes. If the log is full, it drops the oldest batches
 // of the destination that is furthest behind.
 func (l *logLimiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
-	for _, over := range l.gate.overBacklog() {
+	for _, over := range l.gate.listOversizedBacklogs() {
 		l.dropBytes(ctx, over.destination, over.bytes+over.bound/dropShare)
 	}
-	if l.gate.describeFullStorage() == "" || !last.allowsNext(l.log.Info().FirstIndex, now) {
+	if l.gate.describeFullStorage() == "" || !last.allowsNextDrop(l.log.Info().FirstIndex, now) {
 		return
 	}
 	name, oldest := "", fsm.TenantCursor{Cursor: math.MaxUint64}
@@ -116,10 +116,10 @@ type lastDrop struct {
 	at    time.Time
 }
 
-// allowsNext says whether batches may be dropped again, and if so, notes that as the last drop. Dropped batches free space only when the
-// log is compacted, so the next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience,
+// allowsNextDrop says whether batches may be dropped again, and if so, notes that as the last drop. Dropped batches free space only when
+// the log is compacted, so the next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience,
 // batches are dropped again in any case.
-func (d *lastDrop) allowsNext(first uint64, now time.Time) bool {
+func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
 	if first == d.first && now.Sub(d.at) < dropPatience {
 		return false
 	}

@@ -29,7 +29,7 @@ func TestOldestAreDroppedOnceUntilCompaction(t *testing.T) {
 	}
 	var last lastDrop
 	for i, step := range steps {
-		if got := last.allowsNext(step.first, start.Add(step.after)); got != step.want {
+		if got := last.allowsNextDrop(step.first, start.Add(step.after)); got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)
 		}
 	}

@@ -77,26 +77,26 @@ func (p *problemList) update(found []Problem, now time.Time, logged bool) {
 	p.shown.Store(list)
 }
 
-// keepWithoutLeader makes sure that no known problem counts as over: without a leader nobody can know that.
-func (p *problemList) keepWithoutLeader(now time.Time) {
+// keepAllOpen makes sure that no known problem counts as over: without a leader nobody can know that.
+func (p *problemList) keepAllOpen(now time.Time) {
 	for _, k := range p.known {
 		k.last = now
 	}
 }
 
 // logChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which mine is true.
-func (p *problemList) logChanges(logger *slog.Logger, now time.Time, isWell func(subject string) bool, mine func(Problem) bool) {
+func (p *problemList) logChanges(logger *slog.Logger, now time.Time, isHealthy func(subject string) bool, mine func(Problem) bool) {
 	for id, k := range p.known {
 		away := now.Sub(k.last)
 		switch {
-		case away >= endsAfter(k.Kind):
+		case away >= absenceUntilOver(k.Kind):
 			delete(p.known, id)
 			if !k.began {
 				continue
 			}
 			lasted := k.last.Sub(k.Since).Round(time.Second)
 			text := fmt.Sprintf("over after %s: %s", lasted, k.Text)
-			if ended := k.endText(); ended != "" && isWell(k.Subject) {
+			if ended := k.endText(); ended != "" && isHealthy(k.Subject) {
 				text = fmt.Sprintf("%s after %s", ended, lasted)
 			}
 			p.history.addEvent(event{At: k.last, Text: text})
@@ -133,8 +133,8 @@ func (p *Problem) endText() string {
 	return ""
 }
 
-// endsAfter returns how long a problem of this kind must be absent before it counts as over.
-func endsAfter(kind string) time.Duration {
+// absenceUntilOver returns how long a problem of this kind must be absent before it counts as over.
+func absenceUntilOver(kind string) time.Duration {
 	if kind == kindSourceTwice || kind == kindSourceUnnamed {
 		return ingest.NameConflictsAfter
 	}

@@ -107,7 +107,7 @@ func TestProblemsSurviveTheLeader(t *testing.T) {
 	}
 	for i := range 60 { // no leader for a minute
 		follower.update([]Problem{{Kind: kindNoMajority, Severity: Critical, Subject: "n2"}}, after(5+i), false)
-		follower.keepWithoutLeader(after(5 + i))
+		follower.keepAllOpen(after(5 + i))
 		follower.write(after(5+i), isNoMajority)
 		follower.since(t, after(5))
 	}

@@ -100,7 +100,7 @@ var (
 // allProblems are all kinds of problems.
 var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
 
-// Names of the kinds of problems that need code of their own: see mergeDiskShort, isNoMajority, endsAfter, Summary and upkeep.
+// Names of the kinds of problems that need code of their own: see mergeDiskShort, isNoMajority, absenceUntilOver, Summary and upkeep.
 const (
 	kindDiskShort     = "disk_short"
 	kindUnconfigured  = "destination_unconfigured"
@@ -135,19 +135,19 @@ type observation struct {
 	reports      map[string]nodeReport // reports of the members that answer, by name of the node
 
 	// Only the leader knows the following facts.
-	rejection     error    // why all writes are rejected, or nil; if they are, nobody knows which sources are silent
-	split         []string // names of the nodes that follow the leader of another cluster
-	groups        []GroupStatus
-	registered    map[string]fsm.Destination
-	registering   bool
-	destinations  []egress.Status
-	drops         dropCounts
-	view          leaderView
-	overBacklog   []backlogExcess
-	shares        shares
-	partials      []ingest.PartialSource
-	nameConflicts []ingest.NameConflict
-	past          past
+	rejection             error    // why all writes are rejected, or nil; if they are, nobody knows which sources are silent
+	split                 []string // names of the nodes that follow the leader of another cluster
+	groups                []GroupStatus
+	registered            map[string]fsm.Destination
+	registering           bool
+	destinations          []egress.Status
+	drops                 dropCounts
+	view                  leaderView
+	listOversizedBacklogs []backlogExcess
+	shares                shares
+	partials              []ingest.PartialSource
+	nameConflicts         []ingest.NameConflict
+	past                  past
 }
 
 // findProblems looks for problems of these kinds.
@@ -200,7 +200,7 @@ func (f *problemFinder) update() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now, p := f.options.Now(), f.problems
-	l := f.observeNode(now)
+	l := f.observeThisNode(now)
 	own := l.findProblems(nodeProblems)
 	f.reporter.own.Store(nodeReport{Problems: own, Hashes: l.config.Hashes(), FullIn: finiteOrNil(l.disk.timeToFull)})
 	destinations := f.state.Destinations()
@@ -223,7 +223,7 @@ func (f *problemFinder) update() {
 		logs = func(Problem) bool { return true }
 	case !known || leader.UUID == f.dir.Identity().UUID:
 		p.update(slices.Concat(own, l.findProblems(leaderlessProblems)), now, false)
-		p.keepWithoutLeader(now)
+		p.keepAllOpen(now)
 	default:
 		list := f.reporter.view.Load().problems
 		if list == nil {
@@ -231,19 +231,19 @@ func (f *problemFinder) update() {
 		}
 		p.update(list, now, true)
 	}
-	p.logChanges(f.logger, now, f.isWell, logs)
+	p.logChanges(f.logger, now, f.isHealthy, logs)
 }
 
 func isNoMajority(p Problem) bool { return p.Kind == kindNoMajority }
 
-// isWell says whether subject is a node that answers, or a destination that takes samples.
-func (f *problemFinder) isWell(subject string) bool {
+// isHealthy says whether subject is a node that answers, or a destination that takes samples.
+func (f *problemFinder) isHealthy(subject string) bool {
 	return f.reporter.view.Load().destinations[subject].State == egress.Up ||
 		slices.ContainsFunc(f.node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })
 }
 
-// observeNode collects the facts that each node knows.
-func (f *problemFinder) observeNode(now time.Time) *observation {
+// observeThisNode collects the facts that each node knows.
+func (f *problemFinder) observeThisNode(now time.Time) *observation {
 	if time.Since(f.certificatesAt) >= certificateInterval {
 		f.certificates, f.certificatesAt = f.Config().Certificates(), time.Now()
 	}
@@ -266,7 +266,7 @@ func (f *problemFinder) observeCluster(l *observation) {
 		l.registered[d.Name] = d
 	}
 	l.registering, l.destinations, l.drops = f.egress.Registering(), f.egress.Status(), f.drops
-	l.rejection, l.overBacklog, l.shares = f.gate.rejection.Load(), f.gate.overBacklog(), f.gate.shares.Load()
+	l.rejection, l.listOversizedBacklogs, l.shares = f.gate.rejection.Load(), f.gate.listOversizedBacklogs(), f.gate.shares.Load()
 	l.partials, l.nameConflicts, l.past = f.ingest.PartialSources(), f.ingest.NameConflicts(), f.history.read()
 }
 

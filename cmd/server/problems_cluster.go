@@ -62,7 +62,7 @@ func findNodeDown(l *observation, report func(Problem)) {
 		}
 		report(Problem{
 			Subject: name, Detail: spare,
-			Text:   fmt.Sprintf("%s is down, %s", name, leftText(len(answers)-len(down), len(answers))),
+			Text:   fmt.Sprintf("%s is down, %s", name, nodesLeftText(len(answers)-len(down), len(answers))),
 			Action: fmt.Sprintf("Start %s. If it runs, `highlander status` on it says more. If its disk is lost, start it with an empty one. If it is gone for good: `highlander cluster remove %s`", name, shellWord(name)),
 		})
 	}

@@ -13,9 +13,9 @@ import (
 // failingAfter is how long a destination must fail to be a problem.
 const failingAfter = 3 * time.Second
 
-// findFailing returns a function that finds configured destinations that have been in a state for failingAfter. text is a format for the
-// name and the error of the destination.
-func findFailing(state, text, action string) func(*observation, func(Problem)) {
+// findFailingDestinations returns a function that finds configured destinations that have been in a state for failingAfter. text is a
+// format for the name and the error of the destination.
+func findFailingDestinations(state, text, action string) func(*observation, func(Problem)) {
 	return func(l *observation, report func(Problem)) {
 		for _, d := range l.destinations {
 			if _, known := l.registered[d.Name]; known && d.Configured && d.State == state && l.now.Sub(d.Since) >= failingAfter {
@@ -26,11 +26,11 @@ func findFailing(state, text, action string) func(*observation, func(Problem)) {
 }
 
 // findDestinationDown finds destinations that do not answer, or say that they take nothing now.
-var findDestinationDown = findFailing(egress.Retrying, "%s takes nothing: %s",
+var findDestinationDown = findFailingDestinations(egress.Retrying, "%s takes nothing: %s",
 	"See that the storage runs and that the nodes reach it. Delivery then goes on by itself.")
 
 // findDestinationBlocked finds destinations that take nothing until an operator changes something.
-var findDestinationBlocked = findFailing(egress.Blocked, "%s refuses everything: %s",
+var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses everything: %s",
 	"Fix what the answer names: url and credentials are under remote_write, quotas and limits in the storage. Delivery then goes on by itself.")
 
 // backlogText describes the size of a destination's backlog, and when the log will be full.
@@ -57,7 +57,7 @@ func (l *observation) backlogText(name string) string {
 // have reached their max_backlog_bytes, because of which all writes are rejected.
 func findDestinationBehind(l *observation, report func(Problem)) {
 	full := map[string]bool{}
-	for _, over := range l.overBacklog {
+	for _, over := range l.listOversizedBacklogs {
 		full[over.destination] = true
 		if l.config.Storage.WhenFull == config.DropOldest {
 			continue
@@ -77,7 +77,7 @@ func findDestinationBehind(l *observation, report func(Problem)) {
 				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, DurationText(d.Oldest)),
 				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", shellWord(d.Name)),
 			})
-		case d.State == egress.Up && !l.past.hasShrunk(d.Name, l.registered[d.Name].Backlog.Samples, l.now):
+		case d.State == egress.Up && !l.past.backlogHasShrunk(d.Name, l.registered[d.Name].Backlog.Samples, l.now):
 			report(Problem{
 				Subject: d.Name, Detail: l.backlogText(d.Name),
 				Text:   fmt.Sprintf("%s takes fewer samples than come in: it is %s behind", d.Name, DurationText(d.Oldest)),

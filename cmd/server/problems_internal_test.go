@@ -111,7 +111,7 @@ func TestKindsOfProblems(t *testing.T) {
 			l.destinations[0].Oldest = 10 * time.Minute
 		}},
 		{"a backlog at its bound", "destination_behind", Critical, "Writes are rejected: the backlog of destination lts is at its max_backlog_bytes", "max_backlog_bytes", func(l *observation) {
-			l.overBacklog = []backlogExcess{{destination: "lts"}}
+			l.listOversizedBacklogs = []backlogExcess{{destination: "lts"}}
 		}},
 		{"no destination", "destination_unconfigured", Critical, "Writes are rejected: there is no destination", "remote_write", func(l *observation) {
 			l.destinations, l.registered = nil, nil

@@ -184,7 +184,7 @@ func findNoMajority(l *observation, report func(Problem)) {
 	case c.voters > 0 && c.failuresTolerated() < 0:
 		silent := listText(c.silentVoters)
 		p.Text = fmt.Sprintf("%s rejects writes: %s, which is no majority; %s %s not answer",
-			l.self, leftText(c.reachable, c.voters), silent, verbForm(len(c.silentVoters), "does", "do"))
+			l.self, nodesLeftText(c.reachable, c.voters), silent, verbForm(len(c.silentVoters), "does", "do"))
 		recovery := "`highlander cluster recover`, with the flags of this node"
 		if l.configFile != "" {
 			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s --storage.path %s`",

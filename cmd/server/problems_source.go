@@ -29,9 +29,9 @@ func (s *SourceStatus) isSilent(now time.Time) bool {
 	return now.Sub(s.LastRequestAt) >= max(silentAfter, time.Duration(2*s.IntervalSeconds*float64(time.Second)))
 }
 
-// isMissed says whether a silent source should still be reported. beside is when the source that still sends was first seen; it is zero if
-// there is none.
-func (s *SourceStatus) isMissed(now, beside time.Time) bool {
+// isWorthReporting says whether a silent source should still be reported. beside is when the source that still sends was first seen; it is
+// zero if there is none.
+func (s *SourceStatus) isWorthReporting(now, beside time.Time) bool {
 	if s.FirstRequestAt.After(beside) {
 		beside = s.FirstRequestAt
 	}
@@ -66,9 +66,9 @@ func (g *GroupStatus) reportWithoutStandby(now, started time.Time, report func(P
 	}
 	// After a restart of all nodes, no node knows when a silent source last sent. It is missed when it has had time to send, unless its
 	// whole group is gone for long.
-	missesUnknown := now.Sub(cmp.Or(first, started)) >= silentAfter && now.Sub(g.NewestSampleAt) <= missedMax
+	reportsUnheard := now.Sub(cmp.Or(first, started)) >= silentAfter && now.Sub(g.NewestSampleAt) <= missedMax
 	for i := range g.Sources {
-		if s := &g.Sources[i]; s.isSilent(now) && s.isMissed(now, first) || s.LastRequestAt.IsZero() && missesUnknown {
+		if s := &g.Sources[i]; s.isSilent(now) && s.isWorthReporting(now, first) || s.LastRequestAt.IsZero() && reportsUnheard {
 			missed = append(missed, s.Name)
 			if p.Since.IsZero() || s.LastRequestAt.Before(p.Since) {
 				p.Since = s.LastRequestAt

@@ -137,7 +137,7 @@ func (r *reporter) followLeader(ctx context.Context) error {
 		r.view.Store(newView(document.Groups, document.Destinations, document.Problems))
 		var p past
 		if !hasPast && r.askLeader(ctx, historyPath, &p) == nil {
-			r.history.copyEarlier(p)
+			r.history.addOlderHistory(p)
 			hasPast = true
 		}
 	}

@@ -80,8 +80,8 @@ func verbForm(n int, one, many string) string {
 	return many
 }
 
-// leftText says how many nodes are left: 2 of 3 nodes are left.
-func leftText(n, of int) string {
+// nodesLeftText says how many nodes are left: 2 of 3 nodes are left.
+func nodesLeftText(n, of int) string {
 	return fmt.Sprintf("%d of %d nodes %s left", n, of, verbForm(n, "is", "are"))
 }
 

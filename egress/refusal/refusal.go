@@ -113,7 +113,7 @@ func (f *finder) noteRefused(p Part) {
 	f.refused = append(f.refused, p)
 }
 
-func (f *finder) spendBudget() bool {
+func (f *finder) countRefusedRequest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.Budget--
@@ -132,7 +132,7 @@ func (f *finder) divide(ctx context.Context, p Part) error {
 	case !p.Answer.Reason.AboutTime():
 		return f.divideSeries(ctx, f.listSeries(p.Records), p, false)
 	case p.stored:
-		return f.divideStored(ctx, p)
+		return f.divideStoredPart(ctx, p)
 	case p.Answer.Partial:
 		f.noteRefused(p)
 		return nil
@@ -142,10 +142,10 @@ func (f *finder) divide(ctx context.Context, p Part) error {
 	return f.divideByRegion(ctx, p.Records)
 }
 
-// divideStored finds the refused series of a part whose good samples the destination has stored. The destination refuses the repeated
+// divideStoredPart finds the refused series of a part whose good samples the destination has stored. The destination refuses the repeated
 // samples as out of order, and that answer hides all other faults. But the newest sample of a series is accepted again. So only the newest
 // record of each series is sent, and decides for the older ones.
-func (f *finder) divideStored(ctx context.Context, p Part) error {
+func (f *finder) divideStoredPart(ctx context.Context, p Part) error {
 	older := make(map[int32][]int32) // by the newest record of their series
 	for _, one := range f.listSeries(p.Records) {
 		last := len(one.records) - 1
@@ -244,7 +244,7 @@ func (f *finder) divideSeries(ctx context.Context, list []series, p Part, sample
 	}
 	at, groups, jobs := findMiddle(list)
 	limited := p.Answer.Outcome == client.Limited // a limit says nothing about the samples
-	if !limited && !f.spendBudget() && !groups {
+	if !limited && !f.countRefusedRequest() && !groups {
 		f.noteRefused(p)
 		return nil
 	}
@@ -290,7 +290,7 @@ func (f *finder) sampleSeries(ctx context.Context, list []series, of Part) (acce
 		chosen[k] = &list[from+rand.IntN(to-from)]
 		asked[k] = chosen[k].records[:1]
 	}
-	parts, err := f.sendEach(ctx, of, asked)
+	parts, err := f.sendSetsAtOnce(ctx, of, asked)
 	if err != nil {
 		return false, err
 	}
@@ -306,8 +306,8 @@ func (f *finder) sampleSeries(ctx context.Context, list []series, of Part) (acce
 	return accepted, nil
 }
 
-// sendEach sends several sets of records of a refused part at once.
-func (f *finder) sendEach(ctx context.Context, of Part, sets [][]int32) ([]Part, error) {
+// sendSetsAtOnce sends several sets of records of a refused part at once.
+func (f *finder) sendSetsAtOnce(ctx context.Context, of Part, sets [][]int32) ([]Part, error) {
 	parts := make([]Part, len(sets))
 	var all errgroup.Group
 	for i, records := range sets {
@@ -328,7 +328,7 @@ func (f *finder) divideOneSeries(ctx context.Context, p Part) (gaveUp bool, err 
 		f.noteRefused(p)
 		return false, nil
 	}
-	if p.Answer.Outcome != client.Limited && !f.spendBudget() {
+	if p.Answer.Outcome != client.Limited && !f.countRefusedRequest() {
 		f.noteRefused(p)
 		return true, nil
 	}

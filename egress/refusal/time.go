@@ -18,7 +18,7 @@ func (f *finder) divideTooOld(ctx context.Context, p Part) error {
 	for _, region := range f.divideByHash(p.Records) {
 		oldest = append(oldest, region[:1])
 	}
-	answers, err := f.sendEach(ctx, p, oldest)
+	answers, err := f.sendSetsAtOnce(ctx, p, oldest)
 	if err != nil {
 		return err
 	}

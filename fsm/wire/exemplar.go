@@ -28,7 +28,7 @@ func (s *scanner) readExemplar(series *Series, c *labelCheck, f *fields) {
 		return
 	}
 	if r.Protocol == V2 {
-		f.stopOnError(s.reserveToRead(4 * (f.end - f.start)))
+		f.stopOnError(s.reserveReadMemory(4 * (f.end - f.start)))
 	}
 	if f.err != nil {
 		return
@@ -61,7 +61,7 @@ func (s *scanner) checkExemplar(field *fields) (texts int, fault exemplarFault) 
 			s.exemplar = appendRefs(s.exemplar, &f)
 		case f.num == fieldLabels && f.hasType(typeBytes, "an exemplar's label"):
 			l := locateLabel(&f)
-			characters = addCharacters(characters, r.textAt(l.name), r.textAt(l.value))
+			characters = addExemplarCharacters(characters, r.textAt(l.name), r.textAt(l.value))
 		case f.num == 2:
 			f.hasType(typeFixed64, "an exemplar's value")
 		case f.num == 3:
@@ -78,7 +78,7 @@ func (s *scanner) checkExemplar(field *fields) (texts int, fault exemplarFault) 
 			return 0, exemplarBadRef
 		}
 		texts += r.symbols[name].len() + r.symbols[value].len() + 2*refBytes
-		characters = addCharacters(characters, r.textAt(r.symbols[name].span), r.textAt(r.symbols[value].span))
+		characters = addExemplarCharacters(characters, r.textAt(r.symbols[name].span), r.textAt(r.symbols[value].span))
 	}
 	if characters > exemplarCharactersMax {
 		return 0, exemplarTooLong
@@ -95,9 +95,9 @@ func (s *scanner) isBadExemplar(series *Series, f *fields) bool {
 	return fault != exemplarGood
 }
 
-// addCharacters returns n plus the number of characters in an exemplar's label. It does not count the characters of a label that is
+// addExemplarCharacters returns n plus the number of characters in an exemplar's label. It does not count the characters of a label that is
 // certainly too long, because many exemplars may share one long symbol.
-func addCharacters(n int, name, value string) int {
+func addExemplarCharacters(n int, name, value string) int {
 	if n > exemplarCharactersMax || len(name)+len(value) > utf8.UTFMax*exemplarCharactersMax {
 		return exemplarCharactersMax + 1
 	}

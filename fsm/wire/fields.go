@@ -66,11 +66,11 @@ func (f *fields) next() bool {
 		f.head, f.start, f.end, f.pos = pos, pos+1, pos+2, pos+2
 		return true
 	}
-	return pos < len(b) && f.nextOfAnyLength()
+	return pos < len(b) && f.readAnyField()
 }
 
-// nextOfAnyLength reads a field of any type and length. Like the generated decoder, it cuts the field number to 32 bits.
-func (f *fields) nextOfAnyLength() bool {
+// readAnyField reads a field of any type and length. Like the generated decoder, it cuts the field number to 32 bits.
+func (f *fields) readAnyField() bool {
 	tag, p := varint(f.b, f.pos)
 	if p < 0 {
 		return f.stopWithDamage(f.pos, "a field's tag", varintErrorText(p))

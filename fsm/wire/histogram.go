@@ -37,7 +37,7 @@ func (s *scanner) readHistogram(series *Series, f *fields) {
 	case s.trusted || size > s.rawMax:
 		h.time = sampleTimeOf(f, s.r.Protocol, histogramField)
 	default:
-		f.stopOnError(s.reserveToRead(8 * size)) // a bucket of one byte in the body takes eight bytes of memory
+		f.stopOnError(s.reserveReadMemory(8 * size)) // a bucket of one byte in the body takes eight bytes of memory
 		if f.err == nil {
 			h.read(f, s.r.Protocol)
 		}

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// labelMatcher finds the configured group and replica labels among the labels of a series. It is built again when the configuration
+// identityLabels finds the configured group and replica labels among the labels of a series. It is built again when the configuration
 // changes. So a label that is not configured costs one look into a table.
-type labelMatcher struct {
+type identityLabels struct {
 	pairs []Pair
 	names []watched
 	table [watchSlots]uint16 // for each slot (see slotOfName), the position in names of its first name, counted from 1; 0 if the slot is empty
@@ -30,21 +30,21 @@ type use struct {
 
 const watchSlots = 64
 
-// slotOfName returns the slot of a label name in labelMatcher.table: a hash of the name's length and first byte.
+// slotOfName returns the slot of a label name in identityLabels.table: a hash of the name's length and first byte.
 func slotOfName(prefix uint64, n int) uint { return (uint(prefix>>56)*5 + uint(n)) % watchSlots }
 
-func (m *labelMatcher) setPairs(l Labels) {
+func (m *identityLabels) setPairs(l Labels) {
 	if slices.Equal(m.pairs, l.Pairs) {
 		return
 	}
-	*m = labelMatcher{pairs: slices.Clone(l.Pairs)}
+	*m = identityLabels{pairs: slices.Clone(l.Pairs)}
 	for i, p := range m.pairs {
 		m.addName(p.Group, use{i, false})
 		m.addName(p.Replica, use{i, true})
 	}
 }
 
-func (m *labelMatcher) addName(name string, u use) {
+func (m *identityLabels) addName(name string, u use) {
 	i := slices.IndexFunc(m.names, func(w watched) bool { return w.name == name })
 	if i < 0 {
 		if name == "" {
@@ -61,7 +61,7 @@ func (m *labelMatcher) addName(name string, u use) {
 }
 
 // find returns the configured label name that equals b[off:off+n], or nil.
-func (m *labelMatcher) find(b []byte, off, n int, prefix uint64) *watched {
+func (m *identityLabels) find(b []byte, off, n int, prefix uint64) *watched {
 	for i := m.table[slotOfName(prefix, n)]; i > 0; {
 		w := &m.names[i-1]
 		if w.prefix == prefix && w.name == string(b[off:off+n]) {
@@ -73,7 +73,7 @@ func (m *labelMatcher) find(b []byte, off, n int, prefix uint64) *watched {
 }
 
 // isReplicaLabel says whether a label name is configured as a replica label.
-func (m *labelMatcher) isReplicaLabel(name string) bool {
+func (m *identityLabels) isReplicaLabel(name string) bool {
 	return name != "" && slices.ContainsFunc(m.pairs, func(p Pair) bool { return p.Replica == name })
 }
 

@@ -108,9 +108,9 @@ func (r *Request) measureSamples(s *Series) (all, largest int) {
 // roomMin is the smallest capacity of a list that has elements.
 const roomMin = 64
 
-// makeRoom makes room for n more elements in a list. It reserves the memory for them, and returns an error if the list would exceed the
-// limit.
-func makeRoom[T any](r *Request, list *[]T, n int, what string, limit int) error {
+// makeRoomInList makes room for n more elements in a list. It reserves the memory for them, and returns an error if the list would exceed
+// the limit.
+func makeRoomInList[T any](r *Request, list *[]T, n int, what string, limit int) error {
 	if len(*list)+n <= cap(*list) {
 		return nil
 	}
@@ -135,8 +135,8 @@ func growList[T any](r *Request, list *[]T, need int, what string, limit int) er
 // scratchMin is the memory for reading one histogram or exemplar that a Request may use without reserving it.
 const scratchMin = 16 << 10
 
-// reserveToRead reserves the memory for reading one histogram or exemplar, if it needs more than all before.
-func (s *scanner) reserveToRead(bytes int) error {
+// reserveReadMemory reserves the memory for reading one histogram or exemplar, if it needs more than all before.
+func (s *scanner) reserveReadMemory(bytes int) error {
 	if bytes > max(s.readable, scratchMin) {
 		if s.r.Reserve != nil && !s.r.Reserve(int64(bytes-s.readable)) {
 			return ErrNoMemory

@@ -13,7 +13,7 @@ type scanner struct {
 	trusted    bool // the body was accepted before: its series are counted, not checked
 	rawMax     int  // largest size of a series, written out, that certainly fits an entry
 	readable   int  // size of the memory that is reserved for reading one histogram or exemplar
-	matcher    labelMatcher
+	matcher    identityLabels
 	named      foundLabels
 	identities map[Identity]int32
 	labels     []Label  // labels of the series that is read
@@ -108,7 +108,7 @@ func (s *scanner) addSymbol(f *fields) error {
 	case len(r.symbols) == 0 && f.start < f.end:
 		return &DamageError{Offset: f.start, Expected: expectedEmptySymbol, Got: "\"" + shortenForError(stringView(f.b[f.start:f.end])) + "\""}
 	}
-	if err := makeRoom(r, &r.symbols, 1, "symbols", symbolsMax); err != nil {
+	if err := makeRoomInList(r, &r.symbols, 1, "symbols", symbolsMax); err != nil {
 		return err
 	}
 	x := symbol{span: span{int32(f.start), int32(f.end)}}
@@ -124,7 +124,7 @@ func (s *scanner) addExtraField(f *fields, metadata bool) error {
 	if f.end-f.head > s.rawMax {
 		return &DamageError{Offset: f.head, Expected: "metadata and unknown fields that fit an entry", Got: fmt.Sprintf("one of %d bytes", f.end-f.head)}
 	}
-	if err := makeRoom(s.r, &s.r.extra, 1, "metadata entries and unknown fields", extraMax); err != nil {
+	if err := makeRoomInList(s.r, &s.r.extra, 1, "metadata entries and unknown fields", extraMax); err != nil {
 		return err
 	}
 	s.r.extra = append(s.r.extra, extra{span{int32(f.head), int32(f.end)}, metadata})
@@ -148,7 +148,7 @@ func checkMetadataV1(f *fields) {
 // reads all other fields.
 func (s *scanner) readSeries(field *fields) error {
 	r := s.r
-	if err := makeRoom(r, &r.Series, 1, "series", seriesMax); err != nil {
+	if err := makeRoomInList(r, &r.Series, 1, "series", seriesMax); err != nil {
 		return err
 	}
 	r.Series = r.Series[:len(r.Series)+1]
@@ -166,7 +166,7 @@ func (s *scanner) readSeries(field *fields) error {
 		f.pos = s.readShortLabels(f.b, f.pos, series, &c)
 		f.pos = s.readShortSample(f.b, f.pos, series)
 	default:
-		if err := makeRoom(r, &r.refs, field.end-field.start, "", math.MaxInt); err != nil { // a reference takes at least one byte
+		if err := makeRoomInList(r, &r.refs, field.end-field.start, "", math.MaxInt); err != nil { // a reference takes at least one byte
 			return err
 		}
 		series.from = int32(len(r.refs))

@@ -141,7 +141,7 @@ func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, err
 		b.latest = max(b.latest, it.Arrived)
 		b.index.add(r.Source, it)
 		b.lead.queueForVoters(it)
-		b.rejects = b.rejects && b.index.isSpaceScarce()
+		b.rejects = b.rejects && b.index.isNearlyFull()
 		known = it
 		return unneeded
 	})

@@ -52,8 +52,8 @@ func newIndex(maxBytes int64) requestIndex {
 // spaceForBody returns how much of the buffer's size limit a body uses.
 func (x *requestIndex) spaceForBody(size int) int64 { return max(spaceOnDisk(size), x.max/requestsMax) }
 
-// isSpaceScarce says whether less than a quarter of the buffer is free.
-func (x *requestIndex) isSpaceScarce() bool { return x.used > x.max-x.max/4 }
+// isNearlyFull says whether less than a quarter of the buffer is free.
+func (x *requestIndex) isNearlyFull() bool { return x.used > x.max-x.max/4 }
 
 // hasRoom says whether a source may add a body. While less than a quarter of the buffer is free, no source may have more than an equal
 // share. One more share is kept for a new source.
@@ -65,7 +65,7 @@ func (x *requestIndex) hasRoom(s Source, size int) bool {
 	if q := x.queues[s]; q != nil {
 		own += q.used
 	}
-	return !x.isSpaceScarce() || own <= x.max/int64(len(x.queues)+1)
+	return !x.isNearlyFull() || own <= x.max/int64(len(x.queues)+1)
 }
 
 // hasRequest says whether a request is still in the buffer.

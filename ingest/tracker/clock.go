@@ -62,7 +62,7 @@ func (g *group) newestTime(c wire.Counts) (ms int64, isBelieved bool) {
 // may be in microseconds, for example.
 const clockErrorMax = 24 * time.Hour
 
-// isTooFarAhead says whether a sample time cannot come from a clock, because it is more than clockErrorMax ahead. The caller holds mu.
-func (g *group) isTooFarAhead(ms int64) bool {
+// isImpossibleTime says whether a sample time cannot come from a clock, because it is more than clockErrorMax ahead. The caller holds mu.
+func (g *group) isImpossibleTime(ms int64) bool {
 	return ms > g.presentTime().Add(clockErrorMax).UnixMilli()
 }

@@ -79,13 +79,13 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	defer g.mu.Unlock()
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
-	if reached, _ := g.newestTime(c); c.Samples() > 0 && !g.isTooFarAhead(reached) {
-		g.delivered.noteRequest(epoch, now, reached, s.deliveryPeriod())
+	if reached, _ := g.newestTime(c); c.Samples() > 0 && !g.isImpossibleTime(reached) {
+		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
 	}
 }
 
-// deliveryPeriod returns a period in which each shard of the source sends at least one request.
-func (s *Source) deliveryPeriod() time.Duration {
+// timeForAllShards returns a period in which each shard of the source sends at least one request.
+func (s *Source) timeForAllShards() time.Duration {
 	return max(15*time.Second, 2*s.usualInterval())
 }
 
@@ -100,7 +100,7 @@ func (t *Tracker) DeliveredBefore(id fsm.GroupID, standby string) (arrived int64
 	if s == nil || current == nil || s == current {
 		return 0, false
 	}
-	reached, ok := s.group.delivered.deliveredUpTo(epoch, t.deps.Now(), current.deliveryPeriod())
+	reached, ok := s.group.delivered.deliveredUpTo(epoch, t.deps.Now(), current.timeForAllShards())
 	if !ok {
 		return 0, false
 	}

@@ -21,9 +21,9 @@ const (
 	searchPause = 500 * time.Millisecond
 )
 
-// makeRoom returns an error if there is no room for a new source. At a limit, it forgets the sources that have been silent for longest. The
-// caller holds mu.
-func (t *Tracker) makeRoom(id fsm.GroupID) error {
+// makeRoomForSource returns an error if there is no room for a new source. At a limit, it forgets the sources that have been silent for
+// longest. The caller holds mu.
+func (t *Tracker) makeRoomForSource(id fsm.GroupID) error {
 	o, g := t.deps.Options(), t.groups[id]
 	if g != nil && len(g.sources) >= o.MaxSources {
 		if t.forgetLongestSilent(slices.Values([]*group{g}), 1, &g.searched) {

@@ -46,7 +46,7 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	p.last = now
 	gap = min(gap, gapMax)
 	if p.interval == 0 {
-		p.learnGap(gap)
+		p.noteFirstGaps(gap)
 		return
 	}
 	weight := float64(gap) / float64(gap+paceHorizon)
@@ -54,7 +54,7 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	p.interval = max(p.interval, time.Nanosecond) // 0 would mean that the interval is not known
 }
 
-func (p *intervalEstimate) learnGap(gap time.Duration) {
+func (p *intervalEstimate) noteFirstGaps(gap time.Duration) {
 	p.longest = max(p.longest, gap)
 	if gap >= burstGap || p.last.Sub(p.first) >= paceKnown {
 		p.interval = p.longest

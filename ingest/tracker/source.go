@@ -40,7 +40,7 @@ type Source struct {
 
 // noteRequest notes that the source has sent a request. The caller holds mu.
 func (s *Source) noteRequest(r Request, now time.Time) {
-	if allRejected := s.unheardUntil(); !s.steadySince.IsZero() && allRejected.After(s.pace.last) {
+	if allRejected := s.silenceExcusedUntil(); !s.steadySince.IsZero() && allRejected.After(s.pace.last) {
 		s.pace.last = allRejected // all requests were rejected unread, so a source that only labels name could not be seen
 		s.flow.skipUntil(allRejected)
 	}
@@ -92,7 +92,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	now, present := g.deps.Now(), g.presentTime()
 	newest, isBelieved := g.newestTime(c)
 	s.ahead.noteValue(int64(time.UnixMilli(newest).Sub(present)), now, aheadMemory)
-	if !g.isTooFarAhead(newest) {
+	if !g.isImpossibleTime(newest) {
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
 	if !isBelieved {
@@ -145,13 +145,13 @@ func freshnessTolerance(a, b *Source) time.Duration {
 // lastHeard returns when the source last sent a request. This leader could not hear the source before its election, or while all requests
 // were rejected. If such a time ended later, lastHeard returns the end of that time.
 func (s *Source) lastHeard() time.Time {
-	return latestTime(s.pace.last, s.group.since, s.unheardUntil())
+	return latestTime(s.pace.last, s.group.since, s.silenceExcusedUntil())
 }
 
-// unheardUntil returns when all requests were last rejected, which may explain the silence of the source. It returns the zero time if the
-// source has sent nothing during two timeouts in which requests were accepted, all such times together. The first timeout may pass before
-// a rejection, and the second one after it. Without this limit, a log that is full again and again would prevent each switchover.
-func (s *Source) unheardUntil() time.Time {
+// silenceExcusedUntil returns when all requests were last rejected, which may explain the silence of the source. It returns the zero time
+// if the source has sent nothing during two timeouts in which requests were accepted, all such times together. The first timeout may pass
+// before a rejection, and the second one after it. Without this limit, a log that is full again and again would prevent each switchover.
+func (s *Source) silenceExcusedUntil() time.Time {
 	if g := s.group; g.allRejected.After(s.pace.last) && g.accepting-s.acceptingAtLast < 2*s.silenceTimeout() {
 		return g.allRejected
 	}
@@ -188,7 +188,7 @@ func (s *Source) samplesPerSecond() float64 {
 	if s == nil {
 		return math.NaN()
 	}
-	now, allRejected := s.group.deps.Now(), s.unheardUntil()
+	now, allRejected := s.group.deps.Now(), s.silenceExcusedUntil()
 	if allRejected.After(s.pace.last) {
 		now = now.Add(s.pace.last.Sub(allRejected))
 	}

@@ -118,7 +118,7 @@ func (t *Tracker) findOrAddSource(id fsm.GroupID, name string) (*Source, error) 
 	if s := t.findSource(id, name); s != nil {
 		return s, nil
 	}
-	if err := t.makeRoom(id); err != nil {
+	if err := t.makeRoomForSource(id); err != nil {
 		return nil, fmt.Errorf("source %q of group %q: %w", name, id.Name, err)
 	}
 	g := t.groups[id]

@@ -70,10 +70,10 @@ func (r *rig) fill(tenant string, sources int) (added int) {
 // refused until others are silent. The source that has been silent for longest makes room first, beginning with the largest tenant.
 func TestSilentSourcesMakeRoom(t *testing.T) {
 	for name, tt := range map[string]struct {
-		place            func(i int) (tenant, group string) // of the source with this number
-		most             int
-		free             string // a tenant that has room for a source
-		needed, makeRoom string
+		place                     func(i int) (tenant, group string) // of the source with this number
+		most                      int
+		free                      string // a tenant that has room for a source
+		needed, makeRoomForSource string
 	}{
 		"group":       {func(int) (string, string) { return "t", "g" }, 8, "t", "0", "[t/g/1]"},
 		"tenant":      {func(i int) (string, string) { return "t", fmt.Sprint(i / 8) }, 20, "other", "", "[t/0/0]"},
@@ -99,8 +99,8 @@ func TestSilentSourcesMakeRoom(t *testing.T) {
 			t.Errorf("%s: another one is as free as before: %v", name, err)
 		}
 		r.clock = r.clock.Add(2 * time.Minute)
-		if err := arrive(tt.most); err != nil || fmt.Sprint(r.forgotten) != tt.makeRoom {
-			t.Errorf("%s: %v, and %v made room, want %s", name, err, r.forgotten, tt.makeRoom)
+		if err := arrive(tt.most); err != nil || fmt.Sprint(r.forgotten) != tt.makeRoomForSource {
+			t.Errorf("%s: %v, and %v made room, want %s", name, err, r.forgotten, tt.makeRoomForSource)
 		}
 		r.needed = ""
 		r.clock = r.clock.Add(time.Hour)
