@@ -75,7 +75,7 @@ func (b *bootstrap) startOrJoin(ctx context.Context, own Identity) (reason strin
 		return "waiting for the leader of cluster " + own.Cluster, nil
 	}
 	if len(addresses) == 0 {
-		b.node.logger.Info("starting a cluster of one", "name", own.Name)
+		b.node.logger.Info("creating a new cluster with this node alone", "name", own.Name)
 		return "", b.startCluster(uuid.NewString(), true, []transport.Peer{b.node.port.Self()})
 	}
 	answers := askForReports(ctx, b.node.port.Dialer, addresses)
@@ -104,7 +104,7 @@ func (i *instance) writeFirstConfiguration(config *raft.Config, trans raft.Trans
 	if err := raft.BootstrapCluster(config, i.node.opts.Log, i.store.Term, i.store, trans, b.first); err != nil {
 		return err
 	}
-	i.node.logger.Info("started a cluster", "cluster", i.own.Cluster, "nodes", len(b.first.Servers))
+	i.node.logger.Info("created a new cluster", "cluster", i.own.Cluster, "nodes", len(b.first.Servers))
 	return i.markHasEntries()
 }
 

@@ -214,13 +214,13 @@ func (i *instance) stop() {
 		stopped := i.raft.Shutdown()
 		i.layer.Close()
 		if err := awaitFuture(ctx, stopped); err != nil {
-			i.node.logger.Warn("raft did not stop in time", "err", err)
+			i.node.logger.Warn("raft did not stop in time; this node goes on without waiting for it", "err", err)
 			return // Raft may still use the store, so the store stays open
 		}
 	}
 	if i.store != nil {
 		if err := i.store.Term.Close(); err != nil {
-			i.node.logger.Warn("cannot close the file of term and vote", "err", err)
+			i.node.logger.Warn("cannot close the file of term and vote; nothing is lost", "err", err)
 		}
 	}
 }

@@ -140,7 +140,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	if i := n.current.Load(); i != nil && n.IsLeader() && len(votersOf(i.members())) > 1 {
 		if err := i.transferLeadership(ctx, nil); err != nil {
-			n.logger.Warn("leadership was not transferred", "err", err)
+			n.logger.Warn("cannot transfer the leadership before the shutdown; the other nodes elect a new leader", "err", err)
 		}
 	}
 	n.end(errStopped)

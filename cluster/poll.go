@@ -239,6 +239,6 @@ func (p *poller) endRemovedNode() {
 // changeIdentity changes the identity on disk. If that fails, it logs a warning, and the old identity stays.
 func (p *poller) changeIdentity(edit func(*Identity)) {
 	if err := p.node.dir.changeIdentity(func(id *Identity) error { edit(id); return nil }); err != nil {
-		p.node.logger.Warn("cannot write node.json, the old identity stays", "err", err)
+		p.node.logger.Warn("cannot write node.json; check the disk", "err", err)
 	}
 }

@@ -58,7 +58,7 @@ func (t *raftTransport) passRPC(rpc raft.RPC) {
 			refusal = t.instance.node.opts.CheckFollowerRoom(request.Entries)
 		}
 		if refusal != nil {
-			t.instance.node.warnings.warn("the leader's entries are refused until the disk has room", "err", refusal)
+			t.instance.node.warnings.warn("this node refuses the leader's entries until its disk has room", "err", refusal)
 		}
 	case *raft.TimeoutNowRequest: // the leader wants this node to ask for votes
 		refusal = t.instance.checkCandidateRoom()
@@ -83,7 +83,7 @@ func (t *raftTransport) passRPC(rpc raft.RPC) {
 			answer.Error = t.instance.markHasEntries()
 		}
 		if answer.Error != nil {
-			t.instance.node.warnings.warn("an RPC of another node failed", "err", answer.Error)
+			t.instance.node.warnings.warn("this node could not handle a raft request of another node", "err", answer.Error)
 		}
 		rpc.Respond(answer.Response, answer.Error)
 	case <-t.instance.ended:

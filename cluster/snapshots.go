@@ -56,11 +56,11 @@ func (i *instance) takeSnapshots(ctx context.Context) {
 				i.node.metrics.snapshots.WithLabelValues("taken").Inc()
 			case ctx.Err() == nil:
 				i.node.metrics.snapshots.WithLabelValues("failed").Inc()
-				i.node.warnings.warn("snapshot failed", "err", err)
+				i.node.warnings.warn("cannot write a snapshot; the log cannot shrink until a later attempt succeeds", "err", err)
 			}
 		}
 		if err := i.store.Reclaim(); err != nil {
-			i.node.logger.Warn("cannot delete old snapshots and log entries", "err", err)
+			i.node.logger.Warn("cannot delete old snapshots and log entries; this node tries again", "err", err)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func (b *builder) buildShardsOfVersion(tp *tenantPart, n int, to wire.Protocol) 
 
 // logUnsendable logs that a batch is dropped. This cannot happen to batches that this version of highlander has accepted.
 func (b *builder) logUnsendable(from *batch, err error) {
-	b.logger.Error("a batch of the log cannot be sent and is dropped", "index", from.index, "samples", from.Counts.Samples(), "err", err)
+	b.logger.Error("a batch cannot be decoded or converted for this destination; its samples are dropped", "index", from.index, "samples", from.Counts.Samples(), "err", err)
 }
 
 // readBatch decodes a batch into b.req, relabels it, and converts it to the destination's protocol.

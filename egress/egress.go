@@ -243,7 +243,7 @@ func (e *Egress) registerDestinations(ctx context.Context, targets map[string]*t
 			}
 		} else {
 			if e.problems[name] == "" {
-				e.options.Logger.Error("cannot write the name and URL of a destination into the log, the leader tries again", "destination", name, "err", err)
+				e.options.Logger.Error("cannot register a destination in the raft log; the leader tries again", "destination", name, "err", err)
 			}
 			e.problems[name] = err.Error()
 		}

@@ -136,7 +136,7 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 	})
 	err := parts.Wait()
 	if err == nil && all.Samples > 0 {
-		d.logger.Warn("backlog dropped", "reason", reason, "samples", all.Samples)
+		d.logger.Warn("samples of the backlog are dropped; this destination never gets them", "reason", reason, "samples", all.Samples)
 	}
 	return err
 }

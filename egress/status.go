@@ -126,7 +126,7 @@ func (e *Egress) ageOfBacklog(dest *fsm.Destination) time.Duration {
 	c, cursor := lowestCursor(dest)
 	for next, err := range e.options.readLog(context.Background(), c, cursor, min(e.options.State.Applied(), cursor+ageSearchMax)) {
 		if err != nil {
-			e.options.Logger.Warn("the age of a backlog is unknown, the log cannot be read", "destination", c.destination, "err", err)
+			e.options.Logger.Warn("cannot read the raft log, so the status does not show the age of a backlog", "destination", c.destination, "err", err)
 			break
 		}
 		if next.kind == acceptedBatch {

@@ -210,7 +210,7 @@ func (c *counters) commit(ctx context.Context) error {
 		}
 		c.pending = nil
 		if err, failed := response.(error); failed {
-			c.h.log.Error("some counts of samples are lost, because they did not add up; no sample is lost", "err", err)
+			c.h.log.Error("an update of the counters was inconsistent and is ignored; samples are not affected; please report this bug", "err", err)
 		}
 		if isLast {
 			return nil

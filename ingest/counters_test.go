@@ -38,7 +38,7 @@ func TestCountersAreCommittedOnce(t *testing.T) {
 		if numbers[1] < 2 || len(numbers) != 3 {
 			t.Errorf("entries by number: %v", numbers)
 		}
-		for text, want := range map[string]int{"counters cannot be written to the log": 1, "counters can be written to the log again": 1} {
+		for text, want := range map[string]int{"cannot write the counters": 1, "counters are written to the raft log again": 1} {
 			if n := c.logged(text); n != want {
 				t.Errorf("the log says %d times that %s", n, text)
 			}

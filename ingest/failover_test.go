@@ -228,7 +228,7 @@ func TestCutoffsEqualDeliveredSamples(t *testing.T) {
 			send("b", name, cutoff+time.Millisecond)
 		}
 		expect.Equal(t, "accepted samples above their cutoffs", c.group("g").Samples.Accepted-before.Accepted, 3)
-		expect.Equal(t, "unreadable batches of which three leaders tell", c.logged("a batch of the log cannot be read"), 3*2)
+		expect.Equal(t, "unreadable batches of which three leaders tell", c.logged("a batch cannot be decoded"), 3*2)
 	})
 }
 

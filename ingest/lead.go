@@ -100,9 +100,9 @@ func (h *Handler) Lead(ctx context.Context) error {
 		switch err := l.commitAllCounters(ctx); {
 		case err != nil && failing.IsZero():
 			failing = time.Now()
-			l.log.Warn("counters cannot be written to the log", "err", err)
+			l.log.Warn("cannot write the counters to the raft log; the leader tries again", "err", err)
 		case err == nil && !failing.IsZero():
-			l.log.Info("counters can be written to the log again", "duration", time.Since(failing))
+			l.log.Info("the counters are written to the raft log again", "duration", time.Since(failing))
 			failing = time.Time{}
 		}
 	}
@@ -125,7 +125,7 @@ func (l *leadership) checkGroups(ctx context.Context) {
 	}
 	for _, e := range proposed {
 		if err := l.awaitSwitchover(ctx, e); err != nil && ctx.Err() == nil {
-			l.log.Warn("a switchover was not applied, or its result is not known", "tenant", e.Group.Tenant, "group", e.Group.Name, "source", e.To, "err", err)
+			l.log.Warn("a switchover may have failed; the leader tries again if it is still needed", "tenant", e.Group.Tenant, "group", e.Group.Name, "source", e.To, "err", err)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func (l *leadership) commitLastCounters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
 	if err := l.commitAllCounters(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		l.log.Warn("the last counters before the end of this leadership were not written to the log", "err", err)
+		l.log.Warn("this node stopped leading before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
 	}
 }
 

@@ -105,7 +105,7 @@ func (s *segmentFiles) refillSpares() {
 			return err
 		}
 		if !known {
-			s.logger.Warn("the disk has no space for the next segment of the log", "err", err)
+			s.logger.Warn("the disk has no space for the next segment of the log; free some space", "err", err)
 		}
 		return nil
 	})

@@ -107,7 +107,7 @@ func (p *Port) acceptConnections() {
 			return
 		}
 		if err != nil {
-			p.opts.Logger.Warn("cannot accept a connection", "err", err)
+			p.opts.Logger.Warn("the cluster port cannot accept a connection; check the limit of open files", "err", err)
 			time.Sleep(50 * time.Millisecond) // probably too many files are open; nothing tells when there are fewer
 			continue
 		}

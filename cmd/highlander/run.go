@@ -216,6 +216,6 @@ func limitMemory(logger *slog.Logger) {
 	case err != nil:
 		logger.Warn("cannot read the memory limit of the cgroup; set GOMEMLIMIT", "err", err)
 	case limit < math.MaxInt64:
-		logger.Info("memory is limited", "gomemlimit_bytes", limit)
+		logger.Info("GOMEMLIMIT is set from the memory limit of the cgroup", "gomemlimit_bytes", limit)
 	}
 }

@@ -151,7 +151,7 @@ const dropShare = 10
 // dropBytes drops the oldest batches of a destination's backlog.
 func (l *logLimiter) dropBytes(ctx context.Context, destination string, bytes uint64) {
 	if err := l.egress.DropOldest(ctx, destination, bytes); err != nil && ctx.Err() == nil {
-		l.logger.Error("cannot drop the oldest batches", "destination", destination, "err", err)
+		l.logger.Error("cannot drop the oldest batches to make room in the log; the leader tries again", "destination", destination, "err", err)
 	}
 }
 

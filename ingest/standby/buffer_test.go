@@ -81,7 +81,7 @@ func TestLateCopiesAreRefusedDuringBackfill(t *testing.T) {
 			n.mustHave("c", "1")
 			n.mustHave("d")
 		}
-		if c.logged("too late for the backfill") != 1 {
+		if c.logged("too late for a backfill") != 1 {
 			t.Errorf("the log does not tell once of what was found too late:\n%s", &c.logs)
 		}
 	})

@@ -62,12 +62,12 @@ func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) 
 		err := s.run(ctx, func() {
 			collected()
 			if failing {
-				b.deps.Logger.Info("standbys' requests can be copied to a node again", "node", voter.Name)
+				b.deps.Logger.Info("the standby buffer is copied to a node again", "node", voter.Name)
 				failing = false
 			}
 		})
 		if ctx.Err() == nil && !failing {
-			b.deps.Logger.Warn("standbys' requests cannot be copied to a node", "node", voter.Name, "err", err)
+			b.deps.Logger.Warn("cannot copy the standby buffer to a node; the leader tries again", "node", voter.Name, "err", err)
 			failing = true
 		}
 		if attempt == collectAttempts {
@@ -303,7 +303,7 @@ func (s *voterSession) exchangeMissingRequests(ctx context.Context, held []*Item
 		})
 	})
 	if late > 0 {
-		s.deps.Logger.Warn("a node has sent buffered requests too late for the backfill, which had already reached newer ones", "node", s.voter.Name, "requests", late)
+		s.deps.Logger.Warn("a node sent buffered requests too late for a backfill; the switchover may have left a gap", "node", s.voter.Name, "requests", late)
 	}
 	return err
 }

@@ -85,7 +85,7 @@ func (m *Switchovers) readBatches(ctx context.Context, b *cutoffBuilder, from ui
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 		if err := b.addBatch(index, &batch); err != nil { // no destination can decode this batch either, so no destination has its samples
-			m.deps.Logger.Warn("a batch of the log cannot be read: its samples do not count as delivered", "index", index, "err", err)
+			m.deps.Logger.Warn("a batch cannot be decoded, so it sets no cutoffs; the new current source may send its samples again", "index", index, "err", err)
 		}
 	}
 	return context.Cause(ctx)

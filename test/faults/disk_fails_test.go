@@ -118,7 +118,7 @@ func (r *rig) checkNothingAcknowledged(s *harness.Source, accepted, failed int64
 }
 
 // fatalMessage is in the last line of a node that ends because of a fault.
-const fatalMessage = "fatal, this process ends"
+const fatalMessage = "this process ends because of an error"
 
 // Writes to the disk of the leader fail, then to that of a follower. The node ends with a message, and the others go on. After the disk is
 // repaired the node starts again, and no acknowledged sample is lost.
@@ -220,7 +220,7 @@ func TestFailedSnapshotsStopNothing(t *testing.T) {
 	a := r.addBulkSource()
 	expect.Eventually(t, "a failed snapshot", func() error {
 		a.Burst(4)
-		return expect.ErrorUnless(strings.Contains(leader.Process.Output(), "snapshot failed"), "none yet")
+		return expect.ErrorUnless(strings.Contains(leader.Process.Output(), "cannot write a snapshot"), "none yet")
 	})
 	r.checkAllRun()
 	expect.NoError(t, runProgram("chattr", "-i", dir))

@@ -258,7 +258,7 @@ func TestFullNodeCatchesUpWithSpace(t *testing.T) {
 	}
 	full.Start().WaitUp()
 	r.fillDisk(full)
-	full.Process.WaitOutput(t, "refused until the disk has room")
+	full.Process.WaitOutput(t, "refuses the leader's entries until its disk has room")
 	if err := full.Ready(); err == nil {
 		t.Error("it is ready, and has not caught up")
 	}

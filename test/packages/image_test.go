@@ -92,7 +92,7 @@ func TestImageRunsWithFewRights(t *testing.T) {
 		return err
 	})
 	p.run("healthcheck", "run", "highlander")
-	if limited := `msg="memory is limited" gomemlimit_bytes=283115520`; !strings.Contains(process.Output(), limited) {
+	if limited := `memory limit of the cgroup" gomemlimit_bytes=283115520`; !strings.Contains(process.Output(), limited) {
 		t.Errorf("%s is not in\n%s", limited, process.Output())
 	}
 	p.run("stop", "highlander")
