@@ -39,7 +39,7 @@ func (d *decoder) addError(line int, key, format string, args ...any) {
 	d.errs = append(d.errs, &Error{Origin: d.placeOf(line), Key: key, Text: fmt.Sprintf(format, args...), line: line})
 }
 
-// decodeValue decodes the node n into v. An empty value keeps the default.
+// decodeValue decodes the YAML value n into v. An empty value keeps the default.
 func (d *decoder) decodeValue(n *yaml.Node, v reflect.Value, key string) {
 	n = resolveAlias(n)
 	switch t := v.Type(); {

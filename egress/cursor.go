@@ -170,7 +170,7 @@ type Node interface {
 	// Propose commits an entry and returns the FSM's response to it. An error means that the entry was not committed, or that this is
 	// unknown: egress treats both alike. Propose must return within seconds, and soon after ctx ends.
 	Propose(ctx context.Context, entry []byte) (response any, err error)
-	// Lease returns an error if this node may not be the leader any more. egress calls it before each send.
+	// Lease returns an error unless this node is sure that it still leads. egress calls it before each send.
 	Lease() error
 }
 

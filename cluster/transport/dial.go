@@ -43,7 +43,7 @@ type Dialer struct {
 	reached map[string]string // by a node's UUID: the address at which it answered last
 }
 
-// NewDialer returns a Dialer. It reads the TLS files. Without TLS it reads or makes the loopback key.
+// NewDialer returns a Dialer. It reads the TLS files. Without TLS it reads the file loopback.key, and first creates it if it is missing.
 func NewDialer(opts DialOptions) (*Dialer, error) {
 	if opts.DialNet == nil {
 		opts.DialNet = DialTCP

@@ -160,7 +160,7 @@ type DestinationStatus struct {
 	Cursor  uint64    `json:"cursor"`
 	Error   string    `json:"error"`
 	Backlog Backlog   `json:"backlog"`
-	// BytesPerSecond is how fast the destination lately took requests; absent if that is not known.
+	// BytesPerSecond is the recent speed of delivery to the destination; absent if that is not known.
 	BytesPerSecond int64              `json:"bytes_per_second,omitzero"`
 	Samples        DestinationSamples `json:"samples"`
 }

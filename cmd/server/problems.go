@@ -242,7 +242,7 @@ func (f *problemFinder) isHealthy(subject string) bool {
 		slices.ContainsFunc(f.node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })
 }
 
-// observeThisNode collects the facts that each node knows.
+// observeThisNode collects the facts that this node knows without asking the leader.
 func (f *problemFinder) observeThisNode(now time.Time) *observation {
 	if time.Since(f.certificatesAt) >= certificateInterval {
 		f.certificates, f.certificatesAt = f.Config().Certificates(), time.Now()

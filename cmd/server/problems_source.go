@@ -29,13 +29,13 @@ func (s *SourceStatus) isSilent(now time.Time) bool {
 	return now.Sub(s.LastRequestAt) >= max(silentAfter, time.Duration(2*s.IntervalSeconds*float64(time.Second)))
 }
 
-// isWorthReporting says whether a silent source should still be reported. beside is when the source that still sends was first seen; it is
-// zero if there is none.
-func (s *SourceStatus) isWorthReporting(now, beside time.Time) bool {
-	if s.FirstRequestAt.After(beside) {
-		beside = s.FirstRequestAt
+// isWorthReporting says whether a silent source should still be reported. since is the time of the first request of a source that
+// still sends. It is zero if no source sends.
+func (s *SourceStatus) isWorthReporting(now, since time.Time) bool {
+	if s.FirstRequestAt.After(since) {
+		since = s.FirstRequestAt
 	}
-	together := s.LastRequestAt.Sub(beside)
+	together := s.LastRequestAt.Sub(since)
 	memory := max(together, missedMin)
 	if together >= regularAfter {
 		memory = missedMax

@@ -320,7 +320,7 @@ func (f *finder) sendSetsAtOnce(ctx context.Context, of Part, sets [][]int32) ([
 }
 
 // divideOneSeries decides about the records of one refused series, in the order of the log. If the destination refuses the first record,
-// and then all others together, each record counts as refused. So does each newer one: the destination may not get a newer sample before
+// and then all others together, each record counts as refused. So does each newer one: the destination must not get a newer sample before
 // the older ones are in a dead letter, because a new leader sends them again. gaveUp says that this has happened.
 func (f *finder) divideOneSeries(ctx context.Context, p Part) (gaveUp bool, err error) {
 	first, rest := p.Records[:1], p.Records[1:]

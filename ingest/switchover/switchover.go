@@ -69,7 +69,7 @@ type Switchovers struct {
 	groups map[fsm.GroupID]*Switchover
 }
 
-// New returns the Switchovers of a leader that begins now. They include the switchovers that earlier leaders have not finished.
+// New returns the Switchovers for a node that was just elected. It takes over the switchovers that earlier leaders have not finished.
 func New(d Deps) *Switchovers {
 	m := &Switchovers{
 		deps: d, since: d.State.Applied(), begun: make(chan struct{}, 1), slots: make(chan struct{}, backfillsMax),

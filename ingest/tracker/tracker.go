@@ -74,7 +74,7 @@ type group struct {
 	longestKnown bool
 }
 
-// New returns the Tracker of a leader that begins now. latest is the latest arrival time of a standby's request at earlier leaders.
+// New returns the Tracker for a node that was just elected. latest is the latest arrival time of a standby's request at earlier leaders.
 func New(latest time.Time, d Deps) *Tracker {
 	begin := d.Now()
 	return &Tracker{
