@@ -89,9 +89,11 @@ func (s *session) resolveRefusedRequests(ctx context.Context, next *stretch, ref
 	return nil
 }
 
-// isRefusedAgain says whether the destination has refused series that were sent apart. It has stored their good samples, so no search is
-// needed.
-func (r *request) isRefusedAgain() bool { return r.hasKnownRefused && r.answer.Partial }
+// isRefusedAgain says whether the destination has refused series that were sent apart, and not only for the time of a sample. It has
+// stored their good samples, so no search is needed.
+func (r *request) isRefusedAgain() bool {
+	return r.hasKnownRefused && r.answer.Partial && !r.answer.Reason.AboutTime()
+}
 
 // searchRefusedSeries finds the refused series and samples of a refused request. takes says that the destination accepts other samples.
 // decided is false if the destination accepts nothing at all: then nothing is known about the samples.
@@ -112,8 +114,12 @@ func (s *session) searchRefusedSeries(ctx context.Context, next *stretch, r *req
 			return false, err
 		}
 	}
+	budget := searchBudget
+	if r.hasKnownRefused && answer.Outcome == client.Limited { // the request must only become smaller: its series were searched before
+		budget = 0
+	}
 	refused, err := refusal.Search{
-		Records: r.records, Budget: searchBudget,
+		Records: r.records, Budget: budget,
 		Send: func(ctx context.Context, part []int32) (client.Answer, error) { return s.sendRecords(ctx, r, part) },
 	}.Find(ctx, refusal.Part{Records: records, Answer: answer})
 	if err != nil {
@@ -265,8 +271,18 @@ func (s *session) retryOneRecord(ctx context.Context, r *request, p *knownPart) 
 // retryNewestRecords finds out whether the destination has stored a whole part, and has refused its request for another cause. Then it
 // accepts the newest record of each series a second time, and the part is delivered.
 func (s *session) retryNewestRecords(ctx context.Context, r *request, p *knownPart) error {
-	answer, err := s.offerRecords(ctx, r, r.newestRecords(p.Records))
-	if err == nil && answer.Outcome == client.Delivered {
+	newest := r.newestRecords(p.Records)
+	if len(newest) == 0 {
+		return nil
+	}
+	probe, err := r.withRecords(newest, false)
+	if err != nil {
+		return err
+	}
+	probe.tenant = &tenantPart{name: r.tenant.name} // its samples were sent before, and must not be counted again
+	s.metrics.probes.Inc()
+	answer, err := s.sendRequest(ctx, probe)
+	if err == nil && answer.Status/100 == 2 && (!answer.Confirmed || answer.Written >= probe.samples) {
 		s.countOutcome(r, p.Records, nil)
 		s.refused.forgetDelivered(r, p.Records)
 		p.Records = nil

@@ -84,6 +84,13 @@ func TestRedeliveryAfterLeaderChange(t *testing.T) {
 	})
 }
 
+// sampleOfOtherJob writes a batch with one sample, which is of another job than those of the method batch.
+func (c *cluster) sampleOfOtherJob(tenant, name string, at int64) {
+	c.write(tenant, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: []prompb.Label{{Name: "__name__", Value: name}, {Name: "job", Value: "other"}}, Samples: []prompb.Sample{{Timestamp: at}},
+	}}})
+}
+
 // Refused series are tried again from time to time, while the others are delivered. So a job is delivered when the storage accepts it,
 // without a command. Its targets are in different stretches, and the storage goes on refusing another job, which comes more often.
 func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
@@ -114,10 +121,7 @@ func TestRefusedSeriesAreAskedForAgain(t *testing.T) {
 			scrape := func(times int) (limitedSeries int) { // each takes ten seconds
 				for _, target := range slices.Repeat(limited, times) {
 					at++
-					c.write("", &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-						Labels:  []prompb.Label{{Name: "__name__", Value: fmt.Sprint("wrong_", tt.newSeries*at)}, {Name: "job", Value: "other"}},
-						Samples: []prompb.Sample{{Timestamp: at}},
-					}}})
+					c.sampleOfOtherJob("", fmt.Sprint("wrong_", tt.newSeries*at), at)
 					c.batch("", at, "good", target)
 					time.Sleep(time.Second / 2)
 				}
@@ -321,4 +325,65 @@ func TestOldSeriesOutlastALimitOnSeries(t *testing.T) {
 			}
 		})
 	}
+}
+
+// leadWithRefusedJob delivers to a storage like Cortex, which refuses 5,000 series of one tenant. It returns when these series are known.
+// fault may give another answer.
+func leadWithRefusedJob(t *testing.T, fault func(*write) answer) (c *cluster, s *storage, refused []string) {
+	cortex := func(w *write) answer {
+		return w.storage.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "new") })
+	}
+	c, s = newRig(t, cortex)
+	refused = names("new", 5000)
+	c.batch("limited", 1, refused...)
+	c.sampleOfOtherJob("limited", "good", 1)
+	c.deliver(t, to("lts"))
+	s.program(func(w *write) answer {
+		if a := fault(w); a.status != 0 {
+			return a
+		}
+		return cortex(w)
+	})
+	return c, s, refused
+}
+
+// One tenant has only refused series at the moment. That shows that the storage accepts this tenant, so another, refused tenant waits alone.
+func TestRefusedSeriesShowThatTheirTenantIsAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, refused := leadWithRefusedJob(t, func(w *write) answer {
+			return map[string]answer{"unknown": {status: 401}}[w.tenant()]
+		})
+		c.batch("unknown", 2, "u")
+		c.batch("limited", 2, refused...)
+		c.awaitOwnCursor("unknown")
+	})
+}
+
+// A request of known refused series is too large, or too much at once. It is divided, and its series are not searched again.
+func TestRefusedSeriesAreNotSearchedAgain(t *testing.T) {
+	for _, status := range []int{413, 429} {
+		run(t, fmt.Sprint(status), func(t *testing.T) {
+			c, s, refused := leadWithRefusedJob(t, func(w *write) answer {
+				return map[bool]answer{true: {status: status}}[len(w.samples) > 3000]
+			})
+			before := s.requests()
+			c.batch("limited", 2, refused...)
+			c.sampleOfOtherJob("limited", "good", 2)
+			expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 2, dead letters 10000, dropped map[]")
+			if n := s.requests() - before; n > 6 {
+				t.Errorf("%d requests for one stretch", n)
+			}
+		})
+	}
+}
+
+// The limit is raised, but one series of the job has a sample out of order. The other samples count as delivered.
+func TestLateSampleDoesNotKeepAJobRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, refused := leadWithRefusedJob(t, func(*write) answer {
+			return answer{status: 400, body: "user=limited: err: out of order sample", store: true}
+		})
+		c.batch("limited", 2, refused...)
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 5000, dead letters 5000, dropped map[out_of_order:1]")
+	})
 }

@@ -154,11 +154,13 @@ func (r *request) halve() (halves []*request, err error) {
 	return halves, nil
 }
 
-// newestRecords returns the last one of the given records of each series.
+// newestRecords returns the last one of the given records of each series. Records with only exemplars do not count.
 func (r *request) newestRecords(records []int32) []int32 {
 	newest := make(map[uint64]int32)
 	for _, i := range records {
-		newest[r.records[i].Series] = i
+		if r.records[i].Samples > 0 {
+			newest[r.records[i].Series] = i
+		}
 	}
 	return slices.Sorted(maps.Values(newest))
 }

@@ -36,7 +36,7 @@ func (s *session) sendRequests(ctx context.Context, requests []*request) (refuse
 				s.refused.forgetDelivered(r, r.validRecords())
 			}
 			r.tenant.tally.Delivered += r.samples
-		case isUnanswered(r.answer):
+		case isUnanswered(r.answer), r.answer.Outcome == client.TooLarge && r.hasKnownRefused && !r.isOneSeries:
 			more, err := s.sendInHalves(ctx, r)
 			if err != nil {
 				return nil, err
@@ -163,7 +163,8 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 	d.inFlight--
 	close(d.changed)
 	d.changed = make(chan struct{})
-	d.accepts.Store(acceptsSamples(answer))
+	accepts := acceptsSamples(answer) || r.hasKnownRefused && answer.Partial // such a request is expected to be refused
+	d.accepts.Store(accepts)
 	d.isUnanswered = isUnanswered(answer)
 	keepsFailing := d.isUnanswered && d.failures >= failuresUntilChange
 	isUnfinished := answer.Outcome == client.TimedOut || answer.Outcome == client.Cancelled // drop_oldest may cancel each large request
@@ -180,7 +181,7 @@ func (d *delivery) noteAnswer(r *request, answer client.Answer) {
 		d.target.client.Close()
 	}
 	switch {
-	case acceptsSamples(answer):
+	case accepts:
 		d.failures, d.failedAlone = 0, 0
 		d.accepted.Add(1)
 		d.status.set(Up, "")
