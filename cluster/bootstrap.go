@@ -60,7 +60,7 @@ func (b *bootstrap) run(ctx context.Context) error {
 		b.waiting.Store(reason)
 		if reason != "" && (reason != logged || time.Since(loggedAt) > repeatInterval) {
 			logged, loggedAt = reason, time.Now()
-			b.node.logger.Info("this node does not belong to a cluster yet", "reason", reason)
+			b.node.logger.Info("this node does not belong to a cluster yet, and keeps trying", "reason", reason)
 		}
 		if !sleep(ctx, bootstrapInterval) {
 			return nil

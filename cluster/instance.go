@@ -136,8 +136,8 @@ func (i *instance) markHasEntries() error {
 	return err
 }
 
-// checkLeaderRoom returns an error if this node leads and has no room for the entries. A follower cannot become the leader while Raft
-// stores entries.
+// checkLeaderRoom returns an error if this node leads and has no room for the entries. The role cannot change during the call, because Raft
+// changes it on the goroutine that stores entries.
 func (i *instance) checkLeaderRoom(entries []*raft.Log) error {
 	<-i.started // raft.NewRaft may store entries before the field raft is set
 	if i.raft.State() != raft.Leader {
@@ -214,7 +214,7 @@ func (i *instance) stop() {
 		stopped := i.raft.Shutdown()
 		i.layer.Close()
 		if err := awaitFuture(ctx, stopped); err != nil {
-			i.node.logger.Warn("raft did not stop in time; this node goes on without waiting for it", "err", err)
+			i.node.logger.Warn("raft did not stop in time; this node waits no longer for it", "err", err)
 			return // Raft may still use the store, so the store stays open
 		}
 	}

@@ -222,7 +222,7 @@ func (p *poller) checkListedByLeader(ctx context.Context, reports []*nodeReport)
 		return
 	}
 	result := p.node.bootstrap.askToJoin(ctx, reports[leader])
-	p.node.logger.Info("asked to join again, as the leader does not list this node at its address", "result", result)
+	p.node.logger.Info("the leader does not know this node at its present address, so this node has sent a request to join", "result", result)
 }
 
 // endRemovedNode ends this node, because its cluster has removed it.

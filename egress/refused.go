@@ -155,7 +155,7 @@ func (s *session) trySeries(ctx context.Context, r *request, records []int32) (r
 		}
 		tried[series] = true
 		first := slices.IndexFunc(records, func(i int32) bool { return r.records[i].Series == series })
-		takes, err := s.tryRecord(ctx, r, records[first], s.sendRecords)
+		takes, err := s.sendTestRecord(ctx, r, records[first], s.sendRecords)
 		if err != nil || takes {
 			return slices.Delete(records, first, first+1), takes, err
 		}
@@ -166,9 +166,9 @@ func (s *session) trySeries(ctx context.Context, r *request, records []int32) (r
 // recordSender is sendRecords or offerRecords.
 type recordSender func(ctx context.Context, r *request, records []int32) (client.Answer, error)
 
-// tryRecord sends one record. If the destination accepts the record, or refuses it only for its time, tryRecord counts that outcome and
-// returns true.
-func (s *session) tryRecord(ctx context.Context, r *request, i int32, send recordSender) (takes bool, err error) {
+// sendTestRecord sends one record. If the destination accepts the record, or refuses it only for its time, sendTestRecord counts that
+// outcome and returns true.
+func (s *session) sendTestRecord(ctx context.Context, r *request, i int32, send recordSender) (takes bool, err error) {
 	one := []int32{i}
 	answer, err := send(ctx, r, one)
 	if err != nil || !acceptsSamples(answer) {
@@ -260,7 +260,7 @@ func (s *session) retryOneRecord(ctx context.Context, r *request, p *knownPart) 
 	// choose a series at random, and its oldest record: after a newer one, the destination would refuse it for its time
 	series := r.records[p.Records[rand.IntN(len(p.Records))]].Series
 	n := slices.IndexFunc(p.Records, func(i int32) bool { return r.records[i].Series == series })
-	takes, err := s.tryRecord(ctx, r, p.Records[n], s.offerRecords) // other tenants must not wait for this
+	takes, err := s.sendTestRecord(ctx, r, p.Records[n], s.offerRecords) // other tenants must not wait for this
 	if takes {
 		s.endedCauses = append(s.endedCauses, p.cause)
 		p.Records = slices.Delete(p.Records, n, n+1)

@@ -70,8 +70,8 @@ type frameReaderPool struct {
 	idle []*frameReader // the least recently used frameReader first
 }
 
-// take removes a frameReader from the pool: the one whose next entry is index, else the least recently used one. It may also make a new
-// one.
+// take removes a frameReader from the pool: the one whose next entry is index, else the least recently used one. If the pool has none to
+// spare, it makes a new one.
 func (p *frameReaderPool) take(index uint64) *frameReader {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -123,7 +123,7 @@ func (w *WAL) repairDir(found survey, loaded loadedSegments) error {
 	}
 	if loaded.tornEnd > 0 {
 		tail := loaded.view.tail
-		w.files.logger.Warn("removed the last entries of the log: a crash has interrupted their write", "segment", tail.id, "offset", tail.end, "index", tail.last+1)
+		w.files.logger.Warn("removed half-written entries from the end of the log; that is normal after a crash", "segment", tail.id, "offset", tail.end, "index", tail.last+1)
 		if err := eraseFrames(tail, loaded.tornEnd); err != nil {
 			return err
 		}

@@ -124,7 +124,7 @@ func (s *Store) completeInstallation() error {
 	if err != nil || !replaced || last == 0 {
 		return err
 	}
-	s.Logger.Warn("deleting the log: a snapshot from the leader has replaced it", "index", newest.index, "first", first, "last", last)
+	s.Logger.Warn("a snapshot from the leader replaces the log of this node; the leader sends all entries that are still needed", "index", newest.index, "first", first, "last", last)
 	return s.Log.DeleteRange(first, last)
 }
 

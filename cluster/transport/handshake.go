@@ -29,7 +29,7 @@ type frame[T any] struct {
 // Stream says what a connection is for.
 type Stream string
 
-// The values of Stream.
+// The kinds of connections between nodes.
 const (
 	StreamRaft  Stream = "raft"  // messages between Raft instances
 	StreamHTTP  Stream = "http"  // HTTP requests from node to node
@@ -63,8 +63,8 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s refused the connection: %s", e.Address, e.Reason)
 }
 
-// CheckGreeting returns the reason why the node self refuses a connection with this greeting. The reason is for people at the other node.
-// It is empty if self accepts the connection.
+// CheckGreeting returns the reason why this node (self) refuses a connection with this greeting. The reason is for people at the other
+// node. It is empty if this node accepts the connection.
 func CheckGreeting(g Greeting, self Peer) (refusal string) {
 	switch {
 	case g.Stream == streamProof:

@@ -14,10 +14,10 @@ const (
 	growthSettle = time.Second
 )
 
-// growth measures how fast the backlog grows. It compares the smallest size in the last growthWindow with the smallest size in the last
-// growthSettle. At a steady rate the result is right after a few seconds, and it is 0 as soon as the backlog shrinks. An average would be
-// slower.
-type growth struct {
+// backlogGrowth measures how fast the backlog grows. It compares the smallest size in the last growthWindow with the smallest size in the
+// last growthSettle. At a steady rate the result is right after a few seconds, and it is 0 as soon as the backlog shrinks. An average would
+// be slower.
+type backlogGrowth struct {
 	lows []backlogLow // sizes in the order of time, each smaller than all later ones; the last one is the latest measurement
 }
 
@@ -28,7 +28,7 @@ type backlogLow struct {
 }
 
 // addMeasurement adds the size of the backlog at a time. It must be called in the order of time.
-func (g *growth) addMeasurement(bytes uint64, at time.Time) {
+func (g *backlogGrowth) addMeasurement(bytes uint64, at time.Time) {
 	for len(g.lows) > 0 && g.lows[len(g.lows)-1].bytes >= bytes {
 		g.lows = g.lows[:len(g.lows)-1]
 	}
@@ -41,7 +41,7 @@ func (g *growth) addMeasurement(bytes uint64, at time.Time) {
 }
 
 // secondsUntil returns in how many seconds the backlog will have grown by room bytes; +Inf if it does not grow.
-func (g *growth) secondsUntil(room int64) float64 {
+func (g *backlogGrowth) secondsUntil(room int64) float64 {
 	rate := g.rate()
 	if rate < 1 {
 		return math.Inf(1)
@@ -50,7 +50,7 @@ func (g *growth) secondsUntil(room int64) float64 {
 }
 
 // rate returns by how many bytes a second the backlog grows; 0 if it does not grow.
-func (g *growth) rate() float64 {
+func (g *backlogGrowth) rate() float64 {
 	now := g.lows[len(g.lows)-1].at
 	recent := slices.IndexFunc(g.lows, func(l backlogLow) bool { return now.Sub(l.at) <= growthSettle })
 	from, to := g.lows[0], g.lows[recent]

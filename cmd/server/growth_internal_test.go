@@ -11,7 +11,7 @@ func TestGrowthAtSteadyRate(t *testing.T) {
 	const perSecond = 1 << 20
 	for name, step := range map[string]time.Duration{"each look": storageInterval, "each half second": 500 * time.Millisecond} {
 		for _, rest := range []time.Duration{0, time.Hour} {
-			var g growth
+			var g backlogGrowth
 			start := time.Unix(1000, 0)
 			g.addMeasurement(0, start.Add(-rest))
 			for after := time.Duration(0); after <= 3*time.Minute; after += storageInterval {
@@ -34,7 +34,7 @@ func TestGrowthAtRest(t *testing.T) {
 		"shrinking": func(look int) uint64 { return 1<<30 - uint64(look)<<10 },
 	}
 	for name, shape := range shapes {
-		var g growth
+		var g backlogGrowth
 		for look := range 2000 {
 			g.addMeasurement(shape(look), time.Unix(1000, 0).Add(time.Duration(look)*storageInterval))
 			if got := g.secondsUntil(1 << 40); !math.IsInf(got, 1) {

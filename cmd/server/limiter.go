@@ -173,8 +173,8 @@ func (l *logLimiter) compact(ctx context.Context) error {
 	return nil
 }
 
-// shares are the tenants and groups that hold more than storage.max_share of the log while it is nearly full. Their writes are rejected, so
-// that the others can go on.
+// shares lists the tenants and groups that hold more than storage.max_share of the log while it is nearly full. Their writes are rejected,
+// so that the others can go on.
 type shares struct {
 	tenants map[string]float64 // by tenant: the part of the log that it holds, from 0 to 1
 	groups  map[fsm.GroupID]float64

@@ -62,7 +62,7 @@ func (s *Server) watchDisk(ctx context.Context) error {
 	wasReady := false
 	for now := range ticks(ctx, storageInterval) {
 		if !wasReady { // the node is still reading an old backlog from its log or from the leader, which is no growth
-			wasReady, s.storage.growth = s.node.Ready() == nil, growth{}
+			wasReady, s.storage.growth = s.node.Ready() == nil, backlogGrowth{}
 		}
 		if err := s.storage.checkDisk(now); err != nil {
 			return err

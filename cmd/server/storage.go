@@ -50,7 +50,7 @@ type storage struct {
 	refilled      time.Time     // when the log was last asked to make a spare segment
 	logger        *slog.Logger
 	state         latest[diskState]
-	growth        growth
+	growth        backlogGrowth
 	spareReleased bool
 }
 

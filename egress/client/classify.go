@@ -138,7 +138,8 @@ func storesGoodSamples(status int, body string) bool {
 		slices.ContainsFunc(cortexRefusals, func(words string) bool { return strings.HasPrefix(body, words) })
 }
 
-// cortexRefusals are the beginnings of Cortex' refusals: of its ingesters first, then of its distributors.
+// cortexRefusals are the texts with which a refusal of Cortex begins. The first three come from its ingesters, the others from its
+// distributors.
 var cortexRefusals = []string{
 	"maxFailure (quorum) on ", "not enough remaining instances to try", "user=",
 	"timestamp too ", "series has too many labels", "label name too long for metric", "label value too long for metric",

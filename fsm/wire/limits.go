@@ -13,9 +13,9 @@ const (
 	seriesMax     = 1 << 19
 	symbolsMax    = 1 << 21
 	identitiesMax = 1 << 14
-	// identitiesUsual is more than the number of identities in a usual request.
-	identitiesUsual = 1 << 6
-	extraMax        = 1 << 19 // metadata entries and unknown fields
+	// identitiesPooledMax is the largest map of groups and sources that a scanner keeps for the next request.
+	identitiesPooledMax = 1 << 6
+	extraMax            = 1 << 19 // metadata entries and unknown fields
 	// identityBytesMax is longer than any group or source name that highlander accepts. Longer names are cut.
 	identityBytesMax = 1 << 9
 	// detailsMax is how many rejected series of a request get an error text of their own.
@@ -162,7 +162,7 @@ func (r *Request) FreeLargeBuffers(most int) {
 	}
 }
 
-// Need estimates the memory that is needed to hold the results of a scan, to divide the body, and to write it again.
+// Need estimates the memory that is needed for the results of Scan, and for Parts to divide and encode the body.
 func (r *Request) Need() int64 {
 	const (
 		perSeries = int64(unsafe.Sizeof(Series{})+unsafe.Sizeof(fragment{})+unsafe.Sizeof(cutoff{})) + 16 // 16 bytes for the series in lists of indices and hashes

@@ -46,7 +46,7 @@ func (r *Request) scanBody(raw []byte, p Protocol, trusted bool) error {
 	if trusted {
 		s.rawMax = math.MaxInt
 	}
-	if len(s.identities) > identitiesUsual { // to clear a large map takes long, even if all later requests are small
+	if len(s.identities) > identitiesPooledMax { // to clear a large map takes long, even if all later requests are small
 		s.identities = nil
 	}
 	clear(s.identities)

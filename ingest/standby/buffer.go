@@ -111,9 +111,9 @@ func (b *Buffer) Add(ctx context.Context, r Request, check func() error) error {
 	return b.awaitCopy(ctx, it)
 }
 
-// storeRequest writes a request to disk, and then adds it to the index. It calls admit before and after the write, with the buffer locked.
-// If the buffer already has the request, admit returns it. If the buffer must not take the request, admit returns an error. arrived is when
-// a leader got the request, or 0 if it arrives now.
+// storeRequest writes a request to disk, and then adds it to the index. It calls the function admit before and after the write, with the
+// buffer locked. If the buffer already has the request, admit returns it. If the buffer must not take the request, admit returns an error.
+// The argument arrived is the time when a leader got the request, or 0 if it arrives now.
 func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, error)) (*Item, error) {
 	b.mu.Lock()
 	known, err := admit()

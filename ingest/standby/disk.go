@@ -15,8 +15,8 @@ const (
 	// blockBytes is the unit in which a file system frees space. Each body begins at a multiple of blockBytes, so that its space can be
 	// freed alone.
 	blockBytes = 4 << 10
-	// fileBytesMax is the size at which the buffer begins another file. A file is closed when all its bodies are freed. Closing frees the
-	// whole file, also if the file system cannot free a part of it.
+	// fileBytesMax is the size at which the buffer begins another file. A file is closed when all its bodies are freed. It has no name, so
+	// closing frees its space, even on a file system that cannot free a part of a file.
 	fileBytesMax = 1 << 30
 )
 

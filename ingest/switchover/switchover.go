@@ -204,7 +204,7 @@ func (m *Switchovers) runSwitchover(ctx context.Context, s *Switchover) {
 	for ticks := time.Tick(checkInterval); ; {
 		switch open, _ := m.deps.State.OpenSwitchover(s.Source.Group); {
 		case open.Index != s.state.Index:
-			m.removeSwitchover(s)
+			m.freeCutoffs(s)
 			return
 		case s.canEndCutoffs():
 			_ = m.deps.Commit(ctx, s.endCommand())
@@ -333,8 +333,8 @@ func (s *Switchover) endCommand() *fsm.SwitchoverEnd {
 	return &fsm.SwitchoverEnd{Group: s.Source.Group, Epoch: s.Epoch, Time: s.now().UnixMilli()}
 }
 
-// removeSwitchover frees the cutoffs of a switchover that is no longer open.
-func (m *Switchovers) removeSwitchover(s *Switchover) {
+// freeCutoffs frees the cutoffs of a switchover that is no longer open.
+func (m *Switchovers) freeCutoffs(s *Switchover) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.groups[s.Source.Group] == s {
