@@ -216,8 +216,8 @@ func (d *Dir) Identity() Identity {
 	return d.id
 }
 
-// self returns how this node introduces itself to others. The port adds the address.
-func (d *Dir) self() transport.Peer {
+// ownPeer returns how this node introduces itself to others. The port adds the address.
+func (d *Dir) ownPeer() transport.Peer {
 	id := d.Identity()
 	return transport.Peer{Name: id.Name, UUID: id.UUID, Cluster: id.Cluster}
 }

@@ -69,7 +69,7 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 	}
 	n.port, err = transport.Listen(ctx, transport.Options{
 		DialOptions: transport.DialOptions{
-			Self: n.dir.self, Dir: n.dir.Path(), TLS: opts.TLS, Insecure: opts.Insecure, Join: join, DialNet: opts.seams.dialNet,
+			Self: n.dir.ownPeer, Dir: n.dir.Path(), TLS: opts.TLS, Insecure: opts.Insecure, Join: join, DialNet: opts.seams.dialNet,
 		},
 		BindAddress: opts.BindAddress, AdvertiseAddress: opts.AdvertiseAddress,
 		Handler: newRoutes(n), Refused: n.noteRefusal, Logger: n.logger, CheckGreeting: opts.seams.checkGreeting,

@@ -89,7 +89,7 @@ func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, end r
 	if len(addresses) == 0 {
 		return nil
 	}
-	dialer, err := transport.NewDialer(transport.DialOptions{Self: dir.self, Dir: dir.Path(), TLS: o.TLS, Insecure: o.Insecure, DialNet: o.dialNet})
+	dialer, err := transport.NewDialer(transport.DialOptions{Self: dir.ownPeer, Dir: dir.Path(), TLS: o.TLS, Insecure: o.Insecure, DialNet: o.dialNet})
 	if err != nil {
 		return err
 	}

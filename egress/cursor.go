@@ -18,8 +18,8 @@ const (
 	commitBytes = 4 << 20
 	// commitEveryWithLittleRoom is used instead of commitEvery when the log has little room.
 	commitEveryWithLittleRoom = time.Minute
-	// uncommittedMax bounds the stored bytes that are sent, or being sent, and not yet committed. They may be sent again after a change of
-	// leader.
+	// uncommittedMax bounds the batches that are sent, or being sent, while the committed cursor has not passed them. It counts their bytes
+	// in the log. They may be sent again after a change of leader.
 	uncommittedMax = 2 * stretchStoredMax
 	// deliveredMax is how many delivered stretches may wait while one cursor command is under way.
 	deliveredMax = 16
@@ -58,7 +58,7 @@ func (d *delivery) commitStretches(ctx context.Context, at uint64, delivered <-c
 		if command.To == command.From {
 			return nil
 		}
-		if err := d.moveCursor(ctx, &command.Cursor); err != nil {
+		if err := d.moveCursor(ctx, &command.CursorMove); err != nil {
 			return err
 		}
 		uncommitted.Release(stored)
@@ -131,7 +131,7 @@ func (s *stretch) sumTallies(last uint64) (*tally, error) {
 
 // moveCursor commits a cursor command. The command names the position from which it moves the cursor, so the FSM applies at most one of
 // several proposals.
-func (o *Options) moveCursor(ctx context.Context, c *fsm.Cursor) error {
+func (o *Options) moveCursor(ctx context.Context, c *fsm.CursorMove) error {
 	c.Time = o.Now().UnixMilli()
 	err := o.proposeUntilCommitted(ctx, c)
 	if err == nil {
@@ -181,7 +181,7 @@ func (n declinedCommand) Unwrap() error { return n.error }
 
 func isDeclinedCommand(err error) bool { return errors.As(err, new(declinedCommand)) }
 
-// Reasons for which samples are dropped: keys of fsm.Cursor.Dropped and values of the label `reason`.
+// Reasons for which samples are dropped: keys of fsm.CursorMove.Dropped and values of the label `reason`.
 const (
 	// DroppedRelabel: samples that were dropped by write_relabel_configs.
 	DroppedRelabel = "relabel"
@@ -204,11 +204,11 @@ const (
 
 // tally counts what a cursor command reports for a part of the log. It has the samples that leave the backlog, from the headers of the
 // batches. It also has what became of these samples, from the delivery.
-type tally struct{ fsm.Cursor }
+type tally struct{ fsm.CursorMove }
 
 // emptyCommand returns a cursor command that begins and ends at an index, so it passes nothing yet.
 func (c cursorID) emptyCommand(at uint64) tally {
-	return tally{fsm.Cursor{Destination: c.destination, Apart: c.apart, Tenant: c.tenant, From: at, To: at}}
+	return tally{fsm.CursorMove{Destination: c.destination, Apart: c.apart, Tenant: c.tenant, From: at, To: at}}
 }
 
 // countBacklog returns what a batch adds to a backlog. Its bytes are those of the body as the log has it.

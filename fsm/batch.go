@@ -15,8 +15,8 @@ const (
 	PartsMax         = 4096                             // the most batches that one request is divided into
 )
 
-// FutureMax is how far a sample may be ahead of the leader's clock. The time of a later sample is not believed: it moves no watermark, and
-// sets no cutoff. The sample is accepted all the same.
+// FutureMax is how far a sample may be ahead of the leader's clock. The time of a later sample is not believed: it does not count as the
+// newest sample of its group, and sets no cutoff. The sample is accepted all the same.
 const FutureMax = time.Minute
 
 // RequestID identifies a write request, so that a request that comes twice is recognised. It is a hash of tenant, group, source and
@@ -160,7 +160,7 @@ func (s *state) countBatch(index uint64, b *Batch, verdict Verdict) {
 	if reached, isBelieved := b.Counts.BelievedTime(b.Time + FutureMax.Milliseconds()); n > 0 && isBelieved {
 		from.Newest = max(from.Newest, reached)
 		if b.Flags&FlagWithoutSource == 0 {
-			g.Watermark = max(g.Watermark, reached)
+			g.NewestAccepted = max(g.NewestAccepted, reached)
 		}
 	}
 	bytes := uint64(len(b.Body))

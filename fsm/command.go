@@ -30,7 +30,7 @@ var commands = []fielded{
 	KindSwitchover:    (*Switchover)(nil),    // switchover.go
 	KindSource:        (*SourceOp)(nil),      // source.go
 	KindDestination:   (*DestinationOp)(nil), // destination.go
-	KindCursor:        (*Cursor)(nil),        // cursor.go
+	KindCursor:        (*CursorMove)(nil),    // cursor.go
 	KindDeadLetter:    (*DeadLetter)(nil),    // dead_letter.go
 	KindDeadLetterOp:  (*DeadLetterOp)(nil),  // dead_letter.go
 	KindCounters:      (*Counters)(nil),      // counters.go

@@ -2,9 +2,9 @@ package fsm
 
 import "fmt"
 
-// Cursor moves the cursor of a destination from From to To. It fails if the cursor is not at From. So a leader that does not know the
+// CursorMove moves the cursor of a destination from From to To. It fails if the cursor is not at From. So a leader that does not know the
 // outcome of the command can propose it again.
-type Cursor struct {
+type CursorMove struct {
 	Destination string `json:"destination"`
 	From        uint64 `json:"from"`
 	To          uint64 `json:"to"`
@@ -26,7 +26,7 @@ type Cursor struct {
 	Time       int64             `json:"time"`
 }
 
-func (c *Cursor) encodeOrDecode(f *codec) {
+func (c *CursorMove) encodeOrDecode(f *codec) {
 	f.names(&c.Destination, &c.Tenant)
 	f.require(c.Destination != "", "no destination")
 	f.uints(&c.From, &c.To, &c.Entries, &c.Samples, &c.Bytes, &c.Delivered, &c.DeadLetter)
@@ -68,7 +68,7 @@ func (d *Destination) LowestCursor() (lowest TenantCursor, tenant string, ofTena
 	return lowest, tenant, ofTenant
 }
 
-func (c *Cursor) applyTo(s *state, index uint64) error {
+func (c *CursorMove) applyTo(s *state, index uint64) error {
 	d := s.destinations[c.Destination]
 	if d == nil {
 		return fmt.Errorf("cursor: %w", s.unknownDestination(c.Destination))
@@ -88,7 +88,7 @@ func (c *Cursor) applyTo(s *state, index uint64) error {
 
 // moveCursor moves the cursor of the destination, or of the tenant in the command, to c.To. It takes the passed batches out of the backlog.
 // The destination's cursor may go up to limit.
-func (d *Destination) moveCursor(c *Cursor, limit uint64) error {
+func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
 	own, _ := d.ownBacklog()
 	cursor := TenantCursor{d.Cursor, own}
 	if c.Apart {
@@ -135,7 +135,7 @@ func (d *Destination) moveCursor(c *Cursor, limit uint64) error {
 }
 
 // countOutcomes counts the samples that left the backlog as delivered, dead letter or dropped.
-func (d *Destination) countOutcomes(c *Cursor) error {
+func (d *Destination) countOutcomes(c *CursorMove) error {
 	if sum, fits := sumCounts(c.Dropped, c.Delivered, c.DeadLetter); !fits || sum != c.Samples {
 		return fmt.Errorf("%w: %d samples leave the backlog, %d are accounted for", ErrUnbalanced, c.Samples, sum)
 	}

@@ -48,27 +48,27 @@ func TestWrongCursorsAreRefused(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		want error
-		fsm.Cursor
+		fsm.CursorMove
 	}{
-		{"from elsewhere", fsm.ErrCursor, fsm.Cursor{From: 2, To: 3}},
-		{"nowhere", fsm.ErrCursor, fsm.Cursor{From: 1, To: 1}},
-		{"backwards", fsm.ErrCursor, fsm.Cursor{From: 1, To: 0}},
-		{"to itself", fsm.ErrCursor, fsm.Cursor{From: 1, To: m.index + 4}},
-		{"ahead of the log", fsm.ErrCursor, fsm.Cursor{From: 1, To: 1 << 40}},
-		{"too many entries", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Entries: 4}},
-		{"too many samples", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 31, Delivered: 31}},
-		{"too many bytes", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Bytes: 31}},
-		{"one sample lost", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 9}},
-		{"one sample won", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 11}},
-		{"overflow", fsm.ErrUnbalanced, fsm.Cursor{From: 1, To: 3, Samples: 10, Delivered: 11, DeadLetter: 1<<64 - 1}},
+		{"from elsewhere", fsm.ErrCursor, fsm.CursorMove{From: 2, To: 3}},
+		{"nowhere", fsm.ErrCursor, fsm.CursorMove{From: 1, To: 1}},
+		{"backwards", fsm.ErrCursor, fsm.CursorMove{From: 1, To: 0}},
+		{"to itself", fsm.ErrCursor, fsm.CursorMove{From: 1, To: m.index + 4}},
+		{"ahead of the log", fsm.ErrCursor, fsm.CursorMove{From: 1, To: 1 << 40}},
+		{"too many entries", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Entries: 4}},
+		{"too many samples", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Samples: 31, Delivered: 31}},
+		{"too many bytes", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Bytes: 31}},
+		{"one sample lost", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Samples: 10, Delivered: 9}},
+		{"one sample won", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Samples: 10, Delivered: 11}},
+		{"overflow", fsm.ErrUnbalanced, fsm.CursorMove{From: 1, To: 3, Samples: 10, Delivered: 11, DeadLetter: 1<<64 - 1}},
 	} {
 		t.Log(test.name)
 		test.Destination = "lts"
-		m.refuses(test.want, "", &test.Cursor)
+		m.refuses(test.want, "", &test.CursorMove)
 	}
-	m.refuses(fsm.ErrUnknown, "want one of: lts", &fsm.Cursor{Destination: "x"})
+	m.refuses(fsm.ErrUnknown, "want one of: lts", &fsm.CursorMove{Destination: "x"})
 
-	c := fsm.Cursor{Destination: "lts", From: 1, To: 4, Entries: 2, Samples: 20, Bytes: 20, Delivered: 10, DeadLetter: 3,
+	c := fsm.CursorMove{Destination: "lts", From: 1, To: 4, Entries: 2, Samples: 20, Bytes: 20, Delivered: 10, DeadLetter: 3,
 		Dropped: map[string]uint64{"relabel": 2, "too_old": 4, "full": 1, "none": 0}}
 	m.must(&c)
 	d := m.destination()
@@ -92,10 +92,10 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.send() // entries 3 to 5, of 10 samples and bytes each
 	one, two := fsm.Backlog{1, 10, 10}, fsm.Backlog{2, 20, 20}
 	m.refuses(fsm.ErrUnbalanced, "out of a backlog",
-		&fsm.Cursor{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
-	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.Cursor{Destination: "lts", From: 1, To: 5,
+		&fsm.CursorMove{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
+	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.CursorMove{Destination: "lts", From: 1, To: 5,
 		Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]fsm.Backlog{"t": two}})
-	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
+	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
 	many := map[string]fsm.Backlog{}
 	for i := range fsm.TenantsMax + 1 {
 		many[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
@@ -103,22 +103,22 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	for i := range int64(fsm.TenantsMax) {
 		m.send(at(i * time.Hour.Milliseconds())) // the margin moves on, so only cursors hold the floor
 	}
-	m.refuses(fsm.ErrLimit, "17 tenants", &fsm.Cursor{Destination: "lts", From: 1, To: 5, Deferred: many})
+	m.refuses(fsm.ErrLimit, "17 tenants", &fsm.CursorMove{Destination: "lts", From: 1, To: 5, Deferred: many})
 
-	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10,
+	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10,
 		Deferred: map[string]fsm.Backlog{"t": two}})
 	d := m.destination()
 	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.refuses(fsm.ErrCursor, "at most 5", &fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
+	m.refuses(fsm.ErrCursor, "at most 5", &fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
 	m.refuses(fsm.ErrUnbalanced, "is left of the backlog",
-		&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	m.must(&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+		&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.must(&fsm.Cursor{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
@@ -132,7 +132,7 @@ func withDeadLetters(t testing.TB) *machine {
 	m.must(letterAt("x", 3, 4))
 	m.must(letterAt("x", 3, 4)) // the next leader was refused as well
 	m.must(letterAt("y", 3, 1))
-	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: 3, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
+	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: 3, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
 	return m
 }
 
@@ -215,7 +215,7 @@ func TestTrimRemovesLettersOfLargestGroup(t *testing.T) {
 		l.Group, l.Time = fsm.GroupID{Name: "flood"}, int64(i+1)
 		m.must(l)
 	}
-	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
+	m.must(&fsm.CursorMove{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 5, DeadLetter: 5})
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpTrim, Bytes: 24 + 4*fsm.LetterOverhead})
 	m.checkLetters("letters [x y 3 4] of 24 bytes: 7 dead, 0 waiting, 10 delivered, dropped map[dead_letters_full:3]")
 }
@@ -264,7 +264,7 @@ func TestFloorFollowsTheLowestCursor(t *testing.T) {
 	m.send(at(1000 + (120 * time.Second).Milliseconds()))
 	pass := func(name string, from, to uint64, entries uint64) {
 		t.Helper()
-		m.must(&fsm.Cursor{Destination: name, From: from, To: to,
+		m.must(&fsm.CursorMove{Destination: name, From: from, To: to,
 			Entries: entries, Samples: 10 * entries, Bytes: 10 * entries, Delivered: 10 * entries})
 	}
 	want(3)

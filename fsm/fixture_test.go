@@ -118,9 +118,9 @@ func (m *machine) destination() fsm.Destination {
 }
 
 // allDelivered is the command after which a destination has everything up to an index.
-func allDelivered(d fsm.Destination, to uint64) *fsm.Cursor {
+func allDelivered(d fsm.Destination, to uint64) *fsm.CursorMove {
 	b := d.Backlog
-	return &fsm.Cursor{Destination: d.Name, From: d.Cursor, To: to,
+	return &fsm.CursorMove{Destination: d.Name, From: d.Cursor, To: to,
 		Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples}
 }
 

@@ -169,11 +169,11 @@ func (f *FSM) OpenSwitchover(id GroupID) (s OpenSwitchover, open bool) {
 	return OpenSwitchover{}, false
 }
 
-// Watermark returns the time of the newest accepted sample of a group; 0 before the first sample. It does not allocate.
-func (f *FSM) Watermark(id GroupID) int64 {
+// NewestAccepted returns the time of the newest accepted sample of a group; 0 before the first sample. It does not allocate.
+func (f *FSM) NewestAccepted(id GroupID) int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.state.groups.find(id).Watermark
+	return f.state.groups.find(id).NewestAccepted
 }
 
 // Group returns the state of one group.

@@ -118,7 +118,7 @@ func TestRequestMemoryIsBounded(t *testing.T) {
 	restored(t, snapshotBytes(t, m.FSM)) // fails if the snapshot has more batches
 }
 
-func TestWatermarkIgnoresFutureTimes(t *testing.T) {
+func TestNewestAcceptedIgnoresFutureTimes(t *testing.T) {
 	m := ready(t)
 	steps := []struct {
 		name   string
@@ -142,8 +142,8 @@ func TestWatermarkIgnoresFutureTimes(t *testing.T) {
 	for _, s := range steps {
 		expect.Equal(t, s.name, m.send(s.change...), fsm.Accepted)
 		g := m.group()
-		if g.Watermark != s.want || g.Sources[0].Newest != s.newest {
-			t.Fatalf("%s: watermark %d, newest %d; want %d, %d", s.name, g.Watermark, g.Sources[0].Newest, s.want, s.newest)
+		if g.NewestAccepted != s.want || g.Sources[0].Newest != s.newest {
+			t.Fatalf("%s: newest of the group %d, newest %d; want %d, %d", s.name, g.NewestAccepted, g.Sources[0].Newest, s.want, s.newest)
 		}
 	}
 }

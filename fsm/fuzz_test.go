@@ -58,7 +58,7 @@ var fitting = []any{
 	&fsm.SourceOp{Op: fsm.OpForget, Group: prod, Source: "b"},
 	&fsm.SourceOp{Op: fsm.OpUnpin, Group: prod},
 	&fsm.DestinationOp{Op: fsm.OpForget, Name: "lts"},
-	&fsm.Cursor{Destination: "two", From: 13, To: 14},
+	&fsm.CursorMove{Destination: "two", From: 13, To: 14},
 	&fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: "x"},
 	&fsm.DeadLetterOp{Op: fsm.OpRefused, ID: "x", Status: 400, Answer: "no"},
 	&fsm.DeadLetterOp{Op: fsm.OpPurge},

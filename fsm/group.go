@@ -23,13 +23,13 @@ func (id GroupID) Compare(other GroupID) int {
 
 // Group is the state of one group. Times are Unix milliseconds.
 type Group struct {
-	ID        GroupID
-	Current   string // the current source; empty before the first switchover
-	Epoch     uint64
-	Since     int64  // time of the last switchover
-	Pinned    string // the source that an operator has pinned
-	Promoted  string // the source that an operator has promoted, until another source takes over
-	Watermark int64  // time of the newest accepted sample; 0 before the first sample
+	ID             GroupID
+	Current        string // the current source; empty before the first switchover
+	Epoch          uint64
+	Since          int64  // time of the last switchover
+	Pinned         string // the source that an operator has pinned
+	Promoted       string // the source that an operator has promoted, until another source takes over
+	NewestAccepted int64  // time of the newest accepted sample; 0 before the first sample
 
 	Sources []Source // the sources of the group, sorted by name
 	Samples SampleCounters
@@ -46,7 +46,7 @@ func (g *Group) encodeOrDecode(c *codec) {
 	g.ID.encodeOrDecode(c)
 	c.names(&g.Current, &g.Pinned, &g.Promoted)
 	c.uints(&g.Epoch)
-	c.ints(&g.Since, &g.Watermark, &g.touched)
+	c.ints(&g.Since, &g.NewestAccepted, &g.touched)
 	codeList(c, &g.Sources, (*Source).encodeOrDecode)
 	g.Samples.encodeOrDecode(c)
 	g.Standby.encodeOrDecode(c)

@@ -31,7 +31,7 @@ func goldenState(t testing.TB) *machine {
 	m.must(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: "x"})
 	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "two", URL: "http://two"})
 	m.must(&fsm.DestinationOp{Op: fsm.OpPause, Name: "two"})
-	m.must(&fsm.Cursor{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4,
+	m.must(&fsm.CursorMove{Destination: "lts", From: 3, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 4,
 		Dropped: map[string]uint64{"full": 3, "relabel": 3}})
 	m.send(at(3000), epoch(2), from("b"), part(70, 130))
 	m.send(at(3000))

@@ -13,8 +13,8 @@ import (
 var (
 	ErrEpoch      = errors.New("the group has another epoch")        // another switchover came before this Switchover or SwitchoverEnd
 	ErrOverruled  = errors.New("an operator's command forbids it")   // for example, a Switchover contradicts the source that an operator has pinned
-	ErrCursor     = errors.New("the destination's cursor has moved") // a Cursor or DeadLetter expects the cursor at another index
-	ErrUnbalanced = errors.New("the counters would not add up")      // the counts in a Cursor or Counters command do not add up
+	ErrCursor     = errors.New("the destination's cursor has moved") // a CursorMove or DeadLetter expects the cursor at another index
+	ErrUnbalanced = errors.New("the counters would not add up")      // the counts in a CursorMove or Counters command do not add up
 	ErrUnknown    = errors.New("unknown")                            // the state does not have a name that the command mentions
 	ErrLimit      = errors.New("a limit is reached")                 // too many groups, sources, destinations or tenants
 	ErrInUse      = errors.New("still in use")                       // a command forgets, purges or retries something that is still needed

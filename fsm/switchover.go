@@ -92,7 +92,7 @@ func (m *groups) switchOver(e *Switchover, index uint64, marks *marks) error {
 		g.History = slices.Delete(g.History, 0, len(g.History)-HistoryMax+1)
 	}
 	g.History = append(g.History, PastSwitchover{
-		At: e.Time, Epoch: g.Epoch, From: g.Current, To: to, Reason: e.Reason, Boundary: g.Watermark,
+		At: e.Time, Epoch: g.Epoch, From: g.Current, To: to, Reason: e.Reason, Boundary: g.NewestAccepted,
 	})
 	addToCount(&g.Switchovers, e.Reason, 1)
 	m.openSwitchover(g, e, index, marks.longestMarginStart())
@@ -138,7 +138,7 @@ func (m *groups) openSwitchover(g *Group, e *Switchover, index, oldest uint64) {
 	if before != nil && before.HoldsLog() {
 		from = min(from, max(before.From, oldest))
 	}
-	g.OpenSwitchover = &OpenSwitchover{Epoch: g.Epoch, From: from, Index: index, Boundary: g.Watermark}
+	g.OpenSwitchover = &OpenSwitchover{Epoch: g.Epoch, From: from, Index: index, Boundary: g.NewestAccepted}
 	m.open[g] = struct{}{}
 }
 

@@ -83,8 +83,9 @@ func (r *rule) chooseSource() (to, reason string) {
 	case r.now.Sub(r.currentSince()) < r.p.FailoverTimeout: // after a switchover, the next automatic switchover waits for FailoverTimeout
 		return "", ""
 	}
-	// The buffered requests of the source with the largest weight may not reach back to the watermark yet. They will soon, because the
-	// watermark moves on. Until then no source with a smaller weight takes over by weight, because a second switchover would follow.
+	// The buffered requests of the source with the largest weight may not reach back to the newest accepted sample yet. They will soon,
+	// because newer samples are accepted. Until then no source with a smaller weight takes over by weight, because a second switchover
+	// would follow.
 	to = r.bestStandby(r.listStandbys(r.hasMoreWeight))
 	if to != "" && r.g.Promoted != r.g.Current && r.bufferLeavesNoGap(r.arrivals[to]) {
 		return to, ReasonWeight
@@ -103,17 +104,17 @@ func (r *rule) hasMoreWeight(name string, a Arrival) bool {
 }
 
 // hasNewerSamples says whether a source has newer samples than the current source has delivered.
-func (r *rule) hasNewerSamples(_ string, a Arrival) bool { return a.Newest > r.g.Watermark }
+func (r *rule) hasNewerSamples(_ string, a Arrival) bool { return a.Newest > r.g.NewestAccepted }
 
 // isAheadOfLaggingSource says whether a source should take over because the current source lags behind and does not catch up. A lag of up
 // to two usual intervals is normal, because two sources scrape at different moments. A difference between the clocks of the two sources is
-// no lag either. If both clocks are equally ahead, the leader's clock is behind.
+// no lag either.
 func (r *rule) isAheadOfLaggingSource(_ string, a Arrival) bool {
 	current := r.arrivals[r.g.Current]
 	lag := max(r.p.MaxLag, 2*current.Interval, 2*a.Interval)
 	gained := latestTime(current.GainedAt, r.leaderSince, r.currentSince())
 	clock := max(0, a.ClockAhead-current.ClockAhead)
-	return a.Newest-clock.Milliseconds()-r.g.Watermark >= lag.Milliseconds() && r.bufferLeavesNoGap(a) && r.sendsEnough(a) &&
+	return a.Newest-clock.Milliseconds()-r.g.NewestAccepted >= lag.Milliseconds() && r.bufferLeavesNoGap(a) && r.sendsEnough(a) &&
 		r.now.Sub(gained) >= r.p.FailoverTimeout
 }
 
@@ -121,8 +122,9 @@ func (r *rule) isAheadOfLaggingSource(_ string, a Arrival) bool {
 // large weight must not replace a real server. The result is false until both rates are known.
 func (r *rule) sendsEnough(a Arrival) bool { return a.Rate >= EnoughShare*r.arrivals[r.g.Current].Rate }
 
-// bufferLeavesNoGap says whether the standby buffer has the source's samples since the watermark, so that a switchover leaves no gap.
-func (r *rule) bufferLeavesNoGap(a Arrival) bool { return a.BufferedFrom <= r.g.Watermark }
+// bufferLeavesNoGap says whether the standby buffer has the source's samples since the newest accepted one, so that a switchover leaves no
+// gap.
+func (r *rule) bufferLeavesNoGap(a Arrival) bool { return a.BufferedFrom <= r.g.NewestAccepted }
 
 // isSilent says whether a source has sent no request for the longer of FailoverTimeout and twice its usual interval. The time before this
 // node became leader does not count.

@@ -44,9 +44,9 @@ func adminWeight(name string, n uint64) fsm.Source { return fsm.Source{Name: nam
 
 func clockAhead(d time.Duration) func(*fsm.Arrival) { return func(a *fsm.Arrival) { a.ClockAhead = d } }
 
-func inGroup(watermark float64, change ...func(*fsm.Group)) fsm.Group {
+func inGroup(newestAccepted float64, change ...func(*fsm.Group)) fsm.Group {
 	g := fsm.Group{
-		ID: fsm.GroupID{Name: "prod"}, Current: "a", Epoch: 3, Since: sampleAt(0), Watermark: sampleAt(watermark),
+		ID: fsm.GroupID{Name: "prod"}, Current: "a", Epoch: 3, Since: sampleAt(0), NewestAccepted: sampleAt(newestAccepted),
 		Sources: []fsm.Source{{Name: "a"}, {Name: "b"}, {Name: "c"}},
 	}
 	for _, c := range change {
@@ -178,8 +178,8 @@ func TestLaggingSourceIsReplaced(t *testing.T) {
 
 // A standby's clock may be ahead of the current source's clock. That difference does not count as lag.
 func TestLagBesideAClockThatIsAhead(t *testing.T) {
-	pair := func(watermark float64, a, b time.Duration) arrivals {
-		return arrivals{"a": arrivalAt(200, newest(watermark), clockAhead(a)), "b": arrivalAt(200, newest(200+b.Seconds()), clockAhead(b))}
+	pair := func(newestAccepted float64, a, b time.Duration) arrivals {
+		return arrivals{"a": arrivalAt(200, newest(newestAccepted), clockAhead(a)), "b": arrivalAt(200, newest(200+b.Seconds()), clockAhead(b))}
 	}
 	runScripts(t, []script{
 		{name: "59.999 s, and 50 s ahead", group: inGroup(140.001), now: 200, arrivals: pair(140.001, 0, 50*time.Second)},
@@ -272,7 +272,7 @@ func TestSourceWithFutureClockIsNotElected(t *testing.T) {
 		{name: "silence: 60.001 s ahead is not", group: inGroup(50), now: 100, arrivals: arrivals{"a": arrivalAt(50), "b": arrivalAt(100, newest(160.001))}},
 		{name: "weight", group: inGroup(100), now: 100, arrivals: arrivals{"a": arrivalAt(100), "b": arrivalAt(100, newest(3700), weight(9))}},
 		{name: "lag", group: inGroup(100), now: 100, arrivals: arrivals{"a": arrivalAt(100), "b": arrivalAt(100, newest(3700))}},
-		{name: "a current one does not lock the group", group: inGroup(0, func(g *fsm.Group) { g.Watermark = 0 }), now: 100,
+		{name: "a current one does not lock the group", group: inGroup(0, func(g *fsm.Group) { g.NewestAccepted = 0 }), now: 100,
 			arrivals: arrivals{"a": arrivalAt(100, newest(3700)), "b": arrivalAt(100)}, want: "b lag"},
 	})
 }

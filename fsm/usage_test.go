@@ -52,8 +52,8 @@ func TestLogUsageOfATenantBehind(t *testing.T) {
 	m.sendBodies(100*period, func(i int) (fsm.GroupID, []byte) {
 		return fsm.GroupID{Tenant: fmt.Sprint(i / period % 10), Name: "prod"}, body
 	})
-	m.must(&fsm.Cursor{Destination: "lts", From: 1, To: start + 20*period})
-	m.must(&fsm.Cursor{Destination: "lts", From: start + 20*period, To: start + 80*period,
+	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: start + 20*period})
+	m.must(&fsm.CursorMove{Destination: "lts", From: start + 20*period, To: start + 80*period,
 		Deferred: map[string]fsm.Backlog{"3": {Entries: 1}}})
 	usage := m.LogUsage()
 	expect.Equal(t, "periods of the tenant behind, from 21 to 80", usage[fsm.GroupID{Tenant: "3"}]/fsm.UsageBytesMin, 60)

@@ -112,8 +112,8 @@ func minus(a, b fsm.Backlog) fsm.Backlog {
 }
 
 // cursor returns a command that takes a random share of the backlog. The FSM cannot tell that the share is not the passed batches.
-func (w *walker) cursor() *fsm.Cursor {
-	c := &fsm.Cursor{Destination: pick(w, "lts", "two"), Time: w.clock}
+func (w *walker) cursor() *fsm.CursorMove {
+	c := &fsm.CursorMove{Destination: pick(w, "lts", "two"), Time: w.clock}
 	d, ok := w.f.Destination(c.Destination)
 	if !ok {
 		return c

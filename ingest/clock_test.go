@@ -120,10 +120,10 @@ func (c *cluster) pullAhead(group, source string) {
 }
 
 // TRK-2: samples that are more than a minute ahead of the leader's clock do not move the group's newest time.
-func TestWatermarkIsNotPulledAhead(t *testing.T) {
+func TestNewestAcceptedIsNotPulledAhead(t *testing.T) {
 	check := func(c *cluster) {
-		if ahead := time.UnixMilli(c.group("g").Watermark).Sub(c.now()); ahead > time.Minute {
-			t.Errorf("the watermark is %v ahead of the leader's clock", ahead)
+		if ahead := time.UnixMilli(c.group("g").NewestAccepted).Sub(c.now()); ahead > time.Minute {
+			t.Errorf("the newest accepted sample is %v ahead of the leader's clock", ahead)
 		}
 		for _, b := range c.batches() {
 			if ahead := time.UnixMilli(b.Time).Sub(c.now()); ahead > time.Minute {

@@ -89,8 +89,8 @@ func (s *scan) scanSeries(rq *request) error {
 const (
 	// largeScanBytes is the memory above which the results of a scan count as large. Usual requests need less.
 	largeScanBytes = 8 << 20
-	// largeScansMax is how many large scans may run at the same time. Others are rejected early, so that the first ones get enough memory
-	// to finish.
+	// largeScansMax is how many bodies may be parsed at the same time if each needs more than largeScanBytes. Others are rejected early, so
+	// that the first ones get enough memory to finish.
 	largeScansMax = 2
 )
 

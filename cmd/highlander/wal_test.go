@@ -43,7 +43,7 @@ func sampleEntries(t testing.TB) []*raft.Log {
 		{Type: raft.LogCommand, Data: batch.Append(nil)},
 		{Type: raft.LogCommand, Data: plain.Append(nil)},
 		{Type: raft.LogCommand, Data: encode(&fsm.SourceOp{Op: "unpin", Group: group, Time: at})},
-		{Type: raft.LogCommand, Data: encode(&fsm.Cursor{Destination: "lts", From: 4, To: 6, Time: at})},
+		{Type: raft.LogCommand, Data: encode(&fsm.CursorMove{Destination: "lts", From: 4, To: 6, Time: at})},
 		{Type: raft.LogCommand, Data: encode(&fsm.DeadLetter{ID: "x1", Destination: "lts", Group: group, Source: "a", Index: 6, Protocol: wire.V1, Samples: 1, Status: 400, Answer: "no", Time: at, Body: []byte("body")})},
 		{Type: raft.LogCommand, Data: encode(&fsm.DeadLetterOp{Op: "purge", Time: at})},
 		{Type: raft.LogCommand, Data: encode(&fsm.Counters{Origin: "n1/1", Seq: 1, Time: at})},

@@ -130,7 +130,7 @@ func TestRefusedTenantIsChargedForTheLog(t *testing.T) {
 	r, refused, other := newLimiterRig(t), fsm.GroupID{Tenant: "refused", Name: "g"}, fsm.GroupID{Tenant: "other", Name: "g"}
 	r.write(refused, size, true)
 	r.write(other, size, true)
-	r.apply(expect.Value(fsm.Encode(&fsm.Cursor{
+	r.apply(expect.Value(fsm.Encode(&fsm.CursorMove{
 		Destination: "lts", From: 1, To: r.state.Applied(), Time: r.now.UnixMilli(), Entries: 1, Samples: 1, Bytes: size, Delivered: 1,
 		Deferred: map[string]fsm.Backlog{"refused": {Entries: 1, Samples: 1, Bytes: size}},
 	})))

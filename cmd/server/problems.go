@@ -100,7 +100,7 @@ var (
 // allProblems are all kinds of problems.
 var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
 
-// Names of the kinds of problems that need code of their own: see mergeDiskShort, isNoMajority, absenceUntilOver, Summary and upkeep.
+// Other code treats these kinds of problems as special cases, so their names are constants.
 const (
 	kindDiskShort     = "disk_short"
 	kindUnconfigured  = "destination_unconfigured"

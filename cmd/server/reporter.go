@@ -193,7 +193,7 @@ func (r *reporter) groupStatus(groups []fsm.Group) []GroupStatus {
 		list[i] = GroupStatus{
 			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
 			Since: timeOf(group.Since), Pinned: group.Pinned, Promoted: group.Promoted,
-			NewestSampleAt: timeOf(group.Watermark), Sources: r.sourceStatus(group), Samples: GroupSamples(group.Samples),
+			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.sourceStatus(group), Samples: GroupSamples(group.Samples),
 			Standby: StandbyRequests{
 				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
 				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,

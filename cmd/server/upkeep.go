@@ -37,7 +37,7 @@ func (u *upkeep) runOnLeader(ctx context.Context) error {
 				u.logger.Debug("cannot forget a destination that no configuration names; the leader tries again", "destination", name, "err", err)
 				continue
 			}
-			u.logger.Info("destination forgotten: no configuration has named it for a day, and nothing waits for it", "destination", name)
+			u.logger.Info("destination forgotten: no configuration has named it for a day, and its backlog is empty", "destination", name)
 		}
 	}
 	return nil

@@ -239,7 +239,7 @@ func findMiddle(list []series) (at int, groups, jobs bool) {
 // some of them were already sent one by one.
 func (f *finder) divideSeries(ctx context.Context, list []series, p Part, sampled bool) error {
 	if len(list) == 1 {
-		_, err := f.divideOneSeries(ctx, p)
+		_, err := f.divideRecordsOfSeries(ctx, p)
 		return err
 	}
 	at, groups, jobs := findMiddle(list)
@@ -319,10 +319,10 @@ func (f *finder) sendSetsAtOnce(ctx context.Context, of Part, sets [][]int32) ([
 	return parts, all.Wait()
 }
 
-// divideOneSeries decides about the records of one refused series, in the order of the log. If the destination refuses the first record,
-// and then all others together, each record counts as refused. So does each newer one: the destination must not get a newer sample before
-// the older ones are in a dead letter, because a new leader sends them again. gaveUp says that this has happened.
-func (f *finder) divideOneSeries(ctx context.Context, p Part) (gaveUp bool, err error) {
+// divideRecordsOfSeries decides about the records of one refused series, in the order of the log. If the destination refuses the first
+// record, and then all others together, each record counts as refused. So does each newer one: the destination must not get a newer sample
+// before the older ones are in a dead letter, because a new leader sends them again. gaveUp says that this has happened.
+func (f *finder) divideRecordsOfSeries(ctx context.Context, p Part) (gaveUp bool, err error) {
 	first, rest := p.Records[:1], p.Records[1:]
 	if len(rest) == 0 {
 		f.noteRefused(p)
@@ -365,7 +365,7 @@ func (f *finder) divideOneSeries(ctx context.Context, p Part) (gaveUp bool, err 
 		case part.Answer.Reason.AboutTime():
 			err = f.divide(ctx, part)
 		case part.Answer.Outcome != client.Delivered:
-			gaveUp, err = f.divideOneSeries(ctx, part)
+			gaveUp, err = f.divideRecordsOfSeries(ctx, part)
 		}
 		if err != nil {
 			return false, err

@@ -29,11 +29,11 @@ type progress struct{ newest, at time.Time }
 // sample to be further ahead. The caller holds mu.
 func (g *group) presentTime() time.Time {
 	now, tolerance := g.deps.Now(), fsm.FutureMax/2
-	watermark := g.deps.State.Watermark(g.id)
-	if watermark == 0 {
+	newestAccepted := g.deps.State.NewestAccepted(g.id)
+	if newestAccepted == 0 {
 		return now
 	}
-	expected, newest := g.progress.newest.Add(now.Sub(g.progress.at)), time.UnixMilli(watermark)
+	expected, newest := g.progress.newest.Add(now.Sub(g.progress.at)), time.UnixMilli(newestAccepted)
 	if g.progress.at.IsZero() || newest.After(expected) && !newest.After(now.Add(tolerance)) {
 		g.progress, expected = progress{newest, now}, newest
 	}

@@ -53,7 +53,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 			a.Last = latestTime(s.metadata.since, g.allRejected)
 		}
 		if s.rejectedAsStandby {
-			a.Newest = max(a.Newest, state.Watermark+1)
+			a.Newest = max(a.Newest, state.NewestAccepted+1)
 		}
 		arrivals[name] = a
 	}

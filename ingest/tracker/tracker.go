@@ -15,7 +15,7 @@ import (
 // State is the part of the replicated state that a Tracker reads.
 type State interface {
 	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
-	Watermark(id fsm.GroupID) int64
+	NewestAccepted(id fsm.GroupID) int64
 	Group(id fsm.GroupID) (fsm.Group, bool)
 }
 

@@ -22,7 +22,7 @@ var start = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 type state struct{}
 
 func (state) Current(fsm.GroupID) (string, uint64, bool) { return "a", 1, true }
-func (state) Watermark(fsm.GroupID) int64                { return 0 }
+func (state) NewestAccepted(fsm.GroupID) int64           { return 0 }
 func (state) Group(id fsm.GroupID) (fsm.Group, bool)     { return fsm.Group{ID: id, Current: "a"}, true }
 
 // rig is a tracker whose clock the test sets.
