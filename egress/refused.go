@@ -232,6 +232,10 @@ func (s *session) countOutcome(r *request, records []int32, refused []refusal.Pa
 // refusals again.
 func (s *session) addKnownRefusedSeries(ctx context.Context, tp *tenantPart) error {
 	for _, r := range tp.known {
+		if !s.mayWriteDeadLetter() && !s.refused.isAnyRetryDue() { // the request need not be decoded
+			tp.tally.dropSamples(DroppedRefused, r.samples)
+			continue
+		}
 		if err := r.decodeBody(); err != nil {
 			return err
 		}

@@ -190,6 +190,18 @@ func (r *refusedSeries) isRetryDue(c *cause) bool {
 	return isDue
 }
 
+// isAnyRetryDue says whether isRetryDue would return true for some cause.
+func (r *refusedSeries) isAnyRetryDue() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.causes {
+		if c.round < r.round {
+			return true
+		}
+	}
+	return r.now().Sub(r.began) >= r.pause
+}
+
 // retrySoon ends the pause after which refused series are sent again: the destination has just accepted a dead letter.
 func (r *refusedSeries) retrySoon() {
 	r.mu.Lock()
