@@ -90,6 +90,7 @@ func BenchmarkApplyBatch(b *testing.B) {
 func BenchmarkPredictVerdict(b *testing.B) {
 	m, _ := stream(b, 64)
 	id := fsm.GroupID{Name: "group-7"}
+	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			m.PredictVerdict(fsm.Batch{Group: id, Source: "a", Epoch: 1, RequestID: fsm.RequestID{1, 2, 3}})

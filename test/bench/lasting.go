@@ -27,7 +27,7 @@ func measureLastingPair(s *harness.Stage, o options) {
 	var took []time.Duration
 	for i, name := range []string{"a", "b"} {
 		t := newTraffic("", int64(i))
-		t.start, t.step = time.Now().UnixMilli(), int64(1000/pace)
+		t.start, t.step = time.Now().UnixMilli(), time.Second/time.Duration(pace)
 		address := c.Leader().WriteURL() + "?highlander_group=bench&highlander_source=" + name
 		all.Go(func() {
 			runAtPace(o.connections, requests, pace, func(i int) {

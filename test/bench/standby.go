@@ -93,6 +93,6 @@ func (p pair) traffic(seed int64, name string, pace int) source {
 	if p.labels {
 		s = source{traffic: newTraffic("prometheus-k8s-"+name, seed)}
 	}
-	s.traffic.step = int64(max(1000/max(pace, 1), 1))
+	s.traffic.step = max(time.Second/time.Duration(max(pace, 1)), time.Millisecond)
 	return s
 }

@@ -25,10 +25,10 @@ const seriesPerRequest = 2000
 // traffic makes requests like those of a Prometheus server that scrapes a Kubernetes cluster. Every request has the same series, with new
 // values and timestamps: highlander would drop an equal request as a duplicate.
 type traffic struct {
-	template []byte // an encoded request, in which values and timestamps are replaced
-	values   []int  // by sample, the position of its value in the template; its timestamp follows
-	start    int64  // timestamp of the first request
-	step     int64  // milliseconds between the timestamps of two requests
+	template []byte        // an encoded request, in which values and timestamps are replaced
+	values   []int         // by sample, the position of its value in the template; its timestamp follows
+	start    int64         // timestamp of the first request
+	step     time.Duration // time between the timestamps of two requests
 	seed     int64
 }
 
@@ -40,7 +40,7 @@ const (
 
 // newTraffic prepares the requests of a source. An empty replica means that the series have no replica label.
 func newTraffic(replica string, seed int64) *traffic {
-	t := &traffic{start: time.Now().UnixMilli() - int64(time.Hour/time.Millisecond), step: 1, seed: seed}
+	t := &traffic{start: time.Now().UnixMilli() - int64(time.Hour/time.Millisecond), step: time.Millisecond, seed: seed}
 	var req prompb.WriteRequest
 	for i := range seriesPerRequest {
 		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
@@ -94,7 +94,7 @@ func (t *traffic) body(i int) []byte {
 	for k, at := range t.values {
 		value := float64(1000*k) + float64(i) + float64(r.IntN(1000))/8
 		binary.LittleEndian.PutUint64(raw[at:], math.Float64bits(value))
-		binary.PutUvarint(raw[at+timestampOffset:], uint64(t.start+int64(i)*t.step))
+		binary.PutUvarint(raw[at+timestampOffset:], uint64(t.start+(time.Duration(i)*t.step).Milliseconds()))
 	}
 	return snappy.Encode(nil, raw)
 }
