@@ -92,8 +92,9 @@ func (m *marks) addBatch(index uint64, at int64, bytes int) bool {
 	}
 	m.bytes += uint64(bytes)
 	if marked {
-		oldest := m.longestMarginStart()
-		m.list = slices.DeleteFunc(m.list, func(k mark) bool { return k.index < oldest })
+		for oldest := m.longestMarginStart(); m.list[0].index < oldest; {
+			m.list = m.list[1:]
+		}
 	}
 	return marked
 }
