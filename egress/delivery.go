@@ -67,7 +67,7 @@ type delivery struct {
 	idle        bool                    // the destination may get no requests, and status has the reason
 }
 
-// newDelivery returns the sender for a cursor. For a tenant's cursor, the argument others is the sender that all other tenants share.
+// newDelivery returns the delivery for a cursor. For a tenant's cursor, the argument others is the delivery that all other tenants share.
 func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery) *delivery {
 	log := o.Logger.With("destination", c.destination)
 	if c.apart {

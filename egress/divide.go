@@ -57,17 +57,18 @@ type shard struct {
 // further.
 func (b *builder) buildShards(tp *tenantPart, n int) (fits bool, err error) {
 	tp.discardRequests()
-	fitsV1, errV1 := b.buildShardsOfVersion(tp, n, wire.V1)
-	fitsV2, errV2 := b.buildShardsOfVersion(tp, n, wire.V2)
+	fitsV1, errV1 := b.buildShardsForProtocol(tp, n, wire.V1)
+	fitsV2, errV2 := b.buildShardsForProtocol(tp, n, wire.V2)
 	return fitsV1 && fitsV2, cmp.Or(errV1, errV2)
 }
 
-// buildShardsOfVersion reads the batches for one protocol. It puts their series into up to 2^n requests by the first bits of their hashes.
-// The series that are sent apart get as many requests of their own. The withheld series go into one last request, which is not sent.
+// buildShardsForProtocol reads the batches for one protocol. It puts their series into up to 2^n requests by the first bits of their
+// hashes. The series that are sent apart get as many requests of their own. The withheld series go into one last request, which is not
+// sent.
 //
 // A batch that cannot be decoded, or not be written in the destination's protocol, is dropped and counted. Another attempt would fail as
 // well, and the other batches should not wait.
-func (b *builder) buildShardsOfVersion(tp *tenantPart, n int, to wire.Protocol) (fits bool, err error) {
+func (b *builder) buildShardsForProtocol(tp *tenantPart, n int, to wire.Protocol) (fits bool, err error) {
 	shards := make([]shard, 2<<n+1)
 	for len(b.chunks) < len(shards) {
 		b.chunks = append(b.chunks, nil)
@@ -131,7 +132,7 @@ func (b *builder) readBatch(from *batch, to wire.Protocol) (dropped tally, err e
 	}
 	raw := b.raw
 	if b.rules != nil {
-		if err := b.parseSeries(raw, from.Protocol); err != nil {
+		if err := b.scanSeries(raw, from.Protocol); err != nil {
 			return dropped, err
 		}
 		gone := uint64(0)
@@ -149,10 +150,10 @@ func (b *builder) readBatch(from *batch, to wire.Protocol) (dropped tally, err e
 	if to == wire.V1 && b.rules == nil { // the batch was checked when it was accepted, and nothing has changed it
 		return dropped, b.req.Index(raw)
 	}
-	if err := b.parseSeries(raw, to); err != nil || to == wire.V1 || b.req.Counts.Exemplars == 0 {
+	if err := b.scanSeries(raw, to); err != nil || to == wire.V1 || b.req.Counts.Exemplars == 0 {
 		return dropped, err
 	}
-	return dropped, b.parseSeries(b.req.JoinExemplars(nil), to)
+	return dropped, b.scanSeries(b.req.JoinExemplars(nil), to)
 }
 
 // forEachSeries calls fn for each good series of a batch as it is to be sent. It does nothing for a batch that cannot be sent.
@@ -169,7 +170,7 @@ func (b *builder) forEachSeries(from *batch, fn func(req *wire.Request, series i
 	}
 }
 
-func (b *builder) parseSeries(raw []byte, p wire.Protocol) error {
+func (b *builder) scanSeries(raw []byte, p wire.Protocol) error {
 	b.req.Reset()
 	b.req.MaxStored = wire.Unbounded
 	if len(raw) == 0 {

@@ -17,7 +17,7 @@ const (
 	tryMax = 20
 	// otherSeriesBytesMax bounds how much of the log is read to find a sample of another series than those that a destination refuses.
 	otherSeriesBytesMax = 8 << 20
-	// otherTenantsBytesMax bounds how much of other tenants is read for a wider choice, once there is such a sample.
+	// otherTenantsBytesMax bounds how many bytes of other tenants are read after the first such sample was found.
 	otherTenantsBytesMax = 128 << 20
 )
 
@@ -272,8 +272,8 @@ func (s *session) retryOneRecord(ctx context.Context, r *request, p *knownPart) 
 	return err
 }
 
-// retryNewestRecords finds out whether the destination has stored a whole part, and has refused its request for another cause. Then it
-// accepts the newest record of each series a second time, and the part is delivered.
+// retryNewestRecords sends the newest record of each series of a part again. If the destination accepts them, it has stored the whole part,
+// and had refused other series of the request. The part then counts as delivered.
 func (s *session) retryNewestRecords(ctx context.Context, r *request, p *knownPart) error {
 	newest := r.newestRecords(p.Records)
 	if len(newest) == 0 {

@@ -34,7 +34,7 @@ type refusedSeries struct {
 	causes  map[causeID]*cause
 	changes int // number of changes; requests that were built before the last change must be built again
 
-	// In each round of retries, one series of each cause is sent again.
+	// In each round of retries, each cause is tried once.
 	round int
 	began time.Time     // when the present round began
 	pause time.Duration // time from the beginning of this round to the next one

@@ -41,9 +41,9 @@ type batchPart struct {
 	series int // how many series of the batch the request has
 }
 
-// countUnwrittenSamples counts the samples that the destination has not written, by the counts in its answer. The answer does not say which
-// samples these are. So they count as dropped, and the request as delivered.
-func (r *request) countUnwrittenSamples(a *client.Answer) {
+// countUnconfirmedSamples counts the samples that the destination has not written, by the counts in its answer. The answer does not say
+// which samples these are. So they count as dropped, and the request as delivered.
+func (r *request) countUnconfirmedSamples(a *client.Answer) {
 	if a.Outcome != client.Delivered && (a.Outcome != client.Refused || a.Written == 0) {
 		return
 	}

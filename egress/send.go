@@ -62,7 +62,7 @@ func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, e
 		})
 		s.metrics.observeAnswer(answer)
 		if answer.Confirmed {
-			r.countUnwrittenSamples(&answer)
+			r.countUnconfirmedSamples(&answer)
 		}
 		s.noteAnswer(r, answer)
 		switch answer.Outcome {

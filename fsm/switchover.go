@@ -119,7 +119,7 @@ func (e *Switchover) checkGroup(g *Group) error {
 	return nil
 }
 
-// isWeakerThanPromotion says whether a promotion is stronger than a switchover for this reason. Then the switchover does not end the
+// isWeakerThanPromotion says whether a switchover for this reason is weaker than a promotion. Then the switchover does not end the
 // promotion.
 func isWeakerThanPromotion(reason string) bool { return reason == ReasonWeight || reason == ReasonLag }
 

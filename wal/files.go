@@ -111,9 +111,9 @@ func (s *segmentFiles) refillSpares() {
 	})
 }
 
-// secureAttempts is how often allocateRoom looks for room. After the first time it waits for spare files that are being made. After each
+// allocateAttempts is how often allocateRoom looks for room. After the first time it waits for spare files that are being made. After each
 // later time it makes a spare file: first for the entries, then for the bytes after them.
-const secureAttempts = 4
+const allocateAttempts = 4
 
 // spareWaitMax is how long allocateRoom waits for the background jobs. They may remove hundreds of segments. If an append waited for
 // that, the watchdog would report a hanging disk.
@@ -122,7 +122,7 @@ const spareWaitMax = 500 * time.Millisecond
 // allocateRoom makes spare files until a group commit has room, and leave more bytes after it. tail is the room in the last segment, 0 if
 // the group commit does not fit there. enough is false if the disk has no space for the spare files.
 func (s *segmentFiles) allocateRoom(bytes, leave, tail int64) (enough bool, err error) {
-	for look := range secureAttempts {
+	for look := range allocateAttempts {
 		stock := s.spares.countSpares()
 		fits := tail > 0 || stock.largest >= frameStart+bytes
 		if fits && stock.room+tail-bytes >= leave {

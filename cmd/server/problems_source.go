@@ -64,8 +64,8 @@ func (g *GroupStatus) reportWithoutStandby(now, started time.Time, report func(P
 			heard, first = append(heard, s.Name), s.FirstRequestAt
 		}
 	}
-	// After a restart of all nodes, no node knows when a silent source last sent. It is missed when it has had time to send, unless its
-	// whole group is gone for long.
+	// After a restart of all nodes, no node knows when a silent source last sent. It is reported when it has had time to send, unless its
+	// whole group has been gone for a long time.
 	reportsUnheard := now.Sub(cmp.Or(first, started)) >= silentAfter && now.Sub(g.NewestSampleAt) <= missedMax
 	for i := range g.Sources {
 		if s := &g.Sources[i]; s.isSilent(now) && s.isWorthReporting(now, first) || s.LastRequestAt.IsZero() && reportsUnheard {
