@@ -20,7 +20,8 @@ type codec struct {
 	data    []byte
 	at      int // position in data of the next value
 	reading bool
-	borrows bool // texts that are read are parts of data, not copies, and valid only as long as data
+	borrows bool   // texts that are read are parts of data, not copies, and valid only as long as data
+	level   uint64 // feature level of a snapshot; 0 for an entry
 	err     error
 }
 

@@ -15,7 +15,17 @@ import (
 const (
 	snapshotMagic   = "HLFS"
 	SnapshotVersion = 1
+	// snapshotVersion2 marks a snapshot with the fields of Level2, so that an older build names the version instead of
+	// reporting damage.
+	snapshotVersion2 = 2
 )
+
+func (s *state) snapshotVersion() byte {
+	if s.featureLevel >= Level2 {
+		return snapshotVersion2
+	}
+	return SnapshotVersion
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -72,7 +82,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 func (snapshot) Release() {}
 
 func (s *state) encodeSnapshot() (snapshot, error) {
-	c := newWriter(append([]byte(snapshotMagic), SnapshotVersion))
+	c := newWriter(append([]byte(snapshotMagic), s.snapshotVersion()))
 	c.makeSpace(4096 + 20*len(s.requests.slots) + 128*len(s.groups.byID)) // about the size of the encoded state
 	s.encodeOrDecode(&c)
 	if c.err != nil {
@@ -90,8 +100,8 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v != SnapshotVersion {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads %d", ErrVersion, v, SnapshotVersion)
+	if v := data[frame-1]; v != SnapshotVersion && v != snapshotVersion2 {
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 and 2", ErrVersion, v)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {
@@ -111,11 +121,12 @@ func decodeSnapshot(data []byte) (state, error) {
 		c.require(fits, "a backlog is smaller than its parts")
 	}
 	c.require(c.at == len(c.data), "something follows the last dead letter")
-	if c.err != nil {
-		return state{}, fmt.Errorf("%w: %w", ErrSnapshot, c.err)
-	}
+	c.require(data[frame-1] == s.snapshotVersion(), "the version contradicts the feature level")
 	if s.featureLevel > FeatureLevel {
 		return state{}, errBuildTooOld(s.featureLevel)
+	}
+	if c.err != nil {
+		return state{}, fmt.Errorf("%w: %w", ErrSnapshot, c.err)
 	}
 	return s, nil
 }

@@ -63,6 +63,7 @@ func newState() state {
 // encodeOrDecode reads or writes the whole state, but for the bodies of dead letters.
 func (s *state) encodeOrDecode(c *codec) {
 	c.uints(&s.applied, &s.featureLevel, &s.parked)
+	c.level = s.featureLevel
 	s.marks.encodeOrDecode(c)
 	s.usage.encodeOrDecode(c)
 	codeList(c, &s.notAccepted, codeCount)
