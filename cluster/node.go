@@ -43,7 +43,7 @@ type Node struct {
 	fail    sync.Once     // reports only the first failure of the disk
 }
 
-// Open binds the cluster port and begins to answer other nodes. Raft starts in Run.
+// Open binds the cluster port. Run responds to other nodes there, and starts Raft.
 func Open(ctx context.Context, opts Options) (*Node, error) {
 	opts.setDefaults()
 	reset, err := saveState(opts.FSM)
@@ -78,7 +78,6 @@ func Open(ctx context.Context, opts Options) (*Node, error) {
 		return nil, err
 	}
 	n.client = n.port.HTTPClient(n.membership.findNode)
-	n.port.Serve()
 	return n, nil
 }
 
@@ -105,6 +104,7 @@ func (n *Node) Run(ctx context.Context, lead func(context.Context)) error {
 	}
 	defer close(n.done)
 	defer context.AfterFunc(ctx, func() { n.end(context.Cause(ctx)) })()
+	n.port.Serve()
 	var tasks sync.WaitGroup
 	tasks.Go(func() { n.poller.run(n.ctx) })
 	for n.ctx.Err() == nil {

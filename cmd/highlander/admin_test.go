@@ -19,7 +19,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -100,9 +100,9 @@ func TestAdminCommands(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.line, func(t *testing.T) {
 			a := newFakeAdmin(t)
-			a.answers["POST /v1/destination"] = server.Effect{Samples: 1234}
-			a.answers["POST /v1/dead-letter"] = server.Effect{Samples: 7, Letters: 1}
-			a.answers["GET /v1/dead-letters"] = []server.DeadLetter{}
+			a.answers["POST /v1/destination"] = api.Effect{Samples: 1234}
+			a.answers["POST /v1/dead-letter"] = api.Effect{Samples: 7, Letters: 1}
+			a.answers["GET /v1/dead-letters"] = []api.DeadLetter{}
 			status, out, errOut := a.do(strings.Fields(tt.line)...)
 			if status != exitDone || out != tt.out+"\n" {
 				t.Errorf("status %d, %q; want %q; %s", status, out, tt.out, errOut)
@@ -174,33 +174,33 @@ func TestErrorSaysThatNoNodeRuns(t *testing.T) {
 }
 
 // sampleDocument returns a status document with all fields, and with names that have control characters.
-func sampleDocument() server.Document {
+func sampleDocument() api.Document {
 	seen := testNow.Add(-2 * time.Second)
-	return server.Document{
-		Node: server.NodeStatus{ID: "n1", UUID: "u1", Role: "leader", Version: "0.1.0", ConfigHash: "abcd"},
-		Cluster: server.ClusterStatus{UUID: "cu", Leader: "n1", Term: 3, FeatureLevel: 1, Nodes: []server.MemberStatus{
+	return api.Document{
+		Node: api.NodeStatus{ID: "n1", UUID: "u1", Role: "leader", Version: "0.1.0", ConfigHash: "abcd"},
+		Cluster: api.ClusterStatus{UUID: "cu", Leader: "n1", Term: 3, FeatureLevel: 1, Nodes: []api.MemberStatus{
 			{ID: "n1", UUID: "u1", Address: "10.0.0.1:6746", Voter: true, Reachable: true, AppliedIndex: 812, Version: "0.1.0", ConfigHash: "abcd", FreeBytes: 5 << 30},
 			{ID: "n2", UUID: "u2", Address: "10.0.0.2:6746", Voter: true, Reachable: true, AppliedIndex: 811, Version: "0.1.0", ConfigHash: "abcd", FreeBytes: 1 << 20, Full: true},
 			{ID: "n3", UUID: "u3", Address: "10.0.0.3:6746", Voter: false, Reachable: true, AppliedIndex: 5, Version: "0.1.1", ConfigHash: "abce", FreeBytes: 9 << 30},
 			{ID: "n4", UUID: "u4", Address: "10.0.0.4:6746", Voter: true},
 		}},
-		Groups: []server.GroupStatus{{
+		Groups: []api.GroupStatus{{
 			Name: "prod", Current: "a", Epoch: 4, Since: testNow.Add(-3 * time.Hour), Pinned: "a", NewestSampleAt: testNow.Add(-3 * time.Second),
-			Sources: []server.SourceStatus{
+			Sources: []api.SourceStatus{
 				{Name: "a", Weight: 100, State: "current", LastRequestAt: seen, NewestSampleAt: testNow.Add(-3 * time.Second), Coverage: 1, Received: 123},
 				{Name: "b\n\x1b[2J", State: "standby", LastRequestAt: seen, NewestSampleAt: testNow.Add(1500 * time.Millisecond), Coverage: 0.5},
 				{Name: "c", State: "silent"},
 			},
-			Samples: server.GroupSamples{Received: 123, Accepted: 117, Deduplicated: 2, Duplicate: 1, Rejected: map[string]uint64{"missing_name": 1, "invalid_utf8": 2, "none": 0}},
-			Standby: server.StandbyRequests{Requests: 60, Buffered: 3, Discarded: 57},
+			Samples: api.GroupSamples{Received: 123, Accepted: 117, Deduplicated: 2, Duplicate: 1, Rejected: map[string]uint64{"missing_name": 1, "invalid_utf8": 2, "none": 0}},
+			Standby: api.StandbyRequests{Requests: 60, Buffered: 3, Discarded: 57},
 		}},
-		Destinations: []server.DestinationStatus{
-			{Name: "lts", State: "up", Cursor: 811, Backlog: server.Backlog{Entries: 1, Samples: 2000, Bytes: 31000, OldestSeconds: 0.4}, Samples: server.DestinationSamples{Accepted: 9000, Delivered: 7000}},
-			{Name: "other", State: "blocked", Cursor: 3, Error: "401 Unauthorized: no\nentry", Samples: server.DestinationSamples{DeadLetter: 5, Dropped: map[string]uint64{"purged": 4, "relabel": 2}}},
+		Destinations: []api.DestinationStatus{
+			{Name: "lts", State: "up", Cursor: 811, Backlog: api.Backlog{Entries: 1, Samples: 2000, Bytes: 31000, OldestSeconds: 0.4}, Samples: api.DestinationSamples{Accepted: 9000, Delivered: 7000}},
+			{Name: "other", State: "blocked", Cursor: 3, Error: "401 Unauthorized: no\nentry", Samples: api.DestinationSamples{DeadLetter: 5, Dropped: map[string]uint64{"purged": 4, "relabel": 2}}},
 		},
-		Storage: server.StorageStatus{FirstIndex: 1, LastIndex: 812, WALBytes: 12345678, FreeBytes: 5 << 30},
-		Problems: []server.Problem{{
-			Kind: "configuration_differs", Severity: server.Warning, Since: testNow.Add(-5 * time.Minute),
+		Storage: api.StorageStatus{FirstIndex: 1, LastIndex: 812, WALBytes: 12345678, FreeBytes: 5 << 30},
+		Problems: []api.Problem{{
+			Kind: "configuration_differs", Severity: api.Warning, Since: testNow.Add(-5 * time.Minute),
 			Text:   "node n3 has another configuration file than n1 and n2, so that a change of leader would change what the cluster does: sources.max_lag differs",
 			Action: "Give every node the same file, and reload.", Subject: "n3", Detail: "The configuration of the leader decides.",
 		}},
@@ -229,13 +229,13 @@ func TestStatusTables(t *testing.T) {
 		}
 	}
 	doc.Groups[0].Tenant, doc.Stale, doc.Storage.Full, doc.Cluster.Leader, doc.Node.Role, doc.Destinations = "team", true, true, "", "candidate", nil
-	doc.Problems = append([]server.Problem{{
-		Kind: "no_majority", Severity: server.Critical, Since: testNow.Add(-time.Minute), Text: "n1 rejects writes: no leader is known", Effect: server.WritesRejected,
+	doc.Problems = append([]api.Problem{{
+		Kind: "no_majority", Severity: api.Critical, Since: testNow.Add(-time.Minute), Text: "n1 rejects writes: no leader is known", Effect: api.WritesRejected,
 	}}, doc.Problems...)
 	a.answers["GET /v1/status"] = doc
 	_, out, _ := a.do("status")
 	golden(t, "status_stale.golden", out)
-	a.answers["GET /v1/status"] = server.Document{}
+	a.answers["GET /v1/status"] = api.Document{}
 	_, out, _ = a.do("source", "list")
 	if out != "No source has sent anything yet.\n" {
 		t.Errorf("no sources: %q", out)
@@ -243,7 +243,7 @@ func TestStatusTables(t *testing.T) {
 	if _, out, _ = a.do("cluster", "status"); out != "This node does not belong to a cluster yet: `highlander status` says why.\n" {
 		t.Errorf("nodes before there is a cluster: %q", out)
 	}
-	a.answers["GET /v1/status"] = server.Document{Stale: true}
+	a.answers["GET /v1/status"] = api.Document{Stale: true}
 	if _, out, _ = a.do("status"); strings.Contains(out, "There is no destination") {
 		t.Errorf("status before the node knows a leader: %q", out)
 	}
@@ -268,18 +268,18 @@ func TestListsAsJSON(t *testing.T) {
 	a := newFakeAdmin(t)
 	doc := sampleDocument()
 	a.answers["GET /v1/status"] = doc
-	a.answers["GET /v1/dead-letters"] = []server.DeadLetter{}
+	a.answers["GET /v1/dead-letters"] = []api.DeadLetter{}
 	for _, tt := range []struct {
 		line string
 		into any
 		want string
 	}{
 		{"source list", new([]sourceRow), `prod a current`},
-		{"cluster status", new(server.ClusterStatus), `n1`},
-		{"destination list", new([]server.DestinationStatus), `lts`},
-		{"dead-letter list", new([]server.DeadLetter), `[]`},
+		{"cluster status", new(api.ClusterStatus), `n1`},
+		{"destination list", new([]api.DestinationStatus), `lts`},
+		{"dead-letter list", new([]api.DeadLetter), `[]`},
 		{"source list --tenant other", new([]sourceRow), `[]`},
-		{"source history prod", new([]server.Switchover), `null`},
+		{"source history prod", new([]api.Switchover), `null`},
 	} {
 		status, out, errOut := a.do(append(strings.Fields(tt.line), "--output=json")...)
 		if err := json.Unmarshal([]byte(out), tt.into); err != nil || status != exitDone {
@@ -295,18 +295,18 @@ func TestListsAsJSON(t *testing.T) {
 
 func TestHistoryAndDeadLetterTables(t *testing.T) {
 	a := newFakeAdmin(t)
-	a.answers["GET /v1/status"] = server.Document{Groups: []server.GroupStatus{{Tenant: "team", Name: "prod", Switchovers: []server.Switchover{
+	a.answers["GET /v1/status"] = api.Document{Groups: []api.GroupStatus{{Tenant: "team", Name: "prod", Switchovers: []api.Switchover{
 		{At: testNow.Add(-time.Hour), Epoch: 1, To: "a", Reason: "first"},
 		{At: testNow, Epoch: 2, From: "a", To: "b", Reason: "silence", BoundaryAt: testNow, Backfilled: 3, Deduplicated: 4, LargestGapSeconds: 15},
 	}}}}
-	letter := server.DeadLetter{
+	letter := api.DeadLetter{
 		ID: "x1", Destination: "lts", Tenant: "team", Group: "prod", Source: "a", Index: 7, At: testNow.Add(-time.Minute), Samples: 2, Bytes: 2048,
 		Status: 400, Answer: "out of bounds\n",
 	}
 	retrying := letter
 	retrying.ID, retrying.Tenant, retrying.Retrying = "x2", "", true
-	a.answers["GET /v1/dead-letters"] = []server.DeadLetter{letter, retrying}
-	letter.Series = []server.LetterSeries{
+	a.answers["GET /v1/dead-letters"] = []api.DeadLetter{letter, retrying}
+	letter.Series = []api.LetterSeries{
 		{Labels: map[string]string{"__name__": "up", "job": "x\n", "instance": "y"}, Samples: 1, OldestMS: 1, NewestMS: 2},
 		{Labels: map[string]string{"__name__": "alone"}, Histograms: 1},
 	}
@@ -346,7 +346,7 @@ func TestCommandsThatDropSamplesAskFirst(t *testing.T) {
 	doc := sampleDocument()
 	doc.Destinations[0].Backlog.Samples = 184000
 	a.answers["GET /v1/status"] = doc
-	a.answers["GET /v1/dead-letters"] = []server.DeadLetter{{ID: "x1", Destination: "lts", Samples: 3}, {ID: "x2", Destination: "other", Samples: 4, Answer: "too many series"}}
+	a.answers["GET /v1/dead-letters"] = []api.DeadLetter{{ID: "x1", Destination: "lts", Samples: 3}, {ID: "x2", Destination: "other", Samples: 4, Answer: "too many series"}}
 	loss := map[string]string{
 		"destination skip lts":              "This drops the backlog of lts, 184,000 samples (30KiB). lts never gets them.",
 		"destination skip lts --to 9":       "This drops the backlog of lts up to entry 9, at most 184,000 samples (30KiB). lts never gets them.",
@@ -456,7 +456,7 @@ func TestStatusShowsGroupsWithoutStandbyFirst(t *testing.T) {
 	a := newFakeAdmin(t)
 	doc := sampleDocument()
 	for i := range 300 {
-		doc.Groups = append(doc.Groups, server.GroupStatus{Name: fmt.Sprintf("g%d", i), Current: "a", Sources: []server.SourceStatus{
+		doc.Groups = append(doc.Groups, api.GroupStatus{Name: fmt.Sprintf("g%d", i), Current: "a", Sources: []api.SourceStatus{
 			{Name: "a", State: "current"}, {Name: "b", State: "standby"},
 		}})
 	}

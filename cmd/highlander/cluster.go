@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 )
 
 func clusterCommand(p *program) *cli.Command {
@@ -51,16 +51,16 @@ func showNodes(c *invocation) error {
 
 func joinCluster(c *invocation) error {
 	address := c.Args().First()
-	return c.sendChange(joinPath, server.ClusterChange{Address: address}, "This node has joined the cluster at %s.", address)
+	return c.sendChange(joinPath, api.ClusterChange{Address: address}, "This node has joined the cluster at %s.", address)
 }
 
 func leaveCluster(c *invocation) error {
-	return c.sendChange("/v1/cluster/leave", server.ClusterChange{}, "This node has left its cluster. To start it again, use --cluster.rejoin.")
+	return c.sendChange("/v1/cluster/leave", api.ClusterChange{}, "This node has left its cluster. To start it again, use --cluster.rejoin.")
 }
 
 func removeNode(c *invocation) error {
 	name := c.Args().First()
-	return c.sendChange("/v1/cluster/remove", server.ClusterChange{Node: name, Force: c.Bool("force")}, "Node %s is removed.", name)
+	return c.sendChange("/v1/cluster/remove", api.ClusterChange{Node: name, Force: c.Bool("force")}, "Node %s is removed.", name)
 }
 
 func transferLeadership(c *invocation) error {
@@ -69,7 +69,7 @@ func transferLeadership(c *invocation) error {
 	if name != "" {
 		next = "Node " + name
 	}
-	return c.sendChange("/v1/cluster/transfer-leadership", server.ClusterChange{Node: name}, "%s is the leader now.", next)
+	return c.sendChange("/v1/cluster/transfer-leadership", api.ClusterChange{Node: name}, "%s is the leader now.", next)
 }
 
 func recoverCluster(c *invocation) error {

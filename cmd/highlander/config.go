@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -68,7 +68,7 @@ func checkConfigFile(c *invocation) error {
 }
 
 func showConfig(c *invocation) error {
-	var inForce server.ConfigInForce
+	var inForce api.ConfigInForce
 	if err := c.nodeClient().get("/v1/config", &inForce); err != nil {
 		return err
 	}
@@ -77,10 +77,10 @@ func showConfig(c *invocation) error {
 		return err
 	}
 	fields := struct {
-		File        string           `json:"file"`
-		Config      map[string]any   `json:"config"`
-		Differences []server.Problem `json:"differences"`
-	}{File: inForce.File, Differences: []server.Problem{}}
+		File        string         `json:"file"`
+		Config      map[string]any `json:"config"`
+		Differences []api.Problem  `json:"differences"`
+	}{File: inForce.File, Differences: []api.Problem{}}
 	if err := yaml.Unmarshal([]byte(inForce.YAML), &fields.Config); err != nil {
 		return fmt.Errorf("configuration of the node: %w", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -106,7 +106,7 @@ remote_write:
 func TestConfigShow(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.answers["GET /v1/status"] = sampleDocument()
-	a.answers["GET /v1/config"] = server.ConfigInForce{File: "/etc/h.yml", YAML: "node:\n    id: n1\n"}
+	a.answers["GET /v1/config"] = api.ConfigInForce{File: "/etc/h.yml", YAML: "node:\n    id: n1\n"}
 	status, out, errOut := a.do("config", "show")
 	want := "# In force on n1, from /etc/h.yml, flags and environment variables.\n# node n3 has another configuration file than n1"
 	if status != exitDone || !strings.HasPrefix(out, want) || !strings.HasSuffix(out, "\nnode:\n    id: n1\n") {
@@ -119,7 +119,7 @@ func TestConfigShow(t *testing.T) {
 	var fields struct {
 		File        string
 		Config      config.Config
-		Differences []server.Problem
+		Differences []api.Problem
 	}
 	if err := json.Unmarshal([]byte(out), &fields); err != nil || fields.File != "/etc/h.yml" || len(fields.Differences) != 1 {
 		t.Errorf("%v: %s", err, out)

@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
 func deadLetterCommand(p *program) *cli.Command {
@@ -37,8 +38,8 @@ func deadLetterCommand(p *program) *cli.Command {
 	}
 }
 
-func readDeadLetters(c *invocation) (letters []server.DeadLetter, err error) {
-	letters = []server.DeadLetter{}
+func readDeadLetters(c *invocation) (letters []api.DeadLetter, err error) {
+	letters = []api.DeadLetter{}
 	err = c.nodeClient().get("/v1/dead-letters", &letters)
 	return letters, err
 }
@@ -55,17 +56,17 @@ func listDeadLetters(c *invocation) error {
 		}
 		t := newTable("ID", "DESTINATION", "GROUP", "SAMPLES", "WHEN", "STATUS", "ANSWER", "+SOURCE", "+BYTES")
 		for _, l := range letters {
-			t.addRow(l.ID, l.Destination, deadLetterGroup(&l), server.NumberText(l.Samples), c.out.agoText(l.At), deadLetterStatus(&l), l.Answer, l.Source, server.SizeText(l.Bytes))
+			t.addRow(l.ID, l.Destination, deadLetterGroup(&l), text.Number(l.Samples), c.out.agoText(l.At), deadLetterStatus(&l), l.Answer, l.Source, text.Size(l.Bytes))
 		}
 		c.out.printTable(t)
 	})
 }
 
-func deadLetterGroup(l *server.DeadLetter) string {
+func deadLetterGroup(l *api.DeadLetter) string {
 	return strings.TrimPrefix(l.Tenant+"/"+l.Group, "/")
 }
 
-func deadLetterStatus(l *server.DeadLetter) string {
+func deadLetterStatus(l *api.DeadLetter) string {
 	if l.Retrying {
 		return "retrying"
 	}
@@ -73,14 +74,14 @@ func deadLetterStatus(l *server.DeadLetter) string {
 }
 
 func showDeadLetter(c *invocation) error {
-	var letter server.DeadLetter
+	var letter api.DeadLetter
 	if err := c.nodeClient().get("/v1/dead-letters/"+url.PathEscape(c.Args().First()), &letter); err != nil {
 		return err
 	}
 	return c.out.print(letter, func() { printDeadLetter(c.out, &letter) })
 }
 
-func printDeadLetter(out *printer, l *server.DeadLetter) {
+func printDeadLetter(out *printer, l *api.DeadLetter) {
 	for _, line := range [][2]string{
 		{"id", l.ID},
 		{"destination", l.Destination},
@@ -88,8 +89,8 @@ func printDeadLetter(out *printer, l *server.DeadLetter) {
 		{"source", l.Source},
 		{"log entry", fmt.Sprint(l.Index)},
 		{"refused", timeText(l.At) + " UTC, " + out.agoText(l.At)},
-		{"samples", server.NumberText(l.Samples)},
-		{"size", server.SizeText(l.Bytes)},
+		{"samples", text.Number(l.Samples)},
+		{"size", text.Size(l.Bytes)},
 		{"status", deadLetterStatus(l)},
 		{"answer", l.Answer},
 	} {
@@ -102,7 +103,7 @@ func printDeadLetter(out *printer, l *server.DeadLetter) {
 		for name, value := range s.Labels {
 			series[model.LabelName(name)] = model.LabelValue(value)
 		}
-		t.addRow(server.NumberText(s.Samples), server.NumberText(s.Histograms), timeWithMillisecondsText(s.OldestMS), timeWithMillisecondsText(s.NewestMS), series.String())
+		t.addRow(text.Number(s.Samples), text.Number(s.Histograms), timeWithMillisecondsText(s.OldestMS), timeWithMillisecondsText(s.NewestMS), series.String())
 	}
 	out.printTable(t)
 }
@@ -111,8 +112,8 @@ func printDeadLetter(out *printer, l *server.DeadLetter) {
 // done is the message after success.
 func changeDeadLetters(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
-		selected := server.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
-		if (selected == server.LetterSelection{}) != c.Bool("all") {
+		selected := api.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
+		if (selected == api.LetterSelection{}) != c.Bool("all") {
 			return usageErrorf(c.Context,
 				"expected an ID, --destination, --reason or --all (alone); \"highlander dead-letter list\" shows all of them")
 		}
@@ -121,19 +122,19 @@ func changeDeadLetters(op, done string) func(*invocation) error {
 				return err
 			}
 		}
-		command := server.LetterChange{Op: op, LetterSelection: selected}
-		var effect server.Effect
+		command := api.LetterChange{Op: op, LetterSelection: selected}
+		var effect api.Effect
 		if err := c.nodeClient().post("/v1/dead-letter", command, &effect); err != nil {
 			return err
 		}
 		return c.out.printDone(struct {
-			server.LetterChange
-			server.Effect
-		}{command, effect}, done, server.CountText(effect.Letters, "dead letter"), server.CountText(effect.Samples, "sample"))
+			api.LetterChange
+			api.Effect
+		}{command, effect}, done, text.Count(effect.Letters, "dead letter"), text.Count(effect.Samples, "sample"))
 	}
 }
 
-func confirmPurge(c *invocation, selected server.LetterSelection) error {
+func confirmPurge(c *invocation, selected api.LetterSelection) error {
 	letters, err := readDeadLetters(c)
 	if err != nil {
 		return err
@@ -149,5 +150,5 @@ func confirmPurge(c *invocation, selected server.LetterSelection) error {
 	if n == 0 {
 		return nil // no question is needed: there is nothing to lose
 	}
-	return c.confirm("This drops %s with %s. There is no other copy.", server.CountText(n, "dead letter"), server.CountText(samples, "sample"))
+	return c.confirm("This drops %s with %s. There is no other copy.", text.Count(n, "dead letter"), text.Count(samples, "sample"))
 }

@@ -5,7 +5,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
 func destinationCommand(p *program) *cli.Command {
@@ -39,7 +40,7 @@ func listDestinations(c *invocation) error {
 func changeDestination(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
 		name := c.Args().First()
-		return c.sendChange("/v1/destination", server.DestinationChange{Op: op, Name: name}, done, name)
+		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name)
 	}
 }
 
@@ -47,7 +48,7 @@ func changeDestination(op, done string) func(*invocation) error {
 // after success.
 func dropBacklog(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
-		command := server.DestinationChange{Op: op, Name: c.Args().First(), To: c.Uint64("to")}
+		command := api.DestinationChange{Op: op, Name: c.Args().First(), To: c.Uint64("to")}
 		doc, err := c.readReplicatedState()
 		if err != nil {
 			return err
@@ -60,23 +61,23 @@ func dropBacklog(op, done string) func(*invocation) error {
 				return err
 			}
 		}
-		var effect server.Effect
+		var effect api.Effect
 		if err := c.nodeClient().post("/v1/destination", command, &effect); err != nil {
 			return err
 		}
 		return c.out.printDone(struct {
-			server.DestinationChange
-			server.Effect
-		}{command, effect}, done, server.CountText(effect.Samples, "sample"), command.Name)
+			api.DestinationChange
+			api.Effect
+		}{command, effect}, done, text.Count(effect.Samples, "sample"), command.Name)
 	}
 }
 
 // describeLoss says which samples the destination will never get if the command is carried out.
-func describeLoss(d *server.DestinationStatus, command server.DestinationChange) string {
-	backlog := fmt.Sprintf("%s (%s)", server.CountText(d.Backlog.Samples, "sample"), server.SizeText(d.Backlog.Bytes))
+func describeLoss(d *api.DestinationStatus, command api.DestinationChange) string {
+	backlog := fmt.Sprintf("%s (%s)", text.Count(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes))
 	switch {
 	case command.Op == "forget":
-		return fmt.Sprintf("This drops the backlog of %s, %s, and its dead letters with %s. There is no other copy.", d.Name, backlog, server.CountText(d.Samples.DeadLetter, "sample"))
+		return fmt.Sprintf("This drops the backlog of %s, %s, and its dead letters with %s. There is no other copy.", d.Name, backlog, text.Count(d.Samples.DeadLetter, "sample"))
 	case command.To > 0:
 		return fmt.Sprintf("This drops the backlog of %s up to entry %d, at most %s. %[1]s never gets them.", d.Name, command.To, backlog)
 	default:

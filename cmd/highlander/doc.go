@@ -25,7 +25,7 @@
 //	config.Validate   values                                     run, config check, doctor
 //	config.Check      files, addresses and URLs that they name   config check, doctor
 //	doctor            nodes, destinations, clocks                doctor
-//	server.Problem    the running cluster                        status, doctor
+//	api.Problem    the running cluster                        status, doctor
 //
 // # Decisions
 //

@@ -18,6 +18,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 )
@@ -38,7 +40,7 @@ func doctorCommand(p *program) *cli.Command {
 
 // finding is one result of the doctor's checks.
 type finding struct {
-	Severity string `json:"severity"` // ok, server.Warning or server.Critical
+	Severity string `json:"severity"` // ok, api.Warning or api.Critical
 	Text     string `json:"text"`
 	Action   string `json:"action,omitempty"`
 }
@@ -59,11 +61,11 @@ func (d *doctor) addFinding(severity, text, action string) {
 }
 
 func (d *doctor) hasCriticalFinding() bool {
-	return slices.ContainsFunc(d.found, func(f finding) bool { return f.Severity == server.Critical })
+	return slices.ContainsFunc(d.found, func(f finding) bool { return f.Severity == api.Critical })
 }
 
 func runDoctor(c *invocation) error {
-	var doc server.Document
+	var doc api.Document
 	noNode := c.nodeClient().status(&doc)
 	d := &doctor{ctx: c.ctx}
 	for i := range doc.Destinations {
@@ -78,11 +80,11 @@ func runDoctor(c *invocation) error {
 	}
 	switch {
 	case noNode != nil:
-		d.addFinding(server.Warning, noNode.Error(), "")
+		d.addFinding(api.Warning, noNode.Error(), "")
 	case len(doc.Problems) == 0:
 		d.addFinding(fine, "the cluster has no problem", "")
 	default:
-		d.addFinding(doc.Problems[0].Severity, "the cluster has "+server.CountText(len(doc.Problems), "problem"), "For more: highlander status")
+		d.addFinding(doc.Problems[0].Severity, "the cluster has "+text.Count(len(doc.Problems), "problem"), "For more: highlander status")
 	}
 	err := c.out.print(d.found, func() { printFindings(c.out, d.found) })
 	if err == nil && d.hasCriticalFinding() {
@@ -92,8 +94,8 @@ func runDoctor(c *invocation) error {
 }
 
 func printFindings(out *printer, found []finding) {
-	marks := map[string]string{fine: "✓ ", server.Warning: "! ", server.Critical: "✗ "}
-	colours := map[string]string{fine: green, server.Warning: yellow, server.Critical: red}
+	marks := map[string]string{fine: "✓ ", api.Warning: "! ", api.Critical: "✗ "}
+	colours := map[string]string{fine: green, api.Warning: yellow, api.Critical: red}
 	for _, f := range found {
 		out.printWrapped(colours[f.Severity], marks[f.Severity], printable(f.Text))
 		if f.Action != "" {
@@ -105,7 +107,7 @@ func printFindings(out *printer, found []finding) {
 // checkConfig reads a configuration file and checks it without the network. The file is FILE, else the file of the node that runs on this
 // machine, else packagedConfig.
 func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
-	var inForce server.ConfigInForce
+	var inForce api.ConfigInForce
 	file := c.Args().First()
 	if file == "" && noNode == nil {
 		if err := c.nodeClient().get("/v1/config", &inForce); err != nil {
@@ -130,14 +132,14 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 		more, err = d.config.Check(c.now())
 	}
 	for _, w := range append(warnings, more...) {
-		d.addFinding(server.Warning, w.String(), "")
+		d.addFinding(api.Warning, w.String(), "")
 	}
 	if err == nil {
 		d.addFinding(fine, "the configuration is right: "+d.config.Summary(), "")
 		return nil
 	}
 	for text := range strings.SplitSeq(err.Error(), "\n") {
-		d.addFinding(server.Critical, text, "")
+		d.addFinding(api.Critical, text, "")
 	}
 	return nil
 }
@@ -163,10 +165,10 @@ func (d *doctor) checkNodes() {
 		if d.isThisMachine(address) {
 			own = append(own, address)
 		} else if err := d.dialNode(address); errors.Is(err, errCertificate) {
-			d.addFinding(server.Critical, fmt.Sprintf("node %s has %s", address, err),
+			d.addFinding(api.Critical, fmt.Sprintf("node %s has %s", address, err),
 				"Give all nodes the same ca.crt, and certificates that `highlander tls node` has made with this CA.")
 		} else if err != nil {
-			d.addFinding(server.Critical, fmt.Sprintf("node %s does not answer: %s", address, err), "Start highlander there, and see that this machine reaches the port.")
+			d.addFinding(api.Critical, fmt.Sprintf("node %s does not answer: %s", address, err), "Start highlander there, and see that this machine reaches the port.")
 		} else {
 			d.addFinding(fine, "node "+address+" answers", "")
 			host, _, _ := net.SplitHostPort(address)
@@ -178,9 +180,9 @@ func (d *doctor) checkNodes() {
 	switch {
 	case len(d.config.Cluster.Join) == 0, len(own) == 1:
 	case len(own) == 0:
-		d.addFinding(server.Critical, "cluster.join does not name this node", "Give all nodes the same list, with this one in it.")
+		d.addFinding(api.Critical, "cluster.join does not name this node", "Give all nodes the same list, with this one in it.")
 	default:
-		d.addFinding(server.Critical, "cluster.join names this node more than once: "+strings.Join(own, " and "), "List each node once.")
+		d.addFinding(api.Critical, "cluster.join names this node more than once: "+strings.Join(own, " and "), "List each node once.")
 	}
 }
 
@@ -252,7 +254,7 @@ const clockMax = 3 * time.Second
 // none.
 func (d *doctor) checkClock(who string, date time.Time) {
 	if off := time.Until(date).Abs(); !date.IsZero() && off > clockMax {
-		d.addFinding(server.Warning, fmt.Sprintf("the clock of %s and that of this machine are %s apart", who, server.DurationText(off)),
+		d.addFinding(api.Warning, fmt.Sprintf("the clock of %s and that of this machine are %s apart", who, text.Duration(off)),
 			"Let both machines follow a time server, for example with chrony.")
 	}
 }
@@ -261,21 +263,21 @@ func (d *doctor) checkClock(who string, date time.Time) {
 // sample.
 func (d *doctor) checkDestinations(tenant string) {
 	if len(d.config.RemoteWrite) == 0 {
-		d.addFinding(server.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")
+		d.addFinding(api.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")
 	}
 	for i := range d.config.RemoteWrite {
 		r := &d.config.RemoteWrite[i]
 		if u, err := url.Parse(r.URL); err == nil {
 			date, isHighlander := d.askHealth(u.Scheme + "://" + u.Host)
 			if isHighlander {
-				d.addFinding(server.Critical, r.Name+" is highlander itself: "+config.RedactURL(r.URL), "Give it the URL of the storage.")
+				d.addFinding(api.Critical, r.Name+" is highlander itself: "+config.RedactURL(r.URL), "Give it the URL of the storage.")
 				continue
 			}
 			d.checkClock(r.Name, date)
 		}
 		switch {
 		case slices.Contains(d.byFlags, r.Name) && strings.Contains(r.URL, config.URLMask):
-			d.addFinding(server.Warning, r.Name+" is not tried: the node does not show the secret in its URL", "Put the destination into a file.")
+			d.addFinding(api.Warning, r.Name+" is not tried: the node does not show the secret in its URL", "Put the destination into a file.")
 		case d.backlogAge >= oldBacklog:
 			d.probeForBacklog(r, tenant)
 		default:
@@ -295,7 +297,7 @@ const oldBacklog = 10 * time.Minute
 func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	switch tooOld, err := d.sendSample(r, tenant, d.backlogAge); {
 	case tooOld:
-		d.addFinding(server.Warning, fmt.Sprintf("%s refuses a sample as old as the oldest backlog: %s", r.Name, err), allowOldSamples)
+		d.addFinding(api.Warning, fmt.Sprintf("%s refuses a sample as old as the oldest backlog: %s", r.Name, err), allowOldSamples)
 	case err != nil:
 		d.reportFailedProbe(r, err)
 	default:
@@ -311,10 +313,10 @@ func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	}
 	switch tooOld, err := d.sendSample(r, tenant, oldSample); {
 	case tooOld:
-		d.addFinding(server.Warning, fmt.Sprintf("%s takes samples, but none that are %s old: %s", r.Name, server.DurationText(oldSample), err),
+		d.addFinding(api.Warning, fmt.Sprintf("%s takes samples, but none that are %s old: %s", r.Name, text.Duration(oldSample), err),
 			allowOldSamples+" Otherwise it refuses its backlog after a long outage.")
 	case err != nil:
-		d.addFinding(server.Warning, r.Name+" takes samples, but not each time: "+err.Error(), "")
+		d.addFinding(api.Warning, r.Name+" takes samples, but not each time: "+err.Error(), "")
 	default:
 		d.addFinding(fine, r.Name+" takes samples, also old ones", "")
 	}
@@ -335,9 +337,9 @@ func (d *doctor) sendSample(r *config.RemoteWrite, tenant string, age time.Durat
 
 func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
 	if errors.Is(err, errNoAnswer) {
-		d.addFinding(server.Critical, r.Name+" does not answer", "See that it runs, and that this machine reaches "+config.RedactURL(r.URL)+".")
+		d.addFinding(api.Critical, r.Name+" does not answer", "See that it runs, and that this machine reaches "+config.RedactURL(r.URL)+".")
 		return
 	}
-	d.addFinding(server.Critical, r.Name+" takes no samples: "+err.Error(),
+	d.addFinding(api.Critical, r.Name+" takes no samples: "+err.Error(),
 		"See that it runs, and that its url and credentials are right. If it wants a tenant, name one: --tenant NAME")
 }

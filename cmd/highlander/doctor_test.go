@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -100,7 +100,7 @@ func TestDoctor(t *testing.T) {
 		{"{name: lts, url: " + good.URL + push + "}]\ncluster: {join: ['localhost:6746', '127.0.0.1:6746']}\n#", exitFailed, []string{"✗ cluster.join names this node more than once: localhost:6746 and 127.0.0.1:6746"}},
 	} {
 		write(t, file, "remote_write: ["+tt.config+"]\n")
-		a.answers["GET /v1/config"] = server.ConfigInForce{File: file}
+		a.answers["GET /v1/config"] = api.ConfigInForce{File: file}
 		status, out, errOut := a.do("doctor")
 		if status != tt.status || errOut != "" {
 			t.Errorf("%s: status %d, %s", tt.config, status, errOut)
@@ -114,12 +114,12 @@ func TestDoctor(t *testing.T) {
 	byFlag := config.Default()
 	byFlag.AddRemoteWrite(good.URL+push, "--remote-write.url")
 	text := expect.Value(byFlag.Marshal())
-	a.answers["GET /v1/config"] = server.ConfigInForce{YAML: string(text)}
+	a.answers["GET /v1/config"] = api.ConfigInForce{YAML: string(text)}
 	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ remote-0 takes samples, also old ones") || strings.Contains(out, "! ") {
 		t.Errorf("a node without a file: status %d, %s", status, out)
 	}
 	write(t, file, "{}")
-	a.answers["GET /v1/config"] = server.ConfigInForce{File: file, YAML: string(text), ByFlags: []string{"remote-0"}}
+	a.answers["GET /v1/config"] = api.ConfigInForce{File: file, YAML: string(text), ByFlags: []string{"remote-0"}}
 	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ remote-0 takes samples") {
 		t.Errorf("a node with a file and a flag: status %d, %s", status, out)
 	}
@@ -151,8 +151,8 @@ func TestDoctorSendsNothingNewerThanBacklog(t *testing.T) {
 		expect.Equal(t, "the sample is as old as the backlog", age >= 3*time.Hour, true)
 	})
 	a := newFakeAdmin(t)
-	a.answers["GET /v1/config"] = server.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w}]"}
-	a.answers["GET /v1/status"] = server.Document{Destinations: []server.DestinationStatus{{Backlog: server.Backlog{OldestSeconds: 3 * 3600}}}}
+	a.answers["GET /v1/config"] = api.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w}]"}
+	a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{{Backlog: api.Backlog{OldestSeconds: 3 * 3600}}}}
 	if status, out, _ := a.do("doctor"); status != exitDone || !strings.Contains(out, "✓ lts takes a sample as old as") {
 		t.Errorf("status %d, %s", status, out)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -112,13 +112,13 @@ func (c *invocation) dataDir() string {
 }
 
 // readStatus asks the node for its status.
-func (c *invocation) readStatus() (doc server.Document, err error) {
+func (c *invocation) readStatus() (doc api.Document, err error) {
 	err = c.nodeClient().status(&doc)
 	return doc, err
 }
 
 // readReplicatedState is readStatus for commands about groups and destinations. It fails if the node does not know them yet.
-func (c *invocation) readReplicatedState() (server.Document, error) {
+func (c *invocation) readReplicatedState() (api.Document, error) {
 	doc, err := c.readStatus()
 	if err == nil && !doc.HasReplicatedState() {
 		err = errors.New("this node does not know any groups and destinations yet: `highlander status` says why")

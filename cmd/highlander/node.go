@@ -18,7 +18,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -62,7 +62,7 @@ func (c *invocation) nodeClient() *nodeClient {
 	}
 	n.where, n.base = c.flagValue("admin.socket"), "http://node"
 	if n.where == "" || c.IsSet("storage.path") && !c.IsSet("admin.socket") {
-		n.where = server.AdminSocket(c.dataDir())
+		n.where = api.AdminSocket(c.dataDir())
 	}
 	transport.Proxy = nil
 	transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -13,7 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
 // printer writes results: for people, or as JSON for programs.
@@ -140,11 +140,11 @@ func (p *printer) agoText(t time.Time) string {
 	}
 	switch d := p.now().Sub(t); {
 	case d < 0:
-		return server.DurationText(-d) + " ahead"
+		return text.Duration(-d) + " ahead"
 	case d < time.Millisecond:
 		return "now"
 	default:
-		return server.DurationText(d) + " ago"
+		return text.Duration(d) + " ago"
 	}
 }
 
@@ -154,7 +154,7 @@ func (p *printer) sinceText(t time.Time) string {
 	if age > 24*time.Hour {
 		layout = time.DateOnly
 	}
-	return fmt.Sprintf("(since %s, %s)", t.UTC().Format(layout), server.DurationText(max(age, 0)))
+	return fmt.Sprintf("(since %s, %s)", t.UTC().Format(layout), text.Duration(max(age, 0)))
 }
 
 // printable quotes a text with characters that cannot be printed, because they could control the terminal (CLI-4).

@@ -8,7 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
 func sourceCommand(p *program) *cli.Command {
@@ -41,7 +42,7 @@ func sourceCommand(p *program) *cli.Command {
 type sourceRow struct {
 	Tenant string `json:"tenant"`
 	Group  string `json:"group"`
-	server.SourceStatus
+	api.SourceStatus
 }
 
 func listSources(c *invocation) error {
@@ -60,7 +61,7 @@ func listSources(c *invocation) error {
 		for _, s := range g.Sources {
 			rows = append(rows, sourceRow{g.Tenant, g.Name, s})
 			t.addRow(append(cells(g), s.Name, s.State, c.out.agoText(s.LastRequestAt), c.out.agoText(s.NewestSampleAt), fmt.Sprint(s.Weight), sourceNote(g, &s),
-				fmt.Sprintf("%.1f%%", 100*s.Coverage), server.NumberText(s.Received))...)
+				fmt.Sprintf("%.1f%%", 100*s.Coverage), text.Number(s.Received))...)
 		}
 	}
 	return c.out.print(rows, func() {
@@ -72,7 +73,7 @@ func listSources(c *invocation) error {
 	})
 }
 
-func sourceNote(g *server.GroupStatus, s *server.SourceStatus) string {
+func sourceNote(g *api.GroupStatus, s *api.SourceStatus) string {
 	var notes []string
 	if g.Pinned == s.Name {
 		notes = append(notes, "pinned")
@@ -86,7 +87,7 @@ func sourceNote(g *server.GroupStatus, s *server.SourceStatus) string {
 // changeSource returns the function of a command that changes a group or one of its sources. done is the message after success.
 func changeSource(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
-		command := server.SourceChange{Op: op, Tenant: c.String("tenant"), Group: c.Args().Get(0), Source: c.Args().Get(1)}
+		command := api.SourceChange{Op: op, Tenant: c.String("tenant"), Group: c.Args().Get(0), Source: c.Args().Get(1)}
 		if weight := c.Args().Get(2); op == "weight" {
 			var err error
 			if command.Weight, err = strconv.ParseUint(weight, 10, 64); err != nil {
@@ -121,7 +122,7 @@ func showSwitchovers(c *invocation) error {
 	return fmt.Errorf("there is no group %s; expected one of: %s", printable(name), printable(strings.Join(others, ", ")))
 }
 
-func printSwitchovers(out *printer, history []server.Switchover) {
+func printSwitchovers(out *printer, history []api.Switchover) {
 	t := newTable("WHEN", "AT (UTC)", "FROM", "TO", "REASON", "BACKFILLED", "LARGEST GAP", "+EPOCH", "+DEDUPLICATED", "+DELIVERED UP TO")
 	for _, s := range history {
 		boundary, gap := "", "none"
@@ -129,9 +130,9 @@ func printSwitchovers(out *printer, history []server.Switchover) {
 			boundary = timeText(s.BoundaryAt)
 		}
 		if s.LargestGapSeconds != 0 {
-			gap = server.SecondsText(s.LargestGapSeconds)
+			gap = text.Seconds(s.LargestGapSeconds)
 		}
-		t.addRow(out.agoText(s.At), timeText(s.At), s.From, s.To, s.Reason, server.NumberText(s.Backfilled), gap, fmt.Sprint(s.Epoch), server.NumberText(s.Deduplicated), boundary)
+		t.addRow(out.agoText(s.At), timeText(s.At), s.From, s.To, s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)
 	}
 	out.printTable(t)
 }

@@ -12,7 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
 func statusCommand(p *program) *cli.Command {
@@ -71,7 +72,7 @@ func printStatus(c *invocation) error {
 	if err := c.nodeClient().status(&raw); err != nil {
 		return err
 	}
-	var doc server.Document
+	var doc api.Document
 	if err := json.Unmarshal(raw, &doc); err != nil {
 		return fmt.Errorf("status: %w", err)
 	}
@@ -95,7 +96,7 @@ func printStatus(c *invocation) error {
 }
 
 // printProblems prints whether anything is lost, and then each problem with what to do about it.
-func printProblems(out *printer, doc *server.Document) {
+func printProblems(out *printer, doc *api.Document) {
 	who := fmt.Sprintf("highlander %s on %s, %s UTC", printable(doc.Node.Version), printable(doc.Node.ID), out.now().UTC().Format(time.TimeOnly))
 	summary := doc.Summary()
 	if space := out.textWidth() - len(summary) - len(who); space > 0 {
@@ -112,7 +113,7 @@ func printProblems(out *printer, doc *server.Document) {
 	}
 	for _, problem := range doc.Problems {
 		mark, colour := "! ", yellow
-		if problem.Severity == server.Critical {
+		if problem.Severity == api.Critical {
 			mark, colour = "✗ ", red
 		}
 		out.printWrapped(colour, mark, printable(problem.Text)+" "+out.sinceText(problem.Since))
@@ -125,7 +126,7 @@ func printProblems(out *printer, doc *server.Document) {
 	}
 }
 
-func printNodes(out *printer, doc *server.Document) {
+func printNodes(out *printer, doc *api.Document) {
 	if len(doc.Cluster.Nodes) == 0 {
 		fmt.Fprintln(out, "This node does not belong to a cluster yet: `highlander status` says why.")
 		return
@@ -136,7 +137,7 @@ func printNodes(out *printer, doc *server.Document) {
 			t.addRow(n.ID, "unreachable", "", "", "", n.Address, "", n.UUID)
 			continue
 		}
-		free := server.SizeText(n.FreeBytes)
+		free := text.Size(n.FreeBytes)
 		if n.Full {
 			free += " (full)"
 		}
@@ -147,7 +148,7 @@ func printNodes(out *printer, doc *server.Document) {
 
 // nodeState returns the role of a reachable node, "joining" or "no leader". Only the node that made the document is shown as a candidate:
 // the others do not say so.
-func nodeState(doc *server.Document, n *server.MemberStatus) string {
+func nodeState(doc *api.Document, n *api.MemberStatus) string {
 	switch {
 	case n.UUID == doc.Node.UUID:
 		return doc.Node.Role
@@ -166,14 +167,14 @@ func nodeState(doc *server.Document, n *server.MemberStatus) string {
 const groupsMax = 20
 
 // printGroups prints one line for each group. Groups without a standby come first.
-func printGroups(out *printer, groups []server.GroupStatus) {
+func printGroups(out *printer, groups []api.GroupStatus) {
 	if len(groups) == 0 {
 		fmt.Fprintln(out, "No source has sent anything yet.")
 		return
 	}
-	var safe, alone []server.GroupStatus
+	var safe, alone []api.GroupStatus
 	for _, g := range groups {
-		if slices.ContainsFunc(g.Sources, func(s server.SourceStatus) bool { return s.State == "standby" }) {
+		if slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return s.State == "standby" }) {
 			safe = append(safe, g)
 		} else {
 			alone = append(alone, g)
@@ -194,17 +195,17 @@ func printGroups(out *printer, groups []server.GroupStatus) {
 			current += " (pinned)"
 		}
 		t.addRow(append(cells(g), current, out.agoText(g.Since), out.agoText(g.NewestSampleAt), otherSources(g), fmt.Sprint(g.Epoch),
-			server.NumberText(g.Samples.Received), server.NumberText(g.Samples.Accepted), server.NumberText(g.Samples.Deduplicated), server.NumberText(g.Samples.Duplicate), reasonsText(g.Samples.Rejected),
-			server.NumberText(g.Standby.Requests), server.NumberText(g.Standby.Buffered), server.NumberText(g.Standby.Discarded), server.NumberText(g.Standby.Backfilled))...)
+			text.Number(g.Samples.Received), text.Number(g.Samples.Accepted), text.Number(g.Samples.Deduplicated), text.Number(g.Samples.Duplicate), reasonsText(g.Samples.Rejected),
+			text.Number(g.Standby.Requests), text.Number(g.Standby.Buffered), text.Number(g.Standby.Discarded), text.Number(g.Standby.Backfilled))...)
 	}
 	out.printTable(t)
 	if left > 0 {
-		fmt.Fprintf(out, "and %s more groups: add --wide\n", server.NumberText(left))
+		fmt.Fprintf(out, "and %s more groups: add --wide\n", text.Number(left))
 	}
 }
 
 // otherSources lists the sources of a group, except the current one, with their states: b standby, c silent.
-func otherSources(g *server.GroupStatus) string {
+func otherSources(g *api.GroupStatus) string {
 	var list []string
 	for _, s := range g.Sources {
 		if s.Name != g.Current {
@@ -215,11 +216,11 @@ func otherSources(g *server.GroupStatus) string {
 }
 
 // groupCells returns the first columns of a table, which name the group. If any group has a tenant, there is a column for tenants, too.
-func groupCells(groups []server.GroupStatus) (titles []string, cells func(*server.GroupStatus) []string) {
-	if slices.ContainsFunc(groups, func(g server.GroupStatus) bool { return g.Tenant != "" }) {
-		return []string{"TENANT", "GROUP"}, func(g *server.GroupStatus) []string { return []string{g.Tenant, g.Name} }
+func groupCells(groups []api.GroupStatus) (titles []string, cells func(*api.GroupStatus) []string) {
+	if slices.ContainsFunc(groups, func(g api.GroupStatus) bool { return g.Tenant != "" }) {
+		return []string{"TENANT", "GROUP"}, func(g *api.GroupStatus) []string { return []string{g.Tenant, g.Name} }
 	}
-	return []string{"GROUP"}, func(g *server.GroupStatus) []string { return []string{g.Name} }
+	return []string{"GROUP"}, func(g *api.GroupStatus) []string { return []string{g.Name} }
 }
 
 // reasonsText returns the sum of counts, and then each count with its reason: 3 (missing_name 2, invalid_utf8 1).
@@ -229,16 +230,16 @@ func reasonsText(counts map[string]uint64) string {
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		if n := counts[reason]; n > 0 {
 			sum += n
-			parts = append(parts, fmt.Sprintf("%s %s", reason, server.NumberText(n)))
+			parts = append(parts, fmt.Sprintf("%s %s", reason, text.Number(n)))
 		}
 	}
 	if sum == 0 {
 		return "0"
 	}
-	return fmt.Sprintf("%s (%s)", server.NumberText(sum), strings.Join(parts, ", "))
+	return fmt.Sprintf("%s (%s)", text.Number(sum), strings.Join(parts, ", "))
 }
 
-func printDestinations(out *printer, destinations []server.DestinationStatus) {
+func printDestinations(out *printer, destinations []api.DestinationStatus) {
 	if len(destinations) == 0 {
 		fmt.Fprintln(out, "There is no destination, and writes are rejected. Add one under remote_write to the file of every node.")
 		return
@@ -248,10 +249,10 @@ func printDestinations(out *printer, destinations []server.DestinationStatus) {
 	for _, d := range destinations {
 		oldest := ""
 		if d.Backlog.OldestSeconds > 0 { // there is a backlog, and its age is known
-			oldest = server.SecondsText(d.Backlog.OldestSeconds)
+			oldest = text.Seconds(d.Backlog.OldestSeconds)
 		}
-		t.addRow(d.Name, d.State, out.agoText(d.Since), server.NumberText(d.Backlog.Samples), server.SizeText(d.Backlog.Bytes), oldest, server.NumberText(d.Samples.Delivered),
-			server.NumberText(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), server.NumberText(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
+		t.addRow(d.Name, d.State, out.agoText(d.Since), text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), oldest, text.Number(d.Samples.Delivered),
+			text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
 }

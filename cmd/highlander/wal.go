@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/wal"
@@ -89,10 +89,10 @@ func showWALInfo(c *invocation) error {
 			state = "sealed"
 		}
 		s.Segments = append(s.Segments, walSegment{f.ID, f.First, f.Last, f.Bytes, f.DiskBytes, f.Sealed, file})
-		t.addRow(fmt.Sprint(f.ID), fmt.Sprint(f.First), fmt.Sprint(f.Last), server.SizeText(f.Bytes), server.SizeText(f.DiskBytes), state, file)
+		t.addRow(fmt.Sprint(f.ID), fmt.Sprint(f.First), fmt.Sprint(f.Last), text.Size(f.Bytes), text.Size(f.DiskBytes), state, file)
 	}
 	return c.out.print(s, func() {
-		fmt.Fprintf(c.out, "%s: entries %d to %d in %s, %s\n", printable(dir), s.FirstIndex, s.LastIndex, server.CountText(len(s.Segments), "segment"), server.SizeText(s.Bytes))
+		fmt.Fprintf(c.out, "%s: entries %d to %d in %s, %s\n", printable(dir), s.FirstIndex, s.LastIndex, text.Count(len(s.Segments), "segment"), text.Size(s.Bytes))
 		if s.TornIndex != 0 {
 			fmt.Fprintf(c.out, "The last write, from entry %d on, is incomplete: it is being made now, or was never acknowledged.\n", s.TornIndex)
 		}
@@ -127,7 +127,7 @@ func verifyWAL(c *invocation) error {
 			fmt.Fprintln(c.out, printable(problem))
 		}
 		if v.OK {
-			fmt.Fprintf(c.out, "The log is whole: entries %d to %d, %s.\n", v.FirstIndex, v.LastIndex, server.SizeText(v.Bytes))
+			fmt.Fprintf(c.out, "The log is whole: entries %d to %d, %s.\n", v.FirstIndex, v.LastIndex, text.Size(v.Bytes))
 		}
 	})
 	if err == nil && !v.OK {

@@ -8,28 +8,57 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/admin"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/gate"
+	"github.com/highlander-io/highlander/cmd/internal/status"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/wal"
 )
 
+// late has the parts that are needed by parts which are built before them: ingest and the gate need each other, and so
+// do the cluster and the status. Open fills it once. Nothing uses it before Run.
+type late struct {
+	node       *cluster.Node
+	gate       *gate.Gate
+	reporter   *status.Reporter
+	peerRoutes http.Handler
+}
+
+func (l *late) checkGate() error { return l.gate.Check() }
+
+func (l *late) checkGroupGate(id fsm.GroupID) error { return l.gate.CheckGroup(id) }
+
+func (l *late) nodeInfo() cluster.Info { return l.reporter.NodeInfo() }
+
+func (l *late) servePeer(w http.ResponseWriter, r *http.Request) { l.peerRoutes.ServeHTTP(w, r) }
+
+// proposer writes entries to the log, and keeps them out of its reserve.
+type proposer struct {
+	late    *late
+	reserve *disk.Reserve
+}
+
 // propose appends an entry to the log, if the log has room for entries of its kind.
-func (c *core) propose(entry []byte, timeout time.Duration) ingest.Future {
-	if err := c.reserve.CheckProposal(entry); err != nil {
+func (p proposer) propose(entry []byte, timeout time.Duration) ingest.Future {
+	if err := p.reserve.CheckProposal(entry); err != nil {
 		return refusedProposal{err}
 	}
-	return c.node.Propose(entry, timeout)
+	return p.late.node.Propose(entry, timeout)
 }
 
 // commit writes a command to the log. It returns the error with which the FSM answered, if it did.
-func (c *core) commit(ctx context.Context, command any) error {
+func (p proposer) commit(ctx context.Context, command any) error {
 	entry, err := fsm.Encode(command)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errBadInput, err)
+		return fmt.Errorf("%w: %w", api.ErrBadInput, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	ctx, cancel := context.WithTimeout(ctx, admin.Timeout)
 	defer cancel()
-	response, _, err := c.propose(entry, adminTimeout).Wait(ctx)
+	response, _, err := p.propose(entry, admin.Timeout).Wait(ctx)
 	if err != nil {
 		return err
 	}
@@ -40,33 +69,36 @@ func (c *core) commit(ctx context.Context, command any) error {
 }
 
 // ingestNode adapts the cluster to the interface of package ingest.
-type ingestNode struct{ *core }
+type ingestNode struct {
+	proposer
+	dir *cluster.Dir
+}
 
-func (n ingestNode) IsLeader() bool { return n.node.IsLeader() }
+func (n ingestNode) IsLeader() bool { return n.late.node.IsLeader() }
 
 func (n ingestNode) Propose(entry []byte, timeout time.Duration) ingest.Future {
 	return n.propose(entry, timeout)
 }
 
 func (n ingestNode) Confirm(ctx context.Context) error {
-	return n.node.Leadership().Confirm(ctx)
+	return n.late.node.Leadership().Confirm(ctx)
 }
 
 func (n ingestNode) Leader() http.RoundTripper {
-	leader, known := n.node.Leader()
+	leader, known := n.late.node.Leader()
 	if !known || leader.UUID == n.dir.Identity().UUID {
 		return nil
 	}
-	return n.node.RoundTripper(leader.UUID)
+	return n.late.node.RoundTripper(leader.UUID)
 }
 
 // Peers returns the other members of the cluster.
 func (n ingestNode) Peers() []ingest.Peer {
 	var peers []ingest.Peer
-	for _, member := range n.node.Nodes() {
+	for _, member := range n.late.node.Nodes() {
 		if member.UUID != n.dir.Identity().UUID {
 			peers = append(peers, ingest.Peer{
-				Name: member.Name + "/" + member.UUID, Voter: member.Voter, Reachable: member.Reachable, Via: n.node.RoundTripper(member.UUID),
+				Name: member.Name + "/" + member.UUID, Voter: member.Voter, Reachable: member.Reachable, Via: n.late.node.RoundTripper(member.UUID),
 			})
 		}
 	}
@@ -74,7 +106,7 @@ func (n ingestNode) Peers() []ingest.Peer {
 }
 
 // egressNode adapts the cluster to the interface of package egress.
-type egressNode struct{ *core }
+type egressNode struct{ late *late }
 
 // egressTimeout bounds how long egress waits until an entry is committed. After that, it proposes the cursor or the dead letter again.
 const egressTimeout = 5 * time.Second
@@ -82,11 +114,11 @@ const egressTimeout = 5 * time.Second
 func (n egressNode) Propose(ctx context.Context, entry []byte) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, egressTimeout)
 	defer cancel()
-	response, _, err := n.node.Propose(entry, egressTimeout).Wait(ctx)
+	response, _, err := n.late.node.Propose(entry, egressTimeout).Wait(ctx)
 	return response, err
 }
 
-func (n egressNode) Lease() error { return n.node.Leadership().Lease() }
+func (n egressNode) Lease() error { return n.late.node.Leadership().Lease() }
 
 // commandLog adapts the log to fsm.Log.
 type commandLog struct{ log *wal.WAL }
@@ -104,3 +136,9 @@ func (r commandReader) Next(limit uint64) (uint64, []byte, error) {
 	}
 	return entry.Index, entry.Data, err
 }
+
+// refusedProposal is the result of proposing an entry that CheckProposal has refused.
+type refusedProposal struct{ error }
+
+// Wait implements ingest.Future.
+func (r refusedProposal) Wait(context.Context) (any, uint64, error) { return nil, 0, r.error }

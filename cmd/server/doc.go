@@ -5,18 +5,22 @@
 // Open (server.go) builds in that order, and notes after each step how to undo it. Run (run.go) starts everything, and stops it in order
 // when its context ends. Leadership is a context: while it lasts, lead runs the work of a leader. When it ends, lead waits for all of it.
 //
-// The packages are in core. The parts of a node share it, and each has a job and a state of its own:
+// The parts of a node are packages below cmd/internal. Each names what it needs in its Deps, and imports only those
+// above it in this list:
 //
-//	gate           whether writes must be rejected now, and whether the node is ready
-//	storage        how full the disk is, and when it will be full; reserve: who may write in the log's last room
-//	logLimiter     makes room while this node leads: by shares, or by dropping the oldest batches
-//	upkeep         raises the feature level, and forgets destinations, while this node leads
-//	reporter       the status document, which metrics (metrics.go), problems and the page read too
-//	problemFinder  finds problems; problemList remembers, shows and logs them; history keeps them for the page
-//	webHandler     the answers of the web port: status page, health checks, reload
-//	adminHandler   admin commands
-//	reloader       reads the configuration file again; options.go translates it for each package
-//	port           a package: listeners with a limited number of connections, TLS and passwords
+//	text, loop  numbers and durations for people; periodic work
+//	api         the data that a node exchanges with the command line; aliases.go exports it
+//	disk        how much room there is
+//	gate        whether writes are accepted
+//	problems    a pure function from observations to problems
+//	status      collects the observations, and alone owns the result: status document, problems, metrics
+//	web, admin  the handlers of the web port and of admin commands
+//
+// Some parts need each other. late (adapters.go) binds them, and nothing is served before Run. These jobs are here:
+//
+//	reloader  reads the configuration file again; options.go translates it for each package
+//	upkeep    raises the feature level, and forgets destinations, while this node leads
+//	port      a package: listeners with a limited number of connections, TLS and passwords
 //
 // Invariants:
 //
@@ -28,18 +32,6 @@
 //   - SRV-4: a reload takes effect whole or not at all.
 //   - SRV-5: a client whose password was correct once does not wait behind wrong passwords, until the web configuration file changes.
 //     Passwords are not stored.
-//
-// Problems. What an operator should know now is one list, which page, status, log and metric show on every node:
-//
-//	each node: finds its own ─(cluster.Info, every second)─▶ leader: finds those of the cluster, one list
-//	each node: shows the list, keeps a history of it ◀─(the leader's status, every two seconds)─┘
-//
-// Each kind of problems has a function that finds it in an observation, and a line in a table (problems.go). The kinds are those of the
-// design, and six more:
-//
-//	join_unconfigured, cluster_split                     there is a second cluster, or a new disk would start one
-//	requests_rejected, samples_too_old, samples_dropped  samples are lost
-//	counters_differ                                      highlander has a defect
 //
 // docs/guarantees.md lists the faults, with what a user sees of each and what is lost. It is part of this package's contract. DECISIONS.md
 // has the reasons.

@@ -1,18 +1,24 @@
 package server
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/problems"
+	"github.com/highlander-io/highlander/cmd/internal/web"
+)
 
 const (
-	DerivedBytesMin = derivedBytesMin
-	SearchFrom      = searchFrom
-	UnconfiguredMax = unconfiguredMax
+	DerivedBytesMin = disk.DerivedBytesMin
+	SearchFrom      = web.SearchFrom
+	UnconfiguredMax = problems.UnconfiguredMax
 )
 
 // MakeRejectionStale acts as if the node had last looked for reasons to reject writes just before its destinations were registered.
-func (s *Server) MakeRejectionStale() { s.gate.rejection.Store(errUnregistered) }
+func (s *Server) MakeRejectionStale() { s.gate.RejectUntilRegistered() }
 
 // BeginStop takes only the first step of a stop. In a real stop, the web port closes a moment later.
-func (s *Server) BeginStop() { s.gate.stopping.Store(true) }
+func (s *Server) BeginStop() { s.gate.Stop() }
 
 // NewWebServer returns a server like that of the web port, so that a test can shorten its timeouts.
 func (s *Server) NewWebServer() *http.Server { return s.webServer() }
@@ -24,4 +30,4 @@ func (s *Server) AdminHandler() http.Handler { return s.socketRoutes() }
 func (s *Server) CutoffsFrom() uint64 { return s.state.MarginStart() }
 
 // EnforcedMaxBytes returns the size of the log at which writes are rejected. A test cannot fill the disk to observe a derived limit.
-func (s *Server) EnforcedMaxBytes() int64 { return s.storage.maxBytes }
+func (s *Server) EnforcedMaxBytes() int64 { return s.storage.MaxBytes() }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -17,24 +18,23 @@ import (
 const (
 	snapshotBytesMax = 128 << 20
 	segmentBytesMax  = 64 << 20
-	segmentBytesMin  = 1 << 20
 )
 
 // segmentBytes returns the size of a segment. snapshotBytes returns how many bytes are applied between two snapshots. Both are small
 // against storage.max_bytes, because the log holds up to that much more than the backlog.
 func segmentBytes(storage config.Storage) int64 {
-	return min(segmentBytesMax, max(segmentBytesMin, int64(storage.MaxBytes)/64))
+	return min(segmentBytesMax, max(disk.SegmentBytesMin, int64(storage.MaxBytes)/64))
 }
 
 func snapshotBytes(storage config.Storage) int64 {
-	return min(snapshotBytesMax, max(2*segmentBytesMin, int64(storage.MaxBytes)/32))
+	return min(snapshotBytesMax, max(2*disk.SegmentBytesMin, int64(storage.MaxBytes)/32))
 }
 
 // cutoffBytes bounds the part of the log that is kept for cutoffs, even if standby.margin asks for more. Otherwise a full disk could stay
 // full: without writes, no entry becomes older than the margin.
-func cutoffBytes(storage config.Storage, disk diskState) int64 {
-	room := min(int64(storage.MaxBytes), disk.walBytes+disk.freeBytes-int64(storage.MinFreeBytes))
-	return max(segmentBytesMin, room/8)
+func cutoffBytes(storage config.Storage, state disk.State) int64 {
+	room := min(int64(storage.MaxBytes), state.WALBytes+state.FreeBytes-int64(storage.MinFreeBytes))
+	return max(disk.SegmentBytesMin, room/8)
 }
 
 // logMargin returns how long the log keeps delivered entries for cutoffs. A switchover may come as late as twice standby.margin and

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
@@ -73,5 +74,24 @@ func TestReloadKeepsSettingsOfTheStart(t *testing.T) {
 	next.Storage.WhenFull = config.DropOldest
 	if got = applicableConfig(&now, next); len(findRestartSections(&got, &next)) > 0 {
 		t.Error("said to need a restart: when_full, which does not")
+	}
+}
+
+// The part of the log that is kept for cutoffs is limited, so that it alone never fills the disk.
+func TestMarginNeverFillsTheDisk(t *testing.T) {
+	storage := config.Storage{MaxBytes: 20 * config.GiB, MinFreeBytes: config.GiB}
+	const gib = int64(config.GiB)
+	for _, tt := range []struct {
+		name            string
+		wal, free, want int64
+	}{
+		{"a large disk", gib, 100 * gib, 20 * gib / 8},
+		{"a small disk", 2 * gib, 7 * gib, gib},
+		{"a short disk", 8 * gib, gib, gib},
+		{"a disk that others have filled", gib, 0, disk.SegmentBytesMin},
+	} {
+		if got := cutoffBytes(storage, disk.State{WALBytes: tt.wal, FreeBytes: tt.free}); got != tt.want {
+			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
+		}
 	}
 }

@@ -8,11 +8,13 @@ import (
 	"net/http"
 	_ "net/http/pprof" // adds its routes to http.DefaultServeMux
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highlander-io/highlander/cmd/internal/admin"
+	"github.com/highlander-io/highlander/cmd/internal/status"
+	"github.com/highlander-io/highlander/cmd/internal/web"
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/ingest"
 )
@@ -37,25 +39,25 @@ const (
 // openPorts opens the web port and the admin socket. They answer requests after Run is called.
 func (s *Server) openPorts() error {
 	c := s.Config()
-	web, err := net.Listen("tcp", c.Web.ListenAddress)
+	listener, err := net.Listen("tcp", c.Web.ListenAddress)
 	if err != nil {
 		return fmt.Errorf("web.listen_address: %w", err)
 	}
-	s.web = port.New("web port", web, webConnectionLimit(), s.webServer())
-	s.web.Rejections, s.finder.web = &port.Rejections{Now: s.options.Now}, s.web
+	s.web = port.New("web port", listener, webConnectionLimit(), s.webServer())
+	s.web.Rejections = &port.Rejections{Now: s.options.Now}
 	s.onClose("web port", s.web.Close)
-	admin, err := listenAdmin(c.Storage.Path)
+	socket, err := listenAdmin(c.Storage.Path)
 	if err != nil {
 		return err
 	}
-	s.admin = port.New("admin socket", admin, adminConnectionsMax, &http.Server{Handler: s.socketRoutes(), ReadHeaderTimeout: headerTimeout})
+	s.admin = port.New("admin socket", socket, adminConnectionsMax, &http.Server{Handler: s.socketRoutes(), ReadHeaderTimeout: headerTimeout})
 	s.onClose("admin socket", s.admin.Close)
 	return nil
 }
 
 func (s *Server) webServer() *http.Server {
 	return &http.Server{
-		Handler:           s.webHandler.routes(),
+		Handler:           s.webRoutes(),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyTimeout,
 		WriteTimeout:      answerTimeout,
@@ -75,9 +77,6 @@ func webConnectionLimit() int {
 	return int(files.Cur / 2)
 }
 
-// AdminSocket returns the path of the admin socket of the node whose data directory is dir.
-func AdminSocket(dir string) string { return filepath.Join(dir, "admin.sock") }
-
 // listenAdmin opens the admin socket. This process has locked the data directory, so an existing socket file is left over from an earlier
 // process.
 func listenAdmin(dir string) (net.Listener, error) {
@@ -95,9 +94,24 @@ func listenAdmin(dir string) (net.Listener, error) {
 	return listener, nil
 }
 
+func (s *Server) webRoutes() http.Handler {
+	return web.New(web.Deps{
+		Config: s.Config, Writes: s.ingest, IsLeader: s.node.IsLeader, Reload: s.reloader.Reload, State: s.state,
+		Gate: s.gate, Reporter: s.reporter, Registry: s.registry, Now: s.options.Now,
+	})
+}
+
+func (s *Server) adminRoutes() *http.ServeMux {
+	return admin.New(admin.Deps{
+		Config: s.Config, ConfigFile: s.options.ConfigFile, Identity: s.dir.Identity, Node: s.node, State: s.state,
+		Ingest: s.ingest, Egress: s.egress, Reporter: s.reporter, Commit: s.proposer().commit, Now: s.options.Now,
+		Logger: s.logger,
+	})
+}
+
 // socketRoutes returns the handler of the admin socket: the admin commands, and profiles of the process.
 func (s *Server) socketRoutes() http.Handler {
-	mux := s.adminHandler.routes()
+	mux := s.adminRoutes()
 	mux.Handle("/debug/pprof/", http.DefaultServeMux)
 	return mux
 }
@@ -108,9 +122,7 @@ func (s *Server) peerRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("POST "+ingest.ForwardPath, s.ingest.ForwardHandler())
 	mux.Handle(ingest.StandbyPath, s.ingest.StandbyHandler())
-	mux.HandleFunc("GET "+localStatusPath, func(w http.ResponseWriter, r *http.Request) {
-		respond(w, http.StatusOK, s.reporter.readLocal(r.Context()))
-	})
-	mux.Handle(adminPrefix, s.adminHandler.routes())
+	mux.HandleFunc("GET "+status.LocalPath, s.reporter.ServeLocal)
+	mux.Handle(admin.Prefix, s.adminRoutes())
 	return mux
 }

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/wal"
 )
@@ -35,7 +37,7 @@ func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logg
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	if c.Storage.MaxBytes, err = resolveMaxBytes(c.Storage); err != nil {
+	if c.Storage.MaxBytes, err = disk.ResolveMaxBytes(c.Storage); err != nil {
 		return err
 	}
 	log, err := wal.Open(wal.Options{
@@ -65,7 +67,7 @@ func checkOwner(dir string) error {
 	if owner, err := user.LookupId(fmt.Sprint(log.Uid)); err == nil {
 		name = owner.Username
 	}
-	return fmt.Errorf("the files in %s belong to user %s: put `sudo -u %s` before this command", dir, name, shellWord(name))
+	return fmt.Errorf("the files in %s belong to user %s: put `sudo -u %s` before this command", dir, name, text.ShellWord(name))
 }
 
 // explainDamage adds advice to an error about damaged files in a data directory, if no crash can have caused the damage.

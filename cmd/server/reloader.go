@@ -1,24 +1,41 @@
 package server
 
 import (
+	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/loop"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/ingest"
 )
 
 // reloader reads the configuration file again and puts it into force.
 type reloader struct {
-	*core
+	options      Options
+	config       *atomic.Pointer[config.Config] // the configuration in force; only the reloader replaces it
+	ingest       *ingest.Handler
+	egress       *egress.Egress
+	updateMargin func()
+	logger       *slog.Logger
+
 	mu          sync.Mutex
-	failed      latest[error] // error of the last reload; nil if it succeeded, or if there was none
-	succeededAt latest[time.Time]
+	failed      loop.Latest[error] // error of the last reload; nil if it succeeded, or if there was none
+	succeededAt loop.Latest[time.Time]
 }
 
 // Reload reads the configuration file again and puts it into force. A bad file changes nothing: the last good one stays, and the error says
 // why.
 func (s *Server) Reload() error { return s.reloader.Reload() }
+
+// Failed implements status.Reloads.
+func (r *reloader) Failed() error { return r.failed.Load() }
+
+// SucceededAt implements status.Reloads.
+func (r *reloader) SucceededAt() time.Time { return r.succeededAt.Load() }
 
 // Reload does what Server.Reload promises.
 func (r *reloader) Reload() error {
@@ -54,7 +71,7 @@ func (r *reloader) reload() error {
 	if err := r.egress.Reload(egressDestinations(&next)); err != nil {
 		return err
 	}
-	running := applicableConfig(r.Config(), next)
+	running := applicableConfig(r.config.Load(), next)
 	r.ingest.Reload(ingestOptions(&running))
 	started := applicableConfig(&r.options.Config, next) // running has a derived storage.max_bytes, which the file does not have
 	if keys := findRestartSections(&started, &next); len(keys) > 0 {

@@ -11,6 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/gate"
+	"github.com/highlander-io/highlander/cmd/internal/loop"
 )
 
 // Limits for the steps of a stop. Together they stay below the 3 s that SRV-2 promises.
@@ -32,9 +35,9 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() error { return s.web.Serve(s.Config().Web.ConfigFile, s.logger) })
 	group.Go(func() error { return s.admin.Serve("", s.logger) })
 	group.Go(func() error { return s.watchDisk(running) })
-	group.Go(func() error { return s.limiter.compact(running) })
-	group.Go(func() error { return s.finder.run(running) })
-	group.Go(func() error { return s.reporter.followLeader(running) })
+	group.Go(func() error { return s.limiter.Compact(running, s.updateMargin) })
+	group.Go(func() error { return s.finder.Run(running) })
+	group.Go(func() error { return s.reporter.FollowLeader(running) })
 	group.Go(func() error {
 		defer stop(nil) // a node that has left its cluster stops without an error
 		if err := s.node.Run(running, s.lead); !errors.Is(err, cluster.ErrLeft) {
@@ -60,14 +63,15 @@ func (s *Server) Run(ctx context.Context) error {
 // watchDisk checks the disk again and again, and closes or opens the gate for writes.
 func (s *Server) watchDisk(ctx context.Context) error {
 	wasReady := false
-	for now := range ticks(ctx, storageInterval) {
+	for now := range loop.Ticks(ctx, disk.CheckInterval) {
 		if !wasReady { // the node is still reading an old backlog from its log or from the leader, which is no growth
-			wasReady, s.storage.growth = s.node.Ready() == nil, backlogGrowth{}
+			wasReady = s.node.Ready() == nil
+			s.storage.ForgetGrowth()
 		}
-		if err := s.storage.checkDisk(now); err != nil {
+		if err := s.storage.Check(now); err != nil {
 			return err
 		}
-		s.gate.update()
+		s.gate.Update()
 	}
 	return nil
 }
@@ -78,10 +82,10 @@ func (s *Server) lead(ctx context.Context) {
 	defer func() { <-s.leading }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(s.leadCtx, func() { cancel(errStopping) })()
+	defer context.AfterFunc(s.leadCtx, func() { cancel(gate.ErrStopping) })()
 
-	s.gate.update() // this node has just applied the whole log, so earlier results may be out of date
-	s.finder.update()
+	s.gate.Update() // this node has just applied the whole log, so earlier results may be out of date
+	s.finder.Update()
 
 	var group sync.WaitGroup
 	duty := func(name string, run func(context.Context) error) {
@@ -93,10 +97,10 @@ func (s *Server) lead(ctx context.Context) {
 	}
 	duty("admission", s.ingest.Lead)
 	duty("delivery", s.egress.Lead)
-	duty("room", s.limiter.runOnLeader)
+	duty("room", s.limiter.RunOnLeader)
 	duty("upkeep", s.upkeep.runOnLeader)
 	if s.options.seams.lead != nil {
-		duty("seam", func(ctx context.Context) error { return s.options.seams.lead(ctx, &s.core) })
+		duty("seam", func(ctx context.Context) error { return s.options.seams.lead(ctx, s) })
 	}
 	group.Wait()
 }
@@ -105,7 +109,7 @@ func (s *Server) lead(ctx context.Context) {
 // are committed, and another node gets the leadership. Each step has a time limit.
 func (s *Server) stop() error {
 	began := time.Now()
-	s.gate.stopping.Store(true)
+	s.gate.Stop()
 	for _, step := range []struct {
 		name  string
 		limit time.Duration

@@ -13,6 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/loop"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -56,8 +57,8 @@ func readSeamsFromEnvironment(o *Options) error {
 }
 
 // writeEntriesOfNextLevel writes entries of the next feature level as soon as all nodes have agreed on that level, and not before.
-func writeEntriesOfNextLevel(ctx context.Context, s *core) error {
-	for range ticks(ctx, upkeepInterval) {
+func writeEntriesOfNextLevel(ctx context.Context, s *Server) error {
+	for range loop.Ticks(ctx, upkeepInterval) {
 		if s.state.FeatureLevel() < fsm.FeatureLevel {
 			continue
 		}

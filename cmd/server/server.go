@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/gate"
+	"github.com/highlander-io/highlander/cmd/internal/status"
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -43,7 +47,7 @@ type Options struct {
 // seams are changes to a node in a build for tests; see seams.go. The released binary cannot set them.
 type seams struct {
 	cluster []func(*cluster.Options)
-	lead    func(context.Context, *core) error // runs while this node leads
+	lead    func(context.Context, *Server) error // runs while this node leads
 }
 
 // equip sets the seams in a build for tests. It is nil in all other builds.
@@ -51,20 +55,28 @@ var equip func(*Options) error
 
 // Server is one node. Open puts it together, Run starts its parts, and stops them when its context ends.
 type Server struct {
-	core
+	options  Options
+	config   atomic.Pointer[config.Config]
+	logger   *slog.Logger
 	registry *prometheus.Registry
 	cleanups []cleanup // undo the steps of Open
 
-	reloader     reloader      // reads the configuration file again
-	gate         gate          // says whether writes must be rejected now
-	limiter      logLimiter    // keeps the log within its limits while this node leads
-	upkeep       upkeep        // raises the feature level and forgets destinations while this node leads
-	reporter     reporter      // makes the status document
-	finder       problemFinder // finds problems
-	problems     problemList   // remembers problems, and shows them everywhere
-	history      history       // remembers backlogs and events, for the status page
-	webHandler   webHandler    // answers on the web port
-	adminHandler adminHandler  // carries out admin commands
+	dir     *cluster.Dir // has the identity of the node, which `cluster join` changes
+	log     *wal.WAL
+	storage *disk.Storage
+	reserve *disk.Reserve
+	state   *fsm.FSM
+	ingest  *ingest.Handler
+	egress  *egress.Egress
+	node    *cluster.Node
+
+	late     late
+	reloader *reloader
+	gate     *gate.Gate
+	limiter  *gate.Limiter
+	reporter *status.Reporter
+	finder   *status.Finder
+	upkeep   *upkeep
 
 	web   *port.Port
 	admin *port.Port
@@ -76,42 +88,17 @@ type Server struct {
 	leading chan struct{}
 }
 
-// core is what the parts of a node share: the packages, wired to each other, and the configuration in force. Open fills it, before Run
-// starts the parts.
-type core struct {
-	options Options
-	config  atomic.Pointer[config.Config]
-	logger  *slog.Logger
-	dir     *cluster.Dir // has the identity of the node, which `cluster join` changes
-	log     *wal.WAL
-	reserve reserve
-	storage *storage
-	state   *fsm.FSM
-	ingest  *ingest.Handler
-	egress  *egress.Egress
-	node    *cluster.Node
-}
-
 // Config returns the configuration in force.
-func (c *core) Config() *config.Config { return c.config.Load() }
+func (s *Server) Config() *config.Config { return s.config.Load() }
+
+// Status returns the status document.
+func (s *Server) Status(ctx context.Context) Document { return s.reporter.Status(ctx) }
 
 // updateMargin adapts the part of the log that is kept for cutoffs to the configuration in force, and to the room on the disk.
-func (c *core) updateMargin() {
-	running := c.Config()
-	c.state.SetMargin(logMargin(running), cutoffBytes(running.Storage, c.storage.State()))
+func (s *Server) updateMargin() {
+	running := s.Config()
+	s.state.SetMargin(logMargin(running), cutoffBytes(running.Storage, s.storage.State()))
 }
-
-// latest is a value that one part replaces while others read it. Before the first Store it is zero.
-type latest[T any] struct{ value atomic.Pointer[T] }
-
-func (l *latest[T]) Load() (value T) {
-	if stored := l.value.Load(); stored != nil {
-		value = *stored
-	}
-	return value
-}
-
-func (l *latest[T]) Store(value T) { l.value.Store(&value) }
 
 // Open builds a node from the files in its data directory. If a step fails, everything that was opened before is closed again.
 func Open(ctx context.Context, options Options) (_ *Server, err error) {
@@ -125,14 +112,13 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 	}
 	s := &Server{registry: prometheus.NewRegistry(), leading: make(chan struct{}, 1)}
 	s.options, s.logger = options, options.Logger.With("component", "server")
-	s.core.config.Store(&options.Config)
+	s.config.Store(&options.Config)
 	s.leadCtx, s.endLead = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
 		}
 	}()
-	s.connectParts()
 	if err := s.openLog(); err != nil {
 		return nil, explainDamage(err, s.Config())
 	}
@@ -142,31 +128,42 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 	if err := s.openCluster(ctx); err != nil {
 		return nil, err
 	}
+	s.buildParts()
 	if err := s.openPorts(); err != nil {
 		return nil, err
 	}
-	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector{s})
+	s.finder = status.NewFinder(s.reporter, s.web)
+	s.upkeep = &upkeep{
+		members: s.node.Nodes, state: s.state, commit: s.proposer().commit, unconfiguredSince: s.finder.UnconfiguredSince,
+		now: s.options.Now, logger: s.logger,
+	}
+	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		status.NewCollector(s.reporter, s.web))
 	return s, nil
 }
 
-// connectParts makes the parts of the node, and gives each one the other parts that it uses.
-func (s *Server) connectParts() {
-	core := &s.core
-	s.reloader = reloader{core: core}
-	s.reloader.succeededAt.Store(s.options.Now())
-	s.gate = gate{core: core}
-	s.limiter = logLimiter{core: core, gate: &s.gate}
-	s.upkeep = upkeep{core: core, problems: &s.problems}
-	s.reporter = reporter{core: core, problems: &s.problems, history: &s.history}
-	s.problems = problemList{known: map[problemID]*knownProblem{}, history: &s.history}
-	s.problems.shown.Store([]Problem{})
-	s.finder = problemFinder{
-		core: core, gate: &s.gate, reporter: &s.reporter, reloader: &s.reloader, problems: &s.problems, history: &s.history,
-		started: s.options.Now(),
+// buildParts makes the parts that work with the open cluster, and binds them for those that were built before.
+func (s *Server) buildParts() {
+	s.reloader = &reloader{
+		options: s.options, config: &s.config, ingest: s.ingest, egress: s.egress, updateMargin: s.updateMargin,
+		logger: s.logger,
 	}
-	s.adminHandler = adminHandler{core: core, reporter: &s.reporter, history: &s.history}
-	s.webHandler = webHandler{core: core, gate: &s.gate, reporter: &s.reporter, reloader: &s.reloader, history: &s.history, registry: s.registry}
+	s.reloader.succeededAt.Store(s.options.Now())
+	s.gate = gate.New(gate.Deps{
+		Config: s.Config, Identity: s.dir.Identity, Node: s.node, State: s.state, Log: s.log, Storage: s.storage,
+		Egress: s.egress, IngestLeads: s.ingest.Leads, Logger: s.logger,
+	})
+	s.limiter = gate.NewLimiter(s.gate)
+	s.reporter = status.NewReporter(status.Deps{
+		Config: s.Config, ConfigFile: s.options.ConfigFile, Version: s.options.Version, Identity: s.dir.Identity,
+		Node: s.node, State: s.state, Log: s.log, Storage: s.storage, Gate: s.gate, Ingest: s.ingest, Egress: s.egress,
+		Reloads: s.reloader, Now: s.options.Now, Logger: s.logger,
+	})
+	s.late = late{node: s.node, gate: s.gate, reporter: s.reporter, peerRoutes: s.peerRoutes()}
 }
+
+// proposer returns the way into the log for ingest, upkeep and admin commands.
+func (s *Server) proposer() proposer { return proposer{&s.late, s.reserve} }
 
 // openLog locks the data directory, opens the log, and makes the state, which is still empty.
 func (s *Server) openLog() error {
@@ -180,7 +177,7 @@ func (s *Server) openLog() error {
 	}
 	s.onClose("data directory", dir.Close)
 	s.dir = dir
-	if c.Storage.MaxBytes, err = resolveMaxBytes(c.Storage); err != nil {
+	if c.Storage.MaxBytes, err = disk.ResolveMaxBytes(c.Storage); err != nil {
 		return err
 	}
 	if s.options.Config.Storage.MaxBytes == 0 {
@@ -199,19 +196,19 @@ func (s *Server) openLog() error {
 	}
 	s.onClose("log", s.log.Close)
 	s.state = fsm.New(fsm.Options{Fatal: s.fatal})
-	s.storage = &storage{
-		dir:          c.Storage.Path,
-		maxBytes:     int64(c.Storage.MaxBytes),
-		minFreeBytes: int64(c.Storage.MinFreeBytes),
-		log:          s.log,
-		backlogBytes: func() uint64 { return largestBacklog(s.state) },
-		neededBytes:  func() uint64 { return neededBytes(s.state) },
-		logger:       s.options.Logger.With("component", "storage"),
-	}
-	if err := s.storage.Open(time.Now()); err != nil {
+	s.storage, err = disk.Open(disk.Options{
+		Dir:          c.Storage.Path,
+		MaxBytes:     int64(c.Storage.MaxBytes),
+		MinFreeBytes: int64(c.Storage.MinFreeBytes),
+		Log:          s.log,
+		BacklogBytes: func() uint64 { return disk.LargestBacklog(s.state) },
+		NeededBytes:  func() uint64 { return disk.NeededBytes(s.state) },
+		Logger:       s.options.Logger.With("component", "storage"),
+	}, time.Now())
+	if err != nil {
 		return err
 	}
-	s.reserve = reserve{s.log, s.storage, segmentBytes(c.Storage)}
+	s.reserve = disk.NewReserve(s.log, s.storage, segmentBytes(c.Storage))
 	s.updateMargin()
 	return nil
 }
@@ -221,10 +218,10 @@ func (s *Server) openDataPath() error {
 	c := s.Config()
 	s.ingest = ingest.New(ingestOptions(c), ingest.Deps{
 		State:       s.state,
-		Node:        ingestNode{&s.core},
+		Node:        ingestNode{s.proposer(), s.dir},
 		Log:         commandLog{s.log},
-		Gate:        s.gate.Check,
-		GroupGate:   s.gate.CheckGroup,
+		Gate:        s.late.checkGate,
+		GroupGate:   s.late.checkGroupGate,
 		StandbyDir:  c.Storage.Path,
 		StandbyRoom: s.storage.CheckStandbyRoom,
 		Fatal:       s.fatal,
@@ -235,7 +232,7 @@ func (s *Server) openDataPath() error {
 	s.egress = egress.New(egress.Options{
 		State:              s.state,
 		Log:                commandLog{s.log},
-		Node:               egressNode{&s.core},
+		Node:               egressNode{&s.late},
 		Now:                s.options.Now,
 		Logger:             s.options.Logger,
 		Registerer:         s.registry,
@@ -263,8 +260,8 @@ func (s *Server) openCluster(ctx context.Context) (err error) {
 		CheckFollowerRoom:  s.reserve.CheckFollower,
 		CheckLeaderRoom:    s.reserve.CheckLeader,
 		CheckCandidateRoom: s.reserve.CheckCandidate,
-		Handler:            s.peerRoutes(),
-		Info:               s.reporter.nodeInfo,
+		Handler:            http.HandlerFunc(s.late.servePeer),
+		Info:               s.late.nodeInfo,
 		ReloadedJoin:       func() []string { return s.Config().Cluster.Join },
 		Logger:             s.options.Logger,
 		Registerer:         s.registry,

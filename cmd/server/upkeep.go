@@ -2,38 +2,43 @@ package server
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/loop"
+	"github.com/highlander-io/highlander/cmd/internal/problems"
 	"github.com/highlander-io/highlander/fsm"
 )
 
 const (
 	// upkeepInterval is how often the leader looks at the other members.
 	upkeepInterval = time.Second
-	// unconfiguredMax is how long a destination without a backlog is remembered after all nodes have removed it from their configuration.
-	unconfiguredMax = 24 * time.Hour
 )
 
 // upkeep makes changes that need the agreement of all members, while this node leads. It raises the feature level, and forgets destinations
 // that no configuration names.
 type upkeep struct {
-	*core
-	problems *problemList
+	members           func() []cluster.NodeStatus
+	state             *fsm.FSM
+	commit            func(ctx context.Context, command any) error
+	unconfiguredSince func() map[string]time.Time
+	now               func() time.Time
+	logger            *slog.Logger
 }
 
 func (u *upkeep) runOnLeader(ctx context.Context) error {
-	for range ticks(ctx, upkeepInterval) {
-		members := u.node.Nodes()
+	for range loop.Ticks(ctx, upkeepInterval) {
+		members := u.members()
 		if slices.ContainsFunc(members, func(m cluster.NodeStatus) bool { return !m.Reachable }) {
 			continue // wait until all members answer: one may have an older version, or a configuration file with more destinations
 		}
 		if err := u.raiseFeatureLevel(ctx, members); err != nil && ctx.Err() == nil {
 			u.logger.Debug("cannot write into the log that all nodes support a newer format; the leader tries again", "err", err)
 		}
-		for _, name := range u.findUnusedDestinations(members, u.options.Now()) {
-			if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.options.Now().UnixMilli()}); err != nil {
+		for _, name := range u.findUnusedDestinations(members, u.now()) {
+			if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.now().UnixMilli()}); err != nil {
 				u.logger.Debug("cannot forget a destination that no configuration names; the leader tries again", "destination", name, "err", err)
 				continue
 			}
@@ -53,15 +58,17 @@ func (u *upkeep) raiseFeatureLevel(ctx context.Context, members []cluster.NodeSt
 	if common <= u.state.FeatureLevel() {
 		return nil
 	}
-	return u.commit(ctx, &fsm.ClusterOp{FeatureLevel: common, Time: u.options.Now().UnixMilli()})
+	return u.commit(ctx, &fsm.ClusterOp{FeatureLevel: common, Time: u.now().UnixMilli()})
 }
 
 // findUnusedDestinations lists the destinations that may be forgotten. A destination with a backlog or dead letters is forgotten only by a
 // command.
 func (u *upkeep) findUnusedDestinations(members []cluster.NodeStatus, now time.Time) (names []string) {
-	for _, p := range u.problems.list() {
-		d, known := u.state.Destination(p.Subject)
-		if p.Kind == kindUnconfigured && known && d.Backlog.Entries == 0 && d.DeadLetter == 0 && now.Sub(p.Since) >= unconfiguredMax && len(configuredOn(d.Name, readReports(members))) == 0 {
+	for name, since := range u.unconfiguredSince() {
+		d, known := u.state.Destination(name)
+		isEmpty := known && d.Backlog.Entries == 0 && d.DeadLetter == 0
+		isOld := now.Sub(since) >= problems.UnconfiguredMax
+		if isEmpty && isOld && len(problems.ConfiguredOn(name, problems.ReadReports(members))) == 0 {
 			names = append(names, d.Name)
 		}
 	}

@@ -15,8 +15,9 @@ const module = "github.com/highlander-io/highlander/"
 
 // allowed lists for each area of the repository the areas that its packages may import. Every package belongs to one area.
 var allowed = map[string][]string{
-	"cmd/highlander": {"cmd/server", "config", "wal", "fsm"},
-	"cmd/server":     {"config", "cluster", "wal", "fsm", "ingest", "egress"},
+	"cmd/highlander": {"cmd/server", "cmd/internal", "config", "wal", "fsm"},
+	"cmd/internal":   {"config", "cluster", "wal", "fsm", "ingest", "egress"},
+	"cmd/server":     {"cmd/internal", "config", "cluster", "wal", "fsm", "ingest", "egress"},
 	"ingest":         {"fsm"},
 	"egress":         {"fsm"},
 	"fsm":            {},
@@ -24,6 +25,27 @@ var allowed = map[string][]string{
 	"cluster":        {},
 	"config":         {},
 	"test":           {"cmd/server", "fsm"},
+}
+
+// layers orders the parts of a node, the packages below cmd/internal. A part imports only parts of earlier layers.
+var layers = [][]string{{"text", "loop"}, {"api"}, {"disk"}, {"gate"}, {"problems"}, {"status"}, {"web", "admin"}}
+
+// layerOf returns the index of a part in layers, or -1 for any other package.
+func layerOf(pkg string) int {
+	name, _ := strings.CutPrefix(pkg, module+"cmd/internal/")
+	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, name) })
+}
+
+// mayImportPart says whether a package may import a part of a node.
+func mayImportPart(from, part string) bool {
+	layer := layerOf(part)
+	switch areaOf(from) {
+	case "cmd/server":
+		return layer >= 0
+	case "cmd/highlander":
+		return layer >= 0 && layer <= layerOf(module+"cmd/internal/api")
+	}
+	return layer >= 0 && layer < layerOf(from)
 }
 
 // areaOf returns the area to which a package belongs, or "" for packages of other projects.
@@ -44,6 +66,15 @@ func areaOf(pkg string) string {
 func violation(from, to string) string {
 	a, b := areaOf(from), areaOf(to)
 	if b == "" {
+		return ""
+	}
+	if b == "cmd/internal" {
+		if !mayImportPart(from, to) {
+			return from + " imports " + to + ", against the order of the parts"
+		}
+		return ""
+	}
+	if a == "cmd/internal" && to == module+"cmd/server/port" {
 		return ""
 	}
 	if parent := path.Dir(to); to != module+b && b != "test" && to != module+"fsm/wire" && from != parent && path.Dir(from) != parent {
@@ -97,6 +128,14 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"cmd/highlander", "egress", true},
 		{"cmd/server", "egress", false},
 		{"cmd/server", "cmd/highlander", true},
+		{"cmd/highlander", "cmd/internal/api", false},
+		{"cmd/highlander", "cmd/internal/status", true},
+		{"cmd/server", "cmd/internal/admin", false},
+		{"cmd/server", "cmd/internal/unlisted", true},
+		{"cmd/internal/status", "cmd/internal/gate", false},
+		{"cmd/internal/gate", "cmd/internal/status", true},
+		{"cmd/internal/web", "cmd/internal/admin", true},
+		{"cmd/internal/web", "cmd/server", true},
 		{"ingest", "fsm/wire", false},
 		{"ingest", "egress", true},
 		{"ingest", "wal", true},

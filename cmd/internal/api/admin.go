@@ -1,0 +1,73 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+)
+
+// AdminSocket returns the path of the admin socket of the node whose data directory is dir.
+func AdminSocket(dir string) string { return filepath.Join(dir, "admin.sock") }
+
+// Kinds of errors of admin commands. Package admin maps them to HTTP statuses.
+var (
+	ErrBadInput    = errors.New("bad input")
+	ErrUnavailable = errors.New("not possible at the moment")
+	ErrNoLeader    = fmt.Errorf("%w: the cluster has no leader; `highlander cluster status` shows which nodes are reachable", ErrUnavailable)
+)
+
+// ClusterChange has the arguments of a command about the nodes: Address for join, Node for remove and transfer-leadership, none for leave.
+type ClusterChange struct {
+	Address string `json:"address,omitempty"` // address of another node's cluster port
+	Node    string `json:"node,omitempty"`    // name or UUID of the node
+	Force   bool   `json:"force,omitempty"`   // remove the node although it still answers
+}
+
+// SourceChange has the arguments of a command about a group or one of its sources.
+type SourceChange struct {
+	Op     string `json:"op"` // pin, unpin, promote, weight or forget
+	Tenant string `json:"tenant"`
+	Group  string `json:"group"`
+	Source string `json:"source"`
+	Weight uint64 `json:"weight"`
+}
+
+// DestinationChange has the arguments of a command about a destination.
+type DestinationChange struct {
+	Op   string `json:"op"` // pause, resume, skip or forget
+	Name string `json:"name"`
+	To   uint64 `json:"to,omitempty"` // index of the last entry to skip; 0: the whole backlog
+}
+
+// LetterSelection says which dead letters a command is about. An empty field matches all dead letters.
+type LetterSelection struct {
+	ID          string `json:"id,omitempty"`
+	Destination string `json:"destination,omitempty"`
+	Reason      string `json:"reason,omitempty"` // a part of the destination's answer; upper and lower case do not matter
+}
+
+// Matches says whether the selection includes a dead letter.
+func (l LetterSelection) Matches(id, destination, answer string) bool {
+	return (l.ID == "" || l.ID == id) && (l.Destination == "" || l.Destination == destination) &&
+		strings.Contains(strings.ToLower(answer), strings.ToLower(l.Reason))
+}
+
+// LetterChange has the arguments of a command about dead letters.
+type LetterChange struct {
+	Op string `json:"op"` // retry or purge
+	LetterSelection
+}
+
+// Effect has the numbers of samples and dead letters that an admin command has dropped, or sends again.
+type Effect struct {
+	Samples uint64 `json:"samples"`
+	Letters int    `json:"dead_letters,omitempty"`
+}
+
+// ConfigInForce is the configuration that a node runs with, for `highlander config show`.
+type ConfigInForce struct {
+	File    string   `json:"file"`               // path of the file; empty if the node runs without one
+	YAML    string   `json:"yaml"`               // the configuration without secrets
+	ByFlags []string `json:"by_flags,omitempty"` // names of the destinations from --remote-write.url
+}

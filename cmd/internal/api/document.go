@@ -1,0 +1,246 @@
+// Package api has the data that a node and its clients exchange: the status document, problems, and the arguments,
+// results and errors of admin commands. The command line shares it with the server.
+package api
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Document is the status of the cluster as one node sees it: the answer to `GET /api/v1/status`, and the output of `highlander status
+// --output json`. Only the leader knows some of these facts. If it cannot be asked, the document is marked stale.
+type Document struct {
+	Problems     []Problem           `json:"problems"`
+	Node         NodeStatus          `json:"node"`
+	Cluster      ClusterStatus       `json:"cluster"`
+	Groups       []GroupStatus       `json:"groups"`
+	Destinations []DestinationStatus `json:"destinations"`
+	Storage      StorageStatus       `json:"storage"`
+	// Stale is true if this node could not ask the leader, or if the leader is not sure that it still leads. Then nobody knows which
+	// sources are silent, and in which state the destinations are. The counters are those of this node, and may be old.
+	Stale bool `json:"stale"`
+}
+
+// HasReplicatedState says whether the node knows the groups and destinations. A node that has started, but has found no leader, does not
+// know them yet.
+func (d *Document) HasReplicatedState() bool {
+	return !d.Stale || len(d.Groups)+len(d.Destinations) > 0
+}
+
+// Summary answers in one line what an operator asks first: is something wrong, and is anything lost?
+func (d *Document) Summary() string {
+	effects := map[string]bool{}
+	for _, p := range d.Problems {
+		effects[p.Effect] = true
+	}
+	writes, data := "Writes are taken", "nothing is lost"
+	if effects[WritesRejected] {
+		writes = "Writes are rejected"
+	}
+	switch {
+	case effects[DataLost]:
+		data = "data is lost"
+	case effects[DataAtRisk]:
+		data = "data is at risk"
+	case effects[WritesRejected]:
+		data = "the sources keep their samples for about two hours"
+	case slices.ContainsFunc(d.Problems, losesSamples):
+		data = "but some samples are lost"
+	}
+	count := "No problem"
+	if len(d.Problems) > 0 {
+		count = text.Count(len(d.Problems), "problem")
+	}
+	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
+}
+
+// losesSamples says whether samples are lost with this kind of problem, even if it is only a warning.
+func losesSamples(p Problem) bool {
+	return p.Kind == KindRejected || p.Kind == KindDropped || p.Kind == KindTooOld
+}
+
+// NodeStatus describes the node that answers.
+type NodeStatus struct {
+	ID         string `json:"id"`
+	UUID       string `json:"uuid"`
+	Role       string `json:"role"` // leader, follower, candidate
+	Version    string `json:"version"`
+	ConfigHash string `json:"config_hash"`
+}
+
+// ClusterStatus has the members of the cluster, as this node knows them.
+type ClusterStatus struct {
+	UUID         string         `json:"uuid"`
+	Leader       string         `json:"leader"`
+	Term         uint64         `json:"term"`
+	FeatureLevel uint64         `json:"feature_level"`
+	Nodes        []MemberStatus `json:"nodes"`
+}
+
+// MemberStatus is one member of the cluster.
+type MemberStatus struct {
+	ID           string `json:"id"`
+	UUID         string `json:"uuid"`
+	Address      string `json:"address"`
+	Voter        bool   `json:"voter"`
+	Reachable    bool   `json:"reachable"`
+	AppliedIndex uint64 `json:"applied_index"`
+	Version      string `json:"version"`
+	ConfigHash   string `json:"config_hash"`
+	FreeBytes    int64  `json:"free_bytes"`
+	Full         bool   `json:"full"`
+}
+
+// GroupStatus is one group with its sources and counters.
+type GroupStatus struct {
+	Tenant         string          `json:"tenant"`
+	Name           string          `json:"name"`
+	Current        string          `json:"current"`
+	Epoch          uint64          `json:"epoch"`
+	Since          time.Time       `json:"since,omitzero"`
+	Pinned         string          `json:"pinned"`
+	Promoted       string          `json:"promoted"`
+	NewestSampleAt time.Time       `json:"newest_sample_at,omitzero"` // timestamp of the current source's newest sample
+	Sources        []SourceStatus  `json:"sources"`
+	Samples        GroupSamples    `json:"samples"`
+	Standby        StandbyRequests `json:"standby"`
+	Switchovers    []Switchover    `json:"switchovers"`
+}
+
+// SourceStatus is one source of a group. Times are absent if this node does not know them.
+type SourceStatus struct {
+	Name              string    `json:"name"`
+	Weight            uint64    `json:"weight"`
+	State             string    `json:"state"` // current, standby, silent
+	FirstRequestAt    time.Time `json:"first_request_at,omitzero"`
+	LastRequestAt     time.Time `json:"last_request_at,omitzero"`
+	IntervalSeconds   float64   `json:"interval_seconds,omitzero"` // usual time between two requests of the source
+	NewestSampleAt    time.Time `json:"newest_sample_at,omitzero"`
+	ClockAheadSeconds float64   `json:"clock_ahead_seconds,omitzero"`
+	Coverage          float64   `json:"coverage"`
+	Received          uint64    `json:"received"`
+}
+
+// GroupSamples balance: received = accepted + deduplicated + duplicate + the sum of rejected.
+type GroupSamples struct {
+	Received     uint64            `json:"received"`
+	Accepted     uint64            `json:"accepted"`
+	Deduplicated uint64            `json:"deduplicated"`
+	Duplicate    uint64            `json:"duplicate"`
+	Rejected     map[string]uint64 `json:"rejected"`
+}
+
+// StandbyRequests balance in requests: requests = buffered + discarded + backfilled.
+type StandbyRequests struct {
+	Requests      uint64 `json:"requests"`
+	Buffered      int64  `json:"buffered"`
+	Discarded     uint64 `json:"discarded"`
+	Backfilled    uint64 `json:"backfilled"`
+	BufferedBytes int64  `json:"buffered_bytes"`
+}
+
+// Switchover is one change of a group's current source.
+type Switchover struct {
+	At                time.Time `json:"at"`
+	Epoch             uint64    `json:"epoch"`
+	From              string    `json:"from"`
+	To                string    `json:"to"`
+	Reason            string    `json:"reason"`
+	BoundaryAt        time.Time `json:"boundary_at,omitzero"` // timestamp of the newest sample that the old source had delivered
+	Backfilled        uint64    `json:"backfilled"`           // samples of the standby buffer that were written to the log
+	Deduplicated      uint64    `json:"deduplicated"`         // samples that were left out, because the old source had delivered them
+	LargestGapSeconds float64   `json:"largest_gap_seconds"`
+}
+
+// DestinationStatus is one destination with its cursor and counters.
+type DestinationStatus struct {
+	Name    string    `json:"name"`
+	URL     string    `json:"url"`
+	State   string    `json:"state"`          // up, retrying, blocked, paused
+	Since   time.Time `json:"since,omitzero"` // when State began; absent if the leader cannot be asked
+	Cursor  uint64    `json:"cursor"`
+	Error   string    `json:"error"`
+	Backlog Backlog   `json:"backlog"`
+	// BytesPerSecond is the recent speed of delivery to the destination; absent if that is not known.
+	BytesPerSecond int64              `json:"bytes_per_second,omitzero"`
+	Samples        DestinationSamples `json:"samples"`
+}
+
+// Backlog counts the samples that a destination does not have yet.
+type Backlog struct {
+	Entries       uint64  `json:"entries"`
+	Samples       uint64  `json:"samples"`
+	Bytes         uint64  `json:"bytes"`
+	OldestSeconds float64 `json:"oldest_seconds"`
+}
+
+// DestinationSamples always add up: accepted = delivered + backlog.samples + dead_letter + the sum of dropped.
+type DestinationSamples struct {
+	Accepted   uint64            `json:"accepted"`
+	Delivered  uint64            `json:"delivered"`
+	DeadLetter uint64            `json:"dead_letter"`
+	Dropped    map[string]uint64 `json:"dropped"`
+}
+
+// StorageStatus describes the log and the disk of the node that answers.
+type StorageStatus struct {
+	FirstIndex uint64 `json:"first_index"`
+	LastIndex  uint64 `json:"last_index"`
+	WALBytes   int64  `json:"wal_bytes"`
+	MaxBytes   int64  `json:"max_bytes"`
+	FreeBytes  int64  `json:"free_bytes"`
+	Full       bool   `json:"full"`
+	// TimeToFullSeconds is absent while the backlog does not grow.
+	TimeToFullSeconds *float64 `json:"time_to_full_seconds,omitempty"`
+}
+
+// DeadLetter is one dead letter in the answers to `dead-letter list` and `dead-letter show`. Only the latter has Series.
+type DeadLetter struct {
+	ID          string         `json:"id"`
+	Destination string         `json:"destination"`
+	Tenant      string         `json:"tenant"`
+	Group       string         `json:"group"`
+	Source      string         `json:"source"`
+	Index       uint64         `json:"index"`
+	At          time.Time      `json:"at"`
+	Samples     uint64         `json:"samples"`
+	Bytes       int            `json:"bytes"`
+	Status      int            `json:"status"`
+	Answer      string         `json:"answer"`
+	Retrying    bool           `json:"retrying"`
+	Series      []LetterSeries `json:"series,omitempty"`
+}
+
+// LetterSeries is one series of a dead letter.
+type LetterSeries struct {
+	Labels     map[string]string `json:"labels"`
+	Samples    int               `json:"samples"`
+	Histograms int               `json:"histograms"`
+	OldestMS   int64             `json:"oldest_ms"`
+	NewestMS   int64             `json:"newest_ms"`
+}
+
+// SilentAfter is how long a source must have sent nothing to be silent. For a source that usually sends less often,
+// this time is longer.
+const SilentAfter = time.Minute
+
+// IsSilent says whether a source has sent nothing for much longer than usual.
+func (s *SourceStatus) IsSilent(now time.Time) bool {
+	return now.Sub(s.LastRequestAt) >= max(SilentAfter, time.Duration(2*s.IntervalSeconds*float64(time.Second)))
+}
+
+// ID returns the tenant and the name of the group.
+func (g *GroupStatus) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
+
+// FiniteOrNil returns nil for infinity, which JSON does not have.
+func FiniteOrNil(seconds float64) *float64 {
+	if math.IsInf(seconds, 0) {
+		return nil
+	}
+	return &seconds
+}

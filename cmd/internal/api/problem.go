@@ -1,0 +1,50 @@
+package api
+
+import "time"
+
+// Problem is something that an operator should know now. Status, page, log and the metric highlander_problem show one list of them, which
+// is the same on every node:
+//
+//	nodeProblems, on every node ─▶ leader: with clusterProblems, one list ─▶ every node shows it
+//	           (cluster.Info)                                      (its status)
+//
+// A node that knows no leader shows its own problems, and the problem no_majority.
+type Problem struct {
+	Kind     string    `json:"kind"`
+	Severity string    `json:"severity"` // Critical if Effect is set, else Warning
+	Since    time.Time `json:"since"`
+	Text     string    `json:"text"`
+	Action   string    `json:"action"`
+	// Detail has the figures, which change while the problem lasts.
+	Detail string `json:"detail,omitempty"`
+	// Subject is the node, destination or source that the problem is about. Text may change while a problem lasts; its kind and its subject
+	// do not.
+	Subject string `json:"subject,omitempty"`
+	// Effect says why a problem is critical. It is empty for a warning.
+	Effect string `json:"effect,omitempty"`
+}
+
+// Severities of a problem.
+const (
+	Critical = "critical" // writes are rejected, or data is lost or soon will be
+	Warning  = "warning"
+)
+
+// Effects of critical problems.
+const (
+	WritesRejected = "writes_rejected"
+	DataLost       = "data_lost"
+	DataAtRisk     = "data_at_risk" // data will soon be lost
+)
+
+// Other code treats these kinds of problems as special cases, so their names are constants.
+const (
+	KindDiskShort     = "disk_short"
+	KindUnconfigured  = "destination_unconfigured"
+	KindNoMajority    = "no_majority"
+	KindRejected      = "requests_rejected"
+	KindDropped       = "samples_dropped"
+	KindTooOld        = "samples_too_old"
+	KindSourceTwice   = "source_twice"
+	KindSourceUnnamed = "source_unnamed"
+)

@@ -1,0 +1,93 @@
+package disk
+
+import (
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+// Reserve guards the last room of the log. When the disk is full, the log still has the rest of its last segment and one spare segment. The
+// last half segment of this room is the reserve. Only entries of Raft and of delivery, which frees space, may be written there. All other
+// entries wait until the disk has room. cmd/server/DECISIONS.md says why the reserve lasts.
+type Reserve struct {
+	log     *wal.WAL
+	storage *Storage
+	segment int64 // size of a segment in bytes
+}
+
+// NewReserve returns the reserve of a log whose segments have segmentBytes.
+func NewReserve(log *wal.WAL, storage *Storage, segmentBytes int64) *Reserve {
+	return &Reserve{log, storage, segmentBytes}
+}
+
+const (
+	reserveShare = 2  // the reserve is a segment divided by this number
+	changeShare  = 16 // the last part of the reserve, a segment divided by this number, is for changes of the cluster's nodes, which Raft cannot refuse
+	// candidacyBytes is the room that a node needs before it asks for votes: for the first entries of a term, and some cursors.
+	candidacyBytes = 4 << 10
+)
+
+// errScarce is the error for an entry that must wait until the disk has room.
+var errScarce = fmt.Errorf("%w: the disk is full, and the log's last room is reserved for delivery", api.ErrUnavailable)
+
+// mayUseReserve reports whether an entry may be written in the reserve.
+func mayUseReserve(l *raft.Log) bool {
+	if l.Type != raft.LogCommand {
+		return true
+	}
+	kind, err := fsm.PeekKind(l.Data)
+	return err == nil && (kind == fsm.KindCursor || kind == fsm.KindDestination || kind == fsm.KindDeadLetter || kind == fsm.KindDeadLetterOp)
+}
+
+// CheckLeader returns an error if this node leads and has no room for entries that Raft wants to append. Raft then gives up leadership. To
+// avoid that, CheckProposal refuses most entries before Raft gets them.
+func (r *Reserve) CheckLeader(entries []*raft.Log) error {
+	leave := r.segment / changeShare
+	for _, l := range entries {
+		switch {
+		case l.Type == raft.LogConfiguration: // Raft always appends such an entry alone
+			leave = 0
+		case !mayUseReserve(l):
+			leave = r.segment / reserveShare
+		}
+	}
+	if r.log.Room(entries, leave) {
+		return nil
+	}
+	return fmt.Errorf("%w: no room for %d entries from index %d on", errScarce, len(entries), entries[0].Index)
+}
+
+// CheckFollower returns an error if this node follows and has no room for entries of the leader. That is rare: the leader rejects writes
+// before a node is full, unless that node is down.
+func (r *Reserve) CheckFollower(entries []*raft.Log) error {
+	if r.log.Room(entries, 0) {
+		return nil
+	}
+	return fmt.Errorf("no room for %d entries from index %d on: %d bytes are free on the disk", len(entries), entries[0].Index,
+		r.storage.State().FreeBytes)
+}
+
+// CheckProposal returns an error if an entry must not be proposed now. Several entries are proposed at once, so it needs a little more room
+// than the reserve.
+func (r *Reserve) CheckProposal(entry []byte) error {
+	bytes := r.segment / reserveShare
+	if !mayUseReserve(&raft.Log{Data: entry}) && r.log.Scarce(bytes+bytes/4+int64(len(entry))) {
+		return errScarce
+	}
+	return nil
+}
+
+// CheckCandidate returns an error if this node has no room for the entries of a leader.
+func (r *Reserve) CheckCandidate() error {
+	if r.log.Scarce(r.segment/changeShare + candidacyBytes) {
+		return errScarce
+	}
+	return nil
+}
+
+// IsOnlyReserveLeft reports whether only the reserve is left. Delivery then moves cursors less often, and drops refused samples.
+func (r *Reserve) IsOnlyReserveLeft() bool { return r.log.Scarce(r.segment / reserveShare) }

@@ -1,0 +1,17 @@
+package loop
+
+import "sync/atomic"
+
+// Latest is a value that one part replaces while others read it. Before the first Store it is zero.
+type Latest[T any] struct{ value atomic.Pointer[T] }
+
+// Load returns the last stored value.
+func (l *Latest[T]) Load() (value T) {
+	if stored := l.value.Load(); stored != nil {
+		value = *stored
+	}
+	return value
+}
+
+// Store replaces the value.
+func (l *Latest[T]) Store(value T) { l.value.Store(&value) }

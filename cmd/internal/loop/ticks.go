@@ -1,0 +1,45 @@
+// Package loop runs periodic work, and hands its latest result to other goroutines.
+package loop
+
+import (
+	"context"
+	"iter"
+	"time"
+)
+
+// Ticks yields the time at each interval until ctx ends. If the loop body takes longer than the interval, it gets only one of the times
+// that it has missed.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// PacedTicks yields at once, and then at each interval. If the loop body takes more than a twentieth of the time, as with very many groups,
+// it yields less often.
+func PacedTicks(ctx context.Context, interval time.Duration) iter.Seq[struct{}] {
+	return func(yield func(struct{}) bool) {
+		for {
+			began := time.Now()
+			if !yield(struct{}{}) {
+				return
+			}
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(max(interval, 20*time.Since(began))):
+			}
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package problems
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// MemberCount counts the members of the cluster.
+type MemberCount struct {
+	Answers           map[string]bool // by name of the node; while a node is replaced, two members have the same name
+	voters, reachable int             // voters, and those of them that answer
+	silentVoters      []string
+}
+
+// CountMembers counts the voters, and the members that respond.
+func CountMembers(members []cluster.NodeStatus) MemberCount {
+	c := MemberCount{Answers: map[string]bool{}}
+	for _, m := range members {
+		c.Answers[m.Name] = c.Answers[m.Name] || m.Reachable
+		switch {
+		case !m.Voter:
+		case m.Reachable:
+			c.voters, c.reachable = c.voters+1, c.reachable+1
+		default:
+			c.voters, c.silentVoters = c.voters+1, append(c.silentVoters, m.Name)
+		}
+	}
+	return c
+}
+
+// FailuresTolerated returns how many voters may still fail. If it is below zero, there is no majority.
+func (c *MemberCount) FailuresTolerated() int { return c.reachable - (c.voters/2 + 1) }
+
+func findClusterSplit(l *Observation, report func(api.Problem)) {
+	if len(l.Split) > 0 {
+		report(api.Problem{
+			Effect: api.DataAtRisk, Detail: "Each cluster may let another source through. Then the storage gets samples twice, or refuses them.",
+			Text: fmt.Sprintf("There is more than one cluster: %s %s not in the same cluster as %s", text.List(l.Split), text.VerbForm(len(l.Split), "is", "are"), l.Self),
+			Action: "Send all writes to the cluster that is to stay. Wait until `highlander status` on the other nodes shows no backlog. " +
+				"Then stop the nodes of the other cluster, and start them with cluster.join on empty data directories.",
+		})
+	}
+}
+
+func findNodeDown(l *Observation, report func(api.Problem)) {
+	c := CountMembers(l.Members)
+	answers, spare := c.Answers, "One more may fail."
+	if n := c.FailuresTolerated(); n < 1 {
+		spare = "Writes stop if one more fails."
+	} else if n > 1 {
+		spare = fmt.Sprintf("%d more may fail.", n)
+	}
+	down := slices.DeleteFunc(slices.Sorted(maps.Keys(answers)), func(name string) bool { return answers[name] })
+	for _, name := range down {
+		if slices.Contains(l.Split, name) {
+			continue
+		}
+		report(api.Problem{
+			Subject: name, Detail: spare,
+			Text:   fmt.Sprintf("%s is down, %s", name, text.NodesLeft(len(answers)-len(down), len(answers))),
+			Action: fmt.Sprintf("Start %s. If it runs, `highlander status` on it says more. If its disk is lost, start it with an empty one. If it is gone for good: `highlander cluster remove %s`", name, text.ShellWord(name)),
+		})
+	}
+	if listed, members := len(l.Config.Cluster.Join), len(answers); members > 0 && listed > members && len(l.Split) == 0 {
+		report(api.Problem{
+			Subject: "the rest of the cluster", Detail: spare,
+			Text: fmt.Sprintf("cluster.join names %d nodes, but %s to the cluster: %s",
+				listed, text.VerbForm(members, "only 1 belongs", fmt.Sprintf("only %d belong", members)), text.List(slices.Sorted(maps.Keys(answers)))),
+			Action: "Start the others on empty disks: they join by themselves. If they are gone for good, take them out of cluster.join on every node, and reload.",
+		})
+	}
+}
+
+// findConfigurationDiffers reports one problem for all nodes, because nobody knows which file is right.
+func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
+	hashes, nodes := map[string]string{}, map[string]int{} // hashes by node, and number of nodes by hash
+	for _, m := range l.Members {
+		if m.Reachable && m.Info.ConfigHash != "" {
+			hashes[m.Name] = m.Info.ConfigHash
+			nodes[m.Info.ConfigHash]++
+		}
+	}
+	if len(nodes) < 2 {
+		return
+	}
+	names := slices.Sorted(maps.Keys(hashes))
+	sentence := fmt.Sprintf("%s have different configurations", text.List(names))
+	if odd := slices.IndexFunc(names, func(name string) bool { return nodes[hashes[name]] == 1 }); odd >= 0 && len(nodes) == 2 {
+		others := slices.Concat(names[:odd], names[odd+1:])
+		sentence = fmt.Sprintf("%s has another configuration than %s", names[odd], text.List(others))
+	}
+	if keys := l.differingKeys(); len(keys) > 0 {
+		sentence += ": " + strings.Join(keys, ", ")
+	}
+	report(api.Problem{
+		Text: sentence, Detail: "The configuration of the leader decides.",
+		Action: "Give every node the same file, and reload. If the problem stays, restart one node after another: some keys need that. " +
+			"`highlander config show` shows the configuration of a node.",
+	})
+}
+
+// differingKeys lists the keys that are not the same on all nodes.
+func (l *Observation) differingKeys() (keys []string) {
+	for _, one := range l.Reports {
+		for key, hash := range one.Hashes {
+			for _, other := range l.Reports {
+				if other.Hashes[key] != hash {
+					keys = append(keys, key)
+				}
+			}
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+const (
+	// clockErrorMax is how much a node's clock may differ from the leader's. It is large, because the time in a node's report may be some
+	// seconds old.
+	clockErrorMax = 10 * time.Second
+	// sourceClockErrorMax is how far the samples of a source may be ahead of the leader's clock.
+	sourceClockErrorMax = 30 * time.Second
+)
+
+const clockAdvice = "Let a time service such as chrony set the clock; `timedatectl` says whether it does."
+
+func findClockDiffers(l *Observation, report func(api.Problem)) {
+	for name, r := range l.Reports {
+		ahead, is := r.Time.Sub(l.Now), "ahead of"
+		if ahead < 0 {
+			is = "behind"
+		}
+		if name != l.Self && !r.Time.IsZero() && ahead.Abs() > clockErrorMax {
+			sentence := fmt.Sprintf("The clock of %s is %s the one of %s by %s", name, is, l.Self, text.Duration(ahead.Abs()))
+			report(api.Problem{Subject: name, Text: sentence, Action: clockAdvice})
+		}
+	}
+	for _, g := range l.Groups {
+		isStored := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return !s.IsSilent(l.Now) && (s.Name == g.Current || !isAhead(&s)) })
+		for _, source := range g.Sources {
+			if !isAhead(&source) || source.IsSilent(l.Now) {
+				continue
+			}
+			p := api.Problem{
+				Subject: SubjectOf(g.ID(), source.Name), Action: clockAdvice,
+				Text:   fmt.Sprintf("The clock of source %s of %s is ahead by %s", source.Name, GroupText(g.ID()), text.Seconds(source.ClockAheadSeconds)),
+				Detail: "A standby that is more than a minute ahead does not take over.",
+			}
+			if !isStored && g.Current != "" {
+				p.Effect, p.Text = api.DataAtRisk, p.Text+", and the current source is silent"
+			}
+			report(p)
+		}
+	}
+}
+
+// isAhead says whether the clock of a source is so far ahead that this is a problem.
+func isAhead(s *api.SourceStatus) bool { return s.ClockAheadSeconds > sourceClockErrorMax.Seconds() }
+
+// findCountersDiffer checks the two equations that the replicated state fulfils after every entry.
+func findCountersDiffer(l *Observation, report func(api.Problem)) {
+	add := func(subject, sentence string) {
+		report(api.Problem{
+			Subject: subject, Text: sentence,
+			Action: "This is a defect of highlander. Keep the output of `highlander status --output json` of every node, and report it.",
+		})
+	}
+	for _, g := range l.Groups {
+		if counters := fsm.SampleCounters(g.Samples); !counters.Balanced() {
+			add(SubjectOf(g.ID(), ""), fmt.Sprintf("The counters of %s do not add up: %+v", GroupText(g.ID()), g.Samples))
+		}
+	}
+	for _, d := range l.Registered {
+		if !d.Balanced() {
+			add(d.Name, fmt.Sprintf("The counters of destination %s do not add up: %+v", d.Name, d))
+		}
+	}
+}
+
+// findShareUsedUp finds the tenants and groups whose writes are rejected because of storage.max_share.
+func findShareUsedUp(l *Observation, report func(api.Problem)) {
+	add := func(who string, part float64) {
+		report(api.Problem{
+			Subject: who, Effect: api.WritesRejected,
+			Text:   fmt.Sprintf("Writes of %s are rejected, so that the others can go on", who),
+			Detail: fmt.Sprintf("The log is nearly full, and %s holds %.0f %% of it. storage.max_share is %s.", who, 100*part, l.Config.Storage.MaxShare),
+			Action: "Fix the destination that has a backlog, or give the log more room.",
+		})
+	}
+	for id, part := range l.Shares.Groups {
+		add(GroupText(id), part)
+	}
+	for tenant, part := range l.Shares.Tenants {
+		add("tenant "+tenant, part)
+	}
+}

@@ -1,0 +1,188 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// failingAfter is how long a destination must fail to be a problem.
+const failingAfter = 3 * time.Second
+
+// UnconfiguredMax is how long a destination without a backlog is remembered after all nodes have removed it from their
+// configuration.
+const UnconfiguredMax = 24 * time.Hour
+
+// findFailingDestinations returns a function that finds configured destinations that have been in a state for failingAfter. sentence is a
+// format for the name and the error of the destination.
+func findFailingDestinations(state, sentence, action string) func(*Observation, func(api.Problem)) {
+	return func(l *Observation, report func(api.Problem)) {
+		for _, d := range l.Destinations {
+			if _, known := l.Registered[d.Name]; known && d.Configured && d.State == state && l.Now.Sub(d.Since) >= failingAfter {
+				report(api.Problem{Subject: d.Name, Since: d.Since, Detail: l.backlogText(d.Name), Text: fmt.Sprintf(sentence, d.Name, d.Error), Action: action})
+			}
+		}
+	}
+}
+
+// findDestinationDown finds destinations that do not answer, or say that they take nothing now.
+var findDestinationDown = findFailingDestinations(egress.Retrying, "%s takes nothing: %s",
+	"See that the storage runs and that the nodes reach it. Delivery then goes on by itself.")
+
+// findDestinationBlocked finds destinations that take nothing until an operator changes something.
+var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses everything: %s",
+	"Fix what the answer names: url and credentials are under remote_write, quotas and limits in the storage. Delivery then goes on by itself.")
+
+// backlogText describes the size of a destination's backlog, and when the log will be full.
+func (l *Observation) backlogText(name string) string {
+	d := l.Registered[name]
+	sentence := fmt.Sprintf("%s samples wait: %s of %s", text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), text.Size(int64(l.Config.Storage.MaxBytes)))
+	full := api.FiniteOrNil(l.Disk.TimeToFull)
+	for _, report := range l.Reports {
+		if report.FullIn != nil && (full == nil || *report.FullIn < *full) {
+			full = report.FullIn
+		}
+	}
+	if full != nil && *full > 0 {
+		sentence += ", full in " + text.Seconds(*full)
+	}
+	sentence += "."
+	if speed := l.Deliveries[name].BytesPerSecond; speed > 0 {
+		sentence += fmt.Sprintf(" At its last speed, it needs about %s for them.", text.Seconds(max(1, float64(d.Backlog.Bytes)/float64(speed))))
+	}
+	return sentence
+}
+
+// findDestinationBehind finds destinations that are paused, or take samples more slowly than they arrive. It also finds backlogs that
+// have reached their max_backlog_bytes, because of which all writes are rejected.
+func findDestinationBehind(l *Observation, report func(api.Problem)) {
+	full := map[string]bool{}
+	for _, over := range l.OversizedBacklogs {
+		full[over.Destination] = true
+		if l.Config.Storage.WhenFull == config.DropOldest {
+			continue
+		}
+		report(api.Problem{
+			Effect: api.WritesRejected, Subject: over.Destination, Detail: l.backlogText(over.Destination),
+			Text:   "Writes are rejected: " + over.String(),
+			Action: "Fix the destination, or raise its max_backlog_bytes and reload.",
+		})
+	}
+	for _, d := range l.Destinations {
+		switch {
+		case full[d.Name] || d.Oldest < behindAfter:
+		case d.State == egress.Paused:
+			report(api.Problem{
+				Subject: d.Name, Detail: l.backlogText(d.Name),
+				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, text.Duration(d.Oldest)),
+				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", text.ShellWord(d.Name)),
+			})
+		case d.State == egress.Up && !l.Past.backlogHasShrunk(d.Name, l.Registered[d.Name].Backlog.Samples, l.Now):
+			report(api.Problem{
+				Subject: d.Name, Detail: l.backlogText(d.Name),
+				Text:   fmt.Sprintf("%s takes fewer samples than come in: it is %s behind", d.Name, text.Duration(d.Oldest)),
+				Action: "Make the storage faster, or raise queue_config.max_shards and reload.",
+			})
+		}
+	}
+}
+
+// findDestinationUnconfigured compares the destinations of the configuration files with those that are registered in the log.
+func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
+	if len(l.Destinations) == 0 {
+		report(api.Problem{
+			Effect: api.WritesRejected, Text: "Writes are rejected: there is no destination",
+			Action: "Add one under remote_write to the file of every node, and reload.",
+		})
+	}
+	for _, d := range l.Destinations {
+		switch registered, known := l.Registered[d.Name]; {
+		case !known && l.Registering:
+		case !known:
+			report(api.Problem{
+				Effect: api.DataLost, Subject: d.Name, Text: fmt.Sprintf("%s gets nothing: %s", d.Name, d.Error),
+				Action: "Remove it or another one from remote_write, and reload. `highlander destination forget` frees a place.",
+			})
+		case !d.Configured:
+			report(l.describeUnconfigured(registered))
+		}
+	}
+}
+
+// describeUnconfigured returns the problem of a registered destination that the leader's file does not name.
+func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
+	forget := fmt.Sprintf("`highlander destination forget %s`", text.ShellWord(d.Name))
+	p := api.Problem{
+		Subject: d.Name, Detail: l.backlogText(d.Name),
+		Text:   fmt.Sprintf("%s gets nothing: no node's configuration names it", d.Name),
+		Action: "Put it back into the file of every node under this name, and reload. If it is not wanted any more: " + forget,
+	}
+	if d.Backlog.Entries == 0 && d.DeadLetter == 0 {
+		p.Detail = fmt.Sprintf("It has all samples, and is forgotten after %s.", text.Duration(UnconfiguredMax))
+	}
+	hasSameURL := func(other egress.Status) bool { return other.Configured && l.Registered[other.Name].URL == d.URL }
+	if nodes := ConfiguredOn(d.Name, l.Reports); len(nodes) > 0 {
+		p.Text = fmt.Sprintf("%s gets nothing: the configuration of %s, which leads, does not name it; the one of %s does", d.Name, l.Self, text.List(nodes))
+		p.Detail = l.backlogText(d.Name)
+	} else if i := slices.IndexFunc(l.Destinations, hasSameURL); i >= 0 {
+		// With both names in the file, the storage would get each sample twice.
+		renamed := l.Registered[l.Destinations[i].Name]
+		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
+		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
+		if d.Backlog.Samples > renamed.Accepted {
+			missing := text.Count(d.Backlog.Samples-renamed.Accepted, "sample")
+			p.Action = fmt.Sprintf("If so, %s does not get %s from before that change. To deliver them, change the name back to %s "+
+				"on every node, and reload. To give them up: %s", renamed.Name, missing, d.Name, forget)
+		}
+	}
+	return p
+}
+
+// ConfiguredOn lists the nodes whose files name a destination.
+func ConfiguredOn(destination string, reports map[string]NodeReport) (nodes []string) {
+	for name, report := range reports {
+		if report.Hashes["remote_write "+destination] != "" {
+			nodes = append(nodes, name)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// findSeriesRefused reports one problem for each destination that refuses series. The text has the most frequent reason.
+func findSeriesRefused(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if len(d.Refused) == 0 {
+			continue
+		}
+		sentence := fmt.Sprintf("%s %s", d.Name, d.Refused[0])
+		if others := len(d.Refused) - 1; others > 0 {
+			sentence += fmt.Sprintf("; and series of %s", text.Count(others, "more job"))
+		}
+		report(api.Problem{
+			Subject: d.Name, Text: sentence, Detail: "All other series are delivered. Refused samples are kept as dead letters: `highlander dead-letter list`",
+			Action: "Fix the series where they are made, drop them with write_relabel_configs, or raise the storage's limit. " +
+				"Then send the refused samples again. Most storages take them only with an out-of-order window: " +
+				fmt.Sprintf("`highlander dead-letter retry --destination %s`", text.ShellWord(d.Name)),
+		})
+	}
+}
+
+// findTenantRefused finds tenants whose samples wait while a destination takes the samples of others.
+func findTenantRefused(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		for _, refused := range d.Tenants {
+			report(api.Problem{
+				Subject: d.Name + "/" + refused.Tenant, Text: fmt.Sprintf("%s %s", d.Name, refused),
+				Detail: "Its samples wait in the log, and may be dropped when the log is nearly full. The other tenants go on.",
+				Action: "Let the storage take the tenant, or raise its limits.",
+			})
+		}
+	}
+}

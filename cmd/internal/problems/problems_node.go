@@ -1,0 +1,217 @@
+package problems
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/server/port"
+	"github.com/highlander-io/highlander/config"
+)
+
+func findCertificateExpires(l *Observation, report func(api.Problem)) {
+	for _, c := range l.Certificates {
+		left, ends := c.Ends.Sub(l.Now), "ends"
+		if left > config.CertificateWarning {
+			continue
+		}
+		if left <= 0 {
+			ends = "ended"
+		}
+		p := api.Problem{
+			Subject: c.Usage + " of " + l.Self,
+			Text:    fmt.Sprintf("The certificate for %s of %s %s on %s: %s", c.Purpose(), l.Self, ends, c.Ends.UTC().Format(time.DateOnly), c.File),
+			Action:  "Replace the file. It is read again within a minute.",
+		}
+		if c.Usage == "cluster" {
+			p.Action = fmt.Sprintf("Make a new one where ca.key is: `highlander tls node %s --force`. Then replace the files on %s. They are read again within a minute.",
+				text.ShellWord(l.Self), l.Self)
+		}
+		if left <= 24*time.Hour {
+			p.Effect = api.DataAtRisk // then clients that verify the certificate no longer connect
+		}
+		report(p)
+	}
+}
+
+func findDiskShort(l *Observation, report func(api.Problem)) {
+	p := api.Problem{
+		Subject: l.Self,
+		Action:  "Fix the destination with the largest backlog. Or give the log more room: free space on the disk or raise storage.max_bytes, and restart.",
+	}
+	switch {
+	case l.Disk.Full != "":
+		p.Effect = api.WritesRejected
+		if l.Config.Storage.WhenFull == config.DropOldest {
+			p.Effect = api.DataLost
+		}
+		p.Detail = text.Capitalize(l.Disk.Full) + "."
+	case !l.Disk.FillsSince.IsZero() && l.Now.Sub(l.Disk.FillsSince) >= disk.GrowthWindow:
+		p.Effect = api.DataAtRisk
+		p.Detail = fmt.Sprintf("It is full in %s.", text.Seconds(l.Disk.TimeToFull))
+	case l.Disk.NearlyFull || l.NoStandbyRoom != nil:
+		p.Detail = "More than three quarters of its room are used."
+		if l.NoStandbyRoom != nil {
+			p.Detail = fmt.Sprintf("Requests of standbys are rejected: %s.", l.NoStandbyRoom)
+		}
+	default:
+		return
+	}
+	p.Text = diskShortText(p.Effect, l.Self)
+	report(p)
+}
+
+// diskShortText returns the text of the problem disk_short with this effect on these nodes.
+func diskShortText(effect string, nodes ...string) string {
+	state := "has little room"
+	switch effect {
+	case api.WritesRejected:
+		state = "is full: writes are rejected"
+	case api.DataLost:
+		state = "is full: the oldest samples are dropped"
+	case api.DataAtRisk:
+		state = "will soon be full"
+	}
+	return fmt.Sprintf("The log of %s %s", text.List(nodes), state)
+}
+
+// mergeDiskShort makes one problem of the problems disk_short of several nodes, because all nodes hold the same log.
+func mergeDiskShort(found []api.Problem) []api.Problem {
+	nodes := map[string][]string{} // names of nodes, by the effect of their problem
+	for _, p := range found {
+		if p.Kind == api.KindDiskShort {
+			nodes[p.Effect] = append(nodes[p.Effect], p.Subject)
+			slices.Sort(nodes[p.Effect])
+		}
+	}
+	joined := []api.Problem{}
+	for _, p := range found {
+		if p.Kind == api.KindDiskShort {
+			names := nodes[p.Effect]
+			if p.Subject != names[0] {
+				continue
+			}
+			p.Text = diskShortText(p.Effect, names...)
+		}
+		joined = append(joined, p)
+	}
+	return joined
+}
+
+func findJoinUnconfigured(l *Observation, report func(api.Problem)) {
+	if l.Foreign != nil {
+		report(api.Problem{
+			Effect: api.WritesRejected, Subject: l.Self,
+			Text: fmt.Sprintf("%s rejects writes: %s", l.Self, l.Foreign),
+			Action: "Wait until this node has no backlog. Stop it, move its data directory away, set cluster.join to all nodes, and start it. " +
+				"Or run on another node: `highlander cluster remove " + text.ShellWord(l.Self) + "`",
+		})
+	} else if n := len(l.Members); n > 1 && len(l.Config.Cluster.Join) == 0 {
+		report(api.Problem{
+			Subject: l.Self,
+			Text:    fmt.Sprintf("%s has no cluster.join: with a new disk it could not take its old place", l.Self),
+			Action:  fmt.Sprintf("Set cluster.join to the addresses of all %d nodes, and reload.", n),
+		})
+	}
+}
+
+func findReloadFailed(l *Observation, report func(api.Problem)) {
+	if l.WebFile != nil {
+		p := api.Problem{
+			Subject: "web.config_file of " + l.Self,
+			Text:    fmt.Sprintf("%s cannot use %s: %s", l.Self, l.Config.Web.ConfigFile, strings.Join(strings.Fields(l.WebFile.Error()), " ")),
+			Detail:  "The last good passwords stay in force.",
+			Action:  "Correct the file or its certificates. The node reads them again by itself. If the change needs a restart, restart the node.",
+		}
+		if errors.Is(l.WebFile, port.ErrClosed) {
+			p.Effect, p.Detail = api.WritesRejected, ""
+		}
+		report(p)
+	}
+	if l.Reload != nil {
+		report(api.Problem{
+			Subject: l.Self,
+			Text:    fmt.Sprintf("%s cannot use its configuration file: %s", l.Self, l.Reload),
+			Detail:  "The last good configuration stays in force.",
+			Action:  fmt.Sprintf("Fix the file, see whether it is right with `highlander config check %s`, and reload.", text.ShellWord(l.ConfigFile)),
+		})
+	}
+}
+
+// Rejected requests are a problem if at least rejectedMin have come, for rejectedAfter or longer.
+const (
+	rejectedAfter = time.Minute
+	rejectedMin   = 5
+)
+
+// rejectionActions say what to do about rejected write requests, by their status.
+var rejectionActions = map[int]string{
+	http.StatusUnauthorized:          "Give the sender a user and a password of web.config_file.",
+	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
+	http.StatusNotFound:              "End the sender's remote_write url with /api/v1/write.",
+	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config.",
+}
+
+// findRequestsRejected finds senders that lose samples because of their own mistake. It is only a warning, because any client can cause it.
+func findRequestsRejected(l *Observation, report func(api.Problem)) {
+	for _, r := range l.Rejections {
+		if r.Last.Sub(r.Since) < rejectedAfter || r.Requests < rejectedMin {
+			continue
+		}
+		report(api.Problem{
+			Subject: fmt.Sprintf("%d of %s", r.Status, l.Self), Since: r.Since,
+			Text: fmt.Sprintf("%s answers %d to writes from %s: %s", l.Self, r.Status, r.Client, r.Reason),
+			Detail: fmt.Sprintf("%s got this status, the last one %s ago. Prometheus does not send rejected samples again.",
+				text.Count(r.Requests, "request"), text.Duration(max(l.Now.Sub(r.Last), time.Second))),
+			Action: cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the whole answer."),
+		})
+	}
+}
+
+// findNoMajority says why this node knows no leader, and what to do.
+func findNoMajority(l *Observation, report func(api.Problem)) {
+	p := api.Problem{
+		Effect: api.WritesRejected, Subject: l.Self, Text: l.Self + " rejects writes: no leader is known",
+		Action: "See that all nodes run and reach each other: `highlander cluster status`",
+	}
+	for _, m := range l.Members {
+		if m.Refusal != "" { // the action is not `cluster recover`, which would make a second cluster
+			p.Text = fmt.Sprintf("%s rejects writes: %s refuses it: %s", l.Self, m.Name, m.Refusal)
+			p.Action = fmt.Sprintf("If the cluster was recovered without %s: stop %s, move its data directory %s away, and start it again. It then joins the others.",
+				l.Self, l.Self, l.Config.Storage.Path)
+			report(p)
+			return
+		}
+	}
+	c := CountMembers(l.Members)
+	ended := slices.ContainsFunc(l.Certificates, func(c config.Certificate) bool { return c.Usage == "cluster" && !l.Now.Before(c.Ends) })
+	switch {
+	case ended: // the action is not `cluster recover`: the other nodes may have a leader
+		p.Text = fmt.Sprintf("%s rejects writes: no node takes its certificate, which has ended", l.Self)
+		p.Action = "Replace the certificate for the cluster port."
+	case c.voters > 0 && c.FailuresTolerated() < 0:
+		silent := text.List(c.silentVoters)
+		p.Text = fmt.Sprintf("%s rejects writes: %s, which is no majority; %s %s not answer",
+			l.Self, text.NodesLeft(c.reachable, c.voters), silent, text.VerbForm(len(c.silentVoters), "does", "do"))
+		recovery := "`highlander cluster recover`, with the flags of this node"
+		if l.ConfigFile != "" {
+			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s --storage.path %s`",
+				text.ShellWord(l.ConfigFile), text.ShellWord(l.Config.Storage.Path))
+		}
+		p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. If their disks are lost for good, stop %s and run there: %s", silent, l.Self, recovery)
+	case l.Leaderless != nil:
+		p.Text = fmt.Sprintf("%s rejects writes: %s", l.Self, l.Leaderless)
+	}
+	if c.voters == 0 && !ended { // this node does not belong to a cluster yet
+		p.Action = "Start all nodes of cluster.join. `highlander doctor` says which of them answer. " +
+			"After `highlander cluster recover`, start the others with empty data directories."
+	}
+	report(p)
+}

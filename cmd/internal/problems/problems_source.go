@@ -1,0 +1,207 @@
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// How long a silent source is reported depends on how long it had sent beside another source. After regularAfter it is reported for
+	// missedMax. After a shorter time it may have been a trial: it is reported for that time, and for missedMin at least. If one source
+	// appears when another one stops, they are the same server with a new name.
+	regularAfter = 24 * time.Hour
+	missedMax    = 7 * 24 * time.Hour
+	missedMin    = 10 * time.Minute
+	// behindMin is how old the newest sample of a source must be, at least, for the source to be behind.
+	behindMin = 5 * time.Minute
+)
+
+// isWorthReporting says whether a silent source should still be reported. since is the time of the first request of a source that
+// still sends. It is zero if no source sends.
+func isWorthReporting(s *api.SourceStatus, now, since time.Time) bool {
+	if s.FirstRequestAt.After(since) {
+		since = s.FirstRequestAt
+	}
+	together := s.LastRequestAt.Sub(since)
+	memory := max(together, missedMin)
+	if together >= regularAfter {
+		memory = missedMax
+	}
+	return together > 0 && now.Sub(s.LastRequestAt) <= memory
+}
+
+// findGroupWithoutStandby finds groups in which no other source could take over, although one could before.
+func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
+	for i := range l.Groups {
+		if l.Rejection == nil {
+			reportWithoutStandby(&l.Groups[i], l.Now, l.Started, report)
+		}
+	}
+}
+
+func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report func(api.Problem)) {
+	p := api.Problem{Subject: SubjectOf(g.ID(), "")}
+	var heard, missed []string
+	var first time.Time // when a source that still sends was first seen
+	pinnedIsSilent := false
+	for i := range g.Sources {
+		if s := &g.Sources[i]; s.IsSilent(now) {
+			pinnedIsSilent = pinnedIsSilent || s.Name == g.Pinned
+		} else {
+			heard, first = append(heard, s.Name), s.FirstRequestAt
+		}
+	}
+	// After a restart of all nodes, no node knows when a silent source last sent. It is reported when it has had time to send, unless its
+	// whole group has been gone for a long time.
+	reportsUnheard := now.Sub(cmp.Or(first, started)) >= api.SilentAfter && now.Sub(g.NewestSampleAt) <= missedMax
+	for i := range g.Sources {
+		if s := &g.Sources[i]; s.IsSilent(now) && isWorthReporting(s, now, first) || s.LastRequestAt.IsZero() && reportsUnheard {
+			missed = append(missed, s.Name)
+			if p.Since.IsZero() || s.LastRequestAt.Before(p.Since) {
+				p.Since = s.LastRequestAt
+			}
+		}
+	}
+	group := text.Capitalize(GroupText(g.ID()))
+	switch {
+	case pinnedIsSilent && len(heard) > 0 && now.Sub(first) >= api.SilentAfter:
+		p.Effect = api.DataAtRisk
+		p.Text = fmt.Sprintf("%s is pinned to %s, which is silent: nothing of %s is stored", group, g.Pinned, text.List(heard))
+		p.Action = "Start Prometheus " + g.Pinned + ". Or let the others take over: " + sourceCommand("unpin", g.ID())
+	case len(missed) == 0 || len(heard) > 1:
+		return
+	case len(heard) == 0:
+		p.Text = fmt.Sprintf("%s sends nothing: %s", group, silentText(missed))
+		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
+			text.List(missed), forgetCommands(g))
+	default:
+		p.Text = fmt.Sprintf("%s has no standby: %s", group, silentText(missed))
+		p.Action = fmt.Sprintf("Start Prometheus %s. If it is gone for good: %s", text.List(missed), sourceCommand("forget", g.ID(), missed[0]))
+	}
+	report(p)
+}
+
+// forgetCommands returns the commands that remove a group. The current source must be forgotten last.
+func forgetCommands(g *api.GroupStatus) string {
+	var commands []string
+	if g.Pinned != "" {
+		commands = append(commands, sourceCommand("unpin", g.ID()))
+	}
+	for i := range g.Sources {
+		if name := g.Sources[i].Name; name != g.Current {
+			commands = append(commands, sourceCommand("forget", g.ID(), name))
+		}
+	}
+	if g.Current != "" {
+		commands = append(commands, sourceCommand("forget", g.ID(), g.Current))
+	}
+	return strings.Join(commands, ", then ")
+}
+
+func silentText(sources []string) string {
+	return fmt.Sprintf("%s %s silent", text.List(sources), text.VerbForm(len(sources), "is", "are"))
+}
+
+// findSourceBehind finds sources that send, but whose newest samples are old.
+func findSourceBehind(l *Observation, report func(api.Problem)) {
+	limit := max(behindMin, 2*time.Duration(l.Config.Sources.MaxLag))
+	for _, g := range l.Groups {
+		for i := range g.Sources {
+			source := &g.Sources[i]
+			// highlander reads the time of a standby's samples only now and then, so it may know only an older one
+			allowed, action := limit, fmt.Sprintf("It catches up by itself if it can. If not, raise max_shards in the queue_config of Prometheus %s.", source.Name)
+			if source.Name != g.Current {
+				allowed += time.Duration(l.Config.Sources.PreemptAfter)
+				action += " If its log says that the standby buffer is full, raise standby.buffer_bytes."
+			}
+			isKnown := l.Rejection == nil && !source.IsSilent(l.Now) && !isAhead(source) && !source.NewestSampleAt.IsZero()
+			if lag := l.Now.Sub(source.NewestSampleAt); isKnown && lag > allowed {
+				report(api.Problem{
+					Subject: SubjectOf(g.ID(), source.Name),
+					Text:    fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old", source.Name, GroupText(g.ID()), text.Duration(lag)),
+					Action:  action,
+				})
+			}
+		}
+	}
+}
+
+// findSourcePartial finds current sources that send clearly less than a standby.
+func findSourcePartial(l *Observation, report func(api.Problem)) {
+	for _, p := range l.Partials {
+		report(api.Problem{
+			Subject: SubjectOf(p.Group, p.Current),
+			Text:    fmt.Sprintf("Source %s of %s sends less than nine tenths of what its standby %s does", p.Current, GroupText(p.Group), p.Standby),
+			Action: fmt.Sprintf("See whether %s has lost targets or shards. If %s is right: %s",
+				p.Current, p.Standby, sourceCommand("promote", p.Group, p.Standby)),
+		})
+	}
+}
+
+// namingAdvice is the action for two servers of a group that do not have different names.
+const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other."
+
+// findSourceTwice finds several servers that send under the name of one source.
+func findSourceTwice(l *Observation, report func(api.Problem)) {
+	for _, c := range l.NameConflicts {
+		if c.Unnamed {
+			continue
+		}
+		who := fmt.Sprintf("Several servers send as source %s of %s, from %s", c.Source, GroupText(c.Group), text.List(c.Hosts))
+		effect, action := "each sample is stored twice or more, and there is no standby", namingAdvice
+		if c.Apart {
+			effect = "they scrape different targets, and none of them has a standby"
+			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url."
+		}
+		report(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action})
+	}
+}
+
+// findSourceUnnamed finds several servers that send without the name of a source.
+func findSourceUnnamed(l *Observation, report func(api.Problem)) {
+	for _, c := range l.NameConflicts {
+		if !c.Unnamed {
+			continue
+		}
+		effect := "they are taken for one source, and each sample is stored twice or more"
+		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
+			effect = fmt.Sprintf("they are taken for sources of %s, and only %s is let through", GroupText(c.Group), l.Groups[i].Current)
+		}
+		report(api.Problem{
+			Subject: SubjectOf(c.Group, c.Source), Action: namingAdvice,
+			Text: fmt.Sprintf("Several servers without a name send from %s: %s", text.List(c.Hosts), effect),
+		})
+	}
+}
+
+// SubjectOf returns the subject of a problem with a group or with one of its sources: TENANT/GROUP/SOURCE.
+func SubjectOf(group fsm.GroupID, source string) string {
+	return strings.Trim(strings.Join([]string{group.Tenant, group.Name, source}, "/"), "/")
+}
+
+// sourceCommand returns a command line of `highlander source` for a group or one of its sources.
+func sourceCommand(op string, group fsm.GroupID, source ...string) string {
+	words := []string{"highlander", "source", op}
+	if group.Tenant != "" {
+		words = append(words, "--tenant", text.ShellWord(group.Tenant))
+	}
+	words = append(words, text.ShellWord(group.Name))
+	for _, name := range source {
+		words = append(words, text.ShellWord(name))
+	}
+	return "`" + strings.Join(words, " ") + "`"
+}
+
+func GroupText(group fsm.GroupID) string {
+	if group.Tenant == "" {
+		return "group " + group.Name
+	}
+	return fmt.Sprintf("group %s of tenant %s", group.Name, group.Tenant)
+}

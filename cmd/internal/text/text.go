@@ -1,0 +1,98 @@
+// Package text writes numbers, durations and names for people. Problems, status page and command line write all figures
+// with it.
+package text
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Integer is a type of the numbers that this package writes.
+type Integer interface {
+	~int | ~int64 | ~uint32 | ~uint64
+}
+
+// Duration writes a duration in the largest unit that is precise enough: 350ms, 12s, 5m, 3h, 2d.
+func Duration(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%dms", d.Milliseconds())
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%.0fs", d.Seconds())
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%.0fm", d.Minutes())
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%.0fh", d.Hours())
+	}
+	return fmt.Sprintf("%.0fd", d.Hours()/24)
+}
+
+// Seconds is Duration for a number of seconds, which may be too large for a time.Duration.
+func Seconds(seconds float64) string {
+	if seconds > (100 * 365 * 24 * time.Hour).Seconds() {
+		return "more than 100 years"
+	}
+	return Duration(time.Duration(seconds * float64(time.Second)))
+}
+
+// Size writes a size in binary units: 3MiB, 1.5GiB.
+func Size[T Integer](bytes T) string {
+	value, unit := float64(bytes), 0
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
+	for value >= 1000 && unit < len(units)-1 {
+		value /= 1024
+		unit++
+	}
+	if unit > 0 && value < 10 {
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + units[unit]
+	}
+	return fmt.Sprintf("%.0f%s", value, units[unit])
+}
+
+// Number writes a number with commas between the thousands: 184,000.
+func Number[T Integer](n T) string {
+	digits := fmt.Sprint(n)
+	for i := len(digits) - 3; i > 0; i -= 3 {
+		digits = digits[:i] + "," + digits[i:]
+	}
+	return digits
+}
+
+// Count writes a number of things: 1 sample, 184,000 samples.
+func Count[T Integer](n T, thing string) string {
+	return Number(n) + " " + thing + VerbForm(int(n), "", "s")
+}
+
+// List writes a list of names: n1, n2 and n3.
+func List(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// VerbForm returns the singular or the plural form for n.
+func VerbForm(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+// NodesLeft says how many nodes are left: 2 of 3 nodes are left.
+func NodesLeft(n, of int) string {
+	return fmt.Sprintf("%d of %d nodes %s left", n, of, VerbForm(n, "is", "are"))
+}
+
+// Capitalize makes the first letter upper case.
+func Capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
+
+// ShellWord quotes a name that a shell would take for more than one word: names come from clients.
+func ShellWord(name string) string {
+	if name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:") == "" {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}
