@@ -138,7 +138,7 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 		return nil
 	}
 	if d.hasPassedLetter(l) || l.Index >= index {
-		return fmt.Errorf("dead letter %q of entry %d: %w: at %d", l.ID, l.Index, ErrCursor, d.CursorOf(l.Group.Tenant))
+		return fmt.Errorf("dead letter %q of entry %d: %w: at %d", l.ID, l.Index, ErrCursor, d.cursorOfGroup(l.Group))
 	}
 	stored := &StoredLetter{DeadLetter: *l}
 	stored.Body = bytes.Clone(l.Body) // l.Body is a part of the entry, which belongs to the log
@@ -150,7 +150,7 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 // hasPassedLetter says whether the destination's cursor has passed the batch of a dead letter. Only then are the samples of the dead letter
 // counted.
 func (d *Destination) hasPassedLetter(l *DeadLetter) bool {
-	return l.Index <= d.CursorOf(l.Group.Tenant)
+	return l.Index <= d.cursorOfGroup(l.Group)
 }
 
 func (o *DeadLetterOp) applyTo(s *state, _ uint64) error {
