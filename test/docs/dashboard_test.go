@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/google/go-jsonnet"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"

@@ -173,7 +173,7 @@ type receiver struct {
 func newReceiver(t testing.TB, accepted ...remoteapi.WriteMessageType) *receiver {
 	t.Helper()
 	r := &receiver{db: openDB(t, t.TempDir())}
-	handler := remote.NewWriteHandler(slog.New(slog.DiscardHandler), prometheus.NewRegistry(), r.db, accepted, false, false, true)
+	handler := remote.NewWriteHandler(slog.New(slog.DiscardHandler), prometheus.NewRegistry(), r.db, accepted, false, true)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	expect.NoError(t, err)
 	r.address = listener.Addr().String()
