@@ -13,6 +13,7 @@
 //	Join, Leave, Remove, TransferLeadership; votes for new nodes             membership.go
 //	SplitNodes   nodes that follow another leader                            split.go
 //	Recover      make the last node of a lost majority a cluster of one      recover.go
+//	PeekSnapshot, WriteSnapshot, WriteVote: files of a stopped node          stopped.go
 //
 // # Identity
 //

@@ -8,6 +8,8 @@ import (
 var (
 	// ErrReclaimed means that a Reader has asked for an entry that was deleted.
 	ErrReclaimed = errors.New("wal: the entry was deleted")
+	// ErrVersion means that a file of the log is whole, and has a format that this build does not know.
+	ErrVersion = errors.New("format version")
 	// ErrClosed means that the log was used after Close.
 	ErrClosed = errors.New("wal: closed")
 	// ErrGap means that StoreLogs got entries that do not follow the log's last index. Nothing was stored, and the log is not damaged. But

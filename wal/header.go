@@ -40,7 +40,7 @@ func decodeHeader(magic string, h []byte) (fields [headerFields]uint64, err erro
 		return fields, &frameError{field: "header checksum", want: uint64(want), got: uint64(got)}
 	}
 	if v := binary.LittleEndian.Uint32(h[8:]); v != formatVersion {
-		return fields, fmt.Errorf("format version %d, this build reads version %d", v, formatVersion)
+		return fields, fmt.Errorf("%w %d, this build reads version %d", ErrVersion, v, formatVersion)
 	}
 	for i := range fields {
 		fields[i] = binary.LittleEndian.Uint64(h[16+8*i:])

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -114,6 +115,12 @@ type walVerdict struct {
 
 func verifyWAL(c *invocation) error {
 	dir := walDir(c)
+	if err := datadir.CheckFormat(c.dataDir()); err != nil {
+		return err
+	}
+	if err := datadir.CheckConverted(c.dataDir()); err != nil { // the segments of 0.1.0 can be verified all the same
+		fmt.Fprintf(c.errOut, "warning: %s\n", printable(err.Error()))
+	}
 	report, err := wal.Verify(dir)
 	if err != nil {
 		return explainWALError(dir, err)
@@ -137,6 +144,9 @@ func verifyWAL(c *invocation) error {
 }
 
 func dumpWAL(c *invocation) error {
+	if err := datadir.CheckConverted(c.dataDir()); err != nil {
+		return err
+	}
 	dir := walDir(c)
 	return explainWALError(dir, wal.Dump(dir, c.Uint64("from"), c.Uint64("to"), func(e wal.Entry) error {
 		if c.out.json {

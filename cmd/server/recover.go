@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
@@ -27,6 +28,9 @@ func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logg
 		return fmt.Errorf("recover: there is no node's data in %s (--storage.path says which data directory is meant)", c.Storage.Path)
 	}
 	if err := checkOwner(c.Storage.Path); err != nil {
+		return fmt.Errorf("recover: %w", err)
+	}
+	if err := cmp.Or(datadir.CheckFormat(c.Storage.Path), datadir.CheckConverted(c.Storage.Path)); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	alone := c

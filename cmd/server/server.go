@@ -13,8 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/cmd/internal/gate"
+	"github.com/highlander-io/highlander/cmd/internal/legacy"
 	"github.com/highlander-io/highlander/cmd/internal/status"
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/config"
@@ -119,7 +121,7 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 			err = errors.Join(err, s.Close())
 		}
 	}()
-	if err := s.openLog(); err != nil {
+	if err := s.openLog(ctx); err != nil {
 		return nil, explainDamage(err, s.Config())
 	}
 	if err := s.openDataPath(); err != nil {
@@ -166,10 +168,13 @@ func (s *Server) buildParts() {
 func (s *Server) proposer() proposer { return proposer{&s.late, s.reserve} }
 
 // openLog locks the data directory, opens the log, and makes the state, which is still empty.
-func (s *Server) openLog() error {
+func (s *Server) openLog(ctx context.Context) error {
 	c := s.Config()
 	if s.options.Rejoin && len(c.Cluster.Join) == 0 {
 		return errors.New("--cluster.rejoin needs cluster.join with the addresses of all nodes: otherwise this node would start a second cluster")
+	}
+	if err := datadir.CheckFormat(c.Storage.Path); err != nil {
+		return err
 	}
 	dir, err := cluster.OpenDir(c.Storage.Path, c.Node.ID, s.options.Rejoin)
 	if err != nil {
@@ -182,6 +187,9 @@ func (s *Server) openLog() error {
 	}
 	if s.options.Config.Storage.MaxBytes == 0 {
 		s.logger.Info("storage.max_bytes is not set, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
+	}
+	if err := legacy.Convert(ctx, dir, legacy.Options{SegmentBytes: segmentBytes(c.Storage), Logger: s.logger}); err != nil {
+		return err
 	}
 	s.log, err = wal.Open(wal.Options{
 		Dir:          filepath.Join(c.Storage.Path, "wal"),

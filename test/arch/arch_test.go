@@ -24,11 +24,13 @@ var allowed = map[string][]string{
 	"wal":            {},
 	"cluster":        {},
 	"config":         {},
-	"test":           {"cmd/server", "fsm"},
+	"test":           {"cmd/server", "fsm", "wal"},
 }
 
 // layers orders the parts of a node, the packages below cmd/internal. A part imports only parts of earlier layers.
-var layers = [][]string{{"text", "loop"}, {"api"}, {"disk"}, {"gate"}, {"problems"}, {"status"}, {"web", "admin"}}
+var layers = [][]string{
+	{"text", "loop", "legacy"}, {"api", "datadir"}, {"disk"}, {"gate"}, {"problems"}, {"status"}, {"web", "admin"},
+}
 
 // layerOf returns the index of a part in layers, or -1 for any other package.
 func layerOf(pkg string) int {

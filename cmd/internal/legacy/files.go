@@ -1,0 +1,148 @@
+package legacy
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cluster"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// errChecksum means that a file is not what was once written.
+var errChecksum = errors.New("wrong checksum")
+
+// snapshotFile is a snapshot of 0.1.0:
+//
+//	"HLSNAP" | 1 | length of the metadata, 4 bytes | metadata, JSON | state | length of the state, 8 bytes | CRC32C
+//
+// Numbers are big endian. The checksum covers all bytes before it.
+type snapshotFile struct {
+	raft.SnapshotMeta
+	path string
+}
+
+const snapshotMagic = "HLSNAP\x01"
+
+// readSnapshots returns the whole snapshots of a data directory, oldest first.
+func readSnapshots(dir string, logger *slog.Logger) (all []snapshotFile, err error) {
+	names, err := snapshotNames(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		file := snapshotFile{path: filepath.Join(dir, snapshotsDir, name)}
+		switch file.SnapshotMeta, _, err = readSnapshot(file.path); {
+		case errors.Is(err, errChecksum):
+			logger.Warn("skipping a damaged snapshot; the log and the other snapshots may replace it", "file", file.path)
+		case err != nil:
+			return nil, err
+		default:
+			all = append(all, file)
+		}
+	}
+	slices.SortFunc(all, func(a, b snapshotFile) int { return cmp.Compare(a.Index, b.Index) })
+	return slices.CompactFunc(all, func(a, b snapshotFile) bool { return a.Index == b.Index }), nil
+}
+
+func snapshotNames(dir string) (names []string, err error) {
+	files, err := os.ReadDir(filepath.Join(dir, snapshotsDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file.Name(), ".snap") {
+			names = append(names, file.Name())
+		}
+	}
+	return names, err
+}
+
+func readSnapshot(path string) (meta raft.SnapshotMeta, state []byte, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return meta, nil, err
+	}
+	const header, trailer = len(snapshotMagic) + 4, 8 + crc32.Size
+	end := len(data) - crc32.Size
+	if len(data) < header+trailer || crc32.Checksum(data[:end], castagnoli) != binary.BigEndian.Uint32(data[end:]) {
+		return meta, nil, fmt.Errorf("%s: %w", path, errChecksum)
+	}
+	s := scanner{data: data[header : len(data)-trailer]}
+	text := s.take(uint64(binary.BigEndian.Uint32(data[len(snapshotMagic):])))
+	if string(data[:len(snapshotMagic)]) != snapshotMagic || json.Unmarshal(text, &meta) != nil {
+		return meta, nil, fmt.Errorf("%s is no snapshot of 0.1.0", path)
+	}
+	return meta, s.data, nil
+}
+
+// The file of term and vote has two copies, each in a block of its own:
+//
+//	"HLVOTE" | 1, 2 bytes | sequence, 8 bytes | length, 4 bytes | CRC32C | values, JSON
+//
+// Numbers are big endian. The checksum covers the rest of the block. The whole copy with the greater sequence counts.
+const (
+	voteMagic      = "HLVOTE\x00\x01"
+	voteBlockBytes = 4096
+)
+
+// readVote reads term and vote. adopted says that 0.1.0 was started on the directory of a later release: it has then
+// moved the values of raft.db to this file, with the checksums that they have there.
+func readVote(dir string) (vote cluster.Vote, adopted bool, err error) {
+	path := filepath.Join(dir, voteFile)
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return vote, false, err
+	}
+	var values map[string][]byte
+	var newest uint64
+	for block := range slices.Chunk(data, voteBlockBytes) {
+		if sequence, found, whole := readVoteBlock(block); whole && (values == nil || sequence > newest) {
+			values, newest = found, sequence
+		}
+	}
+	if values == nil {
+		return vote, false, fmt.Errorf("%s: %w", path, errChecksum)
+	}
+	adopted = len(values["CurrentTerm"]) == 8+crc32.Size
+	value := func(key string) []byte {
+		if adopted {
+			return values[key][:max(0, len(values[key])-crc32.Size)]
+		}
+		return values[key]
+	}
+	number := func(key string) uint64 {
+		if len(value(key)) != 8 {
+			return 0 // it was never set
+		}
+		return binary.BigEndian.Uint64(value(key))
+	}
+	return cluster.Vote{
+		Cluster: string(value("highlander.cluster")), Term: number("CurrentTerm"),
+		VoteTerm: number("LastVoteTerm"), Candidate: value("LastVoteCand"),
+	}, adopted, nil
+}
+
+func readVoteBlock(block []byte) (sequence uint64, values map[string][]byte, whole bool) {
+	const sumAt, header = len(voteMagic) + 12, len(voteMagic) + 16
+	if len(block) != voteBlockBytes || string(block[:len(voteMagic)]) != voteMagic {
+		return 0, nil, false
+	}
+	sum := crc32.Update(crc32.Checksum(block[:sumAt], castagnoli), castagnoli, block[header:])
+	s := scanner{data: block[header:]}
+	text := s.take(uint64(binary.BigEndian.Uint32(block[sumAt-4:])))
+	whole = sum == binary.BigEndian.Uint32(block[sumAt:]) && json.Unmarshal(text, &values) == nil
+	return binary.BigEndian.Uint64(block[len(voteMagic):]), values, whole
+}
