@@ -161,6 +161,7 @@ func (p *poller) askNodes(ctx context.Context, i *instance, seen *observation) (
 				reports = append(reports, &report)
 				return
 			}
+			p.node.noteOldPeer(err)
 			var refused *transport.RefusedError
 			if !errors.As(err, &refused) || refused.UUID != node.UUID && refused.Address != node.Address {
 				return // the refusal came from another node: a node that is down is looked for at the addresses of all nodes

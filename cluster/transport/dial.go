@@ -175,6 +175,9 @@ func (d *Dialer) dialAddress(ctx context.Context, address string, g Greeting) (n
 	}
 	if err != nil {
 		conn.Close()
+		if hungUp(err) && d.isOldPeer(ctx, address) {
+			err = fmt.Errorf("%s: %w", address, ErrOldPeer)
+		}
 		return nil, err
 	}
 	return secured, nil

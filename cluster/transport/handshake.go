@@ -93,9 +93,12 @@ var errVersion = errors.New("unknown handshake version")
 
 func readFrame(r io.Reader, message any) error {
 	var f frame[json.RawMessage]
-	err := json.NewDecoder(io.LimitReader(r, frameBytesMax)).Decode(&f)
+	decoder := json.NewDecoder(io.LimitReader(r, frameBytesMax))
+	err := decoder.Decode(&f)
 	var syntax *json.SyntaxError
 	switch {
+	case errors.As(err, &syntax) && beginsWithOldMagic(decoder.Buffered()):
+		return ErrOldPeer
 	case errors.As(err, &syntax) || err == nil && f.Version == 0:
 		return errors.New("handshake: not a highlander cluster port")
 	case err != nil:
@@ -117,7 +120,6 @@ func exchangeFrames(conn net.Conn, address string, message any) (a answer, err e
 	}
 	err = readFrame(conn, &a)
 	_, secured := conn.(*tls.Conn)
-	hungUp := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET)
 	switch {
 	case err == nil && a.Refusal != "":
 		return a, &RefusedError{Address: address, UUID: a.UUID, Reason: a.Refusal}
@@ -125,8 +127,13 @@ func exchangeFrames(conn net.Conn, address string, message any) (a answer, err e
 		return a, nil
 	case secured && IsCertificateError(err):
 		err = fmt.Errorf("%w; the node there refuses this node's certificate, and its log says why", err)
-	case !secured && hungUp: // a port that expects TLS closes the connection
+	case !secured && hungUp(err): // a port that expects TLS closes the connection
 		err = fmt.Errorf("%w; perhaps it speaks TLS, which this node does only with cluster.tls", err)
 	}
 	return a, fmt.Errorf("%s: %w", address, err)
+}
+
+// hungUp reports whether the other side has closed the connection without a response.
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET)
 }
