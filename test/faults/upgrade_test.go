@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
@@ -17,7 +18,7 @@ func TestRollingUpgrade(t *testing.T) {
 	r := newRig(t)
 	r.Rules.Backfill = false // no switchover: no sample of the standby may arrive
 	a, b := r.Set("sources", "failover_timeout", "10m").Start().Pair()
-	r.waitLevel(1)
+	r.waitLevel(fsm.FeatureLevel)
 	var before uint64
 	for i, n := range r.Nodes {
 		before = r.Status().Storage.LastIndex
@@ -30,7 +31,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		r.waitGroupAccepted(a)
 	}
-	r.waitLevel(2)
+	r.waitLevel(fsm.FeatureLevel + 1)
 	r.checkNewKindFollowsLevel(before)
 
 	old := r.Followers()[0]
@@ -40,7 +41,8 @@ func TestRollingUpgrade(t *testing.T) {
 			old.Wipe()
 		}
 		old.Seams = nil
-		old.Start().WaitEnd("feature level 2", "this build supports 1", "start a newer version")
+		old.Start().WaitEnd(fmt.Sprint("feature level ", fsm.FeatureLevel+1), fmt.Sprint("this build supports ", fsm.FeatureLevel),
+			"start a newer version")
 		r.waitGroupAccepted(a)
 	}
 	old.Seams = []string{"next-level"}
@@ -83,7 +85,7 @@ func (r *rig) checkNewKindFollowsLevel(index uint64) {
 	}
 }
 
-// findNewKind reads a node's log. It returns the index of the entry that raised the feature level to 2, and of the first entry that the
+// findNewKind reads a node's log. It returns the index of the entry that raised the feature level last, and of the first entry that the
 // shipped binary does not know; 0 if there is none.
 func findNewKind(n *harness.Node) (raised, added uint64) {
 	for line := range strings.Lines(n.Must("wal", "dump", "--output", "json")) {
@@ -96,7 +98,7 @@ func findNewKind(n *harness.Node) (raised, added uint64) {
 			panic("BUG: " + err.Error() + ": " + line)
 		}
 		switch {
-		case entry.Kind == "cluster" && strings.Contains(string(entry.Detail), `"feature_level":2`):
+		case entry.Kind == "cluster" && strings.Contains(string(entry.Detail), fmt.Sprint(`"feature_level":`, fsm.FeatureLevel+1)):
 			raised = entry.Index
 		case entry.Kind == "unknown" && added == 0:
 			added = entry.Index

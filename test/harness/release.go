@@ -1,0 +1,84 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// The commits of the releases.
+const (
+	Release010 = "79c27bd"
+	Release100 = "cb4a8d1"
+)
+
+// Releases lists the commits of all releases, oldest first.
+var Releases = []string{Release010, Release100}
+
+var releaseBuilds sync.Mutex
+
+// ReleaseSource unpacks the source of a commit into a temporary directory.
+func ReleaseSource(t testing.TB, commit string) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	archive := filepath.Join(dir, "source.tar")
+	if err := runIn(Root(), "git", "archive", "--output", archive, commit); err != nil {
+		expect.Missing(t, "the repository's history lacks commit %s: %v", commit, err)
+	}
+	expect.NoError(t, runIn(dir, "tar", "-xf", archive))
+	return dir
+}
+
+// ReleaseBinary returns the path of the binary of a commit. It builds the binary once, and keeps it in bin/releases.
+func ReleaseBinary(t testing.TB, commit string) string {
+	t.Helper()
+	releaseBuilds.Lock()
+	defer releaseBuilds.Unlock()
+	binary := filepath.Join(Root(), "bin", "releases", "highlander-"+commit)
+	if _, err := os.Stat(binary); err == nil {
+		return binary
+	}
+	draft := fmt.Sprint(binary, ".", os.Getpid()) // another test process may build it as well
+	expect.NoError(t, runIn(ReleaseSource(t, commit), "go", "build", "-buildvcs=false", "-o", draft, "./cmd/highlander"))
+	expect.NoError(t, os.Rename(draft, binary))
+	return binary
+}
+
+// FixturePath returns the path of a file of test/upgrade/testdata, which has what each release wrote and offered.
+func FixturePath(commit, suffix string) string {
+	return filepath.Join(Root(), "test", "upgrade", "testdata", commit+suffix)
+}
+
+// UnpackFixture gives a node that is named n1 the data directory that a release has written.
+func (n *Node) UnpackFixture(commit string) {
+	n.t.Helper()
+	expect.NoError(n.t, os.MkdirAll(n.Dir, 0o750))
+	expect.NoError(n.t, runIn(n.Dir, "tar", "--no-same-owner", "-xzf", FixturePath(commit, ".tar.gz")))
+}
+
+// OwnCommand runs an admin command with the node's own binary, which may be of another release than that under test.
+func (n *Node) OwnCommand(args ...string) (stdout string, err error) {
+	binary, _ := n.binary()
+	cmd := exec.Command(binary, append(args, "--storage.path", n.Dir)...)
+	cmd.Env = append(os.Environ(), "HIGHLANDER_YES=true")
+	out, err := cmd.Output()
+	if failed := (*exec.ExitError)(nil); errors.As(err, &failed) {
+		err = fmt.Errorf("highlander %v: %w: %s", args, err, failed.Stderr)
+	}
+	return string(out), err
+}
+
+func runIn(dir, program string, args ...string) error {
+	cmd := exec.Command(program, args...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s %v: %w: %s", program, args, err, out)
+	}
+	return nil
+}

@@ -1,0 +1,10 @@
+// Package upgrade holds the built binary to what the releases have written and offered.
+//
+// For each release, testdata has three files, named by its commit. They are written once, and never again:
+//
+//	.tar.gz   a whole data directory that the release's binary has written by Fill
+//	.json     what that directory holds, as a Fixture
+//	.names    the flags, keys, variables, commands, routes, JSON fields, metrics and Go names of the release
+//
+// `go run ./test/upgrade/writefixture COMMIT` writes those of a new release.
+package upgrade

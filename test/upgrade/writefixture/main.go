@@ -1,0 +1,48 @@
+// Command writefixture writes the files of a new release in test/upgrade/testdata. It keeps those that exist.
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+	"github.com/highlander-io/highlander/test/upgrade"
+)
+
+func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: go run ./test/upgrade/writefixture COMMIT")
+		os.Exit(2)
+	}
+	commit := os.Args[1]
+	os.Exit(harness.OnStage(func(t *harness.Stage) {
+		if isMissing(harness.FixturePath(commit, ".tar.gz")) {
+			writeDirectory(t, commit)
+		}
+	}))
+}
+
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return err != nil
+}
+
+func writeDirectory(t *harness.Stage, commit string) {
+	s := upgrade.NewScenario(t, 1)
+	s.UseRelease(commit)
+	n := s.Nodes[0].Start().WaitReady()
+	s.Fill()
+	fixture := upgrade.Fixture{Destinations: s.Destinations(), Undelivered: upgrade.DigestOf(s.Undelivered())}
+	n.Stop()
+	text, err := json.MarshalIndent(fixture, "", "  ")
+	expect.NoError(t, err, os.WriteFile(harness.FixturePath(commit, ".json"), append(text, '\n'), 0o644))
+	// A node makes a new loopback key if it has none.
+	out, err := exec.Command("tar", "--create", "--gzip", "--sparse", "--file", harness.FixturePath(commit, ".tar.gz"),
+		"--owner=0", "--group=0", "--numeric-owner", "--exclude", "loopback.key", "--directory", n.Dir, ".").CombinedOutput()
+	if err != nil {
+		t.Fatalf("tar: %v: %s", err, out)
+	}
+}
