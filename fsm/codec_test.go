@@ -115,7 +115,7 @@ func TestDecodeRefuses(t *testing.T) {
 		{"version 0", []byte{0, byte(fsm.KindBatch)}, fsm.ErrVersion},
 		{"version 2", []byte{2, byte(fsm.KindBatch)}, fsm.ErrVersion},
 		{"kind 0", []byte{fsm.Version, 0}, fsm.ErrKind},
-		{"kind 11", []byte{fsm.Version, 11}, fsm.ErrKind},
+		{"kind 99", []byte{fsm.Version, 99}, fsm.ErrKind},
 		{"name beyond the end", entry(fsm.KindBatch, "\x05abc"), fsm.ErrEntry},
 		{"name of a huge length", entry(fsm.KindBatch, endless[:9], "\x01"), fsm.ErrEntry},
 		{"endless number", entry(fsm.KindBatch, "\x00\x00\x00", endless), fsm.ErrEntry},

@@ -22,6 +22,8 @@ const (
 	KindCounters      Kind = 8  // counts that only the leader knows
 	KindCluster       Kind = 9  // the cluster agrees on a feature level
 	KindSwitchoverEnd Kind = 10 // a switchover no longer needs its cutoffs
+	KindRetention     Kind = 11 // how long and how much the log keeps for replays; Level2
+	KindReplay        Kind = 12 // a replay starts or is cancelled; Level2
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -36,6 +38,8 @@ var commands = []fielded{
 	KindCounters:      (*Counters)(nil),      // counters.go
 	KindCluster:       (*ClusterOp)(nil),     // feature_level.go
 	KindSwitchoverEnd: (*SwitchoverEnd)(nil), // switchover.go
+	KindRetention:     (*Retention)(nil),     // retention.go
+	KindReplay:        (*ReplayOp)(nil),      // replay.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

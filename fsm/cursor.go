@@ -74,14 +74,22 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 		return fmt.Errorf("cursor: %w", s.unknownDestination(c.Destination))
 	}
 	moved := d.clone() // a copy, so that a command with an error changes nothing
+	dropped := c.Dropped
+	if s.featureLevel >= Level2 {
+		dropped = foldAgeLimit(dropped)
+	}
 	err := moved.moveCursor(c, index-1)
 	if err == nil {
-		err = moved.countOutcomes(c)
+		err = moved.countOutcomes(c, dropped)
 	}
 	if err != nil {
 		return fmt.Errorf("cursor of %q from %d to %d: %w", c.Destination, c.From, c.To, err)
 	}
 	*d = moved
+	if c.Apart && c.Tenant == ReplayLane {
+		s.noteReplayMove(d, c, dropped)
+	}
+	s.holdRefused(d, c)
 	s.forgetBelowFloor()
 	return nil
 }
@@ -96,7 +104,7 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
 		if cursor, known = d.Tenants[c.Tenant]; !known || len(c.Deferred) > 0 {
 			return fmt.Errorf("%w: tenant %q has none", ErrCursor, c.Tenant)
 		}
-		limit = d.Cursor
+		limit = d.limitOfLane(c.Tenant)
 	}
 	if c.From != cursor.Cursor {
 		return fmt.Errorf("%w: at %d", ErrCursor, cursor.Cursor)
@@ -114,15 +122,15 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
 		t.Backlog = t.Backlog.Plus(b)
 		d.Tenants[name] = t
 		rest, enough := left.minus(b)
-		left, fits = rest, fits && enough && b.Entries > 0
+		left, fits = rest, fits && enough && b.Entries > 0 && name != ReplayLane
 	}
 	switch {
 	case !fits:
 		return fmt.Errorf("%w: the command takes %+v and %+v out of a backlog of %+v", ErrUnbalanced, passed, c.Deferred, cursor.Backlog)
 	case c.Apart && c.To == limit && left != Backlog{}:
 		return fmt.Errorf("%w: %+v is left of the backlog, and no more batches follow", ErrUnbalanced, left)
-	case len(d.Tenants) > TenantsMax:
-		return fmt.Errorf("%w: %d tenants with a cursor of their own", ErrLimit, len(d.Tenants))
+	case d.countLanes() > TenantsMax:
+		return fmt.Errorf("%w: %d tenants with a cursor of their own", ErrLimit, d.countLanes())
 	case !c.Apart:
 		d.Cursor = c.To
 	case left.Entries == 0: // the tenant has caught up
@@ -135,13 +143,13 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
 }
 
 // countOutcomes counts the samples that left the backlog as delivered, dead letter or dropped.
-func (d *Destination) countOutcomes(c *CursorMove) error {
+func (d *Destination) countOutcomes(c *CursorMove, dropped map[string]uint64) error {
 	if sum, fits := sumCounts(c.Dropped, c.Delivered, c.DeadLetter); !fits || sum != c.Samples {
 		return fmt.Errorf("%w: %d samples leave the backlog, %d are accounted for", ErrUnbalanced, c.Samples, sum)
 	}
 	d.Delivered += c.Delivered
 	d.DeadLetter += c.DeadLetter
-	for reason, n := range c.Dropped {
+	for reason, n := range dropped {
 		addToCount(&d.Dropped, reason, n)
 	}
 	return nil

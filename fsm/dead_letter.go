@@ -106,12 +106,17 @@ type StoredLetter struct {
 	DeadLetter
 	Retrying bool   // the leader sends the dead letter to its destination again
 	moved    uint64 // samples that the retry moved from the destination's count of dead letters to its backlog
+	// AheadOfReplay says that a replay has stored the dead letter, and that its cursor has not passed the batch yet.
+	AheadOfReplay bool
 }
 
 func (l *StoredLetter) encodeOrDecode(c *codec) {
 	l.codeAllButBody(c)
 	c.bool(&l.Retrying)
 	c.uints(&l.moved)
+	if c.level2() {
+		c.bool(&l.AheadOfReplay)
+	}
 }
 
 func (l *StoredLetter) backlog() Backlog { return Backlog{1, l.moved, uint64(len(l.Body))} }
@@ -137,10 +142,10 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 	if s.deadLetters[l.ID] != nil {
 		return nil
 	}
-	if d.hasPassedLetter(l) || l.Index >= index {
+	stored := &StoredLetter{DeadLetter: *l, AheadOfReplay: d.awaitsInReplay(l)}
+	if d.hasPassedLetter(stored) || l.Index >= index {
 		return fmt.Errorf("dead letter %q of entry %d: %w: at %d", l.ID, l.Index, ErrCursor, d.cursorOfGroup(l.Group))
 	}
-	stored := &StoredLetter{DeadLetter: *l}
 	stored.Body = bytes.Clone(l.Body) // l.Body is a part of the entry, which belongs to the log
 	s.deadLetters[l.ID] = stored
 	s.letterBytes += l.Size()
@@ -149,8 +154,8 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 
 // hasPassedLetter says whether the destination's cursor has passed the batch of a dead letter. Only then are the samples of the dead letter
 // counted.
-func (d *Destination) hasPassedLetter(l *DeadLetter) bool {
-	return l.Index <= d.cursorOfGroup(l.Group)
+func (d *Destination) hasPassedLetter(l *StoredLetter) bool {
+	return !l.AheadOfReplay && l.Index <= d.cursorOfGroup(l.Group)
 }
 
 func (o *DeadLetterOp) applyTo(s *state, _ uint64) error {
@@ -169,7 +174,7 @@ func (o *DeadLetterOp) applyTo(s *state, _ uint64) error {
 		return fmt.Errorf("%s: %w", o.Op, errUnknownName(fmt.Sprintf("dead letter %q", o.ID), slices.Collect(maps.Keys(s.deadLetters))))
 	}
 	d := s.destinations[l.Destination]
-	switch passed := d.hasPassedLetter(&l.DeadLetter); {
+	switch passed := d.hasPassedLetter(l); {
 	case o.Op == OpDiscard && passed, o.Op == OpRetry && l.Retrying:
 		// Nothing to do: the samples of the dead letter are counted, so it stays. Or the dead letter is being retried already.
 	case o.Op == OpDiscard:
@@ -210,7 +215,7 @@ func (d *Destination) uncountLetter(l *StoredLetter) uint64 {
 // dropLetter removes a dead letter and counts its samples as dropped. A dead letter that no cursor has passed stays, because its samples
 // are not counted yet.
 func (s *state) dropLetter(l *StoredLetter, reason string) {
-	if d := s.destinations[l.Destination]; d.hasPassedLetter(&l.DeadLetter) {
+	if d := s.destinations[l.Destination]; d.hasPassedLetter(l) {
 		addToCount(&d.Dropped, reason, d.uncountLetter(l))
 		s.removeLetter(l)
 	}

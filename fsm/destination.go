@@ -46,6 +46,12 @@ type Destination struct {
 	Dropped    map[string]uint64 // dropped samples by reason
 	Backlog    Backlog
 	retrying   Backlog // the part of Backlog that consists of dead letters that are sent again
+
+	// These fields need Level2.
+	Replay   Replay
+	Replayed uint64 // the part of Accepted that replays have put into the backlog again
+	Holds    []Hold
+	Unheld   uint64 // samples that were refused as too old, and whose hold has ended without a replay
 }
 
 func (d *Destination) encodeOrDecode(c *codec) {
@@ -56,9 +62,14 @@ func (d *Destination) encodeOrDecode(c *codec) {
 	c.countsByName(&d.Dropped)
 	d.Backlog.encodeOrDecode(c)
 	codeMapByName(c, &d.Tenants, (*TenantCursor).encodeOrDecode)
-	c.require(d.Balanced() && len(d.Tenants) <= TenantsMax, "destination contradicts itself")
-	for _, t := range d.Tenants {
-		c.require(t.Backlog.Entries > 0 && t.Cursor < d.Cursor, "tenant's cursor contradicts its destination")
+	if c.level2() {
+		d.Replay.encodeOrDecode(c)
+		c.uints(&d.Replayed, &d.Unheld)
+		codeList(c, &d.Holds, (*Hold).encodeOrDecode)
+	}
+	c.require(d.Balanced() && d.countLanes() <= TenantsMax && d.Replay.To <= d.Cursor, "destination contradicts itself")
+	for key, t := range d.Tenants {
+		c.require(t.Backlog.Entries > 0 && t.Cursor < d.limitOfLane(key), "tenant's cursor contradicts its destination")
 	}
 }
 
@@ -72,6 +83,7 @@ func (d *Destination) Balanced() bool {
 func (d *Destination) clone() Destination {
 	c := *d
 	c.Dropped, c.Tenants = cloneMap(d.Dropped), cloneMap(d.Tenants)
+	c.Replay.Except, c.Replay.Dropped, c.Holds = maps.Clone(d.Replay.Except), maps.Clone(d.Replay.Dropped), slices.Clone(d.Holds)
 	return c
 }
 
@@ -147,6 +159,23 @@ func (s *state) lowestCursor() uint64 {
 	for _, d := range s.destinations {
 		own, _, _ := d.LowestCursor()
 		lowest = min(lowest, own.Cursor)
+	}
+	return lowest
+}
+
+// lowestLiveCursor is lowestCursor without the cursors of replays.
+func (s *state) lowestLiveCursor() uint64 {
+	if len(s.destinations) == 0 {
+		return s.parked
+	}
+	lowest := uint64(math.MaxUint64)
+	for _, d := range s.destinations {
+		lowest = min(lowest, d.Cursor)
+		for key, t := range d.Tenants {
+			if key != ReplayLane {
+				lowest = min(lowest, t.Cursor)
+			}
+		}
 	}
 	return lowest
 }

@@ -13,6 +13,12 @@
 //	floor.go     the retention floor
 //	usage.go     how much of the log each group holds
 //
+// Three files are about sending delivered entries again:
+//
+//	retention.go  which entries every node keeps for that
+//	hold.go       entries that are kept because a destination refused samples as too old
+//	replay.go     the cursor that sends them
+//
 // # Format
 //
 // An entry is Version, its Kind, and the fields in the order of encodeOrDecode. A snapshot is written by the same functions, see codec.go
@@ -30,8 +36,10 @@
 //   - FSM-5: while there is a destination, NotAccepted knows each batch that Apply did not accept, from the lowest floor of all nodes on.
 //   - FSM-6: the floor is never above the lowest cursor plus one. It goes back only if a node restarts with a larger margin.
 //   - FSM-7: no input makes a decoder panic. Decode takes everything that Encode and Append write.
-//   - FSM-8: all lists are bounded, by constants that are equal on all nodes, or by the entries above the lowest cursor.
+//   - FSM-8: all lists are bounded, by constants that are equal on all nodes, or by the entries that the log keeps.
 //   - FSM-9: an entry that cannot be decoded changes nothing and stops the node (Options.Fatal). Nothing is applied after it.
+//   - FSM-10: the first retained index only grows. It is never below the floor of any node, and never above the cursor of a
+//     replay plus one. So every node that can become the leader has the entries of a replay.
 //
 // DECISIONS.md says why it is built like this.
 package fsm

@@ -23,13 +23,15 @@ const (
 //     forgotten, it stays where it was;
 //   - the index at which the margin for switchovers begins: the batches of the last Options.Margin plus FloorSlack, but at most
 //     Options.MarginBytes. Marks are up to a second or 1 MiB apart, so the margin is that much longer in time, or shorter in bytes;
-//   - the first entry that an open switchover needs for its cutoffs.
+//   - the first entry that an open switchover needs for its cutoffs;
+//   - the first entry that is retained for replays, see retention.go.
 //
 // Time is the latest time stamp of any batch. So the floor stays where it is while no batch arrives.
 func (f *FSM) Floor() uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return min(f.state.lowestCursor()+1, f.startOfMargin(f.margin+FloorSlack, f.marginBytes), f.state.groups.lowestCutoffsFrom())
+	return min(f.state.lowestCursor()+1, f.startOfMargin(f.margin+FloorSlack, f.marginBytes),
+		f.state.groups.lowestCutoffsFrom(), f.state.retained.lowestIndex())
 }
 
 // MarginStart returns the index at which the last Options.Margin of batches begins. The leader writes this index into
@@ -119,9 +121,10 @@ func (m *marks) longestMarginStart() uint64 {
 
 // forgetBelowFloor forgets the batches that no node needs any more, in s.notAccepted and in s.usage.
 func (s *state) forgetBelowFloor() {
-	lowest := s.lowestCursor()
+	s.releaseRetained()
+	lowest := s.lowestLiveCursor()
 	s.usage.forgetUpTo(lowest)
-	below := min(s.marks.longestMarginStart(), s.groups.lowestCutoffsFrom())
+	below := min(s.marks.longestMarginStart(), s.groups.lowestCutoffsFrom(), s.retained.lowestIndex())
 	if len(s.destinations) > 0 {
 		below = min(below, lowest+1)
 	}

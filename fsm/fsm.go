@@ -143,7 +143,8 @@ func (f *FSM) PredictVerdict(b Batch) Verdict {
 }
 
 // NotAccepted says whether the log has a batch at index that Apply did not accept. It knows every batch that a destination or a switchover
-// may still read. These are the batches above the lowest cursor, and those within MarginMax and MarginBytesMax of the log's end.
+// may still read. These are the batches above the lowest cursor, the retained ones, and those
+// within MarginMax and MarginBytesMax of the log's end.
 func (f *FSM) NotAccepted(index uint64) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -205,6 +206,7 @@ func (f *FSM) Tenants() []string {
 }
 
 // Cursors returns the cursor of a destination, and the tenant's own cursor there if it has one. It does not allocate.
+// The own cursor may go up to cursor, so for ReplayLane, cursor is the end of the replay.
 func (f *FSM) Cursors(destination, tenant string) (cursor, own uint64, known, hasOwn bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -213,7 +215,7 @@ func (f *FSM) Cursors(destination, tenant string) (cursor, own uint64, known, ha
 		return 0, 0, false, false
 	}
 	t, hasOwn := d.Tenants[tenant]
-	return d.Cursor, t.Cursor, true, hasOwn
+	return d.limitOfLane(tenant), t.Cursor, true, hasOwn
 }
 
 // Destination returns the state of one destination.

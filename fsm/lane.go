@@ -10,6 +10,25 @@ import "strings"
 // header, so it cannot have this byte.
 const laneSeparator = "\x00"
 
+// ReplayLane is the key of a replay's cursor, see replay.go. No name of a tenant has a control character.
+const ReplayLane = "\x01replay"
+
+// limitOfLane returns the index up to which the cursor of a lane may go.
+func (d *Destination) limitOfLane(key string) uint64 {
+	if key == ReplayLane {
+		return d.Replay.To
+	}
+	return d.Cursor
+}
+
+// countLanes returns how many tenants and groups have a cursor of their own. A replay does not count.
+func (d *Destination) countLanes() int {
+	if _, running := d.ReplayCursor(); running {
+		return len(d.Tenants) - 1
+	}
+	return len(d.Tenants)
+}
+
 // GroupLane returns the key of a group's lane. fits is false if the names are too long for a key.
 func GroupLane(id GroupID) (key string, fits bool) {
 	key = id.Tenant + laneSeparator + id.Name

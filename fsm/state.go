@@ -49,6 +49,7 @@ type state struct {
 	origins     []origin // the last Counters.Seq of each leader, the oldest leader first
 	marks       marks    // when batches were proposed, and how large they are
 	usage       usage    // how many bytes of the log each group holds
+	retained    retained // what the log keeps for replays; Level2
 }
 
 func newState() state {
@@ -66,6 +67,9 @@ func (s *state) encodeOrDecode(c *codec) {
 	c.level = s.featureLevel
 	s.marks.encodeOrDecode(c)
 	s.usage.encodeOrDecode(c)
+	if c.level2() {
+		s.retained.encodeOrDecode(c)
+	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")
 	s.requests.encodeOrDecode(c)
@@ -89,6 +93,9 @@ func (s *state) applyLog(entry *raft.Log) (response any, err error) {
 	}
 	if entry.Type == raft.LogCommand {
 		response, err = s.applyEntry(entry.Index, entry.Data)
+		if _, declined := response.(error); err == nil && !declined {
+			s.countRetained(entry.Index, len(entry.Data))
+		}
 	}
 	if err == nil {
 		s.applied = entry.Index

@@ -102,7 +102,7 @@ func (f *FSM) LogUsage() map[GroupID]uint64 {
 	for _, d := range f.state.destinations {
 		lowest = min(lowest, d.Cursor)
 		for name, t := range d.Tenants {
-			if cursor, known := behind[name]; !known || t.Cursor < cursor {
+			if cursor, known := behind[name]; name != ReplayLane && (!known || t.Cursor < cursor) {
 				behind[name] = t.Cursor
 			}
 		}

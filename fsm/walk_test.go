@@ -19,10 +19,11 @@ type walker struct {
 	index uint64
 	clock int64
 	seq   uint64
+	level uint64 // the highest feature level that the walk agrees on
 }
 
 func newWalker(seed uint64, f *fsm.FSM) *walker {
-	return &walker{Rand: rand.New(rand.NewPCG(seed, 1)), f: f, clock: 1_700_000_000_000}
+	return &walker{Rand: rand.New(rand.NewPCG(seed, 1)), f: f, clock: 1_700_000_000_000, level: 1 + seed%2}
 }
 
 func pick[T any](w *walker, list ...T) T { return list[w.IntN(len(list))] }
@@ -40,6 +41,9 @@ func (w *walker) count(n uint64) uint64 { return w.Uint64N(n + 1) }
 func (w *walker) command() any {
 	w.index++
 	w.clock += int64(w.IntN(3000)) - 200
+	if w.level >= fsm.Level2 && w.maybe(20) {
+		return w.commandOfReplays()
+	}
 	switch n := w.IntN(100); {
 	case n < 45:
 		return w.batch()
@@ -119,13 +123,17 @@ func (w *walker) cursor() *fsm.CursorMove {
 		return c
 	}
 	at, limit := d.Cursor, w.index
-	backlog := minus(d.Backlog, d.Tenants["t"].Backlog)
+	backlog := minus(d.WithoutReplay().Backlog, d.Tenants["t"].Backlog)
 	for _, l := range w.f.DeadLettersToRetry(d.Name) {
 		backlog = minus(backlog, fsm.Backlog{1, l.Samples, uint64(len(l.Body))})
 	}
 	if t, apart := d.Tenants["t"]; apart && w.maybe(50) {
 		c.Apart, c.Tenant = true, "t"
 		at, limit, backlog = t.Cursor, d.Cursor, t.Backlog
+	}
+	if replay, running := d.ReplayCursor(); running && w.maybe(50) {
+		c.Apart, c.Tenant = true, fsm.ReplayLane
+		at, limit, backlog = replay.Cursor, d.Replay.To, replay.Backlog
 	}
 	c.From, c.To = at, at+1+w.count(limit-min(limit, at+1))
 	share := func() fsm.Backlog {
@@ -148,7 +156,7 @@ func (w *walker) cursor() *fsm.CursorMove {
 		return n
 	}
 	c.DeadLetter = take()
-	c.Dropped = map[string]uint64{"too_old": take(), "full": take()}
+	c.Dropped = map[string]uint64{"too_old": take(), "full": take(), fsm.DroppedAgeLimit: take()}
 	c.Delivered = left
 	if w.maybe(10) {
 		c.Samples++
@@ -171,7 +179,7 @@ func (w *walker) letterID() string { return "l" + string(rune('0'+w.IntN(5))) }
 func (w *walker) deadLetter() *fsm.DeadLetter {
 	return &fsm.DeadLetter{
 		ID: w.letterID(), Destination: pick(w, "lts", "two"), Group: w.group(), Source: w.source(),
-		Index: w.index - min(w.index, w.count(10)), Protocol: wire.V2, Samples: w.count(20), Status: 400, Answer: "no", Time: w.clock,
+		Index: w.index - min(w.index, w.count(pick[uint64](w, 10, 60))), Protocol: wire.V2, Samples: w.count(20), Status: 400, Answer: "no", Time: w.clock,
 		Body: make([]byte, w.IntN(50)),
 	}
 }
@@ -197,9 +205,10 @@ func (w *walker) counters() *fsm.Counters {
 
 // historyChecker checks FSM-4 to FSM-6 after each entry. It remembers earlier cursors, floors and verdicts.
 type historyChecker struct {
-	cursors map[string]uint64 // by destination and tenant
-	floor   uint64
-	refused map[uint64]bool
+	cursors      map[string]uint64 // by destination and tenant
+	floor        uint64
+	refused      map[uint64]bool
+	retainedFrom uint64
 }
 
 func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response any) {
@@ -212,6 +221,7 @@ func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response 
 	} else {
 		t.Fatalf("FSM-6: floor went from %d to %d", x.floor, floor)
 	}
+	x.checkRetained(t, f)
 	before := x.cursors
 	x.cursors = map[string]uint64{}
 	for _, d := range f.Destinations() {
@@ -239,7 +249,7 @@ func TestRandomCommands(t *testing.T) {
 	if testing.Short() {
 		walks = 8
 	}
-	accepted, applied := 0, 0
+	accepted, applied, replayed := 0, 0, 0
 	for seed := range walks {
 		straight, restarted := fsm.New(fsm.Options{}), fsm.New(fsm.Options{})
 		w := newWalker(uint64(seed), straight)
@@ -261,6 +271,9 @@ func TestRandomCommands(t *testing.T) {
 				accepted++
 			case want == nil:
 				applied++
+				if move, ok := command.(*fsm.CursorMove); ok && move.Tenant == fsm.ReplayLane {
+					replayed++
+				}
 			}
 			checkState(t, straight)
 			seen.check(t, straight, w.index, want)
@@ -273,6 +286,9 @@ func TestRandomCommands(t *testing.T) {
 				t.Fatalf("FSM-1: seed %d, entry %d: floor %d, after snapshots %d", seed, w.index, straight.Floor(), restarted.Floor())
 			}
 		}
+	}
+	if replayed < walks/2 {
+		t.Fatalf("the cursors of replays moved only %d times", replayed)
 	}
 	if all := walks * steps; accepted < all/10 || applied < all/10 {
 		t.Fatalf("of %d commands %d batches were accepted and %d others applied: the walk is too wild", all, accepted, applied)

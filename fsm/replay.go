@@ -1,0 +1,229 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// ErrFeatureLevel is the error of a command that the cluster's feature level does not allow.
+var ErrFeatureLevel = errors.New("the cluster has not agreed on feature level 2 yet")
+
+// Operations of ReplayOp.
+const (
+	OpStart  = "start"
+	OpCancel = "cancel"
+	OpGiveUp = "give_up"
+)
+
+// Reasons for the samples that a replay has not sent when it is ended.
+const (
+	DroppedReplayCancelled = "replay_cancelled"
+	DroppedReplayNoRoom    = "replay_no_room"
+)
+
+// ReplayOp is an operator's command about sending retained entries again. It needs Level2. Op is one of
+//
+//   - start: the batches above From, up to To, go into the backlog again, as the lane ReplayLane;
+//   - cancel: the running replay ends, and the rest of its backlog is dropped;
+//   - give_up: the holds that wait for a replay end.
+type ReplayOp struct {
+	Op          string            `json:"op"`
+	Destination string            `json:"destination"`
+	From        uint64            `json:"from,omitempty"`
+	To          uint64            `json:"to,omitempty"`
+	Except      map[string]uint64 `json:"except,omitempty"` // see Replay.Except
+	Backlog     Backlog           `json:"backlog"`          // the accepted batches that the replay carries
+	Time        int64             `json:"time"`
+}
+
+func (o *ReplayOp) encodeOrDecode(c *codec) {
+	c.operation(&o.Op, OpStart, OpCancel, OpGiveUp)
+	c.names(&o.Destination)
+	c.require(o.Destination != "", "no destination")
+	c.uints(&o.From, &o.To)
+	c.countsByName(&o.Except)
+	c.require(len(o.Except) <= TenantsMax, "too many lanes")
+	o.Backlog.encodeOrDecode(c)
+	c.ints(&o.Time)
+}
+
+// Replay is the running replay of a destination, or its last one. While it runs, its cursor and the rest of its backlog
+// are in Destination.Tenants.
+type Replay struct {
+	Index uint64 // the entry that started it; 0 if the destination never had a replay
+	To    uint64 // the index at which it ends
+	// Except has the cursors that the lanes had at the start. A lane delivers its batches above that index itself.
+	Except  map[string]uint64
+	Total   Backlog
+	Started int64 // Unix milliseconds
+	// What has become of its samples so far. The destination's counters include these.
+	Delivered  uint64
+	DeadLetter uint64
+	Dropped    map[string]uint64
+}
+
+func (r *Replay) encodeOrDecode(c *codec) {
+	c.uints(&r.Index, &r.To, &r.Delivered, &r.DeadLetter)
+	c.countsByName(&r.Except)
+	r.Total.encodeOrDecode(c)
+	c.ints(&r.Started)
+	c.countsByName(&r.Dropped)
+}
+
+// Carries says whether the replay sends a group's accepted batch at an index within its range.
+func (r *Replay) Carries(id GroupID, index uint64) bool {
+	if len(r.Except) == 0 {
+		return true
+	}
+	cursor, apart := r.Except[id.Tenant]
+	if !apart {
+		key, _ := GroupLane(id)
+		cursor, apart = r.Except[key]
+	}
+	return !apart || index <= cursor
+}
+
+// ReplayCursor returns the cursor of the running replay, and the rest of its backlog.
+func (d *Destination) ReplayCursor() (at TenantCursor, running bool) {
+	at, running = d.Tenants[ReplayLane]
+	return at, running
+}
+
+// WithoutReplay returns a copy of the destination without the lane and the backlog of its replay. Limits and alerts on
+// a backlog are about this part. Its counters do not balance.
+func (d *Destination) WithoutReplay() Destination {
+	live := *d
+	if at, running := d.ReplayCursor(); running {
+		live.Tenants = maps.Clone(d.Tenants)
+		delete(live.Tenants, ReplayLane)
+		live.Backlog, _ = d.Backlog.minus(at.Backlog)
+	}
+	return live
+}
+
+func (o *ReplayOp) applyTo(s *state, index uint64) error {
+	d := s.destinations[o.Destination]
+	switch {
+	case s.featureLevel < Level2:
+		return fmt.Errorf("replay: %w", ErrFeatureLevel)
+	case d == nil:
+		return fmt.Errorf("replay: %w", s.unknownDestination(o.Destination))
+	case o.Op == OpCancel:
+		s.dropReplay(d, DroppedReplayCancelled)
+	case o.Op == OpGiveUp:
+		d.removeHolds(func(h Hold) bool { return !h.Replaying })
+	case d.Replay.Index > 0 && d.Replay.Started == o.Time && d.Replay.To == o.To:
+		return nil // the same command was proposed again
+	default:
+		if err := o.checkStart(d, s.retained.lowestIndex()); err != nil {
+			return fmt.Errorf("replay for %q from %d to %d: %w", o.Destination, o.From, o.To, err)
+		}
+		d.startReplay(o, index)
+	}
+	s.forgetBelowFloor()
+	return nil
+}
+
+func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
+	switch _, running := d.ReplayCursor(); {
+	case running:
+		return fmt.Errorf("%w: another replay runs", ErrInUse)
+	case o.From >= o.To || o.To > d.Cursor:
+		return fmt.Errorf("%w: the destination is at %d", ErrCursor, d.Cursor)
+	case o.From+1 < retainedFrom:
+		return fmt.Errorf("%w: the log no longer retains entry %d", ErrCursor, o.From+1)
+	case o.Backlog.Entries == 0 || o.Backlog.Entries > o.To-o.From:
+		return fmt.Errorf("%w: %d batches", ErrUnbalanced, o.Backlog.Entries)
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
+		except, named := o.Except[key]
+		if cursor := d.Tenants[key].Cursor; cursor < o.To && (!named || except > cursor) {
+			return fmt.Errorf("%w: lane %q has still to deliver the batches above %d", ErrCursor, key, cursor)
+		}
+	}
+	return nil
+}
+
+func (d *Destination) startReplay(o *ReplayOp, index uint64) {
+	d.Replay = Replay{Index: index, To: o.To, Except: o.Except, Total: o.Backlog, Started: o.Time}
+	d.Tenants = cloneMap(d.Tenants)
+	d.Tenants[ReplayLane] = TenantCursor{o.From, o.Backlog}
+	d.Backlog = d.Backlog.Plus(o.Backlog)
+	d.Accepted += o.Backlog.Samples
+	d.Replayed += o.Backlog.Samples
+	var holds []Hold
+	for _, after := range d.Holds {
+		before, within := after.cutUpTo(o.From), after.cutUpTo(o.To)
+		within.Replaying = true
+		holds = append(holds, before, within, after)
+	}
+	d.Holds = holds
+	d.removeHolds(Hold.isEmpty)
+}
+
+// noteReplayMove counts what the replay's cursor has passed. The holds on these entries end, and their dead letters are
+// counted now.
+func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string]uint64) {
+	d.Replay.Delivered += c.Delivered
+	d.Replay.DeadLetter += c.DeadLetter
+	for reason, n := range dropped {
+		addToCount(&d.Replay.Dropped, reason, n)
+	}
+	passed := c.To
+	if _, running := d.ReplayCursor(); !running {
+		passed = d.Replay.To
+	}
+	for i := range d.Holds {
+		if d.Holds[i].Replaying {
+			d.Holds[i].cutUpTo(passed)
+		}
+	}
+	d.removeHolds(Hold.isEmpty)
+	for _, l := range s.deadLetters {
+		if l.Destination == d.Name && l.Index <= passed {
+			l.AheadOfReplay = false
+		}
+	}
+}
+
+// dropReplay ends the running replay, if there is one. The holds that it has not passed wait for another replay.
+func (s *state) dropReplay(d *Destination, reason string) {
+	at, running := d.ReplayCursor()
+	if !running {
+		return
+	}
+	delete(d.Tenants, ReplayLane)
+	d.Backlog, _ = d.Backlog.minus(at.Backlog)
+	addToCount(&d.Dropped, reason, at.Backlog.Samples)
+	addToCount(&d.Replay.Dropped, reason, at.Backlog.Samples)
+	for i := range d.Holds {
+		d.Holds[i].Replaying = false
+	}
+	for _, l := range s.deadLetters {
+		if l.Destination == d.Name && l.AheadOfReplay {
+			s.removeLetter(l)
+		}
+	}
+}
+
+// endReplaysWithoutRoom ends each replay that keeps a third more than Retention.MaxBytes in the log, unless a backlog
+// needs those entries too. That third lets a replay start with the oldest entry of a log that is at MaxBytes.
+func (s *state) endReplaysWithoutRoom() {
+	for _, d := range s.destinations {
+		at, running := d.ReplayCursor()
+		if !running || at.Cursor >= s.lowestLiveCursor() {
+			continue
+		}
+		if r := &s.retained; r.bytes-r.markOf(at.Cursor+1).bytes > r.MaxBytes+r.MaxBytes/3 {
+			s.dropReplay(d, DroppedReplayNoRoom)
+		}
+	}
+}
+
+// awaitsInReplay says whether the running replay has still to pass the batch of a dead letter.
+func (d *Destination) awaitsInReplay(l *DeadLetter) bool {
+	at, running := d.ReplayCursor()
+	return running && at.Cursor < l.Index && l.Index <= d.Replay.To && d.Replay.Carries(l.Group, l.Index)
+}

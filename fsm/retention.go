@@ -1,0 +1,178 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sort"
+	"time"
+)
+
+const (
+	// retentionPrecision is how many marks the retained time, or the retained bytes, are divided into.
+	retentionPrecision = 128
+	retentionStepMin   = 16 << 10 // fewest bytes between two marks that are set for their size
+	retentionMarksMax  = 1024     // with more marks, new ones are set only for their size
+	// entryOverhead is about what the log stores for an entry besides its data.
+	entryOverhead = 48
+)
+
+// Retention says which delivered entries the log keeps for replays. It needs Level2. The leader commits it whenever its
+// values change, and when a Hold has expired.
+type Retention struct {
+	Duration int64 `json:"duration_ms,omitempty"` // how long entries stay after they were accepted
+	// MaxBytes is the size of the log, with all backlogs, above which delivered entries make room.
+	MaxBytes uint64 `json:"max_bytes"`
+	Time     int64  `json:"time"` // holds that last until this time end
+}
+
+func (r *Retention) encodeOrDecode(c *codec) {
+	c.ints(&r.Duration, &r.Time)
+	c.uints(&r.MaxBytes)
+	c.require(r.Duration >= 0 && r.MaxBytes <= math.MaxInt64, "retention out of range")
+}
+
+func (r *Retention) applyTo(s *state, index uint64) error {
+	if s.featureLevel < Level2 {
+		return fmt.Errorf("retention: %w", ErrFeatureLevel)
+	}
+	if s.retained.from == 0 {
+		s.startRetention(index)
+	}
+	s.retained.Retention = *r
+	for _, d := range s.destinations {
+		d.expireHolds(r.Time)
+	}
+	s.forgetBelowFloor()
+	return nil
+}
+
+// retained is the part of the log that every node has, and that a replay may therefore read under any leader.
+type retained struct {
+	Retention
+	from  uint64 // the first retained index; it only grows. 0 before the first Retention command
+	bytes uint64 // size of all entries so far
+	marks []mark // ascending; the first one is at or below from
+}
+
+func (r *retained) encodeOrDecode(c *codec) {
+	r.Retention.encodeOrDecode(c)
+	c.uints(&r.from, &r.bytes)
+	codeList(c, &r.marks, (*mark).encodeOrDecode)
+	c.require((r.from == 0) == (len(r.marks) == 0), "retention without marks")
+	for i := 1; i < len(r.marks); i++ {
+		a, b := r.marks[i-1], r.marks[i]
+		c.require(a.index < b.index && a.time <= b.time && a.bytes <= b.bytes, "marks of retention are out of order")
+	}
+}
+
+// startRetention begins with the entries that every node has, and of which NotAccepted knows: those above the lowest
+// cursor.
+func (s *state) startRetention(index uint64) {
+	from := index
+	if len(s.destinations) > 0 {
+		from = s.lowestCursor() + 1
+	}
+	s.retained = retained{from: from, bytes: s.usage.bytes, marks: []mark{{from, s.marks.clock, 0}}}
+}
+
+// countRetained adds an entry to the size of the retained log.
+func (s *state) countRetained(index uint64, bytes int) {
+	r := &s.retained
+	if r.from == 0 {
+		return
+	}
+	last := r.marks[len(r.marks)-1]
+	timeStep := max(markStep.Milliseconds(), cmp.Or(r.Duration, HoldFor.Milliseconds())/retentionPrecision)
+	byteStep := max(retentionStepMin, max(r.MaxBytes, r.bytes-r.marks[0].bytes)/retentionPrecision)
+	isDue := r.bytes-last.bytes >= byteStep || s.marks.clock-last.time >= timeStep && len(r.marks) < retentionMarksMax
+	before := r.bytes
+	r.bytes += uint64(bytes) + entryOverhead
+	if isDue && index > last.index {
+		r.marks = append(r.marks, mark{index, max(last.time, s.marks.clock), before})
+		s.forgetBelowFloor()
+	}
+}
+
+// releaseRetained gives up the entries that are too old, or for which the log has no room.
+func (s *state) releaseRetained() {
+	r := &s.retained
+	if r.from == 0 {
+		return
+	}
+	s.endReplaysWithoutRoom()
+	wanted := uint64(math.MaxUint64)
+	if r.Duration > 0 {
+		wanted = r.markBefore(s.marks.clock - r.Duration).index
+	}
+	for _, d := range s.destinations {
+		for i := range d.Holds {
+			wanted = min(wanted, d.Holds[i].From+1)
+		}
+	}
+	r.from = max(r.from, min(s.lowestCursor()+1, max(wanted, r.startOfLast(r.MaxBytes))))
+	for len(r.marks) > 1 && r.marks[1].index <= r.from {
+		r.marks = r.marks[1:]
+	}
+	for _, d := range s.destinations {
+		d.loseHoldsUpTo(r.from - 1)
+	}
+}
+
+// startOfLast returns the first index from which the log has at most so many bytes, as far as the marks tell.
+func (r *retained) startOfLast(bytes uint64) uint64 {
+	if i := slices.IndexFunc(r.marks, func(k mark) bool { return r.bytes-k.bytes <= bytes }); i >= 0 {
+		return r.marks[i].index
+	}
+	return math.MaxUint64
+}
+
+// markBefore returns the last mark that is not later than a time, or else the first mark.
+func (r *retained) markBefore(at int64) mark {
+	return r.marks[max(0, sort.Search(len(r.marks), func(i int) bool { return r.marks[i].time > at })-1)]
+}
+
+// markOf returns the last mark at or below an index, or else the first mark.
+func (r *retained) markOf(index uint64) mark {
+	return r.marks[max(0, sort.Search(len(r.marks), func(i int) bool { return r.marks[i].index > index })-1)]
+}
+
+// lowestIndex returns the first retained index; the largest possible index if nothing is retained yet.
+func (r *retained) lowestIndex() uint64 { return cmp.Or(r.from, math.MaxUint64) }
+
+// Retained describes the part of the log that is kept for replays.
+type Retained struct {
+	Retention        // the last command
+	From      uint64 // the first index that a replay may send; 0 before the first Retention command
+	// Bytes is about the size of the entries that no backlog needs, and that make room for one. Since is about when the
+	// first retained entry was accepted, in Unix milliseconds.
+	Bytes uint64
+	Since int64
+}
+
+// Retained returns what the log keeps for replays.
+func (f *FSM) Retained() Retained {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	r := &f.state.retained
+	if r.from == 0 {
+		return Retained{}
+	}
+	found := Retained{Retention: r.Retention, From: r.from, Since: r.marks[0].time}
+	if needed := f.state.lowestLiveCursor() + 1; needed > r.from {
+		found.Bytes = r.markOf(needed).bytes - r.marks[0].bytes
+	}
+	return found
+}
+
+// RetainedSince returns a retained index below which no batch has a believed sample of the given time or later.
+func (f *FSM) RetainedSince(at time.Time) uint64 {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	r := &f.state.retained
+	if r.from == 0 {
+		return 0
+	}
+	return max(r.from, r.markBefore(at.Add(-FutureMax).UnixMilli()-1).index)
+}
