@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -115,15 +116,16 @@ type walVerdict struct {
 
 func verifyWAL(c *invocation) error {
 	dir := walDir(c)
-	if err := datadir.CheckFormat(c.dataDir()); err != nil {
-		return err
-	}
-	if err := datadir.CheckConverted(c.dataDir()); err != nil { // the segments of 0.1.0 can be verified all the same
-		fmt.Fprintf(c.errOut, "warning: %s\n", printable(err.Error()))
-	}
 	report, err := wal.Verify(dir)
-	if err != nil {
+	switch format := datadir.CheckFormat(c.dataDir()); {
+	case format != nil && (err != nil || len(report.Problems) > 0):
+		return format // this build cannot tell whether such a log is damaged
+	case err != nil:
 		return explainWALError(dir, err)
+	default:
+		if other := cmp.Or(format, datadir.CheckConverted(c.dataDir())); other != nil {
+			fmt.Fprintf(c.errOut, "warning: only checksums are verified: %s\n", printable(other.Error()))
+		}
 	}
 	v := walVerdict{len(report.Problems) == 0, report.FirstIndex, report.LastIndex, report.Segments, report.Entries, report.Bytes, []string{}}
 	for _, problem := range report.Problems {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -33,8 +34,11 @@ func TestNewerDirectoryStaysUntouched(t *testing.T) {
 			_, n := withFixture(t, harness.Release100)
 			change(t, n.Dir)
 			expect.NoError(t, os.Remove(filepath.Join(n.Dir, "lock")), os.Remove(filepath.Join(n.Dir, "node.json.tmp")))
-			checkRefused(t, n, "written by a newer version of highlander, and stays unchanged",
-				"run", "cluster recover", "wal verify")
+			const text = "written by a newer version of highlander, and stays unchanged"
+			checkRefused(t, n, text, "run", "cluster recover")
+			if got := n.Command("wal", "verify"); !strings.Contains(got.Stderr, text) {
+				t.Errorf("wal verify: %+v, want %q", got, text)
+			}
 		})
 	}
 }
