@@ -61,6 +61,7 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 		body = "" // an HTML page says no more than the status code
 	}
 	a := Answer{Status: status, Text: firstLine(body), RetryAfter: retryAfter(h, now)}
+	a.IsVictoriaMetrics = h.Get("X-Server-Hostname") != ""
 	if r.Protocol == wire.V2 {
 		a.Written, a.Confirmed = readWritten(h)
 	}

@@ -71,6 +71,10 @@ type Request struct {
 	// Zstd allows the client to send Body as zstd, which VictoriaMetrics reads. It saves more than half of the bytes, for 0.3 µs of CPU a
 	// sample: worth it where bandwidth is short.
 	Zstd bool
+	// Patience is how long the destination may stay silent once it has acknowledged the whole request. After that the
+	// attempt ends as Cut. A proxy that swallows a request looks like a slow storage, so only a caller that has seen
+	// quick responses on other connections should set it. Zero: only Options.Timeout applies.
+	Patience time.Duration
 }
 
 // Answer is the classified result of one attempt.
@@ -87,6 +91,10 @@ type Answer struct {
 	Written   uint64
 	Bytes     int           // size of the body, as it was sent
 	Took      time.Duration // time from the start of the attempt to the end of the answer
+	// IsVictoriaMetrics: the response has the header X-Server-Hostname, which VictoriaMetrics and vmagent send.
+	IsVictoriaMetrics bool
+	// Cut: the connection broke, or was given up because nothing moved, after the request had begun. Outcome is Retry.
+	Cut bool
 }
 
 // String returns the status and text of the answer, for logs and for people.
