@@ -64,7 +64,12 @@ remote_write: []
 #    headers: {}
 #    # basic_auth, authorization, oauth2, tls_config, proxy_url and the rest of Prometheus' HTTP client keys
 #    sigv4:                         # signs for AWS: {region: …}; access_key, secret_key, profile, role_arn, … as in Prometheus
+#    follow_redirects: true         # 307 and 308 only; another host gets no credentials
 #    write_relabel_configs: []
+#    send_exemplars: true
+#    send_native_histograms: true
+#    metadata_config: {send: true}
+#    accepts_repeats: auto          # true or false: whether the storage accepts old samples twice; auto: test it
 #    max_backlog_bytes: 0           # 0: only storage.max_bytes bounds it
 #    queue_config:
 #      max_samples_per_send: 150000  # requests begin with 10000 and grow while the destination is behind

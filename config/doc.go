@@ -28,8 +28,7 @@
 // configuration during a rolling upgrade.
 //
 // A remote_write section of Prometheus works as it is, once it has a name. Keys that cannot apply are ignored, with one warning for all.
-// Numbers that are too large are bounded, with a warning each. `follow_redirects` is ignored: after a 301 or 302, a POST would be repeated
-// as a GET without a body. Its answer 200 would look like a delivery. Keys without which nothing would be accepted (`azuread`,
+// Numbers that are too large are bounded, with a warning each. Keys without which nothing would be accepted (`azuread`,
 // `google_iam`) are errors.
 //
 // Destinations of `--remote-write.url` come in addition to those of the file. If they replaced them, the others' backlogs would grow

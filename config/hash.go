@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -96,6 +97,9 @@ func (r RemoteWrite) clusterWideText() string {
 	for i, q := 0, reflect.ValueOf(r.QueueConfig); i < q.NumField(); i++ { // fields must keep their order in the struct: another order gives another hash
 		add("queue."+q.Type().Field(i).Tag.Get("yaml"), q.Field(i).Interface(), reflect.ValueOf(d.QueueConfig).Field(i).Interface())
 	}
+	// send_exemplars, send_native_histograms, metadata_config and follow_redirects stay out: earlier releases accept
+	// and ignore them, and must compute the same hash from the same file.
+	add("accepts_repeats", cmp.Or(r.AcceptsRepeats, RepeatsAuto), d.AcceptsRepeats)
 	add("auth", r.authKind(), "")
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		parts = append(parts, "header", name, m.Headers[name])

@@ -93,7 +93,6 @@ func (d *decoder) syntaxError(err error) error {
 // normalizeHTTP lets Prometheus' library check whether the keys of the HTTP client contradict each other. The library also replaces old
 // keys, such as bearer_token, by their present form. So this must happen here, and not in Validate.
 func (d *decoder) normalizeHTTP(r *RemoteWrite, key string) {
-	r.HTTP.FollowRedirects = false
 	if err := r.HTTP.Validate(); err != nil {
 		d.errs = append(d.errs, d.origins.newError(key, "%s", err))
 	}

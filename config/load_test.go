@@ -226,7 +226,7 @@ remote_write:
     queue_config: {capacity: 1, min_shards: 1, batch_send_deadline: 5s, retry_on_http_429: true, max_shards: 200}
   - name: b
     url: http://y
-    send_exemplars: true
+    round_robin_dns: true
 `))
 	expect.NoError(t, err)
 	expect.NoError(t, c.Validate())
@@ -238,14 +238,14 @@ remote_write:
 	}
 	text := warnings[0].String()
 	for _, want := range []string{
-		"line 5: these keys", "remote_write[0].send_exemplars (line 5)", "remote_write[0].metadata_config (line 9)",
-		"remote_write[0].queue_config.retry_on_http_429 (line 10)", "remote_write[1].send_exemplars (line 13)",
+		"line 7: these keys", "remote_write[0].metadata_config.send_interval (line 9)",
+		"remote_write[0].queue_config.retry_on_http_429 (line 10)", "remote_write[1].round_robin_dns (line 13)",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q lacks %q", text, want)
 		}
 	}
-	if c.RemoteWrite[0].HTTP.FollowRedirects || c.RemoteWrite[0].QueueConfig.MaxShards != 64 {
+	if !c.RemoteWrite[0].HTTP.FollowRedirects || c.RemoteWrite[0].QueueConfig.MaxShards != 64 {
 		t.Errorf("got %+v", c.RemoteWrite[0])
 	}
 }

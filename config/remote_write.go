@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -34,6 +35,15 @@ type RemoteWrite struct {
 	MaxBacklogBytes     Bytes             `yaml:"max_backlog_bytes"` // 0: only storage.max_bytes bounds it
 	QueueConfig         QueueConfig       `yaml:"queue_config"`
 
+	// These say what is sent besides float samples; nil means true. Read them with SendsExemplars and its siblings.
+	SendExemplars        *bool          `yaml:"send_exemplars"`
+	SendNativeHistograms *bool          `yaml:"send_native_histograms"`
+	MetadataConfig       MetadataConfig `yaml:"metadata_config"`
+
+	// AcceptsRepeats says whether the storage accepts a request twice that has several samples of a series:
+	// RepeatsAuto, RepeatsAccepted or RepeatsRefused. Empty means RepeatsAuto.
+	AcceptsRepeats string `yaml:"accepts_repeats"`
+
 	// HTTP has basic_auth, authorization, oauth2, tls_config, proxy_url and similar keys. In the file they stand directly under
 	// remote_write.
 	HTTP promconfig.HTTPClientConfig `yaml:",inline"`
@@ -44,6 +54,29 @@ type RemoteWrite struct {
 	// not be the same storage.
 	Positional bool `yaml:"-"`
 }
+
+// The values of accepts_repeats.
+const (
+	RepeatsAuto     = "auto" // highlander finds out when the destination falls behind
+	RepeatsAccepted = "true"
+	RepeatsRefused  = "false"
+)
+
+// MetadataConfig says whether the type, help and unit of metrics are sent.
+type MetadataConfig struct {
+	Send *bool `yaml:"send"` // nil means true
+}
+
+// SendsExemplars says whether the destination gets exemplars.
+func (r *RemoteWrite) SendsExemplars() bool { return isTrueOrUnset(r.SendExemplars) }
+
+// SendsNativeHistograms says whether the destination gets native histograms.
+func (r *RemoteWrite) SendsNativeHistograms() bool { return isTrueOrUnset(r.SendNativeHistograms) }
+
+// SendsMetadata says whether the destination gets metadata.
+func (r *RemoteWrite) SendsMetadata() bool { return isTrueOrUnset(r.MetadataConfig.Send) }
+
+func isTrueOrUnset(b *bool) bool { return b == nil || *b }
 
 // QueueConfig says how batches are sent.
 type QueueConfig struct {
@@ -68,6 +101,11 @@ func DefaultRemoteWrite() RemoteWrite {
 			MinBackoff:        Duration(30 * time.Millisecond),
 			MaxBackoff:        Duration(5 * time.Second),
 		},
+		SendExemplars:        new(true),
+		SendNativeHistograms: new(true),
+		MetadataConfig:       MetadataConfig{Send: new(true)},
+		AcceptsRepeats:       RepeatsAuto,
+		HTTP:                 promconfig.HTTPClientConfig{FollowRedirects: true},
 	}
 }
 
@@ -78,17 +116,15 @@ const noLogin = "highlander cannot authenticate in this way; expected basic_auth
 // prometheusKeys are keys of Prometheus that highlander cannot use. A key with a text is an error with this text, because the storage would
 // accept nothing without it. All other keys are ignored, with a warning.
 var prometheusKeys = map[string]string{
-	"remote_write.azuread":                          noLogin,
-	"remote_write.google_iam":                       noLogin,
-	"remote_write.send_exemplars":                   "",
-	"remote_write.send_native_histograms":           "",
-	"remote_write.metadata_config":                  "",
-	"remote_write.round_robin_dns":                  "",
-	"remote_write.follow_redirects":                 "",
-	"remote_write.queue_config.capacity":            "",
-	"remote_write.queue_config.min_shards":          "",
-	"remote_write.queue_config.batch_send_deadline": "",
-	"remote_write.queue_config.retry_on_http_429":   "",
+	"remote_write.azuread":                              noLogin,
+	"remote_write.google_iam":                           noLogin,
+	"remote_write.metadata_config.send_interval":        "",
+	"remote_write.metadata_config.max_samples_per_send": "",
+	"remote_write.round_robin_dns":                      "",
+	"remote_write.queue_config.capacity":                "",
+	"remote_write.queue_config.min_shards":              "",
+	"remote_write.queue_config.batch_send_deadline":     "",
+	"remote_write.queue_config.retry_on_http_429":       "",
 }
 
 // positionalName returns the name of the n-th `--remote-write.url`, counted from 0.
@@ -158,6 +194,8 @@ func validateDestinations(c *checker) {
 		c.validateURL(key("url"), r.URL)
 		c.requireOneOf(key("protobuf_message"), r.ProtobufMessage, MessageV1, MessageV2)
 		c.requirePositive(key("remote_timeout"), r.RemoteTimeout)
+		c.requireOneOf(key("accepts_repeats"), cmp.Or(r.AcceptsRepeats, RepeatsAuto),
+			RepeatsAuto, RepeatsAccepted, RepeatsRefused)
 		for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 			c.validateHeader(key("headers"), name, r.Headers[name])
 		}

@@ -1,0 +1,49 @@
+package config_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func destinationWith(keys string) string {
+	return "remote_write: [{name: a, url: 'http://x/write?db=prometheus', " + keys + "}]"
+}
+
+// Earlier releases ignore these keys, so they must not change the hash that a mixed cluster compares.
+func TestKeysThatTurnSomethingOff(t *testing.T) {
+	plain := validConfig(t, destinationWith(""))
+	for keys, want := range map[string][4]bool{
+		"":                               {true, true, true, true},
+		"metadata_config: {}":            {true, true, true, true},
+		"send_exemplars: false":          {false, true, true, true},
+		"send_native_histograms: false":  {true, false, true, true},
+		"metadata_config: {send: false}": {true, true, false, true},
+		"follow_redirects: false":        {true, true, true, false},
+	} {
+		c := validConfig(t, destinationWith(keys))
+		r := c.RemoteWrite[0]
+		got := [4]bool{r.SendsExemplars(), r.SendsNativeHistograms(), r.SendsMetadata(), r.HTTP.FollowRedirects}
+		expect.Equal(t, keys, got, want)
+		expect.Equal(t, "hash with "+keys, c.Hash(), plain.Hash())
+	}
+	var literal config.RemoteWrite
+	if !literal.SendsExemplars() || !literal.SendsNativeHistograms() || !literal.SendsMetadata() {
+		t.Error("a destination that a program builds without the defaults loses data")
+	}
+}
+
+func TestAcceptsRepeats(t *testing.T) {
+	plain := validConfig(t, destinationWith(""))
+	for _, value := range []string{config.RepeatsAuto, config.RepeatsAccepted, config.RepeatsRefused} {
+		c := validConfig(t, destinationWith("accepts_repeats: "+value))
+		expect.Equal(t, "accepts_repeats", c.RemoteWrite[0].AcceptsRepeats, value)
+		expect.Equal(t, "same hash with "+value, c.Hash() == plain.Hash(), value == config.RepeatsAuto)
+	}
+	c := mustParse(t, destinationWith("accepts_repeats: maybe"))
+	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "auto") {
+		t.Errorf("got %v, want the allowed values", err)
+	}
+}
