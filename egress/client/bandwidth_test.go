@@ -3,6 +3,10 @@ package client_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,27 +15,66 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// After a pause, the bytes of one second can be sent at once. Then requests wait, so that the limit is kept.
-func TestBandwidth(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		noLease := func() error { return errors.New("no lease") } // ends each attempt after its wait for bandwidth
-		c, err := client.New(client.Options{URL: "http://storage", BytesPerSecond: 1000, MaySend: noLease})
-		expect.NoError(t, err)
-		began := time.Now()
-		for i, tt := range []struct {
-			bytes int
-			after time.Duration
-		}{{400, 0}, {600, 0}, {500, 500 * time.Millisecond}, {3500, 4 * time.Second}, {0, 4 * time.Second}} {
-			expect.Equal(t, "answer", c.Send(t.Context(), client.Request{Body: make([]byte, tt.bytes)}).Text, "no lease")
-			if got := time.Since(began).Round(time.Millisecond); got != tt.after {
-				t.Errorf("request %d of %d bytes leaves after %v, want %v", i, tt.bytes, got, tt.after)
+// Each request needs far longer than its timeout and its patience, and the storage takes its time to respond.
+func TestBandwidthIsKeptAndUsed(t *testing.T) {
+	const limit, seconds = 10_000, 100
+	for _, senders := range []int{1, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			var arrived atomic.Int64
+			dial := dialTo(t, func(_ http.ResponseWriter, r *http.Request) {
+				for err := error(nil); err == nil; {
+					var n int64
+					n, err = io.CopyN(io.Discard, r.Body, 100)
+					arrived.Add(n)
+				}
+				time.Sleep(500 * time.Millisecond)
+			})
+			c := open(t, client.Options{URL: "http://storage", BytesPerSecond: limit, Timeout: time.Second, Dial: dial})
+			ctx, cancel := context.WithCancel(t.Context())
+			var all sync.WaitGroup
+			for range senders {
+				all.Go(func() {
+					for ctx.Err() == nil {
+						a := c.Send(ctx, client.Request{Body: make([]byte, 12*limit), Patience: time.Second})
+						if ctx.Err() == nil && (a.Outcome != client.Delivered || a.Took-a.Throttled > time.Second) {
+							t.Errorf("%s, %#v", a.Outcome, a)
+						}
+					}
+				})
 			}
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		time.AfterFunc(100*time.Millisecond, cancel)
-		if a := c.Send(ctx, client.Request{Body: make([]byte, 500)}); a.Outcome != client.Cancelled {
-			t.Errorf("cancelled while it waits: %+v", a)
-		}
+			for second := int64(1); second <= seconds; second++ {
+				time.Sleep(time.Second)
+				if got := arrived.Load(); got > (second+1)*limit {
+					t.Errorf("%d bytes after %d s", got, second)
+				}
+			}
+			if got := arrived.Load(); got < seconds*limit*95/100 {
+				t.Errorf("%d senders use only %d bytes of %d", senders, got, seconds*limit)
+			}
+			cancel()
+			all.Wait()
+			time.Sleep(time.Second) // the handlers end
+		})
+	}
+}
+
+func TestThrottledBodyStopsWithTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leaseEnd := time.Now().Add(3 * time.Second)
+		a := open(t, client.Options{
+			URL: "http://storage", BytesPerSecond: 1000,
+			Dial: dialTo(t, func(_ http.ResponseWriter, r *http.Request) {
+				if _, err := io.ReadAll(r.Body); err == nil {
+					t.Error("the whole body has arrived")
+				}
+			}),
+			MaySend: func() error {
+				if time.Now().After(leaseEnd) {
+					return errors.New("no lease")
+				}
+				return nil
+			},
+		}).Send(t.Context(), client.Request{Body: make([]byte, 10_000)})
+		expect.Equal(t, "outcome", a.Outcome, client.Retry)
 	})
 }

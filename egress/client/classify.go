@@ -55,19 +55,28 @@ var webPage = regexp.MustCompile(`(?i)<(!doctype\s+html|html|head|body|meta|scri
 // classify turns an HTTP answer into an outcome.
 func classify(r Request, status int, h http.Header, body string, now time.Time) Answer {
 	if status/100 == 2 && webPage.MatchString(body) {
-		return Answer{Outcome: NotAllowed, Status: status, Text: "the answer is a web page, which no storage sends; check the URL and the proxy"}
+		return Answer{Outcome: NotAllowed, Status: status, Text: describePage(body)}
 	}
-	if strings.HasPrefix(strings.TrimSpace(body), "<") {
-		body = "" // an HTML page says no more than the status code
+	isPage := isErrorPage(h, body)
+	if isPage && isRefusal(status) {
+		return Answer{Outcome: NotAllowed, Status: status, Text: describePage(body)}
 	}
+	body = findMessage(body)
 	a := Answer{Status: status, Text: firstLine(body), RetryAfter: retryAfter(h, now)}
 	a.IsVictoriaMetrics = h.Get("X-Server-Hostname") != ""
+	if isPage {
+		body = "" // a title decides nothing
+	}
 	if r.Protocol == wire.V2 {
 		a.Written, a.Confirmed = readWritten(h)
 	}
 	switch status {
 	case http.StatusTooManyRequests:
 		a.Outcome = Limited
+		if strings.Contains(body, "err-mimir-max-active-series") { // the series that Mimir knows are stored; a pause gains nothing
+			a.Outcome, a.Reason, a.Partial = Refused, Other, true
+			a.Written, a.Confirmed, a.RetryAfter = 0, false, 0
+		}
 	case http.StatusRequestTimeout, http.StatusGatewayTimeout:
 		a.Outcome = TimedOut
 	case http.StatusTooEarly:
@@ -91,7 +100,9 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 			}
 		case 5:
 			a.Outcome = Retry
-			if slices.ContainsFunc(refusedWith500, func(words string) bool { return strings.HasPrefix(body, words) }) {
+			if grpcTooLarge.MatchString(beforeLabels(body)) {
+				a.Outcome = TooLarge
+			} else if slices.ContainsFunc(refusedWith500, func(words string) bool { return strings.HasPrefix(body, words) }) {
 				a.classifyRefusal(r, body)
 			}
 		default:
@@ -101,23 +112,50 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 	return a
 }
 
-// classifyRefusal classifies a refusal by its text, which has a line for each fault. The first fault that is not about time decides.
+func isRefusal(status int) bool {
+	return status == http.StatusBadRequest || status == http.StatusConflict || status == http.StatusUnprocessableEntity
+}
+
+// describePage returns the text for a web page that stands in for the answer of a storage.
+func describePage(page string) string {
+	title := findHeadline(page)
+	if title != "" {
+		title = ` with the title "` + title + `"`
+	}
+	return shortenText("the answer is a web page" + title + ", which no storage sends; check the URL and the proxy")
+}
+
+// grpcTooLarge matches the errors of gRPC's limit on a message, which Cortex and Thanos pass on with a 5xx.
+var grpcTooLarge = regexp.MustCompile(`message (after decompression )?larger than max`)
+
+// classifyRefusal classifies a refusal by its text. The first fault that is not about time decides.
 func (a *Answer) classifyRefusal(r Request, body string) {
-	a.Outcome = Delivered // this stays if the destination has refused only exemplars or metadata
 	isPartial := storesGoodSamples(a.Status, body)
 	if isPartial && (a.Written == 0 || a.Written >= r.Samples) { // wrong counts: Mimir counts all samples as written, and Cortex often none
 		a.Written, a.Confirmed = 0, false
 	}
+	faults := strings.Split(strings.TrimSpace(body), "\n")
+	if a.Status == http.StatusConflict { // Thanos has all faults in one line
+		var refused uint64
+		var isCounted bool
+		faults, refused, isCounted = countThanosFaults(strings.Split(strings.Join(faults, "; "), "; "))
+		if isCounted && len(body) < answerBytesMax {
+			a.Written, a.Confirmed = r.Samples-min(refused, r.Samples), true
+		}
+	}
 	if a.Confirmed && a.Written >= r.Samples && r.Samples > 0 {
+		a.Outcome = Delivered
 		return
 	}
-	for line := range strings.SplitSeq(strings.TrimSpace(body), "\n") {
-		outcome, reason := classifyLine(a.Status, line)
-		if outcome == Delivered {
-			continue
+	a.Outcome, a.Reason = Refused, Other
+	for i, fault := range faults {
+		words := fault
+		if a.Status != http.StatusConflict { // Thanos quotes no labels, and may put the address of a node in braces
+			words = beforeLabels(fault)
 		}
-		if a.Outcome == Delivered || !reason.AboutTime() {
-			a.Outcome, a.Reason, a.Text = outcome, reason, shortenText(line)
+		outcome, reason := classifyFault(words)
+		if i == 0 || !reason.AboutTime() {
+			a.Outcome, a.Reason, a.Text = outcome, reason, shortenText(fault)
 		}
 		if !reason.AboutTime() {
 			break
@@ -125,9 +163,6 @@ func (a *Answer) classifyRefusal(r Request, body string) {
 	}
 	if isPartial && a.Reason == Other { // a search finds the refused series, which is better than their number
 		a.Written, a.Confirmed = 0, false
-	}
-	if a.Outcome == Delivered && a.Confirmed { // the destination has not stored all samples, and no line says why
-		a.Outcome, a.Reason = Refused, Other
 	}
 	a.Partial = a.Outcome == Refused && (a.Written > 0 || isPartial)
 }
@@ -154,10 +189,8 @@ var refusals = []struct {
 	outcome Outcome
 	reason  Reason
 }{
-	{"received an exemplar", Delivered, ""},
+	{"received an exemplar", Refused, Other}, // its time says nothing about that of the samples
 	{"too far in the future", Refused, Other},
-	{"out of order labels", Refused, Other}, // Thanos names all faults in one line, so this text comes before those about time
-	{"label set contains", Refused, Other},
 	{"too big", TooLarge, ""},
 	{"message larger than max", TooLarge, ""},
 	{"its message size", TooLarge, ""},
@@ -173,12 +206,6 @@ var refusals = []struct {
 	{"timestamp is too far in the past", Refused, TooOld},
 	{"aggregator-sample-too-old", Refused, TooOld},
 	{": conflict", Refused, OutOfOrder}, // old versions of Thanos name no other reason
-	{"out of order exemplar", Delivered, ""},
-	{"exemplars not ingested", Delivered, ""},
-	{"the exemplar has been rejected", Delivered, ""},
-	{"received a metric metadata", Delivered, ""},
-	{"metadata limit of", Delivered, ""},
-	{"label values were", Delivered, ""}, // Mimir has shortened them, and stored the samples
 }
 
 // refusedWith500 are the beginnings of answers that Prometheus gives with status 500 although it will never take the samples. It stores
@@ -188,13 +215,18 @@ var refusedWith500 = []string{
 	"too old sample", // Prometheus until 2.49; for histograms of remote write 2.0 until 3.10
 }
 
-// classifyLine classifies one line of the text with which a destination explains a refusal.
-func classifyLine(status int, line string) (Outcome, Reason) {
-	if quoted := strings.IndexAny(line, `{'"`); quoted >= 0 && status != http.StatusConflict {
-		line = line[:quoted] // labels can have any text, so the line ends before them
+// beforeLabels returns a text up to the first labels that it quotes. Labels can have any words in them.
+func beforeLabels(text string) string {
+	if quoted := strings.IndexAny(text, `{'"`); quoted >= 0 {
+		return text[:quoted]
 	}
+	return text
+}
+
+// classifyFault classifies one fault of the text with which a destination explains a refusal.
+func classifyFault(fault string) (Outcome, Reason) {
 	for _, r := range refusals {
-		if strings.Contains(line, r.words) {
+		if strings.Contains(fault, r.words) {
 			return r.outcome, r.reason
 		}
 	}

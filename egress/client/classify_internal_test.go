@@ -24,7 +24,7 @@ func FuzzAnswer(f *testing.F) {
 	now := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	f.Fuzz(func(t *testing.T, status int, after, samples, histograms, exemplars, body string, sent uint64) {
 		begin, rest := strings.NewReader(body), strings.NewReader(spaces)
-		text := readAnswer(io.MultiReader(begin, rest))
+		text, _ := readAnswer(io.MultiReader(begin, rest))
 		if read := len(body) + len(spaces) - begin.Len() - rest.Len(); read > answerBytesMax+drainBytesMax {
 			t.Fatalf("%d bytes were read of the answer", read)
 		}

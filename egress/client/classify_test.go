@@ -186,7 +186,7 @@ func TestClassifyWords(t *testing.T) {
 	}
 }
 
-// If a storage refuses only the exemplars of a request, its samples count as delivered. Otherwise the reason for the samples decides.
+// A text about exemplars or metadata may hide other faults. Only a count shows that the samples are stored.
 func TestClassifyExemplars(t *testing.T) {
 	cortex := `user=a: err: out of order exemplar. timestamp=2026-04-14T13:31:08.872Z, series={__name__="up"}, exemplar={id="1"}`
 	thanos := "forwarding request to endpoint addr: 127.0.0.1:19321, capnp_addr: 127.0.0.1:19391, az: : writing locally: "
@@ -199,15 +199,16 @@ func TestClassifyExemplars(t *testing.T) {
 		want   client.Outcome
 		reason client.Reason
 	}{
-		{400, nil, "received an exemplar whose timestamp is too far in the future (err-mimir-exemplar-too-far-in-future)", client.Delivered, ""},
-		{400, nil, "received a metric metadata with no metric name (err-mimir-metadata-missing-metric-name)", client.Delivered, ""},
-		{400, nil, "user=a: per-user metric metadata limit of 5 exceeded", client.Delivered, ""},
-		{400, nil, "received some series whose label value lengths exceed the limit; label values were truncated", client.Delivered, ""},
-		{400, nil, cortex, client.Delivered, ""},
+		{400, nil, "received an exemplar whose timestamp is too far in the future (err-mimir-exemplar-too-far-in-future)", client.Refused, client.Other},
+		{400, nil, "received an exemplar whose timestamp is too far in the past", client.Refused, client.Other},
+		{400, nil, "received a metric metadata with no metric name (err-mimir-metadata-missing-metric-name)", client.Refused, client.Other},
+		{400, nil, "user=a: per-user metric metadata limit of 5 exceeded", client.Refused, client.Other},
+		{400, nil, "received some series whose label value lengths exceed the limit; label values were truncated", client.Refused, client.Other},
+		{400, nil, cortex, client.Refused, client.Other},
 		{409, nil, thanos + "add 2 exemplars: out of order exemplar", client.Delivered, ""},
 		{409, nil, thanos + "2 errors: add 1 samples: out of order sample; add 2 exemplars: out of order exemplar",
 			client.Refused, client.OutOfOrder},
-		{400, none, prometheus + `out of bounds for series {__name__="up"}`, client.Refused, client.TooOld},
+		{400, none, prometheus + `out of bounds for series {__name__="up"}`, client.Refused, client.Other},
 		{400, none, prometheus, client.Refused, client.Other},
 	} {
 		a := answerTo(t, client.Request{Protocol: wire.V2, Samples: 10}, tt.status, tt.header, tt.body)
@@ -238,8 +239,7 @@ func TestClassifyText(t *testing.T) {
 	for body, want := range map[string]string{
 		"out of bounds for series a\nlabel value too long\nout of bounds for series b\n": "label value too long",
 		"\n  out of bounds \t for a\nout of bounds for b\n":                              "out of bounds for a",
-		"<html>\n<body>400 Bad Request</body>":                                           "",
-		"caf\xe9":                                                                        "caf?",
+		"caf\xe9": "caf?",
 
 		strings.Repeat("a", 2<<10) + " is too long": strings.Repeat("a", client.WordBytesMax) + "… is too long",
 		strings.Repeat("a ", 2<<10):                 strings.Repeat("a ", client.TextBytesMax/2),

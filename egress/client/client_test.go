@@ -104,20 +104,6 @@ func TestOperatorsTenantReplacesTheSenders(t *testing.T) {
 	}
 }
 
-func TestRedirectsAreNotFollowed(t *testing.T) {
-	for _, status := range []int{301, 302, 303, 307, 308} {
-		asked := 0
-		url := serve(t, func(w http.ResponseWriter, r *http.Request) {
-			asked++
-			http.Redirect(w, r, "/login", status)
-		})
-		c := open(t, client.Options{URL: url, HTTP: config.HTTPClientConfig{FollowRedirects: true}})
-		if a := c.Send(t.Context(), request()); a.Outcome != client.NotAllowed || a.Status != status || asked != 1 {
-			t.Errorf("%d: %+v after %d requests", status, a, asked)
-		}
-	}
-}
-
 func TestMissingAnswerIsExplained(t *testing.T) {
 	silent := serve(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.ReadAll(r.Body)
@@ -241,7 +227,7 @@ func TestZstdIsUsedWhereAccepted(t *testing.T) {
 		{"Prometheus", storage{encodings: []string{"snappy"}, unread: 400}, client.Delivered, "[zstd snappy snappy snappy]"},
 		{"by the letter", storage{encodings: []string{"snappy"}, unread: 415}, client.Delivered, "[zstd snappy snappy snappy]"},
 		{"clumsy", storage{encodings: []string{"snappy"}, unread: 500}, client.Delivered, "[zstd snappy snappy snappy]"},
-		{"refuses the samples", storage{encodings: []string{"snappy"}, unread: 400, refuse: true}, client.Refused, "[zstd snappy zstd snappy zstd snappy]"},
+		{"refuses the samples", storage{encodings: []string{"snappy"}, unread: 400, refuse: true}, client.Refused, "[zstd snappy snappy snappy]"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := &tt.storage

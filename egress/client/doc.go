@@ -1,9 +1,11 @@
 // Package client sends remote-write requests to one destination, one attempt at a time, and classifies the result. Its caller reads
 // Answer.Outcome, and decides whether the request is sent again.
 //
-//	Request ─▶ bandwidth limit ─▶ MaySend ─▶ HTTP: credentials, signature, proxy ─▶ classify ─▶ Answer
+//	Request ─▶ zstd ─▶ MaySend ─▶ signature ─▶ bandwidth limit ─▶ HTTP: credentials, proxy ─▶ classify ─▶ Answer
 //
-// classify.go has the one table from an answer to an outcome, and the texts with which storages refuse samples.
+// attempt.go sends a request and follows its redirects, by one of the two routes of route.go. watch.go ends an attempt
+// that takes too long or makes no progress, which conn.go measures. classify.go has the one table from an answer to an
+// outcome, and the texts with which storages refuse samples.
 //
 // # What storages do with a request that has some bad samples
 //
@@ -12,7 +14,7 @@
 //   - Prometheus, remote write 2.0: it stores the good samples and counts them. It answers 400 with one line for each fault.
 //   - Mimir, Grafana Cloud, Cortex, Amazon Managed Service for Prometheus: they store the good samples, and answer 400 with the first fault
 //     only. If the request comes again, they accept the newest sample of each series. Its older samples are out of order by then.
-//   - Thanos Receive: it stores the good samples, and answers 409 with one line for all faults.
+//   - Thanos Receive: it stores the good samples, and answers 409 with one line for all faults, each with its number.
 //   - VictoriaMetrics: it answers 204, and silently drops samples outside of its retention. It does not speak 2.0: it reads such a request
 //     as an empty one, and answers 204 without counts.
 //
@@ -27,10 +29,19 @@
 //   - A sample from the future does not count as too old, although Prometheus says "out of bounds" to both. Otherwise one source with a
 //     wrong clock could make the caller drop good samples.
 //   - A 400 is a success if its counts confirm all samples: the destination has refused only an exemplar.
-//   - A request may be compressed with zstd, as vmagent does for VictoriaMetrics. The client does not ask first. After a 400, 415 or 500
-//     it sends the same request with Snappy at once. If that is accepted, it uses only Snappy from then on. Once zstd has worked, this
-//     must happen twice in a row.
-//   - A request waits for bandwidth before its attempt begins. So this wait does not count for the timeout.
+//   - A text about exemplars or metadata is a refusal like any other. Most storages name only the first fault, which
+//     may hide others.
+//   - An HTML page is the answer of a proxy, and never a verdict on samples.
+//   - Only 307 and 308 are followed. After a 301 or 302 a POST would be repeated as a GET without a body, whose 200
+//     would look like a delivery. Another host gets no credentials and no configured header but the tenant.
+//   - A request may be compressed with zstd, as vmagent does for VictoriaMetrics. The client does not ask first. After
+//     a 400, 415 or 500 it sends the same request with Snappy at once, and goes on with Snappy: for an hour if that
+//     was accepted, otherwise for a minute. Once zstd has worked, this must happen twice in a row.
+//   - A connection is given up if the peer acknowledges no byte for 8 s, or no keep-alive probe while the response is
+//     awaited. A storage that has the whole request may take until the timeout, or until Request.Patience is over.
+//     The pings of HTTP/2 do not help: the library fixes their interval at a minute.
+//   - A connection whose request has failed is reset, also under HTTP/2, where that cuts the other requests on it.
+//   - A wait for bandwidth counts neither for the timeout nor as a lack of progress.
 //   - The first request looks up the credentials for AWS, and New does not. If their server does not answer, the request is sent again
 //     later.
 package client

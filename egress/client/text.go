@@ -66,8 +66,17 @@ const secretBytesMin = 8
 
 // secrets are the credentials that must be removed from a destination's text: some servers repeat the request in their errors.
 type secrets struct {
-	values  []string        // parameters of the destination's URL
+	values  []string        // parameters of the destination's URL that look like credentials
 	headers map[string]bool // names of the headers whose values are secrets
+}
+
+// secretName matches the names of URL parameters that suggest a secret. InfluxDB calls its password p.
+var secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|sig|^p$`)
+
+// looksLikeCredentials says whether a URL parameter has the name of a secret, or a value like a generated key.
+func looksLikeCredentials(name, value string) bool {
+	const keyBytesMin = 24
+	return secretName.MatchString(name) || len(value) >= keyBytesMin && strings.ContainsAny(value, "0123456789")
 }
 
 // newSecrets lists the credentials of a destination. It also says whether the options name a tenant.
@@ -84,20 +93,23 @@ func newSecrets(o Options) (s secrets, tenanted bool) {
 	tenanted = s.headers[headerTenant]
 	delete(s.headers, headerTenant)
 	if u, err := url.Parse(o.URL); err == nil {
-		for _, values := range u.Query() {
-			s.values = append(s.values, values...)
+		for name, values := range u.Query() {
+			for _, value := range values {
+				if looksLikeCredentials(name, value) {
+					s.values = append(s.values, value, url.QueryEscape(value))
+				}
+			}
 		}
 	}
 	return s, tenanted
 }
 
-// sentHeaders remembers the credentials that one attempt has sent, and whether it has sent anything. The HTTP client adds credentials itself, so
+// sentHeaders remembers the credentials that one attempt has sent. The HTTP client adds credentials itself, so
 // they are known only then.
 type sentHeaders struct {
 	secrets secrets
 
 	mu     sync.Mutex
-	any    bool
 	values []string
 }
 
@@ -110,19 +122,7 @@ func (s *sentHeaders) newHTTPTrace() *httptrace.ClientTrace {
 				s.values = append(s.values, values...)
 			}
 		},
-		WroteHeaders: func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.any = true
-		},
 	}
-}
-
-// hasSentHeaders says whether the headers of the request were sent.
-func (s *sentHeaders) hasSentHeaders() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.any
 }
 
 // maskSecrets removes credentials from a destination's text.

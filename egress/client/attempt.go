@@ -1,0 +1,182 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// attempt sends one body, and follows its redirects.
+type attempt struct {
+	client   *Client
+	request  Request
+	body     []byte
+	encoding string
+
+	parent context.Context // the caller's
+	ctx    context.Context // ends when watch gives up, too
+	watch  *watch
+	seen   *sentHeaders
+}
+
+// sendOnce sends a body and classifies the answer.
+func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding string) Answer {
+	if err := ctx.Err(); err != nil {
+		return Answer{Outcome: Cancelled, Text: err.Error()}
+	}
+	if c.options.MaySend != nil {
+		if err := c.options.MaySend(); err != nil {
+			return Answer{Outcome: Retry, Text: errorText(err)}
+		}
+	}
+	began := time.Now()
+	t := attempt{client: c, request: r, body: body, encoding: encoding, parent: ctx}
+	t.seen = &sentHeaders{secrets: c.secrets}
+	t.ctx, t.watch = startWatch(httptrace.WithClientTrace(ctx, t.seen.newHTTPTrace()), c.options.Timeout, r.Patience)
+	a := t.followRedirects()
+	a.Text = t.seen.maskSecrets(a.Text)
+	a.Bytes, a.Throttled, a.Took = len(body), t.watch.stop(), time.Since(began)
+	return a
+}
+
+// followRedirects sends the request until an answer is no redirect that may be followed.
+func (t *attempt) followRedirects() Answer {
+	c := t.client
+	way, target := &c.own, c.url
+	for followed := 0; ; followed++ {
+		a, next := t.exchange(way, target)
+		if next == nil {
+			if followed > 0 && (a.Outcome == NotAllowed || a.Outcome == Retry) {
+				a.addNote("after a redirect to " + showURL(target))
+			}
+			return a
+		}
+		if err := c.checkRedirect(a.Status, target, next, followed); err != nil {
+			a.Text = shortenText(fmt.Sprintf("redirect to %s is not followed: %s", showURL(next), err))
+			return a
+		}
+		if way == &c.own && isSameHost(c.url, next) {
+			next.User = c.url.User
+		} else {
+			way = &c.foreign
+		}
+		target = next
+	}
+}
+
+// exchange sends the request to one URL. If the answer is a redirect, it returns its target as well.
+func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url.URL) {
+	resp, err := way.http.Do(t.newRequest(way.header, target))
+	if err != nil {
+		return t.classifyError(err, t.watch.endExchange(true), target), nil
+	}
+	text, err := readAnswer(resp.Body)
+	_ = resp.Body.Close()
+	state := t.watch.endExchange(err != nil)
+	a = classify(t.request, resp.StatusCode, resp.Header, t.seen.maskSecrets(text), time.Now())
+	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || saysHTML(resp.Header))) {
+		return t.classifyError(err, state, target), nil // the missing text could have another meaning
+	}
+	if a.Status/100 == 3 {
+		redirect, _ = resp.Location() // without one, the status says it all
+	}
+	if a.Outcome == NotAllowed || a.Status/100 == 5 && a.Outcome != Refused {
+		if proxy := t.client.proxyFor(target); proxy != "" && target.Scheme == "http" { // it may be the proxy's answer
+			detail := cmp.Or(resp.Header.Get("Proxy-Status"), resp.Header.Get("X-Squid-Error"))
+			a.addNote(strings.TrimSuffix("through the proxy "+proxy+": "+detail, ": "))
+		}
+	}
+	return a, redirect
+}
+
+// addNote adds a circumstance to the text of an answer.
+func (a *Answer) addNote(note string) {
+	a.Text = shortenText(fmt.Sprintf("%s (%s)", cmp.Or(a.Text, http.StatusText(a.Status)), note))
+}
+
+func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request {
+	req := (&http.Request{Method: http.MethodPost, URL: target, Header: header}).Clone(t.ctx)
+	// The HTTP transport calls GetBody again if an old connection turns out to be closed before anything was written.
+	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(t.body)), nil }
+	req.Body, _ = req.GetBody()
+	req.ContentLength = int64(len(t.body))
+	if t.request.Tenant != "" && !t.client.tenanted {
+		req.Header.Set(headerTenant, t.request.Tenant)
+	}
+	req.Header.Set("Content-Encoding", t.encoding)
+	switch {
+	case t.request.Protocol == wire.V2:
+		req.Header.Set("Content-Type", contentTypeV2)
+		req.Header.Set(headerVersion, "2.0.0")
+	case t.encoding == "zstd":
+		req.Header.Set("Content-Type", contentTypeV1)
+		req.Header.Set(headerVersionZstd, "1")
+	default:
+		req.Header.Set("Content-Type", contentTypeV1)
+		req.Header.Set(headerVersion, "0.1.0")
+	}
+	return req
+}
+
+// classifyError classifies an exchange to which the destination gave no answer.
+func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
+	a := Answer{Outcome: Retry, Text: errorText(err)}
+	cause, timeout := context.Cause(t.ctx), t.client.options.Timeout
+	network, isNetwork := errors.AsType[*net.OpError](err)
+	switch {
+	case t.parent.Err() != nil:
+		a.Outcome = Cancelled
+	case errors.Is(cause, errTimeout) && e.hasBegun:
+		a.Outcome, a.Text = TimedOut, fmt.Sprintf("no answer within %s", timeout)
+	case errors.Is(cause, errTimeout):
+		a.Text = fmt.Sprintf("no connection within %s", timeout)
+	case errors.Is(cause, errStalled):
+		a.Text, a.Cut = cause.Error(), e.hasBegun
+	case e.hasBegun:
+		// In TLS 1.3 a server refuses a client's certificate only after the handshake. That is no fault of the link.
+		a.Cut = !isNetwork || network.Op != "remote error"
+	case e.conn != nil && !e.hasTLSError && !isNetwork && target.Scheme == "https":
+		if proxy := t.client.proxyFor(target); proxy != "" {
+			a.classifyConnectRefusal(proxy, target)
+		}
+	}
+	return a
+}
+
+// classifyConnectRefusal explains the error of a proxy that opens no tunnel. Of the proxy's response, net/http reports
+// only the words behind the status code.
+func (a *Answer) classifyConnectRefusal(proxy string, target *url.URL) {
+	for _, status := range [...]int{http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired} {
+		if strings.EqualFold(a.Text, http.StatusText(status)) {
+			a.Outcome = NotAllowed
+		}
+	}
+	a.Text = shortenText(fmt.Sprintf("the proxy %s refuses CONNECT to %s: %s", proxy, target.Host, a.Text))
+}
+
+const (
+	answerBytesMax = 64 << 10 // how much of an answer is read for its text
+	drainBytesMax  = 64 << 10 // how much more of an answer is read, so that the connection can be used again
+)
+
+// readAnswer reads the text of an answer, up to answerBytesMax. It leaves out a line that is cut there: half a line
+// could have another meaning.
+func readAnswer(r io.Reader) (string, error) {
+	body, err := io.ReadAll(io.LimitReader(r, answerBytesMax))
+	if end := bytes.LastIndexByte(body, '\n'); len(body) == answerBytesMax && end > 0 {
+		body = body[:end]
+	}
+	_, _ = io.CopyN(io.Discard, r, drainBytesMax)
+	return string(body), err
+}

@@ -1,0 +1,97 @@
+package client
+
+import (
+	"context"
+	"net"
+	"net/http/httptrace"
+	"sync/atomic"
+	"time"
+)
+
+// stallMax is how long a connection may make no progress before it is given up.
+const stallMax = 8 * time.Second
+
+// newDialer returns the dialer for TCP. While a response is awaited nothing is sent, so only keep-alive probes show
+// that the path is dead. They give up after stallMax as well.
+func newDialer() *net.Dialer {
+	const idle = 3 * time.Second
+	probes := net.KeepAliveConfig{Enable: true, Idle: idle, Interval: time.Second, Count: int((stallMax - idle).Seconds())}
+	return &net.Dialer{Timeout: stallMax, KeepAliveConfig: probes}
+}
+
+// dial opens a connection, and tells the attempt that has asked for it.
+func (o Options) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	raw, err := o.Dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	// The library fetches OAuth 2.0 tokens without a timeout, and without the context of the attempt. So a connection
+	// that belongs to no attempt gets a deadline.
+	if o.HTTP.OAuth2 != nil && httptrace.ContextClientTrace(ctx) == nil {
+		_ = raw.SetDeadline(time.Now().Add(o.Timeout)) // if the connection is closed, its first use reports that
+	}
+	c := &conn{Conn: raw}
+	c.setLinger(0)
+	if w := watchOf(ctx); w != nil {
+		w.noteDialed(c)
+	}
+	return c, nil
+}
+
+// conn is a connection that reports its progress. If it is closed in the middle of a request, or the process dies, it
+// is reset. After an orderly close the kernel would go on sending, and the request could arrive behind its successors.
+type conn struct {
+	net.Conn
+	written, read atomic.Uint64
+	writing       atomic.Int32 // calls of Write that have not returned
+	unfinished    atomic.Int32 // attempts that have used the connection and have no response
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.read.Add(uint64(n))
+	return n, err
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.writing.Add(1)
+	defer c.writing.Add(-1)
+	n, err := c.Conn.Write(p)
+	c.written.Add(uint64(n))
+	return n, err
+}
+
+func (c *conn) Close() error {
+	if c.unfinished.Load() == 0 {
+		c.setLinger(-1)
+	}
+	return c.Conn.Close()
+}
+
+// reset closes the connection and discards what has not been sent.
+func (c *conn) reset() { _ = c.Conn.Close() }
+
+func (c *conn) setLinger(seconds int) {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(seconds) // fails only if the connection is closed
+	}
+}
+
+// progress returns a number that grows whenever the peer acknowledges or sends bytes, and whether bytes wait for their
+// acknowledgement. Where the kernel does not tell, bytes count as acknowledged once it has taken them.
+func (c *conn) progress() (moved uint64, isSending bool) {
+	acknowledged, isSending, ok := readAcknowledged(c.Conn)
+	if !ok {
+		acknowledged, isSending = c.written.Load(), c.writing.Load() > 0
+	}
+	return acknowledged + c.read.Load(), isSending
+}
+
+// LocalAddr returns an address that leads back to c. The libraries wrap a connection in types that cannot be unwrapped,
+// but all of them pass this call on.
+func (c *conn) LocalAddr() net.Addr { return connAddress{c.Conn.LocalAddr(), c} }
+
+type connAddress struct {
+	net.Addr
+	conn *conn
+}

@@ -1,0 +1,75 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// throttle limits the bytes per second of all bodies together, while they are written. It lies below the signer, which
+// reads a whole body before anything is sent.
+type throttle struct {
+	limiter *rate.Limiter
+	maySend func() error
+	next    http.RoundTripper
+}
+
+func (t *throttle) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.ContentLength == 0 {
+		return t.next.RoundTrip(req)
+	}
+	limited := *req
+	limited.Body = &throttledBody{req.Body, req.Context(), t}
+	limited.GetBody = func() (io.ReadCloser, error) {
+		body, err := req.GetBody()
+		return &throttledBody{body, req.Context(), t}, err
+	}
+	return t.next.RoundTrip(&limited)
+}
+
+// CloseIdleConnections closes the connections that no request uses. http.Client calls this method of its transport.
+func (t *throttle) CloseIdleConnections() { (&http.Client{Transport: t.next}).CloseIdleConnections() }
+
+// wait waits until n more bytes are within the limit.
+func (t *throttle) wait(ctx context.Context, n int) error {
+	reservation := t.limiter.ReserveN(time.Now(), n)
+	delay := reservation.Delay()
+	if delay == 0 {
+		return nil
+	}
+	watchOf(ctx).noteThrottle(delay)
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+		reservation.Cancel()
+		return ctx.Err()
+	}
+	if t.maySend != nil { // the permission from the start of the attempt may have expired
+		return t.maySend()
+	}
+	return nil
+}
+
+type throttledBody struct {
+	io.ReadCloser
+	ctx      context.Context
+	throttle *throttle
+}
+
+// piecesPerSecond is how finely bodies share the bandwidth. Small pieces keep each connection moving, so that no
+// server gives it up.
+const piecesPerSecond = 20
+
+func (b *throttledBody) Read(p []byte) (int, error) {
+	piece := max(b.throttle.limiter.Burst()/piecesPerSecond, 1)
+	n, err := b.ReadCloser.Read(p[:min(len(p), piece)])
+	if n > 0 {
+		if err := b.throttle.wait(b.ctx, n); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}

@@ -1,0 +1,173 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http/httptrace"
+	"sync"
+	"time"
+)
+
+// watchInterval is how often the progress of an attempt is read. A quicker attempt costs no system call.
+const watchInterval = 250 * time.Millisecond
+
+// The causes with which a watch ends an attempt.
+var (
+	errTimeout = errors.New("the timeout has passed")
+	errStalled = errors.New("the connection was given up")
+)
+
+// watch follows one attempt, and ends it when its time is over or its connection makes no progress.
+type watch struct {
+	cancel   context.CancelCauseFunc
+	patience time.Duration
+
+	mu       sync.Mutex
+	timer    *time.Timer // nil once the attempt has ended
+	deadline time.Time   // of the timeout; it moves by each wait for bandwidth
+	exchange
+	throttled   time.Duration // sum of the waits for bandwidth
+	throttleEnd time.Time     // end of the latest of them
+}
+
+// exchange is the state of one request and its response. An attempt has another for each redirect.
+type exchange struct {
+	conn        *conn // nil until one is open
+	hasBegun    bool  // conn carries the request; before that it is shaking hands with a proxy or for TLS
+	isWritten   bool  // the whole request is with the kernel
+	hasTLSError bool
+	moved       uint64 // conn.progress when it last changed
+	movedAt     time.Time
+}
+
+type watchKey struct{}
+
+// watchOf returns the watch of the attempt that a context belongs to, or nil.
+func watchOf(ctx context.Context) *watch {
+	w, _ := ctx.Value(watchKey{}).(*watch)
+	return w
+}
+
+// startWatch returns the context for the requests of an attempt, and its watch. The caller must call stop.
+func startWatch(ctx context.Context, timeout, patience time.Duration) (context.Context, *watch) {
+	w := &watch{patience: patience, deadline: time.Now().Add(timeout)}
+	ctx, w.cancel = context.WithCancelCause(context.WithValue(ctx, watchKey{}, w))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timer = time.AfterFunc(min(timeout, watchInterval), w.check)
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn:          w.noteConn,
+		WroteRequest:     w.noteWritten,
+		TLSHandshakeDone: w.noteHandshake,
+	}), w
+}
+
+// stop ends the watch, and returns how long the attempt has waited for bandwidth.
+func (w *watch) stop() (throttled time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timer.Stop()
+	w.timer = nil
+	w.cancel(nil)
+	return w.throttled - max(time.Until(w.throttleEnd), 0)
+}
+
+func (w *watch) noteDialed(c *conn) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.hasBegun { // otherwise another connection has become free in the meantime
+		w.exchange = exchange{conn: c, movedAt: time.Now()}
+	}
+}
+
+func (w *watch) noteHandshake(_ tls.ConnectionState, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.hasTLSError = err != nil
+}
+
+func (w *watch) noteConn(info httptrace.GotConnInfo) {
+	address, ok := info.Conn.LocalAddr().(connAddress)
+	if !ok { // the library for AWS fetches credentials with the context of the attempt
+		return
+	}
+	address.conn.unfinished.Add(1)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.exchange = exchange{conn: address.conn, hasBegun: true, movedAt: time.Now()}
+}
+
+func (w *watch) noteWritten(httptrace.WroteRequestInfo) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isWritten = true
+}
+
+// noteThrottle takes a wait for bandwidth that begins now out of the attempt's time.
+func (w *watch) noteThrottle(wait time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deadline, w.throttled, w.throttleEnd = w.deadline.Add(wait), w.throttled+wait, time.Now().Add(wait)
+}
+
+// endExchange returns the state of the current exchange, and makes room for the next. The connection of an exchange
+// that has failed is reset.
+func (w *watch) endExchange(hasFailed bool) exchange {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	e := w.exchange
+	w.exchange = exchange{}
+	switch {
+	case e.hasBegun && hasFailed:
+		e.conn.reset()
+	case e.hasBegun:
+		e.conn.unfinished.Add(-1)
+	}
+	return e
+}
+
+// check ends the attempt if it is time to, and otherwise plans the next check.
+func (w *watch) check() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer == nil {
+		return
+	}
+	now := time.Now()
+	cause := errTimeout
+	if now.Before(w.deadline) {
+		cause = w.findStall(now)
+	}
+	if cause == nil {
+		w.timer.Reset(min(w.deadline.Sub(now), watchInterval))
+		return
+	}
+	w.cancel(cause)
+	if w.hasBegun { // the library's own Close would wait for room to say goodbye in TLS
+		w.conn.reset()
+	}
+}
+
+// findStall returns an error if the connection has made no progress for too long.
+func (w *watch) findStall(now time.Time) error {
+	if w.conn == nil { // the dialer has a timeout of its own
+		return nil
+	}
+	moved, isSending := w.conn.progress()
+	if moved != w.moved || !isSending && !now.After(w.throttleEnd) {
+		w.moved, w.movedAt = moved, now
+	}
+	limit, missing := stallMax, "no progress"
+	switch {
+	case w.isWritten && !isSending:
+		limit, missing = w.patience, "no response"
+	case w.patience > 0:
+		limit = min(limit, w.patience)
+	}
+	if limit <= 0 || now.Sub(w.movedAt) < limit {
+		return nil
+	}
+	return fmt.Errorf("%w: %s for %s", errStalled, missing, limit.Round(10*time.Millisecond))
+}
