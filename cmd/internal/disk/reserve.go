@@ -2,6 +2,7 @@ package disk
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -40,8 +41,11 @@ func mayUseReserve(l *raft.Log) bool {
 		return true
 	}
 	kind, err := fsm.PeekKind(l.Data)
-	return err == nil && (kind == fsm.KindCursor || kind == fsm.KindDestination || kind == fsm.KindDeadLetter || kind == fsm.KindDeadLetterOp)
+	return err == nil && slices.Contains(reserveKinds, kind)
 }
+
+// reserveKinds are the kinds of entries that make room.
+var reserveKinds = []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention}
 
 // CheckLeader returns an error if this node leads and has no room for entries that Raft wants to append. Raft then gives up leadership. To
 // avoid that, CheckProposal refuses most entries before Raft gets them.

@@ -47,17 +47,20 @@ type State struct {
 	TimeToFull float64   // seconds until a limit is reached at the present growth; +Inf if the backlog does not grow
 	FillsSince time.Time // since when TimeToFull is below fullSoon; zero if it is not
 	NearlyFull bool
+	// RetainedBytes is the part of WALBytes that is kept only for replays. It counts as free.
+	RetainedBytes int64
 }
 
 // Options are the limits of a Storage, and what it needs of the node.
 type Options struct {
-	Dir          string
-	MaxBytes     int64
-	MinFreeBytes int64
-	Log          Segments
-	BacklogBytes func() uint64
-	NeededBytes  func() uint64 // bytes of the log that destinations still need
-	Logger       *slog.Logger
+	Dir           string
+	MaxBytes      int64
+	MinFreeBytes  int64
+	Log           Segments
+	BacklogBytes  func() uint64
+	NeededBytes   func() uint64 // bytes of the log that destinations still need
+	RetainedBytes func() uint64 // bytes of the log that are kept only for replays; nil: none
+	Logger        *slog.Logger
 }
 
 // Storage watches the disk that holds the log, and notices when writes must be rejected. It also keeps a spare file.
@@ -67,6 +70,7 @@ type Storage struct {
 	refilled      time.Time // when the log was last asked to make a spare segment
 	state         loop.Latest[State]
 	growth        backlogGrowth
+	retained      retainedSpace
 	spareReleased bool
 }
 
@@ -98,7 +102,8 @@ func (s *Storage) State() State { return s.state.Load() }
 // CheckStandbyRoom returns an error if requests of standbys must be rejected because the disk is short. They are rejected before those of
 // current sources, because a standby keeps its samples and sends them again.
 func (s *Storage) CheckStandbyRoom() error {
-	if free, reserve := s.State().FreeBytes, s.options.MinFreeBytes+s.options.MinFreeBytes/4; free < reserve {
+	now := s.State()
+	if free, reserve := now.FreeBytes, s.standbyReserve(); free+min(now.RetainedBytes, free) < reserve {
 		return fmt.Errorf("%s are free on the disk, standbys need %s (storage.min_free_bytes and a quarter)", text.Size(free), text.Size(reserve))
 	}
 	return nil
@@ -113,10 +118,13 @@ func (s *Storage) Check(now time.Time) error {
 	info, previous := s.options.Log.Info(), s.state.Load()
 	wasFull := previous.Full != ""
 	next := State{FreeBytes: freeBytes, WALBytes: info.Bytes, Scarce: info.Scarce}
-	usedBytes := s.countUsedBytes(info.Bytes)
+	if s.options.RetainedBytes != nil {
+		next.RetainedBytes = s.retained.update(int64(s.options.RetainedBytes()), info.Bytes, now)
+	}
+	usedBytes := s.countUsedBytes(info.Bytes - next.RetainedBytes)
 	next.Full = s.findReachedLimit(next, usedBytes, wasFull)
 
-	room := max(0, min(next.FreeBytes-s.options.MinFreeBytes, s.options.MaxBytes-usedBytes))
+	room := max(0, min(next.FreeBytes+next.RetainedBytes-s.options.MinFreeBytes, s.options.MaxBytes-usedBytes))
 	// The log is nearly full when less than a fifth of its room is left. It stays nearly full until a quarter is left again.
 	all := room + usedBytes
 	next.NearlyFull = room < all/5 || previous.NearlyFull && room < all/4
@@ -210,7 +218,7 @@ func (s *Storage) findReachedLimit(now State, usedBytes int64, wasFull bool) str
 	switch {
 	case usedBytes > s.options.MaxBytes-slackMax:
 		return fmt.Sprintf("the log has reached storage.max_bytes, which is %s", text.Size(s.options.MaxBytes))
-	case now.FreeBytes < s.options.MinFreeBytes+slackFree:
+	case now.FreeBytes+now.RetainedBytes < s.options.MinFreeBytes+slackFree:
 		return fmt.Sprintf("%s are free on the disk, storage.min_free_bytes is %s", text.Size(now.FreeBytes), text.Size(s.options.MinFreeBytes))
 	case now.Scarce: // the disk has a quota or no free inode, or storage.min_free_bytes is smaller than a segment
 		return fmt.Sprintf("the disk has no room for another segment of the log, though %s are free", text.Size(now.FreeBytes))
@@ -260,10 +268,10 @@ func (s *Storage) fillSpareFile() (err error) {
 	return nil
 }
 
-// LargestBacklog returns the size of the largest backlog of all destinations.
+// LargestBacklog returns the size of the largest backlog of all destinations, without their replays.
 func LargestBacklog(state *fsm.FSM) (bytes uint64) {
 	for _, destination := range state.Destinations() {
-		bytes = max(bytes, destination.Backlog.Bytes)
+		bytes = max(bytes, destination.WithoutReplay().Backlog.Bytes)
 	}
 	return bytes
 }
@@ -271,7 +279,7 @@ func LargestBacklog(state *fsm.FSM) (bytes uint64) {
 // NeededBytes returns how many bytes of the log the destinations still need. If a tenant has a cursor of its own, the log keeps every entry
 // after that cursor. Then NeededBytes returns the largest number.
 func NeededBytes(state *fsm.FSM) uint64 {
-	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.Tenants) > 0 }) {
+	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.WithoutReplay().Tenants) > 0 }) {
 		return math.MaxUint64
 	}
 	return LargestBacklog(state)

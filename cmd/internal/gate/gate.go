@@ -1,5 +1,6 @@
 // Package gate decides whether writes are accepted. Gate says whether they must be rejected now, and whether the node
-// is ready. Limiter makes room while this node leads: by shares, or by dropping the oldest batches.
+// is ready. Limiter makes room while this node leads: by shares, or by dropping the oldest batches. Retainer
+// says how much room is left for delivered samples.
 package gate
 
 import (
@@ -174,12 +175,13 @@ func (e BacklogExcess) String() string {
 	return fmt.Sprintf("the backlog of destination %s is at its max_backlog_bytes", e.Destination)
 }
 
-// ListOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes.
+// ListOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes. A replay does not count.
 func (g *Gate) ListOversizedBacklogs() (list []BacklogExcess) {
 	for _, destination := range g.deps.Config().RemoteWrite {
 		bound := uint64(destination.MaxBacklogBytes)
-		if state, known := g.deps.State.Destination(destination.Name); known && bound > 0 && state.Backlog.Bytes > bound {
-			list = append(list, BacklogExcess{destination.Name, state.Backlog.Bytes - bound, bound})
+		state, _ := g.deps.State.Destination(destination.Name)
+		if bytes := state.WithoutReplay().Backlog.Bytes; bound > 0 && bytes > bound {
+			list = append(list, BacklogExcess{destination.Name, bytes - bound, bound})
 		}
 	}
 	return list

@@ -85,6 +85,7 @@ func (l *Limiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
 func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
 	for _, status := range l.deps.Egress.Status() {
 		d, _ := l.deps.State.Destination(status.Name)
+		d = d.WithoutReplay()
 		lowest, tenant, ofTenant := d.LowestCursor()
 		isStuck := slices.ContainsFunc(status.Tenants, func(t egress.RefusedTenant) bool { return t.Tenant == tenant && t.IsStuck })
 		if _, over := found.Tenants[tenant]; over && ofTenant && isStuck && status.State == egress.Up {
@@ -104,6 +105,7 @@ func (l *Limiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time)
 	}
 	name, oldest := "", fsm.TenantCursor{Cursor: math.MaxUint64}
 	for _, d := range l.deps.State.Destinations() {
+		d = d.WithoutReplay() // the state itself ends a replay that has no room
 		if lowest, _, _ := d.LowestCursor(); lowest.Backlog.Bytes > 0 && lowest.Cursor < oldest.Cursor {
 			name, oldest = d.Name, lowest
 		}

@@ -46,7 +46,9 @@ func TestConversionGoesOnAfterEachStep(t *testing.T) {
 		return func(c *conversion) error { return os.RemoveAll(filepath.Join(c.dir, name)) }
 	}
 	move := func(name string) func(*conversion) error {
-		return func(c *conversion) error { return os.Rename(filepath.Join(c.staging, name), filepath.Join(c.dir, name)) }
+		return func(c *conversion) error {
+			return os.Rename(filepath.Join(c.staging, name), filepath.Join(c.dir, name))
+		}
 	}
 	steps := []func(*conversion) error{
 		func(c *conversion) error { return c.stage(t.Context()) }, (*conversion).commit,
