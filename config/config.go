@@ -38,6 +38,8 @@ type Storage struct {
 	WhenFull           string `yaml:"when_full"`             // Reject or DropOldest
 	MaxShare           Share  `yaml:"max_share"`             // largest part of the log for one tenant or group, while others use the log too
 	DeadLetterMaxBytes Bytes  `yaml:"dead_letter_max_bytes"` // if there are more, the oldest dead letters are dropped
+
+	Retention Duration `yaml:"retention"` // how long delivered samples stay in the log for replays
 }
 
 // Values of Storage.WhenFull: how to treat writes when the log is full.

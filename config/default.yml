@@ -14,6 +14,7 @@ storage:
   when_full: reject                 # writes, so that the sources keep their samples; or drop_oldest
   max_share: 50%                    # what one tenant may hold of the log while others use it too
   dead_letter_max_bytes: 16MiB      # samples that a destination refused for good; the oldest go first
+  retention: 0s                     # delivered samples stay this long for `destination replay`, if there is room
 
 web:
   listen_address: ":6745"

@@ -66,6 +66,7 @@ var settings = []Setting{
 	{Key: "storage.when_full", Usage: "`WHAT` when the log is full: reject writes, so that the sources keep their samples, or drop_oldest"},
 	{Key: "storage.max_share", Usage: "`PERCENT` what one tenant may hold of the log while others use it too"},
 	{Key: "storage.dead_letter_max_bytes", Usage: "`SIZE` room for dead letters, which are samples that a destination refused for good; the oldest go first"},
+	{Key: "storage.retention", Usage: "`TIME` how long delivered samples stay for a replay, while the log is under half of its limit"},
 
 	{Key: "web.listen_address", Local: true, Usage: "`ADDRESS` where to listen for remote write, metrics and the status page"},
 	{Key: "web.config_file", Local: true, Usage: "`FILE` TLS and basic auth of the web port, in the format of Prometheus' web configuration"},

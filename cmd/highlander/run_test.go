@@ -96,7 +96,7 @@ func TestFlagsWinAfterReload(t *testing.T) {
 // sample is a value for each setting that is not its default.
 var sample = map[string]string{
 	"node.id": "n7", "storage.path": "/d", "storage.max_bytes": "5GiB", "storage.min_free_bytes": "2GiB", "storage.when_full": "drop_oldest",
-	"storage.max_share": "30%", "storage.dead_letter_max_bytes": "1MiB", "web.listen_address": "127.0.0.1:1", "web.config_file": "/w", "web.max_body_bytes": "1MiB",
+	"storage.max_share": "30%", "storage.retention": "2d", "storage.dead_letter_max_bytes": "1MiB", "web.listen_address": "127.0.0.1:1", "web.config_file": "/w", "web.max_body_bytes": "1MiB",
 	"web.enable_lifecycle": "true", "cluster.bind_address": "127.0.0.1:2", "cluster.advertise_address": "127.0.0.1:3", "cluster.join": "a:1,b:2",
 	"cluster.tls.ca_file": "/ca", "cluster.tls.cert_file": "/cert", "cluster.tls.key_file": "/key", "cluster.insecure": "true",
 	"sources.default_group": "g", "sources.unidentified": "pass", "sources.tenant": "ignore", "sources.request_weight": "ignore", "sources.failover_timeout": "20s",

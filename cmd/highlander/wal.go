@@ -183,6 +183,8 @@ var (
 		fsm.KindCounters:      "counters",
 		fsm.KindCluster:       "cluster",
 		fsm.KindSwitchoverEnd: "switchover-end",
+		fsm.KindRetention:     "retention",
+		fsm.KindReplay:        "replay",
 	}
 )
 

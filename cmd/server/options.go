@@ -142,7 +142,7 @@ func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string,
 func applicableConfig(now *config.Config, next config.Config) config.Config {
 	running := *now
 	running.Sources, running.RemoteWrite, running.Storage.WhenFull = next.Sources, next.RemoteWrite, next.Storage.WhenFull
-	running.Web.MaxBodyBytes = next.Web.MaxBodyBytes
+	running.Web.MaxBodyBytes, running.Storage.Retention = next.Web.MaxBodyBytes, next.Storage.Retention
 	if next.Web.ConfigFile == now.Web.ConfigFile { // the users of another file are unknown until a restart, so all of them would get 403
 		running.Web.Permissions = next.Web.Permissions
 	}
