@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// From Level2 on, the body of a batch is a Snappy block or one zstd frame that states its decoded size. The first bytes
+// tell which: a Snappy block that began with zstdMagic would copy bytes before it has any, so ingest never accepts one.
+var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
+
+// batchDecodedMax bounds the memory that a damaged length can allocate. MaxBodyBytes of Snappy expand to far less.
+const batchDecodedMax = 64 << 20
+
+// zstdDecoder returns the decoder that all readers share. The first call makes it.
+var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
+	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(batchDecodedMax), zstd.WithDecoderMaxWindow(batchDecodedMax))
+})
+
+// zstdEncoder returns the encoder that all writers share. The first call makes it.
+var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithSingleSegment(true),
+		zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true),
+		zstd.WithEncoderCRC(false)) // the log has a checksum of its own
+})
+
+// IsZstd says whether Body is stored as zstd. Otherwise it is a Snappy block.
+func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) }
+
+// DecodedLen returns the size that Body declares for its protobuf message, without decoding it.
+func (b *Batch) DecodedLen() (int, error) {
+	if !b.IsZstd() {
+		return wire.DecodedLen(b.Body)
+	}
+	var header zstd.Header
+	if err := header.Decode(b.Body); err != nil {
+		return 0, fmt.Errorf("body is not a zstd frame: %w", err)
+	}
+	if !header.HasFCS || header.FrameContentSize > batchDecodedMax {
+		return 0, fmt.Errorf("body is a zstd frame that declares %d bytes, want 1 to %d",
+			header.FrameContentSize, batchDecodedMax)
+	}
+	return int(header.FrameContentSize), nil
+}
+
+// Decompress returns the protobuf message of the batch, in dst's memory if that is large enough.
+func (b *Batch) Decompress(dst []byte) ([]byte, error) {
+	if !b.IsZstd() {
+		return wire.Decompress(dst, b.Body, batchDecodedMax)
+	}
+	if _, err := b.DecodedLen(); err != nil {
+		return nil, err
+	}
+	decoder, err := zstdDecoder()
+	if err != nil {
+		return nil, err
+	}
+	raw, err := decoder.DecodeAll(b.Body, dst[:0])
+	if err != nil {
+		return nil, fmt.Errorf("body is not a valid zstd frame: %w", err)
+	}
+	return raw, nil
+}
+
+// Snappy returns the body as a Snappy block. That is Body itself, not a copy, unless the batch is stored as zstd. Then
+// the block is made anew, and may be larger than MaxBodyBytes.
+func (b *Batch) Snappy() ([]byte, error) {
+	if !b.IsZstd() {
+		return b.Body, nil
+	}
+	scratch := scratches.Get().(*scratch)
+	defer scratch.release()
+	raw, err := b.Decompress(scratch.raw)
+	if err != nil {
+		return nil, err
+	}
+	scratch.raw, scratch.packed = raw, wire.Compress(scratch.packed, raw)
+	return bytes.Clone(scratch.packed), nil
+}
+
+// AppendAsZstd is Append with the body as zstd. The body stays as it is if zstd would not make it smaller, or if it
+// cannot be decoded. Such an entry may be proposed only from Level2 on.
+func (b *Batch) AppendAsZstd(dst []byte) []byte {
+	scratch := scratches.Get().(*scratch)
+	defer scratch.release()
+	encoder, err := zstdEncoder()
+	if err != nil {
+		return b.Append(dst)
+	}
+	raw, err := b.Decompress(scratch.raw)
+	if err != nil || len(raw) == 0 {
+		return b.Append(dst)
+	}
+	scratch.raw, scratch.packed = raw, encoder.EncodeAll(raw, scratch.packed[:0])
+	stored := *b
+	if len(scratch.packed) < len(b.Body) {
+		stored.Body = scratch.packed
+	}
+	return stored.Append(dst)
+}
+
+// scratch is the memory for changing the compression of one body.
+type scratch struct{ raw, packed []byte }
+
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// release puts the memory back into the pool, unless an unusual body has made it large.
+func (s *scratch) release() {
+	const keptMax = 8 << 20
+	if cap(s.raw) <= keptMax {
+		scratches.Put(s)
+	}
+}
