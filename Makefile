@@ -1,7 +1,7 @@
 # make build   bin/highlander: static, version stamped
 # make test    everything that must pass with every change: unit, system and peer tests (installs Debian packages as root)
 # make test-release  the same, and the tests that need not run with every change: test/README.md lists them
-# make check   format, vet, lint, race, a short run of every fuzz target, known vulnerabilities
+# make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
@@ -33,7 +33,7 @@ SOAK_MINUTES ?= 60
 # Packages that run clusters of real processes.
 ON_BINARY := /test/(system|faults|switchover|docs)$$
 
-.PHONY: build test test-release check fmt vet lint race fuzz vulnerabilities bench demo soak deps release clean
+.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities bench demo soak deps release clean
 
 build:
 	$(BUILD) -o bin/highlander ./cmd/highlander
@@ -65,7 +65,11 @@ vet:
 	go vet -tags seams ./...
 	cd test/prompeer && go vet ./...
 
-check: fmt vet lint race fuzz vulnerabilities
+# The log has code of its own for macOS, which no test on Linux compiles.
+macos:
+	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go build -trimpath -o /dev/null ./cmd/highlander
+
+check: fmt vet macos lint race fuzz vulnerabilities
 
 fmt:
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not formatted:"; echo "$$bad"; exit 1; fi

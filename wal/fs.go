@@ -1,8 +1,10 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Op names one kind of disk operation of the log, so that a test can make exactly that operation fail.
@@ -133,4 +135,9 @@ func fillWithZeros(f *os.File, size int64) error {
 		}
 	}
 	return nil
+}
+
+// isNoSpace reports whether an error means that the disk or a quota is full.
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

@@ -36,8 +36,3 @@ func allocateSpace(f *os.File, size int64) error {
 		return err
 	}
 }
-
-// isNoSpace reports whether an error means that the disk or a quota is full.
-func isNoSpace(err error) bool {
-	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-}

@@ -129,7 +129,7 @@ func punchHole(f *os.File, offset, size int64) {
 		return
 	}
 	_ = conn.Control(func(fd uintptr) {
-		for errors.Is(unix.Fallocate(int(fd), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size), unix.EINTR) {
+		for errors.Is(freeRange(fd, offset, size), unix.EINTR) {
 		}
 	})
 }

@@ -171,7 +171,7 @@ func statDisk(dir string) (diskBytes, freeBytes int64, err error) {
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return 0, 0, fmt.Errorf("storage: statfs %s: %w", dir, err)
 	}
-	return int64(stat.Blocks) * stat.Bsize, int64(stat.Bavail) * stat.Bsize, nil
+	return int64(stat.Blocks) * blockBytes(&stat), int64(stat.Bavail) * blockBytes(&stat), nil
 }
 
 // ResolveMaxBytes returns storage.max_bytes. If that is 0, it derives the limit of the log from the disk. The log must not be open yet,
@@ -255,12 +255,7 @@ func (s *Storage) fillSpareFile() (err error) {
 		return fmt.Errorf("storage: open spare file: %w", err)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	for {
-		if err = unix.Fallocate(int(file.Fd()), 0, 0, s.spareBytes()); !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
-	if err != nil {
+	if err = allocate(file, s.spareBytes(), fallocate); err != nil {
 		s.spareReleased = true
 		return errors.Join(fmt.Errorf("storage: allocate %d bytes for the spare file: %w", s.spareBytes(), err), file.Truncate(0))
 	}
@@ -283,4 +278,19 @@ func NeededBytes(state *fsm.FSM) uint64 {
 		return math.MaxUint64
 	}
 	return LargestBacklog(state)
+}
+
+// allocate gives a file size bytes of the disk. On a file system without fallocate it writes zeros, as the log does.
+func allocate(file *os.File, size int64, fallocate func(*os.File, int64) error) error {
+	err := fallocate(file, size)
+	for errors.Is(err, unix.EINTR) {
+		err = fallocate(file, size)
+	}
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	if _, err := file.WriteAt(make([]byte, size), 0); err != nil {
+		return err
+	}
+	return file.Sync() // without it, the file system may allocate the space later
 }
