@@ -123,6 +123,7 @@ func TestDebInstallUpgradeAndRemove(t *testing.T) {
 	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{"http://127.0.0.1:6745/api/v1/write"}, Log: log}
 	source.Burst(5)
 
+	m.run("rm", "-f", "/bin/kill", "/usr/bin/kill") // as on a system without procps
 	m.run("systemctl", "reload", "highlander")
 	m.writeFile(configFile, "storage: {when_full: maybe}\n")
 	m.run("sh", "-c", "! systemctl reload highlander && systemctl is-active highlander")
