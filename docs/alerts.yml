@@ -3,7 +3,8 @@
 # `promtool test rules docs/alerts_test.yml`.
 #
 # critical: writes are rejected, or data is lost or soon will be. Everything else can wait until morning. Nothing fires for what
-# an operator did on purpose: skip, purge, pause, or taking a destination out of the configuration.
+# an operator did on purpose: skip, purge, pause, or taking a destination out of the configuration, unless its backlog
+# goes on filling the disk.
 groups:
   - name: highlander
     rules:
@@ -16,7 +17,16 @@ groups:
           description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderProblem
-        expr: max by (job, kind, severity) (highlander_problem{severity="warning",kind!="destination_unconfigured"}) > 0
+        # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
+        expr: |
+          max by (job, kind, severity) (highlander_problem{severity="warning",kind!="destination_unconfigured"}) > 0
+          or (
+            max by (job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
+            and on (job) (
+              delta(highlander_destination_backlog_bytes[10m]) > 0
+              unless increase(highlander_destination_samples_delivered_total[10m]) > 0
+            )
+          )
         for: 10m
         annotations: *problem
 

@@ -70,6 +70,9 @@ tests:
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="skipped"}', values: '_x19 550x40'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="purged"}', values: '0x30 7x30'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="relabel"}', values: '0+100x60'}
+      - {series: 'highlander_destination_backlog_bytes{job="highlander",instance="n1",destination="old"}', values: '0x60'}
+      - {series: 'highlander_destination_backlog_bytes{job="highlander",instance="n1",destination="lts"}', values: '0+10x60'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="lts"}', values: '0+100x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -77,6 +80,24 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 32m
         exp_samples: []
+
+  - name: "a removed destination whose backlog fills the disk, until it is forgotten"
+    interval: 1m
+    input_series:
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_unconfigured",severity="warning"}', values: '0x10 1x30 0x20'}
+      - {series: 'highlander_destination_backlog_bytes{job="highlander",instance="n1",destination="old"}', values: '0x10 0+1000x30 stale'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="old"}', values: '0+100x10 1000x30 stale'}
+    alert_rule_test:
+      - {alertname: HighlanderProblem, eval_time: 25m, exp_alerts: []}
+      - alertname: HighlanderProblem
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: highlander, kind: destination_unconfigured, severity: warning}
+            exp_annotations:
+              summary: "highlander has a problem: destination_unconfigured"
+              description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
+              runbook_url: "https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-unconfigured"
+      - {alertname: HighlanderProblem, eval_time: 45m, exp_alerts: []}
 
   - name: "one node is down, then all"
     interval: 1m
