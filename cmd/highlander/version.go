@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -42,4 +43,25 @@ func buildVersion() string {
 		return "devel"
 	}
 	return strings.TrimPrefix(info.Main.Version, "v")
+}
+
+// init names the revision of a `go install …@version`, which has no repository to ask. The metric build_info shows it too.
+func init() {
+	if info, ok := debug.ReadBuildInfo(); ok && version.GetRevision() == "unknown" {
+		version.Revision = revisionOfModule(info.Main.Version)
+	}
+}
+
+// pseudoVersion matches the end of a version that the Go tool made for a commit without a tag.
+var pseudoVersion = regexp.MustCompile(`[-.][0-9]{14}-([0-9a-f]{12})(\+.*)?$`)
+
+// revisionOfModule returns the commit in a module's version, or else its tag. It is empty if there is no version.
+func revisionOfModule(moduleVersion string) string {
+	if found := pseudoVersion.FindStringSubmatch(moduleVersion); found != nil {
+		return found[1]
+	}
+	if moduleVersion == "(devel)" {
+		return ""
+	}
+	return moduleVersion
 }
