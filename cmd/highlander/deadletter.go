@@ -30,6 +30,7 @@ func deadLetterCommand(p *program) *cli.Command {
 				Description: noURL, Flags: adminFlags(wideFlag()), Action: p.action(listDeadLetters)},
 			{Name: "show", ArgsUsage: "ID", Usage: "one dead letter, with its series",
 				Description: noURL, Flags: adminFlags(wideFlag()), Action: p.action(showDeadLetter)},
+			exportCommand(p, selection()),
 			{Name: "retry", ArgsUsage: "[ID]", Usage: "send them again: one, those of --destination or --reason, or --all",
 				Flags: adminFlags(selection()...), Action: p.action(changeDeadLetters("retry", "Sending again: %s with %s."))},
 			{Name: "purge", ArgsUsage: "[ID]", Usage: "drop them: one, those of --destination or --reason, or --all",

@@ -17,9 +17,9 @@ func destinationCommand(p *program) *cli.Command {
 			{Name: "list", Aliases: []string{"ls"}, Usage: "all destinations, their backlogs and counters",
 				Flags: readFlags(), Action: p.action(listDestinations)},
 			{Name: "pause", ArgsUsage: "NAME", Usage: "send nothing for now; the backlog grows",
-				Flags: adminFlags(), Action: p.action(changeDestination("pause", "Destination %s is paused. To go on: highlander destination resume %[1]s"))},
+				Flags: adminFlags(), Action: p.action(changeDestination("pause", "Destination %s is paused. To go on: highlander destination resume %[2]s"))},
 			{Name: "resume", ArgsUsage: "NAME", Usage: "send again after a pause",
-				Flags: adminFlags(), Action: p.action(changeDestination("resume", "Destination %s gets samples again."))},
+				Flags: adminFlags(), Action: p.action(changeDestination("resume", "Destination %[1]s gets samples again."))},
 			{Name: "skip", ArgsUsage: "NAME", Usage: "drop the backlog: the destination never gets it",
 				Flags:  adminFlags(yesFlag(), &cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry of the log to skip (default: the whole backlog)"}),
 				Action: p.action(dropBacklog("skip", "Dropped %s of the backlog of %s."))},
@@ -37,10 +37,11 @@ func listDestinations(c *invocation) error {
 	return c.out.print(doc.Destinations, func() { printDestinations(c.out, doc.Destinations) })
 }
 
+// changeDestination returns the function of a command. done is a format for the name, and for the name as an argument.
 func changeDestination(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
 		name := c.Args().First()
-		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name)
+		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name, text.Arguments(name))
 	}
 }
 

@@ -177,7 +177,7 @@ func timeWithMillisecondsText(ms int64) string {
 }
 
 // unbreakable matches a word for wrapText. A command between backquotes is one word, so that it can be copied and pasted.
-var unbreakable = regexp.MustCompile("(?:`[^`]*`|\\S)+")
+var unbreakable = regexp.MustCompile("(?:" + text.Spans.String() + `|\S)+`)
 
 // wrapText divides a text into lines of at most width characters.
 func wrapText(text string, width int) (lines []string) {

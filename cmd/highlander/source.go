@@ -95,7 +95,17 @@ func changeSource(op, done string) func(*invocation) error {
 			}
 		}
 		names := strings.NewReplacer("GROUP", command.Group, "SOURCE", command.Source, "WEIGHT", fmt.Sprint(command.Weight))
-		return c.sendChange("/v1/source", command, "%s", names.Replace(done))
+		var result api.SourceResult
+		if err := c.nodeClient().post("/v1/source", command, &result); err != nil {
+			return err
+		}
+		if result.Warning != "" {
+			fmt.Fprintf(c.errOut, "warning: %s\n", printable(result.Warning))
+		}
+		return c.out.printDone(struct {
+			api.SourceChange
+			api.SourceResult
+		}{command, result}, "%s", names.Replace(done))
 	}
 }
 
@@ -131,6 +141,8 @@ func printSwitchovers(out *printer, history []api.Switchover) {
 		}
 		if s.LargestGapSeconds != 0 {
 			gap = text.Seconds(s.LargestGapSeconds)
+		} else if s.From != "" && s.Backfilled == 0 {
+			gap = "unknown" // the gap is measured at the first samples of the new source
 		}
 		t.addRow(out.agoText(s.At), timeText(s.At), s.From, s.To, s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)
 	}

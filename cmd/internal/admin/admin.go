@@ -17,6 +17,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/problems"
 	"github.com/highlander-io/highlander/cmd/internal/status"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -73,10 +74,11 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.HandleFunc("POST /v1/cluster/transfer-leadership", commandHandler(h, withTimeout(Timeout, func(ctx context.Context, a api.ClusterChange) error {
 		return h.deps.Node.TransferLeadership(ctx, a.Node)
 	})))
-	mux.Handle("POST /v1/source", h.forwardToLeader(commandHandler(h, withTimeout(2*Timeout, h.changeSource))))
+	mux.Handle("POST /v1/source", h.forwardToLeader(commandHandler(h, h.changeSourceAndWarn)))
 	mux.Handle("POST /v1/destination", h.forwardToLeader(commandHandler(h, h.changeDestination)))
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)
+	mux.HandleFunc("GET /v1/dead-letters/{id}/body", h.serveDeadLetterBody)
 	mux.Handle("POST /v1/dead-letter", h.forwardToLeader(commandHandler(h, h.changeDeadLetters)))
 	return mux
 }
@@ -167,6 +169,19 @@ func (h *adminHandler) removeNode(ctx context.Context, a api.ClusterChange) erro
 		return fmt.Errorf("%w: node: expected a node's name or UUID", api.ErrBadInput)
 	}
 	return h.deps.Node.Remove(ctx, a.Node, a.Force)
+}
+
+// changeSourceAndWarn carries out a command about a source. It warns of a pin to a silent source, which stops the group.
+func (h *adminHandler) changeSourceAndWarn(ctx context.Context, a api.SourceChange) (result api.SourceResult, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*Timeout)
+	defer cancel()
+	group, _ := h.deps.State.Group(fsm.GroupID{Tenant: a.Tenant, Name: a.Group})
+	for _, s := range h.deps.Reporter.SourceStatus(group) { // before the change: afterwards its state is current
+		if a.Op == "pin" && s.Name == a.Source && (s.State == "silent" || s.IsSilent(h.deps.Now())) {
+			result.Warning = problems.PinnedToSilent(group.ID, &s, h.deps.Now())
+		}
+	}
+	return result, h.changeSource(ctx, a)
 }
 
 func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) error {

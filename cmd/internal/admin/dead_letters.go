@@ -62,21 +62,36 @@ func (h *adminHandler) serveDeadLetters(w http.ResponseWriter, _ *http.Request) 
 	api.Respond(w, http.StatusOK, letters)
 }
 
-func (h *adminHandler) serveDeadLetter(w http.ResponseWriter, r *http.Request) {
-	id, letters := r.PathValue("id"), h.deps.State.DeadLetters()
-	i := slices.IndexFunc(letters, func(l fsm.StoredLetter) bool { return l.ID == id })
-	if i < 0 {
-		respondError(w, fmt.Errorf("%w dead letter %q: see `highlander dead-letter list`", fsm.ErrUnknown, id))
-		return
+func (h *adminHandler) findDeadLetter(id string) (fsm.StoredLetter, error) {
+	for _, letter := range h.deps.State.DeadLetters() {
+		if letter.ID == id {
+			return letter, nil
+		}
 	}
-	series, err := listDeadLetterSeries(letters[i].DeadLetter)
+	return fsm.StoredLetter{}, fmt.Errorf("%w dead letter %q: see `highlander dead-letter list`", fsm.ErrUnknown, id)
+}
+
+func (h *adminHandler) serveDeadLetter(w http.ResponseWriter, r *http.Request) {
+	letter, err := h.findDeadLetter(r.PathValue("id"))
 	if err != nil {
 		respondError(w, err)
 		return
 	}
-	document := describeDeadLetter(letters[i])
-	document.Series = series
+	document := describeDeadLetter(letter)
+	if document.Series, err = listDeadLetterSeries(letter.DeadLetter); err != nil {
+		respondError(w, err)
+		return
+	}
 	api.Respond(w, http.StatusOK, document)
+}
+
+func (h *adminHandler) serveDeadLetterBody(w http.ResponseWriter, r *http.Request) {
+	letter, err := h.findDeadLetter(r.PathValue("id"))
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	api.Respond(w, http.StatusOK, api.LetterBody{Protocol: letter.Protocol, Body: letter.Body})
 }
 
 func describeDeadLetter(l fsm.StoredLetter) api.DeadLetter {
@@ -89,7 +104,7 @@ func describeDeadLetter(l fsm.StoredLetter) api.DeadLetter {
 
 // listDeadLetterSeries lists the series in the body of a dead letter: labels, number of samples, oldest and newest time.
 func listDeadLetterSeries(whole fsm.DeadLetter) ([]api.LetterSeries, error) {
-	raw, err := wire.Decompress(nil, whole.Body, letterDecodedMax)
+	raw, err := wire.Decompress(nil, whole.Body, api.LetterDecodedMax)
 	if err != nil {
 		return nil, fmt.Errorf("dead letter %s: %w", whole.ID, err)
 	}
@@ -111,6 +126,3 @@ func listDeadLetterSeries(whole fsm.DeadLetter) ([]api.LetterSeries, error) {
 	}
 	return series, nil
 }
-
-// letterDecodedMax bounds the decoded size of a dead letter. All real ones are much smaller.
-const letterDecodedMax = 64 << 20

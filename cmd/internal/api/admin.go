@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // AdminSocket returns the path of the admin socket of the node whose data directory is dir.
@@ -33,6 +35,11 @@ type SourceChange struct {
 	Weight uint64 `json:"weight"`
 }
 
+// SourceResult is the result of a command about a group or one of its sources.
+type SourceResult struct {
+	Warning string `json:"warning,omitempty"` // the command was carried out, and may do harm
+}
+
 // DestinationChange has the arguments of a command about a destination.
 type DestinationChange struct {
 	Op   string `json:"op"` // pause, resume, skip or forget
@@ -58,6 +65,15 @@ type LetterChange struct {
 	Op string `json:"op"` // retry or purge
 	LetterSelection
 }
+
+// LetterBody has the samples of a dead letter as they were refused, for `dead-letter export`.
+type LetterBody struct {
+	Protocol wire.Protocol `json:"protocol"`
+	Body     []byte        `json:"body"` // a remote-write body, as a snappy block
+}
+
+// LetterDecodedMax bounds the decoded size of a dead letter. All real ones are much smaller.
+const LetterDecodedMax = 64 << 20
 
 // Effect has the numbers of samples and dead letters that an admin command has dropped, or sends again.
 type Effect struct {

@@ -39,12 +39,13 @@ const (
 
 // Other code treats these kinds of problems as special cases, so their names are constants.
 const (
-	KindDiskShort     = "disk_short"
-	KindUnconfigured  = "destination_unconfigured"
-	KindNoMajority    = "no_majority"
-	KindRejected      = "requests_rejected"
-	KindDropped       = "samples_dropped"
-	KindTooOld        = "samples_too_old"
-	KindSourceTwice   = "source_twice"
-	KindSourceUnnamed = "source_unnamed"
+	KindDiskShort      = "disk_short"
+	KindUnconfigured   = "destination_unconfigured"
+	KindNoMajority     = "no_majority"
+	KindRejected       = "requests_rejected"
+	KindDropped        = "samples_dropped"
+	KindTooOld         = "samples_too_old"
+	KindWithoutStandby = "group_without_standby"
+	KindSourceTwice    = "source_twice"
+	KindSourceUnnamed  = "source_unnamed"
 )

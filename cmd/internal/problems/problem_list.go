@@ -59,7 +59,9 @@ func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
 	list := append([]api.Problem{}, found...)
 	for i := range list {
 		f := &list[i]
-		if k := p.known[idOf(f)]; k != nil {
+		// One group has this problem with one source after another. Its Since is when the source of now fell silent.
+		knowsSince := f.Kind == api.KindWithoutStandby && !f.Since.IsZero()
+		if k := p.known[idOf(f)]; k != nil && !knowsSince {
 			f.Since = k.Since
 		} else if f.Since.IsZero() {
 			f.Since = now
@@ -77,7 +79,7 @@ func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
 	})
 	for _, f := range list {
 		k := p.known[idOf(&f)]
-		if k == nil {
+		if k == nil || !f.Since.Equal(k.Since) && f.Text != k.Text { // another beginning gets its own event and log line
 			k = new(knownProblem)
 			p.known[idOf(&f)] = k
 		}

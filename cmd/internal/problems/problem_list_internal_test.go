@@ -138,3 +138,21 @@ func TestProblemsAreBounded(t *testing.T) {
 	m.Update(append(slices.Concat(list, list), api.Problem{Kind: "node_down", Severity: api.Warning}), after(2), false)
 	expect.Equal(t, "the last problem of a full list", m.Shown()[len(m.Shown())-1].Kind, "node_down")
 }
+
+// The problem of a group goes on while first one source is silent and then another. Its time is that of the silence
+// which its text names, on the leader and on a follower.
+func TestSilentSinceIsWhenTheSourceFellSilent(t *testing.T) {
+	l, leader, follower := healthy(), newLoggedList(), newLoggedList()
+	for _, step := range []struct {
+		a, b, since int // seconds before the observation
+		pinned      string
+	}{{0, 600, 600, ""}, {300, 600, 300, ""}, {200, 0, 200, ""}, {100, 0, 100, "a"}} {
+		l.Groups[0].Sources, l.Groups[0].Pinned = []api.SourceStatus{heard("a", step.a), heard("b", step.b)}, step.pinned
+		leader.Update(l.FindAsLeader(nil), l.Now, false)
+		leader.write(l.Now, func(api.Problem) bool { return true })
+		follower.Update(leader.Shown(), l.Now, true)
+		leader.since(t, after(3600-step.since))
+		follower.since(t, after(3600-step.since))
+		leader.logged(t, "silent")
+	}
+}

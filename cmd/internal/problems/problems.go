@@ -45,7 +45,7 @@ var (
 		{"destination_blocked", findDestinationBlocked, "%s takes samples again"},
 		{"destination_down", findDestinationDown, "%s takes samples again"},
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
-		{"group_without_standby", findGroupWithoutStandby, ""},
+		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
 		{api.KindDropped, findSamplesDropped, ""},
 		{api.KindTooOld, findSamplesTooOld, ""},

@@ -190,8 +190,9 @@ func findShareUsedUp(l *Observation, report func(api.Problem)) {
 	add := func(who string, part float64) {
 		report(api.Problem{
 			Subject: who, Effect: api.WritesRejected,
-			Text:   fmt.Sprintf("Writes of %s are rejected, so that the others can go on", who),
-			Detail: fmt.Sprintf("The log is nearly full, and %s holds %.0f %% of it. storage.max_share is %s.", who, 100*part, l.Config.Storage.MaxShare),
+			Text: fmt.Sprintf("Writes of %s are rejected, so that the others can go on", who),
+			Detail: fmt.Sprintf("The log is nearly full, and %s holds %.0f %% of it. storage.max_share is %s.",
+				text.Name(who), 100*part, l.Config.Storage.MaxShare),
 			Action: "Fix the destination that has a backlog, or give the log more room.",
 		})
 	}

@@ -81,7 +81,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 			report(api.Problem{
 				Subject: d.Name, Detail: l.backlogText(d.Name),
 				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, text.Duration(d.Oldest)),
-				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", text.ShellWord(d.Name)),
+				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", text.Arguments(d.Name)),
 			})
 		case d.State == egress.Up && !l.Past.backlogHasShrunk(d.Name, l.Registered[d.Name].Backlog.Samples, l.Now):
 			report(api.Problem{
@@ -117,7 +117,7 @@ func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 
 // describeUnconfigured returns the problem of a registered destination that the leader's file does not name.
 func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
-	forget := fmt.Sprintf("`highlander destination forget %s`", text.ShellWord(d.Name))
+	forget := fmt.Sprintf("`highlander destination forget %s`", text.Arguments(d.Name))
 	p := api.Problem{
 		Subject: d.Name, Detail: l.backlogText(d.Name),
 		Text:   fmt.Sprintf("%s gets nothing: no node's configuration names it", d.Name),

@@ -126,7 +126,7 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 			remedy = "Raise sample_age_limit and reload every node. " + remedy
 		}
 		p.Action = fmt.Sprintf("Stop the loss: `highlander destination pause %s`. %s Then: `highlander destination resume %[1]s`",
-			text.ShellWord(d.Name), remedy)
+			text.Arguments(d.Name), remedy)
 		report(p)
 	}
 }

@@ -49,11 +49,13 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report func(api.Problem)) {
 	p := api.Problem{Subject: SubjectOf(g.ID(), "")}
 	var heard, missed []string
-	var first time.Time // when a source that still sends was first seen
-	pinnedIsSilent := false
+	var first time.Time                            // when a source that still sends was first seen
+	pinnedIsSilent, pinnedAt := false, time.Time{} // pinnedAt is the last request of the pinned source
 	for i := range g.Sources {
 		if s := &g.Sources[i]; s.IsSilent(now) {
-			pinnedIsSilent = pinnedIsSilent || s.Name == g.Pinned
+			if s.Name == g.Pinned {
+				pinnedIsSilent, pinnedAt = true, s.LastRequestAt
+			}
 		} else {
 			heard, first = append(heard, s.Name), s.FirstRequestAt
 		}
@@ -64,7 +66,7 @@ func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report fun
 	for i := range g.Sources {
 		if s := &g.Sources[i]; s.IsSilent(now) && isWorthReporting(s, now, first) || s.LastRequestAt.IsZero() && reportsUnheard {
 			missed = append(missed, s.Name)
-			if p.Since.IsZero() || s.LastRequestAt.Before(p.Since) {
+			if s.LastRequestAt.After(p.Since) { // the problem began when the last of them fell silent
 				p.Since = s.LastRequestAt
 			}
 		}
@@ -72,20 +74,30 @@ func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report fun
 	group := text.Capitalize(GroupText(g.ID()))
 	switch {
 	case pinnedIsSilent && len(heard) > 0 && now.Sub(first) >= api.SilentAfter:
-		p.Effect = api.DataAtRisk
+		p.Effect, p.Since = api.DataAtRisk, pinnedAt
 		p.Text = fmt.Sprintf("%s is pinned to %s, which is silent: nothing of %s is stored", group, g.Pinned, text.List(heard))
-		p.Action = "Start Prometheus " + g.Pinned + ". Or let the others take over: " + sourceCommand("unpin", g.ID())
+		p.Action = "Start Prometheus " + text.Name(g.Pinned) + ". Or let the others take over: " + sourceCommand("unpin", g.ID())
 	case len(missed) == 0 || len(heard) > 1:
 		return
 	case len(heard) == 0:
 		p.Text = fmt.Sprintf("%s sends nothing: %s", group, silentText(missed))
 		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
-			text.List(missed), forgetCommands(g))
+			text.Names(missed), forgetCommands(g))
 	default:
 		p.Text = fmt.Sprintf("%s has no standby: %s", group, silentText(missed))
-		p.Action = fmt.Sprintf("Start Prometheus %s. If it is gone for good: %s", text.List(missed), sourceCommand("forget", g.ID(), missed[0]))
+		p.Action = fmt.Sprintf("Start Prometheus %s. If it is gone for good: %s", text.Names(missed), sourceCommand("forget", g.ID(), missed[0]))
 	}
 	report(p)
+}
+
+// PinnedToSilent returns the warning for an operator who has just pinned a group to a silent source.
+func PinnedToSilent(group fsm.GroupID, source *api.SourceStatus, now time.Time) string {
+	silence := "is silent"
+	if !source.LastRequestAt.IsZero() {
+		silence = "has been silent for " + text.Duration(now.Sub(source.LastRequestAt))
+	}
+	return fmt.Sprintf("source %s %s: nothing of this group is stored until it sends again. To let the others take over: %s",
+		text.Name(source.Name), silence, sourceCommand("unpin", group))
 }
 
 // forgetCommands returns the commands that remove a group. The current source must be forgotten last.
@@ -116,7 +128,7 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 		for i := range g.Sources {
 			source := &g.Sources[i]
 			// highlander reads the time of a standby's samples only now and then, so it may know only an older one
-			allowed, action := limit, fmt.Sprintf("It catches up by itself if it can. If not, raise max_shards in the queue_config of Prometheus %s.", source.Name)
+			allowed, action := limit, fmt.Sprintf("It catches up by itself if it can. If not, raise max_shards in the queue_config of Prometheus %s.", text.Name(source.Name))
 			if source.Name != g.Current {
 				allowed += time.Duration(l.Config.Sources.PreemptAfter)
 				action += " If its log says that the standby buffer is full, raise standby.buffer_bytes."
@@ -140,7 +152,7 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 			Subject: SubjectOf(p.Group, p.Current),
 			Text:    fmt.Sprintf("Source %s of %s sends less than nine tenths of what its standby %s does", p.Current, GroupText(p.Group), p.Standby),
 			Action: fmt.Sprintf("See whether %s has lost targets or shards. If %s is right: %s",
-				p.Current, p.Standby, sourceCommand("promote", p.Group, p.Standby)),
+				text.Name(p.Current), text.Name(p.Standby), sourceCommand("promote", p.Group, p.Standby)),
 		})
 	}
 }
@@ -192,10 +204,7 @@ func sourceCommand(op string, group fsm.GroupID, source ...string) string {
 	if group.Tenant != "" {
 		words = append(words, "--tenant", text.ShellWord(group.Tenant))
 	}
-	words = append(words, text.ShellWord(group.Name))
-	for _, name := range source {
-		words = append(words, text.ShellWord(name))
-	}
+	words = append(words, text.Arguments(append([]string{group.Name}, source...)...))
 	return "`" + strings.Join(words, " ") + "`"
 }
 

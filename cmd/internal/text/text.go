@@ -88,11 +88,3 @@ func NodesLeft(n, of int) string {
 
 // Capitalize makes the first letter upper case.
 func Capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
-
-// ShellWord quotes a name that a shell would take for more than one word: names come from clients.
-func ShellWord(name string) string {
-	if name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:") == "" {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}

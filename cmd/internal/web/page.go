@@ -25,13 +25,18 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"clock": func(at time.Time) string { return at.UTC().Format("15:04:05") },
 }).Parse(pageSource))
 
-// codeHTML formats text between backquotes as code.
+// codeHTML formats the commands of a sentence as code. All else stays text, backquotes in names too.
 func codeHTML(sentence string) template.HTML {
-	parts := strings.Split(template.HTMLEscapeString(sentence), "`")
-	for i := 1; i+1 < len(parts); i += 2 {
-		parts[i] = "<code>" + parts[i] + "</code>"
+	var out strings.Builder
+	done := 0
+	for _, span := range text.Spans.FindAllStringIndex(sentence, -1) {
+		if from, to := span[0], span[1]; sentence[from] == '`' {
+			out.WriteString(template.HTMLEscapeString(sentence[done:from]))
+			out.WriteString("<code>" + template.HTMLEscapeString(sentence[from+1:to-1]) + "</code>")
+			done = to
+		}
 	}
-	return template.HTML(strings.Join(parts, ""))
+	return template.HTML(out.String() + template.HTMLEscapeString(sentence[done:]))
 }
 
 const (
@@ -61,17 +66,32 @@ type pageData struct {
 // groupRow is one group on the status page.
 type groupRow struct {
 	*api.GroupStatus
-	Sick     bool // the group or one of its sources has a problem
-	Timeline template.HTML
-	Last     string // the last switchover, in words
+	Severity string // of the worst problem of the group or its sources; empty if there is none
+	// CurrentIsSilent is true if the current source sends nothing. Its state is current all the same.
+	CurrentIsSilent bool
+	Timeline        template.HTML
+	Last            string // the last switchover, in words
+}
+
+func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span time.Duration) groupRow {
+	row := groupRow{GroupStatus: g, Timeline: plotSources(g, now, span), Last: lastSwitchover(g)}
+	for i := range document.Problems {
+		if p := &document.Problems[i]; row.Severity != api.Critical && isAboutGroup(p, g) {
+			row.Severity = p.Severity
+		}
+	}
+	for i := range g.Sources {
+		// Just after a restart of all nodes no request is known. The problem says when that has lasted too long.
+		if s := &g.Sources[i]; s.Name == g.Current && (!s.LastRequestAt.IsZero() || row.Severity != "") {
+			row.CurrentIsSilent = !document.Stale && s.IsSilent(now)
+		}
+	}
+	return row
 }
 
 // urgency orders the groups: the higher, the further up.
 func (r groupRow) urgency() int {
-	if r.Sick {
-		return 1
-	}
-	return 0
+	return slices.Index([]string{"", api.Warning, api.Critical}, r.Severity)
 }
 
 // servePage shows the status document to people.
@@ -103,10 +123,7 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 		if !strings.Contains(strings.ToLower(problems.SubjectOf(g.ID(), "")), strings.ToLower(search)) {
 			continue
 		}
-		data.Rows = append(data.Rows, groupRow{
-			GroupStatus: g, Timeline: plotSources(g, now, span), Last: lastSwitchover(g),
-			Sick: slices.ContainsFunc(document.Problems, func(p api.Problem) bool { return isAboutGroup(&p, g) }),
-		})
+		data.Rows = append(data.Rows, newGroupRow(g, &document, now, span))
 	}
 	slices.SortStableFunc(data.Rows, func(a, b groupRow) int { return b.urgency() - a.urgency() })
 	if hidden := len(data.Rows) - pageGroups; hidden > 0 && !all {
@@ -118,6 +135,9 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 
 // isAboutGroup says whether a problem is about the group or about one of its sources.
 func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
+	if p.Kind == "share_used_up" {
+		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
+	}
 	name := problems.SubjectOf(g.ID(), "")
 	isGroups := strings.HasPrefix(p.Kind, "source_") || strings.HasPrefix(p.Kind, "group_") || p.Kind == "clock_differs"
 	return isGroups && (p.Subject == name || strings.HasPrefix(p.Subject, name+"/"))
@@ -128,19 +148,28 @@ func lastSwitchover(g *api.GroupStatus) string {
 	if len(g.Switchovers) == 0 || g.Switchovers[len(g.Switchovers)-1].From == "" {
 		return ""
 	}
-	last := &g.Switchovers[len(g.Switchovers)-1]
-	return last.At.UTC().Format("15:04") + " " + switchoverText(g, last)
+	last := len(g.Switchovers) - 1
+	return g.Switchovers[last].At.UTC().Format("15:04") + " " + switchoverText(g, last)
 }
 
-// switchoverText describes a switchover: b → a: silence, no gap.
-func switchoverText(g *api.GroupStatus, c *api.Switchover) string {
-	interval := 0.0
+// switchoverText describes the switchover with index k: b → a: silence, no gap. A gap is measured when the first samples
+// of the new source arrive. So a gap of 0 without a backfill does not say that there was none.
+func switchoverText(g *api.GroupStatus, k int) string {
+	c, reached, interval := &g.Switchovers[k], g.NewestSampleAt, 0.0
+	if k+1 < len(g.Switchovers) {
+		reached = g.Switchovers[k+1].BoundaryAt
+	}
 	for i := range g.Sources {
 		interval = max(interval, g.Sources[i].IntervalSeconds)
 	}
 	gap := "no gap"
-	if c.LargestGapSeconds > 2*interval {
+	switch isMeasured := c.LargestGapSeconds > 0 || c.Backfilled > 0; {
+	case c.LargestGapSeconds > 2*interval:
 		gap = fmt.Sprintf("samples at most %s apart", text.Seconds(c.LargestGapSeconds))
+	case !isMeasured && !reached.After(c.BoundaryAt):
+		gap = "no new samples from " + c.To
+	case !isMeasured:
+		gap = "gap unknown"
 	}
 	return fmt.Sprintf("%s → %s: %s, %s", c.From, c.To, c.Reason, gap)
 }
@@ -152,7 +181,7 @@ func lastEvents(past []problems.Event, groups []api.GroupStatus) []problems.Even
 		g := &groups[i]
 		for k := range g.Switchovers {
 			if c := &g.Switchovers[k]; c.From != "" {
-				list = append(list, problems.Event{At: c.At, Text: text.Capitalize(problems.GroupText(g.ID())) + ": " + switchoverText(g, c)})
+				list = append(list, problems.Event{At: c.At, Text: text.Capitalize(problems.GroupText(g.ID())) + ": " + switchoverText(g, k)})
 			}
 		}
 	}

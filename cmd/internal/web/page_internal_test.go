@@ -52,3 +52,51 @@ func TestPageWithoutState(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOnlyCommandsAreCode(t *testing.T) {
+	got := codeHTML("Start a`b or \"`highlander x`\": `highlander source unpin 'a`<b'`, then `highlander status`")
+	expect.Equal(t, "HTML", string(got), "Start a`b or &#34;`highlander x`&#34;: "+
+		"<code>highlander source unpin &#39;a`&lt;b&#39;</code>, then <code>highlander status</code>")
+}
+
+func TestGroupsShowHowBadItIs(t *testing.T) {
+	group := func(name string, silence time.Duration) api.GroupStatus {
+		source := api.SourceStatus{Name: "a", State: "current", LastRequestAt: time.Now().Add(-silence)}
+		return api.GroupStatus{Name: name, Current: "a", Sources: []api.SourceStatus{source}}
+	}
+	page := renderPage(t, api.Document{
+		Groups: []api.GroupStatus{group("fine", 0), group("late", 0), group("pinned", time.Hour)},
+		Problems: []api.Problem{
+			{Kind: api.KindWithoutStandby, Severity: api.Critical, Subject: "pinned"},
+			{Kind: "source_behind", Severity: api.Warning, Subject: "pinned/b"},
+			{Kind: "source_behind", Severity: api.Warning, Subject: "late/a"},
+		},
+	}, false)
+	rows := strings.Split(page, `<tr class="group">`)[1:]
+	for i, want := range []string{`"critical">! </span>pinned<`, `"warning">! </span>late<`, `"name">fine<`} {
+		if !strings.Contains(rows[i], want) || strings.Contains(rows[i], "current, but silent") != (i == 0) {
+			t.Errorf("row %d, want %s:\n%s", i, want, rows[i])
+		}
+	}
+}
+
+// "no gap" is said only of a gap that was measured.
+func TestSwitchoverEventsAreTrue(t *testing.T) {
+	at := time.Unix(1000, 0)
+	g := api.GroupStatus{
+		NewestSampleAt: at.Add(time.Hour), Sources: []api.SourceStatus{{IntervalSeconds: 15}},
+		Switchovers: []api.Switchover{
+			{From: "a", To: "b", Reason: "pin", BoundaryAt: at},
+			{From: "b", To: "a", Reason: "silence", BoundaryAt: at, Backfilled: 5, LargestGapSeconds: 15},
+			{From: "a", To: "b", Reason: "pin", BoundaryAt: at.Add(time.Minute)},
+			{From: "b", To: "a", Reason: "pin", BoundaryAt: at.Add(2 * time.Minute), LargestGapSeconds: 45},
+			{From: "a", To: "b", Reason: "pin", BoundaryAt: at.Add(time.Hour)},
+		},
+	}
+	for k, want := range []string{
+		"a → b: pin, no new samples from b", "b → a: silence, no gap", "a → b: pin, gap unknown",
+		"b → a: pin, samples at most 45s apart", "a → b: pin, no new samples from b",
+	} {
+		expect.Equal(t, "event", switchoverText(&g, k), want)
+	}
+}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+func exportCommand(p *program, selection []cli.Flag) *cli.Command {
+	flags := adminFlags(append(selection, &cli.StringFlag{Name: "tenant", Usage: "`TENANT` only those of this tenant"})...)
+	return &cli.Command{
+		Name: "export", ArgsUsage: "[ID]", Usage: "print their samples as OpenMetrics text: all, one, or a selection",
+		Description: "The dead letters stay. Native histograms and staleness markers have no form in this text, and are left out.\n" +
+			"\n" +
+			"    highlander dead-letter export --destination lts > refused.om\n" +
+			"    promtool tsdb create-blocks-from openmetrics refused.om blocks",
+		Flags:  slices.DeleteFunc(flags, func(f cli.Flag) bool { return f.Names()[0] == "output" }),
+		Action: p.action(exportDeadLetters),
+	}
+}
+
+func exportDeadLetters(c *invocation) error {
+	letters, err := selectForExport(c)
+	if err != nil {
+		return err
+	}
+	export := newOpenMetrics()
+	for _, l := range letters {
+		var body api.LetterBody
+		err := c.nodeClient().get("/v1/dead-letters/"+url.PathEscape(l.ID)+"/body", &body)
+		if err == nil {
+			err = export.addBody(body.Protocol, body.Body)
+		}
+		if err != nil {
+			return fmt.Errorf("dead letter %s: %w", printable(l.ID), err)
+		}
+	}
+	out := bufio.NewWriter(c.out)
+	samples := export.write(out)
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.errOut, "Exported %s of %s.\n", text.Count(samples, "sample"), text.Count(len(letters), "dead letter"))
+	for _, reason := range leftOutReasons {
+		if n := export.leftOut[reason]; n > 0 {
+			fmt.Fprintf(c.errOut, "warning: left out %s: %s\n", text.Count(n, "sample"), reason)
+		}
+	}
+	return nil
+}
+
+// selectForExport returns the dead letters that the argument and the flags select. They belong to one tenant, because
+// the text cannot say whose a sample is.
+func selectForExport(c *invocation) ([]api.DeadLetter, error) {
+	selected := api.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
+	letters, err := readDeadLetters(c)
+	if err != nil {
+		return nil, err
+	}
+	letters = slices.DeleteFunc(letters, func(l api.DeadLetter) bool {
+		return !selected.Matches(l.ID, l.Destination, l.Answer) || c.IsSet("tenant") && l.Tenant != c.String("tenant")
+	})
+	if len(letters) == 0 && (selected != api.LetterSelection{} || c.IsSet("tenant")) {
+		return nil, errors.New("no dead letter matches: `highlander dead-letter list` shows all of them")
+	}
+	var tenants []string
+	for _, l := range letters {
+		tenants = append(tenants, "--tenant "+text.ShellWord(l.Tenant))
+	}
+	slices.Sort(tenants)
+	if tenants = slices.Compact(tenants); len(tenants) > 1 {
+		return nil, fmt.Errorf("these dead letters belong to several tenants; export each with one of: %s",
+			strings.Join(tenants, ", "))
+	}
+	return letters, nil
+}

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// Reasons why a sample is not in the text.
+const (
+	leftOutHistogram = "OpenMetrics text has no native histograms"
+	leftOutStale     = "OpenMetrics text has no staleness markers"
+	leftOutLabels    = "the series has no name, a label twice, or labels that are not UTF-8"
+	leftOutConflict  = "the series has another value at the same time"
+)
+
+var leftOutReasons = []string{leftOutHistogram, leftOutStale, leftOutLabels, leftOutConflict}
+
+// openMetrics collects the samples of remote-write bodies, and writes them in the order that an import needs.
+type openMetrics struct {
+	series  map[seriesText][]prompb.Sample
+	leftOut map[string]int // samples, by reason
+}
+
+// seriesText is the metric name of a series, and the whole series as a line of the text begins with it.
+type seriesText struct{ name, whole string }
+
+func newOpenMetrics() *openMetrics {
+	return &openMetrics{series: map[seriesText][]prompb.Sample{}, leftOut: map[string]int{}}
+}
+
+// addBody adds the samples of a compressed remote-write body.
+func (m *openMetrics) addBody(protocol wire.Protocol, body []byte) error {
+	raw, err := wire.Decompress(nil, body, api.LetterDecodedMax)
+	if err != nil {
+		return err
+	}
+	if protocol == wire.V2 {
+		return m.addV2(raw)
+	}
+	var request prompb.WriteRequest
+	if err := request.Unmarshal(raw); err != nil {
+		return err
+	}
+	for _, s := range request.Timeseries {
+		m.addSeries(s.Labels, s.Samples, len(s.Histograms))
+	}
+	return nil
+}
+
+func (m *openMetrics) addV2(raw []byte) error {
+	var request writev2.Request
+	if err := request.Unmarshal(raw); err != nil {
+		return err
+	}
+	for _, s := range request.Timeseries {
+		var labels []prompb.Label
+		for pair := range slices.Chunk(s.LabelsRefs, 2) {
+			if len(pair) < 2 || int(slices.Max(pair)) >= len(request.Symbols) {
+				return fmt.Errorf("a label refers to the symbols %v of %d", pair, len(request.Symbols))
+			}
+			labels = append(labels, prompb.Label{Name: request.Symbols[pair[0]], Value: request.Symbols[pair[1]]})
+		}
+		samples := make([]prompb.Sample, len(s.Samples))
+		for i, sample := range s.Samples {
+			samples[i] = prompb.Sample{Timestamp: sample.Timestamp, Value: sample.Value}
+		}
+		m.addSeries(labels, samples, len(s.Histograms))
+	}
+	return nil
+}
+
+func (m *openMetrics) addSeries(labels []prompb.Label, samples []prompb.Sample, histograms int) {
+	m.leftOut[leftOutHistogram] += histograms
+	series, isValid := formatSeries(labels)
+	for _, sample := range samples {
+		switch {
+		case !isValid:
+			m.leftOut[leftOutLabels]++
+		case value.IsStaleNaN(sample.Value): // written as NaN, it would become a sample
+			m.leftOut[leftOutStale]++
+		default:
+			m.series[series] = append(m.series[series], sample)
+		}
+	}
+}
+
+var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// formatSeries writes up{job="a"}. Names with other characters than the classic ones are quoted, as in Prometheus 3.
+func formatSeries(labels []prompb.Label) (series seriesText, isValid bool) {
+	quote := func(s string) string { return `"` + labelEscapes.Replace(s) + `"` }
+	slices.SortFunc(labels, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
+	var parts []string
+	for i, l := range labels {
+		switch {
+		case l.Name == "", i > 0 && l.Name == labels[i-1].Name, !utf8.ValidString(l.Name), !utf8.ValidString(l.Value):
+			return series, false
+		case l.Name == model.MetricNameLabel:
+			series.name = l.Value
+		case model.LegacyValidation.IsValidLabelName(l.Name):
+			parts = append(parts, l.Name+"="+quote(l.Value))
+		default:
+			parts = append(parts, quote(l.Name)+"="+quote(l.Value))
+		}
+	}
+	if model.LegacyValidation.IsValidMetricName(series.name) {
+		series.whole = series.name
+	} else {
+		parts = slices.Insert(parts, 0, quote(series.name))
+	}
+	if len(parts) > 0 {
+		series.whole += "{" + strings.Join(parts, ",") + "}"
+	}
+	return series, series.name != ""
+}
+
+// write writes all series, each with its samples in the order of time, and returns the number of samples. A sample that
+// several destinations have refused is written once. Errors are left to the Flush of out.
+func (m *openMetrics) write(out *bufio.Writer) (written int) {
+	byName := func(a, b seriesText) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.whole, b.whole)) }
+	for _, series := range slices.SortedFunc(maps.Keys(m.series), byName) {
+		samples := m.series[series]
+		slices.SortStableFunc(samples, func(a, b prompb.Sample) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+		for i, s := range samples {
+			if i == 0 || s.Timestamp != samples[i-1].Timestamp {
+				fmt.Fprintln(out, series.whole, strconv.FormatFloat(s.Value, 'g', -1, 64), formatSeconds(s.Timestamp))
+				written++
+			} else if cmp.Compare(s.Value, samples[i-1].Value) != 0 {
+				m.leftOut[leftOutConflict]++
+			}
+		}
+	}
+	fmt.Fprintln(out, "# EOF")
+	return written
+}
+
+// formatSeconds writes milliseconds as seconds. Prometheus reads them as a float, multiplies by 1000 and cuts off the
+// rest. Where that would lose a millisecond, a tenth of one is added.
+func formatSeconds(ms int64) string {
+	seconds := strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64)
+	if read, err := strconv.ParseFloat(seconds, 64); err == nil && int64(read*1000) != ms {
+		seconds += "1"
+	}
+	return seconds
+}

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"math"
+	"strconv"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func TestExportOfDeadLetters(t *testing.T) {
+	up := []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "job", Value: "a\"\\\n"}}
+	v1 := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
+		{Labels: up, Samples: []prompb.Sample{{Timestamp: 3000, Value: math.Inf(1)}, {Timestamp: 2000, Value: 0.1}}},
+		{Labels: up, Samples: []prompb.Sample{{Timestamp: 4000, Value: math.Float64frombits(value.StaleNaN)}}},
+		{Labels: up, Histograms: []prompb.Histogram{{}, {}}},
+		{Labels: up[1:], Samples: []prompb.Sample{{}}},
+	}}
+	v2 := writev2.Request{
+		Symbols: []string{"", "__name__", "up", "job", "a\"\\\n", "a.b"},
+		Timeseries: []writev2.TimeSeries{
+			{LabelsRefs: []uint32{1, 2, 3, 4}, Samples: []writev2.Sample{
+				{Timestamp: 1500, Value: math.NaN()}, {Timestamp: 2000, Value: 0.1}, {Timestamp: 3000, Value: 7},
+			}},
+			{LabelsRefs: []uint32{1, 5, 5, 2}, Samples: []writev2.Sample{{Timestamp: 1000, Value: 1}}},
+		},
+	}
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/dead-letters"] = []api.DeadLetter{{ID: "x", Tenant: "t"}, {ID: "y", Tenant: "t"}, {ID: "z"}}
+	a.answers["GET /v1/dead-letters/x/body"] = api.LetterBody{
+		Protocol: wire.V1, Body: wire.Compress(nil, expect.Value(v1.Marshal())),
+	}
+	a.answers["GET /v1/dead-letters/y/body"] = api.LetterBody{
+		Protocol: wire.V2, Body: wire.Compress(nil, expect.Value(v2.Marshal())),
+	}
+	status, out, errOut := a.do("dead-letter", "export", "--tenant", "t")
+	expect.Equal(t, "status", status, exitDone)
+	expect.Equal(t, "text", out, `{"a.b","a.b"="up"} 1 1.000
+up{job="a\"\\\n"} NaN 1.500
+up{job="a\"\\\n"} 0.1 2.000
+up{job="a\"\\\n"} +Inf 3.000
+# EOF
+`)
+	expect.Equal(t, "report", errOut, "Exported 4 samples of 2 dead letters.\n"+
+		"warning: left out 2 samples: "+leftOutHistogram+"\nwarning: left out 1 sample: "+leftOutStale+"\n"+
+		"warning: left out 1 sample: "+leftOutLabels+"\nwarning: left out 1 sample: "+leftOutConflict+"\n")
+	a.check(t, "dead-letter export", exitFailed, "several tenants; export each with one of: --tenant '', --tenant t")
+	a.check(t, "dead-letter export none", exitFailed, "no dead letter matches")
+}
+
+func TestExportedTimesSurviveTheImport(t *testing.T) {
+	for _, start := range []int64{-2000, 0, 1_767_366_245_000, 2_150_000_000_000} {
+		for ms := start; ms < start+2000; ms++ {
+			read := expect.Value(strconv.ParseFloat(formatSeconds(ms), 64))
+			if int64(read*1000) != ms {
+				t.Fatalf("%d is written as %s, and read as %d", ms, formatSeconds(ms), int64(read*1000))
+			}
+		}
+	}
+}
