@@ -27,6 +27,9 @@ var checks = []func(*checker){
 	checkWebConfigFile,
 	checkJoin,
 	checkDestinationURLs,
+	checkDestinationClients,
+	checkDataDirectory,
+	checkPortsDiffer,
 }
 
 // checker collects the errors and warnings of rules and checks.
@@ -51,7 +54,7 @@ func (c *Config) Check(now time.Time) ([]Warning, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	return c.check(checks, now)
+	return c.check(slices.Concat(checks, doubts), now)
 }
 
 // CheckReload validates the configuration, and looks at the files and URLs of its destinations. Unlike Check, it does not look at the
@@ -131,6 +134,10 @@ func checkClusterCertificates(c *checker) {
 		c.fail("cluster.tls.cert_file", "expected a certificate that the CA in %s has signed", t.CAFile)
 	case err != nil && c.now.Before(pair.Leaf.NotAfter):
 		c.fail("cluster.tls.cert_file", "%s", err)
+	case !slices.Contains(pair.Leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth),
+		!slices.Contains(pair.Leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth):
+		c.fail("cluster.tls.cert_file", "expected the extended key usages server and client authentication, "+
+			"as \"highlander tls node\" sets them")
 	}
 }
 
@@ -175,7 +182,7 @@ func checkDestinationCertificates(c *checker) {
 
 func checkWebConfigFile(c *checker) {
 	if file := c.Web.ConfigFile; file != "" && isReadable(file) {
-		if err := web.Validate(file); err != nil {
+		if err := cmp.Or(checkPasswordHashes(file), web.Validate(file)); err != nil {
 			c.fail("web.config_file", "%s: %s", file, err)
 		}
 	}

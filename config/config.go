@@ -57,6 +57,8 @@ type Web struct {
 	// Permissions say which clients may write to which groups. The first permission that names a client counts. Without any permission,
 	// every client may write everywhere.
 	Permissions []Permission `yaml:"permissions"`
+	ExternalURL string       `yaml:"external_url"` // URL of the web port behind a reverse proxy; see ExternalPath
+	RoutePrefix string       `yaml:"route_prefix"` // see PathPrefix
 }
 
 // Cluster has the settings of the cluster port, which the nodes use among themselves.

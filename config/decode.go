@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -20,7 +21,8 @@ import (
 // libraries' types are checked for unknown keys, and are then decoded by these libraries. The decoder goes on after an error, to report all
 // errors at once.
 type decoder struct {
-	file    string // path of the file in errors; empty: errors have only the line
+	file    string              // path of the file in errors; empty: errors have only the line
+	getenv  func(string) string // returns the value of a variable; nil: variables are not expanded
 	origins origins
 	errs    []*Error
 	ignored []string // keys of Prometheus that have no effect here
@@ -37,6 +39,13 @@ func (d *decoder) placeOf(line int) string {
 
 func (d *decoder) addError(line int, key, format string, args ...any) {
 	d.errs = append(d.errs, &Error{Origin: d.placeOf(line), Key: key, Text: fmt.Sprintf(format, args...), line: line})
+}
+
+// warnOnce adds a warning about a line, unless the line has it already.
+func (d *decoder) warnOnce(line int, text string) {
+	if w := (Warning{Origin: d.placeOf(line), Text: text}); !slices.Contains(d.bounded, w) {
+		d.bounded = append(d.bounded, w)
+	}
 }
 
 // decodeValue decodes the YAML value n into v. An empty value keeps the default.
@@ -189,13 +198,18 @@ var quotedPattern = regexp.MustCompile(" `[^`]*`")
 var linePattern = regexp.MustCompile(`^(?:yaml: )?line ([0-9]+): (.*)$`)
 
 // prepareLeaf prepares n for a library's decoder. It reports the keys, at any depth, that the type t does not have. It also fills in
-// empty texts of relabelling rules.
+// empty texts of relabelling rules, and gives scalars their usual spelling.
 func (d *decoder) prepareLeaf(n *yaml.Node, t reflect.Type, key string) {
 	n = resolveAlias(n)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	switch {
+	case n.Kind == yaml.ScalarNode && strings.HasSuffix(key, "_per_second") && bitsPattern.MatchString(n.Value):
+		d.addError(n.Line, key, "expected bytes, such as 10MB or 10MiB, got %q, which may mean bits", n.Value)
+	case n.Kind == yaml.ScalarNode:
+		n.Value = expandHome(key, n.Value, filepath.Dir(d.file))
+		respellNode(n, t)
 	case n.Kind == yaml.SequenceNode && t.Kind() == reflect.Slice:
 		for i, item := range n.Content {
 			d.prepareLeaf(item, t.Elem(), fmt.Sprintf("%s[%d]", key, i))

@@ -21,6 +21,8 @@ web:
   config_file: ""                   # TLS and basic auth, in the format of Prometheus' web configuration
   max_body_bytes: 32MiB             # of one write request, compressed
   enable_lifecycle: false           # allows POST /-/reload
+  external_url: ""                  # where browsers reach the web port behind a reverse proxy
+  route_prefix: ""                  # of all routes, writes included; empty: the path of external_url
   permissions: []                   # who may write where; the first one for a client counts, and without one it gets 403
 #   - users: [team-a]               # of config_file; "*" stands for any text, here and below
 #     certificates: [agent.team-a.example]    # or common or DNS names of client certificates

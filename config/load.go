@@ -19,12 +19,16 @@ import (
 
 // Load reads a configuration file. Keys that are not in the file have their defaults. Load does not validate, because flags may still
 // change values: apply them to the result, then call Validate.
-func Load(path string) (Config, []Warning, error) {
+func Load(path string) (Config, []Warning, error) { return LoadWithEnv(path, nil) }
+
+// LoadWithEnv is Load, and replaces ${NAME} in values by what getenv returns. An empty result is an error, unless the
+// value has a default: ${NAME:-default}. If getenv is nil, values stay as they are.
+func LoadWithEnv(path string, getenv func(name string) string) (Config, []Warning, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return Config{}, nil, fmt.Errorf("configuration file: %w", err)
 	}
-	c, warnings, err := parse(data, path)
+	c, warnings, err := parse(data, path, getenv)
 	if err != nil {
 		return Config{}, nil, err
 	}
@@ -33,17 +37,51 @@ func Load(path string) (Config, []Warning, error) {
 }
 
 // Parse does the same as Load with the text of a file. Relative paths stay as they are.
-func Parse(data []byte) (Config, []Warning, error) { return parse(data, "") }
+func Parse(data []byte) (Config, []Warning, error) { return parse(data, "", nil) }
 
-func parse(data []byte, file string) (Config, []Warning, error) {
+// LoadStoragePath reads only storage.path of a file, so that commands find a node whose file has an error elsewhere. It
+// returns an empty text if the file does not have the key. getenv is as for LoadWithEnv.
+func LoadStoragePath(path string, getenv func(name string) string) (string, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("configuration file: %w", err)
+	}
+	d := &decoder{file: path, getenv: getenv, origins: origins{}}
+	root, err := readDocument(data, d)
+	dir := ""
+	if value := valueOfKey(valueOfKey(root, "storage"), "path"); value != nil {
+		d.expandVariables(value, "")
+		d.decodeValue(value, reflect.ValueOf(&dir).Elem(), "storage.path")
+	}
+	return dir, errors.Join(err, joinErrors(d.errs))
+}
+
+// parse reads a file. Spaces that are none are errors if the file cannot be read, because they are the likely cause.
+func parse(data []byte, file string, getenv func(string) string) (Config, []Warning, error) {
+	d := &decoder{file: file, getenv: getenv, origins: origins{}}
+	c, warnings, err := d.decodeFile(data)
+	spaces := d.findFalseSpaces(data)
+	if err != nil && len(spaces) > 0 {
+		return Config{}, nil, errors.Join(joinErrors(spaces), err)
+	}
+	for _, space := range spaces {
+		warnings = append(warnings, Warning{Origin: space.Origin, Text: space.Text})
+	}
+	return c, warnings, err
+}
+
+func (d *decoder) decodeFile(data []byte) (Config, []Warning, error) {
 	c := Default()
-	d := &decoder{file: file, origins: origins{}}
 	root, err := readDocument(data, d)
 	if err != nil {
 		return Config{}, nil, err
 	}
 	if root != nil {
+		d.expandVariables(root, "")
+	}
+	if root != nil && len(d.errs) == 0 { // otherwise the value of a missing variable would be reported too
 		d.decodeValue(root, reflect.ValueOf(&c).Elem(), "")
+		c.respellChoices()
 	}
 	if len(d.errs) == 0 { // otherwise misspelt keys would also be reported as missing
 		for i := range c.RemoteWrite {
@@ -112,6 +150,10 @@ func (d *decoder) boundQueueConfig(q *QueueConfig, key string) {
 	if q.MaxShards > shardsMax {
 		warn(key+".max_shards", q.MaxShards, shardsMax)
 		q.MaxShards = shardsMax
+	}
+	if q.MinBackoff == 0 { // a backoff that doubles would stay 0
+		warn(key+".min_backoff", q.MinBackoff, backoffMin)
+		q.MinBackoff = backoffMin
 	}
 	if q.MaxBackoff < q.MinBackoff {
 		warn(key+".max_backoff", q.MaxBackoff, q.MinBackoff)

@@ -125,6 +125,8 @@ var prometheusKeys = map[string]string{
 	"remote_write.queue_config.min_shards":              "",
 	"remote_write.queue_config.batch_send_deadline":     "",
 	"remote_write.queue_config.retry_on_http_429":       "",
+	"remote_write.failed_request_logging":               "",
+	"remote_write.convert_nhcb_to_classic":              "",
 }
 
 // positionalName returns the name of the n-th `--remote-write.url`, counted from 0.
@@ -181,6 +183,7 @@ const (
 	// urlBytesMax is the longest URL that fits into an entry of the log.
 	urlBytesMax = 8 * KiB
 	shardsMax   = 64
+	backoffMin  = Duration(time.Millisecond)
 	// sendBytesMin is the smallest max_bytes_per_send. A smaller one is probably mistyped.
 	sendBytesMin = 1 * KiB
 	// bandwidthMin is the smallest max_bytes_per_second. With a mistyped one, such as 1 for 1MiB, the destination would look as if it were

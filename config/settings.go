@@ -72,6 +72,8 @@ var settings = []Setting{
 	{Key: "web.config_file", Local: true, Usage: "`FILE` TLS and basic auth of the web port, in the format of Prometheus' web configuration"},
 	{Key: "web.max_body_bytes", Usage: "`SIZE` largest write request, compressed"},
 	{Key: "web.enable_lifecycle", Local: true, Usage: "allow POST /-/reload"},
+	{Key: "web.external_url", Local: true, Usage: "`URL` where browsers reach the web port behind a reverse proxy"},
+	{Key: "web.route_prefix", Local: true, Usage: "`PATH` prefix of all routes (default: the path of the external URL)"},
 
 	{Key: "cluster.bind_address", Local: true, Usage: "`ADDRESS` where to listen for the other nodes"},
 	{Key: "cluster.advertise_address", Local: true, Usage: "`ADDRESS` where the other nodes reach this one (default: the bind address)"},
@@ -106,9 +108,13 @@ func (c *Config) Set(key, value, from string) error {
 	}
 	var err error
 	field := settings[i].field(c)
+	if usual, known := respell(value, field.Type()); known {
+		value = usual
+	}
 	switch f := field.Addr().Interface().(type) {
 	case *string:
-		*f = value
+		*f = expandHome(key, value, "")
+		c.respellChoices()
 	case *bool:
 		*f, err = strconv.ParseBool(value)
 	case *[]string:

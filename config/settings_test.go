@@ -136,7 +136,7 @@ func TestParseBytes(t *testing.T) {
 			t.Errorf("%q: %s read again is %d, %v", tt.text, got, again, err)
 		}
 	}
-	for _, text := range []string{"", "GiB", "-1", "+1", "1e3", "0x10", "1/2", "1.2.3", "5gib", "1.5", "9000PiB", "9223372036854775808", "1 GiB 2", "."} {
+	for _, text := range []string{"", "GiB", "-1", "+1", "1e3", "0x10", "1/2", "1.2.3", "5gig", "1.5", "9000PiB", "9223372036854775808", "1 GiB 2", "."} {
 		if err := new(config.Bytes).UnmarshalText([]byte(text)); err == nil {
 			t.Errorf("%q was read", text)
 		}

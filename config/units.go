@@ -9,6 +9,7 @@ import (
 )
 
 // Bytes is a size. It is written with a binary (KiB, MiB, …) or decimal (KB, MB, …) unit, or as a plain number of bytes.
+// The case of a unit does not matter, and its B may be left out.
 type Bytes int64
 
 // Units of Bytes.
@@ -20,7 +21,7 @@ const (
 
 // UnmarshalText reads a size from the file, a flag or a variable.
 func (b *Bytes) UnmarshalText(value []byte) error {
-	text := strings.ReplaceAll(string(value), " ", "")
+	text := respellSize(strings.Join(strings.Fields(string(value)), ""))
 	if strings.Trim(text, "0123456789") == "" {
 		text += "B"
 	}

@@ -3,6 +3,7 @@ package config
 import (
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +19,7 @@ var rules = []func(*checker){
 	validateNode,
 	validateStorage,
 	validateWeb,
+	validateWebPaths,
 	validateWebFile,
 	validatePermissions,
 	validateClusterAddresses,
@@ -66,9 +68,15 @@ func describeNameFault(name string) string {
 	}
 }
 
+// nodeName matches the names that package cluster accepts.
+var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
 func validateNode(c *checker) {
 	if fault := describeNameFault(c.Node.ID); fault != "" {
 		c.fail("node.id", "%s, got %q", fault, c.Node.ID)
+	} else if c.Node.ID != "" && !nodeName.MatchString(c.Node.ID) {
+		c.fail("node.id", "expected 1 to 63 letters, digits, dots, dashes or underscores, beginning with a letter or digit, "+
+			"got %q", c.Node.ID)
 	}
 }
 

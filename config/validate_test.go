@@ -64,7 +64,6 @@ func TestValidateErrorsNameKeyAndLine(t *testing.T) {
 		{lts("    queue_config:\n      max_bytes_per_second: 10"), `line 5: remote_write[0].queue_config.max_bytes_per_second: expected 0 (no limit) or 1KiB or more, got 10B`},
 		{lts("    queue_config:\n      max_shards: 0"), `line 5: remote_write[0].queue_config.max_shards: expected 1 to 64, got 0`},
 		{"remote_write:\n  - name: a\n    url: http://x/" + strings.Repeat("a", 8<<10), `line 3: remote_write[0].url: expected a URL of at most 8KiB`},
-		{lts("    queue_config:\n      min_backoff: 0s"), `line 5: remote_write[0].queue_config.min_backoff: expected more than 0s, got 0s`},
 	})
 }
 

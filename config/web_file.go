@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/exporter-toolkit/web"
 	"go.yaml.in/yaml/v3"
+	"golang.org/x/crypto/bcrypt"
 )
 
 // WebFile has those parts of a web configuration file that highlander uses itself. Prometheus' toolkit reads the same file for TLS.
@@ -38,10 +41,41 @@ func ParseWebFile(content []byte) (*WebFile, error) {
 	file := new(WebFile)
 	strict := yaml.NewDecoder(bytes.NewReader(content))
 	strict.KnownFields(true)
+	if line := findHtpasswdLine(content); line > 0 {
+		return nil, fmt.Errorf("line %d is as htpasswd prints it, and YAML needs a space after the colon: "+
+			"expected USER: HASH, indented below basic_auth_users", line)
+	}
 	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New(quotedPattern.ReplaceAllString(err.Error(), "")) // the text may contain the hash of a password
 	}
 	return file, nil
+}
+
+// htpasswdLine matches USER:HASH without a space, alone or as the value of a key.
+var htpasswdLine = regexp.MustCompile(`^[^#]*[^\s#]:(\$(2[a-z]?|apr1|[156y])\$|\{SHA\})`)
+
+// findHtpasswdLine returns the number of the first line that was pasted from htpasswd, or 0.
+func findHtpasswdLine(content []byte) int {
+	return 1 + slices.IndexFunc(bytes.Split(content, []byte("\n")), htpasswdLine.Match)
+}
+
+// checkPasswordHashes returns an error for a password that is no bcrypt hash. The toolkit's error names no user.
+func checkPasswordHashes(path string) error {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	file, err := ParseWebFile(content)
+	if err != nil {
+		return err
+	}
+	for _, user := range slices.Sorted(maps.Keys(file.Users)) {
+		if _, err := bcrypt.Cost([]byte(file.Users[user])); err != nil {
+			return fmt.Errorf("expected a bcrypt hash as the password of user %q, as \"htpasswd -nB\" makes it",
+				maskAfterColon(user))
+		}
+	}
+	return nil
 }
 
 // validateWebFile reports settings that the toolkit accepts and highlander does not. Check reports a missing file.

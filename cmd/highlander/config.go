@@ -19,7 +19,7 @@ func configCommand(p *program) *cli.Command {
 			{Name: "check", ArgsUsage: "FILE", Usage: "say whether a file is right, and where it is not",
 				Description: "FILE may also be the remote_write section of a Prometheus configuration, as it is. The files that it names are\n" +
 					"read as well. \"highlander doctor\" also uses the network.",
-				Action: p.action(checkConfigFile)},
+				Flags: []cli.Flag{expandEnvFlag("")}, Action: p.action(checkConfigFile)},
 			{Name: "show", Usage: "show the configuration that a node uses, with secrets hidden",
 				Description: "Run this command on the node: the web port does not serve the configuration, so there is no --url.",
 				Flags:       adminFlags(), Action: p.action(showConfig)},
@@ -33,8 +33,16 @@ func configCommand(p *program) *cli.Command {
 }
 
 // loadConfig reads a configuration file. Environment variables replace its values, as they do for a node.
-func (c *invocation) loadConfig(file string) (config.Config, []config.Warning, error) {
-	cfg, warnings, err := config.Load(file)
+// expand turns on variables in the file, as --config.expand-env does.
+func (c *invocation) loadConfig(file string, expand bool) (config.Config, []config.Warning, error) {
+	getenv, err := c.variablesOfFile()
+	if err != nil {
+		return config.Config{}, nil, err
+	}
+	if expand {
+		getenv = c.getenv
+	}
+	cfg, warnings, err := config.LoadWithEnv(file, getenv)
 	if err != nil {
 		return cfg, warnings, err
 	}
@@ -47,7 +55,7 @@ func (c *invocation) loadConfig(file string) (config.Config, []config.Warning, e
 
 func checkConfigFile(c *invocation) error {
 	file := c.Args().First()
-	cfg, warnings, err := c.loadConfig(file)
+	cfg, warnings, err := c.loadConfig(file, false)
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func printFindings(out *printer, found []finding) {
 }
 
 // checkConfig reads a configuration file and checks it without the network. The file is FILE, else the file of the node that runs on this
-// machine, else packagedConfig.
+// machine, else that of --config.file, else packagedConfig.
 func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 	var inForce api.ConfigInForce
 	file := c.Args().First()
@@ -114,6 +114,9 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 			return err
 		}
 		file, d.byFlags = inForce.File, inForce.ByFlags
+	}
+	if file == "" && noNode != nil {
+		file = c.flagValue("config.file")
 	}
 	if _, err := os.Stat(packagedConfig); file == "" && noNode != nil && err == nil {
 		file = packagedConfig
@@ -125,7 +128,7 @@ func (d *doctor) checkConfig(c *invocation, noNode error) (err error) {
 	running, _, errRunning := config.Parse([]byte(inForce.YAML)) // the operator has not written this text, so its warnings are left out
 	if file == "" {
 		d.config, err = running, errRunning
-	} else if d.config, warnings, err = c.loadConfig(file); err == nil {
+	} else if d.config, warnings, err = c.loadConfig(file, inForce.ExpandsEnv); err == nil {
 		d.addFlagsOfNode(&running)
 	}
 	if err == nil {
@@ -173,7 +176,7 @@ func (d *doctor) checkNodes() {
 			d.addFinding(fine, "node "+address+" answers", "")
 			host, _, _ := net.SplitHostPort(address)
 			_, port, _ := net.SplitHostPort(d.config.Web.ListenAddress) // the other node may use another web port; then its clock is not checked
-			date, _ := d.askHealth("http://" + net.JoinHostPort(host, port))
+			date, _ := d.askHealth("http://" + net.JoinHostPort(host, port) + d.config.Web.PathPrefix())
 			d.checkClock("node "+address, date)
 		}
 	}

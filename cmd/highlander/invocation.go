@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -34,7 +35,7 @@ func (p *program) action(do func(*invocation) error) cli.ActionFunc {
 
 // adminFlags returns the flags of a command that uses a node's admin socket: own, and the flags that choose the node and the output format.
 func adminFlags(own ...cli.Flag) []cli.Flag {
-	return append(own,
+	return append(append(own, configFileFlags()...),
 		storagePathFlag(),
 		&cli.StringFlag{Name: "admin.socket", Usage: "`FILE` the node's admin socket (default: admin.sock in --storage.path)"},
 		outputFlag(),
@@ -97,18 +98,24 @@ func (c *invocation) flagIsOn(flag string) (bool, error) {
 	return on, nil
 }
 
-// dataDir is --storage.path, or else the first of dataDirs that a node uses.
-func (c *invocation) dataDir() string {
+// dataDir is --storage.path, or else the directory that --config.file names, or else the first of dataDirs that a node
+// uses.
+func (c *invocation) dataDir() (string, error) {
 	if dir := c.flagValue("storage.path"); dir != "" {
-		return dir
+		cfg := config.Default()
+		err := cfg.Set("storage.path", dir, "") // it means the same as for `run`, also if it begins with ~
+		return cfg.Storage.Path, err
 	}
-	for _, dir := range dataDirs {
-		// A directory that this user may not read counts as well: a node uses it.
-		if _, err := os.Stat(filepath.Join(dir, "wal")); !errors.Is(err, fs.ErrNotExist) {
-			return dir
-		}
+	if dir, err := c.dataDirOfFile(); dir != "" || err != nil {
+		return dir, err
 	}
-	return dataDirs[0]
+	return dataDirs[max(0, slices.IndexFunc(dataDirs, isUsedByNode))], nil
+}
+
+// isUsedByNode says whether a directory has a node's data. One that this user may not read counts as well.
+func isUsedByNode(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "wal"))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // readStatus asks the node for its status.

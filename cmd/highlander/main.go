@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,7 +72,7 @@ func newProgram() *program {
 // run carries out a command line and returns the exit status.
 func (p *program) run(args []string) int {
 	app := p.app()
-	if len(args) > 0 && args[len(args)-1] == completeFlag { // a shell asks which words may come next; urfave/cli answers
+	if len(args) > 0 && args[len(args)-1] == completeFlag && !slices.Contains(args, "--") { // a shell asks which words may come next; urfave/cli answers
 		_ = app.Run(append([]string{app.Name}, args...))
 		return exitDone
 	}

@@ -41,7 +41,7 @@ type nodeClient struct {
 	base    string // the URL of each request without its path
 	web     bool
 	http    http.Client
-	unfit   error // why this command cannot use the web port that --url names; nil if it can
+	unfit   error // why this command cannot reach the node that its flags name; nil if it can
 }
 
 // nodeClient returns a client for the node that the flags name. Flags beat environment variables. Among each of these, the URL beats the
@@ -50,7 +50,8 @@ func (c *invocation) nodeClient() *nodeClient {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	n := &nodeClient{ctx: c.ctx, command: c.Context, http: http.Client{Transport: transport}}
 	base, origin := c.lookupFlag("url")
-	if base != "" && (c.IsSet("url") || !c.IsSet("storage.path") && !c.IsSet("admin.socket")) {
+	namesDir := c.IsSet("storage.path") || c.IsSet("config.file")
+	if base != "" && (c.IsSet("url") || !namesDir && !c.IsSet("admin.socket")) {
 		if base = strings.TrimRight(base, "/"); !strings.Contains(base, "://") {
 			base = "http://" + base
 		}
@@ -61,8 +62,9 @@ func (c *invocation) nodeClient() *nodeClient {
 		return n
 	}
 	n.where, n.base = c.flagValue("admin.socket"), "http://node"
-	if n.where == "" || c.IsSet("storage.path") && !c.IsSet("admin.socket") {
-		n.where = api.AdminSocket(c.dataDir())
+	if n.where == "" || namesDir && !c.IsSet("admin.socket") {
+		dir, err := c.dataDir()
+		n.where, n.unfit = api.AdminSocket(dir), err
 	}
 	transport.Proxy = nil
 	transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -39,6 +39,7 @@ const remoteWriteURL = "remote-write.url"
 func nodeFlags(own ...cli.Flag) []cli.Flag {
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "config.file", Category: "config", Usage: "`FILE` configuration in YAML; \"highlander config default\" prints one"},
+		expandEnvFlag("config"),
 		&cli.StringSliceFlag{Name: remoteWriteURL, Category: "remote-write",
 			Usage: "`URL` a destination; repeatable; named remote-0, remote-1, … and added to those of the file"},
 	}
@@ -70,11 +71,14 @@ func (c *invocation) readServerOptions() (o server.Options, err error) {
 	if o.Overrides, err = c.readOverrides(); err != nil {
 		return o, err
 	}
+	if o.ExpandEnv, err = c.variablesOfFile(); err != nil {
+		return o, err
+	}
 	o.Version, o.ConfigFile, o.Config = buildVersion(), c.flagValue("config.file"), config.Default()
 	if o.ConfigFile != "" {
 		o.ConfigFile, _ = filepath.Abs(o.ConfigFile) // Abs fails only if there is no working directory
 		var warnings []config.Warning
-		if o.Config, warnings, err = config.Load(o.ConfigFile); err != nil {
+		if o.Config, warnings, err = config.LoadWithEnv(o.ConfigFile, o.ExpandEnv); err != nil {
 			return o, err
 		}
 		for _, w := range warnings {
@@ -162,6 +166,9 @@ func runNode(c *invocation) error {
 	options.Fatal = func(error) { c.exit(exitFailed) } // the server has logged the error
 	logger.Info("highlander is starting", "version", options.Version, "go", runtime.Version(), "config_file", options.ConfigFile,
 		"config_hash", options.Config.Hash())
+	for _, w := range options.Config.Warnings() {
+		logger.Warn("the configuration has a warning", "warning", w.String())
+	}
 	limitMemory(logger)
 	if len(options.Config.RemoteWrite) == 0 {
 		logger.Warn("remote_write is missing: this node cannot deliver; while the cluster has no destination, writes are answered 503")

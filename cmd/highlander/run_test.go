@@ -101,7 +101,7 @@ var sample = map[string]string{
 	"cluster.tls.ca_file": "/ca", "cluster.tls.cert_file": "/cert", "cluster.tls.key_file": "/key", "cluster.insecure": "true",
 	"sources.default_group": "g", "sources.unidentified": "pass", "sources.tenant": "ignore", "sources.request_weight": "ignore", "sources.failover_timeout": "20s",
 	"sources.preempt_after": "5s", "sources.max_lag": "2m", "sources.forget_after": "2h", "standby.buffer_bytes": "1MiB", "standby.margin": "2m",
-	"standby.clock_skew_guard": "1s",
+	"standby.clock_skew_guard": "1s", "web.external_url": "https://ops.example/h", "web.route_prefix": "/p",
 }
 
 // tlsKeys have to be set together.

@@ -24,7 +24,9 @@ import (
 )
 
 func walCommand(p *program) *cli.Command {
-	flags := func(own ...cli.Flag) []cli.Flag { return append(own, storagePathFlag(), outputFlag()) }
+	flags := func(own ...cli.Flag) []cli.Flag {
+		return append(append(own, configFileFlags()...), storagePathFlag(), outputFlag())
+	}
 	return &cli.Command{
 		Name:        "wal",
 		Usage:       "look into a node's log",
@@ -44,7 +46,10 @@ func walCommand(p *program) *cli.Command {
 	}
 }
 
-func walDir(c *invocation) string { return filepath.Join(c.dataDir(), "wal") }
+func walDir(c *invocation) (string, error) {
+	dir, err := c.dataDir()
+	return filepath.Join(dir, "wal"), err
+}
 
 // explainWALError adds advice to the error of a directory without a log.
 func explainWALError(dir string, err error) error {
@@ -78,7 +83,10 @@ type walSegment struct {
 }
 
 func showWALInfo(c *invocation) error {
-	dir := walDir(c)
+	dir, err := walDir(c)
+	if err != nil {
+		return err
+	}
 	layout, err := wal.Inspect(dir)
 	if err != nil {
 		return explainWALError(dir, err)
@@ -115,15 +123,18 @@ type walVerdict struct {
 }
 
 func verifyWAL(c *invocation) error {
-	dir := walDir(c)
+	dir, err := walDir(c)
+	if err != nil {
+		return err
+	}
 	report, err := wal.Verify(dir)
-	switch format := datadir.CheckFormat(c.dataDir()); {
+	switch format := datadir.CheckFormat(filepath.Dir(dir)); {
 	case format != nil && (err != nil || len(report.Problems) > 0):
 		return format // this build cannot tell whether such a log is damaged
 	case err != nil:
 		return explainWALError(dir, err)
 	default:
-		if other := cmp.Or(format, datadir.CheckConverted(c.dataDir())); other != nil {
+		if other := cmp.Or(format, datadir.CheckConverted(filepath.Dir(dir))); other != nil {
 			fmt.Fprintf(c.errOut, "warning: only checksums are verified: %s\n", printable(other.Error()))
 		}
 	}
@@ -146,10 +157,13 @@ func verifyWAL(c *invocation) error {
 }
 
 func dumpWAL(c *invocation) error {
-	if err := datadir.CheckConverted(c.dataDir()); err != nil {
+	dir, err := walDir(c)
+	if err != nil {
 		return err
 	}
-	dir := walDir(c)
+	if err := datadir.CheckConverted(filepath.Dir(dir)); err != nil {
+		return err
+	}
 	return explainWALError(dir, wal.Dump(dir, c.Uint64("from"), c.Uint64("to"), func(e wal.Entry) error {
 		if c.out.json {
 			return printEntryJSON(c.out, describeEntry(e))

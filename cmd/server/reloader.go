@@ -56,7 +56,7 @@ func (r *reloader) reload() error {
 		r.logger.Warn("there is nothing to reload: the node was started without --config.file")
 		return nil
 	}
-	next, warnings, err := config.Load(r.options.ConfigFile)
+	next, warnings, err := config.LoadWithEnv(r.options.ConfigFile, r.options.ExpandEnv)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (r *reloader) reload() error {
 	if keys := findRestartSections(&started, &next); len(keys) > 0 {
 		r.logger.Warn("changes in these sections of the configuration file need a restart", "sections", strings.Join(keys, ", "))
 	}
-	for _, warning := range warnings {
+	for _, warning := range append(warnings, next.Warnings()...) {
 		r.logger.Warn("the configuration has a warning", "warning", warning.String())
 	}
 	r.config.Store(&running)

@@ -31,6 +31,8 @@ type Options struct {
 	Config config.Config
 	// ConfigFile is the absolute path of the configuration file, which Reload reads again. It is empty if the node runs without a file.
 	ConfigFile string
+	// ExpandEnv returns the values for ${NAME} in the configuration file. If it is nil, such texts stay as they are.
+	ExpandEnv func(name string) string
 	// Overrides applies flags and environment variables to a configuration that was read again.
 	Overrides func(*config.Config) error
 	// Rejoin lets a node start that has left its cluster.

@@ -42,6 +42,7 @@ const (
 type Deps struct {
 	Config     func() *config.Config // returns the configuration in force
 	ConfigFile string                // empty if the node runs without a file
+	ExpandsEnv bool                  // the node replaces variables in that file
 	Identity   func() cluster.Identity
 	Node       *cluster.Node
 	State      *fsm.FSM
@@ -266,7 +267,7 @@ func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {
 		respondError(w, err)
 		return
 	}
-	inForce := api.ConfigInForce{YAML: string(text), File: h.deps.ConfigFile}
+	inForce := api.ConfigInForce{YAML: string(text), File: h.deps.ConfigFile, ExpandsEnv: h.deps.ExpandsEnv}
 	for _, r := range h.deps.Config().RemoteWrite {
 		if r.Positional {
 			inForce.ByFlags = append(inForce.ByFlags, r.Name)

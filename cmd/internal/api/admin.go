@@ -86,4 +86,6 @@ type ConfigInForce struct {
 	File    string   `json:"file"`               // path of the file; empty if the node runs without one
 	YAML    string   `json:"yaml"`               // the configuration without secrets
 	ByFlags []string `json:"by_flags,omitempty"` // names of the destinations from --remote-write.url
+	// ExpandsEnv is true if the node replaces ${NAME} in its file by environment variables.
+	ExpandsEnv bool `json:"expands_env,omitempty"`
 }

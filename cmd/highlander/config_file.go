@@ -1,0 +1,71 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+func expandEnvFlag(category string) cli.Flag {
+	return &cli.BoolFlag{
+		Name: config.ExpandEnvFlag, Category: category,
+		Usage: "replace ${NAME} and ${NAME:-default} in the values of the file by environment variables",
+	}
+}
+
+// configFileFlags returns the flags with which a command finds a node by its configuration file.
+func configFileFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "config.file", Usage: "`FILE` the node's configuration, which names its data directory"},
+		expandEnvFlag(""),
+	}
+}
+
+// variablesOfFile returns the function that gives the values of variables in a configuration file. It is nil without
+// --config.expand-env.
+func (c *invocation) variablesOfFile() (func(string) string, error) {
+	if on, err := c.flagIsOn(config.ExpandEnvFlag); err != nil || !on {
+		return nil, err
+	}
+	return c.getenv, nil
+}
+
+// dataDirOfFile returns the data directory of the node that runs with --config.file. It returns an empty text if there
+// is no such file, or if the file does not tell.
+func (c *invocation) dataDirOfFile() (string, error) {
+	file := c.flagValue("config.file")
+	if file == "" {
+		return "", nil
+	}
+	getenv, err := c.variablesOfFile()
+	if err != nil {
+		return "", err
+	}
+	dir, err := config.LoadStoragePath(file, getenv)
+	// The variable is meant for `run`, whose flags may name another directory. So it counts only if it leads to a node.
+	if !c.IsSet("config.file") && (err != nil || dir != "" && !isUsedByNode(dir)) {
+		return "", nil
+	}
+	if err != nil || dir != "" {
+		return dir, err
+	}
+	return packagedDataDir(file), nil
+}
+
+// packagedDataDir returns the data directory that the systemd unit gives to the node with this file: /var/lib/NAME for
+// /etc/highlander/NAME.yml. It returns an empty text for other files.
+func packagedDataDir(file string) string {
+	file, _ = filepath.Abs(file) // Abs fails only if there is no working directory
+	name, isYAML := strings.CutSuffix(filepath.Base(file), ".yml")
+	isOfUnit := name == "highlander" || strings.HasPrefix(name, "highlander@")
+	if !isYAML || !isOfUnit || filepath.Dir(file) != filepath.Dir(packagedConfig) {
+		return ""
+	}
+	if dir := filepath.Join("/var/lib", name); name != "highlander" || isUsedByNode(dir) {
+		return dir
+	}
+	return ""
+}

@@ -1,0 +1,47 @@
+package config
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	promconfig "github.com/prometheus/common/config"
+)
+
+// The checks in this file find what other packages refuse when a node starts, so that `config check` refuses it too.
+
+// socketPathMax is the length of the longest path of a unix socket.
+const socketPathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
+
+func checkDataDirectory(c *checker) {
+	path := c.Storage.Path
+	if info, err := os.Stat(path); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+		c.fail("storage.path", "expected a directory, but %s is a file, or below one", path)
+	}
+	if socket := filepath.Join(path, "admin.sock"); len(socket) > socketPathMax {
+		c.fail("storage.path", "expected a shorter path: that of the admin socket would have %d bytes, and may have %d",
+			len(socket), socketPathMax)
+	}
+}
+
+func checkPortsDiffer(c *checker) {
+	webHost, webPort, _ := net.SplitHostPort(c.Web.ListenAddress) // Validate has checked both addresses
+	host, port, _ := net.SplitHostPort(c.Cluster.BindAddress)
+	if port == webPort && port != "0" && (host == webHost || isUnspecified(host) || isUnspecified(webHost)) {
+		c.fail("cluster.bind_address", "expected another port than that of web.listen_address, got %s twice", port)
+	}
+}
+
+// checkDestinationClients builds the HTTP client of each destination. That reads its certificates, and sends nothing.
+func checkDestinationClients(c *checker) {
+	if len(c.errs) > 0 {
+		return // the library would report a missing file again
+	}
+	for i, r := range c.RemoteWrite {
+		if _, err := promconfig.NewClientFromConfig(r.HTTP, r.Name); err != nil {
+			c.fail(destinationKey(i, "tls_config"), "%s", err)
+		}
+	}
+}

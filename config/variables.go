@@ -1,0 +1,63 @@
+package config
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// ExpandEnvFlag is the flag, without dashes, that turns on environment variables in the file.
+const ExpandEnvFlag = "config.expand-env"
+
+// variablePattern matches ${NAME} and ${NAME:-default}, and these with a second $ in front, which keeps them as text.
+var variablePattern = regexp.MustCompile(`\$?\$\{([A-Za-z_][A-Za-z0-9_]*)(:-[^}]*)?\}`)
+
+// expandVariables replaces the variables in all values below n. It works on the parsed file, so that the value of a
+// variable needs no quoting and cannot add keys. regex is that of the relabelling rule to which n belongs, if any.
+func (d *decoder) expandVariables(n *yaml.Node, regex string) {
+	if n.Kind == yaml.ScalarNode {
+		n.Value = variablePattern.ReplaceAllStringFunc(n.Value, func(reference string) string {
+			return d.valueOfVariable(reference, n.Line, regex)
+		})
+	}
+	if own := valueOfKey(n, "regex"); own != nil {
+		regex = own.Value
+	}
+	for i, child := range n.Content {
+		if isKey := n.Kind == yaml.MappingNode && i%2 == 0; !isKey {
+			d.expandVariables(child, regex)
+		}
+	}
+}
+
+// valueOfVariable returns what stands for a match of variablePattern. Without d.getenv that is the match itself.
+func (d *decoder) valueOfVariable(reference string, line int, regex string) string {
+	match := variablePattern.FindStringSubmatch(reference)
+	name, isEscaped := match[1], strings.HasPrefix(reference, "$$")
+	fallback, hasFallback := strings.CutPrefix(match[2], ":-")
+	switch {
+	case !isEscaped && strings.Contains(regex, "<"+name+">"): // a named group of the regex
+		return reference
+	case d.getenv == nil:
+		// The warning does not show the name: it may be a part of a password.
+		d.warnOnce(line, "a value with ${…} is taken literally; --"+ExpandEnvFlag+" puts environment variables there")
+		return reference
+	case isEscaped:
+		return reference[1:]
+	case d.getenv(name) == "" && !hasFallback:
+		d.addError(line, "", "the environment variable %s is not set, or empty; ${%[1]s:-TEXT} has a default", name)
+	}
+	return cmp.Or(d.getenv(name), fallback)
+}
+
+// valueOfKey returns the value of a key in a mapping, or nil.
+func valueOfKey(n *yaml.Node, key string) *yaml.Node {
+	for i := 0; n != nil && n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
+		if n.Content[i].Value == key {
+			return resolveAlias(n.Content[i+1])
+		}
+	}
+	return nil
+}

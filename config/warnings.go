@@ -1,0 +1,91 @@
+package config
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// doubts find values with which a node runs, and which are probably mistakes.
+var doubts = []func(*checker){
+	warnOfTinySizes,
+	warnOfTildeDirectory,
+	warnOfSameStorage,
+	warnOfSecretFiles,
+}
+
+// Warnings returns the values with which a node runs, and which are probably mistakes. Check includes them.
+func (c *Config) Warnings() []Warning {
+	warnings, _ := c.check(doubts, time.Time{})
+	return warnings
+}
+
+// warnOfTinySizes finds sizes whose unit was probably forgotten.
+func warnOfTinySizes(c *checker) {
+	check := func(key string, size Bytes, what string) {
+		if size > 0 && size < 4*KiB {
+			c.warn(key, "%d bytes cannot hold %s; is a unit missing, as in %[1]dMiB or %[1]dGiB?", int64(size), what)
+		}
+	}
+	check("storage.max_bytes", c.Storage.MaxBytes, "a log")
+	check("storage.min_free_bytes", c.Storage.MinFreeBytes, "what a full disk still needs")
+	check("storage.dead_letter_max_bytes", c.Storage.DeadLetterMaxBytes, "dead letters")
+	check("web.max_body_bytes", c.Web.MaxBodyBytes, "a usual write request")
+	check("standby.buffer_bytes", c.Standby.BufferBytes, "the requests of a standby")
+	for i, r := range c.RemoteWrite {
+		check(destinationKey(i, "max_backlog_bytes"), r.MaxBacklogBytes, "a backlog")
+	}
+}
+
+func warnOfTildeDirectory(c *checker) {
+	switch path := c.Storage.Path; {
+	case !startsWithTilde(path):
+	case holdsData(path):
+		c.warn("storage.path", "./%s stays in use, because it has data: it is below a directory named ~ in the working "+
+			"directory; to use the home directory, stop the node and move the data there", path)
+	default:
+		c.warn("storage.path", "HOME is not set, so ~ is the name of a directory in the working directory")
+	}
+}
+
+// warnOfSameStorage finds destinations that differ in nothing that could send their samples to different places.
+func warnOfSameStorage(c *checker) {
+	for i, r := range c.RemoteWrite {
+		first := slices.IndexFunc(c.RemoteWrite[:i], func(other RemoteWrite) bool {
+			return other.URL == r.URL && maps.Equal(other.Headers, r.Headers) && reflect.DeepEqual(other.HTTP, r.HTTP) &&
+				yamlOf(other.WriteRelabelConfigs) == yamlOf(r.WriteRelabelConfigs)
+		})
+		if first >= 0 {
+			c.warn(destinationKey(i, "url"), "%s has the same URL as %s, so the storage gets each sample twice",
+				r.Name, c.RemoteWrite[first].Name)
+		}
+	}
+}
+
+// secretFileKeys name the files whose whole content, without the spaces around it, is sent as a credential.
+var secretFileKeys = []string{"username_file", "password_file", "credentials_file", "client_secret_file"}
+
+// byteOrderMarks are those of UTF-8 and UTF-16. Editors and shells of Windows write them.
+var byteOrderMarks = []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"}
+
+func warnOfSecretFiles(c *checker) {
+	visitFilePaths(reflect.ValueOf(c.Config).Elem(), "", func(key, path string) {
+		if !slices.Contains(secretFileKeys, key[strings.LastIndex(key, ".")+1:]) {
+			return
+		}
+		content, err := os.ReadFile(path)
+		isMark := func(mark string) bool { return bytes.HasPrefix(content, []byte(mark)) }
+		switch {
+		case err != nil: // checkFilesExist reports it
+		case slices.ContainsFunc(byteOrderMarks, isMark):
+			c.warn(key, "%s begins with a byte order mark, which is sent as a part of the secret; "+
+				"save the file as UTF-8 without BOM", path)
+		case len(bytes.TrimSpace(content)) == 0:
+			c.warn(key, "%s is empty, so an empty secret is sent", path)
+		}
+	})
+}
