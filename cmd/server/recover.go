@@ -75,12 +75,13 @@ func checkOwner(dir string) error {
 }
 
 // explainDamage adds advice to an error about damaged files in a data directory, if no crash can have caused the damage.
+// It also explains files that belong to another user.
 func explainDamage(err error, c *config.Config) error {
 	var corrupt *wal.CorruptError
 	if !errors.As(err, &corrupt) && !errors.Is(err, cluster.ErrDamaged) {
-		return err
+		return explainOwner(err, c.Storage.Path)
 	}
-	dir := c.Storage.Path
+	dir := text.ShellWord(c.Storage.Path)
 	if len(c.Cluster.Join) > 0 {
 		return fmt.Errorf("%w; this node cannot go on with these files: move %s away and start again with the same configuration; then it gets "+
 			"its data from the other nodes, if they have it; keep the old directory until then", err, dir)

@@ -120,11 +120,11 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 	s.leadCtx, s.endLead = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.Close())
+			err = errors.Join(explainDamage(err, s.Config()), s.Close())
 		}
 	}()
 	if err := s.openLog(ctx); err != nil {
-		return nil, explainDamage(err, s.Config())
+		return nil, err
 	}
 	if err := s.openDataPath(); err != nil {
 		return nil, err

@@ -133,6 +133,7 @@ func (n *node) connect(logFile string) {
 	if n.Config().Web.ConfigFile != "" {
 		n.url = "https://rig:right-a@" + n.address
 	}
+	n.url += n.Config().Web.PathPrefix()
 	n.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 }
 

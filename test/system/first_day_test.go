@@ -92,3 +92,33 @@ func TestPromtoolImportsDeadLetters(t *testing.T) {
 		"mkdir -p blocks/wal && %[2]s tsdb dump blocks", dir, promtool))
 	expect.Equal(t, "imported samples", got, want)
 }
+
+// After one run as root, the service's user is told whose files are in the way, and the command in the error helps.
+func TestRunAsRootIsExplained(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can run a node as two users")
+	}
+	home := expect.Value(os.MkdirTemp("", "hl")) // unlike those of the test, another user can reach this directory
+	t.Cleanup(func() { expect.NoError(t, os.RemoveAll(home)) })
+	shellOutput(t, fmt.Sprintf("cd %s && chmod 755 . && cp %s highlander && install -d -o nobody data",
+		home, harness.Binary(t)), "PATH=/usr/bin:/bin")
+	run := []string{
+		home + "/highlander", "run", "--storage.path", home + "/data", "--storage.max-bytes", "64MiB",
+		"--web.listen-address", "127.0.0.1:0", "--cluster.bind-address", "127.0.0.1:0",
+	}
+	asService := append([]string{"--reuid=nobody", "--regid=nogroup", "--clear-groups"}, run...)
+	setpriv := harness.Debian(t, "setpriv", "util-linux")
+
+	root := harness.Start(t, "root", run[0], run[1:]...)
+	root.WaitOutput(t, "node started")
+	root.Terminate(t)
+	service := harness.Start(t, "service", setpriv, asService...)
+	expect.Equal(t, "exit status", expect.Value(service.WaitExit(expect.Patience)), 1)
+	advice := regexp.MustCompile("belongs to user root, and this node runs as user nobody: .*`sudo (.*)`").
+		FindStringSubmatch(service.Output())
+	if advice == nil {
+		t.Fatal(service.Output())
+	}
+	shellOutput(t, advice[1], "PATH=/usr/bin:/bin")
+	harness.Start(t, "service again", setpriv, asService...).WaitOutput(t, "node started")
+}

@@ -155,7 +155,6 @@ const (
 var rejectionActions = map[int]string{
 	http.StatusUnauthorized:          "Give the sender a user and a password of web.config_file.",
 	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
-	http.StatusNotFound:              "End the sender's remote_write url with /api/v1/write.",
 	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config.",
 }
 
@@ -165,12 +164,16 @@ func findRequestsRejected(l *Observation, report func(api.Problem)) {
 		if r.Last.Sub(r.Since) < rejectedAfter || r.Requests < rejectedMin {
 			continue
 		}
+		action := cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the whole answer.")
+		if r.Status == http.StatusNotFound {
+			action = fmt.Sprintf("End the sender's remote_write url with %s/api/v1/write.", l.Config.Web.PathPrefix())
+		}
 		report(api.Problem{
 			Subject: fmt.Sprintf("%d of %s", r.Status, l.Self), Since: r.Since,
 			Text: fmt.Sprintf("%s answers %d to writes from %s: %s", l.Self, r.Status, r.Client, r.Reason),
 			Detail: fmt.Sprintf("%s got this status, the last one %s ago. Prometheus does not send rejected samples again.",
 				text.Count(r.Requests, "request"), text.Duration(max(l.Now.Sub(r.Last), time.Second))),
-			Action: cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the whole answer."),
+			Action: action,
 		})
 	}
 }

@@ -51,6 +51,7 @@ const (
 // pageData is the data for the template of the status page.
 type pageData struct {
 	api.Document
+	Base     string // what links begin with
 	Now      time.Time
 	First    []api.Problem
 	More     []api.Problem // problems that the page shows only after a click
@@ -99,6 +100,7 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	var out bytes.Buffer
 	document := h.deps.Reporter.Status(r.Context())
 	data := newPageData(document, h.deps.Reporter.Past(), h.deps.Now(), r.FormValue("search"), r.FormValue("all") != "")
+	data.Base = linkBase(h.deps.Config().Web)
 	if err := page.Execute(&out, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

@@ -37,7 +37,7 @@ type Deps struct {
 type webHandler struct{ deps Deps }
 
 // New returns the handler of the web port.
-func New(deps Deps) http.Handler { return (&webHandler{deps}).routes() }
+func New(deps Deps) http.Handler { return belowPrefix(deps.Config().Web, (&webHandler{deps}).routes()) }
 
 // writePaths are the paths on which Prometheus, Cortex, Mimir, Thanos and VictoriaMetrics take remote writes. So a sender can move to
 // highlander by changing only the host in its URL.
