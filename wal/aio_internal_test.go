@@ -17,7 +17,7 @@ import (
 func TestAsynchronousSync(t *testing.T) {
 	a := sharedFlusher()
 	if a == nil {
-		t.Skip("the kernel offers no asynchronous I/O here; files are synced the plain way")
+		expect.Missing(t, "the kernel offers no asynchronous I/O here; files are synced the plain way")
 	}
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	expect.NoError(t, err)

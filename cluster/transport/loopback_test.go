@@ -34,7 +34,7 @@ func TestAnotherUserAtThePort(t *testing.T) {
 		return
 	}
 	if os.Getuid() != 0 {
-		t.Skip("only root can start a process of another user")
+		expect.Missing(t, "only root can start a process of another user")
 	}
 	dir := t.TempDir()
 	port := listen(t, func(o *transport.Options) { o.Dir = dir })

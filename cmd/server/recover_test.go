@@ -39,7 +39,7 @@ func TestRecoverLeavesOtherDirectoriesAlone(t *testing.T) {
 // If root recovered the node of another user, that user could not open the new files.
 func TestRecoverRefusesFilesOfAnotherUser(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give files to another user")
+		expect.Missing(t, "only root can give files to another user")
 	}
 	c := config.Default()
 	c.Storage.Path = t.TempDir()

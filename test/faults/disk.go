@@ -30,7 +30,7 @@ type Disk struct {
 func NewDisk(t testing.TB, dir string, mib int) *Disk {
 	t.Helper()
 	if os.Getenv(ownMounts) == "" {
-		t.Skip("NOT TESTED: no mount namespace of its own (root is needed)")
+		expect.Missing(t, "no mount namespace of its own (root is needed)")
 	}
 	d := &Disk{Dir: dir, t: t, store: t.TempDir()}
 	t.Cleanup(func() { // errors do not matter: all mounts end with this process
@@ -39,7 +39,7 @@ func NewDisk(t testing.TB, dir string, mib int) *Disk {
 	err := unix.Mount("tmpfs", d.store, "tmpfs", 0, fmt.Sprintf("size=%dm", mib))
 	err = errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(d.image(), nil, 0o600), os.Truncate(d.image(), int64(mib)<<20))
 	if err := errors.Join(err, runProgram("mkfs.ext4", "-q", "-F", "-m", "0", d.image()), d.mount()); err != nil {
-		t.Skipf("NOT TESTED: no loop mounts here: %v", err)
+		expect.Missing(t, "no loop mounts here: %v", err)
 	}
 	return d
 }

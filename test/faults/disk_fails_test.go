@@ -18,7 +18,7 @@ import (
 func (r *rig) freezeDisk(n *harness.Node) (thaw func()) {
 	release, err := r.disks[n].Freeze()
 	if err != nil {
-		r.T.Skipf("NOT TESTED: no frozen file systems here: %v", err)
+		expect.Missing(r.T, "no frozen file systems here: %v", err)
 	}
 	thaw = sync.OnceFunc(func() {
 		if err := release(); err != nil {
@@ -145,7 +145,7 @@ func (r *rig) failSystemCalls(n *harness.Node, args ...string) {
 	p := harness.Start(r.T, "strace-"+n.ID, harness.Debian(r.T, "strace", "strace"), args...)
 	expect.Eventually(r.T, "strace of "+n.ID, func() error {
 		if !p.Running() {
-			r.T.Skipf("NOT TESTED: no ptrace here: %s", p.Output())
+			expect.Missing(r.T, "no ptrace here: %s", p.Output())
 		}
 		return expect.ErrorUnless(strings.Contains(p.Output(), "attached"), "%s", p.Output())
 	})
@@ -215,7 +215,7 @@ func TestFailedSnapshotsStopNothing(t *testing.T) {
 	leader := r.Leader()
 	dir := filepath.Join(leader.Dir, "snapshots")
 	if err := runProgram("chattr", "+i", dir); err != nil {
-		t.Skipf("NOT TESTED: no immutable directories here: %v", err)
+		expect.Missing(t, "no immutable directories here: %v", err)
 	}
 	a := r.addBulkSource()
 	expect.Eventually(t, "a failed snapshot", func() error {

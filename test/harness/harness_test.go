@@ -134,11 +134,10 @@ func TestReservedPortIsNotGivenAgain(t *testing.T) {
 	ports.Lock()
 	next := ports.next
 	ports.Unlock()
-	other, err := net.Listen("unix", fmt.Sprintf("@highlander-test-port-%d", next))
-	if err != nil {
-		t.Skipf("another process has it indeed: %v", err)
+	// After an error another process has reserved the port, which does just as well.
+	if other, err := net.Listen("unix", fmt.Sprintf("@highlander-test-port-%d", next)); err == nil {
+		defer other.Close()
 	}
-	defer other.Close()
 	if got := FreePort(); got == next {
 		t.Errorf("port %d is given twice", got)
 	}

@@ -21,7 +21,7 @@ import (
 func TestTooManyConnectionsCloseIdleOnes(t *testing.T) {
 	prlimit, err := exec.LookPath("prlimit")
 	if err != nil {
-		t.Skip("there is no prlimit")
+		expect.Missing(t, "there is no prlimit")
 	}
 	r := harness.NewRig(t, 1).Set("storage", "max_bytes", "64MiB") // segments of 1 MiB
 	n := r.Nodes[0]

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -26,11 +25,6 @@ func withFixture(t *testing.T, commit string) (*Scenario, *harness.Node) {
 	return s, s.Nodes[0]
 }
 
-func readFixture(t testing.TB, commit string) (fixture Fixture) {
-	expect.NoError(t, json.Unmarshal(expect.Value(os.ReadFile(harness.FixturePath(commit, ".json"))), &fixture))
-	return fixture
-}
-
 // checkFilled requires the sources and the pause that Fill has left.
 func (s *Scenario) checkFilled() {
 	s.T.Helper()
@@ -47,7 +41,7 @@ func (s *Scenario) checkFilled() {
 // checkFixtureArrives requires that a running node has the state of a fixture, and delivers exactly its backlog.
 func (s *Scenario) checkFixtureArrives(commit string) {
 	s.T.Helper()
-	want := readFixture(s.T, commit)
+	want := ReadFixture(s.T, commit)
 	s.WaitReady()
 	s.checkFilled()
 	s.WaitDrained("lts")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -149,6 +150,12 @@ func (s *Scenario) waitDelivered() {
 type Fixture struct {
 	Destinations []harness.Destination // as the release showed them before it was stopped
 	Undelivered  Digest                // the samples that were accepted, and that lts neither has nor has refused
+}
+
+// ReadFixture returns the description of the data directory of a release.
+func ReadFixture(t testing.TB, commit string) (fixture Fixture) {
+	expect.NoError(t, json.Unmarshal(expect.Value(os.ReadFile(harness.FixturePath(commit, ".json"))), &fixture))
+	return fixture
 }
 
 // Digest stands for a list of samples in any order.

@@ -169,7 +169,7 @@ func (c *conversion) neededBytes(logBytes int64) int64 {
 // checkRoom returns ENOSPC if the copy is certain to fill the disk, which other programs may use as well.
 func (c *conversion) checkRoom(logBytes int64) error {
 	var disk unix.Statfs_t
-	if unix.Statfs(c.dir, &disk) == nil && disk.Blocks > 0 && int64(disk.Bavail)*disk.Bsize < logBytes {
+	if unix.Statfs(c.dir, &disk) == nil && disk.Blocks > 0 && disk.Bavail*uint64(disk.Bsize) < uint64(logBytes) {
 		return unix.ENOSPC
 	}
 	return nil

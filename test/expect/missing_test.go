@@ -1,0 +1,31 @@
+package expect_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+type outcome struct{ text string }
+
+func (o *outcome) Helper() {}
+
+func (o *outcome) Fatalf(format string, args ...any) {
+	o.text += "fail: " + fmt.Sprintf(format, args...)
+}
+
+func (o *outcome) Skipf(format string, args ...any) {
+	o.text += "skip: " + fmt.Sprintf(format, args...)
+}
+
+func TestMissingFailsOnlyInCI(t *testing.T) {
+	for ci, want := range map[string]string{
+		"": "skip: NOT TESTED: no root", "true": "fail: NOT TESTED, which CI=true forbids: no root",
+	} {
+		t.Setenv("CI", ci)
+		var got outcome
+		expect.Missing(&got, "no %s", "root")
+		expect.Equal(t, "CI="+ci, got.text, want)
+	}
+}
