@@ -13,6 +13,7 @@ func clusterCommand(p *program) *cli.Command {
 		Name:  "cluster",
 		Usage: "the nodes of the cluster",
 		Subcommands: []*cli.Command{
+			initCommand(p),
 			{Name: "status", Aliases: []string{"members", "nodes", "list", "ls"}, Usage: "all nodes, and which one leads",
 				Flags: readFlags(), Action: p.action(showNodes)},
 			{Name: "join", ArgsUsage: "ADDRESS", Usage: "make this node a member of another node's cluster",

@@ -146,7 +146,7 @@ func (l *commandLine) checkFlagsAndArguments() error {
 	switch given, optional := len(l.args), strings.Count(l.command.ArgsUsage, "["); {
 	case given < len(names)-optional:
 		return l.usageErrorf("argument %s is missing", names[given])
-	case given > len(names):
+	case given > len(names) && !strings.HasSuffix(l.command.ArgsUsage, "..."): // such an argument can be repeated
 		return l.usageErrorf("surplus argument %q", l.args[len(names)])
 	}
 	return nil

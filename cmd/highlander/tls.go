@@ -18,6 +18,12 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
+// How many days certificates are valid by default.
+const (
+	caDays   = 3650
+	nodeDays = 825
+)
+
 func tlsCommand(p *program) *cli.Command {
 	directory := func() cli.Flag {
 		return &cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIR` where to write to, and where the CA is"}
@@ -38,14 +44,14 @@ func tlsCommand(p *program) *cli.Command {
 			{Name: "ca", Usage: "make ca.crt and ca.key",
 				Description: "Copy ca.crt to every node (--cluster.tls.ca-file). Keep ca.key in a safe place: it signs new nodes. Use this CA for\n" +
 					"nothing else, because the cluster port trusts every certificate that it has signed.",
-				Flags: []cli.Flag{directory(), days(3650), force()}, Action: p.action(makeCA)},
+				Flags: []cli.Flag{directory(), days(caDays), force()}, Action: p.action(makeCA)},
 			{Name: "node", ArgsUsage: "NAME", Usage: "make NAME.crt and NAME.key, signed by ca.key",
 				Description: "Copy both files to the node (--cluster.tls.cert-file, --cluster.tls.key-file). To replace them needs no restart.\n" +
 					"Nodes do not compare host names. --host is for clients that do, such as those of the web port.",
 				Flags: []cli.Flag{
 					directory(),
 					&cli.StringSliceFlag{Name: "host", Usage: "`HOST` a name or IP address of the node, besides NAME; repeatable"},
-					days(825), force(),
+					days(nodeDays), force(),
 				},
 				Action: p.action(makeNodeCertificate)},
 		},
@@ -53,7 +59,11 @@ func tlsCommand(p *program) *cli.Command {
 }
 
 func makeCA(c *invocation) error {
-	return makeCertificate(c, "ca", nil, &x509.Certificate{IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign})
+	return makeCertificate(c, "ca", nil, caTemplate())
+}
+
+func caTemplate() *x509.Certificate {
+	return &x509.Certificate{IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 }
 
 func makeNodeCertificate(c *invocation) error {
@@ -69,18 +79,22 @@ func makeNodeCertificate(c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("certificate authority: %w (\"highlander tls ca\" makes it)", err)
 	}
+	return makeCertificate(c, name, &ca, nodeTemplate(name, c.StringSlice("host")...))
+}
+
+func nodeTemplate(name string, hosts ...string) *x509.Certificate {
 	template := &x509.Certificate{
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, // a node is both server and client of the other nodes
 	}
-	for _, host := range append([]string{name, "localhost", "127.0.0.1", "::1"}, c.StringSlice("host")...) {
+	for _, host := range append([]string{name, "localhost", "127.0.0.1", "::1"}, hosts...) {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	return makeCertificate(c, name, &ca, template)
+	return template
 }
 
 // clockSkew is how long before now a new certificate begins to be valid: another node's clock may be behind.
@@ -95,13 +109,31 @@ func makeCertificate(c *invocation, name string, ca *tls.Certificate, template *
 			return fmt.Errorf("%s exists; --force replaces it", path)
 		}
 	}
+	certificate, key, err := issueCertificate(name, ca, template, c.now(), c.Int("days"))
+	if err != nil {
+		return err
+	}
+	if err := writePrivateFile(file+".key", key); err != nil {
+		return err
+	}
+	if err := writePrivateFile(file+".crt", certificate); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(c.out, "wrote %s.crt and %[1]s.key\n", file)
+	return err
+}
+
+// issueCertificate returns a new certificate and its key, both in PEM. Without ca it is signed by its own key.
+func issueCertificate(
+	name string, ca *tls.Certificate, template *x509.Certificate, now time.Time, days int,
+) (certificatePEM, keyPEM []byte, _ error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return fmt.Errorf("make a key: %w", err)
+		return nil, nil, fmt.Errorf("make a key: %w", err)
 	}
 	template.Subject = pkix.Name{CommonName: name, Organization: []string{"highlander"}}
 	template.BasicConstraintsValid = true
-	template.NotBefore, template.NotAfter = c.now().Add(-clockSkew), c.now().Add(time.Duration(c.Int("days"))*24*time.Hour)
+	template.NotBefore, template.NotAfter = now.Add(-clockSkew), now.Add(time.Duration(days)*24*time.Hour)
 	if ca == nil {
 		template.Subject.CommonName = "highlander cluster CA"
 		ca = &tls.Certificate{Leaf: template, PrivateKey: key}
@@ -110,20 +142,14 @@ func makeCertificate(c *invocation, name string, ca *tls.Certificate, template *
 	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, ca.Leaf, &key.PublicKey, ca.PrivateKey)
 	if err != nil {
-		return fmt.Errorf("sign a certificate for %q: %w", name, err)
+		return nil, nil, fmt.Errorf("sign a certificate for %q: %w", name, err)
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return fmt.Errorf("write a key: %w", err)
+		return nil, nil, fmt.Errorf("write a key: %w", err)
 	}
-	if err := writePrivateFile(file+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})); err != nil {
-		return err
-	}
-	if err := writePrivateFile(file+".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(c.out, "wrote %s.crt and %[1]s.key\n", file)
-	return err
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), nil
 }
 
 // writePrivateFile writes a file that only its owner may read. If it fails, an existing file stays as it was.

@@ -1,0 +1,222 @@
+package main
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+)
+
+// nodeFile is the name of the configuration file in the folder of a node.
+const nodeFile = "highlander.yml"
+
+func initCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name: "init", ArgsUsage: "NAME=HOST...", Usage: "write a folder for each node, with its configuration and certificates",
+		Description: "HOST is where the other nodes reach the node, with :PORT if its cluster port is not 6746. Loopback addresses make\n" +
+			"a cluster on this machine. Nothing is overwritten. To add a node, run the command again in the same directory.\n" +
+			"\n" +
+			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts.example/api/v1/write",
+		Flags: []cli.Flag{
+			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` a destination; repeatable; named remote-0, remote-1, …"},
+			&cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIR` where to write the folders and the CA"},
+		},
+		Action: p.action(initCluster),
+	}
+}
+
+// newFile is a file that `cluster init` is going to write.
+type newFile struct {
+	path    string
+	content []byte
+}
+
+// initCluster checks everything before it writes anything.
+func initCluster(c *invocation) error {
+	plan, err := readPlan(c.String("dir"))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(plan.addNodes(c.Args().Slice()), plan.setDestinations(c.StringSlice(remoteWriteURL))); err != nil {
+		return usageErrorf(c.Context, "%s", err)
+	}
+	if len(plan.added) == 0 {
+		return fmt.Errorf("%s has the folders of these nodes already; nothing was changed", plan.dir)
+	}
+	files, err := c.makeNodeFiles(plan)
+	if err != nil {
+		return err
+	}
+	if err := writeNewFiles(files); err != nil {
+		return err
+	}
+	c.warnOfPlan(plan)
+	c.printNextSteps(plan)
+	return nil
+}
+
+// makeNodeFiles returns the files of the added nodes, and those of the CA if there is none yet.
+func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
+	caCertificate, ca, files, err := c.findOrMakeCA(plan)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range plan.added {
+		folder := filepath.Join(plan.dir, n.name)
+		if _, err := os.Lstat(folder); err == nil {
+			return nil, fmt.Errorf("%s exists, and is not the folder of a node; nothing was changed", folder)
+		}
+		configuration, err := plan.configurationOf(n)
+		if err != nil {
+			return nil, err
+		}
+		certificate, key, err := issueCertificate(n.name, &ca, nodeTemplate(n.name, n.host()), c.now(), nodeDays)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files,
+			newFile{filepath.Join(folder, "ca.crt"), caCertificate},
+			newFile{filepath.Join(folder, n.name+".crt"), certificate},
+			newFile{filepath.Join(folder, n.name+".key"), key},
+			newFile{filepath.Join(folder, nodeFile), configuration})
+	}
+	return files, nil
+}
+
+// findOrMakeCA returns the CA of the directory. A new one comes with the files that must be written for it.
+func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
+	file := filepath.Join(plan.dir, "ca")
+	certificate, errCertificate := os.ReadFile(file + ".crt")
+	key, errKey := os.ReadFile(file + ".key")
+	err := errors.Join(errCertificate, errKey)
+	if len(plan.existing) == 0 && errors.Is(errCertificate, fs.ErrNotExist) && errors.Is(errKey, fs.ErrNotExist) {
+		certificate, key, err = issueCertificate("ca", nil, caTemplate(), c.now(), caDays)
+		files = []newFile{{file + ".key", key}, {file + ".crt", certificate}}
+	}
+	if err == nil {
+		ca, err = tls.X509KeyPair(certificate, key)
+	}
+	if err == nil && (!ca.Leaf.IsCA || c.now().After(ca.Leaf.NotAfter)) {
+		err = errors.New("it has expired, or may not sign certificates")
+	}
+	for _, n := range plan.existing {
+		theirs, unreadable := os.ReadFile(filepath.Join(plan.dir, n.name, "ca.crt"))
+		if err == nil && unreadable == nil && !strings.Contains(string(theirs), strings.TrimSpace(string(certificate))) {
+			err = fmt.Errorf("node %s has another one", n.name)
+		}
+	}
+	if err != nil {
+		return nil, ca, nil, fmt.Errorf("expected the cluster's CA in %s.crt and %[1]s.key: %w", file, err)
+	}
+	return certificate, ca, files, nil
+}
+
+// writeNewFiles writes files that only their owner may read. It replaces none. After an error it removes what it has
+// written, so that the command can be repeated.
+func writeNewFiles(files []newFile) error {
+	for i, f := range files {
+		if err := createFile(f); err != nil {
+			for _, written := range slices.Backward(files[:i]) {
+				_ = os.Remove(written.path)
+				if filepath.Base(written.path) == "ca.crt" {
+					_ = os.Remove(filepath.Dir(written.path)) // this fails unless the folder is empty now
+				}
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+func createFile(f newFile) error {
+	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(f.content)
+	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
+		_ = os.Remove(f.path)
+	}
+	return err
+}
+
+// warnOfPlan prints what `config check` says about the first new file.
+func (c *invocation) warnOfPlan(plan *clusterPlan) {
+	cfg, _, err := config.Load(filepath.Join(plan.dir, plan.added[0].name, nodeFile))
+	if err != nil {
+		return // configurationOf has parsed the same text
+	}
+	warnings, err := cfg.Check(c.now())
+	for _, w := range warnings {
+		fmt.Fprintf(c.errOut, "warning: %s\n", w)
+	}
+	if err != nil { // for example a password file that the copied configuration names
+		fmt.Fprintf(c.errOut, "warning: %s\n", err)
+	}
+	if len(cfg.RemoteWrite) == 0 {
+		fmt.Fprintln(c.errOut, "warning: there is no destination, so writes are rejected; add one under remote_write in each file")
+	}
+}
+
+// printNextSteps says what to copy where, and what to start.
+func (c *invocation) printNextSteps(plan *clusterPlan) {
+	out, first := c.out, plan.added[0]
+	pathOf := func(parts ...string) string {
+		return text.ShellWord(filepath.Join(append([]string{plan.dir}, parts...)...))
+	}
+	var folders []string
+	for _, n := range plan.added {
+		folders = append(folders, pathOf(n.name)+"/")
+	}
+	fmt.Fprintf(out, "Wrote %s. Keep this directory to add nodes later. %s belongs on no node.\n\n",
+		text.List(folders), pathOf("ca.key"))
+	if first.isLocal() {
+		fmt.Fprintln(out, "Start each node on this machine:")
+		for _, n := range plan.added {
+			fmt.Fprintf(out, "  highlander run --config.file %s\n", pathOf(n.name, nodeFile))
+		}
+		fmt.Fprintf(out, "\nSee the cluster:\n  highlander status --config.file %s\n", pathOf(first.name, nodeFile))
+	} else {
+		fmt.Fprintln(out, "Copy each folder to its machine:")
+		for _, n := range plan.added {
+			fmt.Fprintf(out, "  scp -r %s %s\n", pathOf(n.name), text.ShellWord(net.JoinHostPort(n.host(), "")))
+		}
+		fmt.Fprintln(out, "\nStart each node there, with the package installed:")
+		for _, n := range plan.added {
+			fmt.Fprintf(out, "  sudo install -m 640 -g highlander -t /etc/highlander %s/* && "+
+				"sudo systemctl enable --now highlander\n", n.name)
+		}
+		fmt.Fprintf(out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
+			packagedData, first.name, nodeFile)
+		fmt.Fprintf(out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
+	}
+	if len(plan.existing) > 0 {
+		fmt.Fprintf(out, "\nNew nodes join by themselves. Then set cluster.join on the other nodes, and reload them:\n"+
+			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
+		return
+	}
+	fmt.Fprintf(out, "\nLet Prometheus write to any node, or to a load balancer in front of all:\n  http://%s/api/v1/write\n",
+		first.web)
+}
+
+func quoteAll(texts []string) []string {
+	quoted := make([]string, len(texts))
+	for i, s := range texts {
+		quoted[i] = strconv.Quote(s)
+	}
+	return quoted
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+const threeNodes = "cluster init n1=10.0.0.1 n2=n2.example:7000 n3=fd00::3 --remote-write.url http://lts.example/w"
+
+// readTree returns the content of each file below the working directory. Only its owner may read it.
+func readTree(t *testing.T) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	expect.NoError(t, filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			files[path] = string(expect.Value(os.ReadFile(path)))
+			expect.Equal(t, "mode of "+path, expect.Value(entry.Info()).Mode(), 0o600)
+		}
+		return err
+	}))
+	return files
+}
+
+func TestClusterInit(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := newTestProgram()
+	p.check(t, threeNodes, exitDone)
+	said := p.out.String()
+	for _, want := range []string{"scp -r n1 10.0.0.1:\n", "scp -r n3 '[fd00::3]:'", "-t /etc/highlander n2/* &&"} {
+		expect.Equal(t, want+" in "+said, strings.Contains(said, want), true)
+	}
+	expect.Equal(t, "warnings", p.errOut.String(), "")
+	expect.Equal(t, "files", len(readTree(t)), 2+3*4)
+
+	// A folder works wherever it is copied to.
+	for _, name := range []string{"n1", "n2", "n3"} {
+		moved := filepath.Join(t.TempDir(), "etc")
+		expect.NoError(t, os.CopyFS(moved, os.DirFS(name)))
+		p.check(t, "config check "+moved+"/highlander.yml", exitDone, "3 nodes, 1 destination, TLS until")
+	}
+
+	// A later node gets the settings that the first one has by then.
+	edited := readTree(t)["n1/highlander.yml"] + "sources: {max_lag: 5m}\n"
+	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
+	before := readTree(t)
+	p.check(t, threeNodes+" n4=10.0.0.4", exitDone, "Wrote n4/.",
+		`join: ["10.0.0.1:6746", "n2.example:7000", "[fd00::3]:6746", "10.0.0.4:6746"]`)
+	p.check(t, "cluster init n5=10.0.0.5", exitDone, "Wrote n5/.")
+	p.check(t, "config check n5/highlander.yml", exitDone, "5 nodes, 1 destination")
+	after := readTree(t)
+	for path, content := range before {
+		expect.Equal(t, path, after[path], content)
+	}
+	n1, _, _ := config.Load("n1/highlander.yml")
+	n5, _, _ := config.Load("n5/highlander.yml")
+	expect.Equal(t, "hash", n5.Hash(), n1.Hash())
+	expect.Equal(t, "own settings", n5.Node.ID+" "+n5.Cluster.TLS.KeyFile, "n5 n5/n5.key")
+	expect.Equal(t, "CA", after["n5/ca.crt"], after["n1/ca.crt"])
+}
+
+func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := newTestProgram()
+	refused := func(arguments string, status int, want string) {
+		t.Helper()
+		before := readTree(t)
+		p.check(t, "cluster init "+arguments, status, want)
+		expect.Equal(t, arguments+": files are the same", maps.Equal(readTree(t), before), true)
+	}
+	for arguments, want := range map[string]string{
+		"":                                   "argument NAME=HOST... is missing",
+		"10.0.0.1":                           "expected NAME=HOST",
+		"n1=10.0.0.256":                      "expected NAME=HOST",
+		"n1=http://10.0.0.1":                 "expected a port",
+		"n1=0.0.0.0":                         "an address that the other nodes can dial",
+		"../n1=10.0.0.1":                     "node.id: expected",
+		"ca=10.0.0.1":                        "the CA has this name",
+		"n1=10.0.0.1 n1=10.0.0.2":            "there is a node n1",
+		"n1=10.0.0.1 n2=10.0.0.1":            "a machine for each node",
+		"n1=10.0.0.1 n2=127.0.0.1":           "loopback addresses for all nodes or for none",
+		"n1=10.0.0.1 --remote-write.url lts": "expected a URL",
+	} {
+		refused(arguments, exitUsage, want)
+	}
+	expect.NoError(t, os.Mkdir("taken", 0o700))
+	refused("n1=10.0.0.1 taken=10.0.0.2", exitFailed, "taken exists")
+	p.check(t, threeNodes, exitDone)
+	refused("n1=10.0.0.1", exitFailed, "already; nothing was changed")
+	refused("n1=10.0.0.9", exitUsage, "there is a node n1 at 10.0.0.1:6746")
+	refused("n4=10.0.0.4 --remote-write.url http://other/w", exitUsage, "node n1 has other destinations")
+	p.check(t, "tls ca --force", exitDone)
+	refused("n4=10.0.0.4", exitFailed, "node n1 has another one")
+	expect.NoError(t, os.Remove("ca.key"))
+	refused("n4=10.0.0.4", exitFailed, "expected the cluster's CA")
+}

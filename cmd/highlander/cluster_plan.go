@@ -1,0 +1,267 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+const (
+	defaultClusterPort = "6746"
+	defaultWebPort     = 6745
+	// packagedData is the data directory that the systemd unit uses.
+	packagedData = "/var/lib/highlander"
+)
+
+// clusterPlan has the nodes whose folders a directory has, and those that `cluster init` adds.
+type clusterPlan struct {
+	dir             string
+	existing, added []plannedNode
+	joined          []string  // the addresses in cluster.join of the existing nodes
+	template        yaml.Node // the file of an existing node; new nodes get all its settings that are not about itself
+	destinations    []config.RemoteWrite
+}
+
+type plannedNode struct {
+	name    string
+	address string // of the cluster port, as the other nodes dial it
+	web     string // address of the web port, as clients dial it
+}
+
+func (n plannedNode) host() string {
+	host, _, _ := net.SplitHostPort(n.address)
+	return host
+}
+
+// isLocal says whether the node runs on this machine, beside the others.
+func (n plannedNode) isLocal() bool {
+	ip, err := netip.ParseAddr(n.host())
+	return n.host() == "localhost" || err == nil && ip.IsLoopback()
+}
+
+// readPlan reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
+// node, a configuration file and a certificate.
+func readPlan(dir string) (*clusterPlan, error) {
+	plan := &clusterPlan{dir: dir}
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, entry := range entries {
+		name := entry.Name()
+		if _, err := os.Stat(filepath.Join(dir, name, name+".crt")); err != nil {
+			continue
+		}
+		file := filepath.Join(dir, name, nodeFile)
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		cfg, _, err := config.Parse(content)
+		if err == nil && len(plan.existing) == 0 {
+			plan.destinations, err = cfg.RemoteWrite, yaml.Unmarshal(content, &plan.template)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		address := cmp.Or(cfg.Cluster.AdvertiseAddress, cfg.Cluster.BindAddress)
+		plan.existing = append(plan.existing, plannedNode{name, address, cfg.Web.ListenAddress})
+		plan.joined = append(plan.joined, cfg.Cluster.Join...)
+	}
+	return plan, nil
+}
+
+// hostName matches what DNS can resolve, and nothing that a shell or scp would take for more.
+var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+
+// parseNode reads NAME=HOST or NAME=HOST:PORT.
+func parseNode(argument string) (plannedNode, error) {
+	name, address, _ := strings.Cut(argument, "=")
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		host, port = strings.Trim(address, "[]"), defaultClusterPort
+	}
+	n := plannedNode{name: name, address: net.JoinHostPort(host, port)}
+	isIP := net.ParseIP(host) != nil
+	isName := hostName.MatchString(host) && strings.Trim(host, "0123456789.") != ""
+	if name == "" || !isIP && !isName {
+		return n, fmt.Errorf("expected NAME=HOST or NAME=HOST:PORT, such as n1=10.0.0.1, got %q", argument)
+	}
+	if slices.Contains([]string{"ca", "ca.crt", "ca.key"}, name) {
+		return n, fmt.Errorf("%s: the CA has this name", argument)
+	}
+	cfg := config.Default()
+	cfg.Node.ID, cfg.Cluster.AdvertiseAddress = name, n.address
+	if err := cfg.Validate(); err != nil {
+		return n, fmt.Errorf("%s: %w", printable(argument), err)
+	}
+	return n, nil
+}
+
+// addNodes adds the nodes of the arguments. One that exists with the same address is passed over, so that the first
+// command can be repeated with one more node.
+func (p *clusterPlan) addNodes(arguments []string) error {
+	for _, argument := range arguments {
+		n, err := parseNode(argument)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(p.existing, func(o plannedNode) bool { return o.name == n.name && o.address == n.address }) {
+			continue
+		}
+		for _, other := range slices.Concat(p.existing, p.added) {
+			if conflict := describeConflict(n, other); conflict != "" {
+				return fmt.Errorf("%s: %s", argument, conflict)
+			}
+		}
+		p.added = append(p.added, n)
+	}
+	for i := range p.added {
+		p.added[i].web = p.findWebAddress(p.added[i])
+	}
+	return nil
+}
+
+func describeConflict(n, other plannedNode) string {
+	switch {
+	case n.name == other.name:
+		return fmt.Sprintf("there is a node %s at %s already", other.name, other.address)
+	case n.isLocal() != other.isLocal():
+		return fmt.Sprintf("%s is at %s: expected loopback addresses for all nodes or for none", other.name, other.address)
+	case n.address == other.address, n.host() == other.host() && !n.isLocal():
+		return fmt.Sprintf("%s is there already: expected a machine for each node; to try a cluster on one machine, use "+
+			"127.0.0.1, 127.0.0.2, … or 127.0.0.1:7001, 127.0.0.1:7002, …", other.name)
+	}
+	return ""
+}
+
+// findWebAddress returns the first port from the default on that no node has on the host of n. A local node with a
+// cluster port of its own begins just below that port.
+func (p *clusterPlan) findWebAddress(n plannedNode) string {
+	port := defaultWebPort
+	if _, own, _ := net.SplitHostPort(n.address); n.isLocal() {
+		port, _ = strconv.Atoi(own) // parseNode has checked it
+		port--
+	}
+	for ; ; port-- { // this ends, because each node has only two ports
+		address := net.JoinHostPort(n.host(), strconv.Itoa(port))
+		hasIt := func(other plannedNode) bool { return other.address == address || other.web == address }
+		if !slices.ContainsFunc(slices.Concat(p.existing, p.added), hasIt) {
+			return address
+		}
+	}
+}
+
+// setDestinations takes the URLs of a new cluster. For an existing one they must be those that its nodes have.
+func (p *clusterPlan) setDestinations(urls []string) error {
+	cfg := config.Default()
+	for _, url := range urls {
+		cfg.AddRemoteWrite(url, "--"+remoteWriteURL)
+	}
+	if len(p.existing) == 0 {
+		p.destinations = cfg.RemoteWrite
+		return cfg.Validate()
+	}
+	isSame := func(a, b config.RemoteWrite) bool { return a.URL == b.URL }
+	if len(urls) > 0 && !slices.EqualFunc(cfg.RemoteWrite, p.destinations, isSame) {
+		return fmt.Errorf("--%s: node %s has other destinations; leave the flag out, and new nodes get the same",
+			remoteWriteURL, p.existing[0].name)
+	}
+	return nil
+}
+
+// addresses returns cluster.join for the new nodes.
+func (p *clusterPlan) addresses() (all []string) {
+	listed := slices.Clone(p.joined)
+	for _, n := range slices.Concat(p.existing, p.added) {
+		listed = append(listed, n.address)
+	}
+	for _, address := range listed {
+		if !slices.Contains(all, address) {
+			all = append(all, address)
+		}
+	}
+	return all
+}
+
+// configurationOf returns the configuration file of a new node.
+func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
+	_, port, _ := net.SplitHostPort(n.address)
+	_, webPort, _ := net.SplitHostPort(n.web)
+	data, web, bind := packagedData, ":"+webPort, net.JoinHostPort("0.0.0.0", port)
+	if n.isLocal() {
+		folder, err := filepath.Abs(filepath.Join(p.dir, n.name))
+		if err != nil {
+			return nil, err
+		}
+		data, web, bind = filepath.Join(folder, "data"), n.web, n.address
+	}
+	root := &yaml.Node{
+		Kind:        yaml.MappingNode,
+		HeadComment: `"highlander config default" prints all keys. Give every node the same destinations and sources.`,
+	}
+	if len(p.template.Content) > 0 {
+		root = p.template.Content[0]
+	}
+	for _, setting := range [][2]string{
+		{"node.id", n.name}, {"storage.path", data}, {"web.listen_address", web},
+		{"cluster.bind_address", bind}, {"cluster.advertise_address", n.address},
+		{"cluster.tls.ca_file", "ca.crt"}, {"cluster.tls.cert_file", n.name + ".crt"}, {"cluster.tls.key_file", n.name + ".key"},
+	} {
+		findOrAddKey(root, setting[0]).SetString(setting[1])
+	}
+	err := findOrAddKey(root, "cluster.join").Encode(p.addresses())
+	if len(p.existing) == 0 {
+		list := []map[string]string{}
+		for _, r := range p.destinations {
+			list = append(list, map[string]string{"name": r.Name, "url": r.URL})
+		}
+		err = errors.Join(err, findOrAddKey(root, "remote_write").Encode(list))
+	}
+	var file bytes.Buffer
+	encoder := yaml.NewEncoder(&file)
+	encoder.SetIndent(2)
+	if err := errors.Join(err, encoder.Encode(root), encoder.Close()); err != nil {
+		return nil, err
+	}
+	cfg, _, err := config.Parse(file.Bytes())
+	if err == nil && len(p.existing) == 0 { // a copied file may name files that are only on the nodes
+		err = cfg.Validate()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("configuration of %s: %w", n.name, err)
+	}
+	return file.Bytes(), nil
+}
+
+// findOrAddKey returns the value of a key such as cluster.tls.ca_file. It adds the keys that are missing.
+func findOrAddKey(n *yaml.Node, key string) *yaml.Node {
+	for name := range strings.SplitSeq(key, ".") {
+		if n.Kind != yaml.MappingNode {
+			*n = yaml.Node{Kind: yaml.MappingNode}
+		}
+		i := 0
+		for i < len(n.Content) && n.Content[i].Value != name {
+			i += 2
+		}
+		if i == len(n.Content) {
+			n.Content = append(n.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name}, &yaml.Node{})
+		}
+		n = n.Content[i+1]
+	}
+	return n
+}

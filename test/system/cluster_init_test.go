@@ -1,0 +1,42 @@
+package system
+
+import (
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+	"github.com/highlander-io/highlander/test/history"
+)
+
+// The commands that `cluster init` prints start a cluster that delivers samples, and later a fourth node joins it.
+func TestClusterFromInit(t *testing.T) {
+	log, dir := &history.Log{}, t.TempDir()
+	lts := harness.NewStorage(t, "lts", log)
+	// The addresses are this test's own, so the default ports are free.
+	initAndStart := func(nodes int, arguments ...string) string {
+		t.Helper()
+		said := harness.MustRun(t, append([]string{"cluster", "init", "--dir", dir}, arguments...)...)
+		for _, line := range regexp.MustCompile(`(?m)^  highlander (run .*)$`).FindAllStringSubmatch(said, -1) {
+			words := strings.Fields(line[1])
+			harness.StartEnv(t, filepath.Base(filepath.Dir(words[2])), []string{"HIGHLANDER_STORAGE_MAX_BYTES=64MiB"},
+				harness.Binary(t), words...)
+		}
+		status := strings.Fields(regexp.MustCompile(`(?m)^  highlander (status .*)$`).FindStringSubmatch(said)[1])
+		expect.Eventually(t, strconv.Itoa(nodes)+" voters without a problem", func() error {
+			got := harness.Run(t, append(status, "--output", "json")...)
+			isWell := strings.Count(got.Stdout, `"voter": true`) == nodes && strings.Contains(got.Stdout, `"problems": []`)
+			return expect.ErrorUnless(isWell && strings.Contains(got.Stdout, `"stale": false`), "%+v", got)
+		})
+		return said
+	}
+	said := initAndStart(3, "n1=127.27.0.1", "n2=127.27.0.2", "n3=127.27.0.3", "--remote-write.url", lts.URL())
+	url := regexp.MustCompile(`http://\S+/api/v1/write`).FindString(said)
+	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{url}, Log: log}
+	source.Burst(5)
+	lts.WaitTaken(5 * 20)
+	initAndStart(4, "n4=127.27.0.4")
+}
