@@ -2,10 +2,12 @@ package main
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -68,4 +70,22 @@ func packagedDataDir(file string) string {
 		return dir
 	}
 	return ""
+}
+
+// asksNode matches the beginning of a proposed command that goes to the admin socket.
+var asksNode = regexp.MustCompile("^`highlander (?:(?:source|destination|dead-letter) [a-z]+|cluster (?:status|remove))")
+
+// withOwnFile adds the --config.file of this invocation to the commands in a sentence, so that they reach the same node
+// when they are pasted.
+func (c *invocation) withOwnFile(sentence string) string {
+	if !c.IsSet("config.file") || c.IsSet("url") || c.IsSet("storage.path") || c.IsSet("admin.socket") {
+		return sentence
+	}
+	flags := " --config.file " + text.ShellWord(c.String("config.file"))
+	if c.Bool(config.ExpandEnvFlag) {
+		flags += " --" + config.ExpandEnvFlag
+	}
+	return text.Spans.ReplaceAllStringFunc(sentence, func(span string) string {
+		return asksNode.ReplaceAllStringFunc(span, func(command string) string { return command + flags })
+	})
 }

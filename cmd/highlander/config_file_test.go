@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -55,4 +56,14 @@ func TestCommandsFindTheNodeByItsFile(t *testing.T) {
 	p.check(t, "status --config.file /nowhere/h.yml", exitFailed, "configuration file: open /nowhere/h.yml")
 	expect.Equal(t, "an instance of the unit", packagedDataDir("/etc/highlander/highlander@b.yml"), "/var/lib/highlander@b")
 	expect.Equal(t, "a file elsewhere", packagedDataDir("/srv/highlander@b.yml"), "")
+}
+
+func TestProposedCommandsNameTheSameFile(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Problems: []api.Problem{
+		{Text: "x", Action: "`highlander source unpin -- -rf`, or `highlander tls ca`"},
+	}}
+	file := writeConfig(t, "storage: {path: "+a.dir+"}")
+	newTestProgram().check(t, "status --config.file "+file, exitDone,
+		"`highlander source unpin --config.file "+file+" -- -rf`", "`highlander tls ca`")
 }

@@ -25,7 +25,7 @@
 //	config.Validate   values                                     run, config check, doctor
 //	config.Check      files, addresses and URLs that they name   config check, doctor
 //	doctor            nodes, destinations, clocks                doctor
-//	api.Problem    the running cluster                        status, doctor
+//	api.Problem       the running cluster                        status, doctor
 //
 // # Decisions
 //
@@ -36,6 +36,10 @@
 //
 // HIGHLANDER_URL names the web port of a node, which answers only commands that read. A command that needs the admin socket then fails,
 // unless a flag names the socket or the data directory. Otherwise the node on this machine, perhaps of another cluster, would get it.
+//
+// With --config.file, a command reads only storage.path of the file: `status` is needed most while the file has an error.
+//
+// `cluster init` keeps no state of its own. The folders that it has written tell it which nodes there are.
 //
 // The doctor sends real samples, of the series highlander_doctor. Some storages accept an empty request, but refuse each sample. Only an
 // old sample shows whether a storage accepts a backlog after an outage.

@@ -100,7 +100,7 @@ func changeSource(op, done string) func(*invocation) error {
 			return err
 		}
 		if result.Warning != "" {
-			fmt.Fprintf(c.errOut, "warning: %s\n", printable(result.Warning))
+			fmt.Fprintf(c.errOut, "warning: %s\n", printable(c.withOwnFile(result.Warning)))
 		}
 		return c.out.printDone(struct {
 			api.SourceChange

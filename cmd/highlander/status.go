@@ -77,6 +77,9 @@ func printStatus(c *invocation) error {
 		return fmt.Errorf("status: %w", err)
 	}
 	err := c.out.print(raw, func() {
+		for i := range doc.Problems {
+			doc.Problems[i].Action = c.withOwnFile(doc.Problems[i].Action)
+		}
 		printProblems(c.out, &doc)
 		if !c.Bool("check") && len(doc.Cluster.Nodes) > 0 { // without nodes, a problem says why there are none
 			fmt.Fprintln(c.out)
