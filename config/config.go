@@ -54,6 +54,7 @@ type Web struct {
 	ConfigFile      string `yaml:"config_file"` // path of Prometheus' web configuration file, for TLS and passwords
 	MaxBodyBytes    Bytes  `yaml:"max_body_bytes"`
 	EnableLifecycle bool   `yaml:"enable_lifecycle"`
+	DeprecatedNames bool   `yaml:"deprecated_names"` // also serve the metrics and JSON fields of release 0.1.0
 	// Permissions say which clients may write to which groups. The first permission that names a client counts. Without any permission,
 	// every client may write everywhere.
 	Permissions []Permission `yaml:"permissions"`
@@ -68,6 +69,9 @@ type Cluster struct {
 	Join             []string `yaml:"join"`              // addresses of all nodes; the same list on every node
 	TLS              TLS      `yaml:"tls"`
 	Insecure         bool     `yaml:"insecure"` // allows a port without TLS, which trusts everybody who can connect
+	// MaxFeatureLevel keeps the cluster from agreeing on a higher feature level, so that an older release can take over
+	// again. 0: no limit.
+	MaxFeatureLevel int `yaml:"max_feature_level"`
 }
 
 // TLS names the files of the cluster port's mutual TLS: all three, or none.
@@ -157,8 +161,9 @@ func Default() Config {
 			DeadLetterMaxBytes: 16 * MiB,
 		},
 		Web: Web{
-			ListenAddress: ":6745",
-			MaxBodyBytes:  32 * MiB,
+			ListenAddress:   ":6745",
+			MaxBodyBytes:    32 * MiB,
+			DeprecatedNames: true,
 		},
 		Cluster: Cluster{
 			BindAddress: "127.0.0.1:6746",

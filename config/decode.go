@@ -27,7 +27,8 @@ type decoder struct {
 	errs    []*Error
 	ignored []string // keys of Prometheus that have no effect here
 	bounded []Warning
-	merging []*yaml.Node // mappings that are being merged by `<<`, to notice a mapping that merges itself
+	spelled map[string]string // for each setting with an old name, the name that the file uses
+	merging []*yaml.Node      // mappings that are being merged by `<<`, to notice a mapping that merges itself
 }
 
 func (d *decoder) placeOf(line int) string {
@@ -95,7 +96,11 @@ func (d *decoder) visitKeys(n *yaml.Node, t reflect.Type, key string, visit func
 		}
 		lines[k.Value] = k.Line
 		d.origins[path] = origin{text: d.placeOf(k.Line), line: k.Line}
-		f, known := fields[k.Value]
+		name, skip := d.currentName(k, path)
+		if skip {
+			continue
+		}
+		f, known := fields[name]
 		switch instead, ofPrometheus := prometheusKeys[indices.ReplaceAllString(path, "")]; {
 		case instead != "":
 			d.addError(k.Line, path, "%s", instead)

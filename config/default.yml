@@ -21,6 +21,7 @@ web:
   config_file: ""                   # TLS and basic auth, in the format of Prometheus' web configuration
   max_body_bytes: 32MiB             # of one write request, compressed
   enable_lifecycle: false           # allows POST /-/reload
+  deprecated_names: true            # also serve the metrics and JSON fields of release 0.1.0
   external_url: ""                  # where browsers reach the web port behind a reverse proxy
   route_prefix: ""                  # of all routes, writes included; empty: the path of external_url
   permissions: []                   # who may write where; the first one for a client counts, and without one it gets 403
@@ -38,6 +39,7 @@ cluster:
     cert_file: ""
     key_file: ""
   insecure: false                   # without TLS: trusts everybody who can connect, also from other machines
+  max_feature_level: 0              # 1 keeps the way back to release 1.0.0 open; 0: no limit
 
 sources:
   labels:                           # what names a series' group and source; the replica label is removed

@@ -19,7 +19,7 @@ import (
 const full = `
 node: {id: n7}
 storage: {path: /var/lib/h, max_bytes: 5GB, min_free_bytes: 100MB, when_full: drop_oldest, max_share: 12.5%, dead_letter_max_bytes: 1MiB}
-web: {listen_address: "127.0.0.1:1", config_file: /w.yml, max_body_bytes: 1MiB, enable_lifecycle: true,
+web: {listen_address: "127.0.0.1:1", config_file: /w.yml, max_body_bytes: 1MiB, enable_lifecycle: true, deprecated_names: false,
   external_url: "https://ops.example/h", route_prefix: /}
 cluster:
   bind_address: 10.0.0.1:6746
@@ -27,6 +27,7 @@ cluster:
   join: [n7.example:6746, n8.example:6746]
   tls: {ca_file: /ca, cert_file: /cert, key_file: /key}
   insecure: true
+  max_feature_level: 1
 sources:
   labels: [{group: a, replica: b}]
   default_group: g

@@ -72,6 +72,7 @@ var settings = []Setting{
 	{Key: "web.config_file", Local: true, Usage: "`FILE` TLS and basic auth of the web port, in the format of Prometheus' web configuration"},
 	{Key: "web.max_body_bytes", Usage: "`SIZE` largest write request, compressed"},
 	{Key: "web.enable_lifecycle", Local: true, Usage: "allow POST /-/reload"},
+	{Key: "web.deprecated_names", Local: true, Usage: "also serve the metrics and JSON fields of release 0.1.0 (default: true)"},
 	{Key: "web.external_url", Local: true, Usage: "`URL` where browsers reach the web port behind a reverse proxy"},
 	{Key: "web.route_prefix", Local: true, Usage: "`PATH` prefix of all routes (default: the path of the external URL)"},
 
@@ -83,6 +84,8 @@ var settings = []Setting{
 	{Key: "cluster.tls.key_file", Local: true, Usage: "`FILE` this node's private key"},
 	{Key: "cluster.insecure", Local: true, Usage: "without TLS, trust everybody who can connect, also from other machines"},
 
+	{Key: "cluster.max_feature_level", Local: true,
+		Usage: "`LEVEL` use no newer formats than these, to keep the way back to an older release open (default: no limit)"},
 	{Key: "sources.default_group", Usage: "`NAME` group of the sources that name none"},
 	{Key: "sources.unidentified", Usage: "`WHAT` writes that name no source: elect (the client's host is the source), pass (let all through) or reject"},
 	{Key: "sources.tenant", Usage: "`WHAT` accept or ignore the tenant that a request names in X-Scope-OrgID"},
@@ -117,6 +120,8 @@ func (c *Config) Set(key, value, from string) error {
 		c.respellChoices()
 	case *bool:
 		*f, err = strconv.ParseBool(value)
+	case *int:
+		*f, err = strconv.Atoi(value)
 	case *[]string:
 		*f = strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	case encoding.TextUnmarshaler:

@@ -25,6 +25,7 @@ var rules = []func(*checker){
 	validateClusterAddresses,
 	validateJoin,
 	validateTLS,
+	validateMaxFeatureLevel,
 	validateLabels,
 	validateSources,
 	validateOverrides,
@@ -222,5 +223,11 @@ const StandbyMarginMax = Duration(15 * time.Minute)
 func validateStandby(c *checker) {
 	if got := c.Standby.Margin; got <= 0 || got > StandbyMarginMax {
 		c.fail("standby.margin", "expected more than the longest scrape interval and at most %s, got %s", StandbyMarginMax, got)
+	}
+}
+
+func validateMaxFeatureLevel(c *checker) {
+	if got := c.Cluster.MaxFeatureLevel; got < 0 {
+		c.fail("cluster.max_feature_level", "expected a feature level, or 0 for no limit, got %d", got)
 	}
 }

@@ -46,6 +46,9 @@ func (c *invocation) loadConfig(file string, expand bool) (config.Config, []conf
 	if err != nil {
 		return cfg, warnings, err
 	}
+	for _, text := range c.oldVariableWarnings() {
+		warnings = append(warnings, config.Warning{Text: text})
+	}
 	override, err := c.readOverrides()
 	if err == nil {
 		err = override(&cfg)

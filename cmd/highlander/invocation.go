@@ -78,9 +78,11 @@ func (c *invocation) lookupFlag(flag string) (value, origin string) {
 		return c.String(flag), "--" + flag
 	case c.getenv(env) != "":
 		return c.getenv(env), env
-	default:
-		return c.String(flag), ""
 	}
+	if value, origin = c.oldVariable(flag); origin != "" {
+		return value, origin
+	}
+	return c.String(flag), ""
 }
 
 func (c *invocation) flagValue(flag string) string {

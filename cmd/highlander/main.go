@@ -44,6 +44,7 @@ type program struct {
 	recover     func(ctx context.Context, c config.Config, force bool, logger *slog.Logger) error
 
 	watchInterval time.Duration // time between two outputs of `status --watch`
+	oldNames      []string      // warnings about old names in the command line, for the log
 }
 
 func newProgram() *program {
@@ -77,10 +78,11 @@ func (p *program) run(args []string) int {
 		return exitDone
 	}
 	line, err := parseCommandLine(app, args)
-	switch {
-	case err != nil:
+	if err != nil {
 		return p.reportError(err)
-	case line.help:
+	}
+	p.warnOfOldNames(line)
+	if line.help {
 		printHelp(p.out, line.command, line.name)
 		return exitDone
 	}

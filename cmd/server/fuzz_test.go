@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/server"
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -59,7 +58,7 @@ func FuzzAdmin(f *testing.F) {
 func checkCountersBalance(t *testing.T, status server.Document) {
 	t.Helper()
 	for _, g := range status.Groups {
-		samples, standby := fsm.SampleCounters(g.Samples), g.Standby
+		samples, standby := g.Samples, g.Standby
 		if !samples.Balanced() || standby.Requests != uint64(standby.Buffered)+standby.Discarded+standby.Backfilled {
 			t.Fatalf("counters of group %q: %+v %+v", g.Name, samples, standby)
 		}

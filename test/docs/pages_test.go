@@ -88,7 +88,7 @@ func checkMetricsPage(t *testing.T, c *harness.Cluster) {
 			for _, label := range family.Metric[0].Label {
 				labels = append(labels, "`"+label.GetName()+"`")
 			}
-			if strings.HasPrefix(name, "highlander_") {
+			if strings.HasPrefix(name, "highlander_") && !strings.HasPrefix(family.GetHelp(), "Deprecated") {
 				fmt.Fprintf(&table, "| `%s` | %s | %s | %s |\n", name, strings.ToLower(family.GetType().String()), strings.Join(labels, ", "), family.GetHelp())
 			}
 		}

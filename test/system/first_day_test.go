@@ -96,7 +96,7 @@ func TestPromtoolImportsDeadLetters(t *testing.T) {
 // After one run as root, the service's user is told whose files are in the way, and the command in the error helps.
 func TestRunAsRootIsExplained(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can run a node as two users")
+		expect.Missing(t, "only root can run a node as two users")
 	}
 	home := expect.Value(os.MkdirTemp("", "hl")) // unlike those of the test, another user can reach this directory
 	t.Cleanup(func() { expect.NoError(t, os.RemoveAll(home)) })

@@ -76,6 +76,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 		return h.deps.Node.TransferLeadership(ctx, a.Node)
 	})))
 	mux.Handle("POST /v1/source", h.forwardToLeader(commandHandler(h, h.changeSourceAndWarn)))
+	mux.HandleFunc("GET /v1/source/history", h.serveSourceHistory)
 	mux.Handle("POST /v1/destination", h.forwardToLeader(commandHandler(h, h.changeDestination)))
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)

@@ -21,6 +21,9 @@ import (
 const letterOpsMax = 64
 
 func (h *adminHandler) changeDeadLetters(ctx context.Context, a api.LetterChange) (effect api.Effect, err error) {
+	if a.Op == "replay" { // its name in release 0.1.0
+		a.Op = "retry"
+	}
 	if a.Op != "retry" && a.Op != "purge" {
 		return effect, fmt.Errorf("%w: op %q: expected retry or purge", api.ErrBadInput, a.Op)
 	}
@@ -57,7 +60,7 @@ func (h *adminHandler) changeDeadLetters(ctx context.Context, a api.LetterChange
 func (h *adminHandler) serveDeadLetters(w http.ResponseWriter, _ *http.Request) {
 	letters := []api.DeadLetter{}
 	for _, info := range h.deps.State.DeadLetters() {
-		letters = append(letters, describeDeadLetter(info))
+		letters = append(letters, h.withDeprecatedFields(describeDeadLetter(info)))
 	}
 	api.Respond(w, http.StatusOK, letters)
 }
@@ -77,7 +80,7 @@ func (h *adminHandler) serveDeadLetter(w http.ResponseWriter, r *http.Request) {
 		respondError(w, err)
 		return
 	}
-	document := describeDeadLetter(letter)
+	document := h.withDeprecatedFields(describeDeadLetter(letter))
 	if document.Series, err = listDeadLetterSeries(letter.DeadLetter); err != nil {
 		respondError(w, err)
 		return

@@ -24,6 +24,7 @@ type Document struct {
 	// Stale is true if this node could not ask the leader, or if the leader is not sure that it still leads. Then nobody knows which
 	// sources are silent, and in which state the destinations are. The counters are those of this node, and may be old.
 	Stale bool `json:"stale"`
+	*DeprecatedDocument
 }
 
 // HasReplicatedState says whether the node knows the groups and destinations. A node that has started, but has found no leader, does not
@@ -110,6 +111,7 @@ type GroupStatus struct {
 	Samples        GroupSamples    `json:"samples"`
 	Standby        StandbyRequests `json:"standby"`
 	Switchovers    []Switchover    `json:"switchovers"`
+	*DeprecatedGroup
 }
 
 // SourceStatus is one source of a group. Times are absent if this node does not know them.
@@ -124,6 +126,7 @@ type SourceStatus struct {
 	ClockAheadSeconds float64   `json:"clock_ahead_seconds,omitzero"`
 	Coverage          float64   `json:"coverage"`
 	Received          uint64    `json:"received"`
+	*DeprecatedSource
 }
 
 // GroupSamples balance: received = accepted + deduplicated + duplicate + the sum of rejected.
@@ -133,6 +136,16 @@ type GroupSamples struct {
 	Deduplicated uint64            `json:"deduplicated"`
 	Duplicate    uint64            `json:"duplicate"`
 	Rejected     map[string]uint64 `json:"rejected"`
+	*DeprecatedGroupSamples
+}
+
+// Balanced says whether Received is the sum of all other counters.
+func (s GroupSamples) Balanced() bool {
+	sum := s.Accepted + s.Deduplicated + s.Duplicate
+	for _, n := range s.Rejected {
+		sum += n
+	}
+	return s.Received == sum
 }
 
 // StandbyRequests balance in requests: requests = buffered + discarded + backfilled.
@@ -142,6 +155,7 @@ type StandbyRequests struct {
 	Discarded     uint64 `json:"discarded"`
 	Backfilled    uint64 `json:"backfilled"`
 	BufferedBytes int64  `json:"buffered_bytes"`
+	*DeprecatedStandby
 }
 
 // Switchover is one change of a group's current source.
@@ -155,6 +169,7 @@ type Switchover struct {
 	Backfilled        uint64    `json:"backfilled"`           // samples of the standby buffer that were written to the log
 	Deduplicated      uint64    `json:"deduplicated"`         // samples that were left out, because the old source had delivered them
 	LargestGapSeconds float64   `json:"largest_gap_seconds"`
+	*DeprecatedSwitchover
 }
 
 // DestinationStatus is one destination with its cursor and counters.
@@ -185,6 +200,7 @@ type DestinationSamples struct {
 	Delivered  uint64            `json:"delivered"`
 	DeadLetter uint64            `json:"dead_letter"`
 	Dropped    map[string]uint64 `json:"dropped"`
+	*DeprecatedDestinationSamples
 }
 
 // StorageStatus describes the log and the disk of the node that answers.
@@ -214,6 +230,7 @@ type DeadLetter struct {
 	Answer      string         `json:"answer"`
 	Retrying    bool           `json:"retrying"`
 	Series      []LetterSeries `json:"series,omitempty"`
+	*DeprecatedDeadLetter
 }
 
 // LetterSeries is one series of a dead letter.

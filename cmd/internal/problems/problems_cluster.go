@@ -10,7 +10,6 @@ import (
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/fsm"
 )
 
 // MemberCount counts the members of the cluster.
@@ -174,7 +173,7 @@ func findCountersDiffer(l *Observation, report func(api.Problem)) {
 		})
 	}
 	for _, g := range l.Groups {
-		if counters := fsm.SampleCounters(g.Samples); !counters.Balanced() {
+		if !g.Samples.Balanced() {
 			add(SubjectOf(g.ID(), ""), fmt.Sprintf("The counters of %s do not add up: %+v", GroupText(g.ID()), g.Samples))
 		}
 	}

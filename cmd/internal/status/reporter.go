@@ -14,6 +14,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/deprecated"
 	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/cmd/internal/gate"
 	"github.com/highlander-io/highlander/cmd/internal/loop"
@@ -107,7 +108,11 @@ func (r *Reporter) ServeLocal(w http.ResponseWriter, request *http.Request) {
 
 // ServeStatus responds with the status document.
 func (r *Reporter) ServeStatus(w http.ResponseWriter, request *http.Request) {
-	api.Respond(w, http.StatusOK, r.Status(request.Context()))
+	document := r.Status(request.Context())
+	if r.deps.Config().Web.DeprecatedNames {
+		deprecated.AddToDocument(&document)
+	}
+	api.Respond(w, http.StatusOK, document)
 }
 
 // readLocal returns the status document as this node knows it. The document is stale unless this node leads, and a majority has confirmed
@@ -242,7 +247,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
 		list[i] = api.GroupStatus{
 			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
 			Since: timeOf(group.Since), Pinned: group.Pinned, Promoted: group.Promoted,
-			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: api.GroupSamples(group.Samples),
+			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: describeSamples(group.Samples),
 			Standby: api.StandbyRequests{
 				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
 				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,
@@ -331,11 +336,25 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	return list
 }
 
+func describeSamples(c fsm.SampleCounters) api.GroupSamples {
+	return api.GroupSamples{
+		Received: c.Received, Accepted: c.Accepted, Deduplicated: c.Deduplicated, Duplicate: c.Duplicate, Rejected: c.Rejected,
+	}
+}
+
+// featureLevel returns the highest feature level to which this node agrees.
+func (r *Reporter) featureLevel() uint64 {
+	if limit := r.deps.Config().Cluster.MaxFeatureLevel; limit > 0 {
+		return min(uint64(limit), fsm.FeatureLevel)
+	}
+	return fsm.FeatureLevel
+}
+
 // NodeInfo returns this node's report for the other nodes.
 func (r *Reporter) NodeInfo() cluster.Info {
 	room := r.deps.Storage.State()
 	info := cluster.Info{
-		Version: r.deps.Version, FeatureLevel: fsm.FeatureLevel, ConfigHash: r.configHash(),
+		Version: r.deps.Version, FeatureLevel: r.featureLevel(), ConfigHash: r.configHash(),
 		FreeBytes: room.FreeBytes, WALBytes: room.WALBytes, Full: room.Full != "", NearlyFull: room.NearlyFull,
 	}
 	report := r.own.Load()

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/deprecated"
 	"github.com/highlander-io/highlander/cmd/internal/gate"
 	"github.com/highlander-io/highlander/cmd/internal/status"
 	"github.com/highlander-io/highlander/cmd/server/port"
@@ -52,13 +53,14 @@ const (
 
 func (h *webHandler) routes() http.Handler {
 	mux := http.NewServeMux()
+	metrics := deprecated.WithMetrics(h.deps.Registry, func() bool { return h.deps.Config().Web.DeprecatedNames })
 	for _, path := range writePaths {
 		mux.Handle(path, h.deps.Writes)
 	}
 	for pattern, handler := range map[string]http.Handler{
 		"GET /{$}":           http.HandlerFunc(h.servePage),
 		"GET /api/v1/status": http.HandlerFunc(h.deps.Reporter.ServeStatus),
-		"GET /metrics":       promhttp.HandlerFor(h.deps.Registry, promhttp.HandlerOpts{Registry: h.deps.Registry}),
+		"GET /metrics":       promhttp.HandlerFor(metrics, promhttp.HandlerOpts{Registry: h.deps.Registry}),
 	} {
 		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, port.BuildOneAtATime(handler)))
 	}

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+// The flags, variables and commands of release 0.1.0 still work. The help does not show them.
+
+// currentFlag returns today's name of a flag, and notes a warning if that is another one. ignored says that the flag
+// takes a value, and has no effect.
+func (l *commandLine) currentFlag(name string) (current string, ignored bool) {
+	for _, old := range config.OldNames() {
+		if name == old.Flag {
+			l.warnOnce(old.Warning("--"+old.Flag, "--"+old.NewFlag))
+			return old.NewFlag, old.NewFlag == ""
+		}
+	}
+	return name, false
+}
+
+// currentCommand is currentFlag for the name of a subcommand.
+func (l *commandLine) currentCommand(name string) string {
+	if l.name == "highlander dead-letter" && name == "replay" {
+		l.warnOnce("dead-letter replay is deprecated, use dead-letter retry")
+		return "retry"
+	}
+	return name
+}
+
+func (l *commandLine) warnOnce(text string) {
+	if !slices.Contains(l.warnings, text) {
+		l.warnings = append(l.warnings, text)
+	}
+}
+
+// oldVariable returns the old environment variable of a flag, and its value. The value is empty if there is none.
+func (p *program) oldVariable(flag string) (value, name string) {
+	for _, old := range config.OldNames() {
+		if name := config.EnvName(old.Flag); flag == old.NewFlag && p.getenv(name) != "" {
+			return p.getenv(name), name
+		}
+	}
+	return "", ""
+}
+
+// warnOfOldNames prints the warnings of the command line. A command that logs gets them, in the format of its log.
+func (p *program) warnOfOldNames(line *commandLine) {
+	if _, logs := collectFlags(line.command)["log.format"]; logs && !line.help {
+		p.oldNames = line.warnings
+		return
+	}
+	for _, text := range line.warnings {
+		fmt.Fprintf(p.errOut, "warning: %s\n", text)
+	}
+}
+
+// oldVariableWarnings returns a warning for each old environment variable that is set.
+func (p *program) oldVariableWarnings() (warnings []string) {
+	for _, old := range config.OldNames() {
+		name, successor := config.EnvName(old.Flag), config.EnvName(old.NewFlag)
+		if name != successor && p.getenv(name) != "" {
+			warnings = append(warnings, old.Warning(name, successor))
+		}
+	}
+	return warnings
+}

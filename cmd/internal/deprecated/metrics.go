@@ -1,0 +1,110 @@
+package deprecated
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+)
+
+const prefix = "highlander_"
+
+// oldMetric is a metric of 0.1.0 and its successor, both without the prefix.
+type oldMetric struct {
+	name, successor string
+	// derive returns the old series for those of the successor, which it must not change. nil: they are the same.
+	derive func([]*dto.Metric) []*dto.Metric
+}
+
+var oldMetrics = []oldMetric{
+	{"cluster_member_reachable", "cluster_node_reachable", nodeAsMember},
+	{"cluster_members", "cluster_nodes", nil},
+	{"destination_held", "destination_blocked", nil},
+	{"destination_samples_relabel_dropped_total", "destination_samples_dropped_total", onlyRelabel},
+	{"ingest_fence_build_duration_seconds", "ingest_cutoffs_build_duration_seconds", nil},
+	{"ingest_handover_duration_seconds", "ingest_switchover_duration_seconds", nil},
+	{"ingest_kept_bytes", "standby_buffer_bytes", nil},
+	{"ingest_kept_requests", "standby_buffer_requests", nil},
+	{"ingest_kept_underreplicated_requests", "standby_buffer_single_copy_requests", nil},
+	{"ingest_standby_looks_total", "ingest_standby_requests_decoded_total", nil},
+	{"ingest_window_full_total", "standby_buffer_full_total", nil},
+	{"raft_leaderships_total", "raft_elections_won_total", nil},
+	{"raft_snapshots", "raft_snapshots_retained", nil},
+	{"raft_snapshots_taken_total", "raft_snapshots_total", nil},
+	{"samples_accepted_total", "group_samples_accepted_total", nil},
+	{"samples_covered_total", "group_samples_deduplicated_total", nil},
+	{"samples_duplicate_total", "group_samples_duplicate_total", nil},
+	{"samples_received_total", "source_samples_received_total", nil},
+	{"samples_rejected_total", "group_samples_rejected_total", nil},
+	{"source_changes_total", "group_switchovers_total", nil},
+	{"source_last_sample_timestamp_seconds", "source_newest_sample_timestamp_seconds", nil},
+	{"standby_requests_discarded_total", "group_standby_requests_discarded_total", nil},
+	{"standby_requests_kept", "group_standby_requests_buffered", nil},
+	{"standby_requests_total", "group_standby_requests_total", nil},
+	{"standby_requests_used_total", "group_standby_requests_backfilled_total", nil},
+	{"storage_full_in_seconds", "storage_time_to_full_seconds", nil},
+	{"warnings", "problem", sumOfGauges},
+}
+
+// WithMetrics returns a gatherer that has the deprecated metrics too, whenever wanted returns true.
+func WithMetrics(current prometheus.Gatherer, wanted func() bool) prometheus.Gatherer {
+	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		families, err := current.Gather()
+		if !wanted() {
+			return families, err
+		}
+		for _, old := range oldMetrics {
+			i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == prefix+old.successor })
+			if i < 0 {
+				continue
+			}
+			family := &dto.MetricFamily{
+				Name: new(prefix + old.name), Help: new("Deprecated: use " + prefix + old.successor + "."),
+				Type: families[i].Type, Metric: families[i].Metric,
+			}
+			if old.derive != nil {
+				family.Metric = old.derive(family.Metric)
+			}
+			if len(family.Metric) > 0 {
+				families = append(families, family)
+			}
+		}
+		slices.SortFunc(families, func(a, b *dto.MetricFamily) int { return strings.Compare(a.GetName(), b.GetName()) })
+		return families, err
+	})
+}
+
+func labelOf(m *dto.Metric, name string) *string {
+	for _, pair := range m.Label {
+		if pair.GetName() == name {
+			return pair.Value
+		}
+	}
+	return new("")
+}
+
+func nodeAsMember(series []*dto.Metric) (old []*dto.Metric) {
+	for _, m := range series {
+		old = append(old, &dto.Metric{Label: []*dto.LabelPair{{Name: new("member"), Value: labelOf(m, "node")}}, Gauge: m.Gauge})
+	}
+	return old
+}
+
+func onlyRelabel(series []*dto.Metric) (old []*dto.Metric) {
+	for _, m := range series {
+		if *labelOf(m, "reason") == "relabel" {
+			labels := []*dto.LabelPair{{Name: new("destination"), Value: labelOf(m, "destination")}}
+			old = append(old, &dto.Metric{Label: labels, Counter: m.Counter})
+		}
+	}
+	return old
+}
+
+func sumOfGauges(series []*dto.Metric) []*dto.Metric {
+	sum := 0.0
+	for _, m := range series {
+		sum += m.GetGauge().GetValue()
+	}
+	return []*dto.Metric{{Gauge: &dto.Gauge{Value: &sum}}}
+}

@@ -1,0 +1,69 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// OldName is a setting of release 0.1.0 that has another name today, or no longer exists. Its old names still work.
+type OldName struct {
+	Key, Flag       string // as in 0.1.0
+	NewKey, NewFlag string // empty if the setting has no effect any more
+	instead         string // what has replaced a setting without effect
+}
+
+var oldNames = []OldName{
+	{Key: "handover.window_bytes", Flag: "handover.window-bytes", NewKey: "standby.buffer_bytes", NewFlag: "standby.buffer-bytes"},
+	{Key: "handover.margin", Flag: "handover.margin", NewKey: "standby.margin", NewFlag: "standby.margin"},
+	{
+		Key: "handover.clock_skew_guard", Flag: "handover.clock-skew-guard",
+		NewKey: "standby.clock_skew_guard", NewFlag: "standby.clock-skew-guard",
+	},
+	{Key: "web.config_file", Flag: "web.config-file", NewKey: "web.config_file", NewFlag: "web.config.file"},
+	{Key: "sources.min_coverage", Flag: "sources.min-coverage", instead: "highlander_source_coverage_ratio shows the coverage"},
+}
+
+// OldNames returns the settings whose names have changed.
+func OldNames() []OldName { return slices.Clone(oldNames) }
+
+// Warning returns the warning about a use of one of the old names. successor is today's name of the same kind.
+func (o OldName) Warning(used, successor string) string {
+	if o.NewKey == "" {
+		return fmt.Sprintf("%s is deprecated and has no effect; %s", used, o.instead)
+	}
+	return fmt.Sprintf("%s is deprecated, use %s", used, successor)
+}
+
+// currentName returns today's name of the key k, whose whole path is given. skip says that the value must not be
+// decoded.
+func (d *decoder) currentName(k *yaml.Node, path string) (name string, skip bool) {
+	if path == "handover" {
+		return "standby", false
+	}
+	for _, o := range oldNames {
+		if o.Key == o.NewKey || path != o.Key && path != o.NewKey {
+			continue
+		}
+		if other := d.spelled[o.Key]; other != "" && other != path {
+			d.addError(k.Line, path, "the same setting was given before, as %s; keep only %s", other, o.NewKey)
+			return "", true
+		}
+		if d.spelled == nil {
+			d.spelled = map[string]string{}
+		}
+		if d.spelled[o.Key] = path; path == o.NewKey {
+			break
+		}
+		d.bounded = append(d.bounded, Warning{Origin: d.placeOf(k.Line), Text: o.Warning(o.Key, o.NewKey)})
+		if o.NewKey == "" {
+			return "", true
+		}
+		d.origins[o.NewKey] = d.origins[path]
+		_, name, _ = strings.Cut(o.NewKey, ".")
+		return name, false
+	}
+	return k.Value, false
+}
