@@ -4,8 +4,10 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"strings"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -21,6 +23,9 @@ func main() {
 	os.Exit(harness.OnStage(func(t *harness.Stage) {
 		if isMissing(harness.FixturePath(commit, ".tar.gz")) {
 			writeDirectory(t, commit)
+		}
+		if isMissing(harness.FixturePath(commit, ".names")) {
+			writeNames(t, commit)
 		}
 	}))
 }
@@ -45,4 +50,15 @@ func writeDirectory(t *harness.Stage, commit string) {
 	if err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
+}
+
+func writeNames(t *harness.Stage, commit string) {
+	s, source := upgrade.NewScenario(t, 1), harness.ReleaseSource(t, commit)
+	s.UseRelease(commit)
+	names := upgrade.ListNames(s, source, commit)
+	if commit == harness.Release010 { // packages are open to other programs since 1.0.0
+		maps.DeleteFunc(names, func(name string, _ bool) bool { return strings.HasPrefix(name, "go ") })
+	}
+	text := strings.Join(names.Lines(), "\n") + "\n"
+	expect.NoError(t, os.WriteFile(harness.FixturePath(commit, ".names"), []byte(text), 0o644))
 }
