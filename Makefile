@@ -2,6 +2,7 @@
 # make test    everything that must pass with every change: unit, system and peer tests (installs Debian packages as root)
 # make test-release  the same, and the tests that need not run with every change: test/README.md lists them
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
+# .ci/run      what CI runs: make test, macos, lint and race, with CI=true
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
@@ -21,6 +22,7 @@ LDFLAGS  = -s -w -X $(STAMP).Version=$(NUMBER) -X $(STAMP).Revision=$(REVISION) 
 BUILD    = CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)'
 
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+LINT_SINCE  := cb4a8d1
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB      ?= https://vuln.go.dev
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
@@ -31,7 +33,7 @@ FUZZTIME ?= 10s
 SOAK_MINUTES ?= 60
 
 # Packages that run clusters of real processes.
-ON_BINARY := /test/(system|faults|switchover|docs)$$
+ON_BINARY := /test/(system|faults|switchover|docs|upgrade)$$
 
 .PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities bench demo soak deps release clean
 
@@ -74,16 +76,24 @@ check: fmt vet macos lint race fuzz vulnerabilities
 fmt:
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not formatted:"; echo "$$bad"; exit 1; fi
 
+# All code that is new since release 1.0.0, tests too, in all three modules.
+lint: export CGO_ENABLED := 0
+lint: export GOFLAGS := $(GOFLAGS) -trimpath
 lint:
-	go run $(GOLANGCI) run ./...
-	cd test/packages && go vet ./...
+	@git cat-file -e $(LINT_SINCE)^{commit} || { echo "lint needs the repository's history, with commit $(LINT_SINCE)"; exit 1; }
+	GOBIN=$(CURDIR)/bin go install $(GOLANGCI)
+	for module in . test/prompeer test/packages; do \
+	  (cd $$module && $(CURDIR)/bin/golangci-lint run --build-tags seams --new-from-rev $(LINT_SINCE) ./...); \
+	done
 
-# Exit status 3 is a vulnerability that highlander's code can reach. Where the database cannot be reached, this says so and goes on.
+# Fails for a vulnerability that highlander's code can reach, and if the database cannot be reached.
 vulnerabilities:
 	GOBIN=$(CURDIR)/bin go install $(GOVULNCHECK)
-	bin/govulncheck -db $(VULNDB) ./... || [ $$? -ne 3 ]
+	bin/govulncheck -db $(VULNDB) ./...
 
+race: export CGO_ENABLED := 1
 race:
+	scripts/deps gcc
 	go test -race -short $$(go list ./... | grep -Ev '$(ON_BINARY)')
 
 # Every Fuzz function of every package, one after another: go test fuzzes one target at a time. Left to itself it would
