@@ -1,0 +1,241 @@
+package wire
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/zeebo/xxh3"
+)
+
+// Regrouper collects the series of many bodies of one protocol, and writes each series once, with all its samples. The
+// series keep the order of their first appearance, in which neighbours share most labels. The zero value is ready.
+//
+// Labels are read only once more, in that order, so they wait compressed. Texts of 2.0 are kept written out, as in 1.0.
+type Regrouper struct {
+	protocol Protocol
+	index    map[xxh3.Uint128]int32 // the latest slot of each series, by its labels
+	slots    []slot
+	samples  uint64
+	sum      uint64
+
+	heads      [][]byte // compressed blocks with the heads of the slots
+	openHeads  []byte   // heads that are not compressed yet
+	items      [][]byte // chunks with items: the position of the slot's next item, and a field of the series
+	memory     int
+	others     []byte // metadata of 1.0, each entry once
+	seenOthers map[uint64]bool
+	head, item []byte
+}
+
+// slot is one series of the result. Its head has the labels and all other fields that do not repeat.
+type slot struct {
+	hash        uint64 // Request.WrittenHash
+	shape       uint64 // a series gets a new slot when its kind of samples or the rest of its head changes
+	first, last uint32 // positions of items; zero: none
+	samples     uint32
+}
+
+const (
+	chunkBits  = 16 // a position is the number of a chunk, counted from 1, and an offset of this many bits
+	chunkBytes = 1 << chunkBits
+	linkBytes  = 4
+	slotBytes  = 72 // a slot with its entry in the index
+)
+
+// Series returns the number of series that Parts writes.
+func (g *Regrouper) Series() int { return len(g.slots) }
+
+// Samples returns the number of collected samples.
+func (g *Regrouper) Samples() uint64 { return g.samples }
+
+// Memory returns about how many bytes the collected series take.
+func (g *Regrouper) Memory() int { return g.memory + len(g.openHeads) + len(g.others) }
+
+// Sum is equal for two Regroupers only if they have the same series in the same order, with samples at the same times.
+func (g *Regrouper) Sum() uint64 { return g.sum }
+
+// Add adds all series of a scanned or indexed body whose labels are in order.
+func (g *Regrouper) Add(r *Request) {
+	if g.index == nil {
+		g.protocol, g.index, g.seenOthers = r.Protocol, map[xxh3.Uint128]int32{}, map[uint64]bool{}
+	}
+	for _, x := range r.extra {
+		entry := r.raw[x.start:x.end]
+		if hash := xxh3.Hash(entry); x.metadata && !g.seenOthers[hash] {
+			g.seenOthers[hash], g.others = true, append(g.others, entry...)
+		}
+	}
+	for i := range r.Series {
+		if c := &r.Series[i].Counts; r.isWritten(i) && c.Samples()+uint64(c.Exemplars) > 0 {
+			g.addSeries(r, i)
+		}
+	}
+}
+
+func (g *Regrouper) addSeries(r *Request, i int) {
+	s := &r.Series[i]
+	labelBytes, rest := g.readHead(r, i)
+	key := xxh3.Hash128(g.head[:labelBytes])
+	shape := uint64(min(s.Counts.Floats, 1) + 2*min(s.Counts.Histograms, 1))
+	if len(g.head) > labelBytes {
+		shape += xxh3.Hash(g.head[labelBytes:])
+	}
+	n, known := g.index[key]
+	if !known || s.Counts.Samples() > 0 && g.slots[n].shape != shape {
+		n = int32(len(g.slots))
+		g.index[key], g.slots = n, append(g.slots, slot{hash: r.WrittenHash(i), shape: shape})
+		g.storeHead()
+	}
+	at := &g.slots[n]
+	at.samples += uint32(s.Counts.Samples())
+	g.samples += s.Counts.Samples()
+	g.sum = (g.sum + key.Lo + uint64(s.Counts.MinTime) + s.Counts.Samples()) * 0x9e3779b97f4a7c15
+	for rest.next() {
+		switch k := r.Protocol.seriesField(rest.num); {
+		case k == exemplarField && r.Protocol == V2:
+			if _, fault := r.scanner.checkExemplar(&rest); fault == exemplarGood {
+				g.item = g.item[:0]
+				for refs := r.scanner.exemplar; len(refs) > 0; refs = refs[2:] {
+					g.item = appendLabel(g.item, Label{r.symbolText(refs[0]), r.symbolText(refs[1])})
+				}
+				g.item = frameField(appendFieldsBelow(g.item, &rest, 4), 0, exemplarsV2)
+				g.storeItem(at, g.item)
+			}
+		case k == exemplarField, k.isSample():
+			g.storeItem(at, rest.b[rest.head:rest.end])
+		}
+	}
+}
+
+// readHead writes the head of series i to g.head, the labels first. rest walks over the fields that may be items.
+func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
+	s := &r.Series[i]
+	rest, g.head = r.fieldsOf(s), g.head[:0]
+	if r.Protocol == V1 {
+		rest.pos = skipShortLabels(rest.b, rest.pos)
+		g.head = append(g.head, r.raw[s.start:rest.pos]...)
+		for f := rest; f.next(); {
+			if f.num == fieldLabels {
+				g.head = append(g.head, f.b[f.head:f.end]...)
+			}
+		}
+	} else {
+		for _, l := range r.writer.sortedLabels(r, i) {
+			g.head = appendLabel(g.head, l)
+		}
+	}
+	labelBytes = len(g.head)
+	var m metadataV2
+	for f := rest; f.next(); {
+		switch r.Protocol.seriesField(f.num) {
+		case unknownField:
+			g.head = append(g.head, f.b[f.head:f.end]...)
+		case metadataField:
+			m.read(&f)
+		}
+	}
+	if m != (metadataV2{}) {
+		from := len(g.head)
+		g.head = appendText(appendText(appendNumber(g.head, 1, m.kind), 3, r.symbolText(m.help)), 4, r.symbolText(m.unit))
+		g.head = frameField(g.head, from, fieldMetadataV2)
+	}
+	return labelBytes, rest
+}
+
+func (g *Regrouper) storeHead() {
+	g.memory += slotBytes
+	g.openHeads = append(appendTag(g.openHeads, 1, len(g.head)), g.head...)
+	if len(g.openHeads) >= chunkBytes {
+		g.item = Compress(g.item, g.openHeads)
+		g.heads, g.openHeads = append(g.heads, bytes.Clone(g.item)), g.openHeads[:0]
+		g.memory += len(g.item)
+	}
+}
+
+func (g *Regrouper) storeItem(at *slot, field []byte) {
+	n, size := len(g.items), linkBytes+len(field)
+	if n == 0 || len(g.items[n-1])+size > chunkBytes {
+		g.items = append(g.items, make([]byte, 0, min(n, 1)*chunkBytes)) // the first chunk grows: most groups are small
+		n++
+	}
+	position := uint32(n<<chunkBits | len(g.items[n-1]))
+	g.items[n-1] = append(append(g.items[n-1], 0, 0, 0, 0), field...)
+	g.memory += size
+	if at.first == 0 {
+		at.first = position
+	} else {
+		binary.LittleEndian.PutUint32(g.itemAt(at.last), position)
+	}
+	at.last = position
+}
+
+func (g *Regrouper) itemAt(position uint32) []byte {
+	return g.items[position>>chunkBits-1][position&(chunkBytes-1):]
+}
+
+// Metadata returns the collected metadata of 1.0 as a body of its own. It has no bytes if there is none.
+func (g *Regrouper) Metadata() Part {
+	if len(g.others) == 0 {
+		return Part{}
+	}
+	return Part{Body: Compress(nil, g.others), Counts: Counts{Metadata: uint32(len(g.seenOthers))}}
+}
+
+// PartLimits bound the bodies of a Regrouper. A body has at least one series, however large that is.
+type PartLimits struct {
+	Samples uint64
+	Decoded int
+	Stored  int // an aim: the size is known only after compression
+}
+
+// Regrouped is a body with the series from number From up to, but without, To.
+type Regrouped struct {
+	Part
+	From, To int
+	Hashes   []uint64 // Request.WrittenHash of each series
+}
+
+// Parts writes the collected series. A run of series for which skip returns true becomes a part without a body, whose
+// samples count as floats.
+func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Seq[Regrouped] {
+	return func(yield func(Regrouped) bool) {
+		out := regroupedWriter{g: g, limits: limits, ratio: 4}
+		for n, head := range g.eachHead() {
+			skips := skip(n)
+			if n > out.part.From && (skips != out.skips || !skips && out.isFull(&g.slots[n], len(head))) {
+				if !yield(out.finish(n)) {
+					return
+				}
+			}
+			if out.skips = skips; skips {
+				out.part.Counts.Floats += g.slots[n].samples
+			} else {
+				out.writeSlot(&g.slots[n], head)
+			}
+		}
+		if len(g.slots) > 0 {
+			yield(out.finish(len(g.slots)))
+		}
+	}
+}
+
+// eachHead lists the heads with the numbers of their slots. Each block gets new memory, because the symbols of a 2.0
+// body refer to it.
+func (g *Regrouper) eachHead() iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		n := 0
+		for i := range len(g.heads) + 1 {
+			block := g.openHeads
+			if i < len(g.heads) {
+				block, _ = s2.Decode(nil, g.heads[i]) // storeHead has written it
+			}
+			for f := (fields{b: block}); f.next(); n++ {
+				if !yield(n, block[f.start:f.end]) {
+					return
+				}
+			}
+		}
+	}
+}

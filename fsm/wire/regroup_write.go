@@ -1,0 +1,110 @@
+package wire
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// regroupedWriter writes the slots of a Regrouper into bodies.
+type regroupedWriter struct {
+	writer
+	g      *Regrouper
+	limits PartLimits
+	ratio  float64 // decoded bytes for each stored byte in the last body
+	part   Regrouped
+	skips  bool // the part is a run of skipped series
+}
+
+// isFull says whether the body must end before the next series.
+func (w *regroupedWriter) isFull(next *slot, headBytes int) bool {
+	const sampleBytes = 18
+	decoded := w.bodyBytes() + headBytes + sampleBytes*int(next.samples)
+	return w.part.Counts.Samples()+uint64(next.samples) > w.limits.Samples || decoded > w.limits.Decoded ||
+		float64(decoded) > w.ratio*float64(w.limits.Stored)
+}
+
+// finish returns the part, which ends before series number to, and begins the next one.
+func (w *regroupedWriter) finish(to int) Regrouped {
+	part := w.part
+	part.To, w.part = to, Regrouped{From: to}
+	if !w.skips {
+		w.whole = w.finishBody(w.whole, w.g.protocol)
+		w.stored = s2.EncodeSnappyBetter(w.stored[:cap(w.stored)], w.whole) // a fifth fewer bytes than Compress
+		part.Body, w.ratio = bytes.Clone(w.stored), float64(len(w.whole))/float64(len(w.stored))
+	}
+	return part
+}
+
+func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
+	if len(w.part.Hashes) == 0 {
+		w.reset()
+	}
+	w.part.Hashes = append(w.part.Hashes, at.hash)
+	p, c, start := w.g.protocol, &w.part.Counts, len(w.series)
+	c.Series++
+	if p == V1 {
+		w.series = append(w.series, head...)
+	} else {
+		w.writeWithRefs(fields{b: head})
+	}
+	for position := at.first; position != 0; {
+		item := w.g.itemAt(position)
+		position = binary.LittleEndian.Uint32(item)
+		f := fields{b: item, pos: linkBytes}
+		f.next()
+		switch k := p.seriesField(f.num); k {
+		case sampleField:
+			c.noteTime(sampleTimeOf(&f, p, k))
+			c.Floats++
+		case histogramField:
+			c.noteTime(sampleTimeOf(&f, p, k))
+			c.Histograms++
+		default:
+			if c.Exemplars++; p == V2 {
+				from := len(w.series)
+				w.writeWithRefs(f.nested())
+				w.series = frameField(w.series, from, exemplarsV2)
+				continue
+			}
+		}
+		w.series = append(w.series, item[f.head:f.end]...)
+	}
+	w.endSeries(p, start)
+}
+
+// writeWithRefs writes the fields of a head or an exemplar for 2.0: its texts become references to symbols.
+func (w *regroupedWriter) writeWithRefs(all fields) {
+	w.refs = w.refs[:0]
+	for f := all; f.next(); {
+		if f.num == fieldLabels {
+			l := locateLabel(&f)
+			w.refs = append(w.refs, w.refOfText(stringView(f.b[l.name.start:l.name.end])),
+				w.refOfText(stringView(f.b[l.value.start:l.value.end])))
+		}
+	}
+	w.series = appendPackedRefs(w.series, w.refs)
+	for f := all; f.next(); {
+		switch f.num {
+		case fieldLabels:
+		case fieldMetadataV2:
+			w.writeMetadataWithRefs(f.nested())
+		default:
+			w.series = append(w.series, f.b[f.head:f.end]...)
+		}
+	}
+}
+
+func (w *regroupedWriter) writeMetadataWithRefs(f fields) {
+	from := len(w.series)
+	for f.next() {
+		value := f.value
+		if f.typ == typeBytes {
+			value = uint64(w.refOfText(stringView(f.b[f.start:f.end])))
+		}
+		w.series = appendNumber(w.series, byte(f.num), value)
+	}
+	w.series = frameField(w.series, from, fieldMetadataV2)
+	w.part.Counts.Metadata++
+}
