@@ -24,22 +24,24 @@ const (
 	KindSwitchoverEnd Kind = 10 // a switchover no longer needs its cutoffs
 	KindRetention     Kind = 11 // how long and how much the log keeps for replays; Level2
 	KindReplay        Kind = 12 // a replay starts or is cancelled; Level2
+	KindWindow        Kind = 13 // which series of a regrouped window are delivered; Level2
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
 var commands = []fielded{
-	KindBatch:         (*Batch)(nil),         // batch.go
-	KindSwitchover:    (*Switchover)(nil),    // switchover.go
-	KindSource:        (*SourceOp)(nil),      // source.go
-	KindDestination:   (*DestinationOp)(nil), // destination.go
-	KindCursor:        (*CursorMove)(nil),    // cursor.go
-	KindDeadLetter:    (*DeadLetter)(nil),    // dead_letter.go
-	KindDeadLetterOp:  (*DeadLetterOp)(nil),  // dead_letter.go
-	KindCounters:      (*Counters)(nil),      // counters.go
-	KindCluster:       (*ClusterOp)(nil),     // feature_level.go
-	KindSwitchoverEnd: (*SwitchoverEnd)(nil), // switchover.go
-	KindRetention:     (*Retention)(nil),     // retention.go
-	KindReplay:        (*ReplayOp)(nil),      // replay.go
+	KindBatch:         (*Batch)(nil),          // batch.go
+	KindSwitchover:    (*Switchover)(nil),     // switchover.go
+	KindSource:        (*SourceOp)(nil),       // source.go
+	KindDestination:   (*DestinationOp)(nil),  // destination.go
+	KindCursor:        (*CursorMove)(nil),     // cursor.go
+	KindDeadLetter:    (*DeadLetter)(nil),     // dead_letter.go
+	KindDeadLetterOp:  (*DeadLetterOp)(nil),   // dead_letter.go
+	KindCounters:      (*Counters)(nil),       // counters.go
+	KindCluster:       (*ClusterOp)(nil),      // feature_level.go
+	KindSwitchoverEnd: (*SwitchoverEnd)(nil),  // switchover.go
+	KindRetention:     (*Retention)(nil),      // retention.go
+	KindReplay:        (*ReplayOp)(nil),       // replay.go
+	KindWindow:        (*WindowProgress)(nil), // window.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

@@ -122,6 +122,7 @@ func (m *marks) longestMarginStart() uint64 {
 // forgetBelowFloor forgets the batches that no node needs any more, in s.notAccepted and in s.usage.
 func (s *state) forgetBelowFloor() {
 	s.releaseRetained()
+	s.forgetPassedWindows()
 	lowest := s.lowestLiveCursor()
 	s.usage.forgetUpTo(lowest)
 	below := min(s.marks.longestMarginStart(), s.groups.lowestCutoffsFrom(), s.retained.lowestIndex())

@@ -39,6 +39,7 @@ type state struct {
 	groups       groups
 	destinations map[string]*Destination
 	deadLetters  map[string]*StoredLetter // dead letters by ID
+	windows      []WindowProgress         // regrouped windows that are partly delivered
 	letterBytes  int64                    // size of all dead letters
 	// parked is the cursor of the last destination at the time when that destination was forgotten. Without a destination the floor does
 	// not go beyond it.
@@ -69,6 +70,7 @@ func (s *state) encodeOrDecode(c *codec) {
 	s.usage.encodeOrDecode(c)
 	if c.level2() {
 		s.retained.encodeOrDecode(c)
+		codeList(c, &s.windows, (*WindowProgress).encodeOrDecode)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

@@ -199,6 +199,7 @@ var (
 		fsm.KindSwitchoverEnd: "switchover-end",
 		fsm.KindRetention:     "retention",
 		fsm.KindReplay:        "replay",
+		fsm.KindWindow:        "window",
 	}
 )
 

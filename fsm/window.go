@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+)
+
+// Limits of the recorded windows.
+const (
+	WindowRangesMax = 1024
+	windowsMax      = 4 // of one cursor
+)
+
+// Window is a part of the log that a leader has regrouped by series: the entries above After, up to To. The series are
+// numbered in the order of their first appearance. A leader that finds the same Sum may leave out those in Done.
+type Window struct {
+	After uint64        `json:"after"`
+	To    uint64        `json:"to"`
+	Sum   uint64        `json:"sum"`
+	Done  []SeriesRange `json:"done"` // delivered series, ascending
+}
+
+// SeriesRange has the series from number From up to, but without, To.
+type SeriesRange struct {
+	From uint64 `json:"from"`
+	To   uint64 `json:"to"`
+}
+
+// Has says whether a series is delivered.
+func (w *Window) Has(series uint64) bool {
+	i := sort.Search(len(w.Done), func(i int) bool { return w.Done[i].To > series })
+	return i < len(w.Done) && w.Done[i].From <= series
+}
+
+// WindowProgress records a Window of a destination's cursor, or of a lane's. It replaces the windows that it overlaps, and
+// is forgotten when the cursor moves into it. It changes no counter, and needs Level2.
+type WindowProgress struct {
+	Destination string `json:"destination"`
+	Apart       bool   `json:"apart,omitempty"`
+	Lane        string `json:"lane,omitempty"`
+	Window
+	Time int64 `json:"time"`
+}
+
+func (p *WindowProgress) encodeOrDecode(c *codec) {
+	c.names(&p.Destination, &p.Lane)
+	c.bool(&p.Apart)
+	c.uints(&p.After, &p.To, &p.Sum)
+	codeList(c, &p.Done, func(r *SeriesRange, c *codec) { c.uints(&r.From, &r.To) })
+	c.require(p.Destination != "" && p.After < p.To && len(p.Done) <= WindowRangesMax, "not a window")
+	c.ints(&p.Time)
+}
+
+func (p *WindowProgress) hasCursorOf(o *WindowProgress) bool {
+	return p.Destination == o.Destination && p.Apart == o.Apart && p.Lane == o.Lane
+}
+
+// isAhead says whether the window's cursor exists, and has not entered it.
+func (p *WindowProgress) isAhead(s *state) bool {
+	d := s.destinations[p.Destination]
+	if d == nil || !p.Apart {
+		return d != nil && d.Cursor <= p.After
+	}
+	lane, known := d.Tenants[p.Lane]
+	return known && lane.Cursor <= p.After
+}
+
+func (p *WindowProgress) applyTo(s *state, index uint64) error {
+	switch {
+	case s.featureLevel < Level2:
+		return fmt.Errorf("window: %w", ErrFeatureLevel)
+	case !p.isAhead(s) || p.To >= index:
+		return fmt.Errorf("window of %q from %d to %d: %w", p.Destination, p.After, p.To, ErrCursor)
+	}
+	others := 0
+	s.windows = slices.DeleteFunc(s.windows, func(o WindowProgress) bool {
+		if !p.hasCursorOf(&o) {
+			return false
+		}
+		others++
+		return o.After < p.To && p.After < o.To || others >= windowsMax
+	})
+	s.windows = append(s.windows, *p)
+	return nil
+}
+
+func (s *state) forgetPassedWindows() {
+	s.windows = slices.DeleteFunc(s.windows, func(p WindowProgress) bool { return !p.isAhead(s) })
+}
+
+// Windows returns the recorded windows ahead of a destination's cursor, or of a lane's, in the order of the log.
+func (f *FSM) Windows(destination string, apart bool, lane string) (list []Window) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for i := range f.state.windows {
+		if p := &f.state.windows[i]; p.hasCursorOf(&WindowProgress{Destination: destination, Apart: apart, Lane: lane}) {
+			list = append(list, p.Window) // Done never changes
+		}
+	}
+	slices.SortFunc(list, func(a, b Window) int { return cmp.Compare(a.After, b.After) })
+	return list
+}
