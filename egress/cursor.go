@@ -6,32 +6,15 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm"
 )
 
-const (
-	// A cursor command is due commitEvery after a delivery, or when commitBytes stored bytes are delivered.
-	commitEvery = 200 * time.Millisecond
-	commitBytes = 4 << 20
-	// commitEveryWithLittleRoom is used instead of commitEvery when the log has little room.
-	commitEveryWithLittleRoom = time.Minute
-	// uncommittedMax bounds the batches that are sent, or being sent, while the committed cursor has not passed them. It counts their bytes
-	// in the log. They may be sent again after a change of leader.
-	uncommittedMax = 2 * stretchStoredMax
-	// deliveredMax is how many delivered stretches may wait while one cursor command is under way.
-	deliveredMax = 16
-	// flushWithin is how long a session may take for its last cursor command.
-	flushWithin = time.Second
-)
-
-// cursorID says which cursor a delivery moves: that of a destination, or that of one of its tenants (tenants.go).
+// cursorID says which cursor a delivery moves: that of a destination, or that of one of its lanes (lanes.go).
 type cursorID struct {
 	destination string
-	apart       bool // the cursor is that of the tenant
-	tenant      string
+	apart       bool   // the cursor is that of a lane
+	tenant      string // the key of the lane
 }
 
 // cursorAndLimit returns the index of the cursor, and the highest index that it may reach. It returns false if the cursor no longer exists.
@@ -43,90 +26,10 @@ func (c cursorID) cursorAndLimit(state *fsm.FSM) (at, limit uint64, there bool) 
 	return own, cursor, apart
 }
 
-// commitStretches moves the cursor behind the delivered stretches, with few commands. It returns when delivered is closed and the last
-// command is committed. It releases the stored bytes of committed stretches from uncommitted.
-func (d *delivery) commitStretches(ctx context.Context, at uint64, delivered <-chan *stretch, uncommitted *semaphore.Weighted) error {
-	defer func() {
-		go func() { // after an error, deliverStretches must not wait for this function
-			for range delivered {
-			}
-		}()
-	}()
-	command, stored := d.emptyCommand(at), int64(0) // for the stretches that are delivered, and not committed yet
-	var due <-chan time.Time
-	moveBehindDelivered := func() error {
-		if command.To == command.From {
-			return nil
-		}
-		if err := d.moveCursor(ctx, &command.CursorMove); err != nil {
-			return err
-		}
-		uncommitted.Release(stored)
-		command, stored, due = d.emptyCommand(command.To), 0, nil
-		return nil
-	}
-	for {
-		select {
-		case s, more := <-delivered:
-			if !more {
-				return moveBehindDelivered()
-			}
-			if d.createsTenantCursor(s) {
-				if err := moveBehindDelivered(); err != nil {
-					return err
-				}
-			}
-			outcome, err := s.sumTallies(command.To)
-			if err != nil {
-				return errors.Join(err, moveBehindDelivered())
-			}
-			command.addTally(outcome)
-			command.To = s.to
-			if due == nil && d.HasLittleRoom() {
-				due = time.After(commitEveryWithLittleRoom)
-			} else if due == nil {
-				due = time.After(commitEvery)
-			}
-			if stored += s.stored; stored < commitBytes {
-				continue
-			}
-		case <-due:
-		}
-		if err := moveBehindDelivered(); err != nil {
-			return err
-		}
-	}
-}
-
-// createsTenantCursor says whether a stretch leaves out a tenant that has no cursor of its own yet. The next cursor command makes that
-// cursor, at the position from which the command moves. So the command must not also pass earlier batches, whose samples of the tenant are
-// delivered already.
-func (d *delivery) createsTenantCursor(s *stretch) bool {
-	for tenant := range s.tally.Deferred {
-		if !d.hasCursor(tenant) {
-			return true
-		}
-	}
-	return false
-}
-
-// sumTallies adds up the tallies of the stretch and its parts. It returns an error if the stretch does not begin after the index last, or
-// if its counts do not add up. It does not panic, because each next leader would panic at the same place.
-func (s *stretch) sumTallies(last uint64) (*tally, error) {
-	if s.after != last {
-		return nil, fmt.Errorf("BUG: a stretch begins after %d, delivered up to %d", s.after, last)
-	}
-	t := &tally{}
-	t.addTally(&s.tally)
-	for _, tp := range s.byTenant {
-		t.removeFromBacklog(tp.backlog)
-		t.addTally(&tp.tally)
-		t.addTally(&tp.unread)
-	}
-	if n := t.countOutcomes(); n != t.Samples {
-		return nil, fmt.Errorf("BUG: entries %d to %d: %d samples left the backlog, %d are accounted for", s.after+1, s.to, t.Samples, n)
-	}
-	return t, nil
+// carries says whether the batches of a group belong to the cursor. The destination's cursor passes those of all lanes.
+func (c cursorID) carries(id fsm.GroupID) bool {
+	lane, isGroup := fsm.ParseLane(c.tenant)
+	return !c.apart || lane.Tenant == id.Tenant && (!isGroup || lane.Name == id.Name)
 }
 
 // moveCursor commits a cursor command. The command names the position from which it moves the cursor, so the FSM applies at most one of
@@ -196,6 +99,14 @@ const (
 	// DroppedRefused: samples that the destination refused, and that could not become dead letters. There was no room, or the answer did
 	// not say which samples it means.
 	DroppedRefused = "refused"
+	// DroppedUnconfirmed: samples of a request that the destination refused in part, without saying how much. Most of them
+	// may be stored.
+	DroppedUnconfirmed = "unconfirmed"
+	// DroppedDisabled: native histograms for a destination with `send_native_histograms: false`.
+	DroppedDisabled = "disabled"
+	// DroppedCustomBuckets: native histograms with custom buckets that came by remote write 2.0, for a destination that
+	// gets 1.0.
+	DroppedCustomBuckets = "custom_buckets"
 	// DroppedInvalid: samples that became invalid by relabelling, and cannot be sent.
 	DroppedInvalid = "invalid"
 	// DroppedUnsendable: samples of a batch whose body cannot be read, or not be written in the destination's protocol.
@@ -224,12 +135,6 @@ func (t *tally) removeFromBacklog(b fsm.Backlog) {
 
 func (t *tally) takenFromBacklog() fsm.Backlog {
 	return fsm.Backlog{Entries: t.Entries, Samples: t.Samples, Bytes: t.Bytes}
-}
-
-// dropBatch takes a batch out of the backlog and counts its samples as dropped.
-func (t *tally) dropBatch(b *batch, reason string) {
-	t.removeFromBacklog(b.countBacklog())
-	t.dropSamples(reason, b.Counts.Samples())
 }
 
 // deferToTenant counts batches that the destination's cursor passes, and that the tenant's own cursor still has to deliver.

@@ -29,7 +29,7 @@ func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 		{false, 600, 100, 200, 300},
 		{true, 600, 100, 5, 6},
 		{true, 24, egress.CommitBytes / 4, 6, 6},
-		{true, 10, egress.CommitBytes, 10, 10},
+		{true, 10, egress.CommitBytes, 5, 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s := newRig(t, nil)

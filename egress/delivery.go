@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,8 +23,8 @@ const (
 var (
 	// errSessionOver ends a session that was asked to stop, or whose cursor was removed or moved. The next session begins at the cursor.
 	errSessionOver = errors.New("the session is over")
-	// errRereadBatches ends a session whose waiting batches must be read from the log again. Requests must become smaller, or samples
-	// became too old while they waited. Or the destination speaks only remote write 1.0, in which batches of 2.0 may be much larger.
+	// errRereadBatches ends a session whose planned batches must be read from the log again: the destination speaks only
+	// remote write 1.0.
 	errRereadBatches = errors.New("the waiting batches must be read again")
 )
 
@@ -39,26 +38,15 @@ type delivery struct {
 	status         *deliveryStatus
 	metrics        *metrics
 	pace           *pace
+	gate           *gate
 	refused        *refusedSeries
-	searched       searchedLog
-	others         *delivery     // in the delivery of a single tenant: the delivery for all other tenants
-	accepted       atomic.Uint64 // number of requests whose samples the destination has accepted
+	repeats        *repeats
+	accepted       acceptances
+	others         *delivery     // in the delivery of a lane: the delivery for all others
 	newestProtocol atomic.Uint32 // the newest wire.Protocol that the destination accepts
-	accepts        atomic.Bool   // the destination accepted the samples of the last answered request
-	// delivers says whether a tenant with a cursor of its own has its samples accepted.
-	delivers func(tenant string) bool
-
-	// waitForSlot decides by these fields when the next request may be sent.
-	mu       sync.Mutex
-	inFlight int
-	failures int           // failures since the last success; requests that fail side by side count as one failure
-	until    time.Time     // no request is sent before this time
-	changed  chan struct{} // this channel is closed and replaced when a request ends
-
-	// The status of a single tenant's delivery uses these fields. mu guards them too.
-	isUnanswered   bool   // the last request got no answer, or an error of the storage itself
-	failedAlone    int    // failures since the last success between which the destination accepted other tenants
-	othersAccepted uint64 // others.accepted at the last failure
+	isAccepting    atomic.Bool   // the destination has accepted samples since its last failure
+	// delivers says whether a lane has its samples accepted.
+	delivers func(lane string) bool
 
 	// startOrStop and stop use these fields for the goroutine that delivers, or for the last one that did.
 	done        chan struct{}
@@ -75,16 +63,18 @@ func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery
 	}
 	d := &delivery{
 		cursorID: c, Options: o, target: t, logger: log, status: &deliveryStatus{log: log, now: o.Now, state: Up, since: o.Now()}, metrics: m,
-		refused: newRefusedSeries(o.Now), changed: make(chan struct{}), done: make(chan struct{}), end: func(error) {}, cancelSends: func() {},
+		refused: &refusedSeries{now: o.Now, tenants: map[string]map[uint64]*refusedEntry{}},
+		done:    make(chan struct{}), end: func(error) {}, cancelSends: func() {},
 	}
-	d.searched.newest = map[string]uint64{}
 	close(d.done)
 	if t == nil {
 		return d
 	}
-	d.pace = newPace(t.Queue)
-	if c.apart {
-		d.others, d.pace.others = others, others.pace
+	d.pace = newPace(t.Queue, t.RemoteTimeout)
+	d.gate = &gate{queue: t.Queue, most: t.Queue.MaxShards, room: d.pace.bytesInFlight, tenants: map[string]*pause{}}
+	d.repeats = &repeats{configured: t.Repeats, tenants: map[string]repeatsResult{}}
+	if c.apart { // a lane leaves most of a busy destination to the others
+		d.others, d.gate.most = others, max(d.gate.most/4, 1)
 	}
 	d.newestProtocol.Store(uint32(t.Protocol))
 	return d
@@ -122,6 +112,7 @@ func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 	}
 	if d.idle {
 		d.idle = false
+		d.gate.endPauses()
 		d.status.set(Up, "")
 	}
 	sendCtx, cancelSends := context.WithCancel(ctx)

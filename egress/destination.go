@@ -26,6 +26,9 @@ type Destination struct {
 	SigV4         *sigv4.SigV4Config // signs requests for AWS; nil: requests are not signed
 	Relabel       []*relabel.Config
 	Queue         Queue
+	Repeats       Repeats
+	// These say what the destination does not get.
+	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 }
 
 // Queue bounds requests and the pauses between failed ones.

@@ -25,7 +25,7 @@ func TestDrainKeepsTenantsAndProtocolsApart(t *testing.T) {
 		c, s := newRig(t, nil)
 		c.batch("one", 1, "a")
 		c.batch("two", 1, "b")
-		c.batch("two", 2, "b")
+		c.batch("two", 2, "d")
 		c.batchV2(3, "c")
 		d := to("lts")
 		d.Protocol = wire.V2
@@ -217,18 +217,17 @@ func TestDrainUncertainCursorCommand(t *testing.T) {
 	})
 }
 
-// However large the backlog is, egress reads only the batches of the requests that are under way and of the next one.
-func TestDrainReadsNoFurtherThanTheNextRequest(t *testing.T) {
+// However large the backlog is, egress reads only a little more than it may have in flight.
+func TestDrainReadsLittleAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, func(*write) answer { return answer{hang: true} })
-		c.scrapes(500, names("m", 10)...)
-		d := to("lts")
-		d.Queue.MaxSamplesPerSend = 100 // ten batches
-		c.lead(c.egress(d))
+		for range 200 {
+			c.batchOfSize(50 << 10)
+		}
+		c.lead(c.egress(to("lts")))
 		time.Sleep(time.Second)
-		// Registration, twice ten batches, and one that found no place.
-		if read := c.lastRead(); s.requests() == 0 || read < 22 || read > 23 {
-			t.Errorf("%d requests, the log is read up to %d; want one request in flight and one prepared", s.requests(), read)
+		if read := c.lastRead(); s.requests() == 0 || read > 30 {
+			t.Errorf("%d requests, the log is read up to %d of 200", s.requests(), read)
 		}
 	})
 }
@@ -276,9 +275,11 @@ func TestGroupsOfBothProtocolsAreSentTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad_1.0", "bad_2.0"))
 		d := to("lts")
-		d.Protocol = wire.V2
+		d.Protocol, d.Repeats = wire.V2, egress.RepeatsAccepted
 		c.lead(c.egress(d))
+		before := 0
 		for round := range int64(2) {
+			before = s.requests()
 			for i := range int64(100) {
 				for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 					c.group = fmt.Sprintf("%d.0", p)
@@ -289,9 +290,8 @@ func TestGroupsOfBothProtocolsAreSentTogether(t *testing.T) {
 		}
 		s.check(t, 400)
 		expect.Equal(t, "dead letters", c.destination("lts").DeadLetter, 400)
-		if n := s.requests(); n > 50 {
-			t.Errorf("%d requests for 400 batches", n)
-		}
+		isBad := func(w *write) bool { return w.series["bad_1.0"] || w.series["bad_2.0"] }
+		expect.Equal(t, "requests for the good samples of 200 batches", len(slices.DeleteFunc(s.writes[before:], isBad)), 2)
 	})
 }
 

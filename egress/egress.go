@@ -199,10 +199,13 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 			delete(gone, c)
 			d := e.deliveryFor(c, targets[dest.Name])
 			d.startOrStop(ctx, &dest)
-			refused += d.refused.countSeries()
+			d.refused.forgetEnded()
+			for _, job := range d.refused.listJobs() {
+				refused += job.Series
+			}
 		}
 		if d := e.deliveryFor(cursorID{destination: dest.Name}, targets[dest.Name]); d.target != nil {
-			d.metrics.shards.Set(float64(d.pace.get().requests))
+			d.metrics.shards.Set(float64(max(d.gate.takePeak(), 1)))
 			d.metrics.series.Set(float64(refused))
 		}
 	}
@@ -251,6 +254,15 @@ func (e *Egress) registerDestinations(ctx context.Context, targets map[string]*t
 	}
 }
 
+// EndPauses ends the pauses that a destination has asked for with Retry-After, on the leader.
+func (e *Egress) EndPauses(name string) {
+	for c, d := range e.currentDeliveries() {
+		if c.destination == name && d.target != nil {
+			d.gate.endPauses()
+		}
+	}
+}
+
 // Registering says whether the file has a destination that is not in the log, unless this node has tried to register it and failed.
 func (e *Egress) Registering() bool {
 	e.mu.Lock()
@@ -284,7 +296,7 @@ func (e *Egress) deliveryFor(c cursorID, t *target) *delivery {
 	}
 	d.delivers = func(tenant string) bool {
 		own := e.currentDelivery(cursorID{c.destination, true, tenant})
-		return own != nil && own.accepts.Load()
+		return own != nil && own.isAccepting.Load()
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()

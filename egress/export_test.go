@@ -1,11 +1,9 @@
 package egress
 
 const (
-	CommitBytes  = commitBytes
-	CommitEvery  = commitEvery
-	DeliveredMax = deliveredMax
-	GoneAfter    = goneAfter
-	StuckAfter   = stuckAfter
-	Linger       = linger
-	SearchBudget = searchBudget
+	CommitBytes = commitBytes
+	CommitEvery = commitEvery
+	GoneAfter   = goneAfter
+	StuckAfter  = stuckAfter
+	Linger      = linger
 )

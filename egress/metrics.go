@@ -1,8 +1,6 @@
 package egress
 
 import (
-	"sync/atomic"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highlander-io/highlander/egress/client"
@@ -19,7 +17,6 @@ type metrics struct {
 	inFlight   prometheus.Gauge
 	shards     prometheus.Gauge
 	series     prometheus.Gauge
-	speed      atomic.Int64 // average bytes per second of the last delivered requests
 }
 
 func newMetrics(reg prometheus.Registerer, destination string) *metrics {
@@ -41,7 +38,7 @@ func newMetrics(reg prometheus.Registerer, destination string) *metrics {
 		probes:   prometheus.NewCounter(counter("probes_total", "Requests spent on finding the series that a destination refuses.")),
 		bytes:    prometheus.NewCounter(counter("sent_bytes_total", "Bytes of delivered request bodies, compressed.")),
 		inFlight: prometheus.NewGauge(gauge("requests_in_flight", "Requests that wait for their answer.")),
-		shards:   prometheus.NewGauge(gauge("shards", "Requests into which the next part of the backlog is divided: more than one while the destination is behind.")),
+		shards:   prometheus.NewGauge(gauge("shards", "Most requests that were lately in flight side by side: more than one while the destination is behind.")),
 		series: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "highlander_destination_refused_series", Help: "Series that the destination refuses, as far as the leader knows.",
 			ConstLabels: prometheus.Labels{"reason": string(client.Other)},
@@ -65,18 +62,13 @@ func (m *metrics) unregisterAll() {
 	}
 }
 
-// speedMemory is the number of requests over which the speed is averaged.
-const speedMemory = 10
-
-func (m *metrics) observeAnswer(a client.Answer) {
+func (m *metrics) observeAnswer(a client.Answer, isProbe bool) {
 	m.duration.Observe(a.Took.Seconds())
 	m.requests.WithLabelValues(a.Outcome.String()).Inc()
+	if isProbe {
+		m.probes.Inc()
+	}
 	if a.Outcome == client.Delivered {
 		m.bytes.Add(float64(a.Bytes))
-		now := int64(float64(a.Bytes) / max(a.Took.Seconds(), 1e-6))
-		if past := m.speed.Load(); past > 0 {
-			now = past + (now-past)/speedMemory
-		}
-		m.speed.Store(now)
 	}
 }

@@ -29,35 +29,27 @@ func (c *cluster) retryAll(t *testing.T) {
 	expect.EventuallyTrue(t, "dead letters are delivered", func() bool { return len(c.state.DeadLetters()) == 0 })
 }
 
-// An operator sends dead letters again, while another leader than the one that has stored them is there. When the destination accepts one,
-// it takes their series again: new samples are sent at once.
+// An operator sends dead letters again, while another leader than the one that has stored them is there. New samples of
+// their series arrive as soon as the destination takes them.
 func TestDeadLettersAreSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad"))
-		now := time.Now()
-		still := egress.Options{Now: func() time.Time { return now }} // refused series are tried again only after a pause
-		stop := c.lead(c.egressWith(still, to("lts")))
+		stop := c.lead(c.egress(to("lts")))
 		c.batch("one", 1, "bad", "a")
 		c.drained(t, "lts")
 		stop()
 
-		c.lead(c.egressWith(still, to("lts")))
+		c.lead(c.egress(to("lts")))
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpRetry, ID: c.state.DeadLetters()[0].ID, Time: 1})
 		expect.EventuallyTrue(t, "refused again", func() bool { return c.destination("lts").DeadLetter == 1 })
 		c.batch("one", 2, "bad", "a")
-		c.drained(t, "lts")
+		expect.Equal(t, "dead letters", c.drained(t, "lts").DeadLetter, 2)
 
 		s.program(nil)
-		c.batch("one", 3, "bad", "a")
-		if d := c.drained(t, "lts"); d.DeadLetter != 3 {
-			t.Fatalf("dead letters %d, want 3: the destination is asked again only after a pause", d.DeadLetter)
-		}
 		c.retryAll(t)
-		c.batch("one", 4, "bad", "a")
-		if d := c.drained(t, "lts"); d.DeadLetter != 0 || d.Delivered != 8 {
-			t.Error(outcome(d))
-		}
-		s.check(t, 8)
+		c.batch("one", 3, "bad", "a")
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 6, dead letters 0, dropped map[]")
+		s.check(t, 6)
 		if slices.ContainsFunc(s.writes, func(w *write) bool { return w.tenant() != "one" }) {
 			t.Error("sent for another tenant")
 		}
@@ -299,13 +291,13 @@ func TestLeadEndsDespiteHangingDestination(t *testing.T) {
 			stop := c.lead(c.egress(d))
 			c.batch("", 1, "a")
 			expect.EventuallyTrue(t, "in flight, or delivered", func() bool { return hang && s.requests() == 1 || c.cursorCommands() > 0 })
-			c.scrapes(egress.DeliveredMax+9, "b")
-			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || s.count() == egress.DeliveredMax+2 })
+			c.scrapes(25, "b")
+			expect.EventuallyTrue(t, "as many as possible are delivered", func() bool { return hang || s.count() == 26 })
 			stop()
 			c.onCursor(nil)
 			s.program(nil)
 			c.deliver(t, d)
-			s.check(t, egress.DeliveredMax+10)
+			s.check(t, 26)
 		})
 	}
 }

@@ -44,6 +44,7 @@ func answerAbove(samples int, a answer) func(*write) answer {
 // The storage has exactly the delivered ones, in order.
 func TestEverySampleHasItsOutcome(t *testing.T) {
 	v2 := func(d *egress.Destination) { d.Protocol = wire.V2 }
+	repeats := func(d *egress.Destination) { d.Repeats = egress.RepeatsAccepted }
 	exemplars, away, taken, failed := 0, 0, 0, 0
 	searched, late := false, false
 	type test struct {
@@ -55,14 +56,14 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 		requests int    // largest allowed number of requests; 0: any number
 	}
 	tests := map[string]test{
-		"small batches are joined": {
+		"small batches are joined for a storage that accepts repeats": {
 			log: func(c *cluster) {
 				for i := range 200 {
 					c.batch("", int64(i+1), names("m", 20)...)
 					c.barrier()
 				}
 			},
-			want: "delivered 4000, dead letters 0, dropped map[]", requests: 20,
+			change: repeats, want: "delivered 4000, dead letters 0, dropped map[]", requests: 20,
 		},
 		"both protocols share requests to a storage that speaks 1.0": {
 			log: func(c *cluster) {
@@ -77,7 +78,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			want: "delivered 400, dead letters 0, dropped map[]", requests: 20,
+			change: repeats, want: "delivered 400, dead letters 0, dropped map[]", requests: 20,
 		},
 		"sample_age_limit": {
 			log: func(c *cluster) {
@@ -167,7 +168,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				}
 				return ok
 			},
-			want: "delivered 1801, dead letters 200, dropped map[]", requests: egress.SearchBudget,
+			want: "delivered 1801, dead letters 200, dropped map[]", requests: 2000,
 		},
 		"refused samples of relabelled batches": { // the dead letter names the batch, although other series are gone
 			log: func(c *cluster) { c.scrapes(10, append(names("m", 5), "drop_a", "drop_b")...) },
@@ -350,7 +351,7 @@ func TestEverySampleHasItsOutcome(t *testing.T) {
 				return ok
 			},
 			change: func(d *egress.Destination) {
-				d.Protocol = p.sent
+				d.Protocol, d.Repeats = p.sent, egress.RepeatsAccepted
 				d.Relabel = rules(t,
 					"{source_labels: [__name__], action: drop, regex: drop_.*}",
 					"{source_labels: [__name__], regex: 'keep_(.*)', target_label: __name__, replacement: 'kept_$1'}",

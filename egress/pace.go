@@ -1,171 +1,232 @@
 package egress
 
 import (
+	"math"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
 )
 
 const (
-	// samplesFirst is how many samples the first requests to a destination have at most.
-	samplesFirst = 10_000
+	// The bytes in flight begin at flightFirst, and stay between flightMin and flightMax.
+	flightFirst = 256 << 10
+	flightMin   = 64 << 10
+	flightMax   = 8 << 20
+	// flightParts is among how many requests the bytes in flight are divided.
+	flightParts = 4
+	// queueTime is how much longer than two round trips a request should take. So a request has about a second of a slow
+	// link, and a broken connection costs no more than that.
+	queueTime = time.Second
+	// slowLink is the speed, in bytes per second, below which better compression is worth its CPU time.
+	slowLink = 4 << 20
 	// samplesSmall is a number of samples that every destination accepts in a request: Prometheus' default for max_samples_per_send.
 	samplesSmall = 2000
+	// limitDoubles is the time after which a learned limit is twice as high: the destination's may have been raised.
+	limitDoubles = time.Minute
+	// patienceMin is how long a request waits for a response at least, while others get theirs quickly.
+	patienceMin = 8 * time.Second
+	// cutsMemory is for how long broken connections are counted.
+	cutsMemory = 5 * time.Minute
+	// speedMemory is the number of requests over which speeds are averaged.
+	speedMemory = 10
 )
 
-// limits bound the next stretch of the log, and the requests that carry it.
-type limits struct {
-	samples  int // most samples of one request
-	requests int // most requests side by side
-}
-
-// samplesInStretch returns how many samples a stretch may have. Hashes do not spread series evenly over several requests, so some room is
-// left.
-func (l limits) samplesInStretch() uint64 {
-	if l.requests == 1 {
-		return uint64(l.samples)
-	}
-	return uint64(l.samples) * uint64(l.requests) / 8 * 7
-}
-
-const (
-	// trialStretches is how many stretches are sent with a new number of requests, to measure its speed. The fastest stretch counts.
-	trialStretches = 4
-	// trialGain is how many times as fast delivery must be with twice as many requests. If it is slower, they are not worth the CPU time.
-	trialGain = 1.2
-	// trialPause is how many stretches are sent after a trial without gain until the next trial.
-	trialPause = 256
-)
-
-// pace decides the size and the number of the next requests. While a destination keeps up, it gets one request at a time. When it is the
-// bottleneck, requests grow. Then more are sent side by side, as long as that is faster.
+// pace decides how many bytes are in flight, and how large a request is. Both follow the measured speed, within the
+// limits that the configuration and the destination set.
 type pace struct {
-	others *pace // pace of the delivery for the other tenants; nil unless this is the delivery of a single tenant
+	queue   Queue
+	timeout time.Duration
 
-	mu  sync.Mutex
-	now limits
-	max limits
+	mu        sync.Mutex
+	flight    int
+	base      time.Duration // time of the quickest request: a round trip
+	slowest   time.Duration // time of the slowest of the last requests
+	delivered progress
+	decoded   learnedLimit
+	samples   learnedLimit
+	suspect   learnedLimit // decoded size of a request that has failed, while its parts were accepted
 
-	tooLarge struct { // the limit that halveLargestRequest has set
-		samples   int
-		until     time.Time
-		perSample time.Duration // after a slow failure: the time that the request took for each sample; else zero
-	}
-
-	last struct { // the last stretch that was sent
-		began    time.Time
-		samples  uint64
-		requests int
-	}
-	full int // how many stretches in a row were full, up to the last one
-
-	sent   int     // stretches that were sent with the present number of requests; negative: a pause until the next trial
-	rate   float64 // the most samples a second with the present number of requests
-	before float64 // the most samples a second with half as many requests
+	bytesPerSecond, samplesPerSecond float64
+	linkWasFull                      time.Time
+	cuts                             []time.Time
 }
 
-func newPace(q Queue) *pace {
-	return &pace{now: limits{min(samplesFirst, q.MaxSamplesPerSend), 1}, max: limits{q.MaxSamplesPerSend, q.MaxShards}}
+// progress counts what was delivered.
+type progress struct{ stored, sent, samples int64 }
+
+type learnedLimit struct {
+	value int // zero: none
+	at    time.Time
 }
 
-// get returns the limits for the next requests. A tenant with a cursor of its own has no more requests in flight than all others together.
-func (p *pace) get() limits {
+func (l *learnedLimit) get(configured int) int {
+	doubled := time.Since(l.at) / limitDoubles
+	if l.value == 0 || doubled > 30 {
+		return configured
+	}
+	return min(l.value<<doubled, configured)
+}
+
+func (l *learnedLimit) lower(to int) { *l = learnedLimit{min(l.get(math.MaxInt), to), time.Now()} }
+
+func newPace(q Queue, timeout time.Duration) *pace {
+	return &pace{queue: q, timeout: timeout, flight: flightFirst}
+}
+
+func (p *pace) bytesInFlight() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.others != nil {
-		return limits{p.now.samples, min(p.now.requests, p.others.get().requests)}
-	}
-	return p.now
+	return p.flight
 }
 
-// noteStretch notes the next stretch, just before it is sent. The destination has had nothing to do since the time idle. If a full stretch
-// was ready before that time, the destination is the bottleneck. If it became ready later, this node is: it divides series too slowly.
-func (p *pace) noteStretch(next *stretch, idle time.Time) {
+// limit returns the largest size of the next requests.
+func (p *pace) limit() size {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last, now := p.last, time.Now()
-	p.last.began, p.last.samples, p.last.requests = now, next.samples, next.limits.requests
-	if p.full++; !next.full {
-		p.full = 0
+	return size{
+		Samples: uint64(p.samples.get(p.queue.MaxSamplesPerSend)),
+		Decoded: p.decoded.get(int(p.queue.MaxBytesPerSend)),
+		Stored:  p.flight / min(flightParts, p.queue.MaxShards),
 	}
+}
+
+// partsFor returns into how many parts a planned request must be divided. A batch stays whole on a slow link, because
+// its parts would have more bytes.
+func (p *pace) partsFor(r *request) int {
+	s, limit := r.size(), p.limit()
+	n := max(ceilDivide(int(s.Samples), int(limit.Samples)), ceilDivide(s.Decoded, limit.Decoded))
+	if len(r.pieces) > 1 || r.pieces[0].isRegrouped {
+		n = max(n, s.Stored/(2*limit.Stored))
+	}
+	return n
+}
+
+func ceilDivide(a, b int) int { return (a + b - 1) / b }
+
+// departure is the situation in which an attempt began.
+type departure struct {
+	size      size
+	delivered progress
+	wasAlone  bool // no more was in flight than is always allowed
+}
+
+func (p *pace) depart(s size, bytesInFlight int) departure {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return departure{s, p.delivered, p.flight == flightMin && bytesInFlight <= max(flightMin, s.Stored)}
+}
+
+// noteDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
+// flight become what that speed carries in the time that a request should take. A quick request never lowers them: there
+// may have been little to send.
+func (p *pace) noteDelivered(d departure, a client.Answer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.delivered.stored += int64(d.size.Stored)
+	p.delivered.sent += int64(a.Bytes)
+	p.delivered.samples += int64(d.size.Samples)
+	took := max(a.Took, time.Microsecond)
+	if p.base == 0 || took < p.base || d.wasAlone { // wasAlone: the destination has become slow, whatever the size
+		p.base = took
+	}
+	p.slowest = max(took, p.slowest-p.slowest/speedMemory)
+	target := min(2*p.base+queueTime, max(p.timeout/3, p.base+p.base/2))
+	carried := int(min(float64(p.delivered.stored-d.delivered.stored)*target.Seconds()/took.Seconds(), flightMax))
+	if took <= target {
+		p.flight = max(p.flight, carried)
+	} else {
+		p.flight = max(min(p.flight, carried), p.flight/2, flightMin)
+	}
+	average(&p.bytesPerSecond, float64(p.delivered.sent-d.delivered.sent)/took.Seconds())
+	average(&p.samplesPerSecond, float64(p.delivered.samples-d.delivered.samples)/took.Seconds())
+	if took > target/2 && p.bytesPerSecond < slowLink {
+		p.linkWasFull = time.Now()
+	}
+	if d.size.Decoded >= p.suspect.value {
+		p.suspect = learnedLimit{}
+	}
+}
+
+func average(of *float64, next float64) {
+	if *of == 0 {
+		*of = next
+	}
+	*of += (next - *of) / speedMemory
+}
+
+// noteFailure makes the next requests smaller after an attempt that may have been too much at once.
+func (p *pace) noteFailure(d departure, a client.Answer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	switch {
-	case next.full && !next.built.After(idle):
-		p.raiseLimits(last.requests, float64(last.samples)/now.Sub(last.began).Seconds())
-	case p.now.requests == 1:
-	case next.full:
-		p.setRequests(p.now.requests/2, -trialPause, 0)
-	default:
-		p.setRequests(p.now.requests/2, 0, 0)
+	case a.Cut:
+		p.forgetOldCuts()
+		p.cuts = append(p.cuts, time.Now())
+	case a.Outcome == client.Limited:
+		p.samples.lower(max(int(d.size.Samples/2), samplesSmall)) // a limit on bursts looks like one on the rate
+		fallthrough
+	case a.Outcome == client.TimedOut, a.Status/100 == 5 && a.Took >= queueTime, // a storage or a proxy has given up
+		a.Outcome == client.Cancelled: // drop_oldest may cancel each large request
+		p.flight = max(p.flight/2, flightMin)
 	}
 }
 
-// isBehind says whether the destination has been behind for a while.
-func (p *pace) isBehind() bool {
+// noteTooLarge limits requests to half the size of one that the destination has called too large.
+func (p *pace) noteTooLarge(s size) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.full >= behindAfter
+	p.decoded.lower(max(s.Decoded/2, 1<<10))
 }
 
-// raiseLimits allows larger requests, and then more requests side by side. The arguments say in how many requests the last stretch was
-// sent, and with how many samples a second. The caller holds the lock.
-func (p *pace) raiseLimits(requests int, rate float64) {
-	if most := p.samplesMax(); p.now.samples < most {
-		p.now.samples = min(2*p.now.samples, most)
-		return
-	}
-	if requests != p.now.requests { // the last stretch was made before the number of requests changed
-		return
-	}
-	if p.sent++; p.sent > 0 { // the speed between two trials does not count
-		p.rate = max(p.rate, rate)
-	}
-	switch {
-	case p.sent < trialStretches:
-	case p.rate < trialGain*p.before:
-		p.setRequests(p.now.requests/2, -trialPause, 0)
-	case p.now.requests < p.max.requests:
-		p.setRequests(min(2*p.now.requests, p.max.requests), 0, p.rate)
-	}
-}
-
-func (p *pace) setRequests(n, sent int, before float64) {
-	p.now.requests, p.sent, p.rate, p.before = max(n, 1), sent, 0, before
-}
-
-// halveRequests makes the next requests half as large as one that was too much at once for the destination.
-func (p *pace) halveRequests(samples uint64) {
+// noteSmallerHelped notes a request that kept failing since a time, and whose parts were accepted. That also happens at
+// the end of an outage. So its size counts as too large only the second time.
+func (p *pace) noteSmallerHelped(s size, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.now.samples = min(p.now.samples, max(int(samples/2), samplesSmall))
-}
-
-// tooLargeMemory is how long halveLargestRequest limits requests. After that they may grow again: the destination's limit may have been
-// raised.
-const tooLargeMemory = 10 * time.Minute
-
-// halveLargestRequest limits requests for tooLargeMemory to half the size of a request that was too large, or took too long. took is zero
-// in the first case. Meanwhile a destination that is behind gets more requests side by side.
-func (p *pace) halveLargestRequest(samples uint64, took time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	most := max(min(p.samplesMax(), int(samples/2)), 1)
-	p.now.samples, p.tooLarge.samples, p.tooLarge.until = min(p.now.samples, most), most, time.Now().Add(tooLargeMemory)
-	p.tooLarge.perSample = took / time.Duration(max(samples, 1))
-}
-
-// noteDelivered ends the limit after a slow failure if the destination is more than twice as fast now. Then the cause was an outage, and
-// not the size.
-func (p *pace) noteDelivered(samples uint64, took time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if 2*took < time.Duration(samples)*p.tooLarge.perSample {
-		p.tooLarge.until = time.Time{}
+	switch isRecent := p.suspect.value > 0 && time.Since(p.suspect.at) < 2*limitDoubles; {
+	case !isRecent:
+		p.suspect = learnedLimit{s.Decoded, time.Now()}
+	case since.After(p.suspect.at) && s.Decoded <= p.decoded.get(math.MaxInt):
+		p.decoded.lower(s.Decoded / 2)
+		p.suspect = learnedLimit{s.Decoded, time.Now()}
 	}
 }
 
-// samplesMax returns up to how many samples requests may grow. The caller holds the lock.
-func (p *pace) samplesMax() int {
-	if time.Now().Before(p.tooLarge.until) {
-		return p.tooLarge.samples
+// patience returns after how long a request without a response counts as lost in a silent connection. Zero: not known.
+func (p *pace) patience() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.slowest == 0 {
+		return 0
 	}
-	return p.max.samples
+	return max(patienceMin, 3*p.slowest)
+}
+
+// isLinkFull says whether a slow link has lately been the limit.
+func (p *pace) isLinkFull() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.linkWasFull) < time.Minute
+}
+
+// describe adds what was measured to a status.
+func (p *pace) describe(s *Status) {
+	s.IsLinkFull = p.isLinkFull()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.forgetOldCuts()
+	s.Speed, s.SamplesPerSecond, s.Cuts = int64(p.bytesPerSecond), int64(p.samplesPerSecond), len(p.cuts)
+}
+
+func (p *pace) forgetOldCuts() {
+	p.cuts = slices.DeleteFunc(p.cuts, func(at time.Time) bool { return time.Since(at) > cutsMemory })
+}
+
+// isQuickerThan says whether the last requests took less than a time.
+func (p *pace) isQuickerThan(limit time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.slowest > 0 && p.slowest < limit
 }

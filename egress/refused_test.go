@@ -208,19 +208,6 @@ func TestOldTargetCostsNoOtherSamples(t *testing.T) {
 	}
 }
 
-// The storage has the first samples of a series already. After them, the search sends many batches at once again.
-func TestSearchSpeedsUpAfterRepeatedSamples(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, s := newRig(t, likePrometheus)
-		s.last["a"] = 30
-		c.scrapes(3000, "a")
-		c.deliver(t, to("lts"))
-		if n := s.requests(); n > 100 {
-			t.Errorf("%d requests for 3000 batches", n)
-		}
-	})
-}
-
 // One 413 does not make all later requests small: metadata may be its cause, or the operator raises the storage's limit.
 func TestRequestsGrowAgainAfter413(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -281,7 +268,7 @@ func TestSkipDiscardsUncountedLetters(t *testing.T) {
 	})
 }
 
-// A storage fails for a dead letter alone. The backlog waits, to keep the order of samples, until the operator purges the letter.
+// A storage fails for a dead letter alone. The backlog does not wait for it, and a purge ends its retries.
 func TestPurgeEndsRetryOfDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, refuseSeries("bad_a", "bad_b"))
@@ -292,18 +279,21 @@ func TestPurgeEndsRetryOfDeadLetter(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		c.batch("", 2, "good")
 		time.Sleep(time.Second)
-		s.check(t, 1)
+		s.check(t, 2)
 		c.operate(&fsm.DeadLetterOp{Op: fsm.OpPurge})
 		expect.Equal(t, "delivered samples", c.drained(t, "lts").Delivered, 2)
+		before := s.requests()
+		time.Sleep(time.Minute)
+		expect.Equal(t, "requests after the purge", s.requests(), before)
 	})
 }
 
 // A job meets the storage's limit on series. The storage goes on taking the job's old series, which lie between the new ones, and are too
-// many for a search. They all arrive, and the job is searched only once.
+// many for a search. They all arrive, and the job is searched a little once a minute.
 func TestOldSeriesOutlastALimitOnSeries(t *testing.T) {
 	for name, oldOneIn := range map[string]int{"many old series": 4, "few old series": 400} {
 		run(t, name, func(t *testing.T) {
-			const series, scrapes = 8000, 12
+			const series, scrapes = 4000, 8
 			c, s := newRig(t, func(w *write) answer {
 				return w.storage.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "new") })
 			})
@@ -320,7 +310,7 @@ func TestOldSeriesOutlastALimitOnSeries(t *testing.T) {
 			}
 			c.drained(t, "lts")
 			s.check(t, scrapes*series/oldOneIn)
-			if n := s.requests() - searched; n > 3*scrapes {
+			if n := s.requests() - searched; n > 25*scrapes {
 				t.Errorf("%d requests for %d scrapes after the first one", n, scrapes)
 			}
 		})
@@ -380,8 +370,9 @@ func TestRefusedSeriesAreNotSearchedAgain(t *testing.T) {
 // The limit is raised, but one series of the job has a sample out of order. The other samples count as delivered.
 func TestLateSampleDoesNotKeepAJobRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _, refused := leadWithRefusedJob(t, func(*write) answer {
-			return answer{status: 400, body: "user=limited: err: out of order sample", store: true}
+		c, _, refused := leadWithRefusedJob(t, func(w *write) answer {
+			w.storage.last["new_00777"] = 3
+			return w.storage.cortex(w, func(point) bool { return false })
 		})
 		c.batch("limited", 2, refused...)
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 5000, dead letters 5000, dropped map[out_of_order:1]")

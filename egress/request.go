@@ -1,193 +1,160 @@
 package egress
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
+	"sync/atomic"
+	"time"
 
-	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/refusal"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// decodedMax bounds the decoded size of a request. The decoded size of a stretch is far below.
-const decodedMax = 256 << 20
+// piece is a body that can be sent as it is, with samples of one account: a batch, a part of one, or some series of a
+// regrouped window.
+type piece struct {
+	wire.Part
+	account     *account
+	isRegrouped bool
+}
 
-// request is one request to the destination. No two requests of a stretch share a series.
+// request is what is sent at once: pieces of one tenant in one protocol, in the order of the log.
 type request struct {
-	tenant      *tenantPart
-	protocol    wire.Protocol
-	body        []byte
-	samples     uint64
-	batches     []batchPart // the batches from which the request is made; empty in a search, and for a dead letter
-	isOneSeries bool        // halve has found that the request cannot be divided
-	joined      bool        // the body was joined from those of the batches, and never decoded
-	letter      string      // id of the dead letter that the request carries, if any
-	answer      client.Answer
+	tenant   string
+	protocol wire.Protocol
+	pieces   []piece
+	isProbe  bool // its samples are sent only to learn something. They are not counted, and travel again later
 
-	hasKnownRefused bool // all series of the request are known to be refused
-
-	// These fields are set by decodeBody. There is a record for each series of each batch.
-	decoded *wire.Request
-	records []refusal.Record
-	labels  []wire.Label // reused memory for the labels of one series
+	// The parts of a request inherit the fields below.
+	*effort
+	class        class
+	classified   int    // version of refusedSeries by which class was found
+	isSearchDue  bool   // its series are known to be refused, and some may be accepted by now
+	isInspected  bool   // all pieces can be decoded, and sharesSeries is known
+	sharesSeries bool   // two pieces have the same series, so they must go one after the other
+	hadRepeats   bool   // it is a part of a request with several samples of one series
+	isUncertain  bool   // an attempt has had an unknown outcome
+	isWitnessed  bool   // single samples have shown that not all of its batch is refused for its time
+	isRechecked  bool   // see recheck
+	refusedAt    moment // when it was first refused, without proof that the destination accepts anything
+	failures     failures
 }
 
-// batchPart is the part of a batch that a request carries.
-type batchPart struct {
-	*batch
-	series int // how many series of the batch the request has
+// effort is what all parts of one planned request share.
+type effort struct {
+	splits    atomic.Int32  // how often its refused parts were divided by series
+	isProven  atomic.Bool   // the destination accepts other samples, so a refusal is a verdict on these
+	delivered atomic.Uint64 // samples that the destination has confirmed
 }
 
-// countUnconfirmedSamples counts the samples that the destination has not written, by the counts in its answer. The answer does not say
-// which samples these are. So they count as dropped, and the request as delivered.
-func (r *request) countUnconfirmedSamples(a *client.Answer) {
-	if a.Outcome != client.Delivered && (a.Outcome != client.Refused || a.Written == 0) {
+// failures counts the attempts that ended without a verdict on the samples.
+type failures struct {
+	count int
+	cuts  int // attempts whose connection broke or fell silent
+	alone int // attempts after which the destination accepted another group
+	first time.Time
+	last  moment // when the last of them began
+}
+
+func newRequest(tenant string, protocol wire.Protocol, pieces ...piece) *request {
+	return &request{tenant: tenant, protocol: protocol, pieces: pieces, effort: &effort{}}
+}
+
+// with returns a request for a part of r.
+func (r *request) with(pieces ...piece) *request {
+	part := *r
+	part.pieces = pieces
+	return &part
+}
+
+// probeWith returns a probe with some samples of r.
+func (r *request) probeWith(p piece) *request {
+	probe := newRequest(r.tenant, r.protocol, p)
+	probe.isProbe = true
+	return probe
+}
+
+// counts adds up the counts of all pieces.
+func (r *request) counts() (sum wire.Counts) {
+	for i := range r.pieces {
+		sum.Add(&r.pieces[i].Counts)
+	}
+	return sum
+}
+
+func (r *request) samples() uint64 { return r.counts().Samples() }
+
+func (r *request) size() size { return sizeOf(r.pieces) }
+
+// size is the size of a request, or the limit for one. Stored is the size of its Snappy body.
+type size = wire.PartLimits
+
+func sizeOf(pieces []piece) (s size) {
+	for i := range pieces {
+		decoded, _ := wire.DecodedLen(pieces[i].Body) // the planner has checked it
+		s = addSizes(s, size{Samples: pieces[i].Counts.Samples(), Decoded: decoded, Stored: len(pieces[i].Body)})
+	}
+	return s
+}
+
+func addSizes(a, b size) size {
+	return size{Samples: a.Samples + b.Samples, Decoded: a.Decoded + b.Decoded, Stored: a.Stored + b.Stored}
+}
+
+func fits(s, limit size) bool {
+	return s.Samples <= limit.Samples && s.Decoded <= limit.Decoded && s.Stored <= limit.Stored
+}
+
+// group returns the group of the first piece, and whether all pieces have it.
+func (r *request) group() (id fsm.GroupID, isOnly bool) {
+	id = r.pieces[0].account.group
+	return id, !slices.ContainsFunc(r.pieces, func(p piece) bool { return p.account.group != id })
+}
+
+// hasExtras says whether the request has exemplars or metadata.
+func (r *request) hasExtras() bool {
+	c := r.counts()
+	return c.Exemplars+c.Metadata > 0
+}
+
+// mayBeRepeat says whether an earlier leader may have delivered some of the samples.
+func (r *request) mayBeRepeat() bool {
+	return slices.ContainsFunc(r.pieces, func(p piece) bool { return p.account.mayBeRepeat })
+}
+
+// body joins the pieces. For remote write 1.0 it decodes nothing.
+func (r *request) body() ([]byte, error) { return joinPieces(r.protocol, r.pieces) }
+
+func joinPieces(protocol wire.Protocol, pieces []piece) ([]byte, error) {
+	if len(pieces) == 1 {
+		return pieces[0].Body, nil
+	}
+	bodies := make([][]byte, len(pieces))
+	for i := range pieces {
+		bodies[i] = pieces[i].Body
+	}
+	if protocol == wire.V1 {
+		return wire.MergeV1(nil, bodies...)
+	}
+	return wire.MergeV2(nil, bodies...)
+}
+
+// count counts all samples of the request: the given number as delivered, and the others as dropped for a reason.
+func (r *request) count(delivered uint64, reason string) {
+	for i := range r.pieces {
+		p := &r.pieces[i]
+		n := min(delivered, p.Counts.Samples())
+		delivered -= n
+		r.countSamples(p.account, n, p.Counts.Samples()-n, reason)
+	}
+}
+
+func (r *request) countSamples(a *account, delivered, dropped uint64, reason string) {
+	if r.isProbe {
 		return
 	}
-	missing := r.samples - min(a.Written, r.samples)
-	r.tenant.mu.Lock()
-	defer r.tenant.mu.Unlock()
-	r.tenant.tally.dropSamples(string(cmp.Or(a.Reason, client.Other)), missing)
-	r.tenant.tally.Delivered -= missing // all samples of the request are counted as delivered later, the missing ones included
-	a.Outcome = client.Delivered
-}
-
-// decodeBody decodes the body, unless that is done. Samples of invalid series count as dropped. Samples that this version of highlander has
-// accepted are valid.
-func (r *request) decodeBody() error {
-	if r.decoded != nil {
-		return nil
-	}
-	decoded := &wire.Request{MaxStored: wire.Unbounded}
-	if len(r.body) > 0 { // the body is empty if no batch could be decoded
-		raw, err := wire.Decompress(nil, r.body, decodedMax)
-		if err != nil {
-			return err
-		}
-		if err := decoded.Scan(raw, r.protocol, wire.Labels{}); err != nil {
-			return err
-		}
-	}
-	found := decoded.Counts.Samples()
-	if found > r.samples {
-		return fmt.Errorf("%d samples were found, the headers say %d", found, r.samples)
-	}
-	r.tenant.tally.dropSamples(DroppedInvalid, r.samples-found)
-	r.samples, r.decoded = found, decoded
-	r.listRecords()
-	return nil
-}
-
-// listRecords makes a record for each series of each batch. Groups, and the jobs within them, become numbers.
-func (r *request) listRecords() {
-	r.records = make([]refusal.Record, 0, len(r.decoded.Series))
-	numbers := map[[2]string]int32{} // numbers of groups, and of jobs within a group
-	number := func(group, job string) int32 {
-		n, known := numbers[[2]string{group, job}]
-		if !known {
-			n = int32(len(numbers))
-			numbers[[2]string{group, strings.Clone(job)}] = n
-		}
-		return n
-	}
-	for from, b := range r.batches {
-		group := number(b.Group.Name, "")
-		for range min(b.series, len(r.decoded.Series)-len(r.records)) {
-			i := len(r.records)
-			counts := &r.decoded.Series[i].Counts
-			r.records = append(r.records, refusal.Record{
-				Series: r.decoded.WrittenHash(i), Group: group, Job: number(b.Group.Name, r.labelValue(int32(i), "job")), Batch: int32(from),
-				Samples: counts.Samples(), Newest: counts.MaxTime,
-			})
-		}
-	}
-}
-
-// validRecords lists the records whose series are valid, so that they can be sent.
-func (r *request) validRecords() []int32 {
-	list := make([]int32, 0, len(r.records))
-	for i := range r.records {
-		if r.decoded.Series[i].Reason == "" {
-			list = append(list, int32(i))
-		}
-	}
-	return list
-}
-
-// withRecords returns a new request with some records of a decoded request. Several goroutines may call it.
-func (r *request) withRecords(records []int32, withMetadata bool) (*request, error) {
-	r.tenant.mu.Lock()
-	defer r.tenant.mu.Unlock()
-	parts, err := r.decoded.Parts(records, withMetadata, wire.Unbounded)
-	if err != nil {
-		return nil, err
-	}
-	if len(parts) != 1 {
-		return nil, fmt.Errorf("%d series of tenant %q became %d bodies", len(records), r.tenant.name, len(parts))
-	}
-	return &request{tenant: r.tenant, protocol: r.protocol, body: parts[0].Body, samples: r.countSamples(records)}, nil
-}
-
-// halve divides the series of a decoded request between two requests. It returns the request itself if that has only one series.
-func (r *request) halve() (halves []*request, err error) {
-	var first, last []int32
-	if records := r.validRecords(); len(records) > 0 {
-		first, last = refusal.Search{Records: r.records}.Halve(records)
-	}
-	if r.isOneSeries = len(first) == 0; r.isOneSeries {
-		return []*request{r}, nil
-	}
-	for i, records := range [][]int32{first, last} {
-		half, err := r.withRecords(records, i == 0)
-		if err != nil {
-			return nil, err
-		}
-		half.hasKnownRefused = r.hasKnownRefused
-		for _, n := range records {
-			half.countSeriesOf(r.batches[r.records[n].Batch].batch)
-		}
-		halves = append(halves, half)
-	}
-	return halves, nil
-}
-
-// newestRecords returns the last one of the given records of each series. Records with only exemplars do not count.
-func (r *request) newestRecords(records []int32) []int32 {
-	newest := make(map[uint64]int32)
-	for _, i := range records {
-		if r.records[i].Samples > 0 {
-			newest[r.records[i].Series] = i
-		}
-	}
-	return slices.Sorted(maps.Values(newest))
-}
-
-// countSeriesOf notes that the next series of the request comes from this batch.
-func (r *request) countSeriesOf(from *batch) {
-	if n := len(r.batches); n == 0 || r.batches[n-1].index != from.index {
-		r.batches = append(r.batches, batchPart{from, 0})
-	}
-	r.batches[len(r.batches)-1].series++
-}
-
-// countSamples adds up the samples of some records.
-func (r *request) countSamples(records []int32) (n uint64) {
-	for _, i := range records {
-		n += r.records[i].Samples
-	}
-	return n
-}
-
-// labelValue returns the value of a label of a series. The value is a part of the decoded body, not a copy.
-func (r *request) labelValue(series int32, name string) string {
-	r.labels = r.decoded.Labels(int(series), r.labels[:0])
-	for _, l := range r.labels {
-		if l.Name == name {
-			return l.Value
-		}
-	}
-	return ""
+	r.delivered.Add(delivered)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.tally.Delivered += delivered
+	a.tally.dropSamples(reason, dropped)
 }

@@ -231,6 +231,17 @@ func (c *cluster) scrapes(n int, names ...string) {
 	}
 }
 
+// scrapesInParts commits n scrapes, 15 s apart and up to now, each in some batches, as the shards of a Prometheus would.
+func (c *cluster) scrapesInParts(n, parts int, names []string) {
+	c.t.Helper()
+	for i := range n {
+		at := time.Now().Add(time.Duration(i+1-n) * 15 * time.Second)
+		for part := range slices.Chunk(names, len(names)/parts) {
+			c.batch("", at.UnixMilli(), part...)
+		}
+	}
+}
+
 func labelsOf(name string) []prompb.Label {
 	return []prompb.Label{{Name: "__name__", Value: name}, {Name: "job", Value: "test"}}
 }

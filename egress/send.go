@@ -2,258 +2,282 @@ package egress
 
 import (
 	"context"
-	"math/rand/v2"
+	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// sendRequests sends requests side by side, until the destination has accepted or refused each of them. It counts the samples of accepted
-// requests as delivered. It returns the refused requests.
-func (s *session) sendRequests(ctx context.Context, requests []*request) (refused []*request, err error) {
-	all, sending := errgroup.WithContext(ctx)
-	for _, r := range requests {
-		all.Go(func() (err error) {
-			r.answer, err = s.sendRequest(sending, r)
-			return err
-		})
+const (
+	// failuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new connection. A proxy may fail
+	// because of the size, or the destination's name may have another address by now.
+	failuresUntilChange = 3
+	// samplesTiny is down to how many samples a request that keeps failing is divided.
+	samplesTiny = 500
+)
+
+var (
+	// errNothingLeft: all samples of a request have passed sample_age_limit, or are left to a cursor of their own.
+	errNothingLeft = errors.New("nothing is left of the request")
+	// errTrySmaller: a request keeps failing, and its size may be the cause.
+	errTrySmaller = errors.New("the request must become smaller")
+)
+
+// offer brings a request to the destination. When it returns nil, each sample is counted, waits to become a dead letter,
+// or is left to a cursor of its own.
+func (s *session) offer(ctx context.Context, r *request) error {
+	if s.trim(r); len(r.pieces) == 0 {
+		return nil
 	}
-	if err := all.Wait(); err != nil {
-		return nil, err
+	if r.samples() == 0 {
+		return s.offerMetadata(ctx, r)
 	}
-	for _, r := range requests {
-		switch {
-		case r.answer.Outcome == client.Delivered:
-			if r.hasKnownRefused {
-				if err := r.decodeBody(); err != nil {
-					return nil, err
-				}
-				s.refused.forgetDelivered(r, r.validRecords())
-			}
-			r.tenant.tally.Delivered += r.samples
-		case isUnanswered(r.answer), r.answer.Outcome == client.TooLarge && r.hasKnownRefused && !r.isOneSeries:
-			more, err := s.sendInHalves(ctx, r)
-			if err != nil {
-				return nil, err
-			}
-			refused = append(refused, more...)
-		default:
-			refused = append(refused, r)
-		}
+	if d, must := s.divideBeforeSending(r); must {
+		return s.offerParts(ctx, d)
 	}
-	return refused, nil
+	if isDropped, err := s.dropIfTooOld(ctx, r); isDropped || err != nil {
+		return err
+	}
+	answer, err := s.send(ctx, r)
+	switch {
+	case errors.Is(err, errNothingLeft):
+		return nil
+	case errors.Is(err, errTrySmaller):
+		return s.offerSmaller(ctx, r, answer)
+	case err != nil:
+		return err
+	case answer.Outcome != client.Delivered:
+		return s.resolveRefusal(ctx, r, answer)
+	case answer.Confirmed:
+		r.count(answer.Written, DroppedRefused)
+	default:
+		r.count(r.samples(), "")
+	}
+	s.forgetRefused(r)
+	return nil
 }
 
-// sendRequest sends a request until the destination has accepted or refused its samples or its tenant. ctx ends the pauses. A failed
-// attempt without an error means that the request must be divided.
-func (s *session) sendRequest(ctx context.Context, r *request) (client.Answer, error) {
-	for {
-		if err := s.waitForSlot(ctx); err != nil {
-			return client.Answer{}, err
-		}
-		answer := s.target.client.Send(s.sendCtx, client.Request{ // Send checks the lease immediately before
-			Tenant: r.tenant.name, Protocol: r.protocol, Body: r.body, Samples: r.samples,
-			Zstd: s.target.Queue.MaxBytesPerSecond > 0, // zstd costs CPU time and saves bandwidth, so it is used where bandwidth is limited
-		})
-		s.metrics.observeAnswer(answer)
-		if answer.Confirmed {
-			r.countUnconfirmedSamples(&answer)
-		}
-		s.noteAnswer(r, answer)
-		switch answer.Outcome {
-		case client.Retry, client.TimedOut, client.Cancelled: // the request is sent again
-		case client.WrongProtocol:
-			if s.newestProtocol.Swap(uint32(wire.V1)) != uint32(wire.V1) {
-				s.logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", answer.String())
-			}
-			return answer, errRereadBatches
-		default: // delivered or refused
-			return answer, nil
-		}
-		if ctx.Err() != nil {
-			return answer, context.Cause(ctx)
-		}
-		if s.mustRereadBatches(r) {
-			return answer, errRereadBatches
-		}
-		if isUnanswered(answer) && s.mustDivide(r) {
-			return answer, nil
-		}
+// divideBeforeSending divides a request that has series which are known to be refused, or that is too large by now.
+func (s *session) divideBeforeSending(r *request) (d division, must bool) {
+	if d, must = s.divideByClass(r); must {
+		return d, true
 	}
+	if n := s.pace.partsFor(r); n > 1 {
+		return s.divideForSize(r, n)
+	}
+	if len(r.pieces) > 1 && s.tooOld.hasGroupOf(r) {
+		return s.divideForSize(r, len(r.pieces))
+	}
+	return d, false
 }
 
-// mustRereadBatches says whether the batches of a failed request must be read again: requests are smaller by now, or samples have passed
-// sample_age_limit. It returns false if the destination has accepted something of their stretch, or may do so with a request in flight:
-// that would be sent again.
-func (d *delivery) mustRereadBatches(r *request) bool {
-	if r.letter != "" { // the dead letter may cause the failures, and an operator may have purged it
-		return !slices.ContainsFunc(d.State.DeadLettersToRetry(d.destination), func(l fsm.DeadLetter) bool { return l.ID == r.letter })
+// offerSmaller offers a request that keeps failing in two parts.
+func (s *session) offerSmaller(ctx context.Context, r *request, last client.Answer) error {
+	before := r.size()
+	d, ok := s.divideForSize(r, 2)
+	if !ok {
+		r.failures.count = 0
+		d.parts = []*request{r}
 	}
-	d.mu.Lock()
-	inFlight := d.inFlight
-	d.mu.Unlock()
-	if r.tenant.stretch == nil || inFlight > 0 || !r.tenant.stretch.isUndelivered() {
-		return false
+	if err := s.offerParts(ctx, d); err != nil {
+		return err
 	}
-	return r.samples > uint64(d.pace.get().samples) || r.tenant.hasBatchOlderThan(d.oldestAllowedTime())
+	if last.Status != 0 && last.Outcome != client.Limited && before.Samples > samplesTiny && s.isAccepting.Load() {
+		s.pace.noteSmallerHelped(before, r.failures.first)
+	}
+	return nil
 }
 
-// mustDivide says whether a failed request must be divided: requests are smaller by now, and a part of its stretch is delivered.
-func (d *delivery) mustDivide(r *request) bool {
-	return len(r.batches) > 0 && !r.isOneSeries && !r.tenant.stretch.isUndelivered() && r.samples > uint64(d.pace.get().samples)
-}
-
-// sendInHalves divides the series of a request between two requests, and sends these as sendRequests does.
-func (s *session) sendInHalves(ctx context.Context, r *request) (refused []*request, err error) {
-	if err := s.builder.decodeRequest(r); err != nil {
-		return nil, err
-	}
-	halves, err := r.halve()
-	if err != nil {
-		return nil, err
-	}
-	return s.sendRequests(ctx, halves)
-}
-
-// waitForSlot waits until one more request may be sent. While the destination fails, one request is sent at a time, after a growing pause.
-func (d *delivery) waitForSlot(ctx context.Context) error {
-	for ctx.Err() == nil {
-		d.mu.Lock()
-		most := d.target.Queue.MaxShards
-		if d.failures > 0 {
-			most = 1
-		}
-		free, wait, changed := d.inFlight < most, time.Until(d.until), d.changed
-		if free && wait <= 0 {
-			d.inFlight++
-			d.mu.Unlock()
-			d.metrics.inFlight.Inc()
+// offerMetadata sends a request without samples a few times at most. Sources repeat their metadata, and no sample may
+// wait for it.
+func (s *session) offerMetadata(ctx context.Context, r *request) error {
+	for n := 1; n <= failuresUntilChange; n++ {
+		answer, err := s.attempt(ctx, r, nil)
+		if errors.Is(err, errNothingLeft) || err == nil && !isFailure(answer) {
 			return nil
 		}
-		d.mu.Unlock()
-		if free {
-			_ = sleep(ctx, wait)
-			continue
+		if err == nil {
+			err = sleep(ctx, backoff(n, s.target.Queue.MinBackoff, s.target.Queue.MaxBackoff))
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if err != nil {
+			return err
 		}
 	}
-	return context.Cause(ctx)
+	return nil
 }
 
-// failuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new connection. A proxy may fail
-// because of the size, or the destination's name may have another address by now.
-const failuresUntilChange = 3
+// trim takes out of a request what must not be sent any more.
+func (s *session) trim(r *request) {
+	if slices.ContainsFunc(r.pieces, s.lanes.takesPiece) {
+		r.pieces = slices.DeleteFunc(slices.Clone(r.pieces), s.lanes.takesPiece)
+	}
+	if s.target.Queue.SampleAgeLimit > 0 {
+		young := wire.Everything()
+		young.From = s.oldestAllowedTime()
+		s.reduce(r, func(c *wire.Counts) bool { return c.Samples() > 0 && c.MinTime < young.From }, young, s.ageLimitReason())
+	}
+}
 
-// slowFailure is how long a failed request must have taken, so that its size may be the cause: a storage or a proxy has given up.
-const slowFailure = time.Second
+// send sends a request until the destination has accepted or refused its samples.
+func (s *session) send(ctx context.Context, r *request) (client.Answer, error) {
+	for {
+		inRow := 0
+		answer, err := s.attempt(ctx, r, func(a client.Answer, began moment) { inRow = s.noteFailure(r, a, began) })
+		if err != nil || !isFailure(answer) {
+			return answer, err
+		}
+		failed := time.Now()
+		if err := s.separateIfAlone(ctx, r, answer); err != nil {
+			return answer, err
+		}
+		if r.failures.count > failuresUntilChange && answer.Status == http.StatusInternalServerError {
+			s.removeExtras(r)
+		}
+		if len(r.pieces) > 0 && r.mustBecomeSmaller(answer, inRow) {
+			return answer, errTrySmaller
+		}
+		// The gate's pause ends with each success, so a request that fails among good ones needs a pause of its own.
+		pause := backoff(r.failures.count, s.target.Queue.MinBackoff, s.target.Queue.MaxBackoff)
+		if s.trim(r); len(r.pieces) > 0 && r.failures.count > inRow {
+			if err := sleep(ctx, time.Until(failed.Add(pause))); err != nil {
+				return answer, err
+			}
+		}
+	}
+}
 
-// noteAnswer frees the slot of a request, and decides when the next one may follow.
-func (d *delivery) noteAnswer(r *request, answer client.Answer) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.metrics.inFlight.Dec()
-	d.inFlight--
-	close(d.changed)
-	d.changed = make(chan struct{})
-	accepts := acceptsSamples(answer) || r.hasKnownRefused && answer.Partial // such a request is expected to be refused
-	d.accepts.Store(accepts)
-	d.isUnanswered = isUnanswered(answer)
-	keepsFailing := d.isUnanswered && d.failures >= failuresUntilChange
-	isUnfinished := answer.Outcome == client.TimedOut || answer.Outcome == client.Cancelled // drop_oldest may cancel each large request
-	if answer.Outcome == client.Limited || isUnfinished || keepsFailing {
-		d.pace.halveRequests(r.samples)
+// mustBecomeSmaller says whether a failed request should be divided. inRow counts the failures of all requests.
+func (r *request) mustBecomeSmaller(a client.Answer, inRow int) bool {
+	_, isOneGroup := r.group()
+	switch samples := r.samples(); {
+	case r.isProbe, a.Outcome == client.Retry && a.Status == 0 && !a.Cut: // or there was no connection
+		return false
+	case a.Outcome == client.Limited:
+		return samples > samplesSmall
+	case a.Outcome == client.TimedOut && samples > samplesSmall:
+		return true
+	case r.failures.count <= failuresUntilChange && (inRow <= failuresUntilChange || a.Cut):
+		return false
+	default:
+		return samples > samplesTiny || !isOneGroup
 	}
-	if (answer.Outcome == client.TimedOut || keepsFailing) && answer.Took >= slowFailure && r.samples > samplesFirst {
-		d.pace.halveLargestRequest(max(r.samples, 2*samplesFirst), answer.Took) // not below samplesFirst: the cause may also be an outage
+}
+
+// attempt waits at the gate and sends a request once. After a failure it calls onFailure, if that is set, before the gate
+// lets the next request in.
+func (s *session) attempt(ctx context.Context, r *request, onFailure func(client.Answer, moment)) (client.Answer, error) {
+	if len(r.pieces) == 0 {
+		return client.Answer{}, errNothingLeft
 	}
-	if answer.Outcome == client.Delivered {
-		d.pace.noteDelivered(r.samples, answer.Took)
+	held := r.size().Stored
+	if err := s.gate.enter(ctx, r, held); err != nil {
+		return client.Answer{}, err
 	}
-	if keepsFailing {
-		d.target.client.Close()
+	defer s.gate.leave(held)
+	s.trim(r)
+	body, err := r.body()
+	if err != nil && s.inspect(r) {
+		body, err = r.body()
 	}
+	if len(r.pieces) == 0 {
+		return client.Answer{}, errNothingLeft
+	}
+	if err != nil {
+		return client.Answer{}, fmt.Errorf("join the batches from entry %d on: %w", r.pieces[0].account.index, err)
+	}
+	began, departure := s.accepted.now(), s.pace.depart(r.size(), s.gate.bytesInFlight())
+	s.metrics.inFlight.Inc()
+	answer := s.target.client.Send(s.sendCtx, client.Request{ // Send checks the lease immediately before
+		Tenant: r.tenant, Protocol: r.protocol, Body: body, Samples: departure.size.Samples, Patience: s.patienceFor(r),
+		Zstd: s.target.Queue.MaxBytesPerSecond > 0 || s.repeats.isVictoriaMetrics.Load() && s.pace.isLinkFull(),
+	})
+	s.metrics.inFlight.Dec()
+	s.noteAnswer(r, answer, departure, began)
 	switch {
-	case accepts:
-		d.failures, d.failedAlone = 0, 0
-		d.accepted.Add(1)
-		d.status.set(Up, "")
-		r.tenant.accepted.Store(true)
-	case d.isUnanswered:
-		d.beginPause(Retrying, answer.String(), answer.RetryAfter)
+	case answer.Outcome == client.WrongProtocol:
+		if s.newestProtocol.Swap(uint32(wire.V1)) != uint32(wire.V1) {
+			s.logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", answer.String())
+		}
+		return answer, errRereadBatches
+	case isFailure(answer) && onFailure != nil:
+		onFailure(answer, began)
 	}
+	return answer, nil
 }
 
-// isUnanswered says whether an attempt has failed without a word about its samples or its tenant.
-func isUnanswered(a client.Answer) bool {
-	return a.Outcome == client.Retry || a.Outcome == client.TimedOut
-}
-
-// acceptsSamples says whether a destination accepts samples, by its answer to a request. Samples that are refused only for their time count
-// as accepted.
-func acceptsSamples(a client.Answer) bool {
-	return a.Outcome == client.Delivered || a.Reason.AboutTime()
-}
-
-// pauseAfter begins a pause after an answer that makes other requests useless for now.
-func (d *delivery) pauseAfter(state, why string, asked time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.beginPause(state, why, asked)
-}
-
-// beginPause begins a pause in which nothing is sent. It is as long as the destination has asked for, or longer. Requests that fail side by
-// side count as one failure. The caller holds the lock.
-func (d *delivery) beginPause(state, why string, asked time.Duration) {
-	d.status.set(state, why)
-	d.metrics.retries.Inc()
-	now := time.Now()
-	if !now.Before(d.until) {
-		d.countFailure()
-		asked = max(asked, backoff(d.failures, d.target.Queue.MinBackoff, d.target.Queue.MaxBackoff))
+// patienceFor returns how long a request waits for a response; zero means remote_timeout. Only the quick responses to
+// other requests show that a silent connection is not a slow storage.
+func (s *session) patienceFor(r *request) time.Duration {
+	if r.failures.cuts >= failuresUntilChange || r.failures.cuts > 0 && !s.isAccepting.Load() {
+		return 0
 	}
-	if until := now.Add(asked); until.After(d.until) {
-		d.until = until
-	}
+	return s.pace.patience()
 }
 
-// countFailure counts a failure. For a single tenant, it also notes whether other tenants were accepted since the failure before. The
-// caller holds the lock.
-func (d *delivery) countFailure() {
-	if d.failures++; d.others == nil {
+// noteAnswer learns from the response to one attempt.
+func (s *session) noteAnswer(r *request, a client.Answer, d departure, began moment) {
+	s.metrics.observeAnswer(a, r.isProbe || r.splits.Load() > 0)
+	if a.Outcome == client.Delivered {
+		s.repeats.isVictoriaMetrics.Store(a.IsVictoriaMetrics)
+		s.pace.noteDelivered(d, a)
+	} else {
+		s.pace.noteFailure(d, a)
+	}
+	isExpected := r.class != unknownSeries && a.Outcome == client.Refused
+	if d.size.Samples == 0 || a.Outcome != client.Delivered && !a.Reason.AboutTime() && !isExpected {
 		return
 	}
-	accepted := d.others.accepted.Load()
-	if d.failures > 1 && accepted != d.othersAccepted {
-		d.failedAlone++
-	}
-	d.othersAccepted = accepted
+	s.accepted.note(r, began)
+	s.gate.noteAccepted(r.tenant)
+	s.isAccepting.Store(true)
+	s.status.noteAccepted()
 }
 
-// backoff returns the pause after so many failures in a row. It doubles from low to high. Each pause is shortened at random by at most a
-// tenth, so that several nodes or destinations do not retry at the same moment.
-func backoff(failures int, low, high time.Duration) time.Duration {
-	d := low
-	for ; failures > 1 && d < high; failures-- {
-		d *= 2
+// noteFailure begins a pause after a failed attempt. It returns the number of failures in a row.
+func (s *session) noteFailure(r *request, a client.Answer, began moment) (inRow int) {
+	if r.failures.count++; r.failures.first.IsZero() {
+		r.failures.first = time.Now()
 	}
-	d = min(d, high)
-	return d - time.Duration(rand.Int64N(int64(d)/10+1))
+	if r.failures.last == 0 {
+		r.failures.last = began
+	}
+	if a.Cut {
+		r.failures.cuts++
+	}
+	if a.Cut || a.Status/100 == 5 || a.Outcome == client.TimedOut {
+		r.isUncertain, r.isRechecked = true, false
+	}
+	if a.Outcome == client.Cancelled {
+		return 0
+	}
+	s.isAccepting.Store(false)
+	s.metrics.retries.Inc()
+	inRow = s.gate.noteFailure(r.tenant, refusesTenant(a), a.RetryAfter)
+	if a.Outcome == client.NotAllowed || max(inRow, r.failures.count) > failuresUntilChange {
+		s.target.client.Close()
+	}
+	state, why := Retrying, a.String()
+	if a.Outcome == client.NotAllowed {
+		state = Blocked
+	}
+	if a.RetryAfter > 0 {
+		why += fmt.Sprintf(" (it asks for a pause until %s; `highlander destination resume` ends the pause)",
+			s.Now().Add(a.RetryAfter).UTC().Format(time.TimeOnly+" MST"))
+	}
+	s.status.noteFailure(state, why, !refusesTenant(a), s.others)
+	return inRow
 }
 
-// sleep waits for d unless ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+// isFailure says whether an attempt has ended without a verdict on its samples.
+func isFailure(a client.Answer) bool {
+	return a.Outcome != client.Delivered && a.Outcome != client.Refused && a.Outcome != client.TooLarge
+}
+
+// refusesTenant says whether a destination refuses or limits the sender of a request, whatever its samples are.
+func refusesTenant(a client.Answer) bool {
+	return a.Outcome == client.NotAllowed || a.Outcome == client.Limited
 }

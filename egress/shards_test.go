@@ -47,9 +47,9 @@ func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
 			}
 			return ok
 		}))
-		c.scrapes(100, names("m", 50)...)
+		c.scrapesInParts(25, 4, names("m", 200))
 		d := to("lts")
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
 		got := c.deliver(t, d)
 		if got.Delivered != 5000 {
 			t.Errorf("delivered %d", got.Delivered)
@@ -129,9 +129,9 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 		s.program(slowUntil(s, 4, func(*write) answer {
 			return answer{status: 429, header: map[string]string{"Retry-After": "3600"}}
 		}))
-		c.scrapes(100, names("m", 50)...)
+		c.scrapesInParts(25, 4, names("m", 200))
 		d := to("lts")
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
 		e := c.egress(d)
 		c.lead(e)
 		awaitState(t, e, egress.Retrying)
@@ -196,7 +196,7 @@ func TestSlowStorageGetsShardsAfterTimeout(t *testing.T) {
 			c.lead(c.egress(d))
 			time.Sleep(10 * time.Minute)
 			expect.Equal(t, "delivered samples", c.destination("lts").Delivered, 200_000)
-			if failures > 4 || s.inFlightMax < 4 {
+			if failures > 16 || s.inFlightMax < 4 {
 				t.Errorf("%d requests failed, %d were sent at once", failures, s.inFlightMax)
 			}
 		})

@@ -105,9 +105,9 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 	}
 	dest, _ := d.State.Destination(c.destination)
 	var all fsm.Backlog
-	dropped := make(chan *stretch)
+	dropped := make(chan []*step)
 	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return d.commitStretches(ctx, at, dropped, semaphore.NewWeighted(0)) })
+	parts.Go(func() error { return d.newCommitter(at, nil, semaphore.NewWeighted(0)).commitSteps(ctx, dropped) })
 	parts.Go(func() error {
 		defer close(dropped)
 		after := at
@@ -118,16 +118,20 @@ func (e *Egress) dropBacklog(ctx context.Context, c cursorID, to, bytes uint64, 
 			if next.kind == otherEntry { // entries without samples are not worth a cursor command
 				continue
 			}
-			s := &stretch{after: after, to: next.index}
-			switch _, hasCursor := dest.Tenants[next.Group.Tenant]; {
-			case next.kind != acceptedBatch:
-			case hasCursor && !c.apart:
-				s.tally.deferToTenant(next.Group.Tenant, next.countBacklog())
-			default:
-				s.tally.dropBatch(next, reason)
-				all = all.Plus(next.countBacklog())
+			st := &step{after: after, to: next.index}
+			if next.kind == acceptedBatch {
+				a := newAccount(next)
+				if a.lane, a.isLeft = dest.LaneOf(a.group); c.apart || !a.isLeft {
+					a.isLeft, all = false, all.Plus(a.backlog)
+					a.tally.dropSamples(reason, a.backlog.Samples)
+				}
+				st.accounts = []*account{a}
 			}
-			dropped <- s
+			select {
+			case dropped <- []*step{st}:
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
 			if after = next.index; bytes > 0 && all.Bytes >= bytes {
 				break
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -33,13 +34,19 @@ type Status struct {
 	Configured bool          // this node's configuration file has the destination
 	Leading    bool          // this node leads, so it knows State and Error
 	Speed      int64         // recent bytes per second while a request is in flight; 0: not known
-	Refused    []RefusedJob
-	Tenants    []RefusedTenant
+	// SamplesPerSecond is measured like Speed.
+	SamplesPerSecond int64
+	IsLinkFull       bool // requests have lately waited for a slow link, or for a slow storage
+	Cuts             int  // requests of the last five minutes whose connection broke or fell silent
+	Repeats          Repeats
+	Refused          []RefusedJob
+	Tenants          []RefusedTenant
 }
 
 // RefusedTenant is a tenant that a destination refuses or limits while it accepts others.
 type RefusedTenant struct {
 	Tenant  string
+	Group   string // empty unless it is a single group of the tenant that waits
 	Answer  string
 	IsStuck bool // the tenant has failed stuckAfter times in a row, and each time the destination accepted others in between
 }
@@ -49,6 +56,9 @@ const stuckAfter = 30
 
 // String describes the refusal for people.
 func (r RefusedTenant) String() string {
+	if r.Group != "" {
+		return fmt.Sprintf("fails for group %q: %s", path.Join(r.Tenant, r.Group), r.Answer)
+	}
 	return fmt.Sprintf("refuses or limits tenant %q: %s", r.Tenant, r.Answer)
 }
 
@@ -89,8 +99,11 @@ func (e *Egress) Status() []Status {
 // describeDeliveries adds to a status what only the leader's deliveries to the destination know.
 func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveries map[cursorID]*delivery) {
 	s.State, s.Error, s.Since = d.status.get()
-	s.Speed = d.metrics.speed.Load()
-	if s.Refused = d.refused.listCauses(); s.State == Up && len(s.Refused) > 0 {
+	if d.target != nil {
+		d.pace.describe(s)
+		s.Repeats = d.repeats.summary()
+	}
+	if s.Refused = d.refused.listJobs(); s.State == Up && len(s.Refused) > 0 {
 		s.Error = s.Refused[0].String()
 	}
 	for _, c := range listCursorIDs(dest)[1:] {
@@ -98,14 +111,13 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 		if apart == nil {
 			continue
 		}
-		s.Refused = append(s.Refused, apart.refused.listCauses()...)
-		apart.mu.Lock()
-		isUnanswered, failedAlone := apart.isUnanswered, apart.failedAlone
-		apart.mu.Unlock()
+		s.Refused = append(s.Refused, apart.refused.listJobs()...)
+		isUnanswered, failedAlone := apart.status.getFailures()
+		lane, _ := fsm.ParseLane(c.tenant)
 		switch state, why, since := apart.status.get(); {
 		case state != Retrying && state != Blocked:
 		case !isUnanswered || failedAlone > 1:
-			s.Tenants = append(s.Tenants, RefusedTenant{c.tenant, why, failedAlone >= stuckAfter})
+			s.Tenants = append(s.Tenants, RefusedTenant{lane.Tenant, lane.Name, why, failedAlone >= stuckAfter})
 		case s.State == Up: // the destination is down, and the other tenants have sent nothing that would show it
 			s.State, s.Error, s.Since = state, why, since
 		}
@@ -145,6 +157,39 @@ type deliveryStatus struct {
 	state string
 	err   string
 	since time.Time
+
+	// These fields are for the delivery of a lane.
+	isUnanswered   bool   // the last request got no answer, or an error of the storage itself
+	isFailing      bool   // nothing was accepted since the last failure
+	failedAlone    int    // failures since the last success between which the destination accepted others
+	othersAccepted uint64 // their accepted requests at the last failure
+}
+
+func (d *deliveryStatus) noteAccepted() {
+	d.set(Up, "")
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.isFailing, d.failedAlone = false, 0
+}
+
+// noteFailure shows a failure. For a lane, others is the delivery of all others.
+func (d *deliveryStatus) noteFailure(state, why string, isUnanswered bool, others *delivery) {
+	if d.set(state, why); others == nil {
+		return
+	}
+	accepted := others.accepted.total()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isFailing && accepted != d.othersAccepted {
+		d.failedAlone++
+	}
+	d.isUnanswered, d.isFailing, d.othersAccepted = isUnanswered, true, accepted
+}
+
+func (d *deliveryStatus) getFailures() (isUnanswered bool, alone int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.isUnanswered, d.failedAlone
 }
 
 // set changes the shown state. err says why the destination is not up.
