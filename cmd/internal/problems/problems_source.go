@@ -208,6 +208,7 @@ func sourceCommand(op string, group fsm.GroupID, source ...string) string {
 	return "`" + strings.Join(words, " ") + "`"
 }
 
+// GroupText names a group in a sentence: group prod of tenant a.
 func GroupText(group fsm.GroupID) string {
 	if group.Tenant == "" {
 		return "group " + group.Name
