@@ -19,7 +19,7 @@ const (
 
 // Reasons for the samples that a replay has not sent when it is ended.
 const (
-	DroppedReplayCancelled = "replay_cancelled"
+	DroppedReplayCancelled = "skipped" // an operator's wish, like the skipping of a backlog
 	DroppedReplayNoRoom    = "replay_no_room"
 )
 

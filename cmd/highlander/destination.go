@@ -20,6 +20,7 @@ func destinationCommand(p *program) *cli.Command {
 				Flags: adminFlags(), Action: p.action(changeDestination("pause", "Destination %s is paused. To go on: highlander destination resume %[2]s"))},
 			{Name: "resume", ArgsUsage: "NAME", Usage: "send again after a pause",
 				Flags: adminFlags(), Action: p.action(changeDestination("resume", "Destination %[1]s gets samples again."))},
+			replayCommand(p),
 			{Name: "skip", ArgsUsage: "NAME", Usage: "drop the backlog: the destination never gets it",
 				Flags:  adminFlags(yesFlag(), &cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry of the log to skip (default: the whole backlog)"}),
 				Action: p.action(dropBacklog("skip", "Dropped %s of the backlog of %s."))},

@@ -99,8 +99,11 @@ func (n *nodeClient) sendRequest(method, path string, body []byte, result any) e
 		return n.unfit
 	}
 	timeout := answerTimeout
-	if path == joinPath {
+	switch path {
+	case joinPath:
 		timeout = joinTimeout
+	case api.ReplayPath:
+		timeout = planTimeout
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()

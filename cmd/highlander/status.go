@@ -258,4 +258,5 @@ func printDestinations(out *printer, destinations []api.DestinationStatus) {
 			text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
+	printReplays(out, destinations)
 }

@@ -23,6 +23,8 @@ type (
 	DestinationStatus  = api.DestinationStatus
 	Backlog            = api.Backlog
 	DestinationSamples = api.DestinationSamples
+	HeldSamples        = api.HeldSamples
+	ReplayStatus       = api.ReplayStatus
 	StorageStatus      = api.StorageStatus
 	DeadLetter         = api.DeadLetter
 	LetterSeries       = api.LetterSeries

@@ -98,6 +98,7 @@ func (s *Server) lead(ctx context.Context) {
 	duty("admission", s.ingest.Lead)
 	duty("delivery", s.egress.Lead)
 	duty("room", s.limiter.RunOnLeader)
+	duty("retention", s.retainer().RunOnLeader)
 	duty("upkeep", s.upkeep.runOnLeader)
 	if s.options.seams.lead != nil {
 		duty("seam", func(ctx context.Context) error { return s.options.seams.lead(ctx, s) })

@@ -78,6 +78,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.Handle("POST /v1/source", h.forwardToLeader(commandHandler(h, h.changeSourceAndWarn)))
 	mux.HandleFunc("GET /v1/source/history", h.serveSourceHistory)
 	mux.Handle("POST /v1/destination", h.forwardToLeader(commandHandler(h, h.changeDestination)))
+	mux.Handle("POST "+api.ReplayPath, h.forwardToLeader(commandHandler(h, h.changeReplay)))
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)
 	mux.HandleFunc("GET /v1/dead-letters/{id}/body", h.serveDeadLetterBody)
@@ -236,14 +237,22 @@ func (h *adminHandler) awaitCurrent(ctx context.Context, id fsm.GroupID, source 
 	}
 }
 
+func (h *adminHandler) findDestination(name string) (fsm.Destination, error) {
+	d, known := h.deps.State.Destination(name)
+	if known {
+		return d, nil
+	}
+	var names []string
+	for _, destination := range h.deps.State.Destinations() {
+		names = append(names, destination.Name)
+	}
+	return d, fmt.Errorf("%w destination %q: want one of: %s", fsm.ErrUnknown, name, strings.Join(names, ", "))
+}
+
 func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationChange) (effect api.Effect, err error) {
-	before, known := h.deps.State.Destination(a.Name)
-	if !known {
-		var names []string
-		for _, destination := range h.deps.State.Destinations() {
-			names = append(names, destination.Name)
-		}
-		return effect, fmt.Errorf("%w destination %q: want one of: %s", fsm.ErrUnknown, a.Name, strings.Join(names, ", "))
+	before, err := h.findDestination(a.Name)
+	if err != nil {
+		return effect, err
 	}
 	switch a.Op {
 	case "skip":

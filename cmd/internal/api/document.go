@@ -184,6 +184,8 @@ type DestinationStatus struct {
 	// BytesPerSecond is the recent speed of delivery to the destination; absent if that is not known.
 	BytesPerSecond int64              `json:"bytes_per_second,omitzero"`
 	Samples        DestinationSamples `json:"samples"`
+	Held           *HeldSamples       `json:"held,omitempty"`
+	Replay         *ReplayStatus      `json:"replay,omitempty"`
 }
 
 // Backlog counts the samples that a destination does not have yet.
@@ -200,6 +202,7 @@ type DestinationSamples struct {
 	Delivered  uint64            `json:"delivered"`
 	DeadLetter uint64            `json:"dead_letter"`
 	Dropped    map[string]uint64 `json:"dropped"`
+	Replayed   uint64            `json:"replayed,omitempty"` // the part of Accepted that replays have added
 	*DeprecatedDestinationSamples
 }
 

@@ -93,6 +93,7 @@ type Observation struct {
 	Split             []string // names of the nodes that follow the leader of another cluster
 	Groups            []api.GroupStatus
 	Registered        map[string]fsm.Destination
+	HoldsRefused      bool // the log keeps samples that are refused as too old
 	Registering       bool
 	Destinations      []egress.Status
 	Drops             DropCounts
@@ -156,6 +157,7 @@ type NodeReport struct {
 	Hashes   map[string]string `json:"hashes"` // hashes of the node's configuration, by key
 	Time     time.Time         `json:"time"`
 	FullIn   *float64          `json:"full_in_seconds,omitempty"`
+	LogLimit *int64            `json:"log_limit_bytes,omitempty"` // see disk.Storage.LogLimit
 }
 
 // ReadReports decodes the reports of the members that answer, by name. A report is empty if a node of another version sends an unknown

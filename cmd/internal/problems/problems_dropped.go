@@ -2,12 +2,10 @@ package problems
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -20,6 +18,7 @@ var dropMemory = map[string]time.Duration{
 	egress.DroppedTooOld: lossMemory, egress.DroppedFull: lossMemory, egress.DroppedOutOfOrder: 2 * time.Minute,
 	fsm.DroppedTrimmed: lossMemory, egress.DroppedRefused: lossMemory,
 	egress.DroppedInvalid: lossMemory, egress.DroppedUnsendable: lossMemory,
+	fsm.DroppedReplayNoRoom: lossMemory, unheld: lossMemory,
 }
 
 // DropCounts has the samples that were dropped lately. Every node counts them, so a new leader knows since when. After the time in
@@ -42,6 +41,9 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 		for reason, memory := range dropMemory {
 			id := dropID{d.Name, reason}
 			count, total := c[id], d.Dropped[reason]
+			if reason == unheld {
+				total = d.Unheld
+			}
 			if c != nil && total > count.total {
 				if now.Sub(count.last) >= memory {
 					count.samples, count.since = 0, now
@@ -93,6 +95,9 @@ var dropProblems = []struct {
 		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
 		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",
 	}, {
+		reason: fsm.DroppedReplayNoRoom, text: "A replay to %s was ended to make room in the log",
+		action: "Make the storage take more samples, or raise storage.max_bytes. Then replay what the log still has.",
+	}, {
 		reason: egress.DroppedOutOfOrder, after: outOfOrderAfter, text: "%s keeps refusing samples as out of order",
 		action: "See in the log of the storage which series these are. Usually two groups or two targets send the same labels.",
 	},
@@ -108,25 +113,5 @@ func findSamplesDropped(l *Observation, report func(api.Problem)) {
 				break
 			}
 		}
-	}
-}
-
-// findSamplesTooOld finds destinations that refuse samples as too old: these samples are lost. The counter includes samples that highlander
-// itself drops because of sample_age_limit, as the operator wants. So with that setting the problem is only a warning.
-func findSamplesTooOld(l *Observation, report func(api.Problem)) {
-	for _, d := range l.Destinations {
-		p, found := l.describeDrops(d.Name, egress.DroppedTooOld)
-		if !found {
-			continue
-		}
-		p.Effect, p.Text = api.DataLost, d.Name+" has refused samples as too old: they are lost"
-		remedy := "Let the storage take older samples; in Prometheus, raise out_of_order_time_window and reload."
-		if slices.ContainsFunc(l.Config.RemoteWrite, func(r config.RemoteWrite) bool { return r.Name == d.Name && r.QueueConfig.SampleAgeLimit > 0 }) {
-			p.Effect, p.Text = "", fmt.Sprintf("Samples for %s were dropped as too old, for its sample_age_limit or for the storage", d.Name)
-			remedy = "Raise sample_age_limit and reload every node. " + remedy
-		}
-		p.Action = fmt.Sprintf("Stop the loss: `highlander destination pause %s`. %s Then: `highlander destination resume %[1]s`",
-			text.Arguments(d.Name), remedy)
-		report(p)
 	}
 }

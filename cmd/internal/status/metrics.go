@@ -114,6 +114,12 @@ func (m scrape) sendDestination(d *api.DestinationStatus) {
 	for reason, count := range d.Samples.Dropped {
 		of.withLabel("reason", reason).counter("destination_samples_dropped_total", "Samples that were dropped.", count)
 	}
+	of.counter("destination_samples_replayed_total", "Samples that replays have put into the backlog again; they count as accepted again.", d.Samples.Replayed)
+	held := uint64(0)
+	if d.Held != nil {
+		held = d.Held.Samples
+	}
+	of.gauge("destination_held_samples", "Samples that the destination refused as too old, and that the log keeps for a replay.", float64(held))
 	of.gauge("destination_backlog_samples", "Accepted samples that the destination does not have yet.", float64(d.Backlog.Samples))
 	of.gauge("destination_backlog_bytes", "Bytes of the log that the destination does not have yet.", float64(d.Backlog.Bytes))
 	of.gauge("destination_backlog_age_seconds", "Age of the oldest batch that the destination does not have yet.", d.Backlog.OldestSeconds)

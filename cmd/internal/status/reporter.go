@@ -322,6 +322,10 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 			continue
 		}
 		status, told := view.destinations[d.Name]
+		replayError := r.deps.Egress.ReplayError(d.Name)
+		if !own.Leading && status.Replay != nil {
+			replayError = status.Replay.Error
+		}
 		if !told || own.Leading {
 			status = api.DestinationStatus{
 				State: own.State, Since: own.Since.UTC(), Error: own.Error, Backlog: api.Backlog{OldestSeconds: own.Oldest.Seconds()},
@@ -331,6 +335,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 		status.Name, status.URL, status.Cursor = d.Name, d.URL, d.Cursor
 		status.Backlog.Entries, status.Backlog.Samples, status.Backlog.Bytes = d.Backlog.Entries, d.Backlog.Samples, d.Backlog.Bytes
 		status.Samples = api.DestinationSamples{Accepted: d.Accepted, Delivered: d.Delivered, DeadLetter: d.DeadLetter, Dropped: d.Dropped}
+		status.Samples.Replayed, status.Held, status.Replay = d.Replayed, r.describeHeld(&d), describeReplay(&d, replayError)
 		list = append(list, status)
 	}
 	return list
@@ -361,7 +366,8 @@ func (r *Reporter) NodeInfo() cluster.Info {
 	if report.Hashes == nil {
 		return info // there is no report yet: this node has just started
 	}
-	report.Time = r.deps.Now()
+	limit := r.deps.Storage.LogLimit()
+	report.Time, report.LogLimit = r.deps.Now(), &limit
 	var err error
 	if info.Extra, err = json.Marshal(report); err != nil {
 		panic(fmt.Sprintf("BUG: a node's report cannot be encoded: %v", err))

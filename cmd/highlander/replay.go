@@ -1,0 +1,185 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// planTimeout is the answerTimeout of `destination replay`, for which the leader reads the retained part of the log.
+const planTimeout = 2 * time.Hour
+
+func replayCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name: "replay", ArgsUsage: "NAME", Usage: "send again what the log still has",
+		Flags: adminFlags(yesFlag(),
+			&cli.StringFlag{Name: "since", Usage: "`TIME` begin with the samples of this age, for example 6h (default: all)"},
+			&cli.BoolFlag{Name: "detach", Usage: "start the replay, and do not wait for its end"},
+			&cli.BoolFlag{Name: "cancel", Usage: "end the running replay"},
+			&cli.BoolFlag{Name: "give-up", Usage: "do not keep the samples that were refused as too old any longer"}),
+		Action: p.action(replayDestination),
+	}
+}
+
+func replayDestination(c *invocation) error {
+	command := api.ReplayChange{Op: api.ReplayOpPlan, Name: c.Args().First()}
+	switch starts := c.IsSet("since") || c.Bool("detach"); {
+	case c.Bool("cancel") && c.Bool("give-up"), (c.Bool("cancel") || c.Bool("give-up")) && starts:
+		return usageErrorf(c.Context, "--cancel and --give-up go neither together, nor with --since or --detach")
+	case c.Bool("cancel"):
+		command.Op = api.ReplayOpCancel
+		return c.endReplay(command, "The replay is cancelled: %s were not sent to %s again.")
+	case c.Bool("give-up"):
+		return c.giveUpHeld(command.Name)
+	case c.IsSet("since"):
+		since, err := model.ParseDuration(c.String("since"))
+		if err != nil || since <= 0 {
+			return usageErrorf(c.Context, "--since: expected a duration such as 30m, 6h or 2d, got %q", c.String("since"))
+		}
+		command.SinceSeconds = time.Duration(since).Seconds()
+	}
+	started, err := c.startReplay(command)
+	if err != nil {
+		return err
+	}
+	if c.Bool("detach") || !c.out.json {
+		if err := c.out.printDone(started, "Sending %s to %s again.", describePlan(started), command.Name); err != nil {
+			return err
+		}
+	}
+	if c.Bool("detach") {
+		return nil
+	}
+	return c.followReplay(command.Name, started.ID)
+}
+
+// startReplay says how much the replay sends, asks, and starts it. With --yes the leader reads the log only once.
+func (c *invocation) startReplay(command api.ReplayChange) (effect api.ReplayEffect, err error) {
+	yes, err := c.flagIsOn("yes")
+	if err != nil {
+		return effect, err
+	}
+	if !yes {
+		if err := c.nodeClient().post(api.ReplayPath, command, &effect); err != nil {
+			return effect, err
+		}
+		err := c.confirm("This sends %s to %s again. The storage must accept samples of that age, and samples that "+
+			"it has already.", describePlan(effect), command.Name)
+		if err != nil {
+			return effect, err
+		}
+	}
+	command.Op = api.ReplayOpStart
+	err = c.nodeClient().post(api.ReplayPath, command, &effect)
+	return effect, err
+}
+
+func describePlan(e api.ReplayEffect) string {
+	return fmt.Sprintf("%s (%s, from %s to %s UTC)", text.Count(e.Samples, "sample"), text.Size(e.Bytes),
+		timeText(e.OldestAt), timeText(e.NewestAt))
+}
+
+func (c *invocation) giveUpHeld(name string) error {
+	doc, err := c.readReplicatedState()
+	if err != nil {
+		return err
+	}
+	if held := findDestination(&doc, name).Held; held != nil {
+		err := c.confirm("This gives up %s that %s has refused as too old.", text.Count(held.Samples, "sample"), name)
+		if err != nil {
+			return err
+		}
+	}
+	return c.endReplay(api.ReplayChange{Op: api.ReplayOpGiveUp, Name: name}, "Gave up %s that %s has refused as too old.")
+}
+
+func (c *invocation) endReplay(command api.ReplayChange, done string) error {
+	var effect api.ReplayEffect
+	if err := c.nodeClient().post(api.ReplayPath, command, &effect); err != nil {
+		return err
+	}
+	return c.out.printDone(effect, done, text.Count(effect.Samples, "sample"), command.Name)
+}
+
+// findDestination returns the destination with this name, or the zero value.
+func findDestination(doc *api.Document, name string) api.DestinationStatus {
+	if i := slices.IndexFunc(doc.Destinations, func(d api.DestinationStatus) bool { return d.Name == name }); i >= 0 {
+		return doc.Destinations[i]
+	}
+	return api.DestinationStatus{}
+}
+
+// followReplay prints the progress of a replay until it ends. The replay does not depend on this command.
+func (c *invocation) followReplay(name string, id uint64) error {
+	ctx, restore := contextUntilSignal(c.ctx)
+	defer restore()
+	c.ctx = ctx
+	shown := ""
+	for {
+		doc, err := c.readStatus()
+		if ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		d := findDestination(&doc, name)
+		switch r := d.Replay; {
+		case err != nil:
+			return fmt.Errorf("the replay goes on, and `highlander status` shows it: %w", err)
+		case doc.Stale && (r == nil || r.ID < id): // this node has not applied the start yet
+		case r == nil || r.ID != id:
+			return fmt.Errorf("the replay has ended: %s was forgotten, or has another replay", printable(name))
+		case !r.Running:
+			return c.printReplayResult(name, r)
+		case describeProgress(&d) != shown:
+			shown = describeProgress(&d)
+			fmt.Fprintln(c.errOut, shown)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(c.watchInterval):
+		}
+	}
+}
+
+// describeProgress says how far the running replay of a destination has got, and why it waits.
+func describeProgress(d *api.DestinationStatus) string {
+	r := d.Replay
+	done := r.Samples - r.Remaining
+	line := fmt.Sprintf("Replay to %s: %d %%, %s of %s", printable(d.Name), 100*done/max(r.Samples, 1), text.Number(done),
+		text.Count(r.Samples, "sample"))
+	if len(r.Dropped) > 0 {
+		line += "; dropped " + reasonsText(r.Dropped)
+	}
+	switch {
+	case d.State == "paused":
+		line += "; the destination is paused"
+	case r.Error != "":
+		line += "; waiting: " + printable(r.Error)
+	}
+	return line
+}
+
+// printReplayResult returns an error if the storage has not confirmed all samples that relabelling has left.
+func (c *invocation) printReplayResult(name string, r *api.ReplayStatus) error {
+	err := c.out.printDone(r, "The replay to %s has ended: %s of %s delivered, %s in dead letters, dropped %s.", name,
+		text.Number(r.Delivered), text.Count(r.Samples, "sample"), text.Number(r.DeadLetter), reasonsText(r.Dropped))
+	if missing := r.Samples - r.Delivered - r.Dropped["relabel"]; err == nil && missing > 0 {
+		return fmt.Errorf("the storage has not confirmed %s; `highlander status` shows what to do", text.Count(missing, "sample"))
+	}
+	return err
+}
+
+// printReplays prints a line for each running replay.
+func printReplays(out *printer, destinations []api.DestinationStatus) {
+	for i := range destinations {
+		if d := &destinations[i]; d.Replay != nil && d.Replay.Running {
+			out.printWrapped("", "", describeProgress(d))
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+)
+
+// unheld stands among the reasons of DropCounts for fsm.Destination.Unheld.
+const unheld = "unheld"
+
+// findSamplesTooOld finds destinations that refuse samples as too old. The log holds such samples for a replay, and
+// they are lost when that hold ends.
+func findSamplesTooOld(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		dropped, isDropping := l.describeDrops(d.Name, egress.DroppedTooOld)
+		lost, isLosing := l.describeDrops(d.Name, unheld)
+		hasAgeLimit := slices.ContainsFunc(l.Config.RemoteWrite, func(r config.RemoteWrite) bool {
+			return r.Name == d.Name && r.QueueConfig.SampleAgeLimit > 0
+		})
+		switch held := l.Deliveries[d.Name].Held; {
+		case held != nil:
+			p := l.describeHeld(d.Name, held)
+			if isLosing {
+				p.Effect, p.Text = api.DataLost, d.Name+" has refused samples as too old: some are lost, the others can be sent again"
+				p.Detail += " Lost: " + lost.Detail
+				p.Action = stopLoss(d.Name, windowAdvice(l.Now, held.OldestAt)) + ". " + replayAdvice(d.Name)
+			}
+			report(p)
+		case isLosing:
+			report(describeLost(lost))
+		case isDropping && hasAgeLimit: // the operator wants this loss, so it is only a warning
+			dropped.Text = fmt.Sprintf("Samples for %s were dropped as too old, for its sample_age_limit or for the storage", d.Name)
+			dropped.Action = stopLoss(d.Name, "Raise sample_age_limit and reload every node. "+windowAdvice(l.Now, time.Time{}))
+			report(dropped)
+		case isDropping && !l.HoldsRefused:
+			report(describeLost(dropped))
+		}
+	}
+}
+
+func (l *Observation) describeHeld(name string, held *api.HeldSamples) api.Problem {
+	return api.Problem{
+		Effect: api.DataAtRisk, Subject: name, Text: name + " has refused samples as too old: they can be sent again",
+		Detail: fmt.Sprintf("The log keeps %s until %s UTC, as long as it is under half of its limit.",
+			text.Count(held.Samples, "sample"), held.Until.UTC().Format("2006-01-02 15:04")),
+		Action: windowAdvice(l.Now, held.OldestAt) + " " + replayAdvice(name),
+	}
+}
+
+func describeLost(p api.Problem) api.Problem {
+	p.Effect, p.Text = api.DataLost, p.Subject+" has refused samples as too old: they are lost"
+	p.Action = stopLoss(p.Subject, windowAdvice(time.Time{}, time.Time{}))
+	return p
+}
+
+// windowAdvice says what to set at the storage. The window that it names leaves one to two hours for doing so.
+func windowAdvice(now, oldest time.Time) string {
+	window := "raise out_of_order_time_window"
+	if !oldest.IsZero() {
+		window = fmt.Sprintf("set out_of_order_time_window to %dh or more", int(max(0, now.Sub(oldest).Hours()))+2)
+	}
+	return fmt.Sprintf("Let the storage take older samples: in Prometheus, Mimir or Cortex, %s, and reload; "+
+		"Thanos has --tsdb.out-of-order.time-window.", window)
+}
+
+func replayAdvice(name string) string {
+	return fmt.Sprintf("Then send them again: `highlander destination replay %s`, or add --give-up to do without them.",
+		text.ShellWord(name))
+}
+
+func stopLoss(name, remedy string) string {
+	return fmt.Sprintf("Stop the loss: `highlander destination pause %s`. %s Then: `highlander destination resume %[1]s`",
+		text.ShellWord(name), remedy)
+}

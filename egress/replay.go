@@ -1,0 +1,173 @@
+package egress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// checkpointsMax is how many later starts a plan knows, for the case that its first entries expire meanwhile.
+	checkpointsMax = 1024
+	// startAttempts bounds how often a start is proposed while the first retained entry moves on.
+	startAttempts = 5
+)
+
+// ErrNothingToReplay is the error of a replay that would send no batch.
+var ErrNothingToReplay = errors.New("nothing to replay")
+
+// ReplayPlan is a part of the log that a destination has passed, and that it can get again.
+type ReplayPlan struct {
+	Backlog        fsm.Backlog
+	Oldest, Newest time.Time // timestamps of its samples
+
+	destination string
+	replay      fsm.Replay   // has To and Except
+	checkpoints []checkpoint // ascending; the first one is the start
+}
+
+// checkpoint is an index at which a replay may start, with the batches of the plan up to there.
+type checkpoint struct {
+	index  uint64
+	passed fsm.Backlog
+}
+
+// PlanReplay reads the headers of the retained batches that a destination has passed. The plan begins with the first
+// batch that has a sample of the time since or later; with the zero time, it has all of them.
+func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (*ReplayPlan, error) {
+	dest, err := e.findDestination(name)
+	if err != nil {
+		return nil, err
+	}
+	state := e.options.State
+	from := state.Retained().From
+	if _, running := dest.ReplayCursor(); running {
+		return nil, fmt.Errorf("replay for %q: %w: another replay runs", name, fsm.ErrInUse)
+	} else if from == 0 {
+		return nil, fmt.Errorf("replay: %w", fsm.ErrFeatureLevel)
+	}
+	oldestWanted := int64(math.MinInt64)
+	if !since.IsZero() {
+		from, oldestWanted = state.RetainedSince(since), since.UnixMilli()
+	}
+	plan := &ReplayPlan{
+		destination: name, replay: fsm.Replay{To: dest.Cursor, Except: map[string]uint64{}},
+		checkpoints: []checkpoint{{index: from - 1}},
+	}
+	for key, lane := range dest.Tenants {
+		plan.replay.Except[key] = lane.Cursor
+	}
+	if from <= dest.Cursor {
+		for next, err := range e.options.readLog(ctx, cursorID{destination: name}, from-1, dest.Cursor) {
+			if err != nil {
+				return nil, err
+			}
+			if next.kind == acceptedBatch && plan.replay.Carries(next.Group, next.index) {
+				plan.addBatch(next, oldestWanted)
+			}
+		}
+	}
+	if plan.Backlog.Samples == 0 {
+		return nil, ErrNothingToReplay
+	}
+	return plan, nil
+}
+
+// addBatch counts a batch. Until the first one with a wanted sample, it moves the start instead.
+func (p *ReplayPlan) addBatch(b *batch, oldestWanted int64) {
+	oldest, newest := b.timeRange()
+	if p.Backlog.Entries == 0 && newest < oldestWanted {
+		p.checkpoints[0].index = b.index
+		return
+	}
+	p.Backlog = p.Backlog.Plus(b.countBacklog())
+	if at := time.UnixMilli(oldest); p.Oldest.IsZero() || at.Before(p.Oldest) {
+		p.Oldest = at
+	}
+	if at := time.UnixMilli(newest); at.After(p.Newest) {
+		p.Newest = at
+	}
+	if b.index-p.checkpoints[len(p.checkpoints)-1].index > (p.replay.To-p.checkpoints[0].index)/checkpointsMax {
+		p.checkpoints = append(p.checkpoints, checkpoint{b.index, p.Backlog})
+	}
+}
+
+// command returns the command that starts the plan at its first checkpoint that the log still retains.
+func (p *ReplayPlan) command(retainedFrom uint64, now time.Time) (*fsm.ReplayOp, error) {
+	i := slices.IndexFunc(p.checkpoints, func(c checkpoint) bool { return c.index+1 >= retainedFrom })
+	if i < 0 || p.checkpoints[i].passed == p.Backlog {
+		return nil, ErrNothingToReplay
+	}
+	start := p.checkpoints[i]
+	return &fsm.ReplayOp{
+		Op: fsm.OpStart, Destination: p.destination, From: start.index, To: p.replay.To, Except: p.replay.Except,
+		Backlog: fsm.Backlog{
+			Entries: p.Backlog.Entries - start.passed.Entries, Samples: p.Backlog.Samples - start.passed.Samples,
+			Bytes: p.Backlog.Bytes - start.passed.Bytes,
+		},
+		Time: now.UnixMilli(),
+	}, nil
+}
+
+// StartReplay puts the batches of a plan into the destination's backlog again, without those that have left the log
+// since it was made. They get a cursor of their own. It works on the leader only.
+func (e *Egress) StartReplay(ctx context.Context, plan *ReplayPlan) (err error) {
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
+	if e.currentDelivery(cursorID{destination: plan.destination}) == nil || e.quiesced {
+		return errNotDelivering
+	}
+	defer notify(e.changed)
+	// The delivery of a replay that has just ended must not move the cursor of this one.
+	if last := e.currentDelivery(replayCursor(plan.destination)); last != nil {
+		last.stop(0)
+	}
+	for range startAttempts {
+		var start *fsm.ReplayOp
+		if start, err = plan.command(e.options.State.Retained().From, e.options.Now()); err != nil {
+			return err
+		}
+		if err = e.options.proposeUntilCommitted(ctx, start); !errors.Is(err, fsm.ErrCursor) {
+			return err
+		}
+	}
+	return err
+}
+
+// OldestHeld returns the timestamp of the oldest sample in the first batch that the log holds because the destination
+// refused samples as too old. It returns the zero time if that is not known.
+func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
+	held := dest.Held()
+	if held.Samples == 0 {
+		return time.Time{}
+	}
+	last := min(held.To, held.From+ageSearchMax)
+	for next, err := range e.options.readLog(context.Background(), cursorID{destination: dest.Name}, held.From, last) {
+		if err != nil { // the hold has just ended
+			break
+		}
+		if next.kind == acceptedBatch && next.Counts.Samples() > 0 {
+			return time.UnixMilli(next.Counts.MinTime)
+		}
+	}
+	return time.Time{}
+}
+
+// ReplayError says why the replay to a destination makes no progress. Only the leader knows that.
+func (e *Egress) ReplayError(name string) string {
+	d := e.currentDelivery(replayCursor(name))
+	if d == nil {
+		return ""
+	}
+	_, why, _ := d.status.get()
+	return why
+}
+
+func replayCursor(destination string) cursorID {
+	return cursorID{destination: destination, apart: true, tenant: fsm.ReplayLane}
+}
