@@ -9,7 +9,10 @@
 // above it in this list:
 //
 //	text, loop  numbers and durations for people; periodic work
+//	legacy      converts a data directory of release 0.1.0
+//	datadir     whether this build knows the format of a data directory
 //	api         the data that a node exchanges with the command line; aliases.go exports it
+//	deprecated  the metrics and JSON fields of release 0.1.0
 //	disk        how much room there is
 //	gate        whether writes are accepted
 //	problems    a pure function from observations to problems
