@@ -26,13 +26,14 @@ type options struct {
 	outage      time.Duration
 	rate        int
 	lasting     time.Duration
+	link        linkOptions
 }
 
 func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -43,15 +44,16 @@ func main() {
 	flag.DurationVar(&o.outage, "outage", 30*time.Second, "how long that sink takes nothing at first, in the scenario outage")
 	flag.IntVar(&o.rate, "rate", 150_000, "samples per second of each source of the lasting pair")
 	flag.DurationVar(&o.lasting, "lasting", 10*time.Minute, "how long the lasting pair sends")
+	o.link.defineFlags()
 	flag.Parse()
 	os.Exit(harness.OnStage(func(s *harness.Stage) {
 		if binary != "" {
 			expect.NoError(s, os.Setenv("HIGHLANDER_BINARY", binary))
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
-			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair}[scenario]
+			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage or lasting", scenario)
+				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting or link", scenario)
 			}
 			run(s, o)
 		}
