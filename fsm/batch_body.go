@@ -24,7 +24,7 @@ var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 
 // zstdEncoder returns the encoder that all writers share. The first call makes it.
 var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithSingleSegment(true),
+	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithSingleSegment(true),
 		zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true),
 		zstd.WithEncoderCRC(false)) // the log has a checksum of its own
 })
