@@ -16,6 +16,7 @@ type raftTransport struct {
 	*raft.NetworkTransport
 	instance *instance
 	passed   chan raft.RPC
+	budgets  appendBudgets // bound the RPCs that this node sends as the leader
 }
 
 // RequestPreVote implements raft.WithPreVote. A node without room for the entries of a leader does not ask for votes: it would win, step

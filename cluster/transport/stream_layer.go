@@ -56,21 +56,31 @@ func (l *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	return &progressConn{Conn: &trackedConn{conn, &l.conns}}, nil
 }
 
-// progressConn starts its timeout again with each write. Raft gives each RPC the same time, which is too short for 16 MiB on a slow link.
-// Raft uses a connection from one goroutine at a time.
+// Write returns when the kernel has the bytes, which it may need long to send. So an RPC gets the time that its bytes
+// take at bytesPerSecondMin, for up to unsentBytesMax of them. A heartbeat gets next to nothing.
+const (
+	bytesPerSecondMin = 32 << 10
+	unsentBytesMax    = 512 << 10
+)
+
+// progressConn starts its timeout again with each write. Raft gives each RPC the same time, which is too short for a
+// large entry or a snapshot on a slow link. Raft uses a connection from one goroutine at a time.
 type progressConn struct {
 	net.Conn
 	timeout time.Duration
+	written int // bytes of the current RPC, up to unsentBytesMax
 }
 
 func (c *progressConn) SetDeadline(t time.Time) error {
-	c.timeout = time.Until(t)
+	c.timeout, c.written = time.Until(t), 0
 	return c.Conn.SetDeadline(t)
 }
 
 func (c *progressConn) Write(p []byte) (int, error) {
 	if c.timeout > 0 {
-		_ = c.Conn.SetDeadline(time.Now().Add(c.timeout)) // if the connection is closed, Write reports it
+		c.written = min(c.written+len(p), unsentBytesMax)
+		sending := time.Duration(c.written) * time.Second / bytesPerSecondMin
+		_ = c.Conn.SetDeadline(time.Now().Add(c.timeout + sending)) // if the connection is closed, Write reports it
 	}
 	return c.Conn.Write(p)
 }
