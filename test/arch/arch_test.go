@@ -96,7 +96,7 @@ func violation(from, to string) string {
 }
 
 // forAllTests lists the packages that the tests of every package may import.
-var forAllTests = []string{module + "test/expect", module + "test/leaks", module + "test/pipes"}
+var forAllTests = []string{module + "test/badlink", module + "test/expect", module + "test/leaks", module + "test/pipes"}
 
 // All imports between packages follow the drawing of the package comment.
 func TestImportsFollowTheDrawing(t *testing.T) {
