@@ -17,17 +17,14 @@ var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 // batchDecodedMax bounds the memory that a damaged length can allocate. MaxBodyBytes of Snappy expand to far less.
 const batchDecodedMax = 64 << 20
 
-// zstdDecoder returns the decoder that all readers share. The first call makes it.
-var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(batchDecodedMax), zstd.WithDecoderMaxWindow(batchDecodedMax))
-})
-
-// zstdEncoder returns the encoder that all writers share. The first call makes it.
-var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithSingleSegment(true),
-		zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true),
-		zstd.WithEncoderCRC(false)) // the log has a checksum of its own
-})
+// zstdDecoder is shared by all readers. It takes hardly any memory before its first use.
+var zstdDecoder = func() *zstd.Decoder {
+	d, err := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(batchDecodedMax), zstd.WithDecoderMaxWindow(batchDecodedMax))
+	if err != nil {
+		panic("BUG: " + err.Error())
+	}
+	return d
+}()
 
 // IsZstd says whether Body is stored as zstd. Otherwise it is a Snappy block.
 func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) }
@@ -56,11 +53,7 @@ func (b *Batch) Decompress(dst []byte) ([]byte, error) {
 	if _, err := b.DecodedLen(); err != nil {
 		return nil, err
 	}
-	decoder, err := zstdDecoder()
-	if err != nil {
-		return nil, err
-	}
-	raw, err := decoder.DecodeAll(b.Body, dst[:0])
+	raw, err := zstdDecoder.DecodeAll(b.Body, dst[:0])
 	if err != nil {
 		return nil, fmt.Errorf("body is not a valid zstd frame: %w", err)
 	}
@@ -88,17 +81,14 @@ func (b *Batch) Snappy() ([]byte, error) {
 func (b *Batch) AppendAsZstd(dst []byte) []byte {
 	scratch := scratches.Get().(*scratch)
 	defer scratch.release()
-	encoder, err := zstdEncoder()
-	if err != nil {
-		return b.Append(dst)
-	}
 	raw, err := b.Decompress(scratch.raw)
 	if err != nil || len(raw) == 0 {
 		return b.Append(dst)
 	}
-	scratch.raw, scratch.packed = raw, encoder.EncodeAll(raw, scratch.packed[:0])
+	scratch.raw = raw
+	scratch.packed, err = wire.CompressZstd(scratch.packed, raw)
 	stored := *b
-	if len(scratch.packed) < len(b.Body) {
+	if err == nil && len(scratch.packed) < len(b.Body) {
 		stored.Body = scratch.packed
 	}
 	return stored.Append(dst)

@@ -22,7 +22,7 @@ func numberedLines(n int) (raw []byte) {
 }
 
 func TestBodyReadsTheSameInEitherCompression(t *testing.T) {
-	for lines, wantsZstd := range map[int]bool{0: false, 1: false, 50: true, 100_000: true} {
+	for lines, wantsZstd := range map[int]bool{0: false, 1: false, 50: true, 6000: true, 100_000: true} {
 		raw := numberedLines(lines)
 		written := batchWithMessage(raw)
 		plain := expect.Value(fsm.DecodeBatch(written.Append(nil)))

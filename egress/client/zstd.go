@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
@@ -60,22 +58,11 @@ func mayBeAboutZstd(a Answer) bool {
 // decodedBytesMax bounds the memory that a damaged length can allocate. Every real request is far smaller.
 const decodedBytesMax = 1 << 30
 
-// packer returns the zstd encoder that all clients share. The first call makes it. On regrouped samples the default
-// level takes 14 % fewer bytes than the fastest for a quarter more CPU, and the higher levels gain nothing.
-var packer = sync.OnceValues(func() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(1<<20),
-		zstd.WithLowerEncoderMem(true))
-})
-
 // recompress decodes a Snappy block and compresses its content with zstd.
 func recompress(block []byte) ([]byte, error) {
-	encoder, err := packer()
-	if err != nil {
-		return nil, err
-	}
 	raw, err := wire.Decompress(nil, block, decodedBytesMax)
 	if err != nil {
 		return nil, err
 	}
-	return encoder.EncodeAll(raw, nil), nil
+	return wire.CompressZstd(nil, raw)
 }
