@@ -99,8 +99,7 @@ func (l *leadership) proposeBatches(ctx context.Context, rq *request) error {
 	b.Time = l.tracker.BatchTime(rq.from.Group).UnixMilli()
 	for i, part := range rq.parts {
 		b.Part, b.Counts, b.Body = uint32(i+1), part.Counts, part.Body
-		entry := b.Append(nil) // each entry needs its own memory, because the log keeps entries in a cache
-		rq.futures = append(rq.futures, l.node.Propose(entry, proposeTimeout))
+		rq.futures = append(rq.futures, l.node.Propose(l.compression.newEntry(&b), proposeTimeout))
 	}
 	return nil
 }

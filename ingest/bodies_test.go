@@ -158,7 +158,7 @@ func (s *storedSeries) label(name string) string {
 func (c *cluster) stored() (all []storedSeries) {
 	c.Helper()
 	for _, b := range c.batches() {
-		raw, err := wire.Decompress(nil, b.Body, 1<<30)
+		raw, err := b.Decompress(nil)
 		old := raw
 		if err == nil && b.Protocol == wire.V2 {
 			old, err = wire.ToV1(nil, raw)

@@ -34,11 +34,13 @@ type leadership struct {
 	counters    *counters
 	ready       chan struct{} // closed when this node has copied the standby buffers of the other nodes that answer
 	lines       *rate.Limiter // limits log lines about events that a client can cause very often; see linesPerSecond
+	compression *compression
 }
 
 func (h *Handler) newLeadership() *leadership {
 	l := &leadership{
 		Handler: h, counters: newCounters(h), ready: make(chan struct{}), lines: rate.NewLimiter(linesPerSecond, linesBurst),
+		compression: newCompression(h.state),
 	}
 	l.tracker = tracker.New(h.standbys.LatestArrival(), tracker.Deps{
 		State: h.state, Now: h.now, Options: func() *tracker.Options { return &h.options.Load().tracked }, AnswerTime: commitTimeout,

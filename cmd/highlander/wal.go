@@ -329,7 +329,7 @@ func batchDetailOf(b fsm.Batch) batchDetail {
 		Series: b.Counts.Series, Floats: b.Counts.Floats, Histograms: b.Counts.Histograms,
 		Exemplars: b.Counts.Exemplars, Metadata: b.Counts.Metadata,
 		OldestMS: b.Counts.MinTime, NewestMS: b.Counts.MaxTime,
-		At: formatMillis(b.Time), Flags: flagNames(b.Flags), BodyBytes: len(b.Body),
+		At: formatMillis(b.Time), Flags: flagNames(b), BodyBytes: len(b.Body),
 	}
 }
 
@@ -342,7 +342,11 @@ func formatMillis(ms int64) string {
 	return at.Format(time.RFC3339Nano)
 }
 
-func flagNames(flags fsm.BatchFlags) (names []string) {
+func flagNames(b fsm.Batch) (names []string) {
+	flags := b.Flags
+	if b.IsZstd() {
+		names = append(names, "zstd")
+	}
 	if flags&fsm.FlagWithoutSource != 0 {
 		names = append(names, "without-source")
 	}

@@ -13,11 +13,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-const (
-	// logDecodedMax limits the size of a decoded body. All bodies in the log are much smaller.
-	logDecodedMax = 64 << 20
-	none          = math.MinInt64 // a time before every sample time
-)
+const none = math.MinInt64 // a time before every sample time
 
 // Cutoffs has, for each series, the newest sample time in the log before one switchover, plus the clock skew guard. The new source's
 // samples up to that time are deduplicated. Cutoffs do not change after they are built.
@@ -106,7 +102,7 @@ func (b *cutoffBuilder) addBatch(index uint64, batch *fsm.Batch) error {
 	if index > g.state.Index {
 		newest = g.backfilled
 	}
-	raw, err := wire.Decompress(b.raw, batch.Body, logDecodedMax)
+	raw, err := batch.Decompress(b.raw)
 	if err != nil {
 		return err
 	}
