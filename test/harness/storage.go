@@ -217,8 +217,10 @@ func (l *Storage) waitRelease(ctx context.Context) bool {
 		return true
 	}
 	select {
-	case <-hang:
-		return true
+	case <-hang: // a small body can still be read after Down has closed its connection
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return ctx.Value(http.ServerContextKey) == l.server
 	case <-ctx.Done():
 		return false
 	}

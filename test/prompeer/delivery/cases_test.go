@@ -1,0 +1,226 @@
+package delivery
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func runWith(t *testing.T, name string, k kind, test func(t *testing.T, r *rig)) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) { test(t, newRig(t, k)) })
+	})
+}
+
+func atMost[T int | uint64 | time.Duration](t *testing.T, what string, got, limit T) {
+	t.Helper()
+	if got > limit {
+		t.Errorf("%s: %v, want at most %v", what, got, limit)
+	}
+}
+
+func hasSeries(req *prompb.WriteRequest, name string) bool {
+	return slices.ContainsFunc(req.Timeseries, func(s prompb.TimeSeries) bool { return s.Labels[0].Value == name })
+}
+
+// A healthy head must not hide that another one is down, also where the source itself has joined scrapes.
+func TestIngesterIsDownDuringBacklog(t *testing.T) {
+	for _, scrapesInOne := range []int{1, 4} {
+		runWith(t, fmt.Sprint(scrapesInOne, " scrapes a request"), likeCortex, func(t *testing.T, r *rig) {
+			r.backlog(40, source{group: "a", series: 1000, shards: 2, scrapesInOne: scrapesInOne})
+			r.storage.isDown[1] = true
+			r.lead()
+			time.Sleep(12 * time.Second)
+			expect.Equal(t, "state", r.egress.Status()[0].State, egress.Retrying)
+			r.storage.change(func() { r.storage.isDown[1] = false })
+			if scrapesInOne == 1 {
+				r.finishWithAllDelivered()
+			}
+			r.finish()
+		})
+	}
+}
+
+func TestSizeLimitIsLearned(t *testing.T) {
+	for _, status := range []int{413, 500, 403, 404} {
+		k := kind{heads: 2, keepsGood: true, decodedMax: 100 << 10, tooLarge: status}
+		runWith(t, fmt.Sprint(status), k, func(t *testing.T, r *rig) {
+			r.backlog(20, source{group: "a", series: 6000, shards: 6})
+			r.lead()
+			r.finishWithAllDelivered()
+			atMost(t, "samples that were sent", r.storage.samples, 2*120_000)
+		})
+	}
+}
+
+// A source has sent two hours in one request. Half of its series would make the other half too old.
+func TestLongRequestIsDividedByTime(t *testing.T) {
+	runWith(t, "413", kind{heads: 1, decodedMax: 100 << 10, tooLarge: 413}, func(_ *testing.T, r *rig) {
+		r.backlog(480, source{group: "a", series: 25, shards: 1, scrapesInOne: 480})
+		r.lead()
+		r.finishWithAllDelivered()
+	})
+}
+
+func TestBacklogIsTooOld(t *testing.T) {
+	for name, k := range map[string]kind{
+		"all or nothing": {heads: 1}, "keeps the good samples": likeCortex, "window of 90 minutes": {heads: 1, window: 90 * time.Minute},
+		"in its own words": {heads: 1, window: 90 * time.Minute, keepsGood: true, ownWords: true},
+	} {
+		k.scrapesItself, k.latency = true, 20*time.Millisecond
+		runWith(t, name, k, func(t *testing.T, r *rig) {
+			r.backlog(720, source{group: "a", series: 60, shards: 2})
+			r.lead()
+			atMost(t, "time for three hours of backlog", r.drain(), time.Minute)
+			d := r.finish()
+			if _, stored := r.countMissing(); !k.ownWords && d.Dropped[egress.DroppedTooOld] < uint64(720*60-stored) {
+				t.Errorf("%d samples are stored, and dropped are %v", stored, d.Dropped)
+			}
+		})
+	}
+}
+
+func TestBadExemplarsCostNoSample(t *testing.T) {
+	runWith(t, "cortex", likeCortex, func(_ *testing.T, r *rig) {
+		r.backlog(30, source{group: "a", series: 300, shards: 1, change: func(n int, s *prompb.TimeSeries) {
+			if n%4 == 0 {
+				s.Exemplars = []prompb.Exemplar{{Timestamp: s.Samples[0].Timestamp}}
+			}
+		}})
+		r.lead()
+		r.finishWithAllDelivered()
+	})
+}
+
+// 500 new series meet a limit. The old ones are stored at once, and the search takes few requests.
+func TestLimitOnSeries(t *testing.T) {
+	for name, is429 := range map[string]bool{"400": false, "429 of Mimir": true} {
+		k := kind{heads: 1, keepsGood: true, seriesLimit: 1000, limitIs429: is429, latency: 50 * time.Millisecond}
+		runWith(t, name, k, func(t *testing.T, r *rig) {
+			r.lead()
+			for range 30 {
+				r.scrape(source{group: "a", series: 1500, shards: 1}, time.Now())
+				atMost(t, "time until a scrape is settled", r.drain(), 3*time.Second)
+				time.Sleep(time.Second)
+			}
+			d := r.finish()
+			atMost(t, "requests for 30 scrapes", r.requests(), 300)
+			atMost(t, "stored samples that do not count as delivered", 30_000-d.Delivered, 1500)
+			atMost(t, "refused samples that are no dead letters", 15_000-min(d.DeadLetter, 15_000), 1500)
+		})
+	}
+}
+
+// The leader dies before it has moved the cursor. The repeats of one group are too old for the window.
+func TestRepeatsOfOneGroupCostNoOther(t *testing.T) {
+	runWith(t, "window of 5 minutes", kind{heads: 1, window: 5 * time.Minute, latency: 4 * time.Millisecond}, func(_ *testing.T, r *rig) {
+		r.backlog(60, source{group: "a", series: 100, shards: 1})
+		r.lead()
+		time.Sleep(280 * time.Millisecond)
+		r.isDead.Store(true)
+		r.backlog(60, source{group: "b", series: 30, shards: 1})
+		r.lead()
+		r.finish()
+	})
+}
+
+func TestLostResponseCostsOneRepeat(t *testing.T) {
+	runWith(t, "200 ms away", kind{heads: 1, latency: 200 * time.Millisecond}, func(t *testing.T, r *rig) {
+		r.destination.Repeats = egress.RepeatsRefused
+		r.backlog(40, source{group: "a", series: 1000, shards: 1})
+		r.onRequest(func(n int, _ *prompb.WriteRequest) fault { return fault{losesResponse: n == 20} })
+		r.lead()
+		r.finishWithAllDelivered()
+		expect.Equal(t, "requests", r.requests(), 41)
+	})
+}
+
+func TestFailingGroupWaitsAlone(t *testing.T) {
+	runWith(t, "500 for one series", likePrometheus, func(t *testing.T, r *rig) {
+		r.onRequest(func(_ int, req *prompb.WriteRequest) fault {
+			if hasSeries(req, "m_a_7") || len(req.Timeseries) == 0 {
+				return fault{status: http.StatusInternalServerError}
+			}
+			return fault{}
+		})
+		r.lead()
+		for range 20 {
+			r.write("b", &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: time.Now().String()}}})
+			r.scrape(source{group: "a", series: 100, shards: 1}, time.Now())
+			r.scrape(source{group: "b", series: 50, shards: 1}, time.Now())
+			time.Sleep(interval)
+		}
+		d, status := r.counters(), r.egress.Status()[0]
+		if d.Delivered != 1000 || d.Backlog.Samples != 2000 || status.State != egress.Up || !strings.Contains(status.Error, `group "a"`) {
+			t.Errorf("%+v, %+v", d, status)
+		}
+		r.onRequest(func(int, *prompb.WriteRequest) fault { return fault{} })
+		r.finishWithAllDelivered()
+	})
+}
+
+// A source with small requests gets ahead of a distant storage unless they go side by side.
+func TestSmallRequestsKeepUp(t *testing.T) {
+	for _, window := range []time.Duration{0, time.Hour} {
+		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: 150 * time.Millisecond}, func(t *testing.T, r *rig) {
+			r.destination.Queue.MaxSamplesPerSend = 500
+			r.lead()
+			for range 6 {
+				r.scrape(source{group: "a", series: 20_000, shards: 40}, time.Now())
+				time.Sleep(time.Second)
+			}
+			atMost(t, "time behind", r.drain(), time.Second)
+			r.finishWithAllDelivered()
+		})
+	}
+}
+
+// A backlog is regrouped only for a storage that accepts repeats. A new leader repeats little of a window.
+func TestBacklogIsRegrouped(t *testing.T) {
+	for window, want := range map[time.Duration]egress.Repeats{
+		0: egress.RepeatsRefused, 5 * time.Minute: egress.RepeatsRefused, 12 * time.Hour: egress.RepeatsAccepted,
+	} {
+		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: time.Second}, func(t *testing.T, r *rig) {
+			const samples = 5000 * 60
+			r.destination.Queue.MaxSamplesPerSend, r.destination.Queue.MaxShards = 5000, 2
+			r.backlog(60, source{group: "a", series: 5000, shards: 3})
+			records := 0
+			r.onRequest(func(_ int, req *prompb.WriteRequest) fault {
+				records += len(req.Timeseries)
+				return fault{}
+			})
+			r.lead()
+			time.Sleep(16 * time.Second)
+			expect.Equal(t, "repeats", r.egress.Status()[0].Repeats, want)
+			if want == egress.RepeatsAccepted {
+				r.lead()
+			}
+			r.finishWithAllDelivered()
+			atMost(t, "samples that were sent", r.storage.samples, samples+5*5000)
+			expect.Equal(t, "is regrouped", records < samples/4, want == egress.RepeatsAccepted)
+		})
+	}
+}
+
+// The storage loses its window while a backlog is regrouped, and one of its heads is down.
+func TestRefusedRepeatEndsRegrouping(t *testing.T) {
+	runWith(t, "no window after all", likeCortex, func(_ *testing.T, r *rig) {
+		r.destination.Repeats = egress.RepeatsAccepted
+		r.backlog(100, source{group: "a", series: 200, shards: 2})
+		r.storage.isDown[0] = true
+		r.lead()
+		time.Sleep(12 * time.Second)
+		r.storage.change(func() { r.storage.isDown[0] = false })
+		r.finish()
+	})
+}
