@@ -48,6 +48,8 @@ const (
 	FlagWithoutSource BatchFlags = 1 << iota
 	// FlagBackfill marks a batch that a switchover took from the standby buffer.
 	FlagBackfill
+	// FlagFill marks samples of a standby, which Source names, for which the current source has none. It needs Level2.
+	FlagFill
 )
 
 func (b *Batch) encodeOrDecode(c *codec) {
@@ -131,13 +133,16 @@ func (s *state) applyBatch(index uint64, entryBytes int, b *Batch) Verdict {
 }
 
 // verdictOf returns the verdict for a batch that is no duplicate. Only a batch of the group's current source is accepted, or one with
-// FlagWithoutSource.
+// FlagWithoutSource or FlagFill.
 func (s *state) verdictOf(b *Batch) Verdict {
 	if len(s.destinations) == 0 {
 		return NoDestination
 	}
 	if b.Flags&FlagWithoutSource != 0 {
 		return Accepted
+	}
+	if b.Flags&FlagFill != 0 {
+		return s.verdictOfFill(b)
 	}
 	if g := s.groups.find(b.Group); g.Current == "" || g.Epoch != b.Epoch || g.Current != b.Source {
 		return NotCurrent
@@ -157,7 +162,9 @@ func (s *state) countBatch(index uint64, b *Batch, verdict Verdict) {
 		return
 	}
 	g.Samples.Accepted += n
-	if reached, isBelieved := b.Counts.BelievedTime(b.Time + FutureMax.Milliseconds()); n > 0 && isBelieved {
+	if b.Flags&FlagFill != 0 {
+		g.countFill(from, b)
+	} else if reached, isBelieved := b.Counts.BelievedTime(b.Time + FutureMax.Milliseconds()); n > 0 && isBelieved {
 		from.Newest = max(from.Newest, reached)
 		if b.Flags&FlagWithoutSource == 0 {
 			g.NewestAccepted = max(g.NewestAccepted, reached)

@@ -30,6 +30,7 @@ type Group struct {
 	Pinned         string // the source that an operator has pinned
 	Promoted       string // the source that an operator has promoted, until another source takes over
 	NewestAccepted int64  // time of the newest accepted sample; 0 before the first sample
+	NewestFilled   int64  // time of the newest filled sample; 0 before the first fill
 
 	Sources []Source // the sources of the group, sorted by name
 	Samples SampleCounters
@@ -53,6 +54,9 @@ func (g *Group) encodeOrDecode(c *codec) {
 	codeList(c, &g.History, (*PastSwitchover).encodeOrDecode)
 	codeOptional(c, &g.OpenSwitchover, (*OpenSwitchover).encodeOrDecode)
 	c.countsByName(&g.Switchovers)
+	if c.level2() {
+		c.ints(&g.NewestFilled)
+	}
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")
 	for i := range g.Sources {

@@ -12,6 +12,7 @@ type Source struct {
 	AdminWeight *uint64 // weight that an operator has set; nil if the weight in the source's requests counts
 	Newest      int64   // time of the newest accepted sample of the source; 0 before the first sample
 	Received    uint64  // samples of the source that were accepted, deduplicated, duplicate or rejected
+	Filled      uint64  // samples of the source that were accepted as fills; Received includes them
 	Standby     StandbyCounters
 }
 
@@ -21,6 +22,9 @@ func (s *Source) encodeOrDecode(c *codec) {
 	c.ints(&s.Newest)
 	c.uints(&s.Received)
 	s.Standby.encodeOrDecode(c)
+	if c.level2() {
+		c.uints(&s.Filled)
+	}
 	c.require(s.Standby.Balanced() && s.Standby.Buffered >= 0 && s.Standby.BufferedBytes >= 0, "source contradicts itself")
 }
 

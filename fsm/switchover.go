@@ -121,7 +121,9 @@ func (e *Switchover) checkGroup(g *Group) error {
 
 // isWeakerThanPromotion says whether a switchover for this reason is weaker than a promotion. Then the switchover does not end the
 // promotion.
-func isWeakerThanPromotion(reason string) bool { return reason == ReasonWeight || reason == ReasonLag }
+func isWeakerThanPromotion(reason string) bool {
+	return reason == ReasonWeight || reason == ReasonLag || reason == ReasonPartial
+}
 
 // openSwitchover remembers from which index the cutoffs of a switchover are built. If the switchover before still needs its cutoffs, the
 // new cutoffs begin at the index of the old ones. The source in between may not have delivered everything that the first source had missed.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Reasons for a switchover. If several apply, the order is pin, promote, first, weight, silence, lag.
+// Reasons for a switchover. If several apply, the order is pin, promote, first, weight, silence, lag, partial.
 const (
 	ReasonFirst   = "first"
 	ReasonPin     = "pin"
@@ -16,6 +16,7 @@ const (
 	ReasonWeight  = "weight"
 	ReasonSilence = "silence"
 	ReasonLag     = "lag"
+	ReasonPartial = "partial" // the current source lacks targets that a standby scrapes; needs Level2
 )
 
 // EnoughShare is the share of the current source's rate that a source needs to take over by weight or lag. Rates are estimated samples per
@@ -41,6 +42,12 @@ type Arrival struct {
 	GainedAt     time.Time
 	BufferedFrom int64   // time of the source's oldest sample in the standby buffer, Unix milliseconds, or NoneBuffered
 	Rate         float64 // estimated samples per second; NaN if not known yet, so that every comparison with it is false
+	// ResumedAt is the time of the oldest sample in the first decoded request after the source's last silence, or since
+	// this node leads. Unix milliseconds; 0 if there is none.
+	ResumedAt int64
+	// The comparison of a standby's targets with those of the current source. Both are zero in a group without fills.
+	LacksTargets    bool          // the current source scrapes a target that this source does not
+	CurrentLacksFor time.Duration // for how long the current source has lacked a target that this source scrapes
 }
 
 // Policy holds the operator's settings for switchovers.
@@ -48,6 +55,8 @@ type Policy struct {
 	FailoverTimeout, PreemptAfter, MaxLag time.Duration
 	// RequestWeight says whether the weight in a source's requests counts. A weight that an operator has set always counts.
 	RequestWeight bool
+	// Fill says whether the samples of standbys fill the holes of the current source.
+	Fill bool
 	// ClockBehind is how far the leader's clock is behind the group's samples. It is no setting: the leader measures it.
 	ClockBehind time.Duration
 }
@@ -93,13 +102,23 @@ func (r *rule) chooseSource() (to, reason string) {
 	if r.isSilent(r.g.Current) {
 		return r.bestStandby(r.preferGapless(r.listStandbys(r.hasNewerSamples))), ReasonSilence
 	}
-	return r.bestStandby(r.listStandbys(r.isAheadOfLaggingSource)), ReasonLag
+	if to = r.bestStandby(r.listStandbys(r.isAheadOfLaggingSource)); to != "" || r.g.Promoted == r.g.Current {
+		return to, ReasonLag
+	}
+	return r.bestStandby(r.listStandbys(r.scrapesMoreTargets)), ReasonPartial
+}
+
+// scrapesMoreTargets says whether a source should take over because it scrapes all targets of the current source, and
+// has scraped another one for MaxLag. Fills cannot correct the recording rules and alerts of the current source.
+func (r *rule) scrapesMoreTargets(_ string, a Arrival) bool {
+	return a.CurrentLacksFor > 0 && a.CurrentLacksFor >= r.p.MaxLag && !a.LacksTargets && r.bufferLeavesNoGap(a) &&
+		r.sendsEnough(a)
 }
 
 // hasMoreWeight says whether a source should take over because of its weight. The source must also have samples as new as those of the
-// current source, send steadily and enough, and have buffered requests.
+// current source, send steadily and enough, lack no target, and have buffered requests.
 func (r *rule) hasMoreWeight(name string, a Arrival) bool {
-	return r.weightOf(name) > r.weightOf(r.g.Current) && a.BufferedFrom != NoneBuffered && r.sendsEnough(a) &&
+	return r.weightOf(name) > r.weightOf(r.g.Current) && a.BufferedFrom != NoneBuffered && r.sendsEnough(a) && !a.LacksTargets &&
 		!a.FreshSince.IsZero() && !a.SteadySince.IsZero() && r.now.Sub(a.SteadySince) >= r.p.PreemptAfter
 }
 

@@ -19,6 +19,7 @@
 //	scan.go                 scanner: reads a body into a Request; also labels.go, identity.go, sample.go, histogram.go, exemplar.go, limits.go
 //	parts.go, writer.go     cutter and writer: write new bodies from scanned ones
 //	hash.go, drop_up_to.go  which series are the same, and which samples were delivered before
+//	sample_kind.go          stale markers, `up` = 0, and the choice of single samples for fills
 //
 // # Invariants
 //

@@ -1,14 +1,26 @@
 package wire
 
+import "slices"
+
 // cutoff says which samples of a series are dropped.
 type cutoff struct {
-	drops bool // false if the series loses no sample
-	upTo  int64
+	drops  bool // false if the series loses no sample
+	upTo   int64
+	except span // part of Request.kept: times of samples that stay all the same, see KeepOnly
+}
+
+// isDropped says whether a series with this cutoff loses its sample at a time.
+func (r *Request) isDropped(c cutoff, ms int64) bool {
+	if !c.drops || ms > c.upTo {
+		return false
+	}
+	_, isKept := slices.BinarySearch(r.kept[c.except.start:c.except.end], ms)
+	return !isKept
 }
 
 // dropsAllSamples says whether a series loses all its samples. For a series that never had a sample it returns false.
 func (c cutoff) dropsAllSamples(s *Series) bool {
-	return c.drops && s.Counts.Samples() > 0 && s.Counts.MaxTime <= c.upTo
+	return c.drops && s.Counts.Samples() > 0 && s.Counts.MaxTime <= c.upTo && c.except.len() == 0
 }
 
 // cutoffOf returns the cutoff of series i since the last call of DropUpTo.
@@ -28,7 +40,7 @@ func (r *Request) cutoffOf(i int) cutoff {
 // upTo is called once for each series that has samples and is not rejected. seen may be nil; it is called with the time of the oldest
 // remaining sample of each series.
 func (r *Request) DropUpTo(l Labels, upTo func(hash uint64) int64, seen func(hash uint64, first int64)) (dropped uint64) {
-	r.cutoffs = r.cutoffs[:0]
+	r.cutoffs, r.kept = r.cutoffs[:0], r.kept[:0]
 	if upTo == nil {
 		return 0
 	}

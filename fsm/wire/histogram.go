@@ -40,6 +40,7 @@ func (s *scanner) readHistogram(series *Series, f *fields) {
 		f.stopOnError(s.reserveReadMemory(8 * size)) // a bucket of one byte in the body takes eight bytes of memory
 		if f.err == nil {
 			h.read(f, s.r.Protocol)
+			series.stale = series.stale || math.Float64bits(h.sum) == staleMarker
 		}
 	}
 	series.Counts.noteTime(h.time)

@@ -223,6 +223,8 @@ func (s *scanner) checkLabels(series *Series, c *labelCheck) {
 		s.rejectSeries(series, ReasonMissingName, "no label __name__")
 	case c.metric.len() == 0:
 		s.rejectSeries(series, ReasonEmptyName, "the label __name__ is empty")
+	case c.metric.len() == len("up"):
+		series.up = r.textAt(c.metric) == "up"
 	}
 }
 

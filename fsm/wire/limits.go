@@ -149,7 +149,7 @@ func (s *scanner) reserveReadMemory(bytes int) error {
 // Memory returns the approximate size of the buffers of the Request.
 func (r *Request) Memory() int {
 	return memoryOf(r.Series) + memoryOf(r.Identities) + memoryOf(r.replicas) + memoryOf(r.symbols) + memoryOf(r.refs) + memoryOf(r.extra) +
-		memoryOf(r.cutoffs) + memoryOf(r.fragments) + memoryOf(r.hasher.symbols) + memoryOf(r.scanner.labels) + r.scanner.readable + r.writer.memory()
+		memoryOf(r.cutoffs) + memoryOf(r.kept) + memoryOf(r.fragments) + memoryOf(r.hasher.symbols) + memoryOf(r.scanner.labels) + r.scanner.readable + r.writer.memory()
 }
 
 func memoryOf[T any](list []T) int { return cap(list) * int(unsafe.Sizeof(*new(T))) }

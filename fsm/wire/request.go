@@ -62,6 +62,7 @@ type Request struct {
 	refs     []uint32 // label references of all 2.0 series, in the order of the body
 	extra    []extra
 	cutoffs  []cutoff // the cutoff of each series; empty if DropUpTo drops nothing
+	kept     []int64  // the times that KeepOnly was given
 
 	scanner   scanner
 	hasher    hasher
@@ -102,6 +103,8 @@ type Series struct {
 
 	canonical bool // the labels are in order, none comes twice, and each has a value
 	partial   bool // an exemplar or a text of the metadata is rejected
+	up        bool // the metric name is `up`
+	stale     bool // a sample or histogram is a stale marker
 	// Positions in the body: where the tag of the series begins, and where its content begins and ends.
 	head, start, end int32
 	// First index and number of the replica labels in Request.replicas (1.0), or of the label references in Request.refs (2.0).
@@ -115,6 +118,7 @@ func (r *Request) Reset() {
 	r.Counts, r.Rejected = Counts{}, Counts{}
 	r.Bad, r.Partial, r.Rewrite = 0, 0, false
 	r.replicas, r.refs, r.symbols, r.extra, r.cutoffs = r.replicas[:0], r.refs[:0], r.symbols[:0], r.extra[:0], r.cutoffs[:0]
+	r.kept = r.kept[:0]
 	r.hasher.forgetHashes()
 }
 

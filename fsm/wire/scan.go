@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -184,6 +185,7 @@ func (s *scanner) readSeries(field *fields) error {
 		case k == sampleField:
 			series.Counts.noteTime(readSampleTime(&f, r.Protocol))
 			series.Counts.Floats++
+			series.stale = series.stale || f.err == nil && isStaleSample(&f)
 		case k == histogramField:
 			s.readHistogram(series, &f)
 		case k == exemplarField:
@@ -231,6 +233,7 @@ func (s *scanner) readShortSample(b []byte, pos int, series *Series) int {
 	}
 	series.Counts.noteTime(int64(t))
 	series.Counts.Floats++
+	series.stale = binary.LittleEndian.Uint64(b[pos+3:]) == staleMarker
 	return end
 }
 

@@ -214,7 +214,7 @@ func (w *writer) writeFields(r *Request, p fragment) (c Counts) {
 				continue
 			}
 			t := sampleTimeOf(&f, r.Protocol, k)
-			if cutoff.drops && t <= cutoff.upTo {
+			if r.isDropped(cutoff, t) {
 				continue
 			}
 			c.noteTime(t)
