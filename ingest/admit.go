@@ -113,6 +113,9 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 		rq.seen.SetReadable()
 		return a, l.chooseFirstSource(ctx, rq.from.Group)
 	}
+	if err = l.switchOverAtGap(ctx, rq); err != nil {
+		return a, err
+	}
 	if err = rq.buildBatchBodies(); err != nil {
 		return a, err
 	}

@@ -60,10 +60,7 @@ func (rq *request) deduplicate() {
 		return
 	}
 	rq.scan.passed = rq.scan.passed[:0]
-	cutoffs := s.Cutoffs().ForLiveRequest
-	if rq.backfill {
-		cutoffs = s.Cutoffs().ForBufferedRequest
-	}
+	cutoffs := s.Cutoffs().ForRequest(&rq.scan.Request, rq.sourceLabels(), rq.backfill)
 	rq.deduplicated = rq.scan.DropUpTo(rq.sourceLabels(), cutoffs, func(hash uint64, first int64) {
 		rq.scan.passed = append(rq.scan.passed, hash)
 		s.NoteFirstSample(hash, first)
@@ -143,7 +140,7 @@ func (rq *request) readScrapes() []tracker.Scrape {
 	s := rq.scan
 	s.scrapes = s.scrapes[:0]
 	for i := range s.Series {
-		if s.Series[i].Reason != "" || s.MetricName(i) != "up" {
+		if !s.Series[i].IsUp() || s.Series[i].Reason != "" {
 			continue
 		}
 		series := s.SeriesHash(i, wire.Labels{Pairs: rq.options.sameTarget})

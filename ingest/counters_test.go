@@ -93,7 +93,7 @@ func TestSilentSourcesAreForgotten(t *testing.T) {
 		c.live(time.Minute, "a", "b")
 		for i := range 12 {
 			pass(50 * time.Minute)
-			c.live(10*time.Second, "a")
+			c.live(30*time.Second, "a") // of which a may wait 15 for b
 			c.elect((i + 1) % 3)
 		}
 		for _, s := range c.leading().Sources(groupG) {

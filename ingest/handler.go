@@ -88,6 +88,7 @@ func (h *Handler) Reload(o Options) {
 }
 
 // Drain rejects new requests, and waits for those in flight. Call it before Lead ends, because Lead commits the last counters at its end.
+// A node without other voters then saves its standby buffer, for its next start.
 func (h *Handler) Drain(ctx context.Context) error {
 	h.mu.Lock()
 	h.stopping = true
@@ -99,6 +100,9 @@ func (h *Handler) Drain(ctx context.Context) error {
 	}()
 	select {
 	case <-drained:
+		if err := h.standbys.Save(ctx); err != nil {
+			h.log.Warn("the standby buffer is not saved completely; a switchover may leave a gap", "err", err)
+		}
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("requests in flight: %w", context.Cause(ctx))

@@ -63,6 +63,9 @@ func (h *Handler) newLeadership() *leadership {
 // Lead does the background work of a leader until ctx ends: it asks the switchover rule, carries out switchovers, commits counters and
 // forgets silent sources. Call it while the node leads, after all entries of earlier terms are applied.
 func (h *Handler) Lead(ctx context.Context) error {
+	if requests, err := h.standbys.Load(); err != nil {
+		h.log.Warn("the saved standby buffer is incomplete; a switchover may leave a gap", "requests", requests, "err", err)
+	}
 	l := h.newLeadership()
 	h.leadership.Store(l)
 	var tasks sync.WaitGroup

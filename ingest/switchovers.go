@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,16 +33,58 @@ func (l *leadership) chooseFirstSource(ctx context.Context, id fsm.GroupID) erro
 // switchover to the log. Otherwise it returns nil.
 func (l *leadership) proposeSwitchover(id fsm.GroupID) *proposedSwitchover {
 	current, _, _ := l.state.Current(id)
-	change, due := l.tracker.DecideSwitchover(id, func(source string) (int64, bool) {
-		return l.standbys.OldestArrival(standby.Source{Group: id, Name: source})
-	})
+	change, due := l.tracker.DecideSwitchover(id, l.oldestArrivalIn(id))
 	if !due {
 		return nil
 	}
+	return l.proposeChange(change, current)
+}
+
+func (l *leadership) oldestArrivalIn(id fsm.GroupID) func(source string) (int64, bool) {
+	return func(source string) (int64, bool) {
+		return l.standbys.OldestArrival(standby.Source{Group: id, Name: source})
+	}
+}
+
+// isReady says whether this node has copied the standby buffers of the other nodes.
+func (l *leadership) isReady() bool {
+	select {
+	case <-l.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+var errAwaitsStandby = errors.New("the source has missed scrapes, and a standby may still send them; try again")
+
+// switchOverAtGap returns nil if a live request may be written. If the request begins long after the group's newest
+// sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
+func (l *leadership) switchOverAtGap(ctx context.Context, rq *request) error {
+	if rq.from.NeverCurrent || !rq.seen.BeginsAfterGap(rq.scan.Counts) {
+		return nil
+	}
+	id := rq.from.Group
+	change, due, mustWait := l.tracker.DecideAtGap(id, rq.scan.Counts.MinTime, l.oldestArrivalIn(id))
+	switch {
+	case mustWait:
+		return errAwaitsStandby
+	case !due:
+		return nil
+	case change.FromEpoch != rq.epoch:
+		return switchover.ErrCurrentChanged
+	}
+	e := l.proposeChange(change, rq.from.Source)
+	if e == nil {
+		return errAwaitsStandby
+	}
+	return cmp.Or(l.awaitSwitchover(ctx, e), switchover.ErrCurrentChanged)
+}
+
+// proposeChange proposes a switchover away from the current source. It returns nil if that is not possible yet.
+func (l *leadership) proposeChange(change fsm.Switchover, current string) *proposedSwitchover {
 	if current != "" {
-		select {
-		case <-l.ready:
-		default:
+		if !l.isReady() {
 			return nil // other nodes may still have buffered requests of the new source
 		}
 		change.CutoffsFrom = l.state.MarginStart()

@@ -124,16 +124,20 @@ func TestWhichSourceIsCurrent(t *testing.T) {
 	} {
 		for _, byLabels := range []bool{false, true} {
 			runCase(t, fmt.Sprint(name, ", named by labels ", byLabels), 2, func(c *cluster) {
+				unsent := map[string][][]sending{}
 				for _, p := range tt.phases {
 					if p.before != nil {
 						p.before(c)
 					}
 					var servers []*server
 					for _, s := range p.servers {
-						s.byLabels = byLabels
+						s.byLabels, s.queues = byLabels, unsent[s.name]
 						servers = append(servers, &s)
 					}
 					c.run(p.lasts, servers...)
+					for _, s := range servers {
+						unsent[s.name] = s.queues
+					}
 					c.current("g", p.current)
 				}
 				expect.Equal(c, "reason", c.lastSwitchover().Reason, tt.reason)

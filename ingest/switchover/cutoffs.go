@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -16,7 +17,7 @@ import (
 const none = math.MinInt64 // a time before every sample time
 
 // Cutoffs has, for each series, the newest sample time in the log before one switchover, plus the clock skew guard. The new source's
-// samples up to that time are deduplicated. Cutoffs do not change after they are built.
+// samples up to that time are deduplicated. Cutoffs do not change after they are built, but for passedOthers.
 type Cutoffs struct {
 	state      fsm.OpenSwitchover
 	series     map[uint64]int64 // cutoffs by series hash, including the clock skew guard
@@ -24,6 +25,8 @@ type Cutoffs struct {
 	others     int64            // cutoff of all series that the log does not contain
 	highest    int64
 	guard      int64
+
+	passedOthers atomic.Bool // the new source has sent a sample well above others
 }
 
 // cutoffBuilder builds the cutoffs of several groups in one pass over the log.

@@ -52,7 +52,12 @@ type Deps struct {
 }
 
 const (
-	backfillsMax  = 4 // largest number of groups that are backfilled at the same time
+	backfillsMax = 4 // largest number of groups that are backfilled at the same time
+	// A backfill of at most smallBackfillBytes takes little memory, and mostly waits for the log. So more of them run at
+	// the same time, and share the log's syncs.
+	smallBackfillsMax  = 128
+	smallBackfillBytes = 256 << 10
+
 	retryPause    = 100 * time.Millisecond
 	checkInterval = time.Second // how often a switchover checks whether its cutoffs are still needed
 	holdMargins   = 5           // for how many margins after its backfill a switchover may hold the log
@@ -60,10 +65,11 @@ const (
 
 // Switchovers carries out the switchovers of all groups while this node leads.
 type Switchovers struct {
-	deps  Deps
-	since uint64        // last applied index when this node began to lead
-	begun chan struct{} // signals that a switchover has begun
-	slots chan struct{} // has one value for each group that is being backfilled now
+	deps       Deps
+	since      uint64        // last applied index when this node began to lead
+	begun      chan struct{} // signals that a switchover has begun
+	slots      chan struct{} // has one value for each group that is being backfilled now
+	smallSlots chan struct{} // the same for small backfills
 
 	mu     sync.RWMutex
 	groups map[fsm.GroupID]*Switchover
@@ -73,7 +79,7 @@ type Switchovers struct {
 func New(d Deps) *Switchovers {
 	m := &Switchovers{
 		deps: d, since: d.State.Applied(), begun: make(chan struct{}, 1), slots: make(chan struct{}, backfillsMax),
-		groups: make(map[fsm.GroupID]*Switchover),
+		smallSlots: make(chan struct{}, smallBackfillsMax), groups: make(map[fsm.GroupID]*Switchover),
 	}
 	for _, g := range d.State.Groups() {
 		m.FindOrStart(g.ID)
@@ -226,9 +232,10 @@ func (m *Switchovers) runSwitchover(ctx context.Context, s *Switchover) {
 // nothing of the source because another one is current, or if ctx has ended.
 func (m *Switchovers) backfillSource(ctx context.Context, s *Switchover) bool {
 	for warned := false; ; {
-		m.slots <- struct{}{} // one attempt only: a group whose backfill always fails must not block other groups
+		slots := m.slotsFor(m.deps.Buffer.List(s.Source))
+		slots <- struct{}{} // one attempt only: a group whose backfill always fails must not block other groups
 		err := m.deps.Backfill(ctx, s, m.deps.Buffer.List(s.Source))
-		<-m.slots
+		<-slots
 		switch {
 		case err == nil && m.deps.Buffer.CallIfEmpty(s.Source, s.admitLiveRequests):
 			m.deps.TotalSeconds.Observe(time.Since(s.found).Seconds())
@@ -249,6 +256,18 @@ func (m *Switchovers) backfillSource(ctx context.Context, s *Switchover) bool {
 			return false
 		}
 	}
+}
+
+// slotsFor returns the slots that limit backfills of this size.
+func (m *Switchovers) slotsFor(items []*standby.Item) chan struct{} {
+	bytes := 0
+	for _, it := range items {
+		bytes += it.Size()
+	}
+	if bytes <= smallBackfillBytes {
+		return m.smallSlots
+	}
+	return m.slots
 }
 
 // admitLiveRequests lets the live requests of the new source through.

@@ -44,7 +44,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 			Last: s.lastHeard(), Newest: s.newest, ClockAhead: s.clockAhead(), Interval: s.usualInterval(),
 			Weight: s.weight, SteadySince: s.steadySince, FreshSince: s.freshSince,
 			GainedAt:     latestTime(s.gainedAt, s.steadySince, g.allRejected), // a source that was silent gets time to catch up
-			BufferedFrom: fsm.NoneBuffered, Rate: s.samplesPerSecond(),
+			BufferedFrom: fsm.NoneBuffered, Rate: s.samplesPerSecond(), ResumedAt: s.resumedAt,
 		}
 		if arrived, buffered := oldest(name); buffered {
 			a.BufferedFrom = time.UnixMicro(arrived).Add(bufferSlack - s.believedLag(g.sources[state.Current])).UnixMilli()
@@ -79,6 +79,7 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	defer g.mu.Unlock()
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
+	s.timeoutAtDelivery = s.silenceTimeout()
 	if reached, _ := g.newestTime(c); c.Samples() > 0 && !g.isImpossibleTime(reached) {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
 	}

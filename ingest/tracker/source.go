@@ -34,6 +34,8 @@ type Source struct {
 	recentLag         recentMin     // the lag in nanoseconds, in periods of lagMemory
 	acceptingAtLast   time.Duration // Tracker.accepting at the last request of the source
 	rejectedAsStandby bool          // the source's last request as a standby was rejected, so its samples are newer than newest
+	resumedAt         int64         // see fsm.Arrival.ResumedAt
+	timeoutAtDelivery time.Duration // silenceTimeout when a request of the source last went into the log
 	servers           servers
 	metadata          metadataStreak
 }
@@ -45,7 +47,7 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 		s.flow.skipUntil(allRejected)
 	}
 	if s.steadySince.IsZero() || s.isSilent(now) {
-		s.steadySince, s.freshSince = now, time.Time{}
+		s.steadySince, s.freshSince, s.resumedAt = now, time.Time{}, 0
 	}
 	s.acceptingAtLast = s.group.accepting
 	s.pace.noteRequest(now)
@@ -98,6 +100,7 @@ func (s *Source) NoteCounts(c wire.Counts, bytes int) {
 	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing
 	}
+	s.resumedAt = cmp.Or(s.resumedAt, c.MinTime)
 	if newest > s.newest {
 		policy := g.policy(s.Group)
 		s.newest, s.nextBodyCheck = newest, now.Add(min(policy.PreemptAfter, policy.FailoverTimeout)/2)

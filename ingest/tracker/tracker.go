@@ -69,6 +69,7 @@ type group struct {
 	progress  progress         // how new the group's samples are; see presentTime
 	delivered deliveryEstimate // up to which sample time the current source has delivered everything
 	searched  time.Time        // when a search for silent sources of the group last found none
+	gapWait   gapWait
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool

@@ -1,0 +1,74 @@
+package tracker
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// gapWait says since when the current source has waited for a standby, at a gap that begins at a sample time.
+type gapWait struct {
+	from  int64
+	since time.Time
+}
+
+// BeginsAfterGap says whether a live request begins later than the group's newest accepted sample, by more than the
+// silence timeout of its source.
+func (s *Source) BeginsAfterGap(c wire.Counts) bool {
+	g := s.group
+	accepted := g.deps.State.NewestAccepted(g.id)
+	if accepted == 0 || c.Samples() == 0 || c.MinTime <= accepted {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, isBelieved := g.newestTime(c)
+	// The silence itself has lengthened the usual interval by now, so the timeout from before it counts.
+	return isBelieved && c.MinTime-accepted > cmp.Or(s.timeoutAtDelivery, s.silenceTimeout()).Milliseconds()
+}
+
+// DecideAtGap asks the switchover rule about a live request for which BeginsAfterGap is true, and whose oldest sample
+// has the time until. If no switchover is due, mustWait says whether the request must wait for a standby. That lasts
+// for the failover timeout at most. oldest is as in DecideSwitchover.
+func (t *Tracker) DecideAtGap(
+	id fsm.GroupID, until int64, oldest func(source string) (arrived int64, ok bool),
+) (change fsm.Switchover, due, mustWait bool) {
+	state, _ := t.deps.State.Group(id)
+	state.ID = id
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	g := t.groups[id]
+	if g == nil {
+		return fsm.Switchover{}, false, false
+	}
+	policy, now := t.policy(id), t.deps.Now()
+	policy.ClockBehind = g.presentTime().Sub(now)
+	gap := fsm.Gap{Until: until, Standbys: g.possibleStandbys(&state)}
+	change, due, mayCome := fsm.DecideAtGap(state, gap, g.ruleInput(&state, oldest), now, t.since, policy)
+	if g.gapWait.from != state.NewestAccepted {
+		g.gapWait = gapWait{state.NewestAccepted, now}
+	}
+	return change, due, mayCome && now.Sub(g.gapWait.since) < policy.FailoverTimeout
+}
+
+// possibleStandbys returns the standbys that may have been alive when the group's newest sample was accepted. Of those
+// that this leader has not heard, it knows only that earlier leaders have. The caller holds mu.
+func (g *group) possibleStandbys(state *fsm.Group) (names []string) {
+	for name, s := range g.sources {
+		if !s.neverCurrent && s.newest >= state.NewestAccepted-2*s.silenceTimeout().Milliseconds() {
+			names = append(names, name)
+		}
+	}
+	if g.deps.Now().Sub(g.since) < g.deps.Options().ForgetAfter {
+		for i := range state.Sources {
+			known := &state.Sources[i]
+			if s := g.sources[known.Name]; known.Standby.Requests > 0 && (s == nil || s.newest == 0) {
+				names = append(names, known.Name)
+			}
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == state.Current })
+}
