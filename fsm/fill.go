@@ -23,3 +23,10 @@ func (f *FSM) NewestFilled(id GroupID) int64 {
 	defer f.mu.RUnlock()
 	return f.state.groups.find(id).NewestFilled
 }
+
+// IsPinned says whether an operator has pinned a source of the group. Such a group gets no fills.
+func (f *FSM) IsPinned(id GroupID) bool {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.state.groups.find(id).Pinned != ""
+}

@@ -119,7 +119,7 @@ func (l *leadership) writeToLog(ctx context.Context, rq *request, epoch uint64) 
 	if err = rq.buildBatchBodies(); err != nil {
 		return a, err
 	}
-	if err = l.proposeBatches(ctx, rq); err != nil {
+	if err = l.proposeWithFills(ctx, rq); err != nil {
 		return a, err
 	}
 	if err = rq.awaitBatches(ctx); err != nil {

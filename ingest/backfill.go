@@ -37,7 +37,7 @@ func (l *leadership) backfill(ctx context.Context, s *switchover.Switchover, ite
 			err = r.finish(ctx)
 		}
 		if err == nil {
-			err = l.proposeBatches(ctx, rq) // the log writes this request to disk while backfill reads the next request
+			err = l.proposeWithFills(ctx, rq) // the log writes this request to disk while backfill reads the next request
 		}
 		if err != nil {
 			rq.releaseScan()

@@ -27,8 +27,13 @@ var (
 // are deduplicated, or if wire.Request.Rewrite demands it. It is divided if it is too large for one entry, or for a conversion to 1.0. If
 // deduplication leaves nothing, there is no batch.
 func (rq *request) buildBatchBodies() error {
-	rq.parts, rq.duplicate = rq.parts[:0], false
 	rq.deduplicate()
+	return rq.cutIntoParts()
+}
+
+// cutIntoParts builds the bodies of the batches from the samples that are not deduplicated.
+func (rq *request) cutIntoParts() error {
+	rq.parts, rq.duplicate = rq.parts[:0], false
 	if rq.deduplicated == 0 && len(rq.body) <= fsm.MaxBodyBytes && rq.scan.Counts.Texts <= wire.WrittenOutMax && !rq.scan.Rewrite {
 		rq.parts = append(rq.parts, wire.Part{Body: rq.body, Counts: rq.scan.Counts})
 		return nil
@@ -103,7 +108,8 @@ func (l *leadership) proposeBatches(ctx context.Context, rq *request) error {
 
 // awaitBatches waits until the request's batches are committed. For a live request, it then tells the tracker how new the samples are. It
 // returns switchover.ErrCurrentChanged if the source is no longer current.
-func (rq *request) awaitBatches(ctx context.Context) error {
+func (rq *request) awaitBatches(ctx context.Context) (err error) {
+	defer func() { rq.noteFailure(ctx, err) }()
 	fresh := 0
 	for _, f := range rq.futures {
 		response, _, err := f.Wait(ctx)

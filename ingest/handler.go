@@ -71,7 +71,7 @@ func New(o Options, d Deps) *Handler {
 		d.Now = time.Now
 	}
 	h := &Handler{state: d.State, node: d.Node, entries: d.Log, gate: d.Gate, groupGate: d.GroupGate, now: d.Now, log: d.Logger.With("component", "ingest")}
-	h.metrics = newMetrics(d.Registerer, &h.budget)
+	h.metrics = newMetrics(d.Registerer, &h.budget, h.fillBytes)
 	h.Reload(o)
 	h.standbys = standby.New(h.options.Load().StandbyBytes, standby.Deps{
 		Dir: d.StandbyDir, Nodes: d.Node.Peers, Needed: h.needsBufferedRequests, Commit: h.commitCounters, Room: d.StandbyRoom,

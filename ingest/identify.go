@@ -35,10 +35,11 @@ type request struct {
 	backfill   bool                   // the request comes from the standby buffer
 	scan       *scan                  // the decoded body; nil before scanBody and after releaseScan
 
+	fills        *groupFills // the table through which the batches have gone; nil: none
 	parts        []wire.Part // bodies of the request's batches
 	futures      []Future    // results of the proposed batches
 	duplicate    bool        // the log already has the request
-	deduplicated uint64      // number of samples at or below their cutoffs
+	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
 }
 
 // sourceLabels returns the names of the labels that name a series' group and source.

@@ -31,6 +31,7 @@ type leadership struct {
 	*Handler
 	tracker     *tracker.Tracker
 	switchovers *switchover.Switchovers
+	fills       *fills
 	counters    *counters
 	ready       chan struct{} // closed when this node has copied the standby buffers of the other nodes that answer
 	lines       *rate.Limiter // limits log lines about events that a client can cause very often; see linesPerSecond
@@ -57,6 +58,7 @@ func (h *Handler) newLeadership() *leadership {
 		},
 		CutoffSeconds: h.metrics.cutoffs, TotalSeconds: h.metrics.switchovers,
 	})
+	l.fills = newFills(l)
 	return l
 }
 
@@ -77,6 +79,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 	defer endBuffering()
 	tasks.Go(func() { h.standbys.Lead(buffering, l.replicatedStandbyCounts(), func() { close(l.ready) }) })
 	tasks.Go(func() { l.switchovers.Run(ctx, l.ready) })
+	tasks.Go(func() { l.fills.run(ctx) })
 
 	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()
@@ -116,9 +119,11 @@ func (h *Handler) Lead(ctx context.Context) error {
 // checkGroups asks the switchover rule for every group, and so finds silent sources. First it drops buffered requests that are no longer
 // needed. It proposes all switchovers before it waits for one. So many groups that lose their source at the same time share a few fsyncs.
 func (l *leadership) checkGroups(ctx context.Context) {
-	for _, s := range l.standbys.Sources() {
+	buffered := l.standbys.Sources()
+	l.fills.noteStandbys(buffered)
+	for _, s := range buffered {
 		if before, ok := l.tracker.DeliveredBefore(s.Group, s.Name); ok {
-			l.standbys.DropBefore(s, before)
+			l.standbys.DropBefore(s, l.fills.dropLimit(s.Group, before))
 		}
 	}
 	var proposed []*proposedSwitchover

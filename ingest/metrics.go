@@ -9,15 +9,16 @@ import (
 
 // metrics are the metrics of this node alone. Package server exports the replicated counters.
 type metrics struct {
-	durations            [len(table)]prometheus.Observer // time until the answer, for each outcome
-	forwarded            prometheus.Counter
-	standbysDecoded      prometheus.Counter
-	exemplarsRejected    prometheus.Counter
-	groups               prometheus.Gauge
-	cutoffs, switchovers prometheus.Histogram
+	durations                 [len(table)]prometheus.Observer // time until the answer, for each outcome
+	forwarded                 prometheus.Counter
+	standbysDecoded           prometheus.Counter
+	exemplarsRejected         prometheus.Counter
+	fillBuilds, missedScrapes prometheus.Counter
+	groups                    prometheus.Gauge
+	cutoffs, switchovers      prometheus.Histogram
 }
 
-func newMetrics(reg prometheus.Registerer, b *budget) *metrics {
+func newMetrics(reg prometheus.Registerer, b *budget, fillBytes func() float64) *metrics {
 	f := promauto.With(reg)
 	m := &metrics{
 		forwarded: f.NewCounter(prometheus.CounterOpts{
@@ -37,6 +38,18 @@ func newMetrics(reg prometheus.Registerer, b *budget) *metrics {
 			Help: "Groups that the leader has heard of lately.",
 		}),
 	}
+	m.fillBuilds = f.NewCounter(prometheus.CounterOpts{
+		Name: "highlander_fill_table_builds_total",
+		Help: "Passes over the log that built tables of series for fills: for a new leader or standby, or after a failed write.",
+	})
+	m.missedScrapes = f.NewCounter(prometheus.CounterOpts{
+		Name: "highlander_fill_missed_scrapes_total",
+		Help: "Scrapes of targets that are missing in groups with a standby, because no source had them in time.",
+	})
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highlander_fill_table_bytes",
+		Help: "Memory of the leader's tables of series for fills; 0 on other nodes.",
+	}, fillBytes)
 	m.cutoffs = f.NewHistogram(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_cutoffs_build_duration_seconds",
 		Help:    "Time to build the cutoffs of a switchover from the log.",

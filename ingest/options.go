@@ -30,6 +30,7 @@ type Options struct {
 	Margin         time.Duration // how far the current source must be ahead of a buffered request until the request is dropped
 	ClockSkewGuard time.Duration // largest difference to expect between the clocks of two sources
 	StandbyBytes   int64         // size limit of the standby buffer on disk; Reload does not change it
+	FillBytes      int64         // largest memory of the tables of series for fills, all groups together; see Policy.Fill
 
 	Permissions []Permission // if empty, every client may write to every group
 
@@ -60,6 +61,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.BodyTimeout, 30*time.Second)
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
+	setDefault(&o.FillBytes, 512<<20)
 	o.Policy.RequestWeight = o.RequestWeight
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.

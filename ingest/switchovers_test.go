@@ -136,7 +136,9 @@ func TestWhichSourceIsCurrent(t *testing.T) {
 					}
 					c.run(p.lasts, servers...)
 					for _, s := range servers {
-						unsent[s.name] = s.queues
+						if delete(unsent, s.name); p.lasts < 5*minute { // servers keep their samples through a short outage
+							unsent[s.name] = s.queues
+						}
 					}
 					c.current("g", p.current)
 				}

@@ -194,6 +194,21 @@ var errGone = errors.New("the request is not buffered any more")
 // Read returns the body of a buffered request.
 func (b *Buffer) Read(it *Item) ([]byte, error) { return b.appendBody(make([]byte, 0, it.Size()), it) }
 
+// AppendBody is Read into the caller's memory.
+func (b *Buffer) AppendBody(dst []byte, it *Item) ([]byte, error) { return b.appendBody(dst, it) }
+
+// After returns the first buffered request of a source that arrived after a time, in Unix microseconds, or nil.
+func (b *Buffer) After(s Source, arrived int64) *Item {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.index.queues[s]; q != nil {
+		if at := q.countArrivedBefore(arrived + 1); at < len(q.items) {
+			return q.items[at]
+		}
+	}
+	return nil
+}
+
 // appendBody appends the body of a buffered request to dst. If the disk has lost the body, the process ends, so that the copy on another
 // voter is used. A node without other voters goes on: its end would lose all other buffered requests too.
 func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {

@@ -46,6 +46,8 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 			GainedAt:     latestTime(s.gainedAt, s.steadySince, g.allRejected), // a source that was silent gets time to catch up
 			BufferedFrom: fsm.NoneBuffered, Rate: s.samplesPerSecond(), ResumedAt: s.resumedAt,
 		}
+		targets := g.compareTargets(state, name)
+		a.LacksTargets, a.CurrentLacksFor = targets.LacksTargets, targets.CurrentLacksFor
 		if arrived, buffered := oldest(name); buffered {
 			a.BufferedFrom = time.UnixMicro(arrived).Add(bufferSlack - s.believedLag(g.sources[state.Current])).UnixMilli()
 		}

@@ -6,6 +6,7 @@
 //	measures.go   estimates intervals and rates, and finds recent minima
 //	clock.go      decides which sample times are believed, because the leader's clock may be wrong as well
 //	gap.go        finds a silence of the current source in its sample times
+//	targets.go    keeps the comparison of the sources' targets, which the table for fills has made
 //	forget.go     forgets silent sources, to make room for new ones
 //	servers.go    finds several servers that use one name
 //	status.go     returns the figures for the status page

@@ -70,6 +70,7 @@ type group struct {
 	delivered deliveryEstimate // up to which sample time the current source has delivered everything
 	searched  time.Time        // when a search for silent sources of the group last found none
 	gapWait   gapWait
+	targets   comparedTargets
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool

@@ -1,0 +1,237 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+const (
+	// The table reads all buffered requests while it holds few samples. With more than heldAhead, it reads only readAhead
+	// beyond the current source's clock.
+	heldAhead = 128 << 10
+	readAhead = 2 * time.Second
+
+	patienceMax = time.Minute
+	delayMax    = 10 * time.Second
+	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
+	// still send the samples for which the fills stand.
+	filledLinger = 15 * time.Minute
+)
+
+// readPosition says how far the table has read the buffered requests of a standby.
+type readPosition struct {
+	arrived int64 // arrival time of the last request that was read, Unix microseconds
+	newest  int64 // its newest sample time
+}
+
+// clockReading is the newest sample time of the current source at some moment.
+type clockReading struct {
+	at    time.Time
+	clock int64
+}
+
+// patience is how long the current source may take to send a sample, until the sample counts as missing. It is 10 s by
+// default: twice the time for which Prometheus lets a request fill.
+func (f *fills) patience(id fsm.GroupID) time.Duration {
+	return min(f.l.tracker.SilenceTimeout(id)*2/3, patienceMax)
+}
+
+func (f *fills) configure(id fsm.GroupID, t *fill.Table) {
+	t.Guard, t.Delay = f.l.options.Load().ClockSkewGuard, min(f.patience(id)/2, delayMax)
+}
+
+// upkeep is the background work for one group.
+type upkeep struct {
+	*fills
+	g            *groupFills
+	wasReady     bool
+	expiredAt    time.Time
+	differsSince time.Time
+	sharesFew    bool
+}
+
+// runUpkeep keeps the table of a group up to date, until ctx ends or the group no longer needs it.
+func (f *fills) runUpkeep(ctx context.Context, g *groupFills) {
+	u := upkeep{fills: f, g: g, expiredAt: f.l.now()}
+	ticks := time.NewTicker(tickInterval)
+	defer ticks.Stop()
+	for n := 0; ; n++ {
+		// Each step locks the group anew, so that live requests come in between.
+		u.repeat(ctx, u.readOne)
+		u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
+		isClosed := false
+		u.repeat(ctx, func() bool {
+			u.tidy()
+			if n%ticksToCompare == 0 {
+				u.compare(n%ticksToCountShared == 0)
+			}
+			isClosed = u.closeIfUnneeded()
+			return false
+		})
+		if isClosed {
+			return
+		}
+		select {
+		case <-ticks.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// stepsMax bounds the repeats of one step, so that a standby that catches up does not keep the other steps from running.
+const stepsMax = 2000
+
+// repeat calls step with the group locked, for as long as it returns true.
+func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
+	for n, again := 0, true; again && n < stepsMax && ctx.Err() == nil && u.acquireTable(ctx, u.g) == nil; n++ {
+		again = step()
+		u.g.release()
+	}
+}
+
+func (u *upkeep) readOne() (found bool) {
+	if !u.wasReady && u.l.isReady() { // other nodes may have added older requests
+		u.wasReady, u.g.read = true, nil
+	}
+	if u.isFilling(u.g.id) {
+		clock, _ := u.g.table.Clock()
+		_, found = u.readNext(u.g, clock)
+	}
+	return found
+}
+
+func (f *fills) standbysOf(g *groupFills) []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return g.standbys
+}
+
+// readNext shows the table the buffered request that arrived first of those that it has not read, and may need for
+// samples up to a time. It returns the size of the request.
+func (f *fills) readNext(g *groupFills, upTo int64) (bytes int, found bool) {
+	var next *standby.Item
+	var source string
+	for _, name := range f.standbysOf(g) {
+		at := g.read[name]
+		if name == g.current || g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds() {
+			continue
+		}
+		it := f.l.standbys.After(standby.Source{Group: g.id, Name: name}, at.arrived)
+		if it != nil && (next == nil || it.Arrived < next.Arrived) {
+			next, source = it, name
+		}
+	}
+	if next == nil {
+		return 0, false
+	}
+	rq, err := f.decode(g.id, source, next)
+	if errors.Is(err, errOverloaded) {
+		return 0, false
+	}
+	at := readPosition{arrived: next.Arrived}
+	if err == nil { // an unreadable request has no fills; a backfill would report it
+		body := f.bodyOf(rq)
+		g.table.Hold(body, source, next, f.l.tracker.ArrivalTime().Sub(time.UnixMicro(next.Arrived)))
+		if newest, isBelieved := body.Counts.BelievedTime(body.Believed); isBelieved {
+			at.newest = newest
+		}
+		rq.releaseScan()
+	}
+	if g.read == nil {
+		g.read = make(map[string]readPosition)
+	}
+	g.read[source] = at
+	return next.Size() + 1, true
+}
+
+// horizon returns the sample time up to which the current source has sent all that it has. Its shards send at different
+// moments, so that is its clock less the patience, and no later than the clock was that long ago: a source that catches
+// up moves its clock on with the first shard.
+func (u *upkeep) horizon() (ms int64, ok bool) {
+	g, now, patience := u.g, u.l.now(), u.patience(u.g.id)
+	clock, ok := g.table.Clock()
+	if !ok {
+		return 0, false
+	}
+	if last := len(g.clocks) - 1; last < 0 || g.clocks[last].clock != clock {
+		g.clocks = append(g.clocks, clockReading{now, clock})
+	}
+	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patience {
+		g.clocks = g.clocks[1:]
+	}
+	return min(g.clocks[0].clock, clock-patience.Milliseconds()), now.Sub(g.clocks[0].at) >= patience
+}
+
+// releaseDue writes fills for which the current source is overdue.
+func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
+	g := u.g
+	horizon, ok := u.horizon()
+	if !ok || !u.wasReady || !u.isFilling(g.id) || u.l.gate() != nil || u.l.groupGate(g.id) != nil {
+		return false
+	}
+	list, isDone := g.table.Release(horizon)
+	if len(list) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	if err := u.write(ctx, g, list, 0); err != nil {
+		g.isBroken.Store(true)
+		if u.l.lines.Allow() {
+			u.l.log.Debug("fills are tried again", "tenant", g.id.Tenant, "group", g.id.Name, "err", err)
+		}
+		return false
+	}
+	return !isDone
+}
+
+// tidy frees what the table no longer needs, and notes which buffered requests it still does.
+func (u *upkeep) tidy() {
+	g, now := u.g, u.l.now()
+	u.configure(g.id, g.table)
+	if now.Sub(u.expiredAt) >= fill.ExpireInterval {
+		u.expiredAt = now
+		g.table.Expire()
+		if !g.table.HasRoomForSources() {
+			g.isBroken.Store(true) // a new table knows only the sources of the last minutes
+		}
+	}
+	keepFrom := int64(math.MaxInt64)
+	if u.isFilling(g.id) {
+		keepFrom, _ = g.table.OldestHeld()
+		for _, name := range u.standbysOf(g) {
+			unread := u.l.standbys.After(standby.Source{Group: g.id, Name: name}, g.read[name].arrived)
+			if unread != nil && name != g.current {
+				keepFrom = min(keepFrom, unread.Arrived)
+			}
+		}
+	} else if g.read != nil {
+		g.table.ForgetHeld()
+		g.read = nil
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	g.keepFrom = keepFrom
+}
+
+// closeIfUnneeded frees the table of a group that has had no standby for a while.
+func (u *upkeep) closeIfUnneeded() bool {
+	g, linger := u.g, u.l.options.Load().Margin
+	if g.hasFilled {
+		linger = filledLinger
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if g.isClosed = u.l.now().Sub(g.neededAt) >= linger; g.isClosed {
+		delete(u.groups, g.id)
+		g.dropTable()
+	}
+	return g.isClosed
+}

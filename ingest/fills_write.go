@@ -1,0 +1,216 @@
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/ingest/switchover"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+const (
+	// These limits bound the work for one live request: the buffered bytes that the table reads before it, and the time
+	// for its fills. Beyond them the request is written with its holes.
+	liveReadBytesMax = 64 << 20
+	liveFillTimeMax  = 4 * time.Second
+
+	// A buffered request that finds no memory to be decoded is tried so often, with this pause.
+	decodeAttempts = 100
+	decodePause    = 10 * time.Millisecond
+)
+
+// proposeWithFills proposes the batches of a request of the current source. Before them it commits the samples of
+// standbys that fill holes before the request's samples.
+func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
+	f := l.fills
+	rq.fills = nil
+	if f.state == nil || rq.from.NeverCurrent || rq.scan.Counts.Samples() == 0 {
+		return l.proposeBatches(ctx, rq)
+	}
+	g := f.enter(rq)
+	if g == nil {
+		defer f.leave(rq.from.Group)
+		return l.proposeBatches(ctx, rq)
+	}
+	if err := f.acquireTable(ctx, g); err != nil {
+		return err
+	}
+	if g.isClosed { // closed groups have left f.groups, so the next attempt finds another one or none
+		g.release()
+		return l.proposeWithFills(ctx, rq)
+	}
+	defer g.release()
+	if g.epoch != rq.epoch {
+		return switchover.ErrCurrentChanged
+	}
+	body := f.bodyOf(rq)
+	if err := f.prepare(g, rq, body); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return errLate
+	}
+	rq.fills = g
+	err := f.admit(ctx, g, rq, body)
+	if err != nil {
+		g.isBroken.Store(true)
+	}
+	return err
+}
+
+func (f *fills) bodyOf(rq *request) fill.Body {
+	believed := f.l.tracker.BatchTime(rq.from.Group).Add(fsm.FutureMax)
+	return fill.Body{Request: &rq.scan.Request, Labels: rq.sourceLabels(), Believed: believed.UnixMilli()}
+}
+
+// prepare shows the table the request, and what it needs of the standbys for it. It returns an error if the request
+// must wait for a standby.
+func (f *fills) prepare(g *groupFills, rq *request, body fill.Body) error {
+	if !g.table.Inspect(body) || !f.isFilling(g.id) {
+		return nil
+	}
+	newest, _ := body.Counts.BelievedTime(body.Believed)
+	for read := 0; read < liveReadBytesMax; {
+		bytes, found := f.readNext(g, newest)
+		if !found {
+			break
+		}
+		read += bytes
+	}
+	if !rq.backfill && g.table.AwaitsStandbys(body) && g.mayWait(f.l.now(), f.l.tracker.Policy(g.id).FailoverTimeout) {
+		return errAwaitsStandby
+	}
+	return nil
+}
+
+// mayWait says whether requests may still wait for a standby. They do so for one timeout, and then not for three more.
+func (g *groupFills) mayWait(now time.Time, timeout time.Duration) bool {
+	if now.Sub(g.waitsSince) >= 4*timeout {
+		g.waitsSince = now
+	}
+	return now.Sub(g.waitsSince) < timeout
+}
+
+// isFilling says whether a group gets fills now.
+func (f *fills) isFilling(id fsm.GroupID) bool { return f.isEnabled(id) && !f.state.IsPinned(id) }
+
+// admit takes a request through the table, commits the fills before it, and proposes it.
+func (f *fills) admit(ctx context.Context, g *groupFills, rq *request, body fill.Body) error {
+	list, leftOut := g.table.Admit(body, f.isFilling(g.id))
+	if err := f.write(ctx, g, list, liveFillTimeMax); err != nil {
+		return err
+	}
+	if leftOut > 0 {
+		rq.deduplicated += leftOut
+		if err := rq.cutIntoParts(); err != nil {
+			return err
+		}
+	}
+	return f.l.proposeBatches(ctx, rq)
+}
+
+// noteFailure tells the table of a request that the request's batches may not be in the log. A caller that only stopped
+// waiting changes nothing: the batches are still on their way.
+func (rq *request) noteFailure(ctx context.Context, err error) {
+	if rq.fills != nil && err != nil && ctx.Err() == nil {
+		rq.fills.isBroken.Store(true)
+	}
+}
+
+// write commits fills, round by round. So each batch has one sample of each series, and a failed proposal is followed by
+// no later sample of its series. With a time limit, write is for the holes before a live request: it gives up the fills
+// that take longer, or cannot be read.
+func (f *fills) write(ctx context.Context, g *groupFills, list []fill.Fill, limit time.Duration) error {
+	slices.SortFunc(list, func(a, b fill.Fill) int {
+		return cmp.Or(cmp.Compare(a.Round, b.Round), cmp.Compare(a.Item.Arrived, b.Item.Arrived), cmp.Compare(a.Series, b.Series))
+	})
+	var futures []Future
+	for began := time.Now(); len(list) > 0 && (limit == 0 || time.Since(began) < limit); {
+		n, first := 1, list[0]
+		for n < len(list) && list[n].Item == first.Item && list[n].Round == first.Round {
+			n++
+		}
+		proposed, err := f.propose(g, list[:n])
+		if err != nil && limit == 0 {
+			return err
+		}
+		if list, futures = list[n:], append(futures, proposed...); len(list) > 0 && list[0].Round != first.Round {
+			if err := awaitFills(ctx, futures); err != nil {
+				return err
+			}
+			futures = nil
+		}
+	}
+	return awaitFills(ctx, futures)
+}
+
+// propose proposes fills of one buffered request. The batches have no request id: with that of the buffered request, its
+// later backfill would count as a duplicate.
+func (f *fills) propose(g *groupFills, list []fill.Fill) (futures []Future, err error) {
+	rq, err := f.decode(g.id, list[0].Source, list[0].Item)
+	for attempt := 1; errors.Is(err, errOverloaded) && attempt < decodeAttempts; attempt++ {
+		time.Sleep(decodePause)
+		rq, err = f.decode(g.id, list[0].Source, list[0].Item)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read a buffered request for a fill: %w", err)
+	}
+	defer rq.releaseScan()
+	pick := make([]int32, len(list))
+	for i, sample := range list {
+		pick[i] = int32(sample.Series)
+		rq.scan.KeepOnly(sample.Series, []int64{sample.Time})
+	}
+	parts, err := rq.scan.Parts(pick, false, fsm.MaxBodyBytes)
+	if err != nil {
+		return nil, fmt.Errorf("cut fills out of a buffered request: %w", err)
+	}
+	g.hasFilled = true
+	b := fsm.Batch{
+		Group: g.id, Source: rq.from.Source, Epoch: g.epoch, Part: 1, Parts: 1, Protocol: rq.protocol,
+		Flags: fsm.FlagFill, Time: f.l.tracker.BatchTime(g.id).UnixMilli(),
+	}
+	for _, part := range parts {
+		b.Counts, b.Body = part.Counts, part.Body
+		futures = append(futures, f.l.node.Propose(b.Append(nil), proposeTimeout))
+	}
+	return futures, nil
+}
+
+// decode reads and scans a buffered request. The caller releases the scan.
+func (f *fills) decode(id fsm.GroupID, source string, it *standby.Item) (rq *request, err error) {
+	rq = &request{options: f.l.options.Load(), protocol: it.Protocol, from: tracker.Request{Group: id, Source: source}}
+	body := newBuffer(&f.l.budget)
+	defer body.release()
+	if body.b, err = f.l.standbys.AppendBody(body.b, it); err != nil {
+		return nil, err
+	}
+	rq.body = body.b
+	err = f.l.scanBody(rq)
+	rq.body = nil
+	return rq, err
+}
+
+func awaitFills(ctx context.Context, futures []Future) error {
+	for _, future := range futures {
+		response, _, err := future.Wait(ctx)
+		if err != nil {
+			return fmt.Errorf("fills are not committed, try again: %w", err)
+		}
+		switch verdict, _ := response.(fsm.Verdict); verdict {
+		case fsm.Accepted:
+		case fsm.NotCurrent:
+			return switchover.ErrCurrentChanged
+		default:
+			return fmt.Errorf("the log responded %v to a fill", response)
+		}
+	}
+	return nil
+}

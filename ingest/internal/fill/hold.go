@@ -1,0 +1,219 @@
+package fill
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// heldSamples are the samples of standbys that may still be needed. Those of one series are a ring in order of time.
+// Its row points to the newest one, whose next is the oldest. A healthy pair holds at most one sample for each series.
+type heldSamples struct {
+	samples  []held // position 0 is not used
+	free     uint32 // first unused sample; next leads to the others
+	count    int
+	requests []request
+	unused   []uint32 // positions in requests that can be used again
+}
+
+// held is a sample of a buffered request. It takes 24 bytes.
+type held struct {
+	time    int64
+	next    uint32
+	request uint32 // position in heldSamples.requests
+	series  uint32 // index of the series in the request's body
+	kind    wire.SampleKind
+}
+
+// request is a buffered request that has held samples.
+type request struct {
+	item   *standby.Item
+	source sourceID
+	// scraped is the latest time at which the request's samples may have been scraped. A sample's own time does not say
+	// that: an exporter may set it.
+	scraped int64
+	holds   int // number of held samples
+}
+
+// walkMax bounds each walk along the held samples of a series.
+const walkMax = 1024
+
+// Held returns the number of held samples.
+func (t *Table) Held() int { return t.held.count }
+
+// OldestHeld returns the arrival time of the oldest buffered request that has a held sample, in Unix microseconds.
+func (t *Table) OldestHeld() (arrived int64, ok bool) {
+	arrived = forever
+	for i := range t.held.requests {
+		if rq := &t.held.requests[i]; rq.holds > 0 {
+			arrived = min(arrived, rq.item.Arrived)
+		}
+	}
+	return arrived, arrived != forever
+}
+
+// Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. It does no harm to
+// show the same request again. age is the time since the request arrived.
+func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) {
+	from := t.sourceID(source)
+	newest, isBelieved := b.Counts.BelievedTime(b.Believed)
+	if from == 0 || from == t.current || b.Counts.Samples() == 0 || !isBelieved {
+		return
+	}
+	t.newest[from-1] = max(t.newest[from-1], newest)
+	rq := t.held.addRequest(request{item: item, source: from, scraped: max(newest, t.clock-age.Milliseconds()), holds: 1})
+	defer t.held.releaseRequest(rq)
+	for i := range b.Series {
+		at := t.findRow(b, i)
+		if at < 0 || t.rows[at].has(isAlert) {
+			continue
+		}
+		r := &t.rows[at]
+		t.samples = b.AppendSamples(t.samples[:0], i)
+		for _, s := range t.samples {
+			if s.Time > b.Believed || s.Time <= never {
+				continue
+			}
+			t.noteScrape(r, from, s)
+			t.noteSeen(r, from, s)
+			if !t.isCovered(r, s.Time, s.Kind) {
+				t.insertHeld(r, held{time: s.Time, request: rq, series: uint32(i), kind: s.Kind})
+			}
+		}
+	}
+}
+
+// noteSeen notes the newest sample of a standby. Of several standbys the row follows one, while that one scrapes well.
+func (t *Table) noteSeen(r *row, from sourceID, s wire.Sample) {
+	isBad := s.Kind != wire.Scraped
+	switch {
+	case from == r.seenBy && s.Time <= r.seen:
+		return
+	case from == r.seenBy:
+		if s.Kind != wire.StaleMarker && (r.has(isUp) || !r.has(isSeenBad)) {
+			t.noteStep(r, s.Time-r.seen)
+		}
+	case r.seenBy != 0:
+		interval := t.intervalOf(r)
+		isBetter := !isBad && r.has(isSeenBad) && s.Time > r.seen-interval
+		if !isBetter && !isHole(s.Time-r.seen, interval) {
+			return
+		}
+	}
+	r.seen, r.seenBy = s.Time, from
+	r.set(isSeenBad, isBad)
+}
+
+// isCovered says whether the log has a sample that stands for a standby's sample.
+func (t *Table) isCovered(r *row, at int64, kind wire.SampleKind) bool {
+	if at <= r.last {
+		return true
+	}
+	return kind != wire.StaleMarker && r.isLive() && r.step.isConfirmed() && at-r.last < int64(r.step.usual)/2
+}
+
+func (h *heldSamples) addRequest(rq request) uint32 {
+	if last := len(h.unused) - 1; last >= 0 {
+		at := h.unused[last]
+		h.unused, h.requests[at] = h.unused[:last], rq
+		return at
+	}
+	h.requests = append(h.requests, rq)
+	return uint32(len(h.requests) - 1)
+}
+
+func (h *heldSamples) releaseRequest(at uint32) {
+	rq := &h.requests[at]
+	if rq.holds--; rq.holds == 0 {
+		rq.item, h.unused = nil, append(h.unused, at)
+	}
+}
+
+// insertHeld adds a sample to the ring of a series, unless the ring has one of the same time and kind.
+func (t *Table) insertHeld(r *row, s held) {
+	h := &t.held
+	before, isNewest := r.held, r.held == 0 || h.samples[r.held].time < s.time
+	for steps := 0; !isNewest; steps++ {
+		next := &h.samples[h.samples[before].next]
+		if steps == walkMax || next.time == s.time && (next.kind == wire.Scraped || s.kind != wire.Scraped) {
+			return
+		}
+		if next.time >= s.time {
+			break
+		}
+		before = h.samples[before].next
+	}
+	at := t.newHeld()
+	if at == 0 {
+		return
+	}
+	if s.next = at; before != 0 {
+		s.next, h.samples[before].next = h.samples[before].next, at
+	}
+	h.samples[at] = s
+	h.requests[s.request].holds++
+	h.count++
+	if isNewest {
+		r.held = at
+	}
+}
+
+// newHeld returns the position of an unused sample, or 0 if there is no memory.
+func (t *Table) newHeld() uint32 {
+	h := &t.held
+	if at := h.free; at != 0 {
+		h.free = h.samples[at].next
+		return at
+	}
+	if len(h.samples) == cap(h.samples) && !grow(t, &h.samples, heldBytes) {
+		return 0
+	}
+	h.samples = h.samples[:max(len(h.samples), 1)+1]
+	return uint32(len(h.samples) - 1)
+}
+
+// oldest returns the oldest held sample of a series, which must have one.
+func (h *heldSamples) oldest(r *row) *held { return &h.samples[h.samples[r.held].next] }
+
+// removeOldest removes the oldest held sample of a series, which must have one.
+func (h *heldSamples) removeOldest(r *row) {
+	at := h.samples[r.held].next
+	s := &h.samples[at]
+	if at == r.held {
+		r.held = 0
+	} else {
+		h.samples[r.held].next = s.next
+	}
+	h.releaseRequest(s.request)
+	s.next, h.free = h.free, at
+	h.count--
+}
+
+// contains says whether fits is true for a held sample of a series, up to a time.
+func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
+	at := r.held
+	for steps := 0; at != 0 && steps < walkMax; steps++ {
+		at = h.samples[at].next
+		s := &h.samples[at]
+		if s.time > upTo {
+			return false
+		}
+		if fits(s) {
+			return true
+		}
+		if at == r.held {
+			break
+		}
+	}
+	return false
+}
+
+// ForgetHeld forgets all held samples.
+func (t *Table) ForgetHeld() {
+	for i := range t.rows {
+		t.rows[i].held = 0
+	}
+	t.charge(-int64(cap(t.held.samples)) * heldBytes)
+	t.held = heldSamples{}
+}

@@ -1,0 +1,92 @@
+package fill
+
+const (
+	// presumedStep stands for an interval that is not known. It is the default scrape interval of Prometheus.
+	presumedStep = 60_000
+	stepMax      = 10 * 60_000
+	// A confirmed interval is replaced by a distance that comes so often in a row. Holes look like a longer interval, so
+	// that takes more evidence.
+	repeatsToShorten, repeatsToLengthen = 3, 6
+)
+
+// step learns the interval of a series from the distances between the samples of each source. Neither a late scrape
+// nor a few holes change it.
+type step struct {
+	usual int32 // milliseconds; 0: not known
+	// other is the last distance that differed from usual, in its upper bits. The lowest three bits count its repeats,
+	// and the fourth says whether usual has come twice in a row.
+	other int32
+}
+
+const (
+	repeatsMask  = 0b0111
+	confirmedBit = 0b1000
+	otherShift   = 4
+)
+
+func (s step) isConfirmed() bool { return s.other&confirmedBit != 0 }
+
+// interval returns the interval in milliseconds, or 0. For irregular samples it is the longer of the last two distances.
+func (s step) interval() int64 {
+	if s.isConfirmed() {
+		return int64(s.usual)
+	}
+	return int64(max(s.usual, s.other>>otherShift))
+}
+
+func isAbout(d, usual int32) bool { return max(d-usual, usual-d) <= usual/8 }
+
+// note learns from the distance between two samples of one source.
+func (s *step) note(distance int64) {
+	d := int32(min(distance, stepMax))
+	switch {
+	case isAbout(d, s.usual):
+		s.other = confirmedBit
+		return
+	case !s.isConfirmed():
+		s.usual, s.other = d, s.usual<<otherShift
+		return
+	}
+	repeats := int32(1)
+	if isAbout(d, s.other>>otherShift) {
+		repeats += s.other & repeatsMask
+	}
+	if repeats >= repeatsToLengthen || repeats >= repeatsToShorten && d < s.usual {
+		s.usual, s.other = d, confirmedBit
+		return
+	}
+	s.other = d<<otherShift | confirmedBit | repeats
+}
+
+// noteStep learns the interval of a series, and from it that of the series' target.
+func (t *Table) noteStep(r *row, distance int64) {
+	if int64(r.step.usual) == distance && r.step.other == confirmedBit && !r.has(isUp) {
+		return // the usual case
+	}
+	r.step.note(distance)
+	switch g := &t.targets.list[r.target]; {
+	case r.has(isUp):
+		g.step = r.step.interval()
+	case !g.hasUp:
+		g.step = max(g.step, r.step.interval())
+	}
+}
+
+// intervalOf returns the interval of a series. Until it is confirmed, that of the target is the better guess for a
+// series with few samples.
+func (t *Table) intervalOf(r *row) int64 {
+	if r.step.isConfirmed() {
+		return int64(r.step.usual)
+	}
+	own, ofTarget := r.step.interval(), t.targets.list[r.target].step
+	switch {
+	case own > 0:
+		return own
+	case ofTarget > 0:
+		return ofTarget
+	}
+	return presumedStep
+}
+
+// isHole says whether a scrape is missing between two samples that are so far apart.
+func isHole(distance, interval int64) bool { return distance > interval+interval/2 }

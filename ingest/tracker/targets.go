@@ -1,0 +1,55 @@
+package tracker
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// TargetComparison compares the targets of a standby with those of the current source. fsm.Arrival has the same fields.
+type TargetComparison struct {
+	LacksTargets    bool
+	CurrentLacksFor time.Duration
+}
+
+// comparedTargets are the last comparisons of a group, by standby.
+type comparedTargets struct {
+	epoch    uint64
+	standbys map[string]TargetComparison
+}
+
+// NoteTargets notes how the targets of each standby compare with those of the source that is current in an epoch.
+func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]TargetComparison) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if g := t.groups[id]; g != nil {
+		g.targets = comparedTargets{epoch, standbys}
+	}
+}
+
+// compareTargets returns the comparison of a standby. Until the first one of an epoch or a leader, a source that was
+// replaced because it lacked targets still lacks them. The caller holds mu.
+func (g *group) compareTargets(state *fsm.Group, standby string) TargetComparison {
+	switch {
+	case len(state.History) == 0 || !g.policy(g.id).Fill:
+		return TargetComparison{}
+	case g.targets.epoch == state.Epoch:
+		return g.targets.standbys[standby]
+	}
+	last := &state.History[len(state.History)-1]
+	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && last.From == standby}
+}
+
+// Policy returns the policy of a group.
+func (t *Tracker) Policy(id fsm.GroupID) fsm.Policy { return t.policy(id) }
+
+// SilenceTimeout returns how long the current source of a group may send nothing before it counts as silent.
+func (t *Tracker) SilenceTimeout(id fsm.GroupID) time.Duration {
+	current, _, _ := t.deps.State.Current(id)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.findSource(id, current); s != nil {
+		return s.silenceTimeout()
+	}
+	return t.policy(id).FailoverTimeout
+}
