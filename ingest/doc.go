@@ -39,13 +39,19 @@
 //	backfill.go     backfill: buffered requests of the new source go through the cutoffs into the log
 //	switchover/     then its live requests go on, which have waited in AwaitBackfill; the cutoffs end later
 //
+// # The way of a fill, on the leader
+//
+// In a group with a standby, proposeBatches is called through proposeWithFills. fills.go lists the files that feed the group's table of
+// series, and package internal/fill has the rules.
+//
 // counters.go counts samples that are in no batch. memory_budget.go limits the memory of requests. Package tracker records what the leader
 // knows about the sources. DECISIONS.md has the reasons.
 //
 // # Invariants
 //
 //   - ING-1: 204 means that each good sample of the request is in a committed batch, from this request or an earlier copy of it.
-//     Deduplicated samples are an exception: the old source had delivered them before a switchover. They are counted.
+//     Deduplicated samples are an exception: the old source had delivered them before a switchover, a fill stands for them, or
+//     they are stale markers or `up` = 0 that a standby contradicts. They are counted.
 //   - ING-2: 202 means that the request is on the disks of two nodes, or of the only node, and that this node still led after that. So the
 //     next leader finds the request.
 //   - ING-3: a request that is answered 503 is not lost. When the sender sends it again, it has the same id (ING-6), and is counted once.
@@ -62,4 +68,6 @@
 //   - ING-10: each change of the counters keeps their equations true, and is applied once.
 //   - ING-11: permissions are checked on the leader, for the final group of each series, before the tracker notes the source. The leader
 //     accepts the name of a client only from another node.
+//   - ING-12: while a group has a table of series, all its samples go into the log through it. A fill is committed before a later sample
+//     of its series is proposed. After a failed proposal the table is built from the log again.
 package ingest
