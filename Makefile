@@ -33,7 +33,7 @@ FUZZTIME ?= 10s
 SOAK_MINUTES ?= 60
 
 # Packages that run clusters of real processes.
-ON_BINARY := /test/(system|faults|switchover|docs|upgrade)$$
+ON_BINARY := /test/(system|faults|switchover|fills|docs|upgrade)$$
 
 .PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities bench demo soak deps release clean
 

@@ -79,6 +79,9 @@ func violation(from, to string) string {
 	if a == "cmd/internal" && to == module+"cmd/server/port" {
 		return ""
 	}
+	if a == b { // an internal folder hides packages from other programs, and is no level of its own
+		from, to = strings.Replace(from, "/internal/", "/", 1), strings.Replace(to, "/internal/", "/", 1)
+	}
 	if parent := path.Dir(to); to != module+b && b != "test" && to != module+"fsm/wire" && from != parent && path.Dir(from) != parent {
 		return from + " imports " + to + ", which is for " + parent + " alone"
 	}
@@ -128,6 +131,8 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 	}{
 		{"cmd/highlander", "cmd/server", false},
 		{"cmd/highlander", "egress", true},
+		{"ingest", "ingest/internal/fill", false},
+		{"cmd/server", "ingest/internal/fill", true},
 		{"cmd/server", "egress", false},
 		{"cmd/server", "cmd/highlander", true},
 		{"cmd/highlander", "cmd/internal/api", false},

@@ -56,7 +56,7 @@ type Group struct {
 // SourceStatus is one source of a group.
 type SourceStatus struct {
 	Name, State    string
-	Weight         uint64
+	Weight, Filled uint64
 	NewestSampleAt time.Time `json:"newest_sample_at"`
 }
 
