@@ -72,12 +72,12 @@ groups:
             the series in the target or the rule that makes them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped
-        # As above. relabel, skipped and purged are an operator's wish. out_of_order and duplicate are samples that a storage got
+        # As above. relabel, disabled, skipped and purged are an operator's wish. out_of_order and duplicate are samples that a storage got
         # twice, as after a change of leader.
         expr: |
           sum by (job, destination, reason) (max without (instance) (
-            increase(highlander_destination_samples_dropped_total{reason!~"relabel|skipped|purged|out_of_order|duplicate"}[15m]) > 0
-              or (highlander_destination_samples_dropped_total{reason!~"relabel|skipped|purged|out_of_order|duplicate"} unless highlander_destination_samples_dropped_total offset 15m)
+            increase(highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}[15m]) > 0
+              or (highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"} unless highlander_destination_samples_dropped_total offset 15m)
                 and on (job, instance) highlander_raft_leader offset 15m
           ))
         labels: {severity: warning}
@@ -88,7 +88,8 @@ groups:
             destination. too_old: older than sample_age_limit, or than the destination takes. refused: more than there is room for
             as dead letters, or it did not say which. dead_letters_full: storage.dead_letter_max_bytes. invalid:
             write_relabel_configs spoiled their labels. unsendable: their batch in the log cannot be read; the leader's log says
-            why.
+            why. unconfirmed: it refused a part without saying how much; most may be stored. custom_buckets: such histograms need
+            remote write 2.0.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-dropped
       - alert: HighlanderNodeBehind
         expr: |

@@ -258,5 +258,15 @@ func printDestinations(out *printer, destinations []api.DestinationStatus) {
 			text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
+	for _, d := range destinations {
+		isBehind := d.State == "up" && d.Backlog.OldestSeconds >= time.Minute.Seconds()
+		if d.RequestsCut > 0 || isBehind && d.BytesPerSecond > 0 {
+			sentence := fmt.Sprintf("Link to %s: %s.", d.Name, d.LinkText())
+			if isBehind && d.AcceptsRepeats != nil && !*d.AcceptsRepeats {
+				sentence += " " + api.WindowAdvice
+			}
+			out.printWrapped("", "", sentence)
+		}
+	}
 	printReplays(out, destinations)
 }

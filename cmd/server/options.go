@@ -104,6 +104,10 @@ func egressDestinations(c *config.Config) []egress.Destination {
 	return list
 }
 
+var repeatsByKey = map[string]egress.Repeats{
+	config.RepeatsAccepted: egress.RepeatsAccepted, config.RepeatsRefused: egress.RepeatsRefused,
+}
+
 func egressDestination(r *config.RemoteWrite) egress.Destination {
 	protocol := wire.V1
 	if r.ProtobufMessage == config.MessageV2 {
@@ -120,6 +124,12 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 		HTTP:          r.HTTP,
 		SigV4:         r.SigV4,
 		Relabel:       r.WriteRelabelConfigs,
+		Repeats:       repeatsByKey[r.AcceptsRepeats],
+
+		WithoutExemplars:  !r.SendsExemplars(),
+		WithoutHistograms: !r.SendsNativeHistograms(),
+		WithoutMetadata:   !r.SendsMetadata(),
+
 		Queue: egress.Queue{
 			MaxSamplesPerSend: r.QueueConfig.MaxSamplesPerSend,
 			MaxBytesPerSend:   int64(r.QueueConfig.MaxBytesPerSend),

@@ -259,7 +259,9 @@ func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationC
 		err := h.deps.Egress.Skip(ctx, a.Name, a.To)
 		after, _ := h.deps.State.Destination(a.Name)
 		return api.Effect{Samples: after.Dropped[egress.DroppedSkipped] - before.Dropped[egress.DroppedSkipped]}, err
-	case "pause", "resume":
+	case "pause":
+	case "resume":
+		h.deps.Egress.EndPauses(a.Name)
 	case "forget":
 		if h.deps.Egress.Configured(a.Name) {
 			return effect, fmt.Errorf("destination %s is in the configuration of the leader: remove it from the file of every node, and reload first", a.Name)

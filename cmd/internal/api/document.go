@@ -182,10 +182,11 @@ type DestinationStatus struct {
 	Error   string    `json:"error"`
 	Backlog Backlog   `json:"backlog"`
 	// BytesPerSecond is the recent speed of delivery to the destination; absent if that is not known.
-	BytesPerSecond int64              `json:"bytes_per_second,omitzero"`
-	Samples        DestinationSamples `json:"samples"`
-	Held           *HeldSamples       `json:"held,omitempty"`
-	Replay         *ReplayStatus      `json:"replay,omitempty"`
+	BytesPerSecond int64 `json:"bytes_per_second,omitzero"`
+	Link
+	Samples DestinationSamples `json:"samples"`
+	Held    *HeldSamples       `json:"held,omitempty"`
+	Replay  *ReplayStatus      `json:"replay,omitempty"`
 }
 
 // Backlog counts the samples that a destination does not have yet.

@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"time"
 
@@ -53,10 +54,32 @@ func (l *Observation) backlogText(name string) string {
 		sentence += ", full in " + text.Seconds(*full)
 	}
 	sentence += "."
-	if speed := l.Deliveries[name].BytesPerSecond; speed > 0 {
-		sentence += fmt.Sprintf(" At its last speed, it needs about %s for them.", text.Seconds(max(1, float64(d.Backlog.Bytes)/float64(speed))))
+	delivery := l.Deliveries[name]
+	if speed := delivery.SamplesPerSecond; speed > 0 { // not bytes: a regrouped backlog has far fewer on the link
+		sentence += fmt.Sprintf(" At its last speed, it needs about %s for them.", text.Seconds(max(1, float64(d.Backlog.Samples)/float64(speed))))
+	}
+	if delivery.RequestsCut > 0 {
+		sentence += " The link: " + delivery.LinkText() + "."
 	}
 	return sentence
+}
+
+// describeSlowDelivery returns the problem of a destination that is up, and whose backlog does not shrink.
+func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
+	p := api.Problem{
+		Subject: d.Name, Detail: l.backlogText(d.Name),
+		Text:   fmt.Sprintf("%s takes fewer samples than come in: it is %s behind", d.Name, text.Duration(d.Oldest)),
+		Action: "Make the storage faster, or raise queue_config.max_shards and reload.",
+	}
+	if d.IsLinkFull || d.Cuts > 0 {
+		p.Text = fmt.Sprintf("The link to %s carries fewer samples than come in (%s): it is %s behind",
+			d.Name, l.Deliveries[d.Name].LinkText(), text.Duration(d.Oldest))
+		p.Action = "Check the link and queue_config.max_bytes_per_second. If the link can carry more, the storage is slow to respond."
+	}
+	if d.Repeats == egress.RepeatsRefused {
+		p.Action += " " + api.WindowAdvice
+	}
+	return p
 }
 
 // findDestinationBehind finds destinations that are paused, or take samples more slowly than they arrive. It also finds backlogs that
@@ -84,11 +107,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", text.Arguments(d.Name)),
 			})
 		case d.State == egress.Up && !l.Past.backlogHasShrunk(d.Name, l.Registered[d.Name].Backlog.Samples, l.Now):
-			report(api.Problem{
-				Subject: d.Name, Detail: l.backlogText(d.Name),
-				Text:   fmt.Sprintf("%s takes fewer samples than come in: it is %s behind", d.Name, text.Duration(d.Oldest)),
-				Action: "Make the storage faster, or raise queue_config.max_shards and reload.",
-			})
+			report(l.describeSlowDelivery(d))
 		}
 	}
 }
@@ -178,11 +197,17 @@ func findSeriesRefused(l *Observation, report func(api.Problem)) {
 func findTenantRefused(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		for _, refused := range d.Tenants {
-			report(api.Problem{
+			p := api.Problem{
 				Subject: d.Name + "/" + refused.Tenant, Text: fmt.Sprintf("%s %s", d.Name, refused),
 				Detail: "Its samples wait in the log, and may be dropped when the log is nearly full. The other tenants go on.",
 				Action: "Let the storage take the tenant, or raise its limits.",
-			})
+			}
+			if refused.Group != "" {
+				p.Subject = path.Join(p.Subject, refused.Group)
+				p.Detail = "Its samples wait, and the log keeps all that follows them. The other groups go on."
+				p.Action = "See in the storage's log which series it fails for. Fix the storage, or drop them with write_relabel_configs."
+			}
+			report(p)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -18,6 +19,7 @@ var dropMemory = map[string]time.Duration{
 	egress.DroppedTooOld: lossMemory, egress.DroppedFull: lossMemory, egress.DroppedOutOfOrder: 2 * time.Minute,
 	fsm.DroppedTrimmed: lossMemory, egress.DroppedRefused: lossMemory,
 	egress.DroppedInvalid: lossMemory, egress.DroppedUnsendable: lossMemory,
+	egress.DroppedCustomBuckets: lossMemory, egress.DroppedUnconfirmed: lossMemory,
 	fsm.DroppedReplayNoRoom: lossMemory, unheld: lossMemory,
 }
 
@@ -97,6 +99,16 @@ var dropProblems = []struct {
 	}, {
 		reason: fsm.DroppedReplayNoRoom, text: "A replay to %s was ended to make room in the log",
 		action: "Make the storage take more samples, or raise storage.max_bytes. Then replay what the log still has.",
+	}, {
+		reason: egress.DroppedCustomBuckets,
+		text:   "Histograms with custom buckets for %s were dropped: it gets remote write 1.0, which needs classic histograms",
+		action: "Set protobuf_message: " + config.MessageV2 + " if the storage speaks it. " +
+			"Otherwise turn off convert_classic_histograms_to_nhcb in the sources.",
+	}, {
+		reason: egress.DroppedUnconfirmed,
+		text:   "%s has refused a part of some requests without saying how much: most of these samples may be stored",
+		action: "The storage's log or its count of discarded samples says what is missing. " +
+			"After a change of leader or a lost response, these are usually repeats, and nothing is.",
 	}, {
 		reason: egress.DroppedOutOfOrder, after: outOfOrderAfter, text: "%s keeps refusing samples as out of order",
 		action: "See in the log of the storage which series these are. Usually two groups or two targets send the same labels.",
