@@ -53,6 +53,7 @@ type write struct {
 	series   map[string]bool
 	// exemplars counts those of a 2.0 request.
 	exemplars int
+	counts    wire.Counts
 }
 
 type point struct {
@@ -266,13 +267,20 @@ func parse(h http.Header, body []byte) (*write, error) {
 	w := &write{header: h, protocol: wire.V1, size: len(raw), series: map[string]bool{}}
 	switch format := h.Get("Content-Encoding") + " " + h.Get("Content-Type") + " " + h.Get("X-Prometheus-Remote-Write-Version"); format {
 	case "snappy application/x-protobuf 0.1.0":
-		return w, w.readV1(raw)
+		return w, errors.Join(w.readV1(raw), w.count(raw))
 	case "snappy application/x-protobuf;proto=io.prometheus.write.v2.Request 2.0.0":
 		w.protocol = wire.V2
-		return w, w.readV2(raw)
+		return w, errors.Join(w.readV2(raw), w.count(raw))
 	default:
 		return nil, fmt.Errorf("format %q", format)
 	}
+}
+
+func (w *write) count(raw []byte) error {
+	scanned := wire.Request{MaxStored: wire.Unbounded}
+	err := scanned.Scan(raw, w.protocol, wire.Labels{})
+	w.counts = scanned.Counts
+	return err
 }
 
 // samplesOf returns the samples of a dead letter of 1.0.
@@ -319,7 +327,7 @@ func (w *write) readV2(raw []byte) error {
 	var b labels.ScratchBuilder
 	for _, ts := range req.Timeseries {
 		series, err := ts.ToLabels(&b, req.Symbols)
-		if err != nil || len(ts.Samples) == 0 {
+		if err != nil || len(ts.Samples)+len(ts.Histograms) == 0 {
 			return fmt.Errorf("a series with %d samples, %w", len(ts.Samples), err)
 		}
 		name := series.Get("__name__")

@@ -94,6 +94,8 @@ type PrometheusOptions struct {
 	WriteURL string            // where the server writes its samples; empty: nowhere
 	Rules    []string          // rule files, evaluated at Interval
 	Prefix   []string          // command that starts the server, for instance in a network namespace; it must not fork
+	// OutOfOrderWindow is its out_of_order_time_window; empty: none.
+	OutOfOrderWindow string
 }
 
 // StartPrometheus starts a server and waits until it is ready.
@@ -119,6 +121,9 @@ func (o PrometheusOptions) config() Map {
 			"scrape_interval": interval, "scrape_timeout": interval, "evaluation_interval": interval, "external_labels": o.Labels,
 		},
 		"rule_files": o.Rules,
+	}
+	if o.OutOfOrderWindow != "" {
+		config["storage"] = Map{"tsdb": Map{"out_of_order_time_window": o.OutOfOrderWindow}}
 	}
 	if len(o.Targets) > 0 {
 		config["scrape_configs"] = []Map{{

@@ -1,0 +1,54 @@
+package egress_test
+
+import (
+	"fmt"
+	"testing"
+
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// A destination gets nothing that it must not get, or cannot store in its protocol. The samples among that are counted.
+func TestWhatADestinationDoesNotGet(t *testing.T) {
+	const all = "1 floats, 2 histograms, 1 exemplars, 1 metadata; delivered 3, dead letters 0, dropped map[]"
+	for want, change := range map[string]func(*egress.Destination){
+		all: func(*egress.Destination) {},
+		"1 floats, 1 histograms, 1 exemplars, 1 metadata; delivered 2, dead letters 0, dropped map[custom_buckets:1]": func(d *egress.Destination) {
+			d.Protocol = wire.V1
+		},
+		"1 floats, 0 histograms, 1 exemplars, 1 metadata; delivered 1, dead letters 0, dropped map[disabled:2]": func(d *egress.Destination) {
+			d.WithoutHistograms = true
+		},
+		"1 floats, 2 histograms, 0 exemplars, 0 metadata; delivered 3, dead letters 0, dropped map[]": func(d *egress.Destination) {
+			d.WithoutExemplars, d.WithoutMetadata = true, true
+		},
+	} {
+		run(t, want, func(t *testing.T) {
+			var got wire.Counts
+			c, _ := newRig(t, func(w *write) answer {
+				got.Add(&w.counts)
+				return answer{status: 204, header: writtenHeaders(int(w.counts.Samples()))}
+			})
+			c.write("", &writev2.Request{
+				Symbols: []string{"", "__name__", "float", "exponential", "custom", "trace", "help"},
+				Timeseries: []writev2.TimeSeries{{
+					LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Timestamp: 1}}, Metadata: writev2.Metadata{HelpRef: 6},
+					Exemplars: []writev2.Exemplar{{LabelsRefs: []uint32{5, 5}, Timestamp: 1}},
+				}, {
+					LabelsRefs: []uint32{1, 3}, Histograms: []writev2.Histogram{{Timestamp: 1}},
+				}, {
+					LabelsRefs: []uint32{1, 4}, Histograms: []writev2.Histogram{{Timestamp: 1, Schema: -53, CustomValues: []float64{1}}},
+				}},
+			})
+			d := to("lts")
+			d.Protocol = wire.V2
+			change(&d)
+			counted := outcome(c.deliver(t, d))
+			expect.Equal(t, "at the storage", fmt.Sprintf("%d floats, %d histograms, %d exemplars, %d metadata; %s",
+				got.Floats, got.Histograms, got.Exemplars, got.Metadata, counted), want)
+		})
+	}
+}
