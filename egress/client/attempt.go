@@ -45,6 +45,9 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	t.seen = &sentHeaders{secrets: c.secrets}
 	t.ctx, t.watch = startWatch(httptrace.WithClientTrace(ctx, t.seen.newHTTPTrace()), c.options.Timeout, r.Patience)
 	a := t.followRedirects()
+	if errors.Is(context.Cause(t.ctx), errStalled) {
+		c.Close() // what has silenced this connection has probably silenced the idle ones too
+	}
 	a.Text = t.seen.maskSecrets(a.Text)
 	a.Bytes, a.Throttled, a.Took = len(body), t.watch.stop(), time.Since(began)
 	return a

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -47,6 +49,34 @@ func TestSilenceEndsAnAttempt(t *testing.T) {
 			time.Sleep(11 * never) // the handler ends
 		})
 	}
+}
+
+func TestRetryAfterSilenceGetsNewConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dialed atomic.Int32
+		var isSilent atomic.Bool
+		dial := dialTo(t, func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.ReadAll(r.Body)
+			if time.Sleep(time.Second); isSilent.Swap(false) {
+				<-r.Context().Done()
+			}
+		})
+		c := open(t, client.Options{URL: "http://storage", Dial: func(ctx context.Context, n, a string) (net.Conn, error) {
+			dialed.Add(1)
+			return dial(ctx, n, a)
+		}})
+		r := request()
+		r.Patience = 5 * time.Second
+		var both sync.WaitGroup
+		for range 2 {
+			both.Go(func() { c.Send(t.Context(), r) })
+		}
+		both.Wait()
+		isSilent.Store(true)
+		expect.Equal(t, "is cut", c.Send(t.Context(), r).Cut, true)
+		expect.Equal(t, "outcome", c.Send(t.Context(), r).Outcome, client.Delivered)
+		expect.Equal(t, "connections", dialed.Load(), 3)
+	})
 }
 
 func TestSilentHandshakeIsGivenUp(t *testing.T) {
