@@ -167,5 +167,5 @@ func (k *kubernetes) nextBody() []byte {
 	if err != nil {
 		panic("BUG: " + err.Error())
 	}
-	return snappy.Encode(nil, raw)
+	return slices.Clone(snappy.Encode(nil, raw)) // the encoder leaves room for ten times as much
 }
