@@ -203,3 +203,10 @@ func TestPathsOfTheWebPort(t *testing.T) {
 		expect.Equal(t, fmt.Sprint("prefix of ", tt), web.PathPrefix(), tt.wantPrefix)
 	}
 }
+
+// A ~ alone is YAML's empty value, and not the home directory.
+func TestTildeAloneIsEmpty(t *testing.T) {
+	c := validConfig(t, "storage: {path: ~}\n"+destination("basic_auth: {username: u, password_file: ~}"))
+	expect.Equal(t, "data", c.Storage.Path, config.Default().Storage.Path)
+	expect.Equal(t, "password_file", c.RemoteWrite[0].HTTP.BasicAuth.PasswordFile, "")
+}

@@ -212,7 +212,7 @@ func (d *decoder) prepareLeaf(n *yaml.Node, t reflect.Type, key string) {
 	switch {
 	case n.Kind == yaml.ScalarNode && strings.HasSuffix(key, "_per_second") && bitsPattern.MatchString(n.Value):
 		d.addError(n.Line, key, "expected bytes, such as 10MB or 10MiB, got %q, which may mean bits", n.Value)
-	case n.Kind == yaml.ScalarNode:
+	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
 		n.Value = expandHome(key, n.Value, filepath.Dir(d.file))
 		respellNode(n, t)
 	case n.Kind == yaml.SequenceNode && t.Kind() == reflect.Slice:
