@@ -29,7 +29,7 @@ func (c cursorID) cursorAndLimit(state *fsm.FSM) (at, limit uint64, there bool) 
 // carries says whether the batches of a group belong to the cursor. The destination's cursor passes those of all lanes.
 func (c cursorID) carries(id fsm.GroupID) bool {
 	lane, isGroup := fsm.ParseLane(c.tenant)
-	return !c.apart || lane.Tenant == id.Tenant && (!isGroup || lane.Name == id.Name)
+	return !c.apart || c.isReplay() || lane.Tenant == id.Tenant && (!isGroup || lane.Name == id.Name)
 }
 
 // moveCursor commits a cursor command. The command names the position from which it moves the cursor, so the FSM applies at most one of

@@ -58,7 +58,9 @@ type delivery struct {
 // newDelivery returns the delivery for a cursor. For a tenant's cursor, the argument others is the delivery that all other tenants share.
 func newDelivery(c cursorID, t *target, o *Options, m *metrics, others *delivery) *delivery {
 	log := o.Logger.With("destination", c.destination)
-	if c.apart {
+	if c.isReplay() {
+		log = log.With("replay", true)
+	} else if c.apart {
 		log = log.With("tenant", c.tenant)
 	}
 	d := &delivery{

@@ -152,6 +152,7 @@ func (l *lanes) refresh(ctx context.Context) {
 // compareWithState adds the lanes that have a cursor, and removes those that have caught up.
 func (l *lanes) compareWithState() (isOneNear bool) {
 	d, _ := l.State.Destination(l.destination)
+	d = d.WithoutReplay()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key := range d.Tenants {

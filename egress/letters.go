@@ -88,7 +88,8 @@ func (c *committer) storeLetter(ctx context.Context, list []letter) error {
 			return fmt.Errorf("make room for dead letters: %w", err)
 		}
 		err := c.proposeUntilCommitted(ctx, &fsm.DeadLetter{
-			ID: letterID(c.destination, last.index, part.Body), Destination: c.destination, Group: last.group, Source: last.source,
+			ID:          letterID(c.letterScope(c.State), last.index, part.Body),
+			Destination: c.destination, Group: last.group, Source: last.source,
 			Index: last.index, Protocol: first.protocol, Samples: part.Counts.Samples(), Status: first.answer.Status, Answer: first.answer.Text,
 			Time: c.Now().UnixMilli(), Body: part.Body,
 		})
@@ -130,7 +131,8 @@ func (c *committer) makeRoomForLetter(ctx context.Context, size int64) error {
 // are sent again or dropped, and their samples are counted then.
 func (d *delivery) discardUncommittedLetters(ctx context.Context, cursor uint64) error {
 	for _, l := range d.State.DeadLetters() {
-		if l.Destination != d.destination || l.Index <= cursor || !d.handlesGroup(l.Group) {
+		isOwn := l.AheadOfReplay && d.isReplay() || l.Index > cursor && d.handlesGroup(l.Group)
+		if l.Destination != d.destination || !isOwn {
 			continue
 		}
 		err := d.proposeUntilCommitted(ctx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: l.ID, Time: d.Now().UnixMilli()})

@@ -38,13 +38,14 @@ type logReader struct {
 	cursorID
 	entries  fsm.LogReader
 	state    *fsm.FSM
-	at       uint64 // the last index that was read
+	replay   fsm.Replay // for the cursor of a replay
+	at       uint64     // the last index that was read
 	last     batch
 	returned bool // the entry in last had no room in its stretch: next returns it again
 }
 
 func (o *Options) openLog(c cursorID, after uint64) *logReader {
-	return &logReader{cursorID: c, entries: o.Log.Reader(after + 1), state: o.State, at: after}
+	return &logReader{cursorID: c, entries: o.Log.Reader(after + 1), state: o.State, at: after, replay: c.findReplay(o.State)}
 }
 
 // next returns the next entry of the log. It returns io.EOF if there is none up to the index limit.
@@ -75,7 +76,7 @@ func (r *logReader) next(limit uint64) (*batch, error) {
 	case r.state.NotAccepted(index):
 		r.last.kind = notAcceptedBatch
 	default:
-		if r.last.Batch, err = fsm.DecodeBatch(entry); r.carries(r.last.Group) {
+		if r.last.Batch, err = fsm.DecodeBatch(entry); r.carries(r.last.Group) && r.replay.Carries(r.last.Group, index) {
 			r.last.kind = acceptedBatch
 		}
 	}

@@ -171,3 +171,24 @@ func (e *Egress) ReplayError(name string) string {
 func replayCursor(destination string) cursorID {
 	return cursorID{destination: destination, apart: true, tenant: fsm.ReplayLane}
 }
+
+func (c cursorID) isReplay() bool { return c.apart && c.tenant == fsm.ReplayLane }
+
+// findReplay returns the replay that the cursor belongs to. For any other cursor it returns the zero value, which carries
+// every batch.
+func (c cursorID) findReplay(state *fsm.FSM) fsm.Replay {
+	if !c.isReplay() {
+		return fsm.Replay{}
+	}
+	dest, _ := state.Destination(c.destination)
+	return dest.Replay
+}
+
+// letterScope returns the name within which the ids of the cursor's dead letters are made. A replay has its own, because
+// the same samples may be a dead letter already, and are counted again.
+func (c cursorID) letterScope(state *fsm.FSM) string {
+	if !c.isReplay() {
+		return c.destination
+	}
+	return fmt.Sprintf("%s\x00%d", c.destination, c.findReplay(state).Index)
+}

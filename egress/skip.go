@@ -53,6 +53,7 @@ func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) erro
 	if err != nil {
 		return err
 	}
+	dest = dest.WithoutReplay() // the state itself ends a replay that has no room
 	oldest, _ := lowestCursor(&dest)
 	return e.dropBacklog(ctx, oldest, e.options.State.Applied(), max(bytes, 1), DroppedFull)
 }

@@ -71,6 +71,7 @@ func (e *Egress) Status() []Status {
 
 	var list []Status
 	for _, dest := range e.options.State.Destinations() {
+		dest = dest.WithoutReplay() // see ReplayError
 		s := Status{Name: dest.Name, URL: dest.URL, Configured: targets[dest.Name] != nil, Oldest: e.ageOfBacklog(&dest), Leading: leading}
 		delete(targets, dest.Name)
 		switch d := deliveries[cursorID{destination: dest.Name}]; {
