@@ -92,7 +92,9 @@ type Sources struct {
 	PreemptAfter    Duration    `yaml:"preempt_after"`
 	MaxLag          Duration    `yaml:"max_lag"`
 	ForgetAfter     Duration    `yaml:"forget_after"`
-	Overrides       []Override  `yaml:"overrides"` // the first override that matches a group counts
+	Fill            bool        `yaml:"fill"`           // store samples of standbys where the current source has none
+	FillMaxBytes    Bytes       `yaml:"fill_max_bytes"` // memory for that, of all groups together
+	Overrides       []Override  `yaml:"overrides"`      // the first override that matches a group counts
 }
 
 // Override replaces election times for some groups. Tenants and Groups are patterns with *; an empty list matches all. A time that is nil
@@ -103,6 +105,7 @@ type Override struct {
 	FailoverTimeout *Duration `yaml:"failover_timeout,omitempty"`
 	MaxLag          *Duration `yaml:"max_lag,omitempty"`
 	PreemptAfter    *Duration `yaml:"preempt_after,omitempty"`
+	Fill            *bool     `yaml:"fill,omitempty"`
 }
 
 // LongestFailoverTimeout returns the longest failover_timeout, with those of the overrides.
@@ -181,6 +184,8 @@ func Default() Config {
 			PreemptAfter:    Duration(10 * time.Second),
 			MaxLag:          Duration(time.Minute),
 			ForgetAfter:     Duration(time.Hour),
+			Fill:            true,
+			FillMaxBytes:    256 * MiB,
 		},
 		Standby: Standby{
 			Margin:         Duration(90 * time.Second),

@@ -53,8 +53,10 @@ sources:
   preempt_after: 10s                # how long a source of higher weight must send before it takes over
   max_lag: 1m                       # how far the current source may be behind a standby
   forget_after: 1h                  # the buffered requests of a silent source are dropped
+  fill: true                        # stores the samples of a standby where the current source has none
+  fill_max_bytes: 256MiB            # memory of the leader for that; a series takes up to 100 bytes
   overrides: []                     # for some tenants and groups; the first match counts
-    # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m}
+    # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m, fill: false}
 
 standby:
   buffer_bytes: 0                   # for the recent samples of standbys, on disk; 0: a tenth of storage.max_bytes

@@ -15,7 +15,8 @@ func TestHashOfDefaultsNeverChanges(t *testing.T) {
 	if got, want := c.Hash(), "e3b0c44298fc1c14"; got != want {
 		t.Errorf("defaults: got %s, want %s", got, want)
 	}
-	c = mustParse(t, full)
+	c = mustParse(t, full) // with the keys that every version knows
+	c.Sources.Fill, c.Sources.FillMaxBytes, c.Sources.Overrides[0].Fill = true, config.Default().Sources.FillMaxBytes, nil
 	if got, want := c.Hash(), "8ef9a0669e6608ec"; got != want {
 		t.Errorf("full: got %s, want %s", got, want)
 	}
@@ -26,7 +27,8 @@ func TestHashCoversSharedSettingsOnly(t *testing.T) {
 	c := mustParse(t, full) // every key has another value than the default
 	want := []string{
 		"remote_write lts",
-		"sources.default_group", "sources.failover_timeout", "sources.forget_after", "sources.labels", "sources.max_lag", "sources.overrides",
+		"sources.default_group", "sources.failover_timeout", "sources.fill", "sources.fill_max_bytes",
+		"sources.forget_after", "sources.labels", "sources.max_lag", "sources.overrides",
 		"sources.preempt_after", "sources.request_weight", "sources.tenant", "sources.unidentified",
 		"standby.buffer_bytes", "standby.clock_skew_guard", "standby.margin",
 		"storage.dead_letter_max_bytes", "storage.max_share", "storage.when_full",

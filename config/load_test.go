@@ -38,7 +38,9 @@ sources:
   preempt_after: 1s
   max_lag: 2m
   forget_after: 1d
-  overrides: [{tenants: [t], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 0s}]
+  fill: false
+  fill_max_bytes: 1GiB
+  overrides: [{tenants: [t], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 0s, fill: true}]
 standby: {buffer_bytes: 1MiB, margin: 5m, clock_skew_guard: 1s}
 remote_write:
   - name: lts

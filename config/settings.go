@@ -94,6 +94,8 @@ var settings = []Setting{
 	{Key: "sources.preempt_after", Usage: "`TIME` how long a source of higher weight must send before it takes over"},
 	{Key: "sources.max_lag", Usage: "`TIME` how far the current source may be behind a standby before that takes over"},
 	{Key: "sources.forget_after", Usage: "`TIME` silence after which the buffered requests of a source are dropped"},
+	{Key: "sources.fill", Usage: "store the samples of a standby where the current source has none"},
+	{Key: "sources.fill_max_bytes", Usage: "`SIZE` memory of the leader for fills; a series takes up to 100 bytes"},
 
 	{Key: "standby.buffer_bytes", Usage: "`SIZE` disk for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
 	{Key: "standby.margin", Usage: "`TIME` how long delivered samples stay in the log for a switchover; more than the longest scrape interval and the sources' remote_timeout"},

@@ -197,6 +197,9 @@ func validateSources(c *checker) {
 	c.requireOneOf("sources.request_weight", s.RequestWeight, WeightAccept, WeightIgnore)
 	c.requirePositive("sources.failover_timeout", s.FailoverTimeout)
 	c.requirePositive("sources.max_lag", s.MaxLag)
+	if s.FillMaxBytes < MiB {
+		c.fail("sources.fill_max_bytes", "expected at least 1MiB, got %s; sources.fill: false turns fills off", s.FillMaxBytes)
+	}
 	if longest := s.LongestFailoverTimeout(); s.ForgetAfter <= longest {
 		c.fail("sources.forget_after", "expected more than the longest failover_timeout (%s), got %s", longest, s.ForgetAfter)
 	}
@@ -205,8 +208,8 @@ func validateSources(c *checker) {
 func validateOverrides(c *checker) {
 	for i, o := range c.Sources.Overrides {
 		key := "sources.overrides[" + strconv.Itoa(i) + "]"
-		if o.FailoverTimeout == nil && o.MaxLag == nil && o.PreemptAfter == nil {
-			c.fail(key, "expected failover_timeout, max_lag or preempt_after; for example: {groups: [\"edge-*\"], failover_timeout: 5m}")
+		if o.FailoverTimeout == nil && o.MaxLag == nil && o.PreemptAfter == nil && o.Fill == nil {
+			c.fail(key, "expected failover_timeout, max_lag, preempt_after or fill; for example: {groups: [\"edge-*\"], failover_timeout: 5m}")
 		}
 		if o.FailoverTimeout != nil {
 			c.requirePositive(key+".failover_timeout", *o.FailoverTimeout)

@@ -61,7 +61,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.BodyTimeout, 30*time.Second)
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
-	setDefault(&o.FillBytes, 512<<20)
+	setDefault(&o.FillBytes, 256<<20)
 	o.Policy.RequestWeight = o.RequestWeight
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.

@@ -47,7 +47,7 @@ func nodeFlags(own ...cli.Flag) []cli.Flag {
 		category, _, _ := strings.Cut(s.Key, ".")
 		switch {
 		case s.Bool():
-			flags = append(flags, &cli.BoolFlag{Name: s.Flag(), Category: category, Usage: s.Usage})
+			flags = append(flags, &cli.BoolFlag{Name: s.Flag(), Category: category, Usage: s.Usage, Value: s.Default() == "true"})
 		case s.List():
 			flags = append(flags, &cli.StringSliceFlag{Name: s.Flag(), Category: category, Usage: s.Usage})
 		default:

@@ -103,6 +103,7 @@ var sample = map[string]string{
 	"sources.preempt_after": "5s", "sources.max_lag": "2m", "sources.forget_after": "2h", "standby.buffer_bytes": "1MiB", "standby.margin": "2m",
 	"standby.clock_skew_guard": "1s", "web.external_url": "https://ops.example/h", "web.route_prefix": "/p",
 	"web.deprecated_names": "false", "cluster.max_feature_level": "1",
+	"sources.fill": "false", "sources.fill_max_bytes": "1GiB",
 }
 
 // tlsKeys have to be set together.

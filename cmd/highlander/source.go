@@ -81,6 +81,9 @@ func sourceNote(g *api.GroupStatus, s *api.SourceStatus) string {
 	if g.Promoted == s.Name {
 		notes = append(notes, "promoted")
 	}
+	if s.Filled > 0 {
+		notes = append(notes, text.Number(s.Filled)+" filled")
+	}
 	return strings.Join(notes, ", ")
 }
 

@@ -208,12 +208,20 @@ func printGroups(out *printer, groups []api.GroupStatus) {
 }
 
 // otherSources lists the sources of a group, except the current one, with their states: b standby, c silent.
+// It adds what they have filled, and what none of them could.
 func otherSources(g *api.GroupStatus) string {
 	var list []string
 	for _, s := range g.Sources {
-		if s.Name != g.Current {
+		switch {
+		case s.Name == g.Current:
+		case s.Filled > 0:
+			list = append(list, printable(s.Name)+" "+s.State+" ("+text.Number(s.Filled)+" filled)")
+		default:
 			list = append(list, printable(s.Name)+" "+s.State)
 		}
+	}
+	if g.MissedScrapes > 0 {
+		list = append(list, text.Count(g.MissedScrapes, "scrape")+" missed by all")
 	}
 	return strings.Join(list, ", ")
 }

@@ -53,12 +53,14 @@ func ingestOptions(c *config.Config) ingest.Options {
 			FailoverTimeout: time.Duration(c.Sources.FailoverTimeout),
 			PreemptAfter:    time.Duration(c.Sources.PreemptAfter),
 			MaxLag:          time.Duration(c.Sources.MaxLag),
+			Fill:            c.Sources.Fill,
 		},
 		Override:       overridePolicy(c.Sources.Overrides),
 		Margin:         time.Duration(c.Standby.Margin),
 		ClockSkewGuard: time.Duration(c.Standby.ClockSkewGuard),
 		StandbyBytes:   cmp.Or(int64(c.Standby.BufferBytes), int64(c.Storage.MaxBytes)/10),
 		ForgetAfter:    time.Duration(c.Sources.ForgetAfter),
+		FillBytes:      int64(c.Sources.FillMaxBytes),
 		MaxBodyBytes:   int64(c.Web.MaxBodyBytes),
 	}
 	for _, p := range c.Web.Permissions {
@@ -92,6 +94,9 @@ func overridePolicy(overrides []config.Override) func(fsm.GroupID, fsm.Policy) f
 		set(&p.FailoverTimeout, overrides[i].FailoverTimeout)
 		set(&p.PreemptAfter, overrides[i].PreemptAfter)
 		set(&p.MaxLag, overrides[i].MaxLag)
+		if fill := overrides[i].Fill; fill != nil {
+			p.Fill = *fill
+		}
 		return p
 	}
 }

@@ -24,7 +24,7 @@ sources:
   overrides:
     - {tenants: [a], groups: ["edge-*"], failover_timeout: 5m}
     - {groups: ["edge-1", "*-slow"], failover_timeout: 7m, max_lag: 9m, preempt_after: 0s}
-    - {tenants: [b], max_lag: 3m}
+    - {tenants: [b], max_lag: 3m, fill: false}
 `), 0o600))
 	c, _, err := config.Load(file)
 	expect.NoError(t, err)
@@ -40,7 +40,8 @@ sources:
 		{"", "prod", 15 * time.Second, 2 * time.Minute, 10 * time.Second},
 	} {
 		got := o.Override(fsm.GroupID{Tenant: tt.tenant, Name: tt.group}, o.Policy)
-		if want := (fsm.Policy{FailoverTimeout: tt.failover, PreemptAfter: tt.preempt, MaxLag: tt.lag}); got != want {
+		want := fsm.Policy{FailoverTimeout: tt.failover, PreemptAfter: tt.preempt, MaxLag: tt.lag, Fill: tt.group != "edge"}
+		if got != want {
 			t.Errorf("%s/%s: %+v, want %+v", tt.tenant, tt.group, got, want)
 		}
 	}

@@ -111,6 +111,9 @@ type GroupStatus struct {
 	Samples        GroupSamples    `json:"samples"`
 	Standby        StandbyRequests `json:"standby"`
 	Switchovers    []Switchover    `json:"switchovers"`
+	// MissedScrapes counts the scrapes of targets that no source had, since this leader fills the group's holes.
+	MissedScrapes uint64    `json:"missed_scrapes,omitzero"`
+	LastMissedAt  time.Time `json:"last_missed_at,omitzero"`
 	*DeprecatedGroup
 }
 
@@ -126,6 +129,7 @@ type SourceStatus struct {
 	ClockAheadSeconds float64   `json:"clock_ahead_seconds,omitzero"`
 	Coverage          float64   `json:"coverage"`
 	Received          uint64    `json:"received"`
+	Filled            uint64    `json:"filled"` // samples that were stored because the current source had none there
 	*DeprecatedSource
 }
 

@@ -45,6 +45,7 @@ var (
 		{"destination_blocked", findDestinationBlocked, "%s takes samples again"},
 		{"destination_down", findDestinationDown, "%s takes samples again"},
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
+		{"fills_limited", findFillsLimited, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
 		{api.KindDropped, findSamplesDropped, ""},
@@ -55,6 +56,7 @@ var (
 		{"source_partial", findSourcePartial, ""},
 		{api.KindSourceTwice, findSourceTwice, ""},
 		{api.KindSourceUnnamed, findSourceUnnamed, ""},
+		{"sources_differ", findSourcesDiffer, ""},
 		{"tenant_refused", findTenantRefused, ""},
 	}
 	// leaderlessProblems are the kinds that a node without a leader finds.
@@ -101,6 +103,7 @@ type Observation struct {
 	OversizedBacklogs []gate.BacklogExcess
 	Shares            gate.Shares
 	Partials          []ingest.PartialSource
+	Fills             []ingest.FillStatus
 	NameConflicts     []ingest.NameConflict
 	Past              Past
 }

@@ -216,6 +216,21 @@ func TestKindsOfProblems(t *testing.T) {
 		{"lost targets", "source_partial", api.Warning, "Source a of group prod sends less than nine tenths", "highlander source promote prod b", func(l *Observation) {
 			l.Partials = []ingest.PartialSource{{Group: fsm.GroupID{Name: "prod"}, Current: "a", Standby: "b"}}
 		}},
+		{"a source lacks targets", "source_partial", api.Warning, "Source a of group prod lacks targets of job node that b scrapes", "Targets page", func(l *Observation) {
+			l.Partials = []ingest.PartialSource{{Group: fsm.GroupID{Name: "prod"}, Current: "a", Standby: "b"}}
+			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5, Jobs: []string{"node"}}}
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks}}
+		}},
+		{"shards in one group", "sources_differ", api.Warning, "The sources of group prod scrape different targets", "each shard", func(l *Observation) {
+			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5}, {Source: "b", Other: "a", Targets: 4}}
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks, Differ: true}}
+		}},
+		{"a replica label stays", "sources_differ", api.Warning, "The sources of group prod hardly share a series", "sources.labels", func(l *Observation) {
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Differ: true, SharesFewSeries: true}}
+		}},
+		{"too many series for fills", "fills_limited", api.Warning, "Some series of group prod get no fills", "sources.fill_max_bytes", func(l *Observation) {
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, IsFull: true}}
+		}},
 		{"one name for two", "source_twice", api.Warning, "Several servers send as source a of group prod, from h1 and h2: each sample is stored twice", "highlander_source=a", func(l *Observation) {
 			l.NameConflicts = []ingest.NameConflict{{Group: fsm.GroupID{Name: "prod"}, Source: "a", Hosts: []string{"h1", "h2"}}}
 		}},

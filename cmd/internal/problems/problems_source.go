@@ -145,9 +145,13 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findSourcePartial finds current sources that send clearly less than a standby.
+// findSourcePartial finds current sources that send clearly less than a standby, and sources that lack targets.
 func findSourcePartial(l *Observation, report func(api.Problem)) {
+	explained := reportLackingSources(l, report)
 	for _, p := range l.Partials {
+		if explained[p.Group] {
+			continue
+		}
 		report(api.Problem{
 			Subject: SubjectOf(p.Group, p.Current),
 			Text:    fmt.Sprintf("Source %s of %s sends less than nine tenths of what its standby %s does", p.Current, GroupText(p.Group), p.Standby),

@@ -70,7 +70,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	group := m.withLabel("tenant", g.ID.Tenant).withLabel("group", g.ID.Name)
 	group.counter("group_samples_accepted_total", "Samples that were accepted for delivery.", g.Samples.Accepted)
-	group.counter("group_samples_deduplicated_total", "Samples of a new current source that the one before it had delivered already.", g.Samples.Deduplicated)
+	group.counter("group_samples_deduplicated_total", "Samples of a new current source that the one before it had delivered already, and samples that were left out for fills.", g.Samples.Deduplicated)
 	group.counter("group_samples_duplicate_total", "Samples of requests that came again and had been accepted before.", g.Samples.Duplicate)
 	for reason, count := range g.Samples.Rejected {
 		group.withLabel("reason", reason).counter("group_samples_rejected_total", "Samples that were rejected for good.", count)
@@ -100,6 +100,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	}
 	for _, source := range sources {
 		of := group.withLabel("source", source.Name)
+		of.counter("source_samples_filled_total", "Samples of a standby that were accepted because the current source had none there.", source.Filled)
 		of.gauge("source_current", "Whether the source is its group's current one.", oneIf(source.Name == g.Current))
 		of.gauge("source_newest_sample_timestamp_seconds", "Timestamp of the newest sample of a source.", unixSeconds(source.NewestSampleAt))
 		of.gauge("source_last_request_timestamp_seconds", "When a source sent its last request; 0 if that is not known.", unixSeconds(source.LastRequestAt))

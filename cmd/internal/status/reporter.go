@@ -242,7 +242,10 @@ func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
 // groupStatus describes the groups. It leaves out groups without samples: metadata that names no group makes the default group exist.
 func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
 	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
-	list := make([]api.GroupStatus, len(groups))
+	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
+	for _, f := range r.deps.Ingest.Fills() {
+		fills[f.Group] = f
+	}
 	for i, group := range groups {
 		list[i] = api.GroupStatus{
 			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
@@ -252,7 +255,8 @@ func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
 				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
 				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,
 			},
-			Switchovers: make([]api.Switchover, len(group.History)),
+			Switchovers:   make([]api.Switchover, len(group.History)),
+			MissedScrapes: fills[group.ID].MissedScrapes, LastMissedAt: fills[group.ID].LastMissed.UTC(),
 		}
 		for k, change := range group.History {
 			list[i].Switchovers[k] = api.Switchover{
@@ -277,7 +281,7 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		if source.AdminWeight != nil { // the view may be older than this weight
 			status.Weight = *source.AdminWeight
 		}
-		status.Name, status.Received = source.Name, source.Received
+		status.Name, status.Received, status.Filled = source.Name, source.Received, source.Filled
 		if source.Name == group.Current {
 			status.State, status.Coverage = "current", 1
 		}

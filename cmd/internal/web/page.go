@@ -21,8 +21,9 @@ var pageSource string
 
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"bytes": text.Size[int64], "size": text.Size[uint64], "number": text.Number[uint64], "count": text.Count[int], "code": codeHTML, "color": sourceColor,
-	"age":   func(since time.Time) string { return text.Duration(time.Since(since)) },
-	"clock": func(at time.Time) string { return at.UTC().Format("15:04:05") },
+	"count64": text.Count[uint64],
+	"age":     func(since time.Time) string { return text.Duration(time.Since(since)) },
+	"clock":   func(at time.Time) string { return at.UTC().Format("15:04:05") },
 }).Parse(pageSource))
 
 // codeHTML formats the commands of a sentence as code. All else stays text, backquotes in names too.
@@ -164,9 +165,10 @@ func switchoverText(g *api.GroupStatus, k int) string {
 	for i := range g.Sources {
 		interval = max(interval, g.Sources[i].IntervalSeconds)
 	}
-	gap := "no gap"
+	// An outage lengthens the usual interval, so scrapes that were found missing soon after the switchover count too.
+	gap, missedAfter := "no gap", g.LastMissedAt.Sub(c.At)
 	switch isMeasured := c.LargestGapSeconds > 0 || c.Backfilled > 0; {
-	case c.LargestGapSeconds > 2*interval:
+	case c.LargestGapSeconds > 2*interval, isMeasured && g.MissedScrapes > 0 && missedAfter >= 0 && missedAfter < 5*time.Minute:
 		gap = fmt.Sprintf("samples at most %s apart", text.Seconds(c.LargestGapSeconds))
 	case !isMeasured && !reached.After(c.BoundaryAt):
 		gap = "no new samples from " + c.To

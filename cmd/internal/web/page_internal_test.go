@@ -99,4 +99,6 @@ func TestSwitchoverEventsAreTrue(t *testing.T) {
 	} {
 		expect.Equal(t, "event", switchoverText(&g, k), want)
 	}
+	g.MissedScrapes, g.LastMissedAt = 20, g.Switchovers[1].At.Add(time.Second)
+	expect.Equal(t, "event with missed scrapes", switchoverText(&g, 1), "b → a: silence, samples at most 15s apart")
 }
