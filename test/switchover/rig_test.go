@@ -61,6 +61,7 @@ func startRig(t *testing.T, nodes int, byURL bool) *rig {
 	tsdb := harness.DestinationAt("tsdb", r.receiver.ReceiveURL())
 	tsdb["remote_timeout"] = r.Storage.Timeout // long, since samples arrive twice if highlander gives a request up
 	r.SetDestinations(r.Storage.Destination(), tsdb)
+	r.Set("sources", "fill", false) // each change of server at the storage must be a switchover; package fills has the rest
 	r.Set("sources", "failover_timeout", never).Set("sources", "preempt_after", "3s").Start()
 	return r
 }
