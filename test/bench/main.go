@@ -33,7 +33,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pairs", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -51,9 +51,10 @@ func main() {
 			expect.NoError(s, os.Setenv("HIGHLANDER_BINARY", binary))
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
-			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink}[scenario]
+			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
+				"fills": measureFills, "single": measureSingleSource, "pairs": measureManyPairs}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting or link", scenario)
+				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single or pairs", scenario)
 			}
 			run(s, o)
 		}

@@ -1,6 +1,6 @@
 // Command demo shows highlander at work: three nodes behind HAProxy, two Prometheus servers that scrape all that runs here, and
-// VictoriaMetrics. With CHAOS=1 it kills the current Prometheus, then the leader, then stops VictoriaMetrics for a while, and ends with
-// what VictoriaMetrics holds. `make demo` runs it.
+// VictoriaMetrics. With CHAOS=1 it restarts the current Prometheus, cuts it off from a target and kills it, then kills the leader, then
+// stops VictoriaMetrics for a while, and ends with what VictoriaMetrics holds. `make demo` runs it.
 package main
 
 import (
@@ -32,6 +32,7 @@ type demo struct {
 	vm      *harness.VictoriaMetrics
 	servers map[string]*harness.Prometheus
 	proxy   string
+	target  *harness.Exporter // a target that can stop responding to one server
 }
 
 const group = "demo"
@@ -41,7 +42,8 @@ func newDemo(s *harness.Stage) *demo {
 	printLine("starting VictoriaMetrics, three highlander nodes, HAProxy and two Prometheus servers …")
 	d.vm = harness.StartVictoriaMetrics(s, "-dedup.minScrapeInterval=1ms") // as docs/storages.md says, for samples around the death of a leader
 	to := harness.DestinationAt("victoria-metrics", d.vm.WriteURL())
-	d.cluster = harness.NewCluster(s, 3, to).Set("sources", "failover_timeout", "5s").Start().WaitReady()
+	d.cluster = harness.NewCluster(s, 3, to).Set("sources", "failover_timeout", "12s").Start().WaitReady()
+	d.target = harness.StartExporter(s, 10)
 	d.proxy = d.cluster.StartHAProxy()
 	for _, name := range []string{"a", "b"} {
 		d.servers[name] = d.startPrometheus(name)
@@ -49,11 +51,12 @@ func newDemo(s *harness.Stage) *demo {
 	return d
 }
 
-// startPrometheus starts one server of the pair. Each server scrapes the nodes and VictoriaMetrics.
+// startPrometheus starts one server of the pair. Each server scrapes the nodes, VictoriaMetrics and the exporter.
 func (d *demo) startPrometheus(name string) *harness.Prometheus {
 	return harness.StartPrometheus(d.stage, harness.PrometheusOptions{
 		Name: "prometheus-" + name, Labels: map[string]string{"cluster": group, "__replica__": name},
-		Job: "demo", Targets: append(d.cluster.WebAddresses(), d.vm.Web), WriteURL: d.proxy,
+		Job: "demo", Targets: append(d.cluster.WebAddresses(), d.vm.Web, d.target.Address), WriteURL: d.proxy,
+		Scraper: scraperNumber(name),
 	})
 }
 
@@ -116,6 +119,9 @@ func (d *demo) printStatusLine() {
 	states := make([]string, len(g.Sources))
 	for i, source := range g.Sources {
 		states[i] = source.Name + " " + source.State
+		if source.Filled > 0 {
+			states[i] += fmt.Sprintf(" with %d fills", source.Filled)
+		}
 	}
 	printLine("leader %-3s  current %-2s (%s)  backlog %5d samples  delivered %7d  %s", orDash(s.Cluster.Leader), orDash(g.Current),
 		strings.Join(states, ", "), to.Backlog.Samples, to.Samples.Delivered, to.State)
@@ -128,9 +134,9 @@ func orDash(s string) string {
 	return s
 }
 
-// runChaos runs the demo with CHAOS=1: it kills the current source, kills the leader and stops the storage, one after another.
+// runChaos runs the demo with CHAOS=1: one fault after another.
 func (d *demo) runChaos(ctx context.Context) {
-	steps := []func(context.Context) bool{d.killCurrent, d.killLeader, d.stopStorage}
+	steps := []func(context.Context) bool{d.restartCurrent, d.cutOffCurrent, d.killCurrent, d.killLeader, d.stopStorage}
 	if !d.printStatusFor(ctx, 15*time.Second) {
 		return
 	}
@@ -145,10 +151,10 @@ func (d *demo) runChaos(ctx context.Context) {
 }
 
 func (d *demo) killCurrent(ctx context.Context) bool {
-	current := d.cluster.WaitGroup(group, "to have a current source", func(g harness.Group) bool { return g.Current != "" }).Current
-	printLine("*** kill -9 of prometheus %s, the current source; the other takes over after 5 s of silence", current)
+	current := d.current()
+	printLine("*** kill -9 of prometheus %s, the current source; the other takes over after 12 s of silence", current)
 	d.servers[current].Process.Kill()
-	if !d.printStatusFor(ctx, 12*time.Second) {
+	if !d.printStatusFor(ctx, 15*time.Second) {
 		return false
 	}
 	printLine("*** prometheus %s comes back, as standby", current)
@@ -192,6 +198,7 @@ func (d *demo) report() {
 	printLine("VictoriaMetrics holds %d samples of %d series; %d of them with a replica label", all, len(series), replicas)
 	gap, repeated := findGaps(up.Timestamps)
 	printLine("of the scrapes of %s, one a second: largest gap %.1f s, %d times twice", scraped.ID, gap.Seconds(), repeated)
+	d.reportCutOffTarget()
 	if err != nil || all == 0 || replicas > 0 {
 		d.stage.Errorf("this is not what the demo promises; %v", err)
 	}
