@@ -33,5 +33,6 @@ func TestFullDiskDuringConversionLosesNothing(t *testing.T) {
 	s.Storage.Up()
 	n.Start().WaitReady()
 	s.WaitDrained("lts")
-	expect.Equal(t, "samples at lts", upgrade.DigestOf(s.Log.History().Received), upgrade.ReadFixture(t, harness.Release010).Undelivered)
+	expect.Equal(t, "samples at lts", upgrade.DigestOf(upgrade.Arrived(t, s.Storage)),
+		upgrade.ReadFixture(t, harness.Release010).Undelivered)
 }

@@ -114,7 +114,7 @@ func TestPeerOf010IsRecognized(t *testing.T) {
 			}
 			r.Storage.Up()
 			r.Finish()
-			expect.Equal(t, "samples at lts", r.Log.ReceivedCount(), 1000)
+			expect.Equal(t, "samples at lts", len(Arrived(t, r.Storage)), 1000)
 		})
 	}
 }
@@ -189,7 +189,8 @@ func TestHeldNodeGoesBackTo100(t *testing.T) {
 	s.checkFilled()
 	s.WaitDrained("lts")
 	expect.Equal(t, "new samples that are missing at lts", len(s.Undelivered()), 0)
-	expect.Equal(t, "samples at lts", s.Log.ReceivedCount(), ReadFixture(t, harness.Release100).Undelivered.Samples+4500)
+	expect.Equal(t, "samples at lts", len(Arrived(t, s.Storage)),
+		ReadFixture(t, harness.Release100).Undelivered.Samples+4500)
 }
 
 func waitLevel(r *harness.Rig, want uint64) {

@@ -45,7 +45,7 @@ func (s *Scenario) checkFixtureArrives(commit string) {
 	s.WaitReady()
 	s.checkFilled()
 	s.WaitDrained("lts")
-	expect.Equal(s.T, "samples at lts", DigestOf(s.Log.History().Received), want.Undelivered)
+	expect.Equal(s.T, "samples at lts", DigestOf(Arrived(s.T, s.Storage)), want.Undelivered)
 
 	archive, was := s.Destination("archive"), want.Destinations[0]
 	expect.Equal(s.T, "cursor of archive", archive.Cursor, was.Cursor)
@@ -58,8 +58,8 @@ func (s *Scenario) checkFixtureArrives(commit string) {
 	s.WaitDrained("archive")
 	s.WaitDrained("lts")
 	const ofGroupH = 4 * 20 // the last requests of source c, which archive drops
-	expect.Equal(s.T, "samples at archive", s.Archive.Log.ReceivedCount(), int(was.Backlog.Samples)-ofGroupH)
-	expect.Equal(s.T, "samples at lts with the dead letters", s.Log.ReceivedCount(), want.Undelivered.Samples+2)
+	expect.Equal(s.T, "samples at archive", len(Arrived(s.T, s.Archive)), int(was.Backlog.Samples)-ofGroupH)
+	expect.Equal(s.T, "samples at lts with the dead letters", len(Arrived(s.T, s.Storage)), want.Undelivered.Samples+2)
 	s.WaitCounters()
 }
 
@@ -163,5 +163,5 @@ func TestStartOfWrongReleaseLosesNothing(t *testing.T) {
 	s.Storage.Up()
 	n.Start()
 	s.Finish()
-	expect.Equal(t, "samples at lts", s.Log.ReceivedCount(), 1000)
+	expect.Equal(t, "samples at lts", len(Arrived(s.T, s.Storage)), 1000)
 }

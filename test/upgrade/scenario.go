@@ -174,6 +174,24 @@ func DigestOf(samples []history.Sample) Digest {
 	return Digest{len(lines), fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(lines, "\n"))))}
 }
 
+// Arrived returns the samples at a storage, each once. Only one series may have come twice: a node sends one again to
+// find out whether the storage accepts repeats.
+func Arrived(t testing.TB, at *harness.Storage) (samples []history.Sample) {
+	t.Helper()
+	known, repeated := map[history.Sample]bool{}, map[string]bool{}
+	for _, sample := range at.Log.History().Received {
+		if known[sample] {
+			repeated[sample.Series] = true
+			continue
+		}
+		samples, known[sample] = append(samples, sample), true
+	}
+	if len(repeated) > 1 {
+		t.Errorf("%s got samples of %d series twice", at.Name, len(repeated))
+	}
+	return samples
+}
+
 // Undelivered returns the samples that were sent with the response 204, and that lts neither has nor refuses.
 func (s *Scenario) Undelivered() (samples []history.Sample) {
 	h, known := s.Log.History(), map[history.Sample]bool{}
