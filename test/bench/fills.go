@@ -124,7 +124,6 @@ func startOneNode(s *harness.Stage, change func(*harness.Node)) (*harness.Node, 
 	to := newSink(s)
 	to.counting = true
 	n := harness.NewNode(s, "n1", harness.Map{"name": "sink", "url": to.url()})
-	n.Set("standby", "buffer_bytes", "2GiB")
 	change(n)
 	n.Start().WaitReady()
 	return n, system{n.WriteURL(), []*harness.Process{n.Process}}
@@ -137,7 +136,10 @@ func onOwnStage(s *harness.Stage, run func(*harness.Stage)) {
 }
 
 func withFills(on bool) func(*harness.Node) {
-	return func(n *harness.Node) { n.Set("sources", "fill", on) }
+	return func(n *harness.Node) {
+		n.Set("sources", "fill", on)
+		n.Set("standby", "buffer_bytes", "2GiB")
+	}
 }
 
 // measureFills compares a healthy pair with and without fills, and with a vmagent that takes both servers.
