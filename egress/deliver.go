@@ -28,6 +28,7 @@ type session struct {
 
 	proving            longLock // held while a request looks for proof
 	roundsWithoutProof int
+	walk               *walk
 	probing            sync.Mutex // held while the log is searched for another group
 	searched           searchedLog
 }

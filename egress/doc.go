@@ -18,7 +18,7 @@
 //	divide.go          a request becomes smaller ones; contents.go decodes it for that
 //	refused.go         the search for the samples that a destination refuses, with witness.go
 //	refused_series.go  series that were refused travel in requests of their own
-//	proof.go           a refusal counts only if the destination accepts something
+//	proof.go           a refusal counts only if the destination accepts something; newer.go tries newer samples for that
 //	lanes.go           tenants and groups with a cursor of their own
 //	skip.go            an operator's way past the backlog
 //

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -24,10 +23,6 @@ const (
 	// aheadTimeMax is how much newer than the backlog's beginning such a sample may be. A much newer one would make a
 	// storage that has just come back refuse the backlog as too old.
 	aheadTimeMax = 15 * time.Minute
-	// newerFirst is how much newer the first of the newer samples is that tryNewerSamples jumps to.
-	newerFirst = time.Minute
-	// newerEvery is after how many rounds without proof the newer samples are tried again, at the latest.
-	newerEvery = 128
 )
 
 // moment counts the attempts and responses of a delivery. Unlike the clock, it tells all of them apart.
@@ -106,7 +101,7 @@ func (s *session) awaitProof(ctx context.Context, r *request, a client.Answer) e
 	isMore, err := s.seekProof(ctx, r, since)
 	if err != nil || s.accepted.hasBegunAfter(since) {
 		r.isProven.Store(true)
-		s.roundsWithoutProof = 0
+		s.roundsWithoutProof, s.walk = 0, nil
 		return err
 	}
 	state := Retrying
@@ -145,9 +140,8 @@ func (s *session) seekProof(ctx context.Context, r *request, since moment) (isMo
 	if err == nil && other != nil {
 		_, err = s.try(ctx, other)
 	}
-	isDue := bits.OnesCount(uint(s.roundsWithoutProof)) == 1 || s.roundsWithoutProof%newerEvery == 0
-	if err == nil && isDue && len(witnesses) > 0 && !s.accepted.hasBegunAfter(since) {
-		err = s.tryNewerSamples(ctx, r, witnesses[0])
+	if err == nil && len(witnesses) > 0 && !s.accepted.hasBegunAfter(since) {
+		err = s.tryNewerSamples(ctx, c.account, witnesses[0])
 	}
 	return isMore, err
 }
@@ -201,7 +195,7 @@ func (s *session) findOtherSeries(ctx context.Context, c *contents) (probe *requ
 			seen[key] = true
 		}
 		if chosen >= 0 {
-			probe = probeOf(b, body, chosen)
+			probe = probeOf(b, body, chosen, body.Series[chosen].Counts.MinTime)
 		}
 		if isAhead {
 			stored += len(b.Body)
@@ -211,69 +205,15 @@ func (s *session) findOtherSeries(ctx context.Context, c *contents) (probe *requ
 	return probe, isMore, err
 }
 
-// probeOf returns a probe with the oldest sample of a record of a decoded batch.
-func probeOf(b *batch, body *wire.Request, record int) *request {
+// probeOf returns a probe with the sample that a record of a decoded batch has at a time.
+func probeOf(b *batch, body *wire.Request, record int, at int64) *request {
 	sel := withoutExtras()
-	sel.Series, sel.Pick = []int32{int32(record)}, wire.OldestSample
+	sel.Series, sel.From, sel.To = []int32{int32(record)}, at, at
 	raw, counts := body.Select(nil, sel)
 	p := piece{Part: wire.Part{Body: wire.Compress(nil, raw), Counts: counts}, account: newAccount(b)}
 	probe := newRequest(b.Group.Tenant, body.Protocol, p)
 	probe.isProbe = true
 	return probe
-}
-
-// tryNewerSamples sends newer samples of a series until one is accepted: a storage may refuse the beginning of a backlog
-// for its age, in words of its own. The distance doubles, up to the end of the log. That is done rarely, because a
-// storage that recovers just then refuses the older samples of this series. Where the refused samples may be repeats,
-// the first round leaves out none.
-func (s *session) tryNewerSamples(ctx context.Context, r *request, of series) (err error) {
-	first, d := r.pieces[0].account, s.newDecoder()
-	steps, distance := 0, newerFirst.Milliseconds()
-	if first.mayBeRepeat && s.roundsWithoutProof == 1 {
-		steps = newerEvery
-	}
-	var skipped *request
-	goesOn := func(probe *request) bool {
-		var a client.Answer
-		if a, err = s.try(ctx, probe); err == nil && (a.Outcome == client.Delivered || a.Reason.AboutTime()) {
-			s.tooOld.noteAccepted(first.group, probe.counts().MaxTime)
-		}
-		return err == nil && a.Outcome == client.Refused && !a.Reason.AboutTime()
-	}
-	errLog := s.backlog(ctx, first.index, func(b *batch) bool {
-		if b.Group != first.group {
-			return true
-		}
-		body := d.decodeQuietly(b)
-		i := recordOf(body, of.hash)
-		if i < 0 {
-			return true
-		}
-		probe := probeOf(b, body, i)
-		newer := probe.counts().MaxTime - of.oldest
-		if steps--; steps < 0 && newer < distance {
-			if newer >= newerFirst.Milliseconds() {
-				skipped = probe
-			}
-			return true
-		}
-		skipped, distance = nil, max(distance, 2*newer)
-		return goesOn(probe)
-	})
-	if errLog == nil && skipped != nil {
-		goesOn(skipped)
-	}
-	return errors.Join(err, errLog)
-}
-
-// recordOf returns the first record with samples of a series, or -1.
-func recordOf(body *wire.Request, hash uint64) int {
-	for i := range body.Series {
-		if body.Series[i].Counts.Samples() > 0 && body.WrittenHash(i) == hash {
-			return i
-		}
-	}
-	return -1
 }
 
 // findOtherGroup returns a probe with a sample from the first batch of a matching group, chosen at random, or nil.
@@ -289,7 +229,7 @@ func (s *session) findOtherGroup(ctx context.Context, r *request, matches func(f
 			if seen[b.Group] = true; rand.IntN(len(seen)) == 0 {
 				body := d.decodeQuietly(b)
 				if i := slices.IndexFunc(body.Series, func(s wire.Series) bool { return s.Counts.Samples() > 0 }); i >= 0 {
-					probe = probeOf(b, body, i)
+					probe = probeOf(b, body, i, body.Series[i].Counts.MinTime)
 				}
 			}
 		}

@@ -104,7 +104,15 @@ func (s *session) searchStored(ctx context.Context, r *request, c *contents) err
 // searchSeries goes on with a single piece. isKnown says that its series were refused in this way before.
 func (s *session) searchSeries(ctx context.Context, r *request, c *contents, a client.Answer, isKnown bool) error {
 	c.sortByJob()
-	jobs, maySplit := c.jobs(), !isKnown || r.isSearchDue
+	jobs := c.jobs()
+	if isKnown && !a.Partial && !r.isSearchDue && len(jobs) == 1 && len(c.series) > 1 {
+		isStill, err := s.isStillRefused(ctx, r, c)
+		if err != nil {
+			return err
+		}
+		r.isSearchDue = !isStill
+	}
+	maySplit := !isKnown || r.isSearchDue
 	if isWhole, err := s.isRefusedAsWhole(ctx, r, c, a, isKnown); isWhole || err != nil {
 		return err
 	}

@@ -48,10 +48,12 @@ func (c *contents) chooseWitnesses(n int) []series {
 
 // chooseAtRandom returns up to n series with samples, of as many jobs as possible.
 func (c *contents) chooseAtRandom(n int) (chosen []series) {
-	c.series = slices.DeleteFunc(c.series, func(s series) bool { return s.samples == 0 })
-	rand.Shuffle(len(c.series), func(i, j int) { c.series[i], c.series[j] = c.series[j], c.series[i] })
 	c.sortByJob()
-	jobs := c.jobs()
+	list := slices.DeleteFunc(slices.Clone(c.series), func(s series) bool { return s.samples == 0 })
+	jobs := splitRuns(list, func(a, b series) bool { return a.job == b.job })
+	for _, job := range jobs {
+		rand.Shuffle(len(job), func(i, j int) { job[i], job[j] = job[j], job[i] })
+	}
 	rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 	for round := range n {
 		for _, job := range jobs {
@@ -120,6 +122,13 @@ func (s *session) isRefusedAsWhole(ctx context.Context, r *request, c *contents,
 	}
 	r.count(0, r.reasonFor(a))
 	return true, nil
+}
+
+// isStillRefused asks for two of the series that are known to be refused. Most of them may be accepted by now, and a
+// destination that stores nothing of a refused request would lose those for the sake of the others.
+func (s *session) isStillRefused(ctx context.Context, r *request, c *contents) (bool, error) {
+	isRefused := func(a client.Answer) bool { return a.Outcome != client.Delivered }
+	return s.ask(ctx, r, c, c.chooseAtRandom(witnessesFew), wire.OldestSample, isRefused)
 }
 
 // isAllTooOld says whether even the newest samples of a request of one group are too old. It is for destinations that
