@@ -172,7 +172,7 @@ func TestPodsFormACluster(t *testing.T) {
 	for name, text := range p.m.config.Data {
 		expect.NoError(t, os.WriteFile(filepath.Join(p.config, name), []byte(text), 0o644))
 	}
-	for _, args := range [][]string{{"tls", "ca"}, {"tls", "node", "tls"}} { // the commands of scripts/kubernetes/README.md
+	for _, args := range [][]string{{"tls", "ca"}, {"tls", "node", "tls"}} { // the commands of docs/kubernetes.md
 		harness.MustRun(t, append(args, "--dir", p.secret)...)
 	}
 	runProgram(t, "chown", "-R", fmt.Sprint(imageUser), p.secret)
