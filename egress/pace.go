@@ -201,7 +201,7 @@ func (p *pace) patience() time.Duration {
 	if p.slowest == 0 {
 		return 0
 	}
-	return max(patienceMin, 3*p.slowest)
+	return max(patienceMin, 2*p.slowest)
 }
 
 // isLinkFull says whether a slow link has lately been the limit.

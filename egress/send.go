@@ -257,7 +257,8 @@ func (s *session) noteFailure(r *request, a client.Answer, began moment) (inRow 
 	s.isAccepting.Store(false)
 	s.metrics.retries.Inc()
 	inRow = s.gate.noteFailure(r.tenant, refusesTenant(a), a.RetryAfter)
-	if a.Outcome == client.NotAllowed || max(inRow, r.failures.count) > failuresUntilChange {
+	// What has silenced one connection, such as a firewall that forgot it, has probably silenced the idle ones too.
+	if a.Cut || a.Outcome == client.NotAllowed || max(inRow, r.failures.count) > failuresUntilChange {
 		s.target.client.Close()
 	}
 	state, why := Retrying, a.String()
