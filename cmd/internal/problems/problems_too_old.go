@@ -70,8 +70,8 @@ func windowAdvice(now, oldest time.Time) string {
 }
 
 func replayAdvice(name string) string {
-	return fmt.Sprintf("Then send them again: `highlander destination replay %s`, or add --give-up to do without them.",
-		text.ShellWord(name))
+	return fmt.Sprintf("Then send them again: `highlander destination replay %s`. To do without them: `highlander destination replay --give-up %[1]s`",
+		text.Arguments(name))
 }
 
 func stopLoss(name, remedy string) string {
