@@ -89,7 +89,7 @@ groups:
             as dead letters, or it did not say which. dead_letters_full: storage.dead_letter_max_bytes. invalid:
             write_relabel_configs spoiled their labels. unsendable: their batch in the log cannot be read; the leader's log says
             why. unconfirmed: it refused a part without saying how much; most may be stored. custom_buckets: such histograms need
-            remote write 2.0.
+            remote write 2.0. replay_no_room: a replay was too slow for the log.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-dropped
       - alert: HighlanderNodeBehind
         expr: |
