@@ -1,19 +1,19 @@
-# highlander's configuration, with every key at its default. A file needs only what differs.
+# highlander's configuration, with every key at its default. Your file needs only the keys that you change.
 #
 # Every scalar key is also a flag of `highlander run` and an environment variable:
 #   cluster.bind_address    --cluster.bind-address    HIGHLANDER_CLUSTER_BIND_ADDRESS
-# A flag beats the variable, the variable beats the file. SIGHUP reloads the file.
+# A flag overrides the variable, which overrides the file. SIGHUP reloads the file.
 
 node:
   id: ""                            # empty: the host name; kept in the data directory
 
 storage:
   path: ./data                      # relative to the working directory
-  max_bytes: 0                      # of the log; 0: 80 % of the disk, or less if other files leave less
-  min_free_bytes: 1GiB              # left free on the disk
-  when_full: reject                 # writes, so that the sources keep their samples; or drop_oldest
-  max_share: 50%                    # what one tenant may hold of the log while others use it too
-  dead_letter_max_bytes: 16MiB      # samples that a destination refused for good; the oldest go first
+  max_bytes: 0                      # size limit of the log; 0: 80 % of the disk, or less if other files leave less
+  min_free_bytes: 1GiB              # disk space to keep free
+  when_full: reject                 # reject: 503, so that the sources keep their samples; or drop_oldest
+  max_share: 50%                    # of a nearly full log, for one tenant or group; only with when_full: reject
+  dead_letter_max_bytes: 16MiB      # for samples that a destination permanently refused; the oldest are dropped first
   retention: 0s                     # delivered samples stay this long for `destination replay`, if there is room
 
 web:
@@ -24,7 +24,7 @@ web:
   deprecated_names: true            # also serve the metrics and JSON fields of release 0.1.0
   external_url: ""                  # where browsers reach the web port behind a reverse proxy
   route_prefix: ""                  # of all routes, writes included; empty: the path of external_url
-  permissions: []                   # who may write where; the first one for a client counts, and without one it gets 403
+  permissions: []                   # who may write where; the first match applies, and a client without one gets 403
 #   - users: [team-a]               # of config_file; "*" stands for any text, here and below
 #     certificates: [agent.team-a.example]    # or common or DNS names of client certificates
 #     tenants: [a]                  # default: all; "" stands for requests without a tenant
@@ -34,15 +34,15 @@ cluster:
   bind_address: 127.0.0.1:6746
   advertise_address: ""             # empty: the bind address
   join: []                          # all nodes, this one included; the same list on every node
-  tls:                              # all three files, or none; `highlander tls` makes them
+  tls:                              # all three files, or none; `highlander tls` creates them
     ca_file: ""
     cert_file: ""
     key_file: ""
-  insecure: false                   # without TLS: trusts everybody who can connect, also from other machines
-  max_feature_level: 0              # 1 keeps the way back to release 1.0.0 open; 0: no limit
+  insecure: false                   # without TLS: trusts anyone who can connect, even from other machines
+  max_feature_level: 0              # 1 keeps a rollback to release 1.0.0 possible; 0: no limit
 
 sources:
-  labels:                           # what names a series' group and source; the replica label is removed
+  labels:                           # labels that name a series' group and source; the replica label is removed
     - {group: cluster, replica: __replica__}
     - {group: prometheus, replica: prometheus_replica}
   default_group: default            # the group of sources that name none
@@ -52,10 +52,10 @@ sources:
   failover_timeout: 15s             # silence after which a standby takes over
   preempt_after: 10s                # how long a source of higher weight must send before it takes over
   max_lag: 1m                       # how far the current source may be behind a standby
-  forget_after: 1h                  # the buffered requests of a silent source are dropped
+  forget_after: 1h                  # silence after which a source's buffered requests are dropped
   fill: true                        # stores the samples of a standby where the current source has none
-  fill_max_bytes: 256MiB            # memory of the leader for that; a series takes up to 100 bytes
-  overrides: []                     # for some tenants and groups; the first match counts
+  fill_max_bytes: 256MiB            # the leader's memory for fills; a series takes up to 100 bytes
+  overrides: []                     # for some tenants and groups; the first match applies
     # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m, fill: false}
 
 standby:
@@ -77,12 +77,12 @@ remote_write: []
 #    send_native_histograms: true
 #    metadata_config: {send: true}
 #    accepts_repeats: auto          # true or false: whether the storage accepts old samples twice; auto: test it
-#    max_backlog_bytes: 0           # 0: only storage.max_bytes bounds it
+#    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes
 #    queue_config:
-#      max_samples_per_send: 150000  # requests begin with 10000 and grow while the destination is behind
+#      max_samples_per_send: 150000  # upper limit; the size of requests follows the speed of the link
 #      max_bytes_per_send: 32MiB
 #      max_bytes_per_second: 0      # bandwidth of all requests together; 0: no limit
-#      max_shards: 16               # requests in flight, each with series of its own, while it is behind
+#      max_shards: 16               # concurrent requests, each with different series
 #      min_backoff: 30ms
 #      max_backoff: 5s
-#      sample_age_limit: 0s         # 0s: none
+#      sample_age_limit: 0s         # older samples are dropped; 0s: no limit

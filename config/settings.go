@@ -64,7 +64,7 @@ var settings = []Setting{
 	{Key: "storage.max_bytes", Local: true, Usage: "`SIZE` how large the log may grow while destinations are down (default: 80 % of the disk, or less if other files leave less)"},
 	{Key: "storage.min_free_bytes", Local: true, Usage: "`SIZE` what writes leave free on the disk"},
 	{Key: "storage.when_full", Usage: "`WHAT` when the log is full: reject writes, so that the sources keep their samples, or drop_oldest"},
-	{Key: "storage.max_share", Usage: "`PERCENT` what one tenant may hold of the log while others use it too"},
+	{Key: "storage.max_share", Usage: "`PERCENT` what one tenant or group may hold of a nearly full log"},
 	{Key: "storage.dead_letter_max_bytes", Usage: "`SIZE` room for dead letters, which are samples that a destination refused for good; the oldest go first"},
 	{Key: "storage.retention", Usage: "`TIME` how long delivered samples stay for a replay, while the log is under half of its limit"},
 
