@@ -71,6 +71,13 @@ func ListNames(s *Scenario, source, fixture string) Names {
 	return names
 }
 
+// ListRoutes finds the routes of a running node, given the source of its build.
+func ListRoutes(t testing.TB, node *harness.Node, source string) Names {
+	names := Names{}
+	names.addRoutes(t, node, source)
+	return names
+}
+
 func output(t testing.TB, binary string, args ...string) string {
 	out, err := exec.Command(binary, args...).Output()
 	expect.NoError(t, err)
