@@ -49,7 +49,7 @@ func measureDelay(s *harness.Stage, o options, program func(*sink)) {
 			to := newSink(s)
 			to.counting = true
 			sys := c.start(s, to)
-			t := newTraffic("", 3000)
+			t := newTraffic("", 3000).withManySeries()
 			before := cpuSeconds(s, sys.processes)
 			n := farPace * o.far
 			to.arrivals = &arrivals{first: t.start, began: time.Now(), sent: make([]time.Time, n)}

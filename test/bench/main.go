@@ -192,7 +192,7 @@ func median(list []figure, of func(figure) float64) float64 {
 func measureCompetitor(s *harness.Stage, c competitor, o options, round int) figure {
 	to := newSink(s)
 	sys := c.start(s, to)
-	t := newTraffic(c.replica, int64(round))
+	t := newTraffic(c.replica, int64(round)).withManySeries()
 	bodies := make([][]byte, o.requests)
 	for i := range bodies {
 		bodies[i] = t.body(i)

@@ -30,6 +30,7 @@ type traffic struct {
 	start    int64         // timestamp of the first request
 	step     time.Duration // time between the timestamps of two requests
 	seed     int64
+	ports    []int // positions of the port of each instance; nil: all requests have the same series
 }
 
 // In an encoded sample a value of 8 bytes comes first, then a tag, then the timestamp, which takes 6 bytes until the year 2109.
@@ -67,6 +68,15 @@ func newTraffic(replica string, seed int64) *traffic {
 	return t
 }
 
+// withManySeries lets a series come again only after a thousand requests, which is a second of sample time. Otherwise
+// each request would have to wait for the one before it, as with no real Prometheus that sends so much.
+func (t *traffic) withManySeries() *traffic {
+	for _, value := range t.values {
+		t.ports = append(t.ports, bytes.LastIndex(t.template[:value], []byte(":9100"))+len(":9"))
+	}
+	return t
+}
+
 func marker(i int) float64 { return 1.2345e300 + float64(i)*1e290 }
 
 func seriesLabels(i int, replica string) []prompb.Label {
@@ -95,6 +105,10 @@ func (t *traffic) body(i int) []byte {
 		value := float64(1000*k) + float64(i) + float64(r.IntN(1000))/8
 		binary.LittleEndian.PutUint64(raw[at:], math.Float64bits(value))
 		binary.PutUvarint(raw[at+timestampOffset:], uint64(t.start+(time.Duration(i)*t.step).Milliseconds()))
+	}
+	port := fmt.Sprintf("%03d", i%1000)
+	for _, at := range t.ports {
+		copy(raw[at:], port)
 	}
 	return snappy.Encode(nil, raw)
 }
