@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -30,7 +31,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	// The tests wait for elections most of the time, so more of them run in parallel than there are processors. A fuzzer does not wait.
 	if flag.Lookup("test.fuzz").Value.String() == "" {
-		if err := flag.Set("test.parallel", "12"); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(12/raceFactor)); err != nil {
 			panic(err)
 		}
 	}
@@ -64,7 +65,7 @@ func newRig(t testing.TB) *rig {
 	if os.Getenv("CLUSTER_TEST_LOG") != "" {
 		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
-	return &rig{t: t, network: newNetwork(), logger: logger, slow: slowness()}
+	return &rig{t: t, network: newNetwork(), logger: logger, slow: max(slowness(), raceFactor)}
 }
 
 // startCluster starts a cluster of nodes n1, n2, … and waits for its leader.
