@@ -3,6 +3,8 @@ package prompeer
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,7 +46,7 @@ func waitEqualContent(t *testing.T, entries int, want func() databaseContent, ex
 
 // Samples pass highlander unchanged, in each protocol, and whether the source names itself by URL or labels. The same sender also writes
 // directly to a second receiver, and both receivers must have the same samples. So data that Prometheus itself does not transfer is not
-// expected. Where highlander converts 2.0 to 1.0, the receiver must have what the sender has.
+// expected. Where highlander converts 2.0 to 1.0, the receiver must have what the sender has, but for custom buckets.
 func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 	t.Parallel()
 	both := []remoteapi.WriteMessageType{v1, v2}
@@ -80,9 +82,12 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 			var s *sender
 			var want func() databaseContent
 			if tt.converted {
-				entries = 5400
 				s = newSender(t, tt.in, external, address)
-				want = func() databaseContent { return readDatabase(t, s.db) }
+				want = func() databaseContent {
+					sent := readDatabase(t, s.db)
+					maps.DeleteFunc(sent, func(key, _ string) bool { return strings.Contains(key, `__name__="custom"`) })
+					return sent
+				}
 			} else {
 				direct := newReceiver(t, tt.receives...)
 				s = newSender(t, tt.in, external, address, direct.url())
@@ -100,6 +105,9 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 				checkMetadataArrived(t, r)
 			}
 			c.WaitDrained("lts")
+			if dropped := c.Destination("lts").Samples.Dropped["custom_buckets"]; tt.converted && dropped != 400 {
+				t.Errorf("%d histograms with custom buckets count as dropped, want 400", dropped)
+			}
 		})
 	}
 }
