@@ -85,7 +85,7 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 				s = newSender(t, tt.in, external, address)
 				want = func() databaseContent {
 					sent := readDatabase(t, s.db)
-					maps.DeleteFunc(sent, func(key, _ string) bool { return strings.Contains(key, `__name__="custom"`) })
+					maps.DeleteFunc(sent, func(key, _ string) bool { return strings.Contains(key, `custom`) })
 					return sent
 				}
 			} else {
