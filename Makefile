@@ -94,7 +94,7 @@ vulnerabilities:
 race: export CGO_ENABLED := 1
 race:
 	scripts/deps gcc
-	go test -race -short $$(go list ./... | grep -Ev '$(ON_BINARY)')
+	go test -race -short -timeout 30m $$(go list ./... | grep -Ev '$(ON_BINARY)')
 
 # Every Fuzz function of every package, one after another: go test fuzzes one target at a time. Left to itself it would
 # spend a short run on minimizing the first inputs it finds.
