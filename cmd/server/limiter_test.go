@@ -3,6 +3,7 @@ package server_test
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/base32"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,10 +20,21 @@ import (
 
 // writeNoise writes new series of a tenant, which take about 40 bytes each in the log. It returns whether they were accepted.
 func (n *node) writeNoise(tenant string, group, series int) bool {
+	return n.writeNames(tenant, group, series, rand.Text)
+}
+
+// longName fills a log with few series, which is quick also under the race detector.
+func longName() string {
+	random := make([]byte, 1500)
+	_, _ = rand.Read(random) // it never fails
+	return base32.StdEncoding.EncodeToString(random)
+}
+
+func (n *node) writeNames(tenant string, group, series int, name func() string) bool {
 	var body prompb.WriteRequest
 	for range series {
 		body.Timeseries = append(body.Timeseries, prompb.TimeSeries{
-			Labels: []prompb.Label{{Name: "__name__", Value: "m" + rand.Text()}}, Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli()}},
+			Labels: []prompb.Label{{Name: "__name__", Value: "m" + name()}}, Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli()}},
 		})
 	}
 	url := fmt.Sprint(n.url, "/api/v1/write?highlander_source=a&highlander_group=g", group)
@@ -86,7 +98,7 @@ func TestRefusedTenantDoesNotFillTheLog(t *testing.T) {
 				n.eventually("delivered", func() bool { return n.destination("lts").Backlog.Samples == 1 })
 			}
 			n.eventually("dropped", func() bool {
-				n.writeNoise("good", 0, 3000)
+				n.writeNames("good", 0, 90, longName)
 				return n.destination("lts").Samples.Dropped["full"] > 0
 			})
 			n.eventually("accepting writes", func() bool { return n.writeNoise("good", 0, 1) })
