@@ -190,7 +190,8 @@ func TestLargestHeader(t *testing.T) {
 	if n := len(entry) - len(b.Body); n > fsm.BatchOverheadMax {
 		t.Fatalf("the largest header has %d bytes, at most %d are left free", n, fsm.BatchOverheadMax)
 	}
-	if n := testing.AllocsPerRun(10, func() { b.Append(nil) }); n > 1 {
+	usual := fsm.Batch{Part: 1, Parts: 1, Protocol: 1, Body: []byte(name)} // one allocation; two under the race detector
+	if n := testing.AllocsPerRun(10, func() { b.Append(nil) }); n > testing.AllocsPerRun(10, func() { usual.Append(nil) }) {
 		t.Fatalf("the largest header is not expected: %v allocations", n)
 	}
 	got, err := fsm.DecodeBatch(entry)
