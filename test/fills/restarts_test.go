@@ -64,15 +64,22 @@ func TestSingleNodeRestarts(t *testing.T) {
 		node.Start().WaitReady()
 		time.Sleep(p.failover / 4)
 		b.isConnected.Store(true)
-		r.WaitCurrent("outage", "b")
+		// b closes the hole, usually by a switchover. Depending on how a's requests arrive, fills do it instead.
+		r.WaitGroup("outage", "to get the samples of b", func(g harness.Group) bool {
+			return g.Current == "b" || g.Source("b").Filled > 0
+		})
 		r.waitScrapes(a, 1, "outage")
 
-		b.process.Kill()
+		dies, survives, survivor := b, a, "a"
+		if g, _ := r.Status().Group("outage"); g.Current == "a" {
+			dies, survives, survivor = a, b, "b"
+		}
+		dies.process.Kill()
 		time.Sleep(p.failover / 2)
 		node.Stop()
 		node.Start().WaitReady()
-		r.WaitCurrent("outage", "a")
-		r.finish(began, a, b).expectWhole("outage")
+		r.WaitCurrent("outage", survivor)
+		r.finish(began, survives, dies).expectWhole("outage")
 	})
 }
 
