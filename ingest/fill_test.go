@@ -77,6 +77,39 @@ func TestQuickRestartIsFilled(t *testing.T) {
 	})
 }
 
+// The current source restarts during an outage that is too short for a switchover. Fills close the hole, although one
+// shard of the standby comes back after the others.
+func TestOutageIsFilledFromEveryShardOfStandby(t *testing.T) {
+	// After 30 seconds the log has only two scrapes of each series.
+	for late, before := range []time.Duration{30 * time.Second, time.Minute, 90 * time.Second, 2 * time.Minute} {
+		runFills(t, before.String(), 1, func(c *cluster) {
+			a, b := c.newScraper("a", 15*time.Second, 20, 1), c.newScraper("b", 15*time.Second, 20, 4)
+			a.deadline = 0
+			c.scrape(5*time.Second, a)
+			c.scrape(before-5*time.Second, a, b)
+			a.cut, b.cut = true, true
+			c.scrape(45*time.Second, a, b)
+			a.stop()
+			c.leading().restart()
+			c.elect(0)
+			a.down, a.cut = false, false
+			c.scrape(3*time.Second, a, b)
+			b.cut, b.shards[late].isStuck = false, true
+			c.scrape(12*time.Second, a, b)
+			b.shards[late].isStuck = false
+			c.scrape(time.Minute, a, b)
+			c.expectSwitchovers(0)
+			for key, logged := range c.loggedSamples() {
+				for i := 1; i < len(logged); i++ {
+					if gap := logged[i].time - logged[i-1].time; gap > 2*a.interval.Milliseconds() {
+						c.Fatalf("%s has no sample for %d ms", key, gap)
+					}
+				}
+			}
+		}, func(o *ingest.Options) { o.Policy.FailoverTimeout = 90 * time.Second })
+	}
+}
+
 func TestHoleOfBothServersIsCounted(t *testing.T) {
 	runFills(t, "", 1, func(c *cluster) {
 		a, b := c.newScrapers()

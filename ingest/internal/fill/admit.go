@@ -27,7 +27,8 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 }
 
 // AwaitsStandbys says whether most series of the inspected request resume after a hole, and the standbys have not sent
-// that hole's end yet. That happens if the current source has restarted while the standbys could not send.
+// that hole's end for all of them yet. That happens if the current source has restarted while the standbys could not
+// send. One such series is enough, because the shards of a standby come back one after another.
 func (t *Table) AwaitsStandbys(b Body) bool {
 	resumed, all, holeFrom := 0, 0, int64(forever)
 	for i, at := range t.found {
@@ -36,16 +37,21 @@ func (t *Table) AwaitsStandbys(b Body) bool {
 		}
 		r, first := &t.rows[at], b.Series[i].Counts.MinTime
 		interval := int64(r.step.usual)
-		if !r.isLive() || !r.step.isConfirmed() || r.has(isAlert) || first >= b.Counts.MinTime+interval {
+		if !r.isLive() || !r.step.isRegular() || r.has(isAlert) || first >= b.Counts.MinTime+interval {
 			continue // the last condition leaves out a later sample of the same series
 		}
 		all++
+		if !isHole(first-r.last, interval) {
+			continue
+		}
+		resumed++
 		// The standby's last sample that can be filled is less than one and a half intervals before the first one here.
-		if isHole(first-r.last, interval) && r.seen <= first-interval-t.distanceBefore(interval) {
-			resumed, holeFrom = resumed+1, min(holeFrom, r.last-interval)
+		// A standby whose last sample has ended the series owes nothing.
+		if r.seen <= first-interval-t.distanceBefore(interval) && (!r.has(isSeenBad) || r.has(isUp)) {
+			holeFrom = min(holeFrom, r.last-interval)
 		}
 	}
-	if 2*resumed <= all {
+	if 2*resumed <= all || holeFrom == forever {
 		return false
 	}
 	newest := slices.Max(t.newest)

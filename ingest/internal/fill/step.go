@@ -26,6 +26,9 @@ const (
 
 func (s step) isConfirmed() bool { return s.other&confirmedBit != 0 }
 
+// isRegular says whether usual is confirmed, or is the only distance so far.
+func (s step) isRegular() bool { return s.isConfirmed() || s.usual > 0 && s.other == 0 }
+
 // interval returns the interval in milliseconds, or 0. For irregular samples it is the longer of the last two distances.
 func (s step) interval() int64 {
 	if s.isConfirmed() {
