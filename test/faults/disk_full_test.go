@@ -189,9 +189,17 @@ func TestFullLogDropsOldestSamples(t *testing.T) {
 		t.Errorf("%s is %v before anything happened", timeToFull, seconds)
 	}
 	r.Storage.Down()
-	a.Burst(1)
+	// The backlog must keep growing: a node that hears late of the last delivery sees it shrink at first.
 	for _, n := range r.Nodes {
-		n.WaitMetric(timeToFull, func(seconds float64) bool { return seconds > 0 && !math.IsInf(seconds, 1) })
+		expect.Eventually(t, timeToFull+" of "+n.ID, func() error {
+			seconds := n.WaitMetric(timeToFull, func(float64) bool { return true })
+			if seconds > 0 && !math.IsInf(seconds, 1) {
+				return nil
+			}
+			a.Burst(1)
+			time.Sleep(2 * time.Second)
+			return fmt.Errorf("it is %v", seconds)
+		})
 	}
 	expect.Eventually(t, "dropped samples", func() error {
 		a.Burst(3)

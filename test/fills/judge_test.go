@@ -112,7 +112,9 @@ type outcome struct {
 // finish waits until the fills up to now are due, stops the servers, and reads all databases.
 func (r *rig) finish(from time.Time, servers ...*server) outcome {
 	o := outcome{t: r.T, interval: r.interval.Milliseconds(), from: from.UnixMilli(), until: time.Now().UnixMilli(), servers: map[string]database{}}
-	time.Sleep(r.failover*2/3 + r.interval + 2*r.deadline + time.Second)
+	// A fill is due when the current source is an interval and its patience beyond the standby's request. Its newest
+	// sample may be another interval old, and both requests wait for their deadline.
+	time.Sleep(r.failover*2/3 + 2*r.interval + 2*r.deadline + 2*time.Second)
 	for _, s := range servers {
 		if s.process.Running() {
 			s.stop()
