@@ -36,7 +36,7 @@ func (c *invocation) variablesOfFile() (func(string) string, error) {
 }
 
 // dataDirOfFile returns the data directory of the node that runs with --config.file. It returns an empty text if there
-// is no such file, or if the file does not tell.
+// is no such file, or if only a variable names a file that does not tell.
 func (c *invocation) dataDirOfFile() (string, error) {
 	file := c.flagValue("config.file")
 	if file == "" {
@@ -54,7 +54,10 @@ func (c *invocation) dataDirOfFile() (string, error) {
 	if err != nil || dir != "" {
 		return dir, err
 	}
-	return packagedDataDir(file), nil
+	if dir = packagedDataDir(file); dir == "" && c.IsSet("config.file") {
+		dir = config.Default().Storage.Path // as for `run`; the packaged node on this machine is another one
+	}
+	return dir, nil
 }
 
 // packagedDataDir returns the data directory that the systemd unit gives to the node with this file: /var/lib/NAME for

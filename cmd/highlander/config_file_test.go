@@ -54,6 +54,11 @@ func TestCommandsFindTheNodeByItsFile(t *testing.T) {
 	p.check(t, "wal verify"+flags, exitFailed, "/nowhere/a")
 	p.check(t, "status --storage.path /nowhere/b"+flags, exitFailed, "no socket /nowhere/b/admin.sock")
 	p.check(t, "status --config.file /nowhere/h.yml", exitFailed, "configuration file: open /nowhere/h.yml")
+	packaged := t.TempDir()
+	expect.NoError(t, os.Mkdir(filepath.Join(packaged, "wal"), 0o750))
+	defer func(was string) { dataDirs[1] = was }(dataDirs[1])
+	dataDirs[1] = packaged
+	p.check(t, "status --config.file "+writeConfig(t, "node: {id: other}"), exitFailed, "no socket data/admin.sock")
 	expect.Equal(t, "an instance of the unit", packagedDataDir("/etc/highlander/highlander@b.yml"), "/var/lib/highlander@b")
 	expect.Equal(t, "a file elsewhere", packagedDataDir("/srv/highlander@b.yml"), "")
 }
