@@ -190,7 +190,8 @@ func (s *Server) openLog(ctx context.Context) error {
 	if s.options.Config.Storage.MaxBytes == 0 {
 		s.logger.Info("storage.max_bytes is not set, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
 	}
-	if err := legacy.Convert(ctx, dir, legacy.Options{SegmentBytes: segmentBytes(c.Storage), Logger: s.logger}); err != nil {
+	conversion := legacy.Options{SegmentBytes: segmentBytes(c.Storage), FreeBytes: disk.FreeBytes, Logger: s.logger}
+	if err := legacy.Convert(ctx, dir, conversion); err != nil {
 		return err
 	}
 	s.log, err = wal.Open(wal.Options{

@@ -143,6 +143,12 @@ func TestRecoverLeavesOldDirectoryAlone(t *testing.T) {
 // A wrong version that is started on a directory refuses it, but writes into it first. The right one repairs that.
 func TestStartOfWrongReleaseLosesNothing(t *testing.T) {
 	t.Parallel()
+	t.Run("1.0.0", func(t *testing.T) { startWrongReleases(t, false) })
+	t.Run("1.0.0, then 0.1.0 again", func(t *testing.T) { startWrongReleases(t, true) })
+}
+
+func startWrongReleases(t *testing.T, triesOldRelease bool) {
+	t.Parallel()
 	s := NewScenario(t, 1)
 	s.UseRelease(harness.Release010)
 	n := s.Nodes[0].Start().WaitReady()
@@ -154,6 +160,10 @@ func TestStartOfWrongReleaseLosesNothing(t *testing.T) {
 	n.Program = harness.ReleaseBinary(t, harness.Release100)
 	n.Start().WaitEnd("damaged data directory")
 	expect.Value(n.OwnCommand("cluster", "recover", "--config.file", n.ConfigFile()))
+	if triesOldRelease {
+		n.Program = harness.ReleaseBinary(t, harness.Release010)
+		n.Start().WaitEnd()
+	}
 	n.Program = ""
 	n.Start().WaitReady().Stop()
 

@@ -111,7 +111,7 @@ func (s *Storage) CheckStandbyRoom() error {
 
 // Check looks at the disk and the log, and stores the result for State.
 func (s *Storage) Check(now time.Time) error {
-	_, freeBytes, err := statDisk(s.options.Dir)
+	freeBytes, err := FreeBytes(s.options.Dir)
 	if err != nil {
 		return err
 	}
@@ -163,6 +163,12 @@ func (s *Storage) countUsedBytes(walBytes int64) int64 {
 		return half
 	}
 	return walBytes
+}
+
+// FreeBytes returns the free space of the disk that holds dir.
+func FreeBytes(dir string) (int64, error) {
+	_, freeBytes, err := statDisk(dir)
+	return freeBytes, err
 }
 
 // statDisk returns the size of the disk that holds dir, and how much of it is free.

@@ -1,7 +1,9 @@
 package legacy
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,9 +12,11 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/wal"
 )
 
@@ -28,6 +32,7 @@ const (
 // Options are the settings of a conversion. All are required.
 type Options struct {
 	SegmentBytes int64 // size of a segment of the new log
+	FreeBytes    func(dir string) (int64, error)
 	Logger       *slog.Logger
 }
 
@@ -82,6 +87,9 @@ func (c *conversion) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := c.checkNotRevived(); err != nil {
+		return err
+	}
 	if err := c.swap(); err != nil {
 		return err
 	}
@@ -102,11 +110,45 @@ func (c *conversion) repairNewDir() (done bool, err error) {
 	if err != nil || !adopted {
 		return false, nil
 	}
+	if isOld, err := c.hasOldFormat(); isOld || err != nil { // `cluster recover` of 1.0.0 writes raft.db beside an old log
+		return false, err
+	}
 	c.Logger.Warn("highlander 0.1.0 was started on this directory after its conversion; restoring raft.db")
 	if err := cluster.WriteVote(c.dir, vote); err != nil {
 		return true, err
 	}
 	return true, errors.Join(os.Remove(filepath.Join(c.dir, voteFile)), syncDir(c.dir))
+}
+
+// hasOldFormat reports whether the snapshots or the log are those of 0.1.0, whose commands are JSON.
+func (c *conversion) hasOldFormat() (isOld bool, err error) {
+	if snapshots, err := snapshotNames(c.dir); len(snapshots) > 0 || err != nil {
+		return true, err
+	}
+	decided := errors.New("decided")
+	err = wal.Dump(filepath.Join(c.dir, logDir), 0, 0, func(e wal.Entry) error {
+		kind, err := fsm.PeekKind(e.Data)
+		if e.Type != raft.LogCommand || err != nil || kind == fsm.KindBatch || kind == fsm.KindDeadLetter {
+			return nil //nolint:nilerr // such an entry does not tell
+		}
+		isOld = bytes.HasPrefix(e.Data[2:], []byte("{")) && json.Valid(e.Data[2:])
+		return decided
+	})
+	if errors.Is(err, decided) {
+		err = nil
+	}
+	return isOld, err
+}
+
+// checkNotRevived returns an error if `cluster recover` of 0.1.0 has made the old files count again after the commit.
+// Then either copy may have samples that the other one lacks.
+func (c *conversion) checkNotRevived() error {
+	if _, adopted, err := readVote(c.dir); err != nil || adopted || !exists(c.staging, logDir) {
+		return nil //nolint:nilerr // the file is missing, as it should be
+	}
+	return fmt.Errorf("0.1.0 has used the directory after an interrupted conversion, and nothing was changed: "+
+		"move %s away to convert the log of 0.1.0 again, or move %s away to continue with the converted log",
+		c.staging, filepath.Join(c.dir, voteFile))
 }
 
 // stage writes the new files into the staging directory, and makes them durable.
@@ -168,8 +210,7 @@ func (c *conversion) neededBytes(logBytes int64) int64 {
 
 // checkRoom returns ENOSPC if the copy is certain to fill the disk, which other programs may use as well.
 func (c *conversion) checkRoom(logBytes int64) error {
-	var disk unix.Statfs_t
-	if unix.Statfs(c.dir, &disk) == nil && disk.Blocks > 0 && disk.Bavail*uint64(disk.Bsize) < uint64(logBytes) {
+	if free, err := c.FreeBytes(c.dir); err == nil && free < logBytes {
 		return unix.ENOSPC
 	}
 	return nil

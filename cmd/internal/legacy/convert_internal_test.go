@@ -16,7 +16,10 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-var options = Options{SegmentBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+var options = Options{
+	SegmentBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler),
+	FreeBytes: func(string) (int64, error) { return 1 << 40, nil },
+}
 
 // oldDir returns a conversion of the data directory that 0.1.0 has written for the tests of upgrades.
 func oldDir(t *testing.T) (*conversion, *cluster.Dir) {
@@ -70,6 +73,21 @@ func TestConversionGoesOnAfterEachStep(t *testing.T) {
 			t.Errorf("another result after %d steps", done)
 		}
 	}
+}
+
+// `cluster recover` of 0.1.0 writes a new file vote, and 0.1.0 may accept samples afterwards.
+func TestStagedCopyDoesNotReplaceLogThatWasUsedAgain(t *testing.T) {
+	c, dir := oldDir(t)
+	expect.NoError(t, c.stage(t.Context()))
+	expect.NoError(t, c.commit())
+	vote := expect.Value(os.ReadFile(filepath.Join(c.staging, voteFile)))
+	expect.NoError(t, os.WriteFile(filepath.Join(c.dir, voteFile), vote, 0o640))
+	err := Convert(t.Context(), dir, options)
+	if err == nil || !strings.Contains(err.Error(), "0.1.0 has used the directory") || !exists(c.staging, logDir) {
+		t.Fatalf("error %v, want a refusal that keeps both logs", err)
+	}
+	expect.NoError(t, os.RemoveAll(c.staging))
+	expect.NoError(t, Convert(t.Context(), dir, options))
 }
 
 func flipByte(t *testing.T, pattern string, which int, offsets ...int) {
