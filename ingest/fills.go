@@ -20,7 +20,8 @@ import (
 //
 //	fills_build.go    builds tables from the log
 //	fills_write.go    takes a request of the current source through the table, and writes fills
-//	fills_upkeep.go   reads the standbys' requests, and writes the fills for which the current source is overdue
+//	fills_read.go     shows the table the standbys' requests
+//	fills_upkeep.go   the background work, which writes the fills for which the current source is overdue
 //	fills_status.go   what the operator and the switchover rule learn from the table
 
 // fillState is the part of the replicated state that fills read. A State without these methods gets no fills.

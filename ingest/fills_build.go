@@ -113,6 +113,7 @@ type tableBuilder struct {
 	tables  map[fsm.GroupID]builtTable // nil before the first batch
 	scan    wire.Request
 	raw     []byte
+	hashes  []uint64
 }
 
 // makeTables makes the empty tables. The batches that they will not see were proposed before the given time.
@@ -162,13 +163,13 @@ func (b *tableBuilder) replay(t builtTable, batch *fsm.Batch) {
 	if err != nil {
 		return
 	}
-	body := fill.Body{
-		Request: &b.scan, Labels: wire.Labels{Pairs: b.options.Pairs}, Believed: batch.Time + fsm.FutureMax.Milliseconds(),
-	}
+	labels := wire.Labels{Pairs: b.options.Pairs}
 	b.raw, b.scan.MaxStored = raw, wire.Unbounded
-	if b.scan.Scan(raw, batch.Protocol, body.Labels) != nil {
+	if b.scan.Scan(raw, batch.Protocol, labels) != nil {
 		return
 	}
+	b.hashes = fill.AppendHashes(b.hashes[:0], &b.scan, labels)
+	body := fill.Body{Request: &b.scan, Hashes: b.hashes, Believed: batch.Time + fsm.FutureMax.Milliseconds()}
 	origin := fill.FromCurrent
 	switch {
 	case batch.Flags&fsm.FlagFill != 0:

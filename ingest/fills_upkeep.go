@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
 
@@ -12,23 +11,12 @@ import (
 )
 
 const (
-	// The table reads all buffered requests while it holds few samples. With more than heldAhead, it reads only readAhead
-	// beyond the current source's clock.
-	heldAhead = 128 << 10
-	readAhead = 2 * time.Second
-
 	patienceMax = time.Minute
 	delayMax    = 10 * time.Second
 	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
 	// still send the samples for which the fills stand.
 	filledLinger = 15 * time.Minute
 )
-
-// readPosition says how far the table has read the buffered requests of a standby.
-type readPosition struct {
-	arrived int64 // arrival time of the last request that was read, Unix microseconds
-	newest  int64 // its newest sample time
-}
 
 // clockReading is the newest sample time of the current source at some moment.
 type clockReading struct {
@@ -63,7 +51,7 @@ func (f *fills) runUpkeep(ctx context.Context, g *groupFills) {
 	defer ticks.Stop()
 	for n := 0; ; n++ {
 		// Each step locks the group anew, so that live requests come in between.
-		u.repeat(ctx, u.readOne)
+		u.readStandbys(ctx)
 		u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
 		isClosed := false
 		u.repeat(ctx, func() bool {
@@ -94,61 +82,6 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 		again = step()
 		u.g.release()
 	}
-}
-
-func (u *upkeep) readOne() (found bool) {
-	if !u.wasReady && u.l.isReady() { // other nodes may have added older requests
-		u.wasReady, u.g.read = true, nil
-	}
-	if u.isFilling(u.g.id) {
-		clock, _ := u.g.table.Clock()
-		_, found = u.readNext(u.g, clock)
-	}
-	return found
-}
-
-func (f *fills) standbysOf(g *groupFills) []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return g.standbys
-}
-
-// readNext shows the table the buffered request that arrived first of those that it has not read, and may need for
-// samples up to a time. It returns the size of the request.
-func (f *fills) readNext(g *groupFills, upTo int64) (bytes int, found bool) {
-	var next *standby.Item
-	var source string
-	for _, name := range f.standbysOf(g) {
-		at := g.read[name]
-		if name == g.current || g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds() {
-			continue
-		}
-		it := f.l.standbys.After(standby.Source{Group: g.id, Name: name}, at.arrived)
-		if it != nil && (next == nil || it.Arrived < next.Arrived) {
-			next, source = it, name
-		}
-	}
-	if next == nil {
-		return 0, false
-	}
-	rq, err := f.decode(g.id, source, next)
-	if errors.Is(err, errOverloaded) {
-		return 0, false
-	}
-	at := readPosition{arrived: next.Arrived}
-	if err == nil { // an unreadable request has no fills; a backfill would report it
-		body := f.bodyOf(rq)
-		g.table.Hold(body, source, next, f.l.tracker.ArrivalTime().Sub(time.UnixMicro(next.Arrived)))
-		if newest, isBelieved := body.Counts.BelievedTime(body.Believed); isBelieved {
-			at.newest = newest
-		}
-		rq.releaseScan()
-	}
-	if g.read == nil {
-		g.read = make(map[string]readPosition)
-	}
-	g.read[source] = at
-	return next.Size() + 1, true
 }
 
 // horizon returns the sample time up to which the current source has sent all that it has. Its shards send at different

@@ -39,6 +39,7 @@ func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 		defer f.leave(rq.from.Group)
 		return l.proposeBatches(ctx, rq)
 	}
+	body := f.bodyOf(rq)
 	if err := f.acquireTable(ctx, g); err != nil {
 		return err
 	}
@@ -50,7 +51,6 @@ func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 	if g.epoch != rq.epoch {
 		return switchover.ErrCurrentChanged
 	}
-	body := f.bodyOf(rq)
 	if err := f.prepare(g, rq, body); err != nil {
 		return err
 	}
@@ -65,9 +65,11 @@ func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 	return err
 }
 
+// bodyOf prepares a scanned request for the table. It needs no lock.
 func (f *fills) bodyOf(rq *request) fill.Body {
+	rq.scan.hashes = fill.AppendHashes(rq.scan.hashes[:0], &rq.scan.Request, rq.sourceLabels())
 	believed := f.l.tracker.BatchTime(rq.from.Group).Add(fsm.FutureMax)
-	return fill.Body{Request: &rq.scan.Request, Labels: rq.sourceLabels(), Believed: believed.UnixMilli()}
+	return fill.Body{Request: &rq.scan.Request, Hashes: rq.scan.hashes, Believed: believed.UnixMilli()}
 }
 
 // prepare shows the table the request, and what it needs of the standbys for it. It returns an error if the request
@@ -77,13 +79,7 @@ func (f *fills) prepare(g *groupFills, rq *request, body fill.Body) error {
 		return nil
 	}
 	newest, _ := body.Counts.BelievedTime(body.Believed)
-	for read := 0; read < liveReadBytesMax; {
-		bytes, found := f.readNext(g, newest)
-		if !found {
-			break
-		}
-		read += bytes
-	}
+	f.readUpTo(g, newest)
 	if !rq.backfill && g.table.AwaitsStandbys(body) && g.mayWait(f.l.now(), f.l.tracker.Policy(g.id).FailoverTimeout) {
 		return errAwaitsStandby
 	}

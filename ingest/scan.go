@@ -35,6 +35,7 @@ type scan struct {
 	isLarge bool // true if budget.large counts this scan
 
 	passed  []uint64 // hashes of the series that have samples above their cutoffs
+	hashes  []uint64 // hashes of all series, for the table of fills
 	scrapes []tracker.Scrape
 }
 

@@ -93,7 +93,7 @@ func (t *Table) noteClock(b Body) {
 
 // noteUntracked notes that the log has a series without a row, so that no older sample is filled once it has one.
 func (t *Table) noteUntracked(b Body, i int) {
-	if s := &b.Series[i]; s.Reason == "" && s.Counts.Samples() > 0 {
+	if s := &b.Series[i]; isTracked(s) {
 		t.unknownUpTo = max(t.unknownUpTo, min(s.Counts.MaxTime, b.Believed))
 	}
 }

@@ -13,6 +13,7 @@
 //	targets.go   when each source has scraped each target
 //	compare.go   Compare: which source lacks targets
 //	memory.go    the limit of memory, and Expire
+//	mapped.go    keeps large lists outside the Go heap
 //
 // # Invariants
 //

@@ -215,5 +215,6 @@ func (t *Table) ForgetHeld() {
 		t.rows[i].held = 0
 	}
 	t.charge(-int64(cap(t.held.samples)) * heldBytes)
+	freeList(t.mapped, t.held.samples)
 	t.held = heldSamples{}
 }

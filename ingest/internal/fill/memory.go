@@ -34,13 +34,13 @@ func (t *Table) charge(bytes int64) bool {
 
 // grow makes room for more items in a full list, if there is memory. Large lists grow by an eighth, because append
 // would leave too much of them unused.
-func grow[T any](t *Table, list *[]T, itemBytes int64) bool {
+func grow[T listItem](t *Table, list *[]T, itemBytes int64) bool {
 	size := cap(*list)
 	more := max(16, min(size, 4096), size/8)
 	if !t.charge(int64(more) * itemBytes) {
 		return false
 	}
-	*list = append(make([]T, 0, size+more), *list...)
+	*list = enlargeList(t.mapped, *list, size+more)
 	return true
 }
 
@@ -48,7 +48,11 @@ func grow[T any](t *Table, list *[]T, itemBytes int64) bool {
 func (t *Table) IsFull() bool { return t.full || t.wasFull }
 
 // Close gives the table's memory back. The table must not be used afterwards.
-func (t *Table) Close() { t.charge(-t.charged) }
+func (t *Table) Close() {
+	t.charge(-t.charged)
+	t.rows, t.index, t.held = nil, nil, heldSamples{}
+	t.mapped.freeAll()
+}
 
 const (
 	// ExpireInterval is how often Expire should be called.
@@ -79,7 +83,7 @@ func (t *Table) Expire() {
 
 // compact copies the rows that have not expired, with their targets and held samples.
 func (t *Table) compact(remaining int) {
-	rows, samples := make([]row, 0, remaining), make([]held, 1, t.held.count+1)
+	rows, samples := newList[row](t.mapped, 0, remaining), newList[held](t.mapped, 1, t.held.count+1)
 	var kept targets
 	for _, r := range t.rows {
 		if r.isExpired() {
@@ -97,6 +101,8 @@ func (t *Table) compact(remaining int) {
 		}
 		rows = append(rows, r)
 	}
+	freeList(t.mapped, t.rows)
+	freeList(t.mapped, t.held.samples)
 	t.rows, t.targets, t.held.samples, t.held.free, t.sweepAt = rows, kept, samples, 0, 0
 	t.buildIndex()
 	bytes := int64(cap(rows))*rowBytes + int64(cap(samples))*heldBytes + int64(len(kept.list))*targetBytes

@@ -3,6 +3,7 @@ package fill
 import (
 	"math"
 	"math/bits"
+	"runtime"
 	"slices"
 	"time"
 
@@ -19,9 +20,24 @@ const (
 // Body is a scanned request.
 type Body struct {
 	*wire.Request
-	Labels   wire.Labels // the replica labels, which do not count for the identity of a series
-	Believed int64       // later sample times are wrong, and the table ignores them
+	Hashes   []uint64 // from AppendHashes
+	Believed int64    // later sample times are wrong, and the table ignores them
 }
+
+// AppendHashes appends the identity of each series of a request, for which the replica labels do not count. That is most
+// of the work for a request, and needs no table.
+func AppendHashes(dst []uint64, rq *wire.Request, replica wire.Labels) []uint64 {
+	for i := range rq.Series {
+		var hash uint64
+		if isTracked(&rq.Series[i]) {
+			hash = rq.SeriesHash(i, replica)
+		}
+		dst = append(dst, hash)
+	}
+	return dst
+}
+
+func isTracked(s *wire.Series) bool { return s.Reason == "" && s.Counts.Samples() > 0 }
 
 // Fill names one sample of a buffered request that must be written to the log.
 type Fill struct {
@@ -41,6 +57,7 @@ type Table struct {
 	Delay time.Duration
 
 	memory  *Memory
+	mapped  *mappings
 	charged int64 // the table's part of memory
 	full    bool  // something was not tracked for lack of memory since the last call of Expire
 	wasFull bool  // the same for the period before
@@ -111,7 +128,8 @@ func (r *row) isLive() bool { return r.last != never && !r.has(isEnded) }
 // New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
-	t := &Table{memory: memory, clock: never, unknownUpTo: unknownUpTo}
+	t := &Table{memory: memory, mapped: new(mappings), clock: never, unknownUpTo: unknownUpTo}
+	runtime.AddCleanup(t, (*mappings).freeAll, t.mapped) // a node that stops leading just drops its tables
 	t.current = t.sourceID(current)
 	return t
 }
@@ -159,10 +177,10 @@ func (t *Table) MissedScrapes() uint64 {
 // findRow returns the position of the row for series i of a body, and adds the row if the series is new. It returns -1
 // for a series without samples, and if there is no memory.
 func (t *Table) findRow(b Body, i int) int {
-	if s := &b.Series[i]; s.Reason != "" || s.Counts.Samples() == 0 {
+	if !isTracked(&b.Series[i]) {
 		return -1
 	}
-	hash := b.SeriesHash(i, b.Labels)
+	hash := b.Hashes[i]
 	// Series mostly come in the order of their first scrape, which saves the jump into the index.
 	at := t.lastRow + 1
 	if at >= len(t.rows) || t.rows[at].hash != hash {
@@ -203,7 +221,8 @@ func (t *Table) addToIndex(at int) {
 
 // buildIndex makes an index that is at most half full when rows is full.
 func (t *Table) buildIndex() {
-	t.index = make([]uint32, indexPerRow*cap(t.rows))
+	freeList(t.mapped, t.index)
+	t.index = newList[uint32](t.mapped, indexPerRow*cap(t.rows), indexPerRow*cap(t.rows))
 	for at := range t.rows {
 		t.addToIndex(at)
 	}
