@@ -19,7 +19,7 @@
 //	refused.go         the search for the samples that a destination refuses, with witness.go
 //	refused_series.go  series that were refused travel in requests of their own
 //	proof.go           a refusal counts only if the destination accepts something; newer.go tries newer samples for that
-//	lanes.go           tenants and groups with a cursor of their own
+//	lanes.go           tenants and groups with a cursor of their own; overtaking.go keeps the others near
 //	skip.go            an operator's way past the backlog
 //
 // # What follows a response

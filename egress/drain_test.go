@@ -1,6 +1,7 @@
 package egress_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -311,5 +312,27 @@ func TestAgeLimitShortensBacklogDuringOutage(t *testing.T) {
 		expect.Equal(t, "samples in the backlog", c.destination("lts").Backlog.Samples, 3)
 		s.program(nil)
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 3, dead letters 0, dropped map[too_old:7]")
+	})
+}
+
+// A storage that refuses everything recovers just after it has refused a newer sample. The next sample that it gets is
+// the oldest one, so nothing becomes too old.
+func TestNewerSampleIsNotFirstAfterRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const scrapes = 720
+		hasRecovered, first := false, int64(0)
+		c, _ := newRig(t, func(w *write) answer {
+			if hasRecovered {
+				first = cmp.Or(first, w.samples[0].t)
+				return ok
+			}
+			hasRecovered = w.samples[0].t > time.Hour.Milliseconds()
+			return answer{status: 400, body: "quota exceeded"}
+		})
+		for i := range int64(scrapes) {
+			c.batch("", 15_000*(i+1), "a")
+		}
+		expect.Equal(t, "delivered", c.deliver(t, to("lts")).Delivered, scrapes)
+		expect.Equal(t, "time of the first stored sample", first, 15_000)
 	})
 }

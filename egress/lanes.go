@@ -40,6 +40,8 @@ type lanes struct {
 type leftLane struct {
 	upTo     uint64 // no planned batch of the lane is behind this index
 	hasBegun bool   // the cursor has left out one of its batches, so it must leave out all that follow
+
+	awaitedSince time.Time // since when the planner has waited for it in vain; see awaitLanes
 }
 
 // find returns the lane of a group. The caller holds the lock.

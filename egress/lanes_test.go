@@ -329,3 +329,48 @@ func TestBacklogIsNotReadForEachRefusal(t *testing.T) {
 		c.awaitOwnCursor("busy")
 	})
 }
+
+// A site sends old samples between the live ones of another group, and the storage fails for them.
+func TestFailingGroupWithOldSamplesWaitsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newRig(t, func(w *write) answer {
+			return map[bool]answer{true: {status: 500, body: "no shard"}, false: ok}[w.series["old"]]
+		})
+		c.operate(&fsm.ClusterOp{FeatureLevel: fsm.Level2})
+		d := to("lts")
+		d.Queue.MaxShards = 1
+		c.lead(c.egress(d))
+		c.group = "site"
+		c.batch("", time.Now().Add(-2*time.Hour).UnixMilli(), "old")
+		c.group = "live"
+		for range 20 {
+			time.Sleep(time.Second)
+			c.batch("", time.Now().UnixMilli(), "new")
+		}
+		expect.EventuallyTrue(t, "the live group is delivered", func() bool { return s.count() == 20 })
+	})
+}
+
+// All tenants go to one tenant of the storage, so the others must not overtake a large one: it would become too old.
+func TestTenantsThatShareAHeaderStayTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var newest, lagMax int64
+		c, _ := newRig(t, func(w *write) answer {
+			for _, p := range w.samples {
+				newest, lagMax = max(newest, p.t), max(lagMax, newest-p.t)
+			}
+			return ok
+		})
+		for i := range int64(2400) {
+			if c.batch("flood", 5000*(i+1), "a", "b", "c", "d", "e"); i%48 == 47 {
+				c.batch("other", 5000*(i+1), "x")
+			}
+		}
+		d := to("lts")
+		d.Headers, d.Queue.MaxSamplesPerSend = map[string]string{"X-Scope-OrgID": "all"}, 25
+		c.deliver(t, d)
+		if lagMax > time.Hour.Milliseconds() {
+			t.Errorf("a sample came %d ms behind the newest one", lagMax)
+		}
+	})
+}

@@ -71,24 +71,40 @@ func (s *session) walkOn(ctx context.Context, w *walk) (isOver bool, err error) 
 	return isOver, errors.Join(err, errLog)
 }
 
-// jumpAhead doubles the distance with each sample, and ends with the last one of the log.
+// jumpAhead doubles the distance with each sample, and ends with the last one of the log. Reading the log takes long, and
+// the destination may recover meanwhile. So the oldest sample is sent again just before each newer one.
 func (s *session) jumpAhead(ctx context.Context, from *account, of series, first time.Duration) (err error) {
-	var last *request
+	var oldest, last *request
 	distance, isOver := first.Milliseconds(), false
+	jump := func(to *request) {
+		var a client.Answer
+		if a, err = s.try(ctx, oldest); err != nil || !isRefusedInOwnWords(a) {
+			isOver = true
+			return
+		}
+		isOver, err = s.tryNewer(ctx, to)
+	}
 	errLog := s.eachSample(ctx, from, of.hash, func(at int64, probe func() *request) bool {
+		if oldest == nil {
+			oldest = probe()
+		}
 		switch newer := at - of.oldest; {
 		case newer >= distance:
 			last, distance = nil, 2*newer
-			isOver, err = s.tryNewer(ctx, probe())
+			jump(probe())
 		case newer >= first.Milliseconds():
 			last = probe()
 		}
 		return !isOver
 	})
 	if errLog == nil && last != nil {
-		_, err = s.tryNewer(ctx, last)
+		jump(last)
 	}
 	return errors.Join(err, errLog)
+}
+
+func isRefusedInOwnWords(a client.Answer) bool {
+	return a.Outcome == client.Refused && !a.Reason.AboutTime()
 }
 
 // tryNewer sends a newer sample once. isOver is false if it is refused like the older ones.
@@ -98,7 +114,7 @@ func (s *session) tryNewer(ctx context.Context, probe *request) (isOver bool, er
 	if err == nil && (a.Outcome == client.Delivered || a.Reason.AboutTime()) {
 		s.tooOld.noteAccepted(group, at)
 	}
-	return err != nil || a.Outcome != client.Refused || a.Reason.AboutTime(), err
+	return err != nil || !isRefusedInOwnWords(a), err
 }
 
 // eachSample lists the times of a series' samples in the backlog, from the batch of an account on.

@@ -196,6 +196,9 @@ func (p *planner) startStretch(ctx context.Context, next *stretch, out chan<- []
 			}
 		}
 	}
+	if err := p.awaitLanes(ctx, next); err != nil {
+		return err
+	}
 	if err := p.uncommitted.Acquire(ctx, weight); err != nil {
 		return context.Cause(ctx)
 	}

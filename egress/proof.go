@@ -219,7 +219,12 @@ func probeOf(b *batch, body *wire.Request, record int, at int64) *request {
 // findOtherGroup returns a probe with a sample from the first batch of a matching group, chosen at random, or nil.
 func (s *session) findOtherGroup(ctx context.Context, r *request, matches func(fsm.GroupID) bool, isAnyTime bool) (probe *request, err error) {
 	cursor, _, _ := s.cursorAndLimit(s.State)
-	until := r.counts().MaxTime + aheadTimeMax.Milliseconds()
+	// Samples that were old when they came, as from a site that catches up, are followed by much newer ones in any case.
+	until := r.counts().MaxTime
+	for i := range r.pieces {
+		until = max(until, r.pieces[i].account.written)
+	}
+	until += aheadTimeMax.Milliseconds()
 	d, seen, stored := s.newDecoder(), map[fsm.GroupID]bool{}, 0
 	err = s.backlog(ctx, s.searched.start(cursor, matches), func(b *batch) bool {
 		if !isAnyTime && b.Counts.MinTime > until {

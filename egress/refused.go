@@ -24,7 +24,7 @@ const (
 // source would have, whatever the budget of the search is.
 func (s *session) resolveRefusal(ctx context.Context, r *request, a client.Answer) error {
 	if s.inspect(r) {
-		return s.offer(ctx, r)
+		return errOfferAgain
 	}
 	aboutTime := a.Reason.AboutTime()
 	switch {
@@ -42,15 +42,15 @@ func (s *session) resolveRefusal(ctx context.Context, r *request, a client.Answe
 	switch {
 	case !aboutTime && r.hasExtras():
 		s.removeExtras(r)
-		return s.offer(ctx, r)
-	case !aboutTime && r.class == unknownSeries && !r.isProven.Load() && !s.tooOld.isBeforeAccepted(r):
+		return errOfferAgain
+	case !aboutTime && (r.class == unknownSeries || r.class == lateSeries) && !r.isProven.Load() && !s.tooOld.isBeforeAccepted(r):
 		if len(r.pieces) > 1 {
 			return s.offerParts(ctx, r.divideByPiece(fanOut))
 		}
 		if err := s.awaitProof(ctx, r, a); err != nil {
 			return err
 		}
-		return s.offer(ctx, r)
+		return errOfferAgain
 	}
 	return s.search(ctx, r, a)
 }

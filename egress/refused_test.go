@@ -378,3 +378,22 @@ func TestLateSampleDoesNotKeepAJobRefused(t *testing.T) {
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 5000, dead letters 5000, dropped map[out_of_order:1]")
 	})
 }
+
+// EGR-8: the refusal of series that are known to be refused is no proof that the storage accepts any others.
+func TestKnownRefusedSeriesProveNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s, refused := leadWithRefusedJob(t, func(*write) answer { return answer{status: 400, body: "quota exceeded"} })
+		for at := range int64(3) {
+			c.group = "other"
+			c.batch("limited", at+2, names("good", 10)...)
+			time.Sleep(1100 * time.Millisecond)
+			c.group = "g"
+			c.batch("limited", at+2, refused[:10]...)
+			time.Sleep(1100 * time.Millisecond)
+		}
+		s.program(func(w *write) answer {
+			return w.storage.cortex(w, func(p point) bool { return strings.HasPrefix(p.series, "new") })
+		})
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 31, dead letters 5030, dropped map[]")
+	})
+}

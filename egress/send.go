@@ -23,6 +23,8 @@ const (
 var (
 	// errNothingLeft: all samples of a request have passed sample_age_limit, or are left to a cursor of their own.
 	errNothingLeft = errors.New("nothing is left of the request")
+	// errOfferAgain: a refused request has changed, or has waited for proof. That can go on for days, so it is no recursion.
+	errOfferAgain = errors.New("the request must be offered again")
 	// errTrySmaller: a request keeps failing, and its size may be the cause.
 	errTrySmaller = errors.New("the request must become smaller")
 )
@@ -30,6 +32,14 @@ var (
 // offer brings a request to the destination. When it returns nil, each sample is counted, waits to become a dead letter,
 // or is left to a cursor of its own.
 func (s *session) offer(ctx context.Context, r *request) error {
+	for {
+		if err := s.offerOnce(ctx, r); !errors.Is(err, errOfferAgain) {
+			return err
+		}
+	}
+}
+
+func (s *session) offerOnce(ctx context.Context, r *request) error {
 	if s.trim(r); len(r.pieces) == 0 {
 		return nil
 	}
@@ -227,9 +237,13 @@ func (s *session) noteAnswer(r *request, a client.Answer, d departure, began mom
 	} else {
 		s.pace.noteFailure(d, a)
 	}
+	isProof := a.Outcome == client.Delivered || a.Reason.AboutTime()
 	isExpected := r.class != unknownSeries && a.Outcome == client.Refused
-	if d.size.Samples == 0 || a.Outcome != client.Delivered && !a.Reason.AboutTime() && !isExpected {
+	if d.size.Samples == 0 || !isProof && !isExpected {
 		return
+	}
+	if !isProof { // it shows that the tenant is let in, but not that any series is accepted
+		began = 0
 	}
 	s.accepted.note(r, began)
 	s.gate.noteAccepted(r.tenant)

@@ -94,7 +94,8 @@ func (u *usage) forgetUpTo(index uint64) {
 // them. Small groups of a tenant may be added up under an empty name.
 //
 // A tenant with a cursor of its own holds all batches above that cursor, also delivered batches of other tenants. The reason is that the
-// log can only be cut at its beginning. These bytes count for the tenant, under an empty group name.
+// log can only be cut at its beginning. These bytes count for the tenant, under an empty group name. The same holds
+// for a group with a cursor of its own, under its name.
 func (f *FSM) LogUsage() map[GroupID]uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -116,9 +117,9 @@ func (f *FSM) LogUsage() map[GroupID]uint64 {
 			}
 			continue
 		}
-		for tenant, cursor := range behind {
-			if cursor < p.last {
-				usage[GroupID{Tenant: tenant}] += p.bytes
+		for lane, cursor := range behind {
+			if id, _ := ParseLane(lane); cursor < p.last {
+				usage[id] += p.bytes
 			}
 		}
 	}

@@ -160,3 +160,6 @@ func (c *Client) Send(ctx context.Context, r Request) Answer {
 	}
 	return second
 }
+
+// HasOwnTenant says whether the configuration names the tenant of all requests.
+func (c *Client) HasOwnTenant() bool { return c.tenanted }

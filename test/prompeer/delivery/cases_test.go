@@ -169,6 +169,32 @@ func TestFailingGroupWaitsAlone(t *testing.T) {
 	})
 }
 
+// A large group fails for a while at the beginning of a long backlog, and gets a cursor of its own. A small one must not
+// run ahead, and make its samples too old. But it does not wait for ever.
+func TestFailingGroupIsNotOvertaken(t *testing.T) {
+	for _, failsFor := range []time.Duration{time.Minute, time.Hour} {
+		runWith(t, failsFor.String(), likePrometheus, func(t *testing.T, r *rig) {
+			r.backlog(400, source{group: "a", series: 60, shards: 1}, source{group: "b", series: 3, shards: 1})
+			until := time.Now().Add(failsFor)
+			r.onRequest(func(_ int, req *prompb.WriteRequest) fault {
+				if hasSeries(req, "m_a_7") && time.Now().Before(until) {
+					return fault{status: http.StatusInternalServerError}
+				}
+				return fault{}
+			})
+			r.lead()
+			if failsFor == time.Minute {
+				r.finishWithAllDelivered()
+				return
+			}
+			time.Sleep(6 * time.Minute)
+			if d := r.counters(); d.Delivered != 1200 {
+				t.Errorf("%d samples are delivered, want the 1200 of the small group", d.Delivered)
+			}
+		})
+	}
+}
+
 // A source with small requests gets ahead of a distant storage unless they go side by side.
 func TestSmallRequestsKeepUp(t *testing.T) {
 	for _, window := range []time.Duration{0, time.Hour} {
