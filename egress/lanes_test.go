@@ -340,6 +340,9 @@ func TestFailingGroupWithOldSamplesWaitsAlone(t *testing.T) {
 		d := to("lts")
 		d.Queue.MaxShards = 1
 		c.lead(c.egress(d))
+		c.group = "live"
+		c.batch("", time.Now().UnixMilli(), "new")
+		c.drained(t, "lts")
 		c.group = "site"
 		c.batch("", time.Now().Add(-2*time.Hour).UnixMilli(), "old")
 		c.group = "live"
@@ -347,7 +350,7 @@ func TestFailingGroupWithOldSamplesWaitsAlone(t *testing.T) {
 			time.Sleep(time.Second)
 			c.batch("", time.Now().UnixMilli(), "new")
 		}
-		expect.EventuallyTrue(t, "the live group is delivered", func() bool { return s.count() == 20 })
+		expect.EventuallyTrue(t, "the live group is delivered", func() bool { return s.count() == 21 })
 	})
 }
 

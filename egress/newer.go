@@ -35,10 +35,11 @@ type walk struct {
 	at   int64 // time of the last refused sample
 }
 
-// tryNewerSamples sends newer samples of a refused series until one is accepted.
-func (s *session) tryNewerSamples(ctx context.Context, from *account, of series) error {
+// tryNewerSamples sends newer samples of a refused series until one is accepted. isUncertain says that an earlier
+// attempt may have stored some of them.
+func (s *session) tryNewerSamples(ctx context.Context, from *account, of series, isUncertain bool) error {
 	first, round := jumpFirst, s.roundsWithoutProof
-	if from.mayBeRepeat {
+	if from.mayBeRepeat || isUncertain {
 		if s.walk == nil || round%walkAgain == 0 && bits.OnesCount(uint(round)) == 1 {
 			s.walk = &walk{from, of, of.oldest}
 		}

@@ -35,6 +35,7 @@ type acceptances struct {
 	began  moment                 // beginning of the latest attempt that was accepted
 	groups map[fsm.GroupID]moment // when the response came
 	count  uint64
+	newest map[string]int64 // by tenant, the newest time that one of its delivered batches has reached with all samples
 }
 
 func (a *acceptances) now() moment {
@@ -48,12 +49,29 @@ func (a *acceptances) note(r *request, began moment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.groups == nil || len(a.groups) > fsm.GroupsMax {
-		a.groups = map[fsm.GroupID]moment{}
+		a.groups, a.newest = map[fsm.GroupID]moment{}, map[string]int64{}
 	}
 	a.clock, a.began, a.count = a.clock+1, max(a.began, began), a.count+1
 	for i := range r.pieces {
 		a.groups[r.pieces[i].account.group] = a.clock
 	}
+}
+
+// noteDelivered follows note for a request that the destination has stored.
+func (a *acceptances) noteDelivered(r *request) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range r.pieces {
+		if c := &r.pieces[i].Counts; c.Samples() > 0 {
+			a.newest[r.tenant] = max(a.newest[r.tenant], c.MinTime)
+		}
+	}
+}
+
+func (a *acceptances) newestTime(tenant string) int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.newest[tenant]
 }
 
 // hasBegunAfter says whether an attempt that began after a moment was accepted.
@@ -141,7 +159,7 @@ func (s *session) seekProof(ctx context.Context, r *request, since moment) (isMo
 		_, err = s.try(ctx, other)
 	}
 	if err == nil && len(witnesses) > 0 && !s.accepted.hasBegunAfter(since) {
-		err = s.tryNewerSamples(ctx, c.account, witnesses[0])
+		err = s.tryNewerSamples(ctx, c.account, witnesses[0], r.isUncertain)
 	}
 	return isMore, err
 }
@@ -219,12 +237,8 @@ func probeOf(b *batch, body *wire.Request, record int, at int64) *request {
 // findOtherGroup returns a probe with a sample from the first batch of a matching group, chosen at random, or nil.
 func (s *session) findOtherGroup(ctx context.Context, r *request, matches func(fsm.GroupID) bool, isAnyTime bool) (probe *request, err error) {
 	cursor, _, _ := s.cursorAndLimit(s.State)
-	// Samples that were old when they came, as from a site that catches up, are followed by much newer ones in any case.
-	until := r.counts().MaxTime
-	for i := range r.pieces {
-		until = max(until, r.pieces[i].account.written)
-	}
-	until += aheadTimeMax.Milliseconds()
+	// The request may be of a site that catches up, while the storage has much newer samples of other groups.
+	until := max(r.counts().MaxTime, s.accepted.newestTime(r.tenant)) + aheadTimeMax.Milliseconds()
 	d, seen, stored := s.newDecoder(), map[fsm.GroupID]bool{}, 0
 	err = s.backlog(ctx, s.searched.start(cursor, matches), func(b *batch) bool {
 		if !isAnyTime && b.Counts.MinTime > until {

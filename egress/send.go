@@ -246,6 +246,9 @@ func (s *session) noteAnswer(r *request, a client.Answer, d departure, began mom
 		began = 0
 	}
 	s.accepted.note(r, began)
+	if a.Outcome == client.Delivered {
+		s.accepted.noteDelivered(r)
+	}
 	s.gate.noteAccepted(r.tenant)
 	s.isAccepting.Store(true)
 	s.status.noteAccepted()

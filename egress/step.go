@@ -21,7 +21,6 @@ type account struct {
 	group       fsm.GroupID
 	source      string
 	index       uint64 // of its last batch
-	written     int64  // when its first batch was accepted, Unix milliseconds
 	backlog     fsm.Backlog
 	mayBeRepeat bool // an earlier leader may have delivered it
 
@@ -35,7 +34,7 @@ type account struct {
 }
 
 func newAccount(b *batch) *account {
-	return &account{group: b.Group, source: b.Source, index: b.index, written: b.Time, backlog: b.countBacklog()}
+	return &account{group: b.Group, source: b.Source, index: b.index, backlog: b.countBacklog()}
 }
 
 // countOutcomes returns how many of the account's samples have an outcome.
