@@ -125,7 +125,7 @@ func (s *session) searchSeries(ctx context.Context, r *request, c *contents, a c
 		return s.offerParts(ctx, r.divideBySeries(c, lists))
 	case len(c.series) > 1 && maySplit && s.takeSplit(r, a):
 		return s.offerParts(ctx, r.divideBySeries(c, chunks(c.series, fanOut)))
-	case len(c.series) == 1 && c.hasRepeats && maySplit && !a.Partial && s.takeSplit(r, a):
+	case len(c.series) == 1 && c.hasRepeats && (maySplit || r.mayBeRepeat()) && !a.Partial && s.takeSplit(r, a):
 		return s.offerParts(ctx, r.divideByTime(c))
 	}
 	return s.giveUp(r, a, len(c.series) == 1 || r.class == classOf(a))

@@ -125,10 +125,15 @@ func (s *session) isRefusedAsWhole(ctx context.Context, r *request, c *contents,
 }
 
 // isStillRefused asks for two of the series that are known to be refused. Most of them may be accepted by now, and a
-// destination that stores nothing of a refused request would lose those for the sake of the others.
+// destination that stores nothing of a refused request would lose those for the sake of the others. Series that were
+// refused as repeats, in unknown words, each become acceptable at a time of their own, so more of those are asked.
 func (s *session) isStillRefused(ctx context.Context, r *request, c *contents) (bool, error) {
 	isRefused := func(a client.Answer) bool { return a.Outcome != client.Delivered }
-	return s.ask(ctx, r, c, c.chooseAtRandom(witnessesFew), wire.OldestSample, isRefused)
+	n := witnessesFew
+	if r.mayBeRepeat() {
+		n = witnessesAll
+	}
+	return s.ask(ctx, r, c, c.chooseAtRandom(n), wire.OldestSample, isRefused)
 }
 
 // isAllTooOld says whether even the newest samples of a request of one group are too old. It is for destinations that
