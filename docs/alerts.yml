@@ -36,13 +36,13 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "no node of {{ $labels.job }} answers"
+          summary: "no node of {{ $labels.job }} responds"
           description: >-
             Nobody takes writes. The sources keep their samples for about two hours. Start the nodes; if they run, fix the way to
             them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderWritesRejected
-        # Standbys are answered 503 as well when there is no room for their samples; they are no reason to wake anybody.
+        # Standbys get a 503 as well when there is no room for their samples; they are no reason to wake anybody.
         expr: |
           sum by (job) (rate(highlander_ingest_request_duration_seconds_count{code="503"}[5m]))
             - sum by (job) (rate(highlander_standby_buffer_full_total[5m]))
@@ -50,10 +50,10 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "many writes are answered 503"
+          summary: "many writes get a 503"
           description: >-
             Nothing is lost yet: the sources keep their samples for about two hours. `highlander status` begins with the reason;
-            the answers, in the sources' logs, say it too.
+            so do the responses in the sources' logs.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#writes-rejected
       - alert: HighlanderSamplesRejected
         # The first rejection for a reason makes a series that begins above 0, which is no increase of it. It is new where the
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} sends samples that are rejected: {{ $labels.reason }}"
           description: >-
-            They are lost, because Prometheus does not repeat a request that is answered 400. Its log has the whole reason. Fix
+            They are lost, because Prometheus does not repeat a request that gets a 400. Its log has the whole reason. Fix
             the series in the target or the rule that makes them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped

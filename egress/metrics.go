@@ -30,14 +30,14 @@ func newMetrics(reg prometheus.Registerer, destination string) *metrics {
 		registerer: prometheus.WrapRegistererWith(prometheus.Labels{"destination": destination}, reg),
 		duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "highlander_egress_send_duration_seconds",
-			Help:    "Time of single attempts to send a request, answered or not.",
+			Help:    "Time of single attempts to send a request, with or without a response.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2.5, 13),
 		}),
 		requests: prometheus.NewCounterVec(counter("requests_total", "Attempts to send a request, by their outcome."), []string{"outcome"}),
 		retries:  prometheus.NewCounter(counter("retries_total", "Failed attempts that are made again after a pause.")),
 		probes:   prometheus.NewCounter(counter("probes_total", "Requests spent on finding the series that a destination refuses.")),
 		bytes:    prometheus.NewCounter(counter("sent_bytes_total", "Bytes of delivered request bodies, compressed.")),
-		inFlight: prometheus.NewGauge(gauge("requests_in_flight", "Requests that wait for their answer.")),
+		inFlight: prometheus.NewGauge(gauge("requests_in_flight", "Requests that wait for their response.")),
 		shards:   prometheus.NewGauge(gauge("shards", "Most requests that were lately in flight side by side: more than one while the destination is behind.")),
 		series: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "highlander_destination_refused_series", Help: "Series that the destination refuses, as far as the leader knows.",

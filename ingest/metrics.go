@@ -66,7 +66,7 @@ func newMetrics(reg prometheus.Registerer, b *budget, fillBytes func() float64) 
 	}, func() float64 { return float64(b.used.Load()) })
 	durations := f.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_request_duration_seconds",
-		Help:    "Time from the first byte of a write request to its answer, by status.",
+		Help:    "Time from the first byte of a write request to its response, by status.",
 		Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 	}, []string{"code"})
 	for o := range table {

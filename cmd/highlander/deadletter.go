@@ -26,7 +26,7 @@ func deadLetterCommand(p *program) *cli.Command {
 		Name:  "dead-letter",
 		Usage: "samples that a destination refused for good",
 		Subcommands: []*cli.Command{
-			{Name: "list", Aliases: []string{"ls"}, Usage: "all dead letters, with the destination's answer",
+			{Name: "list", Aliases: []string{"ls"}, Usage: "all dead letters, with the destination's response",
 				Description: noURL, Flags: adminFlags(wideFlag()), Action: p.action(listDeadLetters)},
 			{Name: "show", ArgsUsage: "ID", Usage: "one dead letter, with its series",
 				Description: noURL, Flags: adminFlags(wideFlag()), Action: p.action(showDeadLetter)},

@@ -33,7 +33,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pairs", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pairs,most,sizes", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -52,9 +52,9 @@ func main() {
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
-				"fills": measureFills, "single": measureSingleSource, "pairs": measureManyPairs}[scenario]
+				"fills": measureFills, "single": measureSingleSource, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single or pairs", scenario)
+				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pairs, most or sizes", scenario)
 			}
 			run(s, o)
 		}
@@ -112,9 +112,9 @@ func writeRelabelFile(s *harness.Stage) string {
 }
 
 // startNodes starts n highlander nodes. Sources write to the leader.
-func startNodes(n int) func(*harness.Stage, *sink) system {
+func startNodes(n int, change ...func(*harness.Cluster)) func(*harness.Stage, *sink) system {
 	return func(s *harness.Stage, to *sink) system {
-		c := startCluster(s, n, to)
+		c := startCluster(s, n, to, change...)
 		sys := system{write: c.Leader().WriteURL()}
 		for _, node := range c.Nodes {
 			sys.processes = append(sys.processes, node.Process)
@@ -123,11 +123,14 @@ func startNodes(n int) func(*harness.Stage, *sink) system {
 	}
 }
 
-func startCluster(s *harness.Stage, n int, to *sink) *harness.Cluster {
+func startCluster(s *harness.Stage, n int, to *sink, change ...func(*harness.Cluster)) *harness.Cluster {
 	c := harness.NewCluster(s, n, harness.Map{"name": "sink", "url": to.url()})
 	c.Set("standby", "buffer_bytes", "1GiB") // no request of a standby is refused, however many there are
 	if n == 1 {
 		c.Set("cluster", "join", []string{})
+	}
+	for _, apply := range change {
+		apply(c)
 	}
 	c.Start().WaitReady()
 	return c

@@ -24,7 +24,7 @@ var pairs = []pair{
 }
 
 // measureStandby measures the CPU time for the requests of a standby. The current source writes alone, and then both write at the same
-// pace. The difference is the standby's part.
+// pace. The difference is the standby's part. Fills are off: measureFills has their cost.
 func measureStandby(s *harness.Stage, o options) {
 	costs := map[string][]cost{}
 	for round := range o.rounds {
@@ -56,7 +56,7 @@ type cost struct{ accepted, standby float64 }
 
 func measurePair(s *harness.Stage, p pair, o options, round int64) cost {
 	to := newSink(s)
-	sys := startNodes(p.nodes)(s, to)
+	sys := startNodes(p.nodes, func(c *harness.Cluster) { c.Set("sources", "fill", false) })(s, to)
 	a, b := p.traffic(2*round, "a", o.pace), p.traffic(2*round+1, "b", o.pace)
 	sent := 0
 	run := func(sources ...source) float64 {
@@ -93,6 +93,6 @@ func (p pair) traffic(seed int64, name string, pace int) source {
 	if p.labels {
 		s = source{traffic: newTraffic("prometheus-k8s-"+name, seed)}
 	}
-	s.traffic.step = max(time.Second/time.Duration(max(pace, 1)), time.Millisecond)
+	s.traffic.withManySeries().step = max(time.Second/time.Duration(max(pace, 1)), time.Millisecond)
 	return s
 }

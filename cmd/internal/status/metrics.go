@@ -44,7 +44,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	if _, known := s.deps.Node.Leader(); known { // without a leader, nobody knows which nodes are reachable
 		members := problems.CountMembers(s.deps.Node.Nodes())
 		for name, answers := range members.Answers {
-			m.withLabel("node", name).gauge("cluster_node_reachable", "Whether a node of the cluster answers the leader.", oneIf(answers))
+			m.withLabel("node", name).gauge("cluster_node_reachable", "Whether a node of the cluster responds to the leader.", oneIf(answers))
 		}
 		m.gauge("cluster_failures_tolerated", "Nodes that may still fail before writes stop.", float64(members.FailuresTolerated()))
 	}
@@ -84,7 +84,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 
 	sendReceived := func(source string, samples, standbyRequests uint64) {
 		of := group.withLabel("source", source)
-		of.counter("source_samples_received_total", "Samples that a source has sent, without those of requests that were answered 503.", samples)
+		of.counter("source_samples_received_total", "Samples that a source has sent, without those of requests that got a 503.", samples)
 		of.counter("group_standby_requests_total", "Requests of standby sources.", standbyRequests)
 	}
 	rest, restStandby := g.Samples.Received, g.Standby.Requests
