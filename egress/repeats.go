@@ -31,6 +31,9 @@ const (
 	testSamplesMin  = 3
 	testSamplesRead = 4 << 20
 	testBytesRead   = 1 << 30
+	// A test that has read testEntriesMany entries in vain is not due for testRest times as many. Otherwise a destination
+	// that is behind with millions of series would decode each batch twice.
+	testEntriesMany, testRest = 256, 8
 )
 
 // repeats remembers for each tenant whether the destination accepts repeats: limits such as the out-of-order window may
@@ -131,6 +134,9 @@ func (p *planner) testRepeatsIfDue(ctx context.Context, first *batch) error {
 	}
 	probe, read, err := p.collectSeries(ctx, first)
 	result := repeatsResult{upTo: read.upTo}
+	if entries := read.upTo - first.index; entries >= testEntriesMany && probe.samples() < testSamplesMin {
+		result.upTo += testRest * entries
+	}
 	if err == nil && probe.samples() >= testSamplesMin {
 		if err = p.unfinished.waitUntil(ctx, func(bytes int) bool { return bytes == 0 }); err == nil {
 			result, err = p.sendTwice(ctx, probe, read)
