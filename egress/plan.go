@@ -35,6 +35,8 @@ type planner struct {
 	fullInRow  int
 	repeatZone repeatZone
 	sentAhead  map[fsm.GroupID]sentAhead
+	// regroupAgain is the end of a time without regrouping.
+	regroupAgain time.Time
 	// disjointFor has the longest time that batches of a group have spanned without sharing a series. It is negative for a
 	// group with a series that has several samples a second.
 	disjointFor map[fsm.GroupID]time.Duration

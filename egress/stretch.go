@@ -137,7 +137,7 @@ func (p *planner) partOf(next *stretch, b *batch) *groupPart {
 		part = &groupPart{protocol: p.protocolFor(b), oldest: math.MaxInt64, newest: math.MinInt64, first: math.MinInt64}
 		if next.window.isResumed() {
 			part.span = stretchTimeMax
-		} else if next.isBehind {
+		} else if next.isBehind && time.Now().After(p.regroupAgain) {
 			part.span = p.repeats.spanOf(b.Group.Tenant)
 		}
 		next.groups[b.Group] = part

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -104,6 +105,9 @@ func (p *planner) placeWindow(next *stretch, plan *plan) {
 	w := next.window
 	if w == nil {
 		return
+	}
+	if w.memory >= windowMemory && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
+		p.regroupAgain = time.Now().Add(repeatsMemory)
 	}
 	sum := uint64(0)
 	for _, g := range w.groups {

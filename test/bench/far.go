@@ -53,7 +53,9 @@ func measureDelay(s *harness.Stage, o options, program func(*sink)) {
 			before := cpuSeconds(s, sys.processes)
 			n := farPace * o.far
 			to.arrivals = &arrivals{first: t.start, began: time.Now(), sent: make([]time.Time, n)}
-			program(to)
+			if program(to); to.refuses != "" {
+				t.period = farPace // 18,000 refused series; the leader remembers up to 100,000
+			}
 			sendRequests(s, sys.write+sourceAQuery, o.connections, n, farPace, func(i int) []byte {
 				to.arrivals.sent[i] = time.Now()
 				return t.body(i)

@@ -31,6 +31,7 @@ type traffic struct {
 	step     time.Duration // time between the timestamps of two requests
 	seed     int64
 	ports    []int // positions of the port of each instance; nil: all requests have the same series
+	period   int   // number of requests after which the same series come again, up to 1000
 }
 
 // In an encoded sample a value of 8 bytes comes first, then a tag, then the timestamp, which takes 6 bytes until the year 2109.
@@ -71,6 +72,7 @@ func newTraffic(replica string, seed int64) *traffic {
 // withManySeries lets a series come again only after a thousand requests, which is a second of sample time. Otherwise
 // each request would have to wait for the one before it, as with no real Prometheus that sends so much.
 func (t *traffic) withManySeries() *traffic {
+	t.period = 1000
 	for _, value := range t.values {
 		t.ports = append(t.ports, bytes.LastIndex(t.template[:value], []byte(":9100"))+len(":9"))
 	}
@@ -106,7 +108,7 @@ func (t *traffic) body(i int) []byte {
 		binary.LittleEndian.PutUint64(raw[at:], math.Float64bits(value))
 		binary.PutUvarint(raw[at+timestampOffset:], uint64(t.start+(time.Duration(i)*t.step).Milliseconds()))
 	}
-	port := fmt.Sprintf("%03d", i%1000)
+	port := fmt.Sprintf("%03d", i%max(t.period, 1))
 	for _, at := range t.ports {
 		copy(raw[at:], port)
 	}
