@@ -173,7 +173,7 @@ func (l *Storage) Problems() []string {
 // ServeHTTP answers one request.
 func (l *Storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !l.waitRelease(r.Context()) {
-		return
+		panic(http.ErrAbortHandler) // a handler that just returns responds with 200, perhaps before Down closes the connection
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
