@@ -32,10 +32,14 @@ func TestExceptionalScanIsFreed(t *testing.T) {
 func TestPanicFreesMemoryOfScan(t *testing.T) {
 	o, l := Options{}.withDefaults(), &leadership{Handler: &Handler{}}
 	l.budget.max.Store(o.MaxInflightBytes)
+	isOver := false
+	defer func() { isOver = true }()
 	for panicked := false; !panicked; { // the pool may return another scan, which returns an error
 		s := new(scan)
-		s.Reserve = func(int64) bool {
-			s.Reserve = s.reserveScanMemory
+		s.Reserve = func(size int64) bool {
+			if s.Reserve = s.reserveScanMemory; isOver { // it has stayed in the pool, and another test has it now
+				return s.Reserve(size)
+			}
 			s.isLarge = l.budget.large.Add(1) > 0
 			panic("BUG: for this test")
 		}
