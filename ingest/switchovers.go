@@ -64,12 +64,17 @@ var errAwaitsStandby = errors.New("the source has missed scrapes, and a standby 
 // switchOverAtGap returns nil if a live request may be written. If the request begins long after the group's newest
 // sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
 func (l *leadership) switchOverAtGap(ctx context.Context, rq *request) error {
-	if !rq.from.NeverCurrent && rq.seen.NeedsInterval(rq.scan.Counts) {
+	if rq.from.NeverCurrent {
+		return nil
+	}
+	isAfterGap, isGuess := rq.seen.BeginsAfterGap(rq.scan.Counts)
+	if isGuess {
 		if err := l.learnIntervals(ctx); err != nil {
 			return err
 		}
+		isAfterGap, _ = rq.seen.BeginsAfterGap(rq.scan.Counts)
 	}
-	if rq.from.NeverCurrent || !rq.seen.BeginsAfterGap(rq.scan.Counts) {
+	if !isAfterGap {
 		return nil
 	}
 	id := rq.from.Group

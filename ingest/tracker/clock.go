@@ -1,6 +1,7 @@
 package tracker
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -154,6 +155,7 @@ func (s *Source) noteWitness(c wire.Counts, ups Ups, now time.Time) {
 	g := s.group
 	if ups.Count > 0 {
 		c.MinTime, c.MaxTime, s.sendsUp = ups.Median, ups.Median, true
+		g.round = cmp.Or(g.round, presumedInterval)
 	} else if s.sendsUp {
 		return
 	}

@@ -1,6 +1,7 @@
 package tracker
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -86,7 +87,7 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	defer g.mu.Unlock()
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
-	s.timeoutAtDelivery = s.silenceTimeout()
+	g.round, s.timeoutBefore = cmp.Or(s.servers.shortestInterval(), g.round), s.silenceTimeout()
 	if reached, isBelieved := g.newestTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
 	}

@@ -16,31 +16,22 @@ type gapWait struct {
 }
 
 // BeginsAfterGap says whether a live request begins later than the group's newest accepted sample, by more than the
-// silence timeout of its source.
-func (s *Source) BeginsAfterGap(c wire.Counts) bool {
+// silence timeout of its source. isGuess says that the answer depends on the source's interval, of which this leader has
+// seen too little.
+func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g := s.group
 	accepted := g.deps.State.NewestAccepted(g.id)
 	if accepted == 0 || c.Samples() == 0 || c.MinTime <= accepted {
-		return false
+		return false, false
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, isBelieved := g.newestTime(c)
+	gap := c.MinTime - accepted
+	if _, isBelieved := g.newestTime(c); !isBelieved || gap <= g.policy(g.id).FailoverTimeout.Milliseconds() {
+		return false, false
+	}
 	// The silence itself has lengthened the usual interval by now, so the timeout from before it counts.
-	return isBelieved && c.MinTime-accepted > cmp.Or(s.timeoutAtDelivery, s.silenceTimeout()).Milliseconds()
-}
-
-// NeedsInterval says whether BeginsAfterGap depends on the source's interval, and this leader does not know that.
-func (s *Source) NeedsInterval(c wire.Counts) bool {
-	g := s.group
-	accepted := g.deps.State.NewestAccepted(g.id)
-	if accepted == 0 || c.Samples() == 0 || c.MinTime <= accepted {
-		return false
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	isNew := s.timeoutAtDelivery == 0 && s.pace.interval == 0
-	return isNew && len(g.possibleStandbys(g.state())) > 0 && c.MinTime-accepted > g.policy(g.id).FailoverTimeout.Milliseconds()
+	return gap > cmp.Or(s.timeoutBefore, s.silenceTimeout()).Milliseconds(), s.pace.isNew() && len(g.possibleStandbys(g.state())) > 0
 }
 
 func (g *group) state() *fsm.Group {

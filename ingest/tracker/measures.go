@@ -34,18 +34,38 @@ type intervalEstimate struct {
 // longestGaps has the longest gap between requests in this period, and in the two before it. A source with few targets
 // and slow scrapes has one long gap in each round, which a mean hides.
 type longestGaps struct {
-	begin time.Time
-	gaps  [3]time.Duration
+	begin   time.Time
+	gaps    [3]time.Duration
+	periods int // how many have begun
 }
 
 // note returns the longest gap that has come in both earlier periods.
 func (l *longestGaps) note(gap time.Duration, now time.Time) time.Duration {
 	if now.Sub(l.begin) > presumedInterval+paceKnown {
-		l.begin, l.gaps = now, [3]time.Duration{0, l.gaps[0], l.gaps[1]}
+		l.begin, l.gaps, l.periods = now, [3]time.Duration{0, l.gaps[0], l.gaps[1]}, l.periods+1
 	}
 	l.gaps[0] = max(l.gaps[0], min(gap, presumedInterval))
 	return min(l.gaps[1], l.gaps[2])
 }
+
+// add adds the gaps that earlier leaders have seen. Their last period goes on.
+func (l *longestGaps) add(earlier longestGaps, now time.Time) {
+	for i, gap := range earlier.gaps {
+		l.gaps[i] = max(l.gaps[i], gap)
+	}
+	l.begin, l.periods = now, max(l.periods, earlier.periods)
+}
+
+// unconfirmed returns the longest gap while there have not been two whole periods to confirm it, and 0 afterwards.
+func (l *longestGaps) unconfirmed() time.Duration {
+	if l.periods >= len(l.gaps) {
+		return 0
+	}
+	return max(l.gaps[0], l.gaps[1])
+}
+
+// intervalFor returns the usual interval of a source that pauses so long in each round of scrapes.
+func intervalFor(pause time.Duration) time.Duration { return pause * 2 / 3 }
 
 // noteRequest notes that the source has sent a request.
 func (p *intervalEstimate) noteRequest(now time.Time) {
@@ -57,19 +77,28 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	if gap <= 0 {
 		return // the clock stood still or was set back
 	}
-	if p.last.Sub(p.first) >= 2*paceHorizon { // the estimate is reliable by now, so a much longer gap is probably an outage
+	if !p.isNew() { // a much longer gap is probably an outage
 		gap = min(gap, max(2*p.interval, presumedInterval))
 	}
 	p.last = now
 	gap = min(gap, gapMax)
+	pause := p.pauses.note(gap, now)
 	if p.interval == 0 {
 		p.noteFirstGaps(gap)
 		return
 	}
 	weight := float64(gap) / float64(gap+paceHorizon)
 	p.interval += time.Duration(weight * float64(gap-p.interval))
-	p.interval = max(p.interval, p.pauses.note(gap, now)*2/3, time.Nanosecond) // 0 would mean that the interval is not known
+	p.interval = max(p.interval, intervalFor(pause), time.Nanosecond) // 0 would mean that the interval is not known
 }
+
+// usual returns the interval. At first it believes each pause that is no longer than a round of scrapes.
+func (p *intervalEstimate) usual(round time.Duration) time.Duration {
+	return max(p.interval, intervalFor(min(p.pauses.unconfirmed(), round)))
+}
+
+// isNew says whether the estimate rests on too short a time to be reliable.
+func (p *intervalEstimate) isNew() bool { return p.last.Sub(p.first) < 2*paceHorizon }
 
 func (p *intervalEstimate) noteFirstGaps(gap time.Duration) {
 	p.longest = max(p.longest, gap)

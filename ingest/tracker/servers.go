@@ -92,6 +92,17 @@ func (t *target) noteScrapes(scrapes []Scrape, host string, now time.Time) {
 	t.signs = t.signs<<1 | sign
 }
 
+// shortestInterval returns the shortest distance between the last two scrapes of a target, or 0 if none has come twice.
+func (s *servers) shortestInterval() (shortest time.Duration) {
+	for i := range s.targets {
+		if times := &s.targets[i].times; times[len(times)-2] > 0 {
+			distance := time.Duration(min(times[len(times)-1]-times[len(times)-2], gapMax.Milliseconds())) * time.Millisecond
+			shortest = min(distance, cmp.Or(shortest, distance))
+		}
+	}
+	return shortest
+}
+
 // scrapeGapsAlternate says whether short and long gaps alternate. That is a sign of two servers: each keeps its own interval, so every
 // second time is regular. If one server is sometimes late, every second time is as irregular as the others.
 func scrapeGapsAlternate(t *[5]int64) bool {

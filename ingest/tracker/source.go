@@ -38,7 +38,7 @@ type Source struct {
 	rejectedAsStandby bool          // the source's last request as a standby was rejected, so its samples are newer than newest
 	rejectedAt        time.Time     // when a request was last rejected so
 	resumedAt         int64         // see fsm.Arrival.ResumedAt
-	timeoutAtDelivery time.Duration // silenceTimeout when a request of the source last went into the log
+	timeoutBefore     time.Duration // silenceTimeout when a request of the source last went into the log, or came as a standby's
 	witness           witness
 	votes             clockVotes
 	sendsUp           bool
@@ -126,6 +126,9 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 		s.gainedAt = now
 	}
 	name, _, _ := g.deps.State.Current(g.id)
+	if name != s.Name {
+		s.timeoutBefore = s.silenceTimeout()
+	}
 	switch current := g.sources[name]; {
 	case current == nil || current.newest == 0 || s.newest < current.newest-freshnessTolerance(s, current).Milliseconds():
 		s.freshSince = time.Time{}
@@ -195,10 +198,10 @@ func (s *Source) silenceTimeout() time.Duration {
 // usualInterval returns the usual time between the source's requests. While that is not known, it returns the longest interval in the
 // group, because the sources of a group scrape alike.
 func (s *Source) usualInterval() time.Duration {
-	if s.pace.interval > 0 {
-		return s.pace.interval
-	}
 	g := s.group
+	if s.pace.interval > 0 {
+		return s.pace.usual(g.round)
+	}
 	if !g.longestKnown {
 		g.longest, g.longestKnown = 0, true
 		for _, other := range g.sources {

@@ -71,6 +71,9 @@ type group struct {
 	searched  time.Time        // when a search for silent sources of the group last found none
 	gapWait   gapWait
 	targets   comparedTargets
+	// round is the shortest scrape interval of the current source. It is presumedInterval until a target has come twice,
+	// and 0 in a group without the metric `up`.
+	round time.Duration
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool
@@ -174,10 +177,12 @@ func (t *Tracker) LearnInterval(id fsm.GroupID, source string, arrivals []int64)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s, err := t.findOrAddSource(id, source); err == nil && s.pace.last.Sub(s.pace.first) < 2*paceHorizon {
-		s.pace.pauses.gaps = p.pauses.gaps
-		s.pace.pauses.begin = t.deps.Now()
+	if s, err := t.findOrAddSource(id, source); err == nil && s.pace.isNew() {
+		s.pace.pauses.add(p.pauses, t.deps.Now())
 		s.pace.interval, s.group.longestKnown = max(s.pace.interval, p.interval), false
+		if s.timeoutBefore > 0 {
+			s.timeoutBefore = max(s.timeoutBefore, 2*p.usual(s.group.round))
+		}
 	}
 }
 

@@ -100,6 +100,7 @@ func (v *view) checkNeverWorse() {
 		}
 	}
 	v.checkSwitchoversAreNeeded()
+	v.checkSilencesAreReal()
 }
 
 // isRefusedDirectly says whether the log has a sample, and the storage refuses it whoever sends it: in one request with
@@ -169,6 +170,31 @@ func (v *view) checkSwitchoversAreNeeded() {
 		}
 		if !slices.ContainsFunc(v.group.targets, missedTwo) {
 			v.fail("never worse: a needless switchover", v.group, at, "from %s to %s", change.From, change.To)
+		}
+	}
+}
+
+// checkSilencesAreReal looks for a source that was replaced as silent, and had only made the pause of each round.
+func (v *view) checkSilencesAreReal() {
+	for _, change := range v.switchovers[v.group.id] {
+		at := momentOf(change.At)
+		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) {
+			continue
+		}
+		old := v.group.servers[slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })]
+		isPunctual := func(t *target) bool {
+			rounds := 0
+			for _, sc := range old.scrapes[t] {
+				_, acked, isWhole := sc.acked()
+				isInTime := isWhole && !sc.isShifted && acked < sc.began+old.deadline+time.Second
+				if sc.began > at-3*t.interval && sc.began <= at+t.interval && isInTime {
+					rounds++
+				}
+			}
+			return rounds == 4
+		}
+		if !slices.ContainsFunc(old.targets, func(t *target) bool { return t.job != "slow" && !isPunctual(t) }) {
+			v.fail("never worse: a healthy source counts as silent", v.group, at, "from %s to %s", change.From, change.To)
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 //  7. A stale marker or `up` = 0 that waits for its evidence is lost with the leader's memory.
 //  8. A counter is not filled beside a reset that leaves it more than half of its value, or between two resets.
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
+//  10. In a group's first two minutes, the pause between two rounds of scrapes may count as a silence.
 
 // skew returns how much the clocks of the group's servers differ.
 func (g *group) skew() time.Duration {
@@ -248,3 +249,6 @@ func (v *view) excusesDeduplicated(m *sample) bool {
 func (v *view) excusesLag(newest *sample) bool {
 	return newest.from.isTiny && v.group.skew() > guard
 }
+
+// excusesSilence is exception 10.
+func (v *view) excusesSilence(at time.Duration) bool { return at < warmUp }
