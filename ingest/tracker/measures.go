@@ -2,6 +2,7 @@ package tracker
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -34,15 +35,14 @@ type intervalEstimate struct {
 // longestGaps has the longest gap between requests in this period, and in the two before it. A source with few targets
 // and slow scrapes has one long gap in each round, which a mean hides.
 type longestGaps struct {
-	begin   time.Time
-	gaps    [3]time.Duration
-	periods int // how many have begun
+	begin time.Time
+	gaps  [3]time.Duration
 }
 
 // note returns the longest gap that has come in both earlier periods.
 func (l *longestGaps) note(gap time.Duration, now time.Time) time.Duration {
 	if now.Sub(l.begin) > presumedInterval+paceKnown {
-		l.begin, l.gaps, l.periods = now, [3]time.Duration{0, l.gaps[0], l.gaps[1]}, l.periods+1
+		l.begin, l.gaps = now, [3]time.Duration{0, l.gaps[0], l.gaps[1]}
 	}
 	l.gaps[0] = max(l.gaps[0], min(gap, presumedInterval))
 	return min(l.gaps[1], l.gaps[2])
@@ -53,15 +53,7 @@ func (l *longestGaps) add(earlier longestGaps, now time.Time) {
 	for i, gap := range earlier.gaps {
 		l.gaps[i] = max(l.gaps[i], gap)
 	}
-	l.begin, l.periods = now, max(l.periods, earlier.periods)
-}
-
-// unconfirmed returns the longest gap while there have not been two whole periods to confirm it, and 0 afterwards.
-func (l *longestGaps) unconfirmed() time.Duration {
-	if l.periods >= len(l.gaps) {
-		return 0
-	}
-	return max(l.gaps[0], l.gaps[1])
+	l.begin = now
 }
 
 // intervalFor returns the usual interval of a source that pauses so long in each round of scrapes.
@@ -92,9 +84,9 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	p.interval = max(p.interval, intervalFor(pause), time.Nanosecond) // 0 would mean that the interval is not known
 }
 
-// usual returns the interval. At first it believes each pause that is no longer than a round of scrapes.
+// usual returns the interval. It believes each recent pause up to the length of a round of scrapes, even if it came only once.
 func (p *intervalEstimate) usual(round time.Duration) time.Duration {
-	return max(p.interval, intervalFor(min(p.pauses.unconfirmed(), round)))
+	return max(p.interval, intervalFor(min(slices.Max(p.pauses.gaps[:]), round)))
 }
 
 // isNew says whether the estimate rests on too short a time to be reliable.

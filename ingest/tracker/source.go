@@ -110,6 +110,9 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 	if !g.isImpossibleTime(newest) {
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
+	if !s.wrongSince.IsZero() { // it may be catching up, which its sample times would not show
+		s.flow.restart(now)
+	}
 	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing
 	}

@@ -200,7 +200,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 	if sc == nil {
 		return a.followsLog(r, g, s.Reading)
 	}
-	if s.Time > r.last {
+	if s.Time > r.last || sc.verdict == passed {
 		g.count(sc, r, s.Kind)
 	}
 	return (sc.verdict != passed || s.Kind == wire.StaleMarker || a.standsIn(r, sc)) && a.followsLog(r, g, s.Reading)
@@ -299,7 +299,8 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 			r.noteStep(s.Time - r.last)
 		}
 		if s.Value < r.value && r.has(isCounter) {
-			if r.has(isScraped) && (g.resetLogged < g.resetFrom || g.resetLogged < s.Time-skewMax) {
+			resetFrom := g.resetFrom(r.last, s.Time)
+			if r.has(isScraped) && (g.resetLogged < resetFrom && resetFrom != forever || g.resetLogged < s.Time-skewMax) {
 				g.resetLogged = s.Time
 			}
 			if r.hasValueOf(from) {

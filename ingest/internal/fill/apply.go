@@ -40,8 +40,14 @@ func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) 
 
 func (t *Table) fillOldest(r *row) {
 	h := t.held.oldest(r)
+	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	if h.kind == wire.StaleMarker && r.has(isBucket) && g.leavesOpen(r, from) {
+		if sc := g.find(from, h.time); sc != nil && sc.state == failed {
+			sc.flags |= endsTarget
+		}
+	}
 	t.addFill(r, h.request, h.series, h.time)
-	r.noteLogged(&t.targets.list[r.target], t.held.sourceOf(h), h.reading())
+	r.noteLogged(g, from, h.reading())
 }
 
 // mayFollow says whether a held sample can be the next one of its series in the log.
@@ -70,8 +76,8 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 	}
 	sc := g.find(from, h.time)
 	switch {
-	case h.kind == wire.StaleMarker && g.leavesOpen(r, from):
-		return next == nil || next.Kind != wire.StaleMarker // that one ends the series, together with its other shards
+	case h.kind == wire.StaleMarker && (g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from):
+		return !t.hasTakenEnd(r, h, next)
 	case from == t.current:
 		if sc != nil && sc.verdict == open { // a later scrape had its verdict first
 			t.judgeBefore(g, sc.time+1)
@@ -79,8 +85,7 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 		return sc == nil || sc.verdict != passed || sc.state == good
 	case sc == nil:
 		return false
-	case next != nil && next.Time > h.time && r.has(isCounter) && h.value > next.Value &&
-		(h.value < r.value || !g.isPlainReset(h.time, h.value, *next)): // one reset explains one fall
+	case next != nil && t.wouldFallTo(r, h, *next):
 		return false
 	case from != r.lastBy && t.fallsSoon(r, h.reading()) && !g.isPlainReset(r.last, r.value, h.reading()):
 		return false
@@ -89,6 +94,30 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 		return !r.has(isReport) || r.lastBy == from || h.time-r.last >= g.interval()/2 || h.kind == wire.StaleMarker
 	}
 	return h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next)
+}
+
+// wouldFallTo says whether a counter would fall from a held sample to the current source's next one, with no reset to explain it.
+func (t *Table) wouldFallTo(r *row, h *held, next wire.Reading) bool {
+	if next.Time <= h.time || !r.has(isCounter) || !(h.value > next.Value) { // the value of a marker is NaN
+		return false
+	}
+	g := &t.targets.list[r.target]
+	if own := g.find(t.current, next.Time); own != nil && own.verdict == passed {
+		return false // it follows only if it does not fall
+	}
+	return h.value < r.value || !g.isPlainReset(h.time, h.value, next) // one reset explains one fall
+}
+
+// hasTakenEnd says whether another scrape's marker ends a series in the place of a held one, together with its other shards.
+func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
+	g := &t.targets.list[r.target]
+	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {
+		return false
+	}
+	return next != nil && next.Kind == wire.StaleMarker || t.held.contains(r, h.time+g.interval(), func(other *held) bool {
+		sc := g.find(t.held.sourceOf(other), other.time)
+		return other != h && other.kind == wire.StaleMarker && sc != nil && sc.verdict == taken
+	})
 }
 
 // leavesOpen says whether the log has a target as down, and one of its series as alive that a source wrote last. The
@@ -110,8 +139,11 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	g := &t.targets.list[r.target]
 	last := g.find(r.lastBy, r.last)
 	lost := g.after(max(r.last+1, sc.time-g.interval()), isTakenAndGood)
-	if !r.isLive() || last == nil || lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
+	if r.last == never || r.isLive() && last == nil || lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
 		return false
+	}
+	if !r.isLive() {
+		last = nil // it has ended, and begins again
 	}
 	until := int64(forever)
 	if next != nil {

@@ -202,5 +202,5 @@ func (t *Table) isTrueAtLast(g *target, own *scrape) bool {
 	failure := g.after(own.time-interval, func(sc *scrape) bool { return sc.source != own.source && sc.state == failed })
 	last := g.before(own.time+1, func(sc *scrape) bool { return sc.source != own.source && sc.state != failed })
 	return failure != nil && failure.time <= own.time+interval ||
-		isHole(t.nextOfCurrent(g, own.time)-own.time, interval) || own.time-last.time > interval+t.Guard.Milliseconds()
+		isHole(t.nextOfCurrent(g, own.time)-own.time, interval) || own.time-last.time > interval
 }

@@ -82,7 +82,7 @@ func (t *Table) releaseOldest(r *row, horizon int64) (isRemoved bool) {
 	if endsFills := isMarker && r.lastBy == from && sc.state == good; mayWait && !endsFills && t.isLate(r, sc) {
 		return false
 	}
-	if t.isNeeded(r, h, nil) || isMarker && t.hasEnded(g, sc) && (sc.state == good || !t.holdsOwnEnd(r, from)) {
+	if t.isNeeded(r, h, nil) || isMarker && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from)) {
 		t.fillOldest(r)
 	}
 	t.held.removeOldest(r)
@@ -121,8 +121,12 @@ func (t *Table) isGone(r *row) bool {
 }
 
 // hasEnded says whether a standby's stale marker is true, although its scrape is not taken. The current source has not
-// sent the series since, and has no marker for it if only fills had it, or if it has restarted.
-func (t *Table) hasEnded(g *target, sc *scrape) bool {
+// sent the series since, and has no marker for it if only fills had it, or if it has restarted. A marker that its source
+// sent while it was current needs only that nothing has followed.
+func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
+	if t.held.requests[h.request].own != nil && g.after(sc.time, func(next *scrape) bool { return next.state == good }) == nil {
+		return true
+	}
 	last := g.before(forever, isTaken)
 	return sc.state == good || last != nil && (last.state == failed || last.source == t.current && last.time > sc.time)
 }

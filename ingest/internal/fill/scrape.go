@@ -50,6 +50,7 @@ const (
 	hasPostponed                         // the table holds samples of it for the current source
 	hasMarker                            // a stale marker of it is in the log
 	isFill                               // it was taken from a standby
+	endsTarget                           // its markers of buckets have gone into the log, whatever its verdict
 )
 
 func (sc *scrape) has(f scrapeFlags) bool { return sc.flags&f != 0 }

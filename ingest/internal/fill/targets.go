@@ -35,10 +35,9 @@ type target struct {
 	// newestForeign is the time of the newest scrape that is taken and is not the current source's.
 	newestForeign int64
 
-	// The counters were last reset between these times.
-	resetFrom, resetUntil int64
-	resetLogged           int64 // time of the first sample in the log that shows it
-	disorderedAt          int64 // time of the last forgotten scrape that was read later than its times say
+	resets       []period // in which the counters were last reset
+	resetLogged  int64    // time of the first sample in the log that shows the last reset
+	disorderedAt int64    // time of the last forgotten scrape that was read later than its times say
 }
 
 // presence says when one source has scraped one target, by the metric `up`.
@@ -78,7 +77,7 @@ func (t *Table) findTarget(labels []wire.Label) (at uint32, ok bool) {
 	g := target{
 		hash: hash, job: job, isLocal: isLocal, isNamed: job != "" && instance != "",
 		longUntil: never, newestOwn: never, newestForeign: never,
-		resetFrom: never, resetUntil: never, resetLogged: never, disorderedAt: never,
+		resetLogged: never, disorderedAt: never,
 	}
 	return t.targets.add(g), true
 }

@@ -1,6 +1,10 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
 
 // Timestamps say in which order two sources have read a target only if their clocks agree. The target's counters say it
 // in any case, unless they were reset.
@@ -61,12 +65,22 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	}
 }
 
+// period is a range of sample times.
+type period struct{ from, until int64 }
+
+func (p period) contains(other period) bool { return p.from <= other.from && p.until >= other.until }
+
+// resetsMax is how many periods with a reset a target remembers. Each source sees one of its own for the same reset.
+const resetsMax = 8
+
 // noteReset notes that a counter of the target was reset between two times.
 func (g *target) noteReset(from, until int64) {
-	if from <= g.resetUntil && until >= g.resetFrom { // the same reset, as another source has seen it
-		from, until = min(from, g.resetFrom), max(until, g.resetUntil)
+	seen := period{from, until}
+	if slices.ContainsFunc(g.resets, seen.contains) {
+		return
 	}
-	g.resetFrom, g.resetUntil = max(from, until-stepMax), until
+	g.resets = slices.DeleteFunc(g.resets, func(p period) bool { return p.contains(seen) })
+	g.resets = append(g.resets[max(0, len(g.resets)+1-resetsMax):], seen)
 	for i := range g.scrapes {
 		if sc := &g.scrapes[i]; sc.late > 0 && g.wasReset(sc.time, sc.readUntil()) {
 			sc.late = 0
@@ -74,9 +88,18 @@ func (g *target) noteReset(from, until int64) {
 	}
 }
 
-func (g *target) wasReset(from, until int64) bool {
-	return from <= g.resetUntil && until >= g.resetFrom
+// resetFrom returns the earliest time of a reset that may have been between two times, or forever.
+func (g *target) resetFrom(from, until int64) (earliest int64) {
+	earliest = forever
+	for _, p := range g.resets {
+		if from <= p.until && until >= p.from {
+			earliest = min(earliest, max(p.from, p.until-stepMax))
+		}
+	}
+	return earliest
 }
+
+func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
 // isPlainReset says whether a reset explains the fall of a counter from a value at a time to its next sample. The time of
 // a reset is known only roughly, so a small fall near one may still come from a clock. A fill must not risk that.
@@ -117,14 +140,14 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 		return false
 	}
 	g := &t.targets.list[r.target]
-	isSmall, isFirst := s.Value >= r.value/2, g.resetLogged > r.last
+	isSmall, isFirst, resetFrom := s.Value >= r.value/2, g.resetLogged > r.last, g.resetFrom(r.last, s.Time)
 	switch {
-	case !g.wasReset(r.last, s.Time):
+	case resetFrom == forever:
 		return true
 	case t.isDisordered(g, s.Time): // the time of the reset is as wrong as the clocks
-		return isSmall || !isFirst && g.resetLogged >= g.resetFrom-skewMax
+		return isSmall || !isFirst && g.resetLogged >= resetFrom-skewMax
 	}
-	return isSmall && !isFirst && g.resetLogged >= g.resetFrom // one reset explains one fall
+	return isSmall && !isFirst && g.resetLogged >= resetFrom // one reset explains one fall
 }
 
 // fallsSoon says whether a sample of a counter is below the newest one in the log, and so close that a clock may be the cause.

@@ -140,7 +140,7 @@ func (v *view) isLeftOpen(marker *sample) bool {
 func (v *view) checkSwitchoversAreNeeded() {
 	for _, change := range v.switchovers[v.group.id] {
 		i := slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })
-		if change.Reason != fsm.ReasonPartial || v.group.servers[i].isTiny || v.isOwnClockWrong(momentOf(change.At)) {
+		if change.Reason != fsm.ReasonPartial || v.group.servers[i].isTiny || v.excusesPartial(momentOf(change.At)) {
 			continue
 		}
 		at, old := momentOf(change.At), v.group.servers[i]

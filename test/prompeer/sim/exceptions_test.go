@@ -20,7 +20,7 @@ import (
 //  7. A stale marker or `up` = 0 that waits for its evidence is lost with the leader's memory.
 //  8. A counter is not filled beside a reset that leaves it more than half of its value, or between two resets.
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
-//  10. In a group's first two minutes, the pause between two rounds of scrapes may count as a silence.
+//  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
 
 // skew returns how much the clocks of the group's servers differ.
 func (g *group) skew() time.Duration {
@@ -96,7 +96,7 @@ func (v *view) isLost(sc *scrape) bool {
 		at := momentOf(s.At)
 		return at >= first && (s.Reason == fsm.ReasonSilence && at <= last || at+formerWaitMax <= last)
 	})
-	return !isWhole || wasBuffered && (isBufferLost || isCutOff)
+	return !isWhole || wasBuffered && isBufferLost || isCutOff
 }
 
 func (v *view) hasLostScrape(t *target, from, to time.Duration) bool {
@@ -174,6 +174,12 @@ func (v *view) excusesLostMarker(m *sample) bool {
 	return v.happened(eventLeader, from, to) || v.happened(eventBufferLost, from, to) || v.isMajorityWrong(momentOf(m.time))
 }
 
+// excusesTornStart is exception 4: a backfill ends a target's hole with the oldest scrape of the standby buffer.
+func (v *view) excusesTornStart(m *sample) bool {
+	earlier := between(v.stored[m.series], m.time-2*m.series.target.interval.Milliseconds(), m.time)
+	return v.group.skew() > guard && m.status == 202 && len(earlier) == 0 && v.loggedAt(m) > m.acked+90*time.Second
+}
+
 // excusesTornMarkers is exception 7 for the stale markers of one scrape, of which the old leader had left out some.
 func (v *view) excusesTornMarkers(other *series, m *sample) bool {
 	isLeftOut := func(e *sample) bool {
@@ -232,7 +238,8 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	silence := (3*max(v.group.targets[0].interval, 15*time.Second) + v.group.skew()).Milliseconds()
 	if v.isGroupSilent(m.time-silence/2, m.time+silence/2) {
 		isInBacklog := !v.group.isFill && next.offered-last.offered < time.Second // only the start of a request shows a silence
-		return m.offered > next.offered+10*time.Second || isInBacklog || v.switchedOver(momentOf(m.time), v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
+		isCutOff := v.happened(eventBufferLost, m.made, m.acked) && m.acked > next.offered+10*time.Second
+		return m.offered > next.offered+10*time.Second || isCutOff || isInBacklog || v.switchedOver(momentOf(m.time), v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
 	}
 	failures := between(v.stored[v.seriesOf(m.series.target, up)[0]], m.time, next.time)
 	isLate := v.isLate(m.scrape, next.scrape) || len(failures) > 0 && v.isLate(m.scrape, failures[0].scrape)
@@ -251,4 +258,12 @@ func (v *view) excusesLag(newest *sample) bool {
 }
 
 // excusesSilence is exception 10.
-func (v *view) excusesSilence(at time.Duration) bool { return at < warmUp }
+func (v *view) excusesSilence(at time.Duration) bool {
+	return at < momentOf(v.switchovers[v.group.id][0].At)+2*time.Minute ||
+		v.happened(eventLeader, at-2*time.Minute, at) || v.happened(eventBufferLost, at-2*time.Minute, at)
+}
+
+// excusesPartial is exception 4 for a source that is replaced because it lacks targets.
+func (v *view) excusesPartial(at time.Duration) bool {
+	return v.isOwnClockWrong(at) || v.group.skew() > guard
+}
