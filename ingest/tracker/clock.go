@@ -103,7 +103,7 @@ func (g *group) hearWitnesses() {
 		forNode = sending // they are behind even the node, and do not catch up
 	}
 	switch c := &g.clock; {
-	case ahead > 0 && ahead < nodeErrorMax && (sending > 1 || isNodeBehind):
+	case ahead > 0 && ahead < nodeErrorMax && (sending > 1 || isNodeBehind || forNode == 0 && ahead < node.Sub(present)):
 		g.jumpTo(present.Add(ahead))
 	case present.Equal(node) || forNode == 0 || forNode < forPresent:
 		c.disputedSince = time.Time{}

@@ -27,7 +27,8 @@ func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	gap := c.MinTime - accepted
-	if _, isBelieved := g.newestTime(c); !isBelieved || gap <= g.policy(g.id).FailoverTimeout.Milliseconds() {
+	usual := max(g.policy(g.id).FailoverTimeout, s.servers.shortestInterval()*9/8) // no scrape is missing in a shorter gap
+	if _, isBelieved := g.newestTime(c); !isBelieved || gap <= usual.Milliseconds() {
 		return false, false
 	}
 	// The silence itself has lengthened the usual interval by now, so the timeout from before it counts.

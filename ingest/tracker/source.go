@@ -111,7 +111,7 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}
 	if !s.wrongSince.IsZero() { // it may be catching up, which its sample times would not show
-		s.flow.restart(now)
+		s.flow.restart(now.Add(paceKnown))
 	}
 	if !isBelieved {
 		return // the source's clock is wrong, so its sample times say nothing

@@ -29,7 +29,9 @@ func (v *view) checkLive() {
 		}
 		due := newest.time - (lagMax + v.deadline + interval + g.skew()).Milliseconds()
 		isRecent := func(p point) bool { return p.time >= due && p.time < newest.time+lagMax.Milliseconds() }
-		if slices.ContainsFunc(v.atEnd[s.key], isRecent) || v.excusesLag(newest) {
+		wasOffered := func(m *sample) bool { return m.isGood() && m.offered > 0 && m.offered < v.end }
+		hasJustResumed := !slices.ContainsFunc(between(s.samples, due-1, newest.time), wasOffered)
+		if slices.ContainsFunc(v.atEnd[s.key], isRecent) || hasJustResumed || v.excusesLag(newest) {
 			continue
 		}
 		isLogged := slices.ContainsFunc(v.logged[s.key], func(p loggedPoint) bool { return isRecent(p.point) && p.at < v.end })

@@ -25,7 +25,7 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	}
 	switch {
 	case missing == 0 || g.isStuck || o.excusesAgeLimit():
-		return missing == 0
+		return missing == 0 && !g.isStuck
 	case o.counters.Backlog.Entries > 0 && o.excusesWait(first):
 		g.isStuck = true
 		return false
@@ -178,7 +178,7 @@ func (v *view) checkSwitchoversAreNeeded() {
 func (v *view) checkSilencesAreReal() {
 	for _, change := range v.switchovers[v.group.id] {
 		at := momentOf(change.At)
-		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) {
+		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || v.isOwnClockWrong(at) {
 			continue
 		}
 		old := v.group.servers[slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })]

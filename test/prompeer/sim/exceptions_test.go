@@ -238,12 +238,24 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	silence := (3*max(v.group.targets[0].interval, 15*time.Second) + v.group.skew()).Milliseconds()
 	if v.isGroupSilent(m.time-silence/2, m.time+silence/2) {
 		isInBacklog := !v.group.isFill && next.offered-last.offered < time.Second // only the start of a request shows a silence
-		isCutOff := v.happened(eventBufferLost, m.made, m.acked) && m.acked > next.offered+10*time.Second
-		return m.offered > next.offered+10*time.Second || isCutOff || isInBacklog || v.switchedOver(momentOf(m.time), v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
+		return m.offered > v.resumedAt(m, next)+10*time.Second || isInBacklog || v.switchedOver(momentOf(m.time), v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
 	}
 	failures := between(v.stored[v.seriesOf(m.series.target, up)[0]], m.time, next.time)
 	isLate := v.isLate(m.scrape, next.scrape) || len(failures) > 0 && v.isLate(m.scrape, failures[0].scrape)
 	return !v.group.isFill || v.areClocksWrong(momentOf(m.time)) || isLate
+}
+
+// resumedAt returns when the server of a sample first offered anything that is newer than another one.
+func (v *view) resumedAt(after, next *sample) time.Duration {
+	first := next.offered
+	for _, s := range v.all {
+		for _, m := range between(s.samples, after.time, next.time) {
+			if m.from == next.from && m.offered > 0 && m.status == 204 {
+				first = min(first, m.offered)
+			}
+		}
+	}
+	return first
 }
 
 // excusesDeduplicated is for a good sample of the current source that is missing. A source that has just become current
