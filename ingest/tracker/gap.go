@@ -68,7 +68,8 @@ func (t *Tracker) DecideAtGap(
 // that this leader has not heard, it knows only that earlier leaders have. The caller holds mu.
 func (g *group) possibleStandbys(state *fsm.Group) (names []string) {
 	for name, s := range g.sources {
-		if !s.neverCurrent && s.newest >= state.NewestAccepted-2*s.silenceTimeout().Milliseconds() {
+		mayCatchUp := s.newest > 0 && !s.isSilent(g.deps.Now())
+		if !s.neverCurrent && (mayCatchUp || s.newest >= state.NewestAccepted-2*s.silenceTimeout().Milliseconds()) {
 			names = append(names, name)
 		}
 	}

@@ -140,7 +140,7 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 		s.freshSince = now
 		// A source that has caught up has sent more than usual. One that is fresh again and again is only a little behind.
 		if s != current && (s.steadySince.After(s.freshAt) || now.Sub(s.freshAt) > presumedInterval) {
-			s.flow.restart(now)
+			s.flow.restart(now.Add(burstGap)) // its other shards follow
 		}
 	}
 	s.freshAt = now

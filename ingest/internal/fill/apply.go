@@ -139,13 +139,7 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	g := &t.targets.list[r.target]
 	last := g.find(r.lastBy, r.last)
 	lost := g.after(max(r.last+1, sc.time-g.interval()), isTakenAndGood)
-	if lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
-		return false
-	}
-	if !r.isLive() {
-		last = nil // it begins
-	}
-	if last == nil && (r.isLive() || g.isWhole(lost)) {
+	if !r.isLive() || last == nil || lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
 		return false
 	}
 	until := int64(forever)

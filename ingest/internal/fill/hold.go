@@ -252,11 +252,7 @@ func (t *Table) forgetHeld(logged sourceID) {
 		}
 	}
 	for i := range t.targets.list {
-		for k := range t.targets.list[i].scrapes {
-			if sc := &t.targets.list[i].scrapes[k]; sc.source != logged {
-				sc.samples = 0
-			}
-		}
+		t.targets.list[i].countAgain(logged)
 	}
 	if t.freeOwn(); t.held.count == 0 {
 		t.charge(-int64(cap(t.held.samples)) * heldBytes)

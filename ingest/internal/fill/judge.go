@@ -16,7 +16,7 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 			isNeeded = !t.isSuperseded(g, sc)
 		case sc.source == t.current:
 			isNeeded = t.isTrueAtLast(g, sc)
-		case g.after(sc.time, isTaken) != nil:
+		case g.after(sc.time, isInLog) != nil:
 		case sc.state == good:
 			isNeeded = t.closesHole(g, sc) && !t.hasBetter(g, sc)
 		case sc.state == failed:

@@ -117,8 +117,7 @@ func (t *Table) isGone(r *row) bool {
 	g := &t.targets.list[r.target]
 	next := g.after(r.last+1, isTakenAndGood)
 	isOfNext := func(h *held) bool { return h.time == next.time && h.kind == wire.Scraped }
-	return next != nil && r.isLive() && !r.has(isUp|isReport) && !t.held.contains(r, next.time, isOfNext) &&
-		g.isWhole(next) && !g.fullness.isShort(next)
+	return next != nil && r.isLive() && !r.has(isUp|isReport) && !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
 }
 
 // hasEnded says whether a standby's stale marker is true, although its scrape is not taken. The current source has not

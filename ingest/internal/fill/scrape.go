@@ -19,8 +19,8 @@ type scrape struct {
 	source        sourceID
 	state         scrapeState
 	verdict       verdict
-	flags         scrapeFlags
 	idle          uint8 // calls of Expire since its last sample
+	flags         scrapeFlags
 }
 
 type scrapeState uint8
@@ -40,7 +40,7 @@ const (
 	passed
 )
 
-type scrapeFlags uint8
+type scrapeFlags uint16
 
 const (
 	isReal       scrapeFlags = 1 << iota // without it, the time may be that of a loose series
@@ -51,6 +51,7 @@ const (
 	hasMarker                            // a stale marker of it is in the log
 	isFill                               // it was taken from a standby
 	endsTarget                           // its markers of buckets have gone into the log, whatever its verdict
+	wasWhole                             // it had come whole when its count of samples began again
 )
 
 func (sc *scrape) has(f scrapeFlags) bool { return sc.flags&f != 0 }
@@ -110,6 +111,9 @@ func (g *target) after(at int64, fits func(*scrape) bool) *scrape {
 }
 
 func isTaken(sc *scrape) bool { return sc.verdict == taken }
+
+// isInLog is isTaken, but for the markers of a failed scrape that came before its `up`.
+func isInLog(sc *scrape) bool { return sc.verdict == taken || sc.state == failed && sc.has(hasMarker) }
 
 func isTakenAndGood(sc *scrape) bool { return sc.verdict == taken && sc.state == good }
 

@@ -48,13 +48,33 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 	g.fullness.note(sc)
 }
 
+// countAgain prepares the scrapes of all sources but one for their requests being shown again. Those that are in the log
+// may not be.
+func (g *target) countAgain(besides sourceID) {
+	for i := range g.scrapes {
+		if sc := &g.scrapes[i]; sc.source != besides && isTakenAndGood(sc) && !sc.has(isFill) && g.isSurelyWhole(sc) {
+			sc.flags |= wasWhole
+		}
+	}
+	for i := range g.scrapes {
+		if sc := &g.scrapes[i]; sc.source != besides {
+			sc.samples = 0
+		}
+	}
+}
+
+// isSurelyWhole is isWhole, if no source has had a fuller scrape lately.
+func (g *target) isSurelyWhole(sc *scrape) bool {
+	return sc.has(wasWhole) || g.isWhole(sc) && !g.fullness.isShort(sc)
+}
+
 // isWhole says whether a good scrape has come whole. It then lacks no more of its size than its source's other scrapes
 // do. If that differs or is not known, it has as many samples as the scrapes before it.
 func (g *target) isWhole(sc *scrape) bool {
 	switch {
 	case !sc.has(hasUp):
 		return false
-	case sc.has(hasSize) && sc.samples >= sc.size:
+	case sc.has(wasWhole), sc.has(hasSize) && sc.samples >= sc.size:
 		return true
 	}
 	var previous *scrape

@@ -35,6 +35,9 @@ func (v *view) checkLive() {
 			continue
 		}
 		isLogged := slices.ContainsFunc(v.logged[s.key], func(p loggedPoint) bool { return isRecent(p.point) && p.at < v.end })
+		if isLogged && v.excusesSlowSearch() {
+			continue
+		}
 		v.fail("live: "+v.causeOfLag(isLogged), g, v.end, "%s lacks %v", s.key, newest)
 		return
 	}

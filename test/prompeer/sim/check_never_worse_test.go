@@ -26,7 +26,7 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	switch {
 	case missing == 0 || g.isStuck || o.excusesAgeLimit():
 		return missing == 0 && !g.isStuck
-	case o.counters.Backlog.Entries > 0 && o.excusesWait(first):
+	case o.counters.Backlog.Entries > 0 && (o.excusesWait(first) || o.excusesSlowSearch()):
 		g.isStuck = true
 		return false
 	case o.counters.Backlog.Entries > 0:
@@ -178,7 +178,7 @@ func (v *view) checkSwitchoversAreNeeded() {
 func (v *view) checkSilencesAreReal() {
 	for _, change := range v.switchovers[v.group.id] {
 		at := momentOf(change.At)
-		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || v.isOwnClockWrong(at) {
+		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || v.isOwnClockWrong(at) || v.happened(eventCutOff, at-15*time.Second, at) {
 			continue
 		}
 		old := v.group.servers[slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })]
@@ -186,14 +186,15 @@ func (v *view) checkSilencesAreReal() {
 			rounds := 0
 			for _, sc := range old.scrapes[t] {
 				_, acked, isWhole := sc.acked()
-				isInTime := isWhole && !sc.isShifted && acked < sc.began+old.deadline+time.Second
+				isUsual := sc.takes < time.Second || t.job == "slow" && sc.takes <= slowJobTakes
+				isInTime := isUsual && isWhole && !sc.isShifted && acked < sc.began+sc.takes+old.deadline+time.Second
 				if sc.began > at-3*t.interval && sc.began <= at+t.interval && isInTime {
 					rounds++
 				}
 			}
 			return rounds == 4
 		}
-		if !slices.ContainsFunc(old.targets, func(t *target) bool { return t.job != "slow" && !isPunctual(t) }) {
+		if !slices.ContainsFunc(old.targets, func(t *target) bool { return !isPunctual(t) }) {
 			v.fail("never worse: a healthy source counts as silent", v.group, at, "from %s to %s", change.From, change.To)
 		}
 	}

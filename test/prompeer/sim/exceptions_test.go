@@ -21,6 +21,7 @@ import (
 //  8. A counter is not filled beside a reset that leaves it more than half of its value, or between two resets.
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
 //  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
+//  11. Each batch with samples that the storage refuses takes several round trips, for which later samples wait.
 
 // skew returns how much the clocks of the group's servers differ.
 func (g *group) skew() time.Duration {
@@ -94,7 +95,8 @@ func (v *view) isLost(sc *scrape) bool {
 	isCutOff := slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
 		const formerWaitMax = 40 * time.Second
 		at := momentOf(s.At)
-		return at >= first && (s.Reason == fsm.ReasonSilence && at <= last || at+formerWaitMax <= last)
+		isSilent := s.Reason == fsm.ReasonSilence || v.happened(eventCutOff, at, at) && last-first > 15*time.Second
+		return at >= first && (isSilent && at <= last || at+formerWaitMax <= last)
 	})
 	return !isWhole || wasBuffered && isBufferLost || isCutOff
 }
@@ -223,6 +225,11 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	if v.isLost(m.scrape) || v.isMajorityWrong(momentOf(m.time)) || isBesideReset {
 		return true
 	}
+	// A series that has ended does not begin again with a stand-in for a part of a scrape.
+	interval, at := m.series.target.interval, momentOf(m.time)
+	if v.visibleAt(m.series, m.time) == nil && v.hasLostScrape(m.series.target, at-interval/2, at+interval/2) {
+		return true
+	}
 	// A new leader whose clock is wrong does not know how long the outage was, and believes no sample far behind it.
 	if at := next.offered; v.happened(eventNodeClock, at, at) && v.happened(eventBufferLost, at-time.Minute, at) {
 		return true
@@ -264,9 +271,24 @@ func (v *view) excusesDeduplicated(m *sample) bool {
 	return v.switchedOver(momentOf(m.time)-v.group.skew()-2*guard, m.acked) || v.isMajorityWrong(momentOf(m.time))
 }
 
-// excusesLag is for a series of which the storage lacks the last minutes. A tiny source's own target is a fill.
+// excusesLag is for a series of which the storage lacks the last minutes. A tiny source's own target is a fill. Alerts
+// are never filled, and a server's own database refuses them until its clock has reached one that was ahead.
 func (v *view) excusesLag(newest *sample) bool {
-	return newest.from.isTiny && v.group.skew() > guard
+	if newest.series.kind != alert {
+		return newest.from.isTiny && v.group.skew() > guard
+	}
+	changes := v.switchovers[v.group.id]
+	return len(changes) > 0 && slices.ContainsFunc(newest.series.samples, func(m *sample) bool {
+		last := changes[len(changes)-1]
+		return m.from.name == last.To && last.Reason == fsm.ReasonPromote && momentOf(m.time) > v.end && m.made < momentOf(last.At)
+	})
+}
+
+// excusesSlowSearch is exception 11, for a server whose clock was wrong for minutes.
+func (o *outcome) excusesSlowSearch() bool {
+	return o.lasting == lastsSlowStorage && slices.ContainsFunc(o.story, func(e event) bool {
+		return e.kind == eventClocks && e.group != nil && e.until-e.at > time.Minute
+	})
 }
 
 // excusesSilence is exception 10.

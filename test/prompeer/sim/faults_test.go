@@ -17,6 +17,7 @@ const (
 	eventLogFails   = "proposals fail"
 	eventClocks     = "clocks are off by hours"
 	eventNodeClock  = "the clock of the nodes is off by hours"
+	eventCutOff     = "a server cannot send"
 	eventOutage     = "the storage is unreachable"
 )
 
@@ -91,7 +92,7 @@ var faults = []fault{
 		t := pick(w, s.targets...)
 		return event{text: s.name + ", " + t.instance, group: s.group}, func() { s.changeTrouble(t, func(t *trouble) { t.timeouts = 1 }) }
 	}},
-	{name: "a server cannot send", draw: func(w *world, s *server) (event, func()) {
+	{name: eventCutOff, draw: func(w *world, s *server) (event, func()) {
 		lasts := w.between(time.Second, 90*time.Second)
 		return event{until: lasts, text: s.name, group: s.group}, counted(&s.cut, lasts)
 	}},

@@ -37,6 +37,8 @@ const (
 	warmUp   = 2 * time.Minute
 	settling = 8 * time.Minute // from the end of the random faults until the check of liveness
 	draining = 10 * time.Minute
+
+	slowJobTakes = 8 * time.Second
 )
 
 // world is one run.
@@ -255,7 +257,7 @@ func (w *world) drawServer(g *group, name string, isAgent, byLabels bool) *serve
 	}
 	for _, t := range g.targets {
 		if t.job == "slow" {
-			s.troubles[t] = trouble{takes: 8 * time.Second}
+			s.troubles[t] = trouble{takes: slowJobTakes}
 		}
 	}
 	if !isAgent {
