@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -96,10 +97,15 @@ func (u *upkeep) horizon() (ms int64, ok bool) {
 	if last := len(g.clocks) - 1; last < 0 || g.clocks[last].clock != clock {
 		g.clocks = append(g.clocks, clockReading{now, clock})
 	}
-	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patience {
+	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patienceMax { // the patience may grow
 		g.clocks = g.clocks[1:]
 	}
-	return min(g.clocks[0].clock, clock-patience.Milliseconds()), now.Sub(g.clocks[0].at) >= patience
+	for _, then := range slices.Backward(g.clocks) {
+		if now.Sub(then.at) >= patience {
+			return min(then.clock, clock-patience.Milliseconds()), true
+		}
+	}
+	return 0, false
 }
 
 // releaseDue writes fills for which the current source is overdue.

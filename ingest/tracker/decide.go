@@ -87,7 +87,9 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	defer g.mu.Unlock()
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
-	g.round, s.timeoutBefore = cmp.Or(s.servers.shortestInterval(), g.round), s.silenceTimeout()
+	g.knownRound = cmp.Or(s.servers.shortestInterval(), g.knownRound)
+	g.round = cmp.Or(g.knownRound, g.round)
+	s.timeoutBefore = s.silenceTimeout()
 	if reached, isBelieved := g.newestTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
 	}

@@ -27,7 +27,7 @@ func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	gap := c.MinTime - accepted
-	usual := max(g.policy(g.id).FailoverTimeout, s.servers.shortestInterval()*9/8) // no scrape is missing in a shorter gap
+	usual := max(g.policy(g.id).FailoverTimeout, g.knownRound*9/8) // no scrape is missing in a shorter gap
 	if _, isBelieved := g.newestTime(c); !isBelieved || gap <= usual.Milliseconds() {
 		return false, false
 	}

@@ -18,6 +18,8 @@ const (
 	// paceHorizon says how fast old observations lose weight. After an outage, the estimates are normal again after about three times
 	// paceHorizon.
 	paceHorizon = time.Minute
+	// sendDeadline is how long Prometheus waits by default for a request to fill.
+	sendDeadline = 5 * time.Second
 	// gapMax is the longest gap between requests that counts. A longer gap counts as gapMax.
 	gapMax = 10 * time.Minute
 )
@@ -56,8 +58,11 @@ func (l *longestGaps) add(earlier longestGaps, now time.Time) {
 	l.begin = now
 }
 
-// intervalFor returns the usual interval of a source that pauses so long in each round of scrapes.
-func intervalFor(pause time.Duration) time.Duration { return pause * 2 / 3 }
+// intervalFor returns the usual interval of a source that pauses so long in each round of scrapes. Twice that
+// leaves room for a request that waits to fill.
+func intervalFor(pause time.Duration) time.Duration {
+	return max(pause*2/3, min(pause, (pause+sendDeadline)/2))
+}
 
 // noteRequest notes that the source has sent a request.
 func (p *intervalEstimate) noteRequest(now time.Time) {
@@ -129,6 +134,8 @@ type rateEstimate struct {
 	at      time.Time
 	since   time.Time
 	density float64 // samples per byte; 0: not known yet
+	// isDensityStale says that density is from before since, when the bodies were probably fuller.
+	isDensityStale bool
 }
 
 func (f *rateEstimate) addBytes(now time.Time, bytes int) {
@@ -156,21 +163,21 @@ func (f *rateEstimate) skipUntil(until time.Time) {
 	}
 }
 
-// restart counts bytes from a time on, unless it waits for a later one. It keeps the samples per byte.
+// restart counts bytes from a time on, unless it waits for a later one. It keeps the samples per byte until then.
 func (f *rateEstimate) restart(from time.Time) {
 	if from.After(f.since) {
-		f.sum, f.since, f.at = 0, from, from
+		f.sum, f.since, f.at, f.isDensityStale = 0, from, from, true
 	}
 }
 
 // noteSamplesPerByte updates the samples per byte from a decoded body. It ignores bodies without samples.
-func (f *rateEstimate) noteSamplesPerByte(samples uint64, bytes int) {
+func (f *rateEstimate) noteSamplesPerByte(samples uint64, bytes int, now time.Time) {
 	if bytes == 0 || samples == 0 {
 		return
 	}
 	seen := float64(samples) / float64(bytes)
-	if f.density == 0 {
-		f.density = seen
+	if f.density == 0 || f.isDensityStale && now.After(f.since) {
+		f.density, f.isDensityStale = seen, false
 		return
 	}
 	f.density += 0.2 * (seen - f.density)

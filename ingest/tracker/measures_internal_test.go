@@ -52,9 +52,9 @@ func TestRateEstimate(t *testing.T) {
 			t.Errorf("a rate after %v", now.Sub(begin))
 		}
 		f.addBytes(now, 1000)
-		f.noteSamplesPerByte(200, 1000)
-		f.noteSamplesPerByte(0, 100) // metadata alone
-		f.noteSamplesPerByte(10, 0)
+		f.noteSamplesPerByte(200, 1000, time.Time{})
+		f.noteSamplesPerByte(0, 100, time.Time{}) // metadata alone
+		f.noteSamplesPerByte(10, 0, time.Time{})
 		now = now.Add(time.Second)
 	}
 	if rate := f.samplesPerSecond(now); !(rate >= 190 && rate <= 210) {

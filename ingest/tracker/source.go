@@ -97,7 +97,7 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s.readable = true
-	s.flow.noteSamplesPerByte(c.Samples(), bytes)
+	s.flow.noteSamplesPerByte(c.Samples(), bytes, g.deps.Now())
 	if c.Samples() == 0 {
 		s.metadata.noteMetadata(g.deps.Now())
 		return
@@ -171,7 +171,7 @@ func (s *Source) noteLag(lag time.Duration, now time.Time) {
 // freshnessTolerance is how much older a standby's newest sample may be than that of the current source. Up to then the standby counts as
 // fresh. Two servers scrape the same target up to an interval apart. Prometheus also waits up to five seconds for a request to fill.
 func freshnessTolerance(a, b *Source) time.Duration {
-	return max(5*time.Second, a.pace.interval, b.pace.interval)
+	return max(sendDeadline, a.pace.interval, b.pace.interval)
 }
 
 // lastHeard returns when the source last sent a request. This leader could not hear the source before its election, or while all requests

@@ -71,9 +71,9 @@ type group struct {
 	searched  time.Time        // when a search for silent sources of the group last found none
 	gapWait   gapWait
 	targets   comparedTargets
-	// round is the shortest scrape interval of the current source. It is presumedInterval until a target has come twice,
-	// and 0 in a group without the metric `up`.
-	round time.Duration
+	// round is the shortest scrape interval of the current source. Until a target has come twice, it is presumedInterval,
+	// and knownRound is 0. Both are 0 in a group without the metric `up`.
+	round, knownRound time.Duration
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool

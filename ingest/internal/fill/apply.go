@@ -82,10 +82,10 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 		if sc != nil && sc.verdict == open { // a later scrape had its verdict first
 			t.judgeBefore(g, sc.time+1)
 		}
-		return sc == nil || sc.verdict != passed || sc.state == good
+		return sc == nil || sc.verdict != passed || sc.state == good || g.staysUnfilled(r, h)
 	case sc == nil:
 		return false
-	case next != nil && t.wouldFallTo(r, h, *next):
+	case next != nil && t.wouldFallTo(r, h, sc, *next):
 		return false
 	case from != r.lastBy && t.fallsSoon(r, h.reading()) && !g.isPlainReset(r.last, r.value, h.reading()):
 		return false
@@ -96,14 +96,20 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 	return h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next)
 }
 
+// staysUnfilled says whether a hole follows a stale marker that a standby has contradicted, and no fill closes it.
+func (g *target) staysUnfilled(r *row, h *held) bool {
+	next := g.after(h.time, isTakenAndGood)
+	return h.kind == wire.StaleMarker && !r.has(isUp|isReport) && next != nil && isHole(next.time-h.time, 2*g.interval())
+}
+
 // wouldFallTo says whether a counter would fall from a held sample to the current source's next one, with no reset to explain it.
-func (t *Table) wouldFallTo(r *row, h *held, next wire.Reading) bool {
+func (t *Table) wouldFallTo(r *row, h *held, sc *scrape, next wire.Reading) bool {
 	if next.Time <= h.time || !r.has(isCounter) || !(h.value > next.Value) { // the value of a marker is NaN
 		return false
 	}
 	g := &t.targets.list[r.target]
-	if own := g.find(t.current, next.Time); own != nil && own.verdict == passed {
-		return false // it follows only if it does not fall
+	if own := g.find(t.current, next.Time); sc.verdict == taken && !sc.has(isFill) || own != nil && own.verdict == passed {
+		return false // the rest of a former source's scrape goes first; the next sample follows only if it does not fall
 	}
 	return h.value < r.value || !g.isPlainReset(h.time, h.value, next) // one reset explains one fall
 }

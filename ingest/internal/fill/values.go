@@ -107,9 +107,10 @@ func (g *target) isPlainReset(at int64, value float64, next wire.Reading) bool {
 	return g.wasReset(at, next.Time) && next.Value < value/2
 }
 
-// noteReadAfter notes that a scrape has a higher value than another source had at a later time.
+// noteReadAfter notes that a scrape has a higher value than another source had at a later time. If that
+// is later than any clock explains, there was a reset that no source could see.
 func (g *target) noteReadAfter(source sourceID, at, later int64) {
-	if sc := g.find(source, at); sc != nil && sc.has(isReal) && !g.wasReset(at, later) {
+	if sc := g.find(source, at); sc != nil && sc.has(isReal) && !g.wasReset(at, later) && later-at <= skewMax+int64(sc.took) {
 		sc.late = max(sc.late, int32(min(later-at, stepMax)))
 	}
 }

@@ -178,7 +178,10 @@ func (v *view) checkSwitchoversAreNeeded() {
 func (v *view) checkSilencesAreReal() {
 	for _, change := range v.switchovers[v.group.id] {
 		at := momentOf(change.At)
-		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || v.isOwnClockWrong(at) || v.happened(eventCutOff, at-15*time.Second, at) {
+		isNear := func(e event) bool {
+			return e.group == v.group && e.at <= at && e.until >= at-v.group.late-2*time.Minute
+		}
+		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || slices.ContainsFunc(v.story, isNear) {
 			continue
 		}
 		old := v.group.servers[slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })]
@@ -186,8 +189,7 @@ func (v *view) checkSilencesAreReal() {
 			rounds := 0
 			for _, sc := range old.scrapes[t] {
 				_, acked, isWhole := sc.acked()
-				isUsual := sc.takes < time.Second || t.job == "slow" && sc.takes <= slowJobTakes
-				isInTime := isUsual && isWhole && !sc.isShifted && acked < sc.began+sc.takes+old.deadline+time.Second
+				isInTime := isWhole && !sc.isShifted && acked < sc.began+sc.takes+old.deadline+time.Second
 				if sc.began > at-3*t.interval && sc.began <= at+t.interval && isInTime {
 					rounds++
 				}

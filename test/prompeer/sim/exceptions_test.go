@@ -234,6 +234,15 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	if at := next.offered; v.happened(eventNodeClock, at, at) && v.happened(eventBufferLost, at-time.Minute, at) {
 		return true
 	}
+	// Without fills only the new source has a backfill. After a long silence that begins at the group's newest sample.
+	isPassedOver := slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
+		at := momentOf(s.At)
+		isForgotten := at > last.acked+15*time.Minute && m.time <= s.Boundary+guard.Milliseconds()
+		return at > last.acked && at <= v.loggedAt(next) && (isForgotten || !v.group.isFill && at < m.offered && s.To != m.from.name)
+	})
+	if isPassedOver {
+		return true
+	}
 	// What a replaced source sends afterwards can only be a fill.
 	isOfFormer := slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
 		return s.From == m.from.name && momentOf(s.At) >= momentOf(m.time) && momentOf(s.At) <= m.offered
@@ -268,6 +277,10 @@ func (v *view) resumedAt(after, next *sample) time.Duration {
 // excusesDeduplicated is for a good sample of the current source that is missing. A source that has just become current
 // sends samples from before its time, for which the old one had a stale marker or nothing.
 func (v *view) excusesDeduplicated(m *sample) bool {
+	before := slices.DeleteFunc(slices.Clone(between(v.stored[m.series], m.time-lookback.Milliseconds(), m.time)), (*sample).isMarker)
+	if len(before) > 0 && v.group.skew() > guard && before[len(before)-1].from != m.from && isSmallFall(before[len(before)-1], m) {
+		return true // exceptions 4 and 8
+	}
 	return v.switchedOver(momentOf(m.time)-v.group.skew()-2*guard, m.acked) || v.isMajorityWrong(momentOf(m.time))
 }
 

@@ -37,8 +37,6 @@ const (
 	warmUp   = 2 * time.Minute
 	settling = 8 * time.Minute // from the end of the random faults until the check of liveness
 	draining = 10 * time.Minute
-
-	slowJobTakes = 8 * time.Second
 )
 
 // world is one run.
@@ -257,7 +255,7 @@ func (w *world) drawServer(g *group, name string, isAgent, byLabels bool) *serve
 	}
 	for _, t := range g.targets {
 		if t.job == "slow" {
-			s.troubles[t] = trouble{takes: slowJobTakes}
+			s.troubles[t] = trouble{takes: 8 * time.Second}
 		}
 	}
 	if !isAgent {
@@ -330,7 +328,7 @@ func (w *world) run() *outcome {
 	for _, s := range w.servers() {
 		s.stop(true)
 	}
-	time.Sleep(time.Minute + w.deadline)
+	time.Sleep(2*time.Minute + w.deadline) // a standby that stops last may still take over
 	isStuck := slices.ContainsFunc(w.groups, func(g *group) bool { return g.isStuck })
 	for deadline := w.now() + draining; w.now() < deadline; time.Sleep(10 * time.Second) {
 		if o.counters, _ = c.state.Load().Destination(destination); o.counters.Backlog.Entries == 0 || isStuck {
