@@ -82,7 +82,7 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 		if sc != nil && sc.verdict == open { // a later scrape had its verdict first
 			t.judgeBefore(g, sc.time+1)
 		}
-		return sc == nil || sc.verdict != passed || sc.state == good || g.staysUnfilled(r, h)
+		return sc == nil || sc.verdict != passed || sc.state == good || g.staysUnfilled(h)
 	case sc == nil:
 		return false
 	case next != nil && t.wouldFallTo(r, h, sc, *next):
@@ -97,9 +97,9 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 }
 
 // staysUnfilled says whether a hole follows a stale marker that a standby has contradicted, and no fill closes it.
-func (g *target) staysUnfilled(r *row, h *held) bool {
+func (g *target) staysUnfilled(h *held) bool {
 	next := g.after(h.time, isTakenAndGood)
-	return h.kind == wire.StaleMarker && !r.has(isUp|isReport) && next != nil && isHole(next.time-h.time, 2*g.interval())
+	return h.kind == wire.StaleMarker && next != nil && isHole(next.time-h.time, 2*g.interval())
 }
 
 // wouldFallTo says whether a counter would fall from a held sample to the current source's next one, with no reset to explain it.
