@@ -64,7 +64,7 @@ func (m *identityLabels) addName(name string, u use) {
 func (m *identityLabels) find(b []byte, off, n int, prefix uint64) *watched {
 	for i := m.table[slotOfName(prefix, n)]; i > 0; {
 		w := &m.names[i-1]
-		if w.prefix == prefix && w.name == string(b[off:off+n]) {
+		if w.prefix == prefix && len(w.name) == n && (n <= 8 || w.name == string(b[off:off+n])) {
 			return w
 		}
 		i = w.next

@@ -257,23 +257,21 @@ func sortLabels(labels []Label) {
 // isASCII says whether all bytes are below 0x80.
 func isASCII(b []byte) bool {
 	const top = 0x8080808080808080
-	for len(b) >= 32 {
-		if (binary.LittleEndian.Uint64(b)|binary.LittleEndian.Uint64(b[8:])|
-			binary.LittleEndian.Uint64(b[16:])|binary.LittleEndian.Uint64(b[24:]))&top != 0 {
-			return false
+	var all uint64
+	if len(b) < 32 {
+		for _, c := range b {
+			all |= uint64(c)
 		}
-		b = b[32:]
+		return all&top == 0
 	}
-	for len(b) >= 8 {
-		if binary.LittleEndian.Uint64(b)&top != 0 {
-			return false
+	for last := b[len(b)-32:]; ; b = b[32:] {
+		if len(b) <= 32 {
+			b = last // it overlaps the block before, which costs less than a loop over the rest
 		}
-		b = b[8:]
-	}
-	for _, c := range b {
-		if c >= 0x80 {
-			return false
+		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) |
+			binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
+		if len(b) == 32 {
+			return all&top == 0
 		}
 	}
-	return true
 }

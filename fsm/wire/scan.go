@@ -174,7 +174,7 @@ func (s *scanner) readSeries(field *fields) error {
 		series.from = int32(len(r.refs))
 	}
 	var m metadataV2
-	for f.next() {
+	for f.pos < len(f.b) && f.next() { // usually nothing is left
 		k := r.Protocol.seriesField(f.num)
 		switch {
 		case k == unknownField, s.trusted && k == labelField:

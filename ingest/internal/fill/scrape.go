@@ -68,8 +68,11 @@ const (
 
 // search returns the position of the first scrape that is not before a time.
 func (g *target) search(at int64) int {
-	if n := len(g.scrapes); n == 0 || g.scrapes[n-1].time < at {
-		return n
+	const nearEnd = 8 // nearly all samples belong to these
+	for n := len(g.scrapes); n > len(g.scrapes)-nearEnd; n-- {
+		if n == 0 || g.scrapes[n-1].time < at {
+			return n
+		}
 	}
 	i, _ := slices.BinarySearchFunc(g.scrapes, at, func(sc scrape, at int64) int { return cmp.Compare(sc.time, at) })
 	return i
