@@ -49,8 +49,8 @@ func (t *Table) releaseOldest(r *row, horizon int64) (isRemoved bool) {
 		return false
 	}
 	mayWait := overdue < retryTime+interval
-	if r.has(isLoose) && sc != nil { // its `up` may have come since
-		g.classify(r, sc, h.time)
+	if !r.has(isScraped) && sc != nil { // its `up` may have come since
+		g.classify(r, from, sc, h.time)
 	}
 	if !r.has(isScraped) || sc == nil {
 		return t.releaseLoose(r, mayWait)

@@ -147,7 +147,7 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	}
 	sc := g.find(from, s.Time)
 	if !r.has(isScraped) {
-		if g.classify(r, sc, s.Time); r.has(isLoose) {
+		if g.classify(r, from, sc, s.Time); r.has(isLoose) {
 			return nil
 		}
 	}
@@ -191,8 +191,9 @@ func toInt32(v, most float64) int32 {
 }
 
 // classify finds out whether a series has the times of its target's scrapes. sc is the scrape at the time of its next
-// sample, or nil. The first sample of a series may come before its `up`, and leaves the question open.
-func (g *target) classify(r *row, sc *scrape, at int64) {
+// sample, or nil. The first sample of a series may come before its `up`, and leaves the question open. So do
+// those of a shard that has caught up before that of `up`.
+func (g *target) classify(r *row, from sourceID, sc *scrape, at int64) {
 	wasAt := func(source sourceID, earlier int64) bool {
 		sc := g.find(source, earlier)
 		return sc != nil && sc.has(isReal)
@@ -204,9 +205,16 @@ func (g *target) classify(r *row, sc *scrape, at int64) {
 	case r.has(isAlert):
 	case isTwice, r.step == 0 && (now || logged || seen):
 		r.flags = r.flags&^isLoose | isScraped
+	case !r.has(isRule|isLoose) && g.isUpBehind(from, at):
 	case r.last != never && r.last != at || r.seen != never && r.seen != at:
 		r.flags |= isLoose
 	}
+}
+
+// isUpBehind says whether a target is scraped, and a source has not sent its `up` for a time yet.
+func (g *target) isUpBehind(source sourceID, at int64) bool {
+	p := g.presenceOf(source)
+	return g.hasScrapes() && !p.hasLeft && isHole(at-p.newest(), g.interval())
 }
 
 // reopen prepares the scrapes for another current source. Those of its own that were not needed may be needed now.
