@@ -44,6 +44,21 @@ func TestIntervalEstimate(t *testing.T) {
 	}
 }
 
+func TestOnePauseLengthensTheIntervalUpToARound(t *testing.T) {
+	var p intervalEstimate
+	now := begin
+	for _, gap := range slices.Concat(slices.Repeat([]time.Duration{time.Second}, 20), []time.Duration{42 * time.Second, time.Second}) {
+		now = now.Add(gap)
+		p.noteRequest(now)
+	}
+	if timeout := 2 * p.usual(time.Minute); timeout < 47*time.Second {
+		t.Errorf("with scrapes of a minute, the next pause counts as a silence after %v", timeout)
+	}
+	if usual := p.usual(time.Second); usual != p.interval {
+		t.Errorf("with scrapes of a second, an outage has made the interval %v, not %v", usual, p.interval)
+	}
+}
+
 func TestRateEstimate(t *testing.T) {
 	var f rateEstimate
 	now := begin

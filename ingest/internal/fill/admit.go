@@ -299,12 +299,13 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 			r.noteStep(s.Time - r.last)
 		}
 		if s.Value < r.value && r.has(isCounter) {
+			if r.hasValueOf(from) {
+				r.noteFall(s.Value)
+				g.noteReset(r.last, s.Time) // a new table learns it only here
+			}
 			resetFrom := g.resetFrom(r.last, s.Time)
 			if r.has(isScraped) && (g.resetLogged < resetFrom && resetFrom != forever || g.resetLogged < s.Time-skewMax) {
 				g.resetLogged = s.Time
-			}
-			if r.hasValueOf(from) {
-				r.noteFall(s.Value)
 			}
 		}
 		r.value = s.Value

@@ -104,7 +104,7 @@ func (g *target) staysUnfilled(h *held) bool {
 
 // wouldFallTo says whether a counter would fall from a held sample to the current source's next one, with no reset to explain it.
 func (t *Table) wouldFallTo(r *row, h *held, sc *scrape, next wire.Reading) bool {
-	if next.Time <= h.time || !r.has(isCounter) || !(h.value > next.Value) { // the value of a marker is NaN
+	if isLower := next.Time > h.time && r.has(isCounter) && next.Value < h.value; !isLower {
 		return false
 	}
 	g := &t.targets.list[r.target]

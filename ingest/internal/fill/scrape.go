@@ -115,7 +115,7 @@ func (g *target) after(at int64, fits func(*scrape) bool) *scrape {
 
 func isTaken(sc *scrape) bool { return sc.verdict == taken }
 
-// isInLog is isTaken, but for the markers of a failed scrape that came before its `up`.
+// isInLog is also true for a failed scrape whose markers went into the log before it had a verdict.
 func isInLog(sc *scrape) bool { return sc.verdict == taken || sc.state == failed && sc.has(hasMarker) }
 
 func isTakenAndGood(sc *scrape) bool { return sc.verdict == taken && sc.state == good }
