@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -13,7 +14,8 @@ const lagMax = time.Minute
 func (v *view) checkLive() {
 	g := v.group
 	for _, s := range v.all {
-		isChecked := s.kind == counter && !s.target.isFederated && (s.target.job != "own" || g.isFill) || s.kind == alert
+		isChecked := s.kind == counter && !s.target.isFederated && (s.target.job != "own" || g.isFill) ||
+			s.kind == alert && !strings.Contains(s.key, "pending") // only one server may have that state
 		var newest *sample
 		for _, m := range s.samples {
 			if m.isGood() && !m.isShifted() && m.offered > 0 && m.offered < v.end {

@@ -166,7 +166,8 @@ func (v *view) checkSwitchoversAreNeeded() {
 					last = sc.began
 				}
 			}
-			return reached-last > t.interval*2+10*time.Second
+			isBack := func(sc *scrape) bool { return sc.isGood && sc.began > last && sc.began-last <= t.interval*5/2 }
+			return reached-last > t.interval*2+10*time.Second || !slices.ContainsFunc(old.scrapes[t], isBack)
 		}
 		if !slices.ContainsFunc(v.group.targets, missedTwo) {
 			v.fail("never worse: a needless switchover", v.group, at, "from %s to %s", change.From, change.To)

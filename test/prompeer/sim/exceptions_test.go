@@ -19,6 +19,7 @@ import (
 //     The rules of a new source count from the last sample of the old one. A series is forgotten after 15 minutes.
 //  7. A stale marker or `up` = 0 that waits for its evidence is lost with the leader's memory.
 //  8. A counter is not filled beside a reset that leaves it more than half of its value, or between two resets.
+//     A reset that follows another one too soon to show looks like a wrong clock.
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
 //  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
 //  11. Each batch with samples that the storage refuses takes several round trips, for which later samples wait.
@@ -217,16 +218,27 @@ func isSmallFall(from, to *sample) bool {
 		from.series.target.wasReset(readAt(from), readAt(to))
 }
 
+// wasResetTwice is exception 8: two resets of a target were at most so far apart, the second one between two moments.
+func (t *target) wasResetTwice(within, from, to time.Duration) bool {
+	for i := 1; i < len(t.resets); i++ {
+		if at := t.resets[i]; at-t.resets[i-1] <= within && at >= from && at <= to {
+			return true
+		}
+	}
+	return false
+}
+
 // excusesHole is for a standby's sample that fits between two stored ones.
 func (v *view) excusesHole(last, m, next *sample) bool {
 	isBesideReset := slices.ContainsFunc(between(m.series.samples, last.time, next.time), func(o *sample) bool {
 		return isSmallFall(last, o) || isSmallFall(o, next) || o.value < last.value && next.value < o.value
 	})
-	if v.isLost(m.scrape) || v.isMajorityWrong(momentOf(m.time)) || isBesideReset {
+	interval, at := m.series.target.interval, momentOf(m.time)
+	isAfterHiddenReset := m.series.target.wasResetTwice(interval*3/2, at-5*time.Minute, at)
+	if v.isLost(m.scrape) || v.isMajorityWrong(at) || isBesideReset || isAfterHiddenReset {
 		return true
 	}
 	// A series that has ended does not begin again with a stand-in for a part of a scrape.
-	interval, at := m.series.target.interval, momentOf(m.time)
 	if v.visibleAt(m.series, m.time) == nil && v.hasLostScrape(m.series.target, at-interval/2, at+interval/2) {
 		return true
 	}
@@ -278,8 +290,12 @@ func (v *view) resumedAt(after, next *sample) time.Duration {
 // sends samples from before its time, for which the old one had a stale marker or nothing.
 func (v *view) excusesDeduplicated(m *sample) bool {
 	before := slices.DeleteFunc(slices.Clone(between(v.stored[m.series], m.time-lookback.Milliseconds(), m.time)), (*sample).isMarker)
-	if len(before) > 0 && v.group.skew() > guard && before[len(before)-1].from != m.from && isSmallFall(before[len(before)-1], m) {
-		return true // exceptions 4 and 8
+	if len(before) > 0 && v.group.skew() > guard && m.series.kind.isCounter() { // exceptions 4 and 8
+		last, at := before[len(before)-1], momentOf(m.time)
+		isTwice := m.series.target.wasResetTwice(2*time.Minute, at-time.Minute-v.group.skew(), at+v.group.skew())
+		if last.from != m.from && (isSmallFall(last, m) || isTwice) {
+			return true
+		}
 	}
 	return v.switchedOver(momentOf(m.time)-v.group.skew()-2*guard, m.acked) || v.isMajorityWrong(momentOf(m.time))
 }
