@@ -109,7 +109,7 @@ func (r *rule) chooseSource() (to, reason string) {
 		return to, ReasonWeight
 	}
 	if r.isSilent(r.g.Current) {
-		return r.bestStandby(r.preferGapless(r.listStandbys(r.hasNewerSamples))), ReasonSilence
+		return r.bestSuccessor(r.listStandbys(r.hasNewerSamples)), ReasonSilence
 	}
 	if to = r.bestStandby(r.listStandbys(r.isAheadOfLaggingSource)); to != "" || r.g.Promoted == r.g.Current {
 		return to, ReasonLag
@@ -125,7 +125,7 @@ func (r *rule) replaceWrongClock() string {
 	}
 	// Timestamps that targets have set may still move NewestAccepted on.
 	isUpToDate := func(_ string, a Arrival) bool { return a.Newest > r.g.NewestAccepted-FutureMax.Milliseconds() }
-	return r.bestStandby(r.preferGapless(r.listStandbys(isUpToDate)))
+	return r.bestSuccessor(r.listStandbys(isUpToDate))
 }
 
 // scrapesMoreTargets says whether a source should take over because it scrapes all targets of the current source, and
@@ -196,13 +196,16 @@ func (r *rule) listStandbys(fits func(string, Arrival) bool) []string {
 	return slices.DeleteFunc(fitting, func(name string) bool { return r.arrivals[name].Rate < EnoughShare*most })
 }
 
-// preferGapless returns those of the standbys that can take over without a gap. If none can, it returns all.
-func (r *rule) preferGapless(standbys []string) []string {
-	gapless := slices.DeleteFunc(slices.Clone(standbys), func(name string) bool { return !r.bufferLeavesNoGap(r.arrivals[name]) })
-	if len(gapless) == 0 {
-		return standbys
+// bestSuccessor is bestStandby for a current source that has failed. It prefers the standbys that can take over without a gap, and of
+// those the ones that lack none of its targets.
+func (r *rule) bestSuccessor(standbys []string) string {
+	for _, isBetter := range []func(Arrival) bool{r.bufferLeavesNoGap, func(a Arrival) bool { return !a.LacksTargets }} {
+		better := slices.DeleteFunc(slices.Clone(standbys), func(name string) bool { return !isBetter(r.arrivals[name]) })
+		if len(better) > 0 {
+			standbys = better
+		}
 	}
-	return gapless
+	return r.bestStandby(standbys)
 }
 
 // bestStandby chooses among standbys: by weight, then by newest sample, then by name.

@@ -46,7 +46,9 @@ func (l *longestGaps) note(gap time.Duration, now time.Time) time.Duration {
 	if now.Sub(l.begin) > presumedInterval+paceKnown {
 		l.begin, l.gaps = now, [3]time.Duration{0, l.gaps[0], l.gaps[1]}
 	}
-	l.gaps[0] = max(l.gaps[0], min(gap, presumedInterval))
+	if gap <= presumedInterval+sendDeadline { // a longer one is an outage, or shows in the mean
+		l.gaps[0] = max(l.gaps[0], min(gap, presumedInterval))
+	}
 	return min(l.gaps[1], l.gaps[2])
 }
 
@@ -74,12 +76,12 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	if gap <= 0 {
 		return // the clock stood still or was set back
 	}
+	pause := p.pauses.note(gap, now)
 	if !p.isNew() { // a much longer gap is probably an outage
 		gap = min(gap, max(2*p.interval, presumedInterval))
 	}
 	p.last = now
 	gap = min(gap, gapMax)
-	pause := p.pauses.note(gap, now)
 	if p.interval == 0 {
 		p.noteFirstGaps(gap)
 		return

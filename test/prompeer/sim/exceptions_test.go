@@ -122,7 +122,8 @@ func (v *view) isLate(sc, other *scrape) bool {
 
 func (v *view) excusesFall(last, m *sample) bool {
 	isResetTwice := v.group.skew() > guard && m.series.target.wasReset(readAt(m), readAt(last))
-	return last.from != m.from && (!v.group.isFill || isResetTwice) || v.isMajorityWrong(momentOf(m.time)) || v.isMajorityWrong(v.loggedAt(m))
+	return last.from != m.from && (!v.group.isFill || isResetTwice) || v.isMajorityWrong(momentOf(m.time)) ||
+		v.isMajorityWrong(v.loggedAt(m)) || v.isMajorityWrong(v.loggedAt(last))
 }
 
 func (v *view) excusesTornScrape(t *target, ms int64) bool {
