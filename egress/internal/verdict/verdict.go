@@ -244,7 +244,7 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Recheck, N: singlesAll}
 	case r.HasRepeats && isLate && a.Partial && f.Finding != Alike: // all but the newest would be refused as repeats
 		return Verdict{Action: KeepNewest, Reason: payload.DroppedUnconfirmed}
-	case r.HasRepeats && !a.Partial && (isLate || !isKnown(s, a)):
+	case r.HasRepeats && !a.Partial && (isLate || !isKnown(s, a) || r.MayBeRepeat): // an earlier leader may have sent only the older part
 		return Verdict{Action: SplitByTime}
 	}
 	return searchSeries(s, f, a)
