@@ -74,7 +74,9 @@ func (l *leadership) bufferRequest(ctx context.Context, rq *request) (a answer, 
 		counts.Add(&rq.scan.Rejected)
 		rq.seen.NoteCounts(counts, rq.scan.readUps(), len(rq.body))
 		a.written = newWrittenCounts(counts)
-		rq.releaseScan() // release the decoded body: buffering may take seconds, and does not need it
+		if rq.epoch != 0 || !l.budget.isHalfFree() { // buffering may take seconds; a former current source's scan may be cut
+			rq.releaseScan()
+		}
 	}
 	r := standby.Request{ID: rq.requestID(), Source: rq.source(), Protocol: rq.protocol, Body: rq.body}
 	err = l.standbys.Add(ctx, r, func() error {
@@ -86,7 +88,8 @@ func (l *leadership) bufferRequest(ctx context.Context, rq *request) (a answer, 
 	if rq.seen.SetRejected(err != nil); err != nil {
 		return a, err
 	}
-	l.fills.noteBuffered(r.Source)
+	l.fills.noteBuffered(ctx, rq)
+	rq.releaseScan()
 	if err = l.node.Confirm(ctx); err != nil {
 		return a, fmt.Errorf("cannot confirm that this node leads: %w", err)
 	}

@@ -114,12 +114,17 @@ func (f *fills) noteStandbys(buffered []standby.Source) {
 	}
 }
 
-// noteBuffered lets a table read a standby's first request before noteStandbys has found it.
-func (f *fills) noteBuffered(s standby.Source) {
+// noteBuffered lets a table read a standby's first request before noteStandbys has found it, and each one that is scanned
+// already while its scan is there.
+func (f *fills) noteBuffered(ctx context.Context, rq *request) {
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if g := f.groups[s.Group]; g != nil && !slices.Contains(g.standbys, s.Name) {
-		g.standbys = append(slices.Clip(g.standbys), strings.Clone(s.Name))
+	g := f.groups[rq.from.Group]
+	if g != nil && !slices.Contains(g.standbys, rq.from.Source) {
+		g.standbys = append(slices.Clip(g.standbys), strings.Clone(rq.from.Source))
+	}
+	f.mu.Unlock()
+	if g != nil && rq.scan != nil && f.isFilling(g.id) {
+		f.readScanned(ctx, g, rq)
 	}
 }
 
@@ -221,7 +226,6 @@ func (f *fills) followSwitchover(g *groupFills) {
 
 // noteSwitchover notes the group's last switchover, if it is not over yet.
 func (f *fills) noteSwitchover(g *groupFills) {
-	g.postponed = nil
 	if state, _ := f.l.state.Group(g.id); state.OpenSwitchover != nil {
 		g.former, g.switchedAt = state.History[len(state.History)-1].From, f.l.now()
 	}
@@ -233,7 +237,7 @@ func (g *groupFills) forgetHeld() {
 	g.table.ForgetHeld()
 }
 
-// restorePostponed carries the postponed samples of the current source, which are in no buffer, over to a new table.
+// restorePostponed carries the postponed samples, which are in no buffer, over to a new table.
 func (f *fills) restorePostponed(g *groupFills) {
 	if len(g.postponed) > 0 && f.isFilling(g.id) { // their evidence comes first
 		clock, _ := g.table.Clock()
@@ -241,7 +245,7 @@ func (f *fills) restorePostponed(g *groupFills) {
 	}
 	for _, own := range g.postponed {
 		if rq, err := f.decodeFor(g.id, fill.Fill{Own: own, Source: g.current}); err == nil {
-			if g.table.Postpone(f.bodyOf(rq)) != nil {
+			if g.table.Postpone(f.bodyOf(rq), own) != nil {
 				g.isBroken.Store(true)
 			}
 			rq.releaseScan()

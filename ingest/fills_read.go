@@ -99,6 +99,35 @@ func (f *fills) readUpTo(g *groupFills, upTo int64) {
 	}
 }
 
+// A standby's response waits so long for the table, and for so many earlier requests that it has not read.
+const scannedWait, scannedAfterMax = 10 * time.Millisecond, 8
+
+// readScanned shows the table a request that has just been buffered, which saves its second scan. If the table is busy or
+// behind, the request is left to readStandbys.
+func (f *fills) readScanned(ctx context.Context, g *groupFills, rq *request) {
+	body := f.bodyOf(rq)
+	ctx, cancel := context.WithTimeout(ctx, scannedWait)
+	defer cancel()
+	if f.acquireTable(ctx, g) != nil {
+		return
+	}
+	defer g.release()
+	for n := 0; n <= scannedAfterMax && !g.isClosed; n++ {
+		clock, _ := g.table.Clock()
+		next := f.findUnread(g, clock)
+		if next.item != nil && next.item.ID == rq.requestID() && next.source == rq.from.Source {
+			next.rq, next.body = rq, body
+			f.hold(g, &next)
+			return
+		}
+		if !f.load(g, &next) {
+			return
+		}
+		f.hold(g, &next)
+		next.release()
+	}
+}
+
 // readStandbys shows the table the buffered requests in the background. It decodes each one while the group is not
 // locked, so that live requests wait only for the table itself.
 func (u *upkeep) readStandbys(ctx context.Context) {

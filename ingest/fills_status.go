@@ -77,7 +77,7 @@ func (u *upkeep) compare(countsShared bool) {
 		if countsShared {
 			u.sharesFew = g.table.SharesFewSeries()
 		}
-		u.noteComparisons(g.table.Compare(horizon), &status)
+		u.noteComparisons(g.table.Compare(horizon.Usual), &status)
 		disordered := g.table.Disordered()
 		status.DisorderedTargets, status.DisorderedJobs = disordered.Targets, disordered.Jobs
 	}

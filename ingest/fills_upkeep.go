@@ -88,24 +88,29 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 // horizon returns the sample time up to which the current source has sent all that it has. Its shards send at different
 // moments, so that is its clock less the patience, and no later than the clock was that long ago: a source that catches
 // up moves its clock on with the first shard.
-func (u *upkeep) horizon() (ms int64, ok bool) {
+func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 	g, now, patience := u.g, u.l.now(), u.patience(u.g.id)
 	clock, ok := g.table.Clock()
 	if !ok {
-		return 0, false
+		return h, false
 	}
 	if last := len(g.clocks) - 1; last < 0 || g.clocks[last].clock != clock {
 		g.clocks = append(g.clocks, clockReading{now, clock})
 	}
-	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patienceMax { // the patience may grow
+	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patienceMax+fill.RetryTime { // the patience may grow
 		g.clocks = g.clocks[1:]
 	}
-	for _, then := range slices.Backward(g.clocks) {
-		if now.Sub(then.at) >= patience {
-			return min(then.clock, clock-patience.Milliseconds()), true
+	before := func(wait time.Duration) (int64, bool) {
+		for _, then := range slices.Backward(g.clocks) {
+			if now.Sub(then.at) >= wait {
+				return min(then.clock, clock-wait.Milliseconds()), true
+			}
 		}
+		return 0, false
 	}
-	return 0, false
+	h.Retried, _ = before(patience + fill.RetryTime)
+	h.Usual, ok = before(patience)
+	return h, ok
 }
 
 // releaseDue writes fills for which the current source is overdue.

@@ -21,6 +21,8 @@ type budget struct {
 	arriving list.List // bodies that are being read (type arrivingBody), in the order in which they began
 }
 
+func (b *budget) isHalfFree() bool { return b.used.Load() < b.max.Load()/2 }
+
 // arrivalMin is the time that every body gets to arrive. If memory is short after that, highlander stops reading the body.
 const arrivalMin = time.Second
 

@@ -211,7 +211,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 func (t *Table) standsIn(r *row, own *scrape) bool {
 	g := &t.targets.list[r.target]
 	if lacked := g.after(r.last+1, isTakenAndGood); lacked != nil && r.isLive() {
-		return lacked.source != t.current
+		return lacked.source != t.current && own.time-r.last >= g.interval()/2
 	}
 	return own.time >= g.newestForeign
 }
@@ -233,7 +233,18 @@ func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 	if own.state != good || last == nil || last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
 		return false
 	}
-	return isHole(g.after(last.time+1, isOf(t.current)).time-last.time, g.interval())
+	began := own.time
+	if r.held != 0 {
+		began = min(began, t.held.oldest(r).time)
+	}
+	for at := last.time; at < began; {
+		next := min(began, g.after(at+1, isOf(t.current)).time)
+		if isHole(next-at, g.interval()) {
+			return true
+		}
+		at = next
+	}
+	return false
 }
 
 // judgeWithoutStandbys is judgeOwn for a group that gets no fills at the moment.

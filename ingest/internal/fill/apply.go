@@ -152,8 +152,9 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	if next != nil {
 		until = next.Time
 	}
-	if fill := g.after(max(sc.time, lost.time)+1, func(sc *scrape) bool { return sc.verdict == taken && sc.source != t.current }); fill != nil {
-		until = min(until, fill.time)
+	endsHole := func(sc *scrape) bool { return sc.verdict == taken && (sc.source != t.current || sc.state == failed) }
+	if end := g.after(max(sc.time, lost.time)+1, endsHole); end != nil {
+		until = min(until, end.time)
 	}
 	return lost.time < until && until != forever && t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
 }

@@ -71,7 +71,7 @@ func (t *Table) AwaitsFormer(name string) bool {
 			continue
 		}
 		last := g.before(forever, func(sc *scrape) bool { return sc.source == former && sc.verdict == taken })
-		if last != nil && t.lacks(r, last) && (last.state == good && !g.isWhole(last) || last.state != good && r.lastBy == former) {
+		if last != nil && t.lacks(r, last) && (last.state == good && !g.isSurelyWhole(last) || last.state != good && r.lastBy == former) {
 			return true
 		}
 	}

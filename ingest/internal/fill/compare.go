@@ -25,7 +25,7 @@ type Lack struct {
 
 const jobsMax = 5
 
-// Compare compares each standby with the current source. horizon is as for Release.
+// Compare compares each standby with the current source. horizon is Horizon.Usual.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i, name := range t.sources {
 		standby := sourceID(i + 1)

@@ -62,13 +62,18 @@ func (t *Table) OldestHeld() (arrived int64, ok bool) {
 // Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. Before the same
 // request is shown again, ForgetHeld must be called. age is the time since the request arrived.
 func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) {
-	from := t.sourceID(source)
+	t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
+}
+
+func (t *Table) holdRequest(b Body, of request) {
+	from := of.source
 	newest, isBelieved := b.Counts.BelievedTime(b.Believed)
 	if from == 0 || from == t.current || b.Counts.Samples() == 0 || !isBelieved {
 		return
 	}
 	t.newest[from-1] = max(t.newest[from-1], newest)
-	rq := t.held.addRequest(request{item: item, source: from, scraped: max(newest, t.clock-age.Milliseconds()), holds: 1})
+	of.scraped, of.holds = max(of.scraped, newest), 1
+	rq := t.held.addRequest(of)
 	defer t.held.releaseRequest(rq)
 	for i := range b.Series {
 		at := t.findRow(b, i)

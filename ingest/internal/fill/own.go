@@ -13,9 +13,9 @@ import (
 type Own struct {
 	Body     []byte
 	Protocol wire.Protocol
-	source   sourceID // after a switchover, its samples count as those of a standby
-	series   []int32  // the indices that its series had in the request, ascending
-	idle     int      // calls of Expire since it came
+	Source   string  // after a switchover, its samples count as those of a standby
+	series   []int32 // the indices that its series had in the request, ascending
+	idle     int     // calls of Expire since it came
 }
 
 // IndexOf returns the index in Body of the series that a Fill names.
@@ -32,14 +32,20 @@ type ownSamples struct {
 	hasEvidence bool     // one of their scrapes may have a verdict now
 }
 
-// Postponed returns the current source's requests that may have postponed samples. A table that replaces this one gets
-// them by Postpone.
-func (t *Table) Postponed() []*Own {
-	return slices.DeleteFunc(slices.Clone(t.own.requests), func(own *Own) bool { return own.source != t.current })
-}
+// Postponed returns the requests that may have postponed samples. A table that replaces this one gets them by Postpone.
+func (t *Table) Postponed() []*Own { return slices.Clone(t.own.requests) }
 
-// Postpone holds the stale markers and `up` = 0 of a request of the current source that the log does not have.
-func (t *Table) Postpone(b Body) error {
+// Postpone holds the stale markers and `up` = 0 that the log does not have of a request that its source sent while it was current.
+func (t *Table) Postpone(b Body, of *Own) error {
+	if from := t.sourceID(of.Source); from != t.current {
+		own := &Own{Body: of.Body, Protocol: of.Protocol, Source: of.Source}
+		for i := range b.Series {
+			own.series = append(own.series, int32(i))
+		}
+		t.keepOwn(own)
+		t.holdRequest(b, request{own: own, source: from, scraped: never})
+		return nil
+	}
 	a := admission{Table: t, body: b}
 	defer t.freeInspected()
 	t.Inspect(b)
@@ -58,7 +64,7 @@ func (t *Table) Postpone(b Body) error {
 // request among those with held samples.
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
-		a.own = &Own{Protocol: a.body.Protocol, source: a.current}
+		a.own = &Own{Protocol: a.body.Protocol, Source: a.sources[a.current-1]}
 		newest, _ := a.body.Counts.BelievedTime(a.body.Believed)
 		a.request = a.held.addRequest(request{own: a.own, source: a.current, scraped: newest, holds: 1})
 	}
@@ -78,11 +84,14 @@ func (a *admission) copyOwn() error {
 	if err != nil || len(parts) != 1 {
 		return fmt.Errorf("copy %d series of a request into one body, got %d: %w", len(a.own.series), len(parts), err)
 	}
-	all := &a.Table.own
 	a.own.Body = parts[0].Body
-	all.requests = append(all.requests, a.own)
-	a.chargeOwn(int64(len(a.own.Body)))
+	a.keepOwn(a.own)
 	return nil
+}
+
+func (t *Table) keepOwn(own *Own) {
+	t.own.requests = append(t.own.requests, own)
+	t.chargeOwn(int64(len(own.Body)))
 }
 
 // chargeOwn is charge for memory that is taken already.

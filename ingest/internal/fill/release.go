@@ -3,6 +3,7 @@ package fill
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
 )
@@ -10,18 +11,23 @@ import (
 const (
 	// releaseMax is about the largest number of fills that one call of Release returns.
 	releaseMax = 20_000
-	// retryTime is how much longer a sample is held if a shard of a source is late. Prometheus repeats a request after 30 s.
-	retryTime = 70_000
+	// RetryTime is how much longer a sample is held if a shard of a source is late. Prometheus repeats a request after 30 s.
+	RetryTime = 70 * time.Second
 )
 
-// Release decides about the held samples for which the current source is overdue. horizon is a sample time up to which
-// the current source has sent all that it has, but for a shard that must retry. If isDone is false, the caller should
+// Horizon has sample times up to which the current source has sent all that it has.
+type Horizon struct {
+	Usual   int64 // but for a shard that must retry
+	Retried int64 // RetryTime earlier
+}
+
+// Release decides about the held samples for which the current source is overdue. If isDone is false, the caller should
 // write the fills and call again. The list is valid until the next call of the table.
-func (t *Table) Release(horizon int64) (fills []Fill, isDone bool) {
+func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
 	t.settlePostponed()
-	if !slices.ContainsFunc(t.held.requests, func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon }) {
+	if !slices.ContainsFunc(t.held.requests, func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
 	}
 	for ; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
@@ -36,19 +42,19 @@ func (t *Table) Release(horizon int64) (fills []Fill, isDone bool) {
 }
 
 // releaseOldest removes the oldest held sample of a series if it is due, and makes a fill of it if it is needed.
-func (t *Table) releaseOldest(r *row, horizon int64) (isRemoved bool) {
+func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	g, h := &t.targets.list[r.target], t.held.oldest(r)
 	from, interval := t.held.sourceOf(h), g.interval()
 	if !g.hasScrapes() {
 		interval = cmp.Or(t.intervalOf(r), interval)
 	}
 	// The current source's scrape for a held one begins at most half an interval later, and takes a part of an interval.
-	due := horizon - min(interval, interval/2+presumedStep/2)
+	due := horizon.Usual - min(interval, interval/2+presumedStep/2)
 	overdue, sc := due-t.held.requests[h.request].scraped, g.find(from, h.time)
 	if isDecided := sc != nil && sc.verdict != open && h.time <= due; overdue < 0 && !isDecided { // the shards follow together
 		return false
 	}
-	mayWait := overdue < retryTime+interval
+	mayWait := overdue < horizon.Usual-horizon.Retried+interval
 	if !r.has(isScraped) && sc != nil { // its `up` may have come since
 		g.classify(r, from, sc, h.time)
 	}

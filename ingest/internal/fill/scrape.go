@@ -235,7 +235,13 @@ func (g *target) reopen(current sourceID) {
 // oldest held sample are some scrapes further.
 func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	for i := range g.sources {
-		g.sources[i].age = min(g.sources[i].age, idleMax) + 1
+		p := &g.sources[i]
+		p.age, p.shortFor = min(p.age, idleMax)+1, min(p.shortFor, idleMax)+1
+		if g.before(forever, func(sc *scrape) bool {
+			return sc.source == p.source && sc.idle == 0 && sc.state == good && !g.fullness.isShort(sc)
+		}) != nil {
+			p.shortFor = 0
+		}
 	}
 	g.fullness.endPeriod()
 	needed := int64(never)

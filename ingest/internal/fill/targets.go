@@ -42,13 +42,14 @@ type target struct {
 
 // presence says when one source has scraped one target, by the metric `up`.
 type presence struct {
-	source  sourceID
-	age     uint8 // calls of Expire since the first scrape
-	hasLeft bool  // the newest sample is a stale marker
-	good    int64 // time of the last good scrape
-	since   int64 // time of the first good scrape after the last hole
-	failed  int64 // time of the last `up` = 0, or stale marker of `up`
-	took    int64 // duration of the last scrape
+	source   sourceID
+	shortFor uint8 // calls of Expire since its first scrape, or the last one that was as full as any source's
+	age      uint8 // calls of Expire since the first scrape
+	hasLeft  bool  // the newest sample is a stale marker
+	good     int64 // time of the last good scrape
+	since    int64 // time of the first good scrape after the last hole
+	failed   int64 // time of the last `up` = 0, or stale marker of `up`
+	took     int64 // duration of the last scrape
 }
 
 func (p presence) newest() int64 { return max(p.good, p.failed) }

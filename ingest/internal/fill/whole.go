@@ -93,9 +93,11 @@ func (g *target) isWhole(sc *scrape) bool {
 		lacksMore = lacksMore || other.has(hasSize) && (!sc.has(hasSize) || sc.size-sc.samples > other.size-other.samples)
 	}
 	// The source is no measure for itself while it is new to the table: a shard may have been late from the start.
-	isNew := previous == nil || g.presenceOf(sc.source).age <= 1
+	// Nor is it while it may still catch up after it could not send.
+	p := g.presenceOf(sc.source)
+	isNew, hasShrunk := previous == nil || p.age <= 1, p.shortFor <= 1 && sc.samples < max(g.fullness.now.samples, g.fullness.before.samples)
 	switch {
-	case isAlone && sc.has(hasSize), isNew && g.fullness.isShort(sc):
+	case isAlone && sc.has(hasSize), (isNew || hasShrunk) && g.fullness.isShort(sc):
 		return false
 	case !sc.has(hasSize):
 		return !lacksMore && sc.samples >= most
