@@ -96,6 +96,8 @@ func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) 
 	switch {
 	case slices.ContainsFunc(waiting.Groups, d.health.HasFailed): // it would hold up the overtaken samples of all others
 		return false, "the last request of a group has failed"
+	case d.gate.HasGroupInDoubt():
+		return false, ""
 	case spare <= 0:
 		return false, "samples arrive faster than they are delivered"
 	case seconds >= reach.Seconds(),

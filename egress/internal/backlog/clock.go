@@ -19,7 +19,8 @@ type Clock struct {
 	mu              sync.Mutex
 	newest          int64     // the newest believed sample time of all sources; zero: none
 	arrived, looked time.Time // when that time was first seen, and when the state was last read
-	wall            int64     // the last believed time of the node
+	groups          map[fsm.GroupID]groupClock
+	wall            int64 // the last believed time of the node
 	wallAt          time.Time
 }
 
@@ -29,12 +30,7 @@ func (c *Clock) Present() (earliest, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.newest == 0 || time.Since(c.looked) >= time.Second {
-		newest := int64(0)
-		for _, g := range c.State.Groups() {
-			for i := range g.Sources {
-				newest = max(newest, g.Sources[i].Newest)
-			}
-		}
+		newest := c.readNewest()
 		c.looked = time.Now()
 		if newest != c.newest {
 			c.newest, c.arrived = newest, c.looked
@@ -49,4 +45,36 @@ func (c *Clock) Present() (earliest, latest int64) {
 	}
 	ofSamples := c.newest + time.Since(c.arrived).Milliseconds()
 	return min(c.wall+since.Milliseconds(), ofSamples), max(now, ofSamples)
+}
+
+// groupClock is the newest believed sample time of a group, and when that was first seen.
+type groupClock struct {
+	newest int64
+	since  time.Time
+}
+
+// readNewest returns the newest sample time of all groups. A group whose time is ahead of the node's is no witness once
+// it has been silent for stepDoubt beside one that sends: only its own sources could have that time set back.
+func (c *Clock) readNewest() (newest int64) {
+	var lastHeard time.Time
+	groups, now := map[fsm.GroupID]groupClock{}, c.Now().UnixMilli()
+	for _, g := range c.State.Groups() {
+		own := groupClock{since: time.Now()}
+		for i := range g.Sources {
+			own.newest = max(own.newest, g.Sources[i].Newest)
+		}
+		if before, isKnown := c.groups[g.ID]; isKnown && before.newest == own.newest {
+			own = before
+		}
+		if groups[g.ID] = own; own.since.After(lastHeard) {
+			lastHeard = own.since
+		}
+	}
+	c.groups = groups
+	for _, g := range groups {
+		if lastHeard.Sub(g.since) < stepDoubt || !IsLater(g.newest, now, fsm.FutureMax) {
+			newest = max(newest, g.newest)
+		}
+	}
+	return newest
 }

@@ -228,6 +228,14 @@ func (g *Gate) PauseOf(tenant string) time.Duration {
 	return 0
 }
 
+// HasGroupInDoubt says whether a request waits or is in flight whose group has had none accepted since the last failure.
+func (g *Gate) HasGroupInDoubt() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	isInDoubt := func(t *Ticket) bool { return g.health.isInDoubt(t.group) }
+	return slices.ContainsFunc(g.inFlight, isInDoubt) || slices.ContainsFunc(g.waiting, isInDoubt)
+}
+
 // TakePeak returns the most requests that were in flight since the last call.
 func (g *Gate) TakePeak() (peak int) {
 	g.mu.Lock()

@@ -38,6 +38,7 @@ type Health struct {
 	report     Report
 	clock      Moment
 	accepted   Moment // the latest acceptance
+	failed     Moment // the latest failure
 	began      Moment // the beginning of the latest attempt that was accepted
 	othersSeen Moment // the latest acceptance of the others at the last failure
 	groups     map[fsm.GroupID]groupHealth
@@ -45,7 +46,8 @@ type Health struct {
 
 type groupHealth struct {
 	accepted, failed Moment
-	reached          int64 // the newest time that one of its accepted pieces has reached with all samples
+	failedAlone      Moment // in a request without other groups
+	reached          int64  // the newest time that one of its accepted pieces has reached with all samples
 }
 
 // NewHealth returns the health of a delivery that is up. Changes are logged for debugging only: operators see problems.
@@ -118,7 +120,7 @@ func (h *Health) NoteAccepted(r *payload.Request, began Moment, isStored bool) {
 
 // NoteFailure notes that a request was not accepted. Any of its groups may be the cause.
 func (h *Health) NoteFailure(r *payload.Request, state, why string, isAboutTenant bool) {
-	seen := Moment(0)
+	seen, isOneGroup := Moment(0), r.Shape().IsOneGroup
 	if h.others != nil {
 		seen = h.others.lastAccepted()
 	}
@@ -128,10 +130,12 @@ func (h *Health) NoteFailure(r *payload.Request, state, why string, isAboutTenan
 		h.report.FailedAlone++
 	}
 	h.clock++
-	h.othersSeen, h.report.IsAboutTenant = seen, isAboutTenant
+	h.failed, h.othersSeen, h.report.IsAboutTenant = h.clock, seen, isAboutTenant
 	for _, p := range r.Pieces {
 		g := h.groups[p.Account.Group]
-		g.failed = h.clock
+		if g.failed = h.clock; isOneGroup {
+			g.failedAlone = h.clock
+		}
 		h.groups[p.Account.Group] = g
 	}
 	h.set(state, why)
@@ -144,6 +148,13 @@ func (h *Health) HasFailed(id fsm.GroupID) bool {
 	return h.groups[id].failed > h.groups[id].accepted
 }
 
+// isInDoubt says whether nothing of a group was accepted since the last failure of any.
+func (h *Health) isInDoubt(id fsm.GroupID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.failed > h.groups[id].accepted
+}
+
 // HasProofAfter says whether an attempt that began after a moment was accepted.
 func (h *Health) HasProofAfter(since Moment) bool {
 	h.mu.Lock()
@@ -154,6 +165,7 @@ func (h *Health) HasProofAfter(since Moment) bool {
 // Others says how other groups than one have fared since a moment. Its siblings are the other groups of its tenant.
 type Others struct {
 	TenantAccepted, SiblingAccepted, SiblingFailed bool
+	SiblingInDoubt                                 bool // one has failed, perhaps only in a request with this group
 	OwnAccepted                                    bool // another request of the group itself
 	// Reached is the newest time that the destination is known to have for the tenant.
 	Reached int64
@@ -170,7 +182,8 @@ func (h *Health) Others(id fsm.GroupID, since Moment) (o Others) {
 		}
 		o.Reached, o.OwnAccepted = max(o.Reached, g.reached), o.OwnAccepted || other == id && g.accepted > since
 		o.SiblingAccepted = o.SiblingAccepted || other != id && g.accepted > since
-		o.SiblingFailed = o.SiblingFailed || other != id && g.failed > since
+		o.SiblingFailed = o.SiblingFailed || other != id && g.failedAlone > since
+		o.SiblingInDoubt = o.SiblingInDoubt || other != id && g.failed > since
 	}
 	return o
 }

@@ -103,10 +103,11 @@ func (r *Repeats) Want(tenant string) {
 }
 
 // WantAt asks for a repeat when a sample of a time is delivered. One that is much older than a span would ask too much.
-func (r *Repeats) WantAt(tenant string, at int64, span time.Duration) {
-	l := r.lesson(tenant)
+// So would one of another group, which may be far behind.
+func (r *Repeats) WantAt(id fsm.GroupID, at int64, span time.Duration) {
+	l := r.lesson(id.Tenant)
 	defer r.mu.Unlock()
-	if !l.hasSuccessor || at < l.at || backlog.IsLater(at, l.at, 3*span) {
+	if l.sample == nil || l.sample.Group() != id || !l.hasSuccessor || at < l.at || backlog.IsLater(at, l.at, 3*span) {
 		l.sample = nil
 	}
 	l.isWanted, l.dueAt = true, at

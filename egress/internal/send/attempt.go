@@ -95,6 +95,11 @@ func (s *Sender) noteVerdict(p *part, a client.Answer, began flow.Moment) {
 	}
 	s.Health.NoteAccepted(p.request, began, a.Outcome == client.Delivered)
 	s.Gate.NoteAccepted(p.request.Tenant)
+	if a.Outcome == client.Delivered && !s.isFuture(p.request) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.deliveredAt = time.Now()
+	}
 }
 
 // noteFailure begins a pause after a failed attempt. It returns the number of failures in a row.

@@ -28,6 +28,8 @@ const (
 	aheadFrom, aheadEvery, aheadAttempts = 16, 128, 8
 	// While a tenant has to pause, the others are looked at each compareEvery, and probed each probeEvery times.
 	compareEvery, probeEvery = 250 * time.Millisecond, 20
+	// deliveryMemory is for how long a delivery shows that samples from the future are refused for their time.
+	deliveryMemory = 5 * time.Minute
 )
 
 // sendUntilVerdict sends probes side by side, each until the destination accepts or refuses it.
@@ -107,7 +109,7 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 				p.state.Alone++
 			}
 			all := s.Health.Others(id, p.firstFailed)
-			o.SiblingAccepted, o.SiblingFailed = all.SiblingAccepted, all.SiblingFailed
+			o.SiblingAccepted, o.SiblingFailed, o.SiblingInDoubt = all.SiblingAccepted, all.SiblingFailed, all.SiblingInDoubt
 			return verdict.Mixed, o, nil
 		}
 		var err error
@@ -159,10 +161,9 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Health.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
-	// A lane may have nothing but samples from the future. For these it is enough that the others are accepted.
-	isFuture := backlog.IsLater(p.request.Counts().MinTime, s.Raft.Now().UnixMilli(), fsm.FutureMax)
-	isRefusedAgain := p.refusedAt < since
-	if isRefusedAgain && (s.Health.HasProofAfter(p.refusedAt) || isFuture && s.Health.Report().FailedAlone > 0) {
+	// All that waits may be from the future. For such samples it is enough that others were accepted lately, or are at another cursor.
+	isPlausible := s.isFuture(p.request) && (s.hasLatelyDelivered() || s.Health.Report().FailedAlone > 0)
+	if isRefusedAgain := p.refusedAt < since; isRefusedAgain && (s.Health.HasProofAfter(p.refusedAt) || isPlausible) {
 		p.effort.isProven.Store(true)
 		return nil
 	}
@@ -187,6 +188,16 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 	s.Health.NoteFailure(p.request, state, "refuses all samples of a request: "+a.String(), true)
 	s.Client.Close()
 	return flow.Sleep(ctx, s.Limits.Backoff(s.rounds))
+}
+
+func (s *Sender) isFuture(r *payload.Request) bool {
+	return backlog.IsLater(r.Counts().MinTime, s.Raft.Now().UnixMilli(), fsm.FutureMax)
+}
+
+func (s *Sender) hasLatelyDelivered() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.deliveredAt) < deliveryMemory
 }
 
 // candidates lists the series of a refused request whose oldest samples might be accepted alone.
@@ -252,7 +263,7 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 	isRefused := func(a client.Answer) bool { return !verdict.IsFailure(a) && !s.Health.HasProofAfter(since) }
 	try := func(ahead *payload.Request) (a client.Answer, err error) {
 		a.Outcome = client.Cancelled
-		for i := 0; i < aheadAttempts && err == nil && verdict.IsFailure(a); i++ {
+		for i := 0; i < aheadAttempts && err == nil && verdict.IsFailure(a) && !(ahead.Group() != id && verdict.IsSlow(a)); i++ {
 			if reach != probe.InTurn {
 				old, err := s.sendUntilVerdict(ctx, c.Single(of, of.Oldest))
 				if err != nil || !isRefused(old[0]) {

@@ -56,7 +56,7 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 		}
 		return [][]payload.Series{slices.Concat(c.Series[:i], c.Series[i+1:]), c.Series[i : i+1]}
 	})
-	s.Repeats.WantAt(r.Tenant, best.Newest, min(r.Span(), probe.SpanMax))
+	s.Repeats.WantAt(parts[1].Group(), best.Newest, min(r.Span(), probe.SpanMax))
 	scout := *p
 	r.Pieces, scout.request, scout.isScout = parts[0].Pieces, parts[1], true
 	return s.deliver(ctx, &scout)

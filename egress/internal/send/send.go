@@ -57,8 +57,9 @@ type Sender struct {
 	proving   chan struct{} // has a value while a request looks for proof
 	rounds    int           // how often that has failed in a row
 
-	mu         sync.Mutex
-	provenUpTo map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
+	mu          sync.Mutex
+	deliveredAt time.Time              // when samples were last delivered that are not from the future
+	provenUpTo  map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
 }
 
 // New returns a sender. The end of ctx cancels its requests in flight.

@@ -161,7 +161,8 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 	hadConnection := a.Status != 0 || a.Cut || a.Outcome == client.TimedOut
 	isTenantSuspect := IsAboutTenant(a) || a.RetryAfter > 0
 	isGroupSuspect := r.IsOneGroup && a.Outcome != client.Limited && (keepsFailing || IsSlow(a))
-	isAlone := isGroupSuspect && (s.Alone >= aloneAfter || s.Alone >= aloneAfterSlow && IsSlow(a))
+	awaitsSibling := f.Others.SiblingInDoubt && !f.Others.SiblingFailed && !f.Others.SiblingAccepted && s.Alone < 2*aloneAfter
+	isAlone := isGroupSuspect && !awaitsSibling && (s.Alone >= aloneAfter || s.Alone >= aloneAfterSlow && IsSlow(a))
 	isWholeTenant := isTenantSuspect || isAlone && (!f.HasGroupLanes || f.Others.SiblingFailed && !f.Others.SiblingAccepted)
 	switch {
 	case r.Samples == 0 && s.Failures >= FailuresUntilChange:
