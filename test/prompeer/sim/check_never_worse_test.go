@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -11,20 +12,22 @@ import (
 // checkDelivered compares the storage with one that got each batch at once and without a fault. It says whether the
 // storage has all that the other has.
 func (o *outcome) checkDelivered(g *group) (isWhole bool) {
-	missing, first, example := 0, time.Duration(0), ""
-	for key, s := range g.series {
+	missing, first, example, lacking := 0, time.Duration(0), "", map[string]bool{}
+	overtaken := o.findOvertakenBatches(g)
+	for key := range g.series {
 		for _, p := range o.direct[key] {
 			at := momentOf(p.time)
-			if isShifted := at < 0 || at > o.end+30*time.Minute; isShifted || o.stored.has(key, p) || o.isOvertaken(g, s, p) {
+			if isShifted := at < 0 || at > o.end+30*time.Minute; isShifted || o.stored.has(key, p) || overtaken[o.acceptedAt(key, p)] {
 				continue
 			}
+			lacking[key] = true
 			if missing++; missing == 1 || at < first {
 				first, example = at, key
 			}
 		}
 	}
 	switch {
-	case missing == 0 || g.isStuck || o.excusesAgeLimit():
+	case missing == 0 || g.isStuck || o.excusesAgeLimit() || o.excusesProbedSeries(g, len(lacking)):
 		return missing == 0 && !g.isStuck
 	case o.counters.Backlog.Entries > 0 && (o.excusesWait(first) || o.excusesSlowSearch()):
 		g.isStuck = true
@@ -45,6 +48,29 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	o.fail("never worse: delivery loses samples"+cause, g, first, "%d are missing, first %s; dead letters %d, dropped %v",
 		missing, example, o.counters.DeadLetter, o.counters.Dropped)
 	return false
+}
+
+// findOvertakenBatches returns when the log accepted the batches that this storage would refuse from their source too.
+func (o *outcome) findOvertakenBatches(g *group) map[time.Duration]bool {
+	batches := map[time.Duration]bool{}
+	for key, s := range g.series {
+		for _, p := range o.direct[key] {
+			if !o.stored.has(key, p) && o.isOvertaken(g, s, p) {
+				batches[o.acceptedAt(key, p)] = true
+			}
+		}
+	}
+	return batches
+}
+
+// acceptedAt returns when the log accepted a sample, or the end of time.
+func (o *outcome) acceptedAt(key string, p point) time.Duration {
+	for _, l := range o.logged[key] {
+		if l.time == p.time {
+			return l.at
+		}
+	}
+	return math.MaxInt64
 }
 
 // isOvertaken says whether the storage has a newer sample than the direct one, which refused it together with the samples

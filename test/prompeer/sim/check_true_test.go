@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"math"
 	"slices"
 	"time"
 )
@@ -101,14 +100,8 @@ func throughRule(s *series) string {
 	return ""
 }
 
-// loggedAt returns when the log accepted a sample, or the end of time.
 func (v *view) loggedAt(m *sample) time.Duration {
-	for _, p := range v.logged[m.series.key] {
-		if p.time == m.time {
-			return p.at
-		}
-	}
-	return math.MaxInt64
+	return v.acceptedAt(m.series.key, point{m.time, m.value})
 }
 
 // checkMarkersArePrompt is checkOneVersion for a query at that moment: the marker of the old version is accepted with its

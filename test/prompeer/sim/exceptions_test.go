@@ -23,6 +23,7 @@ import (
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
 //  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
 //  11. Each batch with samples that the storage refuses takes several round trips, for which later samples wait.
+//  12. A storage with error texts of its own may get a gap in the one series that is probed ahead.
 
 // skew returns how much the clocks of the group's servers differ.
 func (g *group) skew() time.Duration {
@@ -146,7 +147,7 @@ func (v *view) excusesTwoVersions(old, m *sample) bool {
 	if old.from != m.from {
 		isEnded := slices.ContainsFunc(ends, func(e *sample) bool {
 			isUsable := e.from == old.from || old.series.kind != ruleInfo // a standby's markers of rules are no fills
-			isInTime := e.acked > 0 && e.acked <= v.loggedAt(m)
+			isInTime := e.acked > 0 && e.acked <= v.loggedAt(m) && !v.happened(eventBufferLost, e.acked, e.acked+2*interval)
 			return isUsable && isInTime && e.isMarker() && e.time > old.time+guard.Milliseconds() && e.time < m.time-interval.Milliseconds()
 		})
 		return !isEnded || !v.group.isFill || v.areClocksWrong(momentOf(m.time)) || v.excusesLostMarker(old)
@@ -302,15 +303,16 @@ func (v *view) excusesDeduplicated(m *sample) bool {
 }
 
 // excusesLag is for a series of which the storage lacks the last minutes. A tiny source's own target is a fill. Alerts
-// are never filled, and a server's own database refuses them until its clock has reached one that was ahead.
+// are never filled, and a server's own database refuses a series until its clock has reached one that was ahead.
 func (v *view) excusesLag(newest *sample) bool {
-	if newest.series.kind != alert {
+	if newest.series.kind != alert && v.group.isFill {
 		return newest.from.isTiny && v.group.skew() > guard
 	}
-	changes := v.switchovers[v.group.id]
+	changes := slices.DeleteFunc(slices.Clone(v.switchovers[v.group.id]), func(s fsm.PastSwitchover) bool { return momentOf(s.At) > v.end })
 	return len(changes) > 0 && slices.ContainsFunc(newest.series.samples, func(m *sample) bool {
 		last := changes[len(changes)-1]
-		return m.from.name == last.To && last.Reason == fsm.ReasonPromote && momentOf(m.time) > v.end && m.made < momentOf(last.At)
+		isKept := last.Reason == fsm.ReasonPromote || !v.group.isFill // without fills, no source is replaced for a few series
+		return m.from.name == last.To && isKept && momentOf(m.time) > v.end && m.made < momentOf(last.At)
 	})
 }
 
@@ -330,4 +332,9 @@ func (v *view) excusesSilence(at time.Duration) bool {
 // excusesPartial is exception 4 for a source that is replaced because it lacks targets.
 func (v *view) excusesPartial(at time.Duration) bool {
 	return v.isOwnClockWrong(at) || v.group.skew() > guard
+}
+
+// excusesProbedSeries is exception 12, for a late group of which the storage refuses minutes in a row after a wrong clock.
+func (o *outcome) excusesProbedSeries(g *group, lacking int) bool {
+	return o.storage.ownWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
 }
