@@ -71,7 +71,11 @@ func (t *Table) AwaitsFormer(name string) bool {
 			continue
 		}
 		last := g.before(forever, func(sc *scrape) bool { return sc.source == former && sc.verdict == taken })
-		if last != nil && t.lacks(r, last) && (last.state == good && !g.isSurelyWhole(last) || last.state != good && r.lastBy == former) {
+		if last == nil || !t.lacks(r, last) {
+			continue
+		}
+		hasMovedOn := t.held.contains(r, forever, func(h *held) bool { return h.time > last.time && t.held.sourceOf(h) == former })
+		if !hasMovedOn && (last.state == good && !g.isSurelyWhole(last) || last.state != good && r.lastBy == former) {
 			return true
 		}
 	}

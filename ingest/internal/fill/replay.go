@@ -38,7 +38,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			switch {
 			case sc == nil || r.has(isReport):
 			case s.Kind == wire.Scraped || r.has(isUp):
-				t.take(g, sc, origin == FromFill)
+				t.take(g, sc, origin == FromFill && sc.verdict != taken) // the rest of a former source's scrape makes it no fill
 			default:
 				sc.flags |= hasMarker
 			}
