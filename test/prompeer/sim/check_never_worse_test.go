@@ -29,7 +29,7 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	switch {
 	case missing == 0 || g.isStuck || o.excusesAgeLimit() || o.excusesProbedSeries(g, len(lacking)):
 		return missing == 0 && !g.isStuck
-	case o.counters.Backlog.Entries > 0 && (o.excusesWait(first) || o.excusesSlowSearch()):
+	case o.counters.Backlog.Entries > 0 && (o.excusesWait(g, first) || o.excusesSlowSearch()):
 		g.isStuck = true
 		return false
 	case o.counters.Backlog.Entries > 0:
@@ -162,14 +162,21 @@ func (v *view) isLeftOpen(marker *sample) bool {
 	return len(later) == 0 && v.visibleAt(marker.series, marker.time) != nil && momentOf(marker.time) < v.end-patience
 }
 
+// replacedBy returns the server that a switchover has replaced, or nil for the first one.
+func (v *view) replacedBy(change fsm.PastSwitchover) *server {
+	if i := slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From }); i >= 0 {
+		return v.group.servers[i]
+	}
+	return nil
+}
+
 // checkSwitchoversAreNeeded looks for a source that was replaced for lacking targets, and had missed only one scrape.
 func (v *view) checkSwitchoversAreNeeded() {
 	for _, change := range v.switchovers[v.group.id] {
-		i := slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })
-		if change.Reason != fsm.ReasonPartial || v.group.servers[i].isTiny || v.excusesPartial(momentOf(change.At)) {
+		at, old := momentOf(change.At), v.replacedBy(change)
+		if change.Reason != fsm.ReasonPartial || old.isTiny || v.excusesPartial(at) {
 			continue
 		}
-		at, old := momentOf(change.At), v.group.servers[i]
 		reached := at - v.group.late // a sample with an old timestamp takes the newer ones before it along
 		for _, s := range v.all {
 			for _, m := range s.samples {
@@ -211,7 +218,7 @@ func (v *view) checkSilencesAreReal() {
 		if change.Reason != fsm.ReasonSilence || v.excusesSilence(at) || slices.ContainsFunc(v.story, isNear) {
 			continue
 		}
-		old := v.group.servers[slices.IndexFunc(v.group.servers, func(s *server) bool { return s.name == change.From })]
+		old := v.replacedBy(change)
 		isPunctual := func(t *target) bool {
 			rounds := 0
 			for _, sc := range old.scrapes[t] {

@@ -21,6 +21,7 @@ import (
 //  8. A counter is not filled beside a reset that leaves it more than half of its value, or between two resets.
 //     A reset that follows another one too soon to show looks like a wrong clock.
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
+//     It also holds up its tenant if that has a cursor of its own already.
 //  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
 //  11. Each batch with samples that the storage refuses takes several round trips, for which later samples wait.
 //  12. A storage with error texts of its own may get a gap in the one series that is probed ahead.
@@ -62,7 +63,11 @@ func (v *view) isMajorityWrong(at time.Duration) bool {
 }
 
 // excusesWait is exception 9, for a group whose oldest missing sample has a time.
-func (o *outcome) excusesWait(waiting time.Duration) bool {
+func (o *outcome) excusesWait(g *group, waiting time.Duration) bool {
+	_, hasCursor := o.counters.Tenants[g.id.Tenant]
+	if o.lasting == lastsGroup && hasCursor && slices.ContainsFunc(o.story, func(e event) bool { return e.kind == eventHeadDown && e.until >= o.calm-time.Minute }) {
+		return true
+	}
 	if o.lasting != lastsGroup || slices.ContainsFunc(o.groups, func(g *group) bool { return g.id.Tenant != o.groups[0].id.Tenant }) {
 		return false
 	}
@@ -232,47 +237,53 @@ func (t *target) wasResetTwice(within, from, to time.Duration) bool {
 
 // excusesHole is for a standby's sample that fits between two stored ones.
 func (v *view) excusesHole(last, m, next *sample) bool {
-	isBesideReset := slices.ContainsFunc(between(m.series.samples, last.time, next.time), func(o *sample) bool {
-		return isSmallFall(last, o) || isSmallFall(o, next) || o.value < last.value && next.value < o.value
-	})
-	interval, at := m.series.target.interval, momentOf(m.time)
-	isAfterHiddenReset := m.series.target.wasResetTwice(interval*3/2, at-5*time.Minute, at)
-	if v.isLost(m.scrape) || v.isMajorityWrong(at) || isBesideReset || isAfterHiddenReset {
-		return true
-	}
-	// A series that has ended does not begin again with a stand-in for a part of a scrape.
-	if v.visibleAt(m.series, m.time) == nil && v.hasLostScrape(m.series.target, at-interval/2, at+interval/2) {
-		return true
-	}
-	// A new leader whose clock is wrong does not know how long the outage was, and believes no sample far behind it.
-	if at := next.offered; v.happened(eventNodeClock, at, at) && v.happened(eventBufferLost, at-time.Minute, at) {
-		return true
-	}
-	// Without fills only the new source has a backfill. After a long silence that begins at the group's newest sample.
-	isPassedOver := slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
-		at := momentOf(s.At)
-		isForgotten := at > last.acked+15*time.Minute && m.time <= s.Boundary+guard.Milliseconds()
-		return at > last.acked && at <= v.loggedAt(next) && (isForgotten || !v.group.isFill && at < m.offered && s.To != m.from.name)
-	})
-	if isPassedOver {
-		return true
-	}
-	// What a replaced source sends afterwards can only be a fill.
-	isOfFormer := slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
-		return s.From == m.from.name && momentOf(s.At) >= momentOf(m.time) && momentOf(s.At) <= m.offered
-	})
-	if isOfFormer && (!v.group.isFill || v.areClocksWrong(momentOf(m.time))) {
+	at := momentOf(m.time)
+	if v.isHoleOfLostScrape(m) || v.isHoleOfWrongNode(m, next) || isHoleAtReset(last, m, next) || v.isHoleOfSwitchover(last, m, next) {
 		return true
 	}
 	// A group that is silent for long waits for its standbys, and switches over.
 	silence := (3*max(v.group.targets[0].interval, 15*time.Second) + v.group.skew()).Milliseconds()
 	if v.isGroupSilent(m.time-silence/2, m.time+silence/2) {
 		isInBacklog := !v.group.isFill && next.offered-last.offered < time.Second // only the start of a request shows a silence
-		return m.offered > v.resumedAt(m, next)+10*time.Second || isInBacklog || v.switchedOver(momentOf(m.time), v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
+		return m.offered > v.resumedAt(m, next)+10*time.Second || isInBacklog || v.switchedOver(at, v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
 	}
 	failures := between(v.stored[v.seriesOf(m.series.target, up)[0]], m.time, next.time)
 	isLate := v.isLate(m.scrape, next.scrape) || len(failures) > 0 && v.isLate(m.scrape, failures[0].scrape)
-	return !v.group.isFill || v.areClocksWrong(momentOf(m.time)) || isLate
+	return !v.group.isFill || v.areClocksWrong(at) || isLate
+}
+
+// isHoleOfLostScrape is exception 2. A series that has ended does not begin again with a stand-in for a part of a scrape.
+func (v *view) isHoleOfLostScrape(m *sample) bool {
+	t, at := m.series.target, momentOf(m.time)
+	return v.isLost(m.scrape) || v.visibleAt(m.series, m.time) == nil && v.hasLostScrape(t, at-t.interval/2, at+t.interval/2)
+}
+
+// isHoleOfWrongNode is exception 5. A new leader whose clock is wrong does not know how long the outage was, and believes
+// no sample far behind it.
+func (v *view) isHoleOfWrongNode(m, next *sample) bool {
+	at := next.offered
+	return v.isMajorityWrong(momentOf(m.time)) || v.happened(eventNodeClock, at, at) && v.happened(eventBufferLost, at-time.Minute, at)
+}
+
+// isHoleAtReset is exception 8.
+func isHoleAtReset(last, m, next *sample) bool {
+	t, at := m.series.target, momentOf(m.time)
+	return t.wasResetTwice(t.interval*3/2, at-5*time.Minute, at) ||
+		slices.ContainsFunc(between(m.series.samples, last.time, next.time), func(o *sample) bool {
+			return isSmallFall(last, o) || isSmallFall(o, next) || o.value < last.value && next.value < o.value
+		})
+}
+
+// isHoleOfSwitchover is exceptions 1, 4 and 6. Without fills only the new source has a backfill, which after a long silence
+// begins at the group's newest sample. What a replaced source sends afterwards can only be a fill.
+func (v *view) isHoleOfSwitchover(last, m, next *sample) bool {
+	return slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
+		at := momentOf(s.At)
+		isForgotten := at > last.acked+15*time.Minute && m.time <= s.Boundary+guard.Milliseconds()
+		isPassedOver := at > last.acked && at <= v.loggedAt(next) && (isForgotten || !v.group.isFill && at < m.offered && s.To != m.from.name)
+		isOfFormer := s.From == m.from.name && at >= momentOf(m.time) && at <= m.offered
+		return isPassedOver || isOfFormer && (!v.group.isFill || v.areClocksWrong(momentOf(m.time)))
+	})
 }
 
 // resumedAt returns when the server of a sample first offered anything that is newer than another one.

@@ -18,6 +18,7 @@ const (
 	eventClocks     = "clocks are off by hours"
 	eventNodeClock  = "the clock of the nodes is off by hours"
 	eventCutOff     = "a server cannot send"
+	eventHeadDown   = "a head of the storage is down"
 	eventOutage     = "the storage is unreachable"
 )
 
@@ -185,7 +186,7 @@ var faults = []fault{
 	{name: "responses are lost", repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		return event{}, func() { w.storage.lostResponses.Store(3) }
 	}},
-	{name: "a head of the storage is down", repeats: true, draw: func(w *world, _ *server) (event, func()) {
+	{name: eventHeadDown, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		lasts := w.between(time.Second, 3*time.Minute)
 		return event{until: lasts}, counted(&w.storage.downHeads, lasts)
 	}},

@@ -95,7 +95,7 @@ type exposed struct {
 func (t *target) eventsAt(at time.Duration) float64 {
 	since := -time.Hour
 	for _, reset := range t.resets {
-		if reset <= at {
+		if reset < at { // a scrape of the same moment comes first, whichever goroutine does
 			since = reset
 		}
 	}
@@ -146,7 +146,7 @@ func (t *target) counters(at time.Duration) []exposed {
 
 // wasReset says whether the target was reset between two moments.
 func (t *target) wasReset(from, to time.Duration) bool {
-	return slices.ContainsFunc(t.resets, func(at time.Duration) bool { return at > from && at <= to })
+	return slices.ContainsFunc(t.resets, func(at time.Duration) bool { return at >= from && at < to })
 }
 
 func (t *target) change(do func()) {
