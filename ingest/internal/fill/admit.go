@@ -213,7 +213,7 @@ func (t *Table) standsIn(r *row, own *scrape) bool {
 	if lacked := g.after(r.last+1, isTakenAndGood); lacked != nil && r.isLive() {
 		return lacked.source != t.current && own.time-r.last >= g.interval()/2
 	}
-	return own.time >= g.newestForeign
+	return !r.isLive() && own.time >= g.newestForeign
 }
 
 // endOfStandIns returns the time before which other sources' scrapes stand for one of the current source that is passed.

@@ -51,7 +51,7 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	// The current source's scrape for a held one begins at most half an interval later, and takes a part of an interval.
 	due := horizon.Usual - min(interval, interval/2+presumedStep/2)
 	overdue, sc := due-t.held.requests[h.request].scraped, g.find(from, h.time)
-	if isDecided := sc != nil && sc.verdict != open && h.time <= due; overdue < 0 && !isDecided { // the shards follow together
+	if isDecided := sc != nil && sc.verdict != open && (h.time <= due || t.isOvertakenEnd(g, sc, h)); overdue < 0 && !isDecided { // the shards follow together
 		return false
 	}
 	mayWait := overdue < horizon.Usual-horizon.Retried+interval
@@ -93,6 +93,16 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	}
 	t.held.removeOldest(r)
 	return true
+}
+
+// isOvertakenEnd says whether a stale marker is of a fill, or is the current source's before one. A series that has
+// ended gets no later sample that would apply the verdict.
+func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
+	if h.kind != wire.StaleMarker {
+		return false
+	}
+	next := g.after(sc.time, isTaken)
+	return next != nil && next.has(isFill) && (next == sc || sc.source == t.current)
 }
 
 // awaitsFirstUp says whether the current source has sent series of a target around a scrape, but no `up` yet.

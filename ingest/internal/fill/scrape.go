@@ -224,7 +224,10 @@ func (g *target) reopen(current sourceID) {
 		sc := &g.scrapes[i]
 		switch sc.flags &^= hasPostponed; {
 		case sc.source == current && sc.verdict == passed:
-			sc.verdict = open
+			// The standby buffer may have dropped a part of one that was too close to the log's.
+			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || sc.time-last.time >= g.interval()/2 {
+				sc.verdict = open
+			}
 		case sc.source != current && (sc.verdict == taken || sc.has(hasMarker)):
 			sc.verdict, g.newestForeign = taken, sc.time
 		}

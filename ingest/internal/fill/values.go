@@ -142,13 +142,8 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 	}
 	g := &t.targets.list[r.target]
 	isSmall, isFirst, resetFrom := s.Value >= r.value/2, g.resetLogged > r.last, g.resetFrom(r.last, s.Time)
-	switch {
-	case resetFrom == forever:
-		return true
-	case t.isDisordered(g, s.Time): // the time of the reset is as wrong as the clocks
-		return isSmall || !isFirst && g.resetLogged >= resetFrom-skewMax
-	}
-	return isSmall && !isFirst && g.resetLogged >= resetFrom // one reset explains one fall
+	isLogged := !isFirst && g.resetLogged >= resetFrom-skewMax // one reset explains one fall, and clocks blur its time
+	return resetFrom == forever || isSmall && isLogged || (isSmall || isLogged) && t.isDisordered(g, s.Time)
 }
 
 // fallsSoon says whether a sample of a counter is below the newest one in the log, and so close that a clock may be the cause.

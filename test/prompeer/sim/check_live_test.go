@@ -29,9 +29,12 @@ func (v *view) checkLive() {
 		if s.target != nil {
 			interval = s.target.interval
 		}
+		if newest.from.isTiny { // a fill waits for the current source's next round
+			interval *= 2
+		}
 		due := newest.time - (lagMax + v.deadline + interval + g.skew()).Milliseconds()
 		isRecent := func(p point) bool { return p.time >= due && p.time < newest.time+lagMax.Milliseconds() }
-		wasOffered := func(m *sample) bool { return m.isGood() && m.offered > 0 && m.offered < v.end }
+		wasOffered := func(m *sample) bool { return m.isGood() && m.offered > 0 && m.offered < v.end-v.deadline }
 		hasJustResumed := !slices.ContainsFunc(between(s.samples, due-1, newest.time), wasOffered)
 		if slices.ContainsFunc(v.atEnd[s.key], isRecent) || hasJustResumed || v.excusesLag(newest) {
 			continue

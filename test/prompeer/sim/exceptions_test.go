@@ -320,10 +320,19 @@ func (v *view) excusesLag(newest *sample) bool {
 		return newest.from.isTiny && v.group.skew() > guard
 	}
 	changes := slices.DeleteFunc(slices.Clone(v.switchovers[v.group.id]), func(s fsm.PastSwitchover) bool { return momentOf(s.At) > v.end })
-	return len(changes) > 0 && slices.ContainsFunc(newest.series.samples, func(m *sample) bool {
-		last := changes[len(changes)-1]
-		isKept := last.Reason == fsm.ReasonPromote || !v.group.isFill // without fills, no source is replaced for a few series
-		return m.from.name == last.To && isKept && momentOf(m.time) > v.end && m.made < momentOf(last.At)
+	if len(changes) == 0 {
+		return false
+	}
+	last := changes[len(changes)-1]
+	wasAhead := func(s *server) bool {
+		return slices.ContainsFunc(v.story, func(e event) bool { return e.kind == eventClocks && e.server == s })
+	}
+	if last.To == "tiny" && !slices.ContainsFunc(v.group.servers, func(s *server) bool { return !s.isTiny && (s.isAgent || !wasAhead(s)) }) {
+		return true // the others are as small for now
+	}
+	isKept := last.Reason == fsm.ReasonPromote || !v.group.isFill // without fills, no source is replaced for a few series
+	return isKept && slices.ContainsFunc(newest.series.samples, func(m *sample) bool {
+		return m.from.name == last.To && momentOf(m.time) > v.end && m.made < momentOf(last.At)
 	})
 }
 

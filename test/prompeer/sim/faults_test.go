@@ -220,7 +220,7 @@ func drawWrongClocks(w *world, s *server) (event, func()) {
 	}
 	e := event{until: lasts, text: fmt.Sprintf("%s %v", who, by)}
 	if hasServer {
-		e.text, e.group = fmt.Sprintf("%s %s %v", who, s.name, by), s.group
+		e.text, e.group, e.server = fmt.Sprintf("%s %s %v", who, s.name, by), s.group, s
 	}
 	isOffline := w.oneIn(3) // a clock goes wrong more easily while NTP is out of reach
 	if isOffline {

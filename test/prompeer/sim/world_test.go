@@ -71,7 +71,8 @@ type event struct {
 	at, until time.Duration
 	kind      string
 	text      string
-	group     *group // nil: it concerns all
+	group     *group  // nil: it concerns all
+	server    *server // whose clock is wrong
 }
 
 type loggedPoint struct {
