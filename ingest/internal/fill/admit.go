@@ -198,6 +198,9 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		a.applyHeld(r, upTo, &s.Reading, a)
 	}
 	if sc == nil {
+		if first := g.find(a.current, s.Time); first != nil && r.last == never && !r.has(isLoose) { // it has come before its `up`
+			g.count(first, r, s.Kind)
+		}
 		return a.followsLog(r, g, s.Reading)
 	}
 	if s.Time > r.last || sc.verdict == passed {
@@ -231,6 +234,9 @@ func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 	g := &t.targets.list[r.target]
 	last := g.before(own.time, isTaken)
 	if own.state != good || last == nil || last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
+		return false
+	}
+	if end := g.find(r.lastBy, r.last); r.has(isEnded) && end != nil && end.state != good { // the whole target was probably gone
 		return false
 	}
 	began := own.time

@@ -171,6 +171,7 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	case r.has(isDuration):
 		sc.took, sc.flags = toInt32(math.Ceil(s.Value*1000), stepMax), sc.flags|hasDuration
 		g.changePresence(from).took = int64(sc.took)
+		g.noteDuration(sc)
 	case r.has(isSize):
 		sc.size, sc.flags = toInt32(s.Value, math.MaxInt32), sc.flags|hasSize
 	}

@@ -34,7 +34,10 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	if isAfterLast && isAfterSeen {
 		return // the usual case
 	}
-	g, knowsOwn := &t.targets.list[r.target], false
+	g, knowsOwn, readUntil := &t.targets.list[r.target], false, s.Time
+	if sc := g.find(from, s.Time); sc != nil {
+		readUntil += int64(sc.took)
+	}
 	others := [...]struct {
 		source  sourceID
 		time    int64
@@ -47,7 +50,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	for _, o := range others {
 		if o.source == from && o.time < s.Time {
 			if knowsOwn = knowsOwn || !o.isOlder; s.Value < o.value {
-				g.noteReset(o.time, s.Time)
+				g.noteReset(o.time, readUntil)
 			}
 		}
 	}
@@ -55,7 +58,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 		switch {
 		case o.source == from || o.source == 0:
 		case o.time < s.Time && s.Value < o.value/2 && !knowsOwn:
-			g.noteReset(o.time, s.Time) // no clock makes a counter so much smaller
+			g.noteReset(o.time, readUntil) // no clock makes a counter so much smaller
 		case o.isOlder: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
 			g.noteReadAfter(o.source, o.time, s.Time)
@@ -84,6 +87,15 @@ func (g *target) noteReset(from, until int64) {
 	for i := range g.scrapes {
 		if sc := &g.scrapes[i]; sc.late > 0 && g.wasReset(sc.time, sc.readUntil()) {
 			sc.late = 0
+		}
+	}
+}
+
+// noteDuration lets the resets that a scrape has shown last until it had ended.
+func (g *target) noteDuration(sc *scrape) {
+	for i := range g.resets {
+		if p := &g.resets[i]; p.until == sc.time {
+			p.until += int64(sc.took)
 		}
 	}
 }
