@@ -85,9 +85,10 @@ func (o *outcome) checkCounted() {
 	var logged, stored, accepted uint64
 	for _, g := range o.groups {
 		for key, s := range g.series {
-			for _, p := range o.logged[key] {
+			for i, p := range o.logged[key] {
 				// A storage that drops a sample with a 2xx has confirmed it.
-				if logged++; o.stored.has(key, p.point) || o.storage.isVictoria || s.kind == native && o.storage.dropsHistograms {
+				if logged++; o.stored.has(key, p.point) || o.storage.isVictoria || s.kind == native && o.storage.dropsHistograms ||
+					i > 0 && o.excusesDisorder(o.logged[key][i-1], p) {
 					stored++
 				}
 			}

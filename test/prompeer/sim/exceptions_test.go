@@ -14,7 +14,7 @@ import (
 //  3. A standby's scrape comes too late: after the current source's next one.
 //  4. While the clocks of a group's servers differ by more than the guard, it gets no fills, and a reset may count twice.
 //  5. While the nodes and a server have the same wrong clock, they are believed, until the nodes are corrected.
-//     Nodes that start with a wrong clock may fill nothing at first.
+//     Nodes that start with a wrong clock may fill nothing at first, and let a standby repeat a scrape.
 //  6. Where the server changes, the old version of a series ends at the next scrape of the one that wrote it last.
 //     The rules of a new source count from the last sample of the old one. A series is forgotten after 15 minutes.
 //  7. A stale marker or `up` = 0 that waits for its evidence is lost with the leader's memory.
@@ -244,7 +244,7 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	// A group that is silent for long waits for its standbys, and switches over.
 	silence := (3*max(v.group.targets[0].interval, 15*time.Second) + v.group.skew()).Milliseconds()
 	if v.isGroupSilent(m.time-silence/2, m.time+silence/2) {
-		isInBacklog := !v.group.isFill && next.offered-last.offered < time.Second // only the start of a request shows a silence
+		isInBacklog := (!v.group.isFill || m.offered > next.offered) && next.offered-last.offered < time.Second // only the start of a request shows a silence
 		return m.offered > v.resumedAt(m, next)+10*time.Second || isInBacklog || v.switchedOver(at, v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
 	}
 	failures := between(v.stored[v.seriesOf(m.series.target, up)[0]], m.time, next.time)
@@ -357,4 +357,12 @@ func (v *view) excusesPartial(at time.Duration) bool {
 // excusesProbedSeries is exception 12, for a late group of which the storage refuses minutes in a row after a wrong clock.
 func (o *outcome) excusesProbedSeries(g *group, lacking int) bool {
 	return o.storage.ownWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
+}
+
+// excusesDisorder is exception 5 for a sample that is older than the one before it, which a leader with a wrong clock
+// did not believe. Within one request, Prometheus drops it with a 2xx.
+func (o *outcome) excusesDisorder(last, p loggedPoint) bool {
+	return p.time < last.time && slices.ContainsFunc(o.story, func(e event) bool {
+		return e.kind == eventNodeClock && e.at <= last.at && e.until >= last.at
+	})
 }
