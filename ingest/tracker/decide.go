@@ -49,10 +49,11 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 			BufferedFrom: fsm.NoneBuffered, Rate: s.samplesPerSecond(), ResumedAt: s.resumedAt,
 			WrongClockFor: s.wrongClockFor(),
 		}
-		if s.isFarLarger {
+		targets, isCompared := g.compareTargets(state, name)
+		// The rates of a few series are rough. Where targets are compared, the current source must lack one too.
+		if s.isFarLarger && (!isCompared || !s.sendsUp || targets.CurrentLacksFor > 0) {
 			a.SendsFarMoreFor = g.deps.Now().Sub(s.largerSince)
 		}
-		targets := g.compareTargets(state, name)
 		a.LacksTargets, a.CurrentLacksFor = targets.LacksTargets, targets.CurrentLacksFor
 		if arrived, buffered := oldest(name); buffered {
 			a.BufferedFrom = time.UnixMicro(arrived).Add(bufferSlack - s.believedLag(g.sources[state.Current])).UnixMilli()

@@ -29,15 +29,16 @@ func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]
 
 // compareTargets returns the comparison of a standby. Until the first one of an epoch or a leader, a source that was
 // replaced because it lacked targets still lacks them. The caller holds mu.
-func (g *group) compareTargets(state *fsm.Group, standby string) TargetComparison {
+func (g *group) compareTargets(state *fsm.Group, standby string) (c TargetComparison, isCompared bool) {
 	switch {
 	case len(state.History) == 0 || !g.policy(g.id).Fill:
-		return TargetComparison{}
+		return c, false
 	case g.targets.epoch == state.Epoch:
-		return g.targets.standbys[standby]
+		c, isCompared = g.targets.standbys[standby]
+		return c, isCompared
 	}
 	last := &state.History[len(state.History)-1]
-	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && last.From == standby}
+	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && last.From == standby}, false
 }
 
 // Policy returns the policy of a group.

@@ -97,7 +97,7 @@ func (t *Table) holdRequest(b Body, of request) {
 
 // noteSeen notes a sample of a standby.
 func (t *Table) noteSeen(r *row, from sourceID, s wire.Reading) {
-	isLogged := from == r.lastBy && s.Time <= r.last // a former current source repeats a request
+	isLogged := s.Time <= r.last // a former current source repeats a request
 	if sc := t.noteScrape(r, from, s); sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
 		t.targets.list[r.target].count(sc, r, s.Kind)
 	}

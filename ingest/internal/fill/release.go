@@ -85,7 +85,7 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 		t.held.removeOldest(r)
 		return true
 	}
-	if endsFills := isMarker && r.lastBy == from && sc.state == good; mayWait && !endsFills && t.isLate(r, sc) {
+	if mayWait && t.isLate(r, sc) {
 		return false
 	}
 	if t.isNeeded(r, h, nil) || isMarker && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from)) {
@@ -121,11 +121,15 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 	default: // its markers end only what all later scrapes lack
 		until = forever
 	}
-	lacked := g.after(r.last+1, func(sc *scrape) bool {
+	from := r.last + 1
+	if r.last == never { // a new series may be in the part of a scrape that has not come
+		from = held.time - g.interval()
+	}
+	lacked := g.after(from, func(sc *scrape) bool {
 		wouldHave := sc.state == good || r.isLive() && r.lastBy == sc.source // a failed scrape has a marker for it
-		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc)
+		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc) && (r.last != never || !g.isWhole(sc))
 	})
-	return r.last != never && lacked != nil && lacked.time < until
+	return lacked != nil && lacked.time < until
 }
 
 // isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.
