@@ -64,7 +64,7 @@ func (v *view) checkHistogram(t *target) {
 			for _, other := range buckets {
 				seen := v.visibleAt(other, m.time)
 				isSame := seen == own || seen != nil && own != nil && readAt(seen) == readAt(own)
-				if isSame || v.excusesTornScrape(t, m.time) || v.excusesTornStart(m) || v.excusesTornMarkers(other, m) {
+				if isSame || v.excusesTornScrape(t, m) || v.excusesTornStart(m) || v.excusesTornMarkers(other, m) {
 					continue
 				}
 				cause := "at a fill"

@@ -132,10 +132,10 @@ func (v *view) excusesFall(last, m *sample) bool {
 		v.isMajorityWrong(v.loggedAt(m)) || v.isMajorityWrong(v.loggedAt(last))
 }
 
-func (v *view) excusesTornScrape(t *target, ms int64) bool {
-	at, reach := momentOf(ms), 2*max(t.interval, v.group.targets[0].interval)+v.group.skew()+guard
+func (v *view) excusesTornScrape(t *target, m *sample) bool {
+	at, reach := momentOf(m.time), 2*max(t.interval, v.group.targets[0].interval)+v.group.skew()+guard
 	return !v.group.isFill && v.switchedOver(at-2*time.Minute, at+3*time.Minute+v.group.late) ||
-		v.hasLostScrape(t, at-reach, at+reach) || v.isMajorityWrong(at)
+		v.hasLostScrape(t, at-reach, at+reach) || v.isMajorityWrong(at) || v.isMajorityWrong(v.loggedAt(m))
 }
 
 // excusesTwoVersions is for a sample of one version of a series, at whose time a query sees an older sample of another.
@@ -201,7 +201,7 @@ func (v *view) excusesTornMarkers(other *series, m *sample) bool {
 // excusesFalseDown is for `up` = 0 between two good scrapes of another server.
 func (v *view) excusesFalseDown(m *sample, before, after *scrape) bool {
 	at := momentOf(m.time)
-	return !v.group.isFill || v.areClocksWrong(at) || v.isLate(before, m.scrape) || v.isLost(after) ||
+	return !v.group.isFill || v.areClocksWrong(at) || v.isMajorityWrong(v.loggedAt(m)) || v.isLate(before, m.scrape) || v.isLost(after) ||
 		v.switchedOver(at-2*time.Minute, at+2*time.Minute+v.group.late) || v.isLateForNext(after, m)
 }
 
@@ -244,7 +244,7 @@ func (v *view) excusesHole(last, m, next *sample) bool {
 	// A group that is silent for long waits for its standbys, and switches over.
 	silence := (3*max(v.group.targets[0].interval, 15*time.Second) + v.group.skew()).Milliseconds()
 	if v.isGroupSilent(m.time-silence/2, m.time+silence/2) {
-		isInBacklog := (!v.group.isFill || m.offered > next.offered) && next.offered-last.offered < time.Second // only the start of a request shows a silence
+		isInBacklog := (!v.group.isFill || v.isLate(m.scrape, next.scrape)) && next.offered-last.offered < time.Second // only the start of a request shows a silence
 		return m.offered > v.resumedAt(m, next)+10*time.Second || isInBacklog || v.switchedOver(at, v.loggedAt(next)) && v.isLate(m.scrape, next.scrape)
 	}
 	failures := between(v.stored[v.seriesOf(m.series.target, up)[0]], m.time, next.time)
