@@ -159,7 +159,7 @@ func (v *view) hasStandIn(m *sample) bool {
 func (v *view) isLeftOpen(marker *sample) bool {
 	const patience = 4 * time.Minute
 	later := between(v.stored[marker.series], marker.time, marker.time+patience.Milliseconds())
-	return len(later) == 0 && v.visibleAt(marker.series, marker.time) != nil && momentOf(marker.time) < v.end-patience
+	return len(later) == 0 && v.visibleAt(marker.series, marker.time) != nil && momentOf(marker.time) < v.end-v.group.late-patience
 }
 
 // replacedBy returns the server that a switchover has replaced, or nil for the first one.

@@ -23,6 +23,7 @@ import (
 //  9. With one tenant, a failing group looks like an outage if all other waiting samples are 15 minutes newer.
 //     It also holds up its tenant if that has a cursor of its own already.
 //  10. In the first two minutes of a group or a leader, the pause between two rounds of scrapes may count as a silence.
+//      Federated samples that are older than the group may then be backfilled in part.
 //  11. Each batch with samples that the storage refuses takes several round trips, for which later samples wait.
 //  12. A storage with error texts of its own may get a gap in the one series that is probed ahead.
 
@@ -184,10 +185,12 @@ func (v *view) excusesLostMarker(m *sample) bool {
 	return v.happened(eventLeader, from, to) || v.happened(eventBufferLost, from, to) || v.isMajorityWrong(momentOf(m.time))
 }
 
-// excusesTornStart is exception 4: a backfill ends a target's hole with the oldest scrape of the standby buffer.
+// excusesTornStart is exception 4: a backfill ends a target's hole with the oldest scrape of the standby buffer. It is
+// also exception 10, for federated samples that are older than the group.
 func (v *view) excusesTornStart(m *sample) bool {
 	earlier := between(v.stored[m.series], m.time-2*m.series.target.interval.Milliseconds(), m.time)
-	return v.group.skew() > guard && m.status == 202 && len(earlier) == 0 && v.loggedAt(m) > m.acked+90*time.Second
+	isOlderThanGroup := m.series.target.isFederated && m.time < v.switchovers[v.group.id][0].At
+	return m.status == 202 && len(earlier) == 0 && (isOlderThanGroup || v.group.skew() > guard && v.loggedAt(m) > m.acked+90*time.Second)
 }
 
 // excusesTornMarkers is exception 7 for the stale markers of one scrape, of which the old leader had left out some.
