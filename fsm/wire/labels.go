@@ -80,6 +80,7 @@ func (s *scanner) readShortLabels(b []byte, pos int, series *Series, c *labelChe
 	const label, name, value = fieldLabels<<3 | typeBytes, 1<<3 | typeBytes, 2<<3 | typeBytes
 	raw, table := s.r.raw, &s.matcher.table
 	c.from = pos
+	last, lastPrefix, count := c.last, c.prefix, c.count // in registers
 	for pos+4 <= len(b) && b[pos] == label && b[pos+2] == name && b[pos+1] < 0x80 {
 		n, start := int(b[pos+3]), pos+4
 		v, end := start+n, pos+2+int(b[pos+1])
@@ -90,16 +91,14 @@ func (s *scanner) readShortLabels(b []byte, pos int, series *Series, c *labelChe
 		if n < 8 {
 			prefix &= ^uint64(0) << (64 - 8*uint(n))
 		}
-		last := c.last
-		c.last = span{int32(start), int32(v)}
-		if prefix <= c.prefix && c.count > 0 && (prefix < c.prefix || string(raw[start:v]) <= string(raw[last.start:last.end])) {
+		if prefix <= lastPrefix && count > 0 && (prefix < lastPrefix || string(raw[start:v]) <= string(raw[last.start:last.end])) {
 			series.canonical = false
 		}
 		if v+2 == end {
 			series.canonical = false
 		}
-		c.prefix = prefix
-		c.count++
+		last, lastPrefix = span{int32(start), int32(v)}, prefix
+		count++
 		switch {
 		case prefix == metricPrefix && n == len(metricName):
 			c.metric, c.hasMetric = span{int32(v + 2), int32(end)}, true
@@ -107,11 +106,11 @@ func (s *scanner) readShortLabels(b []byte, pos int, series *Series, c *labelChe
 			c.nameless = true
 		}
 		if table[slotOfName(prefix, n)] != 0 {
-			s.noteIdentityLabel(series, labelSpan{c.last, span{int32(v + 2), int32(end)}}, prefix, pos, end)
+			s.noteIdentityLabel(series, labelSpan{last, span{int32(v + 2), int32(end)}}, prefix, pos, end)
 		}
 		pos = end
 	}
-	c.to, c.bytes = pos, pos-c.from
+	c.last, c.prefix, c.count, c.to, c.bytes = last, lastPrefix, count, pos, pos-c.from
 	return pos
 }
 
@@ -264,14 +263,14 @@ func isASCII(b []byte) bool {
 		}
 		return all&top == 0
 	}
-	for last := b[len(b)-32:]; ; b = b[32:] {
-		if len(b) <= 32 {
-			b = last // it overlaps the block before, which costs less than a loop over the rest
-		}
-		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) |
-			binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
-		if len(b) == 32 {
-			return all&top == 0
-		}
+	last := (*[32]byte)(b[len(b)-32:]) // it overlaps the block before, which costs less than a loop over the rest
+	for ; len(b) > 32; b = b[32:] {
+		all |= joinWords((*[32]byte)(b))
 	}
+	return (all|joinWords(last))&top == 0
+}
+
+func joinWords(b *[32]byte) uint64 {
+	return binary.LittleEndian.Uint64(b[:]) | binary.LittleEndian.Uint64(b[8:]) |
+		binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
 }
