@@ -228,27 +228,27 @@ func (t *Table) endOfStandIns(g *target, own *scrape) int64 {
 	return end
 }
 
-// mayHideScrapes says whether a good scrape of the current source seems to follow a hole, and a series is no evidence for
-// that: it has begun since, and its shard may have had no series of the target before.
+// mayHideScrapes says whether something is not known of the current source's scrapes before one, and a series is no
+// evidence for that time: it has begun since, and its shard may have had no series of the target before.
 func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 	g := &t.targets.list[r.target]
 	last := g.before(own.time, isTaken)
-	if own.state != good || last == nil || last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
-		return false
-	}
-	if end := g.find(r.lastBy, r.last); r.has(isEnded) && end != nil && end.state != good { // the whole target was probably gone
+	if last == nil || last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
 		return false
 	}
 	began := own.time
+	if end := g.find(r.lastBy, r.last); r.isLive() || end != nil && end.state != good { // or it ended with its whole target
+		began = min(began, r.last)
+	}
 	if r.held != 0 {
 		began = min(began, t.held.oldest(r).time)
 	}
 	for at := last.time; at < began; {
-		next := min(began, g.after(at+1, isOf(t.current)).time)
-		if isHole(next-at, g.interval()) {
+		next := g.after(at+1, isOf(t.current))
+		if next == nil || isHole(min(began, next.time)-at, g.interval()) || next.time < began && next.state == unknown && !next.has(hasPostponed|hasMarker) {
 			return true
 		}
-		at = next
+		at = next.time
 	}
 	return false
 }

@@ -79,7 +79,7 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 	case h.kind == wire.StaleMarker && (g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from):
 		return !t.hasTakenEnd(r, h, next)
 	case from == t.current:
-		if sc != nil && sc.verdict == open { // a later scrape had its verdict first
+		if sc != nil && sc.verdict == open && !t.mayHideScrapes(r, sc) { // a later scrape had its verdict first
 			t.judgeBefore(g, sc.time+1)
 		}
 		return sc == nil || sc.verdict != passed || sc.state == good || g.staysUnfilled(h)

@@ -126,7 +126,10 @@ func (t *Table) settlePostponed() {
 				return false
 			}
 			if sc := g.find(t.current, h.time); sc != nil {
-				if t.judgeOwn(g, sc); sc.verdict == open {
+				if !t.mayHideScrapes(r, sc) {
+					t.judgeOwn(g, sc)
+				}
+				if sc.verdict == open && sc.state != good {
 					isDone = false
 					return true
 				}
