@@ -99,17 +99,19 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 	q.OfOtherTenant = onlyTenants || hasOtherTenants && failures%2 == 1
 	defer func() { p.compared = s.Health.Now() }()
 	mayProbe := (hasOtherTenants || !onlyTenants) && (failures > 1 || a.RetryAfter > 0 || verdict.IsSlow(a))
-	var refusedTenant bool // a probe of another tenant was refused, perhaps as a repeat in words that are not known
+	var refused *payload.Request // a probe that was refused, perhaps as a repeat in words that are not known
 	for round := 1; ; round++ {
 		o := s.Health.Others(id, since)
-		// Any verdict shows that the storage works for that tenant, unless the part itself has got one.
-		o.TenantAccepted = o.TenantAccepted || refusedTenant && a.Outcome != client.Refused
+		// Any verdict shows that the storage works for that group, unless the part itself has got one.
+		hasVerdict := refused != nil && a.Outcome != client.Refused
+		isOfSibling := hasVerdict && refused.Tenant == id.Tenant
+		o.TenantAccepted, o.SiblingAccepted = o.TenantAccepted || hasVerdict && !isOfSibling, o.SiblingAccepted || isOfSibling
 		if o.TenantAccepted || o.SiblingAccepted && !onlyTenants {
 			if mayBeSize := o.OwnAccepted && f.Request.Samples > verdict.SamplesTiny; !mayBeSize && (!onlyTenants || !f.HasGroupLanes) {
 				p.state.Alone++
 			}
 			all := s.Health.Others(id, p.firstFailed)
-			o.SiblingAccepted, o.SiblingFailed, o.SiblingInDoubt = all.SiblingAccepted, all.SiblingFailed, all.SiblingInDoubt
+			o.SiblingAccepted, o.SiblingFailed, o.SiblingInDoubt = all.SiblingAccepted || isOfSibling, all.SiblingFailed, all.SiblingInDoubt
 			return verdict.Mixed, o, nil
 		}
 		var err error
@@ -117,7 +119,7 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 		case mayProbe:
 			// The part may be of a site that catches up, while the storage has much newer samples of other groups.
 			q.NearTo, mayProbe = max(p.request.Counts().MaxTime, o.Reached), false
-			refusedTenant, err = s.tryNeighbour(ctx, q)
+			refused, err = s.tryNeighbour(ctx, q)
 		case a.RetryAfter > 0 && pause > 0:
 			err = flow.Sleep(ctx, min(pause, compareEvery))
 			q.OfOtherTenant, mayProbe = true, round%probeEvery == 0 && s.Lookout.HasOtherTenants(id.Tenant)
@@ -130,18 +132,21 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 	}
 }
 
-// tryNeighbour tries a sample of another group, unless another part does that already.
-func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question) (refusedTenant bool, err error) {
+// tryNeighbour tries a sample of another group, unless another part does that already. It returns the probe if it is refused.
+func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question) (refused *payload.Request, err error) {
 	if !s.comparing.TryLock() {
-		return false, nil
+		return nil, nil
 	}
 	defer s.comparing.Unlock()
 	other, err := s.Lookout.Neighbour(ctx, q)
 	if err != nil || other == nil || s.Gate.PauseOf(other.Tenant) > 0 {
-		return false, err
+		return nil, err
 	}
 	a, err := s.try(ctx, other)
-	return a.Outcome == client.Refused && other.Tenant != q.Group.Tenant, err
+	if a.Outcome != client.Refused {
+		return nil, err
+	}
+	return other, err
 }
 
 // isolate gives the tenant or the groups of a request a cursor of their own.
