@@ -191,7 +191,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 			a.postpone(r, sc, s)
 		}
 		return false
-	case sc.verdict == passed && sc.state == good:
+	case sc.verdict == passed && sc.state == good && (isBad || !g.isTooSoon(r, sc)):
 		upTo = a.endOfStandIns(g, sc)
 	}
 	if r.held != 0 {
@@ -214,9 +214,14 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 func (t *Table) standsIn(r *row, own *scrape) bool {
 	g := &t.targets.list[r.target]
 	if lacked := g.after(r.last+1, isTakenAndGood); lacked != nil && r.isLive() {
-		return lacked.source != t.current && own.time-r.last >= g.interval()/2
+		return lacked.source != t.current && !g.isTooSoon(r, own)
 	}
 	return !r.isLive() && own.time >= g.newestForeign
+}
+
+// isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
+func (g *target) isTooSoon(r *row, sc *scrape) bool {
+	return r.isLive() && sc.time-r.last < g.interval()/2
 }
 
 // endOfStandIns returns the time before which other sources' scrapes stand for one of the current source that is passed.

@@ -16,6 +16,8 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 			isNeeded = !t.isSuperseded(g, sc)
 		case sc.source == t.current:
 			isNeeded = t.isTrueAtLast(g, sc)
+		case g.after(sc.time, isInLog) == sc: // an earlier table has written a part of its markers
+			isNeeded = g.after(sc.time+1, isInLog) == nil
 		case g.after(sc.time, isInLog) != nil:
 		case sc.state == good:
 			isNeeded = t.closesHole(g, sc) && !t.hasBetter(g, sc)
