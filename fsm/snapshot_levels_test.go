@@ -32,10 +32,30 @@ func TestGoldenSnapshotOfLevel2(t *testing.T) {
 	}
 }
 
-func TestSnapshotOfLevel3HasAVersionOfItsOwn(t *testing.T) {
+// stateOfLevel3 adds the history of a destination and an overtaken part.
+func stateOfLevel3(t *testing.T) *machine {
 	m := stateOfLevel2(t)
 	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
-	data := snapshotBytes(t, m.FSM)
-	expect.Equal(t, "beginning", string(data[:5]), "HLFS\x03")
-	expect.Equal(t, "restored state", hashOf(restored(t, data)), hashOf(m.FSM))
+	longest := fsm.Outage{From: 11, To: 13, Cause: "refused"}
+	m.must(&fsm.HistoryOp{Destination: "lts", DeliveryHistory: fsm.DeliveryHistory{
+		Since:   5,
+		Days:    []fsm.DeliveryDay{{Start: 3, SentBytes: 17, Outages: 1, Down: 2, Longest: longest}},
+		Outages: []fsm.Outage{longest, {From: 19, Cause: "timeout"}},
+	}})
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "remote", URL: "http://remote"})
+	from := m.index
+	expect.Equal(t, "verdict of the batch that is overtaken", m.send(), fsm.Accepted)
+	m.must(&fsm.Overtake{Destination: "remote", From: from, Time: 23})
+	return m
+}
+
+// Release 1.2.0 has written these bytes. A cluster that is held at level 3 must still write them.
+func TestGoldenSnapshotOfLevel3(t *testing.T) {
+	want := expect.Value(os.ReadFile("testdata/v3.snapshot"))
+	expect.Equal(t, "beginning", string(want[:5]), "HLFS\x03")
+	for name, f := range map[string]*fsm.FSM{"built": stateOfLevel3(t).FSM, "restored": restored(t, want)} {
+		if got := snapshotBytes(t, f); !bytes.Equal(got, want) {
+			t.Errorf("%s: got\n%q\nwant\n%q", name, got, want)
+		}
+	}
 }

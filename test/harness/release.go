@@ -17,10 +17,11 @@ const (
 	Release010 = "79c27bd"
 	Release100 = "cb4a8d1"
 	Release110 = "2d81368"
+	Release120 = "bdb8e87"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110}
+var Releases = []string{Release010, Release100, Release110, Release120}
 
 var releaseBuilds sync.Mutex
 

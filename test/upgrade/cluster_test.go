@@ -120,7 +120,7 @@ func TestPeerOf010IsRecognized(t *testing.T) {
 }
 
 // rollingReleases has the feature level of each release that is upgraded one node at a time.
-var rollingReleases = map[string]uint64{harness.Release100: 1, harness.Release110: 2}
+var rollingReleases = map[string]uint64{harness.Release100: 1, harness.Release110: 2, harness.Release120: 3}
 
 func forRollingReleases(t *testing.T, test func(t *testing.T, commit string, level uint64)) {
 	t.Parallel()
@@ -174,6 +174,9 @@ func upgradeNodeByNode(t *testing.T, commit string, level uint64) {
 	waitLevel(r, fsm.FeatureLevel)
 	r.Finish()
 	r.WaitSameLog()
+	if level == fsm.FeatureLevel {
+		return // the level has not risen, so the way back stays open
+	}
 	n1.Stop()
 	n1.Program = old
 	n1.Start().WaitEnd("this build")

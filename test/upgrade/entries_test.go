@@ -29,7 +29,7 @@ type frozenEntry struct {
 func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 	kinds := map[fsm.Kind]bool{}
 	var lines []byte
-	for _, commit := range []string{harness.Release100, harness.Release110} {
+	for _, commit := range []string{harness.Release100, harness.Release110, harness.Release120} {
 		lines = append(lines, expect.Value(os.ReadFile(harness.FixturePath(commit, ".entries")))...)
 	}
 	for line := range bytes.Lines(lines) {
@@ -45,11 +45,13 @@ func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 		}
 		expect.Equal(t, fmt.Sprintf("bytes of %T", command), hex.EncodeToString(expect.Value(fsm.Encode(command))), frozen.Entry)
 	}
-	expect.Equal(t, "kinds of levels 1 and 2", len(kinds), int(fsm.KindWindow))
+	expect.Equal(t, "kinds of levels 1 to 3", len(kinds), int(fsm.KindOvertake))
 }
 
 func listFields(v reflect.Value, path string, fields map[string]string) {
 	switch {
+	case v.Kind() == reflect.Pointer && !v.IsNil():
+		listFields(v.Elem(), path, fields)
 	case v.Kind() == reflect.Struct:
 		for field, value := range v.Fields() {
 			listFields(value, path+"."+field.Name, fields)
