@@ -63,6 +63,7 @@ func (e *Egress) newDelivery(c backlog.Cursor, t *target, m *send.Metrics, old *
 	}
 	close(d.done)
 	d.raft.Logger = e.options.Logger.With("destination", c.Destination)
+	d.raft.Drops = flow.NewDrops(d.raft.Logger, e.options.Now)
 	var others *flow.Health
 	if c.IsReplay() {
 		d.raft.Logger = d.raft.Logger.With("replay", true)
@@ -75,12 +76,18 @@ func (e *Egress) newDelivery(c backlog.Cursor, t *target, m *send.Metrics, old *
 	if c.Apart && whole != nil {
 		others = whole.health
 	}
+	if whole != nil {
+		d.raft.Drops = whole.raft.Drops
+	}
 	d.health = flow.NewHealth(d.raft.Logger, e.options.Now, others)
 	if old != nil {
 		d.health, d.idle = old.health, old.idle
 	}
 	if t == nil {
 		return d
+	}
+	if old != nil && old.target != nil && old.target.URL != t.URL {
+		d.health.NoteNewURL()
 	}
 	q := t.Queue
 	d.limits = flow.Limits{

@@ -44,6 +44,18 @@ type Status struct {
 	Deadline         time.Duration // how long samples wait on purpose; that much of Oldest is no lag
 	Overtaken        *Overtaken    // nil unless new samples have overtaken a part of the backlog
 	WhyInOrder       string        // why NewestFirst has no effect at present
+	// IsUntried says that this node leads, and has not had the outcome of any request to the destination's URL yet.
+	// Then the State Up means only that nothing has failed.
+	IsUntried bool
+	// Drops has the last response for each reason with which this leader has dropped refused samples, sorted by reason.
+	Drops []Drop
+}
+
+// Drop is the last response of a destination for which samples were dropped with a reason.
+type Drop struct {
+	Reason string // such as DroppedTooOld
+	Answer string // the destination's status and text
+	Time   time.Time
 }
 
 // RefusedJob says how many series of a job a destination refuses, with its answer.
@@ -88,6 +100,7 @@ func (e *Egress) Status() []Status {
 	for _, dest := range e.options.State.Destinations() {
 		dest = dest.WithoutReplay() // see ReplayError
 		s := Status{Name: dest.Name, URL: dest.URL, Configured: targets[dest.Name] != nil, Oldest: e.ageOfBacklog(&dest), Leading: leading}
+		s.IsUntried = leading
 		s.Overtaken = e.describeOvertaken(&dest)
 		if s.Configured {
 			s.Deadline = targets[dest.Name].Queue.deadline()
@@ -107,6 +120,7 @@ func (e *Egress) Status() []Status {
 	}
 	for name, t := range targets {
 		s := Status{Name: name, URL: t.public, Configured: true, Leading: leading, State: Blocked, Error: "not registered yet"}
+		s.IsUntried = leading
 		if problems[name] != "" {
 			s.Error = "cannot be registered: " + problems[name]
 		}
@@ -120,6 +134,9 @@ func (e *Egress) Status() []Status {
 func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveries map[backlog.Cursor]*delivery) {
 	own := d.health.Report()
 	s.State, s.Error, s.Since = own.State, own.Why, own.Since
+	for _, drop := range d.raft.Drops.List() {
+		s.Drops = append(s.Drops, Drop(drop))
+	}
 	if why := d.inOrder.Load(); why != nil {
 		s.WhyInOrder = *why
 	}
@@ -136,6 +153,9 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 		one := deliveries[c]
 		if one == nil {
 			continue
+		}
+		if one.health.Report().IsTried {
+			s.IsUntried = false
 		}
 		for _, job := range one.refused.Jobs() {
 			s.Refused = append(s.Refused, RefusedJob(job))

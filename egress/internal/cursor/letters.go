@@ -34,6 +34,7 @@ func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error)
 		}
 		same[k], all = append(same[k], l), all+l.Counts.Samples()
 	}
+	letters := c.letters
 	c.letters = nil
 	for _, k := range keys {
 		if c.raft.HasLittleRoom() || c.letterRate.TokensAt(c.raft.Now()) <= 0 { // refused samples must not fill the log
@@ -47,7 +48,10 @@ func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error)
 			stored += part.Counts.Samples()
 		}
 	}
-	c.tally.Drop(payload.DroppedRefused, all-stored)
+	if stored < all {
+		c.tally.Drop(payload.DroppedRefused, all-stored)
+		c.raft.Drops.Note(payload.DroppedRefused, letters[len(letters)-1].Answer)
+	}
 	return stored, nil
 }
 

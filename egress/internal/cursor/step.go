@@ -91,6 +91,7 @@ type Raft struct {
 	HasLittleRoom      func() bool
 	DeadLetterMaxBytes int64
 	Logger             *slog.Logger
+	Drops              *flow.Drops
 }
 
 // declined is the FSM's answer to a committed command that it did not apply. Another proposal would change nothing.

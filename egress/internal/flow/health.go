@@ -24,6 +24,7 @@ type Moment uint64
 type Report struct {
 	State, Why    string
 	Since         time.Time
+	IsTried       bool // a request with samples has been accepted, or has failed
 	IsAboutTenant bool // the last failure says that the destination refuses or limits the tenant
 	FailedAlone   int  // of a lane: failures since the last success between which the destination accepted others
 }
@@ -115,6 +116,7 @@ func (h *Health) NoteAccepted(r *payload.Request, began Moment, isStored bool) {
 		g.accepted = h.clock
 		h.groups[p.Account.Group] = g
 	}
+	h.report.IsTried = true
 	h.set(Up, "")
 }
 
@@ -138,7 +140,15 @@ func (h *Health) NoteFailure(r *payload.Request, state, why string, isAboutTenan
 		}
 		h.groups[p.Account.Group] = g
 	}
+	h.report.IsTried = true
 	h.set(state, why)
+}
+
+// NoteNewURL notes that the responses so far have come from another address.
+func (h *Health) NoteNewURL() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.report.IsTried = false
 }
 
 // HasFailed says whether nothing of a group was accepted since its last failure.

@@ -288,6 +288,7 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 	case v.Action == verdict.SplitByTime:
 		return in.ByTime()
 	case v.Action == verdict.KeepNewest:
+		s.Raft.Drops.Note(v.Reason, a)
 		return in.KeepNewest(v.Reason)
 	case v.Action == verdict.SplitByJob:
 		p.state.Phase = verdict.Narrowed
@@ -300,6 +301,9 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 // settle gives all samples of a part their outcome.
 func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 	r := p.request
+	if v.Reason != "" && !p.state.IsProbe && v.Delivered < r.Counts().Samples() {
+		s.Raft.Drops.Note(v.Reason, a)
+	}
 	if v.Action == verdict.Count {
 		r.Count(v.Delivered, v.Reason)
 		p.effort.delivered.Add(v.Delivered)

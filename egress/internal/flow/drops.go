@@ -1,0 +1,54 @@
+package flow
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
+)
+
+// streakGap is how long no sample must be dropped for a reason until the next drop begins a new streak.
+const streakGap = 10 * time.Minute
+
+// Drop is the last response for which samples were dropped with a reason.
+type Drop struct {
+	Reason, Answer string
+	Time           time.Time
+}
+
+// Drops remembers why a destination's refusals have cost samples. The counters in the state have only the numbers.
+type Drops struct {
+	log *slog.Logger
+	now func() time.Time
+
+	mu   sync.Mutex
+	last map[string]Drop // by reason
+}
+
+// NewDrops returns an empty memory.
+func NewDrops(log *slog.Logger, now func() time.Time) *Drops {
+	return &Drops{log: log, now: now, last: map[string]Drop{}}
+}
+
+// Note remembers the response for which samples are dropped. It logs only the first one of a streak.
+func (d *Drops) Note(reason string, a client.Answer) {
+	drop := Drop{Reason: reason, Answer: a.String(), Time: d.now()}
+	d.mu.Lock()
+	before, isKnown := d.last[reason]
+	d.last[reason] = drop
+	d.mu.Unlock()
+	if !isKnown || drop.Time.Sub(before.Time) >= streakGap {
+		d.log.Warn("destination refuses samples; they are counted as dropped", "reason", reason, "err", drop.Answer)
+	}
+}
+
+// List returns the last drop of each reason, sorted by reason.
+func (d *Drops) List() []Drop {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.SortedFunc(maps.Values(d.last), func(a, b Drop) int { return cmp.Compare(a.Reason, b.Reason) })
+}
