@@ -210,3 +210,41 @@ func TestTildeAloneIsEmpty(t *testing.T) {
 	expect.Equal(t, "data", c.Storage.Path, config.Default().Storage.Path)
 	expect.Equal(t, "password_file", c.RemoteWrite[0].HTTP.BasicAuth.PasswordFile, "")
 }
+
+func TestLimitOfTheLogAsAPercentage(t *testing.T) {
+	c, said := checkFile(t, t.TempDir(), "storage: {max_bytes: 50%}", nil)
+	expect.Equal(t, "in the file", fmt.Sprint(c.Storage.MaxBytes, c.Storage.ShareOfDisk(), said), "0 50%")
+	expect.NoError(t, c.Set("storage.max_bytes", "1GiB", "--storage.max-bytes"))
+	expect.Equal(t, "a size in a flag", c.Storage.MaxBytes, config.GiB)
+	expect.NoError(t, c.Set("storage.max_bytes", "30 %", "--storage.max-bytes"))
+	expect.Equal(t, "a percentage in a flag", fmt.Sprint(c.Storage.MaxBytes, c.Storage.ShareOfDisk()), "0 30%")
+	_, said = checkFile(t, t.TempDir(), "storage: {max_bytes: 120%}", nil)
+	expect.Equal(t, "too much", said, `error: h.yml:1: storage.max_bytes: expected a percentage from 1% to 100%, such as 50%, got "120%"`)
+}
+
+func TestServiceDiscoveryInAURLIsRefused(t *testing.T) {
+	for _, url := range []string{"dns+http://lts/w", "srv+http://lts/w", "http://dns+lts/w", "http://srv+lts/w", "https://dnssrv+_w._tcp.lts/w"} {
+		_, said := checkFile(t, t.TempDir(), "remote_write: [{name: lts, url: '"+url+"'}]", nil)
+		if !strings.HasPrefix(said, "error: ") || !strings.Contains(said, "highlander does no service discovery") {
+			t.Errorf("%s: %q", url, said)
+		}
+	}
+}
+
+func TestVariableInAnotherSpellingGetsAWarning(t *testing.T) {
+	getenv := func(name string) string { return map[string]string{"TENANT": "ops"}[name] }
+	for value, warns := range map[string]bool{
+		"$TENANT": true, "${TENANT:ops}": true, "$(TENANT)": true, "%{TENANT}": true,
+		"${TENANT}": false, "${TENANT:-x}": false, "$${TENANT}": false, "$UNSET": false, "$TENANTS": false,
+	} {
+		_, said := checkFile(t, t.TempDir(), destination("headers: {X-Scope-OrgID: '"+value+"'}"), getenv)
+		expect.Equal(t, "a warning for "+value+" in "+said, strings.Contains(said, "the variable TENANT is set, but"), warns)
+	}
+}
+
+func TestSizeIsShownWithOneUnitAndHashedAsInEveryRelease(t *testing.T) {
+	c, _ := checkFile(t, t.TempDir(), destination("queue_config: {max_bytes_per_second: 1500kbit}")+"web: {max_body_bytes: 1.5MiB}", nil)
+	expect.Equal(t, "1500kbit", c.RemoteWrite[0].QueueConfig.MaxBytesPerSecond.String(), "187.5KB")
+	expect.Equal(t, "1.5MiB", c.Web.MaxBodyBytes.String(), "1.5MiB")
+	expect.Equal(t, "hash, as 1.2.0 computes it", c.Hash(), "656ac742cfb04231")
+}

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -215,13 +216,21 @@ func checkDestinationURLs(c *checker) {
 		if err != nil {
 			continue // Validate reports a wrong URL
 		}
-		if c.isOwnAddress(u) {
+		if prefix := discoveryPattern.FindString(u.Host); prefix != "" {
+			c.fail(destinationKey(i, "url"), discoveryAdvice, prefix)
+		} else if c.isOwnAddress(u) {
 			c.fail(destinationKey(i, "url"), "expected the storage's URL, got highlander's own: %s", RedactURL(r.URL))
 		} else if strings.Trim(u.Path, "/") == "" {
 			c.warn(destinationKey(i, "url"), "there is no path in %s; for example: %s://%s/api/v1/push (Mimir) or /api/v1/write (Prometheus)", RedactURL(r.URL), u.Scheme, u.Host)
 		}
 	}
 }
+
+// discoveryPattern matches what Thanos, Cortex and vmagent put before a URL or a host to look up its addresses in DNS.
+var discoveryPattern = regexp.MustCompile(`(?i)^(dns|dnssrv|dnssrvnoa|srv)\+`)
+
+const discoveryAdvice = "expected a URL without %s: highlander does no service discovery; " +
+	"name the host and port of the storage, or of its load balancer"
 
 // isOwnAddress says whether a URL leads to the web port of this node or of another node of the cluster.
 func (c *Config) isOwnAddress(u *url.URL) bool {

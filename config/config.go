@@ -33,13 +33,15 @@ type Node struct {
 // Storage is the data directory and its limits.
 type Storage struct {
 	Path               string `yaml:"path"`
-	MaxBytes           Bytes  `yaml:"max_bytes"`             // largest size of the log on a node; 0: the node derives it from the disk when it starts
+	MaxBytes           Bytes  `yaml:"max_bytes"`             // largest size of the log on a node; 0: the node derives it from the disk
 	MinFreeBytes       Bytes  `yaml:"min_free_bytes"`        // space on the disk that writes must leave free
 	WhenFull           string `yaml:"when_full"`             // Reject or DropOldest
 	MaxShare           Share  `yaml:"max_share"`             // largest part of the log for one tenant or group, while others use the log too
 	DeadLetterMaxBytes Bytes  `yaml:"dead_letter_max_bytes"` // if there are more, the oldest dead letters are dropped
 
 	Retention Duration `yaml:"retention"` // how long delivered samples stay in the log for replays
+
+	maxOfDisk Share // max_bytes, if that is a percentage; MaxBytes is 0 then
 }
 
 // Values of Storage.WhenFull: how to treat writes when the log is full.

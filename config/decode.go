@@ -56,7 +56,12 @@ func (d *decoder) decodeValue(n *yaml.Node, v reflect.Value, key string) {
 	case n.Tag == "!!null":
 	case isConfigStruct(t):
 		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) {
-			d.decodeValue(value, v.FieldByIndex(f.Index), path)
+			field := v.FieldByIndex(f.Index)
+			if storage, isStorage := v.Addr().Interface().(*Storage); isStorage && isShareOfDisk(path, resolveAlias(value).Value) {
+				field.SetZero()
+				field = reflect.ValueOf(&storage.maxOfDisk).Elem()
+			}
+			d.decodeValue(value, field, path)
 		})
 	case t.Kind() == reflect.Slice && isConfigStruct(t.Elem()):
 		d.decodeList(n, v, key)

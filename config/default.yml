@@ -9,7 +9,7 @@ node:
 
 storage:
   path: ./data                      # relative to the working directory
-  max_bytes: 0                      # size limit of the log; 0: 80 % of the disk, or less if other files leave less
+  max_bytes: 0                      # size limit of the log, such as 100GiB or 50%; 0: 80% of the disk, or what other files leave
   min_free_bytes: 1GiB              # disk space to keep free
   when_full: reject                 # reject: 503, so that the sources keep their samples; or drop_oldest
   max_share: 50%                    # of a nearly full log, for one tenant or group; only with when_full: reject

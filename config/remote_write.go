@@ -243,6 +243,8 @@ func (c *checker) validateURL(key, raw string) {
 	switch {
 	case err != nil: // the error does not repeat the URL: there may be a password in it
 		c.fail(key, "expected a URL such as http://lts.example/api/v1/write")
+	case discoveryPattern.MatchString(u.Scheme):
+		c.fail(key, discoveryAdvice, discoveryPattern.FindString(u.Scheme))
 	case u.Host == "", u.Scheme != "http" && u.Scheme != "https":
 		c.fail(key, "expected a URL such as http://lts.example/api/v1/write, got %q", RedactURL(raw))
 	}

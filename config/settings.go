@@ -61,7 +61,7 @@ var settings = []Setting{
 	{Key: "node.id", Local: true, Usage: "`NAME` this node's name, unique in the cluster and kept in the data directory (default: the host name)"},
 
 	{Key: "storage.path", Local: true, Usage: "`DIR` data directory"},
-	{Key: "storage.max_bytes", Local: true, Usage: "`SIZE` how large the log may grow while destinations are down (default: 80 % of the disk, or less if other files leave less)"},
+	{Key: "storage.max_bytes", Local: true, Usage: "`SIZE` how large the log may grow while destinations are down, or a percentage of the disk (default: 80%, or less if other files leave less)"},
 	{Key: "storage.min_free_bytes", Local: true, Usage: "`SIZE` what writes leave free on the disk"},
 	{Key: "storage.when_full", Usage: "`WHAT` when the log is full: reject writes, so that the sources keep their samples, or drop_oldest"},
 	{Key: "storage.max_share", Usage: "`PERCENT` what one tenant or group may hold of a nearly full log"},
@@ -113,6 +113,13 @@ func (c *Config) Set(key, value, from string) error {
 	}
 	var err error
 	field := settings[i].field(c)
+	if key == maxBytesKey { // neither form may outlast a value of the other
+		c.Storage.MaxBytes = 0
+		c.Storage.maxOfDisk = 0
+	}
+	if isShareOfDisk(key, value) {
+		field = reflect.ValueOf(&c.Storage.maxOfDisk).Elem()
+	}
 	if usual, known := respell(value, field.Type()); known {
 		value = usual
 	}
