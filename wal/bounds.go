@@ -87,7 +87,7 @@ func (b *boundsFile) readSlots() error {
 		}
 	}
 	if !found {
-		return &CorruptError{Field: "valid slots in file \"first\"", Want: 1, Got: 0}
+		return &CorruptError{Field: fieldFirstIsValid, Want: 1, Got: 0}
 	}
 	return nil
 }

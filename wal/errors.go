@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"strings"
 )
 
 var (
@@ -29,6 +30,27 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("wal: corrupt segment %d at offset %d, index %d: %s: want %#x, got %#x",
+	switch e.Field {
+	case fieldFirstExists:
+		return `wal: corrupt log: the file "first" is missing`
+	case fieldFirstIsValid:
+		return `wal: corrupt log: the file "first" is damaged`
+	case fieldSegmentExists, fieldSegmentsExist:
+		return fmt.Sprintf("wal: corrupt segment %d, near index %d: its file is missing", e.Segment, e.Index)
+	}
+	// Sizes, counts and indexes are decimal numbers everywhere else.
+	values := "want %d, got %d"
+	if strings.Contains(e.Field, "checksum") || e.Field == "magic" {
+		values = "want %#x, got %#x"
+	}
+	return fmt.Sprintf("wal: corrupt segment %d at offset %d, index %d: %s: "+values,
 		e.Segment, e.Offset, e.Index, e.Field, e.Want, e.Got)
 }
+
+// Values of CorruptError.Field for which Want and Got only say that something is not there.
+const (
+	fieldFirstExists   = `presence of file "first"`
+	fieldFirstIsValid  = `valid slots in file "first"`
+	fieldSegmentExists = "number of files of the segment"
+	fieldSegmentsExist = "number of segments"
+)

@@ -62,7 +62,7 @@ func (s *survey) checkLowestSegment() error {
 	case len(s.live) == 0 && b.first == 0 && s.mark.segment < b.lowest:
 		return nil // the log is empty
 	case len(s.live) == 0:
-		return &CorruptError{Segment: b.lowest, Index: b.first, Field: "number of segments", Want: 1, Got: 0}
+		return &CorruptError{Segment: b.lowest, Index: b.first, Field: fieldSegmentsExist, Want: 1, Got: 0}
 	case s.live[0].id != b.lowest:
 		return &CorruptError{Segment: b.lowest, Index: b.first, Field: "lowest segment", Want: b.lowest, Got: s.live[0].id}
 	case b.first != 0 && s.live[0].base > b.first:
@@ -86,7 +86,7 @@ func (s *survey) checkEnd(tail extent) error {
 	case tail.last < s.bounds.first:
 		return &CorruptError{tail.id, tail.end, s.bounds.first, "last index", s.bounds.first, tail.last}
 	case m.segment > tail.id:
-		return &CorruptError{m.segment, 0, m.last, "number of files of the segment", 1, 0}
+		return &CorruptError{m.segment, 0, m.last, fieldSegmentExists, 1, 0}
 	case m.segment < tail.id:
 		return nil // the end mark is older than the last segment, so it says nothing about that one
 	case tail.commits < m.commits:
@@ -117,7 +117,7 @@ func openSegments(fsys FS, dir string, s survey, flag int) (c loadedSegments, er
 			return c, err
 		}
 		if p := segment.previous; i > 0 && p != 0 && p != s.live[i-1].id {
-			return c, errors.Join(&CorruptError{p, 0, s.live[i-1].base, "number of files of the segment", 1, 0}, segment.file.Close())
+			return c, errors.Join(&CorruptError{p, 0, s.live[i-1].base, fieldSegmentExists, 1, 0}, segment.file.Close())
 		}
 		if last := s.lastIndexOf(i); last > 0 {
 			c.view.sealed = append(c.view.sealed, extent{segment: segment, last: last, end: segment.size.Load()})
@@ -158,7 +158,7 @@ func openOrCreateBounds(fsys FS, dir string, held bool) (*boundsFile, error) {
 		return nil, fmt.Errorf("wal: list %s: %w", dir, err)
 	}
 	if held || slices.ContainsFunc(names, isSegmentName) {
-		return nil, &CorruptError{Field: "presence of file \"first\"", Want: 1, Got: 0}
+		return nil, &CorruptError{Field: fieldFirstExists, Want: 1, Got: 0}
 	}
 	if err := createBounds(fsys, dir); err != nil {
 		return nil, err

@@ -163,7 +163,7 @@ func (d *demo) runChaos(ctx context.Context) {
 
 func (d *demo) killCurrent(ctx context.Context) bool {
 	current := d.current()
-	printLine("*** kill -9 of prometheus %s, the current source; the other takes resolved after 12 s of silence", current)
+	printLine("*** kill -9 of prometheus %s, the current source; the other takes over after 12 s of silence", current)
 	d.servers[current].Process.Kill()
 	if !d.printStatusFor(ctx, 15*time.Second) {
 		return false
