@@ -46,7 +46,7 @@ func (c *invocation) loadConfig(file string, expand bool) (config.Config, []conf
 	if err != nil {
 		return cfg, warnings, err
 	}
-	for _, text := range c.oldVariableWarnings() {
+	for _, text := range c.variableWarnings(file) {
 		warnings = append(warnings, config.Warning{Text: text})
 	}
 	override, err := c.readOverrides()

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,7 +37,9 @@ type program struct {
 	out, errOut io.Writer
 	interactive bool // stdin and stderr are a terminal, so a person can answer questions
 	colours     bool
-	columns     int // width of the terminal; 0 without a terminal
+	columns     int  // width of the terminal; 0 without a terminal
+	isTerminal  bool // stdout is a terminal
+	environ     func() []string
 	now         func() time.Time
 	getenv      func(string) string
 	exit        func(status int) // ends the process at once, without cleaning up
@@ -56,7 +59,10 @@ func newProgram() *program {
 		interactive: isatty.IsTerminal(os.Stdin.Fd()) && isatty.IsTerminal(os.Stderr.Fd()),
 		colours:     isatty.IsTerminal(os.Stdout.Fd()) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 
+		isTerminal: isatty.IsTerminal(os.Stdout.Fd()),
+
 		now:     time.Now,
+		environ: os.Environ,
 		getenv:  os.Getenv,
 		exit:    os.Exit,
 		open:    func(ctx context.Context, o server.Options) (node, error) { return server.Open(ctx, o) },
@@ -66,6 +72,8 @@ func newProgram() *program {
 	}
 	if size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ); err == nil {
 		p.columns = int(size.Col)
+	} else {
+		p.columns, _ = strconv.Atoi(os.Getenv("COLUMNS")) // `watch` sets it; without it the width is 0
 	}
 	return p
 }

@@ -67,7 +67,13 @@ func newTestProgram() *testProgram {
 		errOut: &t.errOut,
 		now:    func() time.Time { return testNow },
 		getenv: func(name string) string { return t.env[name] },
-		exit:   func(int) { panic("BUG: exit in a test that does not expect it") },
+		environ: func() (list []string) {
+			for name, value := range t.env {
+				list = append(list, name+"="+value)
+			}
+			return list
+		},
+		exit: func(int) { panic("BUG: exit in a test that does not expect it") },
 		open: func(context.Context, server.Options) (node, error) {
 			return nil, errors.New("no node in this test")
 		},

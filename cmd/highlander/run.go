@@ -15,6 +15,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/logqueue"
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 )
@@ -68,7 +69,7 @@ func (c *invocation) readServerOptions() (o server.Options, err error) {
 	if o.Logger, err = c.newLogger(); err != nil {
 		return o, err
 	}
-	for _, text := range append(c.oldNames, c.oldVariableWarnings()...) {
+	for _, text := range append(c.oldNames, c.variableWarnings(c.flagValue("config.file"))...) {
 		o.Logger.Warn("the configuration has a warning", "warning", text)
 	}
 	if o.Overrides, err = c.readOverrides(); err != nil {
@@ -158,6 +159,11 @@ type node interface {
 }
 
 func runNode(c *invocation) error {
+	output := logqueue.New(c.errOut)
+	defer output.Flush()
+	queued := *c.program // a copy: the error of this command is printed after the flush, without the queue
+	queued.errOut = output
+	c.program = &queued
 	options, err := c.readServerOptions()
 	if err != nil {
 		return err
@@ -166,7 +172,11 @@ func runNode(c *invocation) error {
 		return err
 	}
 	logger := options.Logger
-	options.Fatal = func(error) { c.exit(exitFailed) } // the server has logged the error
+	output.ReportDrops(logger)
+	options.Fatal = func(error) { // the server has logged the error
+		output.Flush()
+		c.exit(exitFailed)
+	}
 	logger.Info("highlander is starting", "version", options.Version, "go", runtime.Version(), "config_file", options.ConfigFile,
 		"config_hash", options.Config.Hash())
 	for _, w := range options.Config.Warnings() {

@@ -29,7 +29,7 @@ var allowed = map[string][]string{
 
 // layers orders the parts of a node, the packages below cmd/internal. A part imports only parts of earlier layers.
 var layers = [][]string{
-	{"text", "loop", "legacy"}, {"api", "datadir"}, {"disk", "deprecated", "repair", "traffic", "uptime"},
+	{"text", "loop", "logqueue", "legacy"}, {"api", "datadir"}, {"disk", "deprecated", "repair", "traffic", "uptime"},
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 

@@ -26,8 +26,12 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	}
 }
 
+// longerPauseMax bounds the pause that a slow pass earns. A pass is also slow if it has only waited, for a lock or for
+// another node, and what the loop watches must not go unseen for that.
+const longerPauseMax = 3 * time.Second
+
 // PacedTicks yields at once, and then at each interval. If the loop body takes more than a twentieth of the time, as with very many groups,
-// it yields less often.
+// it yields less often, but pauses for no more than longerPauseMax.
 func PacedTicks(ctx context.Context, interval time.Duration) iter.Seq[struct{}] {
 	return func(yield func(struct{}) bool) {
 		for {
@@ -38,7 +42,7 @@ func PacedTicks(ctx context.Context, interval time.Duration) iter.Seq[struct{}] 
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(max(interval, 20*time.Since(began))):
+			case <-time.After(max(interval, min(20*time.Since(began), longerPauseMax))):
 			}
 		}
 	}

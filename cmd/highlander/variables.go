@@ -1,0 +1,45 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+var (
+	// serviceVariable matches what Kubernetes sets in each pod for a Service whose name begins with highlander.
+	serviceVariable = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
+	// balancerVariables are those of the configurations for HAProxy in scripts, which may share a node's environment.
+	balancerVariables = []string{"HIGHLANDER_BIND", "HIGHLANDER_GROUP", "HIGHLANDER_TENANT"}
+)
+
+// variableWarnings returns a warning for each variable that is deprecated, or that begins like ours and has no effect.
+// file is the configuration file, which may name variables of its own.
+func (p *program) variableWarnings(file string) []string {
+	var known []string
+	for flag := range collectFlags(rootCommand(p.app())) {
+		known = append(known, config.EnvName(flag))
+	}
+	slices.Sort(known)
+	harmless := slices.Concat(known, balancerVariables)
+	for _, old := range config.OldNames() {
+		harmless = append(harmless, config.EnvName(old.Flag))
+	}
+	content, _ := os.ReadFile(file) // there may be none, and its reader reports every other error
+	warnings := p.oldVariableWarnings()
+	for _, variable := range slices.Sorted(slices.Values(p.environ())) {
+		name, value, _ := strings.Cut(variable, "=")
+		if !strings.HasPrefix(name, config.EnvName("")) || value == "" || slices.Contains(harmless, name) {
+			continue
+		}
+		isInFile := strings.Contains(string(content), "${"+name+"}") || strings.Contains(string(content), "${"+name+":-")
+		if !isInFile && !serviceVariable.MatchString(variable) {
+			warnings = append(warnings, fmt.Sprintf("the variable %s has no effect%s", printable(name), didYouMean("", name, known)))
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,122 @@
+// Package logqueue keeps a node working while nobody reads its log lines, as when journald or a container runtime
+// stalls. Every part of a node logs, some of them under a lock, so a blocked write would stop them all.
+package logqueue
+
+import (
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// patience is how long a caller waits for its line. So a line is usually written before the process can crash.
+	patience = 100 * time.Millisecond
+	// flushPatience is how long a process that exits waits for its last lines.
+	flushPatience = time.Second
+	// bytesMax bounds the lines that wait. Later ones are dropped and counted.
+	bytesMax = 4 << 20
+)
+
+// Queue is a writer that blocks for a moment at most. Its methods may be called by several goroutines.
+type Queue struct {
+	out io.Writer
+
+	mu        sync.Mutex
+	lines     [][]byte
+	bytes     int
+	drained   chan struct{} // closed when all lines are written; nil if none waits
+	isStalled bool          // a caller has waited in vain, so none waits until the queue is drained
+	dropped   int
+	logger    *slog.Logger
+}
+
+// New returns a queue that writes to out.
+func New(out io.Writer) *Queue { return &Queue{out: out} }
+
+// ReportDrops names the logger that says how many lines were dropped, once the output is read again.
+func (q *Queue) ReportDrops(logger *slog.Logger) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.logger = logger
+}
+
+// Write adds a line. It never fails: there is nowhere to report that the log cannot be written.
+func (q *Queue) Write(line []byte) (int, error) {
+	drained := q.add(line)
+	if drained == nil || await(drained, patience) {
+		return len(line), nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.drained == drained {
+		q.isStalled = true
+	}
+	return len(line), nil
+}
+
+// add returns the channel to wait for, or nil if the caller is not to wait.
+func (q *Queue) add(line []byte) chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.bytes >= bytesMax {
+		q.dropped++
+		return nil
+	}
+	q.lines = append(q.lines, slices.Clone(line))
+	q.bytes += len(line)
+	if q.drained == nil {
+		q.drained = make(chan struct{})
+		go q.drain()
+	}
+	if q.isStalled {
+		return nil
+	}
+	return q.drained
+}
+
+// drain writes lines until none waits.
+func (q *Queue) drain() {
+	q.mu.Lock()
+	for len(q.lines) > 0 {
+		line := q.lines[0]
+		q.lines = q.lines[1:]
+		q.bytes -= len(line)
+		q.mu.Unlock()
+		_, _ = q.out.Write(line)
+		q.mu.Lock()
+	}
+	close(q.drained)
+	dropped := q.dropped
+	logger := q.logger
+	q.lines = nil
+	q.drained = nil
+	q.isStalled = false
+	q.dropped = 0
+	q.mu.Unlock()
+	if dropped > 0 && logger != nil {
+		logger.Warn("log lines were dropped, because nothing read the output of this process", "lines", dropped)
+	}
+}
+
+// Flush waits until all lines are written, unless the output is stalled.
+func (q *Queue) Flush() {
+	q.mu.Lock()
+	drained := q.drained
+	q.mu.Unlock()
+	if drained != nil {
+		await(drained, flushPatience)
+	}
+}
+
+func await(done <-chan struct{}, limit time.Duration) bool {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-done:
+		return true
+	case <-timer.C:
+		return false
+	}
+}
