@@ -1,13 +1,18 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
@@ -24,6 +29,31 @@ func repairCommand(p *program) *cli.Command {
 			&cli.BoolFlag{Name: "force", Usage: "also the last node of a cluster, or a directory that seems intact"}),
 		Action: p.action(repairWAL),
 	}
+}
+
+func acknowledgeCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name: "acknowledge", Usage: "end the problem about the samples that a repair could not save",
+		Description: "The node may be running. Without this command, the problem ends a day after the repair.",
+		Flags:       append(configFileFlags(), storagePathFlag(), outputFlag()),
+		Action:      p.action(acknowledgeLoss),
+	}
+}
+
+func acknowledgeLoss(c *invocation) error {
+	dir, err := c.dataDir()
+	if err != nil {
+		return err
+	}
+	loss, _ := datadir.ReadLoss(dir) // a damaged file is removed too
+	err = os.Remove(filepath.Join(dir, datadir.LossFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("no repair has left a loss in %s (--storage.path says which data directory is meant)", dir)
+	}
+	if err != nil {
+		return err
+	}
+	return c.out.printDone(loss, "Acknowledged that samples are missing %s.", loss.Period())
 }
 
 func repairWAL(c *invocation) error {
@@ -63,6 +93,7 @@ func printRepair(out *printer, r *api.Repair) {
 	}
 	if r.LostUndelivered > 0 {
 		fmt.Fprintf(out, "Of these, not delivered yet: %s. Any samples in them are lost.\n", text.Number(r.LostUndelivered))
+		fmt.Fprintf(out, "Samples are missing %s.\n", datadir.Loss{From: r.MissingFrom, To: r.MissingTo}.Period())
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Backlogs)) {
 		fmt.Fprintf(out, "Backlog of %s: %s\n", printable(name), text.Count(r.Backlogs[name], "sample"))

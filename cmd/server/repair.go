@@ -35,6 +35,22 @@ func Repair(ctx context.Context, c config.Config, force bool) (result RepairResu
 	return repair.Run(ctx, repair.Options{Config: &c, SegmentBytes: segmentBytes(c.Storage), Force: force, Now: time.Now()})
 }
 
+// completeRepair gives a configured destination its backlog back, if the last repair could not know of it.
+func (s *Server) completeRepair(ctx context.Context) (err error) {
+	c := *s.Config()
+	if !cluster.HasNode(c.Storage.Path) {
+		return nil
+	}
+	if c.Storage.MaxBytes, err = disk.ResolveMaxBytes(c.Storage); err != nil {
+		return err
+	}
+	added, err := repair.Complete(ctx, repair.Options{Config: &c, SegmentBytes: segmentBytes(c.Storage), Now: time.Now()})
+	for _, name := range added {
+		s.logger.Warn("the repaired log did not name this destination, so it gets all batches that the log has", "destination", name)
+	}
+	return err
+}
+
 // checkRepairComplete returns an error if a directory has some of its old files, and some of those of a repair.
 func checkRepairComplete(dir string) error {
 	if repair.IsInterrupted(dir) {

@@ -1,8 +1,10 @@
 // Package repair builds a new data directory from what is left of a damaged one, for a node without a cluster.
 //
-//	read the newest whole snapshot and the whole entries ─▶ what was accepted, and who still waits for it   survey.go, progress.go
-//	write a new log: destinations, dead letters, the accepted batches, cursors, pins and weights            rebuild.go
+//	read the newest whole snapshot and the whole entries ─▶ what was accepted, and who still waits for it   survey.go
+//	write a new log: destinations, dead letters, the accepted batches, cursors, pins and weights            rebuild.go, cursors.go
+//	note which samples are missing, for the status                                                          loss.go
 //	move the old files aside, and the new ones in                                                           repair.go
+//	at the next start, add a configured destination that only a lost entry had named                        complete.go
 //
 // The log is written anew, not patched. Its commands depend on each other: after a lost batch no later cursor would add
 // up, and after a lost switchover the state would reject every later batch of the group. So the counters begin again,
@@ -11,7 +13,7 @@
 // # Invariants
 //
 //	REP-1  Every whole batch that was accepted is in the new log.
-//	REP-2  A destination passes a batch only if a whole entry or the snapshot says that it had passed it. In doubt, samples
-//	       are sent twice.
+//	REP-2  A destination passes a batch only if the state says so, as it was before the first lost entry. All that
+//	       was delivered after that is sent twice.
 //	REP-3  The old files are only moved, and only after the new ones are durable. No node starts on a mixture of both.
 package repair

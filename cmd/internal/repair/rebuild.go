@@ -35,15 +35,6 @@ type builder struct {
 	err     error // the first error, after which nothing is written
 }
 
-// cursor moves the cursor of a destination through the new log, as far as it had got in the old one.
-type cursor struct {
-	*progress
-	next    fsm.CursorMove  // passes the batches since the last command
-	inHold  bool            // the batches of next are within a hold
-	apart   map[string]bool // keys of the lanes that have begun
-	letters uint64          // samples of dead letters that no command has counted yet
-}
-
 // rebuild writes the new log, which begins with the entry first.
 func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64) (*builder, error) {
 	b := &builder{old: old, log: log, now: now, term: first.Term, last: first.Index, pending: []*raft.Log{first}}
@@ -104,12 +95,12 @@ func (b *builder) writeSettings() {
 
 func (b *builder) writeDestinations() {
 	for _, name := range slices.Sorted(maps.Keys(b.old.destinations)) {
-		p := b.old.destinations[name]
-		b.require(&fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: p.url, Time: b.now})
-		c := &cursor{progress: p, next: newMove(name, b.last), apart: map[string]bool{}}
+		d := b.old.destinations[name]
+		b.require(&fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: d.URL, Time: b.now})
+		c := newCursor(d, b.last)
 		b.cursors = append(b.cursors, c)
 		change := &fsm.DestinationOp{Op: fsm.OpResume, Name: name, Time: b.now}
-		if p.paused {
+		if d.Paused {
 			change.Op = fsm.OpPause
 		}
 		b.require(change)
@@ -124,8 +115,7 @@ func (b *builder) writeDestinations() {
 // batches that are sent again are left out.
 func (b *builder) writeLetters(c *cursor, index uint64) {
 	for _, l := range b.old.state.DeadLetters() {
-		_, isOwed := c.owingLane(l.Group, l.Index)
-		if l.Destination == c.next.Destination && l.Index <= c.cursor && !isOwed {
+		if l.Destination == c.old.Name && c.hasPassed(l.Group, l.Index) {
 			l.Index = index
 			b.require(&l.DeadLetter)
 			c.letters, c.next.To = c.letters+l.Samples, index
@@ -167,15 +157,11 @@ func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
 
 // passBatch adds the last entry to the next command of a cursor, if the destination had passed that batch.
 func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
-	if index > c.cursor {
+	if index > c.old.Cursor {
 		return
 	}
-	key, isOwed := c.owingLane(batch.Group, index)
-	for _, begun := range laneKeys(batch.Group) {
-		if c.apart[begun] { // a lane has no holes
-			key, isOwed = begun, true
-		}
-	}
+	key, _ := c.old.LaneOf(batch.Group)
+	isOwed := !c.hasPassed(batch.Group, index)
 	isHeld := c.isHeld(index)
 	if isOwed && !c.apart[key] || isHeld != c.inHold {
 		b.moveCursor(c) // a lane and a hold begin where their command does

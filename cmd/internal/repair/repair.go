@@ -3,9 +3,11 @@ package repair
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
@@ -29,8 +32,8 @@ const (
 )
 
 var (
-	// newFiles are what a repair writes.
-	newFiles = []string{"wal", "raft.db", "node.json"}
+	// newFiles are what a repair writes; the last two only if they have something to say.
+	newFiles = []string{"wal", "raft.db", "node.json", datadir.LossFile, knownFile}
 	// obsoleteFiles belong to the old state, and have no successor.
 	obsoleteFiles = []string{"snapshots", "standby-buffer", "standby-buffer.saved"}
 )
@@ -42,6 +45,8 @@ type Options struct {
 	SegmentBytes int64
 	Force        bool // repair also a node of a cluster, or a directory that seems whole
 	Now          time.Time
+
+	isSecondPass bool // see Complete
 }
 
 // IsInterrupted says whether a repair has stopped while it replaced the files of a directory. No node may start on it.
@@ -67,6 +72,9 @@ func Run(ctx context.Context, o Options) (result api.Repair, err error) {
 		}
 	}
 	result.Aside = filepath.Join(dir, asideDir+o.Now.UTC().Format("-20060102-150405"))
+	if o.isSecondPass {
+		result.Aside += "-repaired" // the first pass may have ended within the same second
+	}
 	return result, swap(dir, result.Aside)
 }
 
@@ -128,15 +136,15 @@ func (o *Options) completeSettings(old *survey) {
 // completeDestinations takes from the configuration what the lost entries may have said about destinations.
 func (o *Options) completeDestinations(old *survey) error {
 	for _, r := range o.Config.RemoteWrite {
-		if !old.isExact {
-			p := old.destination(r.Name)
-			p.url = cmp.Or(p.url, config.RedactURL(r.URL))
+		if !old.isExact || o.isSecondPass {
+			d := old.destination(r.Name)
+			d.URL = cmp.Or(d.URL, config.RedactURL(r.URL))
 		}
 	}
 	isKnown := old.isExact || len(old.destinations) > 0
-	for name, p := range old.destinations {
+	for name, d := range old.destinations {
 		// A destination of the file gets its URL at the start. One of a flag would be blocked, as if its URL had changed.
-		isKnown = isKnown && (p.url != "" || !strings.HasPrefix(name, "remote-"))
+		isKnown = isKnown && (d.URL != "" || !strings.HasPrefix(name, "remote-"))
 	}
 	if !isKnown {
 		return errors.New("the entries that name the destinations are lost: add the --config.file or --remote-write.url " +
@@ -147,9 +155,6 @@ func (o *Options) completeDestinations(old *survey) error {
 
 // writeDir writes a whole data directory.
 func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStatus, old *survey) (result api.Repair, err error) {
-	if err := old.rewindOvertaken(o.Config.RemoteWrite); err != nil {
-		return result, err
-	}
 	if err := os.RemoveAll(dir); err != nil { // an interrupted attempt has left it
 		return result, err
 	}
@@ -164,11 +169,41 @@ func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStat
 	}
 	built, err := rebuild(ctx, old, log, first, o.Now.UnixMilli())
 	result = api.Repair{Batches: built.batches, Backlogs: map[string]uint64{}}
-	result.LostEntries, result.LostUndelivered = old.countLost()
+	all, loss := old.describeLoss(o.Now)
+	result.LostEntries = all
+	result.LostUndelivered = loss.Entries
+	result.MissingFrom = loss.From
+	result.MissingTo = loss.To
 	for _, d := range built.state.Destinations() {
 		result.Backlogs[d.Name] = d.Backlog.Samples
 	}
-	return result, errors.Join(err, log.Close(), os.Mkdir(filepath.Join(dir, asideDir), 0o750), syncDir(dir))
+	err = errors.Join(err, log.Close(), o.writeNotes(dir, old, loss))
+	return result, errors.Join(err, os.Mkdir(filepath.Join(dir, asideDir), 0o750), syncDir(dir))
+}
+
+// writeNotes writes what the node must know of the repair, and the new log cannot tell.
+func (o *Options) writeNotes(dir string, old *survey, loss datadir.Loss) error {
+	if !old.isExact {
+		if err := writeJSON(filepath.Join(dir, knownFile), slices.Sorted(maps.Keys(old.destinations))); err != nil {
+			return err
+		}
+	}
+	if loss.Entries == 0 {
+		return nil
+	}
+	earlier, _ := datadir.ReadLoss(o.Config.Storage.Path) // one that is damaged too must not stop a repair
+	if earlier.IsShown(o.Now) {
+		loss = joinLosses(earlier, loss)
+	}
+	return writeJSON(filepath.Join(dir, datadir.LossFile), loss)
+}
+
+func writeJSON[T datadir.Loss | []string](path string, value T) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(file).Encode(value), file.Sync(), file.Close())
 }
 
 // swap moves the old files aside, and the new ones in. It can be repeated from any point.

@@ -97,6 +97,13 @@ func newNode(t *testing.T, snapshotAfter uint64) *node {
 	n.send(prod, "b", 2)
 	n.send(team, "t", 1)
 
+	n.store(snapshotAfter)
+	return n
+}
+
+// store writes the entries into the log. If snapshotAfter is an index, it takes a snapshot there.
+func (n *node) store(snapshotAfter uint64) {
+	t := n.t
 	log := expect.Value(wal.Open(wal.Options{Dir: filepath.Join(n.dir, "wal"), SegmentBytes: 16 << 10}))
 	expect.NoError(t, log.StoreLogs(n.entries), log.Close())
 	if snapshotAfter > 0 {
@@ -105,7 +112,6 @@ func newNode(t *testing.T, snapshotAfter uint64) *node {
 		meta := raft.SnapshotMeta{Version: 1, Index: snapshotAfter, Term: 1, Configuration: raft.DecodeConfiguration(n.entries[0].Data)}
 		expect.NoError(t, cluster.WriteSnapshot(n.dir, meta, expect.Value(then.Snapshot())))
 	}
-	return n
 }
 
 // damage zeroes the checksum of an entry.
@@ -143,12 +149,30 @@ func (n *node) waiting(destination string) map[string]bool {
 	bodies := map[string]bool{}
 	for _, e := range n.entries[1:] {
 		b, err := fsm.DecodeBatch(e.Data)
-		if key, _ := d.LaneOf(b.Group); err == nil && !n.state.NotAccepted(e.Index) && e.Index > d.CursorOf(key) {
+		key, _ := d.LaneOf(b.Group)
+		isOvertaken := slices.ContainsFunc(d.Overtaken(), func(p fsm.OvertakenPart) bool { return p.Cursor < e.Index && e.Index <= p.To })
+		if err == nil && !n.state.NotAccepted(e.Index) && (e.Index > d.CursorOf(key) || isOvertaken) {
 			bodies[string(b.Body)] = true
 		}
 	}
 	expect.Equal(n.t, "batches in the backlog of "+destination, d.Backlog.Entries, uint64(len(bodies)))
 	return bodies
+}
+
+// passedBefore returns those of some batches that a destination was done with when the log ended at an index.
+func (n *node) passedBefore(index uint64, destination string, batches map[string]bool) (passed []string) {
+	then := &node{t: n.t, state: fsm.New(fsm.Options{}), entries: n.entries[:max(index, 1)]}
+	then.state.ApplyBatch(then.entries)
+	if _, isRegistered := then.state.Destination(destination); !isRegistered {
+		return nil
+	}
+	waiting := then.waiting(destination)
+	for body := range batches {
+		if body <= fmt.Sprintf("batch %02d", index) && !waiting[body] {
+			passed = append(passed, body)
+		}
+	}
+	return passed
 }
 
 func (n *node) describe() string {
@@ -173,7 +197,7 @@ func TestLostIdentityCostsNothing(t *testing.T) {
 }
 
 // REP-1, REP-2: whichever entry is lost, each destination still waits for all other batches that it waited for. It
-// waits for at most the batches of one cursor command besides.
+// gets nothing again that it had passed before that entry.
 func TestAnyLostEntryCostsOnlyItself(t *testing.T) {
 	for _, snapshotAfter := range []uint64{0, 19} {
 		for index := range newNode(t, 0).last() {
@@ -189,7 +213,7 @@ func TestAnyLostEntryCostsOnlyItself(t *testing.T) {
 					delete(want, lost)
 				}
 				maps.DeleteFunc(want, func(body string, _ bool) bool { return got[body] })
-				if len(want) > 0 || len(got) > len(n.waiting(name))+1 {
+				if len(want) > 0 || len(n.passedBefore(max(index, snapshotAfter), name, got)) > 0 {
 					t.Errorf("snapshot at %d, entry %d lost: %s waits for %v, and lacks %v", snapshotAfter, index+1, name, got, want)
 				}
 			}

@@ -11,25 +11,33 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/wal"
 )
 
+// span has the indexes above from, up to to.
+type span struct{ from, to uint64 }
+
+func (s span) has(index uint64) bool { return s.from < index && index <= s.to }
+
 // survey is what a damaged directory still tells.
 type survey struct {
-	logDir       string
-	nodes        []cluster.NodeStatus // of the last configuration that is whole
-	snapshot     uint64               // index of the snapshot that state began with; 0 without one
-	state        *fsm.FSM             // with the entries above snapshot applied
-	failure      error                // why state has not applied an entry
-	isExact      bool                 // no entry above the snapshot is lost so far, so state is what the node's was
-	destinations map[string]*progress
-	notAccepted  map[uint64]bool // indexes of batches
-	level        uint64          // the feature level of the cluster, or the least that its batches need
+	logDir   string
+	nodes    []cluster.NodeStatus // of the last configuration that is whole
+	snapshot uint64               // index of the snapshot that state began with; 0 without one
+	state    *fsm.FSM             // with the entries above snapshot applied
+	failure  error                // why state has not applied an entry
+	isExact  bool                 // no entry above the snapshot is lost so far, so state is what the node's was
+	exactTo  uint64               // the index up to which it was, once isExact is false
+	// destinations have the cursors of the last moment at which state was exact.
+	destinations map[string]*fsm.Destination
+	reached      map[string]reach // by destination, from the cursor commands after that moment
+	notAccepted  map[uint64]bool  // indexes of batches
+	level        uint64           // the feature level of the cluster, or the least that its batches need
 	retention    fsm.Retention
-	lost         []span
-	last         uint64 // index of the last whole entry
+	lost         []gap
+	newest       samplePeriod // of the last accepted batch so far
+	last         uint64       // index of the last whole entry
 	lastTerm     uint64
 }
 
@@ -41,7 +49,7 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	}
 	s := &survey{
 		logDir: filepath.Join(dir, "wal"), nodes: cluster.NodesOf(meta.Configuration), snapshot: meta.Index,
-		lastTerm: meta.Term, isExact: true, notAccepted: map[uint64]bool{},
+		lastTerm: meta.Term, isExact: true, notAccepted: map[uint64]bool{}, reached: map[string]reach{},
 	}
 	s.state = fsm.New(fsm.Options{Fatal: func(err error) { s.failure = err }})
 	if s.snapshot > 0 {
@@ -53,8 +61,9 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	first, last, err := wal.Salvage(s.logDir, func(e wal.Entry) error {
 		if firstWhole == 0 {
 			firstWhole = e.Index
+			s.noteGap(span{e.Index - 1, e.Index - 1}) // whether the log began here is known only at the end
 		} else if e.Index > s.last+1 {
-			s.lost = append(s.lost, span{s.last, e.Index - 1})
+			s.noteGap(span{s.last, e.Index - 1})
 		}
 		if e.Index > max(s.last, s.snapshot)+1 {
 			s.leaveState()
@@ -69,34 +78,42 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.isExact {
+		s.destinations = s.destinationsInState()
+	}
+	s.level, s.retention = max(s.level, s.state.FeatureLevel()), s.state.Retained().Retention
 	if first == 0 || first > s.snapshot {
 		first = s.snapshot + 1 // an older log was needed to rebuild the state
 	}
+	// The state also proves entries that the files no longer know of: those that wait, and those up to its snapshot.
+	for _, d := range s.destinations {
+		if d.Backlog.Entries > 0 {
+			first = min(first, s.deliveredTo(d)+1)
+		}
+	}
 	if firstWhole > first {
-		s.lost = append(s.lost, span{first - 1, firstWhole - 1})
+		s.lost[0].from = first - 1
 	}
-	if reached := max(s.last, first-1); last > reached {
-		s.lost = append(s.lost, span{reached, last})
-	}
-	if s.isExact {
-		s.destinations = s.progressInState()
-	}
-	s.level, s.retention = max(s.level, s.state.FeatureLevel()), s.state.Retained().Retention
+	s.noteGap(span{max(s.last, first-1), max(last, s.snapshot)})
+	s.lost = slices.DeleteFunc(s.lost, func(g gap) bool { return g.from >= g.to })
 	return s, nil
 }
 
-func (s *survey) progressInState() map[string]*progress {
-	all := map[string]*progress{}
+func (s *survey) destinationsInState() map[string]*fsm.Destination {
+	all := map[string]*fsm.Destination{}
 	for _, d := range s.state.Destinations() {
-		all[d.Name] = progressOf(&d)
+		all[d.Name] = new(d.WithoutReplay())
 	}
 	return all
 }
 
-// leaveState notes that an entry is lost. From now on the survey follows the destinations by itself.
+// leaveState notes that an entry is lost. The cursors stay where they are now: the lost entry may have left batches to
+// a lane, so a later cursor does not prove that all before it was delivered.
 func (s *survey) leaveState() {
 	if s.isExact {
-		s.isExact, s.destinations = false, s.progressInState()
+		s.isExact = false
+		s.exactTo = max(s.last, s.snapshot)
+		s.destinations = s.destinationsInState()
 	}
 }
 
@@ -117,6 +134,8 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	if b, err := fsm.DecodeBatch(e.Data); err == nil {
 		if !s.wasAccepted(e.Index, &b, response) {
 			s.notAccepted[e.Index] = true
+		} else {
+			s.noteBatch(&b)
 		}
 		if b.IsZstd() || b.Flags&fsm.FlagFill != 0 {
 			s.level = fsm.Level2
@@ -132,9 +151,9 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	}
 	switch c := command.(type) {
 	case *fsm.CursorMove:
-		s.destination(c.Destination).move(c)
+		s.noteMove(s.destination(c.Destination), c)
 	case *fsm.Overtake:
-		s.destination(c.Destination).overtake(c, e.Index)
+		s.noteLane(s.destination(c.Destination))
 	case *fsm.DestinationOp:
 		s.changeDestination(c)
 	}
@@ -153,10 +172,11 @@ func (s *survey) wasAccepted(index uint64, b *fsm.Batch, verdict any) bool {
 	return b.Epoch >= epoch
 }
 
-// destination returns the progress of a destination. One whose beginning is lost waits for the whole log.
-func (s *survey) destination(name string) *progress {
+// destination returns a destination. One that the exact state does not have may have been registered by the first lost
+// entry, so it waits for all that follows.
+func (s *survey) destination(name string) *fsm.Destination {
 	if s.destinations[name] == nil {
-		s.destinations[name] = progressOf(&fsm.Destination{})
+		s.destinations[name] = &fsm.Destination{Name: name, Cursor: s.exactTo}
 	}
 	return s.destinations[name]
 }
@@ -166,43 +186,8 @@ func (s *survey) changeDestination(o *fsm.DestinationOp) {
 	case fsm.OpForget:
 		delete(s.destinations, o.Name)
 	case fsm.OpRegister:
-		s.destination(o.Name).url = o.URL
+		s.destination(o.Name).URL = o.URL
 	default:
-		s.destination(o.Name).paused = o.Op == fsm.OpPause
+		s.destination(o.Name).Paused = o.Op == fsm.OpPause
 	}
-}
-
-// rewindOvertaken sets each cursor back to the first batch that waits in an overtaken part.
-func (s *survey) rewindOvertaken(configured []config.RemoteWrite) error {
-	hasParts := false
-	for name, p := range s.destinations {
-		if slices.ContainsFunc(configured, func(r config.RemoteWrite) bool { return r.Name == name && r.NewestFirst }) {
-			p.distrustLostCommands()
-		}
-		hasParts = hasParts || len(p.overtaken) > 0
-	}
-	if !hasParts {
-		return nil
-	}
-	_, _, err := wal.Salvage(s.logDir, func(e wal.Entry) error {
-		if _, err := fsm.DecodeBatch(e.Data); err == nil && e.Type == raft.LogCommand && !s.notAccepted[e.Index] {
-			for _, p := range s.destinations {
-				p.rewindTo(e.Index)
-			}
-		}
-		return nil
-	})
-	return err
-}
-
-// countLost counts the lost entries, and those of them that a destination had not passed.
-func (s *survey) countLost() (all, waiting uint64) {
-	for _, lost := range s.lost {
-		passed := lost.to
-		for _, p := range s.destinations {
-			passed = min(passed, p.lowestCursor())
-		}
-		all, waiting = all+lost.to-lost.from, waiting+lost.to-max(lost.from, passed)
-	}
-	return all, waiting
 }

@@ -1,0 +1,62 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+const (
+	// LossFile is where a repair says what it could not save. The counters begin again with a repair, so only this file
+	// lets the status tell.
+	LossFile = "loss.json"
+	// LossShownFor is how long a loss is a problem, unless it is acknowledged.
+	LossShownFor = 24 * time.Hour
+)
+
+// Loss describes entries that a destination still waited for, and that a repair could not read.
+type Loss struct {
+	Repaired time.Time `json:"repaired"`
+	Entries  uint64    `json:"entries"`
+	// From and To enclose the timestamps of the missing samples. Each is zero if no batch on that side is left.
+	From time.Time `json:"from,omitzero"`
+	To   time.Time `json:"to,omitzero"`
+}
+
+// IsShown says whether there is a loss, and whether it is recent enough to be a problem.
+func (l Loss) IsShown(now time.Time) bool { return l.Entries > 0 && now.Sub(l.Repaired) < LossShownFor }
+
+// Period describes the time in which samples are missing: "between 2026-03-01 12:00:05 and 2026-03-01 12:03:10 UTC".
+func (l Loss) Period() string {
+	from := l.From.UTC().Format(time.DateTime)
+	to := l.To.UTC().Format(time.DateTime)
+	switch {
+	case l.From.IsZero() && l.To.IsZero():
+		return "before the repair"
+	case l.From.IsZero():
+		return fmt.Sprintf("before %s UTC", to)
+	case l.To.IsZero():
+		return fmt.Sprintf("between %s UTC and the node's stop", from)
+	}
+	return fmt.Sprintf("between %s and %s UTC", from, to)
+}
+
+// ReadLoss returns the loss of a data directory. It is zero if there is none.
+func ReadLoss(dir string) (loss Loss, err error) {
+	file := filepath.Join(dir, LossFile)
+	content, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return loss, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(content, &loss)
+	}
+	if err != nil {
+		return Loss{}, fmt.Errorf("read %s: %w", file, err)
+	}
+	return loss, nil
+}

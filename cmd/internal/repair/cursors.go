@@ -1,0 +1,51 @@
+package repair
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// cursor moves the cursor of a destination through the new log, as far as the old state knew it to have got.
+type cursor struct {
+	old     fsm.Destination // with the indexes of the old log
+	next    fsm.CursorMove  // passes the batches since the last command
+	inHold  bool            // the batches of next are within a hold
+	apart   map[string]bool // keys of the lanes that have begun
+	letters uint64          // samples of dead letters that no command has counted yet
+}
+
+// newCursor returns the cursor of a destination that is registered at an index of the new log.
+func newCursor(old *fsm.Destination, registered uint64) *cursor {
+	c := &cursor{old: old.WithoutReplay(), next: newMove(old.Name, registered), apart: map[string]bool{}}
+	c.old.Holds = slices.Clone(old.Holds)
+	// The new log delivers in order from the first overtaken part on, so the samples that overtook it are sent again.
+	for _, part := range old.Overtaken() {
+		c.old.Cursor = min(c.old.Cursor, part.Cursor)
+	}
+	return c
+}
+
+// hasPassed says whether the destination was done with a batch of the old log.
+func (c *cursor) hasPassed(group fsm.GroupID, index uint64) bool {
+	key, _ := c.old.LaneOf(group)
+	return index <= min(c.old.Cursor, c.old.CursorOf(key))
+}
+
+// isHeld says whether a batch is within a hold.
+func (c *cursor) isHeld(index uint64) bool {
+	return slices.ContainsFunc(c.old.Holds, func(h fsm.Hold) bool { return span{h.From, h.To}.has(index) })
+}
+
+// takeHeld returns how many of a batch's samples count as refused for their age, and takes them out of their hold.
+// Which samples these were is not known, so the first batches of a hold get them.
+func (c *cursor) takeHeld(index, samples uint64) uint64 {
+	for i := range c.old.Holds {
+		if h := &c.old.Holds[i]; (span{h.From, h.To}).has(index) && h.Samples > 0 {
+			n := min(samples, h.Samples)
+			h.Samples -= n
+			return n
+		}
+	}
+	return 0
+}
