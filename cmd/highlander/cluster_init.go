@@ -110,6 +110,9 @@ func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls
 	if err == nil && (!ca.Leaf.IsCA || c.now().After(ca.Leaf.NotAfter)) {
 		err = errors.New("it has expired, or may not sign certificates")
 	}
+	if err == nil && files == nil {
+		err = checkNotRetired(ca.Leaf, plan.dir)
+	}
 	for _, n := range plan.existing {
 		theirs, unreadable := os.ReadFile(filepath.Join(plan.dir, n.name, "ca.crt"))
 		if err == nil && unreadable == nil && !strings.Contains(string(theirs), strings.TrimSpace(string(certificate))) {

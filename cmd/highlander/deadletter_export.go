@@ -43,10 +43,23 @@ func exportDeadLetters(c *invocation) error {
 			return fmt.Errorf("dead letter %s: %w", printable(l.ID), err)
 		}
 	}
+	// OpenMetrics has no escapes for these characters, so a file must get them as they are.
+	unprintable := export.countUnprintable()
+	if unprintable > 0 && c.isTerminal {
+		export.escapeLabels()
+	}
 	out := bufio.NewWriter(c.out)
 	samples := export.write(out)
 	if err := out.Flush(); err != nil {
 		return err
+	}
+	switch {
+	case unprintable > 0 && c.isTerminal:
+		fmt.Fprintf(c.errOut, "warning: control characters in the labels of %s series are shown as \\uXXXX; "+
+			"for an import, write the output to a file\n", text.Number(unprintable))
+	case unprintable > 0:
+		fmt.Fprintf(c.errOut, "warning: the output has control characters, in the labels of %s series: "+
+			"do not print it to a terminal\n", text.Number(unprintable))
 	}
 	fmt.Fprintf(c.errOut, "Exported %s of %s.\n", text.Count(samples, "sample"), text.Count(len(letters), "dead letter"))
 	for _, reason := range leftOutReasons {

@@ -18,6 +18,9 @@ func showDestinationHistory(c *invocation) error {
 
 func printDestinationHistory(out *printer, h *api.DestinationHistory) {
 	out.printWrapped("", "", h.Summary())
+	if h.NotTried {
+		return
+	}
 	days := newTable("DAY", "SENT", "UPTIME", "OUTAGES", "DOWN")
 	for _, d := range h.Days {
 		down := ""

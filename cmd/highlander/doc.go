@@ -16,7 +16,8 @@
 //	CLI-4  Nothing that came over the network reaches a terminal unquoted: sources choose their own names.
 //	CLI-5  With `--output json`, standard output holds JSON and nothing else. It has fields, not sentences.
 //	CLI-6  A command that drops samples says how many, and asks. Without a terminal it needs --yes.
-//	CLI-7  Without --wide no line of a table is longer than 100 characters. The useful columns come first; the rest is cut.
+//	CLI-7  Without --wide no line of a table is wider than the terminal, or than 100 characters without one. Names are
+//	       shortened first; then the last columns, which are the least useful, are left out.
 //
 // # Checks
 //

@@ -128,6 +128,26 @@ func formatSeries(labels []prompb.Label) (series seriesText, isValid bool) {
 	return series, series.name != ""
 }
 
+// countUnprintable returns the number of series whose labels could control a terminal.
+func (m *openMetrics) countUnprintable() (count int) {
+	for series := range m.series {
+		if escapeUnprintable(series.whole) != series.whole {
+			count++
+		}
+	}
+	return count
+}
+
+// escapeLabels makes the series fit for a terminal, and unfit for an import.
+func (m *openMetrics) escapeLabels() {
+	escaped := make(map[seriesText][]prompb.Sample, len(m.series))
+	for series, samples := range m.series {
+		series.whole = escapeUnprintable(series.whole)
+		escaped[series] = samples
+	}
+	m.series = escaped
+}
+
 // write writes all series, each with its samples in the order of time, and returns the number of samples. A sample that
 // several destinations have refused is written once. Errors are left to the Flush of out.
 func (m *openMetrics) write(out *bufio.Writer) (written int) {

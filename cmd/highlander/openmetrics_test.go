@@ -64,3 +64,18 @@ func TestExportedTimesSurviveTheImport(t *testing.T) {
 		}
 	}
 }
+
+// CLI-4: a sender's control characters and direction marks reach no terminal. A file gets the labels as they are.
+func TestExportEscapesLabelsOnlyForATerminal(t *testing.T) {
+	const hostile = "\x1b[2J\u202e"
+	request := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "job", Value: hostile}}, Samples: []prompb.Sample{{}},
+	}}}
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/dead-letters"] = []api.DeadLetter{{ID: "x"}}
+	a.answers["GET /v1/dead-letters/x/body"] = api.LetterBody{Protocol: wire.V1, Body: wire.Compress(nil, expect.Value(request.Marshal()))}
+	a.check(t, "dead-letter export", exitDone, hostile, "do not print it to a terminal")
+	p := newTestProgram()
+	p.isTerminal = true
+	p.check(t, "dead-letter export --storage.path "+a.dir, exitDone, `up{job="\u001b[2J\u202e"}`, "write the output to a file")
+}

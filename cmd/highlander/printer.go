@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -39,57 +39,13 @@ func (p *printer) print(data any, printText func()) error {
 	if err := encoder.Encode(data); err != nil {
 		return err
 	}
-	_, err := p.Write(text.Bytes())
+	_, err := io.WriteString(p, escapeUnprintable(text.String()))
 	return err
 }
 
 // printDone reports that a command has changed something: with a sentence for people, or with fields as JSON.
 func (p *printer) printDone(fields any, format string, args ...any) error {
 	return p.print(fields, func() { fmt.Fprintln(p, printable(fmt.Sprintf(format, args...))) })
-}
-
-// lineWidth is the longest line of a table without --wide.
-const lineWidth = 100
-
-// table is printed in columns. A column whose title begins with + is shown with --wide only.
-type table struct {
-	titles []string
-	rows   [][]string
-}
-
-func newTable(titles ...string) *table { return &table{titles: titles} }
-
-// addRow adds a row with a cell for each column. An empty cell is shown as "-".
-func (t *table) addRow(cells ...string) { t.rows = append(t.rows, cells) }
-
-// printTable prints a table. Without --wide it cuts long lines, so the most useful columns come first.
-func (p *printer) printTable(t *table) {
-	var text bytes.Buffer
-	columns := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	for i, row := range append([][]string{t.titles}, t.rows...) {
-		var line []string
-		for j, title := range t.titles {
-			cell := strings.TrimPrefix(title, "+")
-			if i > 0 {
-				cell = "-"
-				if j < len(row) && row[j] != "" {
-					cell = printable(row[j])
-				}
-			}
-			if p.wide || !strings.HasPrefix(title, "+") {
-				line = append(line, cell)
-			}
-		}
-		fmt.Fprintln(columns, strings.Join(line, "\t"))
-	}
-	_ = columns.Flush() // a bytes.Buffer takes everything
-	for line := range strings.Lines(text.String()) {
-		line = strings.TrimRight(line, " \n")
-		if !p.wide && utf8.RuneCountInString(line) > lineWidth {
-			line = string([]rune(line)[:lineWidth-1]) + "…"
-		}
-		fmt.Fprintln(p, p.colorizeStates(line))
-	}
 }
 
 // Codes of terminal colours.
@@ -117,13 +73,19 @@ func (p *printer) colorizeStates(line string) string {
 	return worthALook.ReplaceAllStringFunc(line, func(state string) string { return p.colorize(yellow, state) })
 }
 
-// textWidth returns the width to which sentences are wrapped. Tables may be wider: on a narrow terminal they would lose columns.
-func (p *printer) textWidth() int {
+// lineWidth is the longest line of sentences, and that of tables if there is no terminal.
+const lineWidth = 100
+
+// tableWidth returns the longest line of a table without --wide.
+func (p *printer) tableWidth() int {
 	if p.columns < lineWidth/2 { // there is no terminal, or it does not tell its width
 		return lineWidth
 	}
-	return min(p.columns, lineWidth)
+	return p.columns
 }
+
+// textWidth returns the width to which sentences are wrapped.
+func (p *printer) textWidth() int { return min(p.tableWidth(), lineWidth) }
 
 // printWrapped prints a text in lines of at most textWidth characters. The first line begins with head; the other lines are indented by the
 // width of head.
@@ -163,6 +125,22 @@ func printable(s string) string {
 		return s
 	}
 	return strconv.Quote(s)
+}
+
+// escapeUnprintable writes the characters that could control a terminal, or turn its text round, as \uXXXX (CLI-4).
+// Line breaks stay. In JSON the result means the same.
+func escapeUnprintable(s string) string {
+	var escaped strings.Builder
+	for _, r := range s {
+		if r == '\n' || unicode.IsPrint(r) {
+			escaped.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&escaped, `\u%04x`, unit)
+		}
+	}
+	return escaped.String()
 }
 
 // timeText is a time in UTC, to the second.

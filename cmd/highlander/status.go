@@ -22,7 +22,7 @@ func statusCommand(p *program) *cli.Command {
 		Aliases: []string{"ls"},
 		Usage:   "problems and advice; nodes, groups and destinations",
 		Flags: readFlags(
-			&cli.BoolFlag{Name: "check", Usage: "show only the problems; the exit status is 1 if there is one"},
+			&cli.BoolFlag{Name: "check", Usage: "show only the problems; the exit status is 1 if there is one, or if no leader responds"},
 			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every two seconds, until Ctrl-C"},
 		),
 		Action: p.action(showStatus),
@@ -89,13 +89,13 @@ func printStatus(c *invocation) error {
 			fmt.Fprintln(c.out)
 			printGroups(c.out, doc.Groups)
 			fmt.Fprintln(c.out)
-			printDestinations(c.out, doc.Destinations)
+			printDestinations(c.out, &doc)
 			if cover := doc.OutageCover(); cover != "" {
 				fmt.Fprintf(c.out, "\n%s\n", cover)
 			}
 		}
 	})
-	if err == nil && c.Bool("check") && len(doc.Problems) > 0 {
+	if err == nil && c.Bool("check") && (len(doc.Problems) > 0 || doc.Stale) {
 		return errPrinted
 	}
 	return err
@@ -106,13 +106,13 @@ func printProblems(out *printer, doc *api.Document) {
 	who := fmt.Sprintf("highlander %s on %s, %s UTC", printable(doc.Node.Version), printable(doc.Node.ID), out.now().UTC().Format(time.TimeOnly))
 	summary := doc.Summary()
 	if space := out.textWidth() - len(summary) - len(who); space > 0 {
-		summary += strings.Repeat(" ", space) + who
+		fmt.Fprintln(out, summary+strings.Repeat(" ", space)+who)
 	} else {
-		summary += "\n" + who
+		out.printWrapped("", "", summary)
+		out.printWrapped("", "", who)
 	}
-	fmt.Fprintln(out, summary)
 	if doc.Stale {
-		fmt.Fprintln(out, "This node cannot reach the leader: the figures may be out of date.")
+		out.printWrapped("", "", "This node cannot reach the leader: the figures may be out of date.")
 	}
 	if len(doc.Problems) > 0 {
 		fmt.Fprintln(out)
@@ -206,7 +206,7 @@ func printGroups(out *printer, groups []api.GroupStatus) {
 	}
 	out.printTable(t)
 	if left > 0 {
-		fmt.Fprintf(out, "and %s more groups: add --wide\n", text.Number(left))
+		fmt.Fprintf(out, "and %s: add --wide\n", text.Count(left, "more group"))
 	}
 }
 
@@ -253,9 +253,10 @@ func reasonsText(counts map[string]uint64) string {
 	return fmt.Sprintf("%s (%s)", text.Number(sum), strings.Join(parts, ", "))
 }
 
-func printDestinations(out *printer, destinations []api.DestinationStatus) {
+func printDestinations(out *printer, doc *api.Document) {
+	destinations := doc.Destinations
 	if len(destinations) == 0 {
-		fmt.Fprintln(out, "There is no destination, and writes are rejected. Add one under remote_write in the configuration of every node.")
+		out.printWrapped("", "", "There is no destination, and writes are rejected. Add one under remote_write in the configuration of every node.")
 		return
 	}
 	t := newTable("DESTINATION", "STATE", "SINCE", "BACKLOG", "BYTES", "OLDEST", "DELIVERED", "DEAD LETTERS", "DROPPED",
@@ -265,7 +266,7 @@ func printDestinations(out *printer, destinations []api.DestinationStatus) {
 		if d.Backlog.OldestSeconds > 0 { // there is a backlog, and its age is known
 			oldest = text.Seconds(d.Backlog.OldestSeconds)
 		}
-		t.addRow(d.Name, d.State, out.agoText(d.Since), text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), oldest, text.Number(d.Samples.Delivered),
+		t.addRow(d.Name, doc.StateText(d), out.agoText(d.Since), text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), oldest, text.Number(d.Samples.Delivered),
 			text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
@@ -280,6 +281,10 @@ func printDestinations(out *printer, destinations []api.DestinationStatus) {
 		}
 		if sentences := d.NewestFirstText(); sentences != "" {
 			out.printWrapped("", "", d.Name+": "+sentences)
+		}
+		for _, reason := range slices.Sorted(maps.Keys(d.LastDrops)) {
+			last := d.LastDrops[reason]
+			out.printWrapped("", "", printable(fmt.Sprintf("%s, last drop as %s, %s: %s", d.Name, reason, out.agoText(last.At), last.Answer)))
 		}
 	}
 	printReplays(out, destinations)

@@ -81,6 +81,9 @@ func makeNodeCertificate(c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("certificate authority: %w (\"highlander tls ca\" makes it)", err)
 	}
+	if err := checkNotRetired(ca.Leaf, c.String("dir"), name); err != nil {
+		return err
+	}
 	hosts, folder := c.StringSlice("host"), filepath.Join(c.String("dir"), name)
 	old, err := tls.LoadX509KeyPair(filepath.Join(folder, name+".crt"), filepath.Join(folder, name+".key"))
 	if err != nil { // `cluster init` has written no folder for this node
@@ -100,6 +103,40 @@ func makeNodeCertificate(c *invocation) error {
 		return nil
 	}
 	return renewFolder(c, folder, name)
+}
+
+// successorDir is where the manual's steps make the CA that replaces the one of a directory.
+const successorDir = "new"
+
+// checkNotRetired returns an error if a directory shows that its CA was replaced. The nodes would refuse a certificate
+// of that CA, or be made to trust a key again that may have leaked.
+func checkNotRetired(ca *x509.Certificate, dir string, nodes ...string) error {
+	for _, folder := range append([]string{successorDir}, nodes...) {
+		file := filepath.Join(dir, folder, "ca.crt")
+		trusted := readCertificates(file)
+		isSuccessor := func(other *x509.Certificate) bool {
+			if folder == successorDir { // times are whole seconds, and here the name of the folder tells the order
+				return !other.NotBefore.Before(ca.NotBefore)
+			}
+			return other.NotBefore.After(ca.NotBefore)
+		}
+		if !slices.ContainsFunc(trusted, ca.Equal) && slices.ContainsFunc(trusted, isSuccessor) {
+			return fmt.Errorf("the CA in %s was replaced by that in %s: move the new ca.crt and ca.key over the old ones, "+
+				"or name their directory with --dir; nothing was changed", filepath.Join(dir, "ca.crt"), file)
+		}
+	}
+	return nil
+}
+
+// readCertificates returns the certificates of a PEM file; none if it cannot be read.
+func readCertificates(file string) (certificates []*x509.Certificate) {
+	content, _ := os.ReadFile(file)
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certificates = append(certificates, certificate)
+		}
+	}
+	return certificates
 }
 
 // renewFolder copies a node's new certificate and key into the folder that `cluster init` has written for it. If they

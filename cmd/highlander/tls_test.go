@@ -141,3 +141,24 @@ func TestNodeCertificateSignsNothing(t *testing.T) {
 	}
 	checkNow(t, "tls node n2 --force --dir "+dir, exitFailed, "ca.crt may not sign certificates")
 }
+
+// The manual's steps to replace the CA leave the old key beside the new one, until their last step.
+func TestRetiredCASignsNothing(t *testing.T) {
+	dir := t.TempDir()
+	p := newTestProgram()
+	p.check(t, "cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts/w --dir "+dir, exitDone)
+	p.now = func() time.Time { return testNow.Add(time.Hour) }
+	p.check(t, "tls ca --dir "+dir+"/new", exitDone)
+	renew := "tls node n1 --force --dir " + dir
+	p.check(t, renew, exitFailed, "was replaced by that in "+dir+"/new/ca.crt")
+
+	successor := expect.Value(os.ReadFile(dir + "/new/ca.crt"))
+	expect.NoError(t, os.WriteFile(dir+"/n1/ca.crt", successor, 0o600), os.Rename(dir+"/new", dir+"/elsewhere"))
+	p.check(t, renew, exitFailed, "was replaced by that in "+dir+"/n1/ca.crt")
+
+	for _, file := range []string{"/ca.crt", "/ca.key"} {
+		expect.NoError(t, os.Rename(dir+"/elsewhere"+file, dir+file))
+	}
+	p.check(t, renew, exitDone, "renewed the certificate")
+	expect.Equal(t, "the node's CA file", string(expect.Value(os.ReadFile(dir+"/n1/ca.crt"))), string(successor))
+}

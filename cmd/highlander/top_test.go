@@ -1,12 +1,14 @@
 package main
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -31,4 +33,16 @@ func TestTopRefusesBadFlags(t *testing.T) {
 	a.check(t, "top --drop-rule --job node --group prod", exitUsage, "a rule sees only labels")
 	a.check(t, "top --limit 0", exitUsage, "from 1 to 1000")
 	expect.Equal(t, "requests", len(a.asked), 0)
+}
+
+// CLI-4: JSON escapes only the first 32 control characters by itself.
+func TestJSONHasNoRawControlCharacters(t *testing.T) {
+	const hostile = "\x7f\u009b2J\u202e\U000e0041ü"
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/top"] = api.Top{Jobs: []api.TopLine{{Name: hostile}}}
+	_, out, _ := a.do("top", "-o", "json")
+	var top api.Top
+	expect.NoError(t, json.Unmarshal([]byte(out), &top))
+	expect.Equal(t, "name after decoding", top.Jobs[0].Name, hostile)
+	expect.Equal(t, "escapes in "+out, strings.Contains(out, `"\u007f\u009b2J\u202e\udb40\udc41ü"`), true)
 }

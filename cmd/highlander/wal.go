@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
@@ -30,7 +31,7 @@ func walCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name:        "wal",
 		Usage:       "look into a node's log, or repair it",
-		Description: "Except for repair, these commands read the data directory of a node, running or stopped, and change nothing.",
+		Description: "The first three commands read the data directory of a node, running or stopped, and change nothing.",
 		Subcommands: []*cli.Command{
 			{Name: "info", Usage: "first and last entry, segments, size",
 				Flags: flags(), Action: p.action(showWALInfo)},
@@ -43,6 +44,7 @@ func walCommand(p *program) *cli.Command {
 				),
 				Action: p.action(dumpWAL)},
 			repairCommand(p),
+			acknowledgeCommand(p),
 		},
 	}
 }
@@ -232,9 +234,14 @@ func describeEntry(e wal.Entry) walEntry {
 }
 
 func printEntryJSON(w io.Writer, e walEntry) error {
-	encoder := json.NewEncoder(w)
+	var line bytes.Buffer
+	encoder := json.NewEncoder(&line)
 	encoder.SetEscapeHTML(false)
-	return encoder.Encode(e)
+	if err := encoder.Encode(e); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, escapeUnprintable(line.String()))
+	return err
 }
 
 func printEntry(w io.Writer, e walEntry) error {
@@ -288,8 +295,8 @@ func (b batchDetail) String() string {
 	if b.Tenant != "" {
 		name = fmt.Sprintf("%q/%s", b.Tenant, name)
 	}
-	text := fmt.Sprintf("%s epoch %d, request %s part %d/%d, %s, %d samples", name, b.Epoch, b.Request, b.Part, b.Parts,
-		b.Protocol, b.Floats+b.Histograms)
+	samples := text.Count(b.Floats+b.Histograms, "sample")
+	text := fmt.Sprintf("%s epoch %d, request %s part %d/%d, %s, %s", name, b.Epoch, b.Request, b.Part, b.Parts, b.Protocol, samples)
 	if b.NewestMS != 0 {
 		text += fmt.Sprintf(" of %s to %s", timeWithMillisecondsText(b.OldestMS), timeWithMillisecondsText(b.NewestMS))
 	}

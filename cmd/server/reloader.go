@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/cmd/internal/loop"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -21,8 +22,11 @@ type reloader struct {
 	egress       *egress.Egress
 	updateMargin func()
 	logger       *slog.Logger
+	storage      *disk.Storage
+	segmentBytes int64 // the size of a segment follows from the limit of the log at the start
 
 	mu          sync.Mutex
+	wanted      config.Storage     // has the limit of the log as it is configured, which may depend on the disk
 	failed      loop.Latest[error] // error of the last reload; nil if it succeeded, or if there was none
 	succeededAt loop.Latest[time.Time]
 	pending     loop.Latest[[]string] // keys whose values in the file are not in force
@@ -72,12 +76,20 @@ func (r *reloader) reload() error {
 	if err := next.CheckReload(); err != nil {
 		return err
 	}
+	wanted, limit, err := r.chooseLimit(next.Storage)
+	if err != nil {
+		return err
+	}
 	if err := r.egress.Reload(egressDestinations(&next)); err != nil {
 		return err
 	}
 	running := applicableConfig(r.config.Load(), next)
+	running.Storage.MaxBytes = limit
 	r.ingest.Reload(ingestOptions(&running))
 	started := applicableConfig(&r.options.Config, next) // running has a derived storage.max_bytes, which the file does not have
+	started.Storage = wanted
+	started.Storage.WhenFull = running.Storage.WhenFull
+	started.Storage.Retention = running.Storage.Retention
 	r.pending.Store(started.DifferingSettings(&next))
 	if keys := findRestartSections(&started, &next); len(keys) > 0 {
 		r.logger.Warn("changes in these sections of the configuration file need a restart", "sections", strings.Join(keys, ", "))
@@ -85,8 +97,8 @@ func (r *reloader) reload() error {
 	for _, warning := range append(warnings, next.Warnings()...) {
 		r.logger.Warn("the configuration has a warning", "warning", warning.String())
 	}
-	r.config.Store(&running)
-	r.updateMargin()
+	r.wanted = wanted
+	r.putIntoForce(&running)
 	r.logger.Info("configuration reloaded", "file", r.options.ConfigFile, "config_hash", running.Hash())
 	return nil
 }

@@ -68,6 +68,7 @@ func (s *Server) watchDisk(ctx context.Context) error {
 			wasReady = s.node.Ready() == nil
 			s.storage.ForgetGrowth()
 		}
+		s.reloader.followDisk()
 		if err := s.storage.Check(now); err != nil {
 			return err
 		}

@@ -153,7 +153,7 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 func (s *Server) buildParts() {
 	s.reloader = &reloader{
 		options: s.options, config: &s.config, ingest: s.ingest, egress: s.egress, updateMargin: s.updateMargin,
-		logger: s.logger,
+		logger: s.logger, storage: s.storage, wanted: s.options.Config.Storage, segmentBytes: segmentBytes(s.Config().Storage),
 	}
 	s.reloader.succeededAt.Store(s.options.Now())
 	s.gate = gate.New(gate.Deps{
@@ -181,6 +181,9 @@ func (s *Server) openLog(ctx context.Context) error {
 	if err := cmp.Or(checkRepairComplete(c.Storage.Path), datadir.CheckFormat(c.Storage.Path)); err != nil {
 		return err
 	}
+	if err := s.completeRepair(ctx); err != nil {
+		return err
+	}
 	dir, err := cluster.OpenDir(c.Storage.Path, c.Node.ID, s.options.Rejoin)
 	if err != nil {
 		return err
@@ -191,7 +194,7 @@ func (s *Server) openLog(ctx context.Context) error {
 		return err
 	}
 	if s.options.Config.Storage.MaxBytes == 0 {
-		s.logger.Info("storage.max_bytes is not set, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
+		s.logger.Info("storage.max_bytes is not set to a size, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
 	}
 	conversion := legacy.Options{SegmentBytes: segmentBytes(c.Storage), FreeBytes: disk.FreeBytes, Logger: s.logger}
 	if err := legacy.Convert(ctx, dir, conversion); err != nil {

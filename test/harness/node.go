@@ -301,7 +301,7 @@ func Run(t testing.TB, args ...string) Result {
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	cmd.Env = append(os.Environ(), "HIGHLANDER_YES=true")
+	cmd.Env = environment("HIGHLANDER_YES=true")
 	err := cmd.Run()
 	var failed *exec.ExitError
 	if err != nil && !errors.As(err, &failed) {

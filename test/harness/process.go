@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -31,6 +32,13 @@ func Start(t testing.TB, name string, path string, args ...string) *Process {
 	return StartEnv(t, name, nil, path, args...)
 }
 
+// environment returns the variables for a program: more, and those of this process without the ones that steer tests.
+// highlander would warn of those.
+func environment(more ...string) []string {
+	isForTests := func(variable string) bool { return strings.HasPrefix(variable, "HIGHLANDER_") }
+	return append(slices.DeleteFunc(os.Environ(), isForTests), more...)
+}
+
 // StartEnv is Start with additional environment variables.
 func StartEnv(t testing.TB, name string, env []string, path string, args ...string) *Process {
 	t.Helper()
@@ -42,7 +50,7 @@ func StartEnv(t testing.TB, name string, env []string, path string, args ...stri
 		p.from = info.Size()
 	}
 	p.cmd = exec.Command(path, args...)
-	p.cmd.Env = append(os.Environ(), env...)
+	p.cmd.Env = environment(env...)
 	p.cmd.Stdout, p.cmd.Stderr = out, out
 	// If the test binary is killed, Linux kills this process too. It would also do so when the starting thread ends, but Go keeps its
 	// threads.

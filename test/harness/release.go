@@ -68,7 +68,7 @@ func (n *Node) UnpackFixture(commit string) {
 func (n *Node) OwnCommand(args ...string) (stdout string, err error) {
 	binary, _ := n.binary()
 	cmd := exec.Command(binary, append(args, "--storage.path", n.Dir)...)
-	cmd.Env = append(os.Environ(), "HIGHLANDER_YES=true")
+	cmd.Env = environment("HIGHLANDER_YES=true")
 	out, err := cmd.Output()
 	if failed := (*exec.ExitError)(nil); errors.As(err, &failed) {
 		err = fmt.Errorf("highlander %v: %w: %s", args, err, failed.Stderr)

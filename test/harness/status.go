@@ -30,6 +30,7 @@ type Status struct {
 // Problem is something that an operator should know.
 type Problem struct {
 	Kind, Severity, Text, Action, Subject string
+	Detail                                string
 	Since                                 time.Time
 }
 

@@ -286,10 +286,10 @@ func TestHeldFeatureLevelIsNamed(t *testing.T) {
 }
 
 func TestReloadSaysWhatNeedsARestart(t *testing.T) {
-	r := harness.NewRig(t, 1).Start()
+	r := harness.NewRig(t, 1).Set("storage", "max_bytes", "1GiB").Start()
 	n := r.Nodes[0]
 	n.Reload()
-	n.Set("storage", "max_bytes", "1GiB")
+	n.Set("storage", "max_bytes", "64MiB") // too little for the segments that the node has begun with
 	n.Reload()
 	requireText(t, waitProblem(r, "restart_needed", true).Text, "its old storage.max_bytes:")
 	n.Stop()

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
+	"github.com/highlander-io/highlander/test/history"
 )
 
 func zeroSector(t *testing.T, file string, at int) {
@@ -29,7 +31,9 @@ func TestRepairOfASingleNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := harness.NewRig(t, 1).Start()
 			n, a := r.Nodes[0], r.Source("a")
+			n.Must("destination", "pause", "lts") // so that no cursor command lies among the damaged entries
 			a.Burst(30)
+			n.Must("destination", "resume", "lts")
 			r.WaitDrained("lts")
 			r.Storage.Down()
 			a.Burst(100)
@@ -42,9 +46,12 @@ func TestRepairOfASingleNode(t *testing.T) {
 			advised := regexp.MustCompile("wal repair [^`]*").FindString(n.Process.Output())
 			said := harness.MustRun(t, strings.Fields(advised)...)
 			isLossCounted := strings.Contains(said, "cannot be read: 0\n") == (name == "node.json")
-			if !strings.Contains(said, "Backlog of lts: 2,000 samples") || !isLossCounted || strings.Contains(said, "are lost") {
+			// After a lost entry the cursor stays behind it, so up to 600 delivered samples are sent twice.
+			backlog := regexp.MustCompile(`Backlog of lts: 2,([0-5]..|600) samples`).FindStringSubmatch(said)
+			if backlog == nil || (backlog[1] == "000") != (name == "node.json") || !isLossCounted || strings.Contains(said, "are lost") {
 				t.Error(said)
 			}
+			r.Rules.Repeats = name != "node.json"
 			expect.Equal(t, "old logs", len(expect.Value(filepath.Glob(filepath.Join(n.Dir, "damaged-*", "wal")))), 1)
 			r.Storage.Up()
 			n.Start().WaitReady()
@@ -54,6 +61,54 @@ func TestRepairOfASingleNode(t *testing.T) {
 			n.Must("wal", "verify")
 		})
 	}
+}
+
+func TestSamplesThatARepairLosesAreAProblemUntilAcknowledged(t *testing.T) {
+	r := harness.NewRig(t, 1).Start()
+	n, a := r.Nodes[0], r.Source("a")
+	r.Storage.Down()
+	a.Burst(100)
+	n.Stop()
+	zeroSector(t, n.Segments()[0], 16384)
+	requireText(t, n.Must("wal", "repair"), "Samples are missing between ")
+	r.Storage.Up()
+	for range 2 { // a restart does not end it
+		n.Start().WaitReady()
+		requireText(t, waitProblem(r, "repair_lost_samples", true).Text, "samples are missing between ")
+		requireText(t, n.Command("status").Stdout, "data is lost")
+		n.Stop()
+	}
+	n.Start().WaitReady()
+	requireText(t, n.Must("wal", "acknowledge"), "samples are missing between ")
+	waitProblem(r, "repair_lost_samples", false)
+	requireText(t, n.Command("wal", "acknowledge").Stderr, "no repair has left a loss")
+}
+
+// The repair runs without the node's configuration, and no readable entry names the second destination.
+func TestRepairKeepsTheBacklogOfADestinationWhoseRegistrationIsLost(t *testing.T) {
+	r := harness.NewRig(t, 1)
+	other := harness.NewStorage(t, "other", &history.Log{})
+	other.Down()
+	r.SetDestinations(r.Storage.Destination(), other.Destination())
+	n := r.Start().Nodes[0]
+	r.Source("a").Burst(50)
+	r.WaitDrained("lts")
+	n.Stop()
+	file := n.Segments()[0]
+	data := expect.Value(os.ReadFile(file))
+	data[bytes.Index(data, []byte(other.URL()))]++
+	expect.NoError(t, os.WriteFile(file, data, 0o600))
+	requireText(t, n.Must("wal", "repair"), "cannot be read: 1 ")
+
+	other.Up()
+	n.Start().WaitReady()
+	r.WaitDrained("other")
+	arrived := map[history.Sample]bool{}
+	for _, sample := range other.Log.History().Received {
+		arrived[sample] = true
+	}
+	expect.Equal(t, "samples at the second destination", len(arrived), 1000)
+	expect.Equal(t, "old logs", len(expect.Value(filepath.Glob(filepath.Join(n.Dir, "damaged-*")))), 1)
 }
 
 func TestRepairSendsANodeOfAClusterToTheOthers(t *testing.T) {

@@ -41,6 +41,9 @@ func (d *Document) Summary() string {
 	for _, p := range d.Problems {
 		effects[p.Effect] = true
 	}
+	if d.Stale && !effects[WritesRejected] { // its list of problems is old too
+		return "No leader responds: it is not known whether writes are accepted."
+	}
 	writes, data := "Writes are accepted", "nothing is lost"
 	if effects[WritesRejected] {
 		writes = "Writes are rejected"
@@ -240,6 +243,29 @@ type DestinationStatus struct {
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
 	// InOrderBecause says why newest_first has no effect at present.
 	InOrderBecause string `json:"in_order_because,omitempty"`
+	// NotTried says that the leader has not had the outcome of any request yet. State is up, because nothing has failed.
+	NotTried bool `json:"not_tried,omitempty"`
+	// LastDrops has, by reason, the last response of the storage for which samples were dropped.
+	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
+}
+
+// LastDrop is a response of a storage for which samples were dropped.
+type LastDrop struct {
+	Answer string    `json:"answer"`
+	At     time.Time `json:"at"`
+}
+
+// StateText returns the state of a destination for people. It says up only if a leader has seen that.
+func (d *Document) StateText(to DestinationStatus) string {
+	switch {
+	case to.State != "up":
+		return to.State
+	case d.Stale:
+		return "unknown"
+	case to.NotTried:
+		return "not tried yet"
+	}
+	return to.State
 }
 
 // Backlog counts the samples that a destination does not have yet.

@@ -44,3 +44,9 @@ func TestSummaryOfProblems(t *testing.T) {
 		expect.Equal(t, kind, d.Summary(), "1 problem. Writes are accepted, but some samples are lost.")
 	}
 }
+
+func TestSummaryWithoutALeaderClaimsNothing(t *testing.T) {
+	stale := api.Document{Stale: true}
+	expect.Equal(t, "summary", stale.Summary(), "No leader responds: it is not known whether writes are accepted.")
+	expect.Equal(t, "state of a destination", stale.StateText(api.DestinationStatus{State: "up"}), "unknown")
+}

@@ -18,6 +18,8 @@ type DestinationHistory struct {
 	Longest     *Outage       `json:"longest_outage,omitempty"`
 	Days        []DeliveryDay `json:"days"`    // the oldest first
 	Outages     []Outage      `json:"outages"` // the latest ones, the oldest first
+	// NotTried says that no request and no outage is recorded yet. Then the uptimes mean nothing.
+	NotTried bool `json:"not_tried,omitempty"`
 }
 
 // DeliveryDay has the totals of one day in UTC.
@@ -51,6 +53,9 @@ func UptimeText(ratio float64) string { return fmt.Sprintf("%g %%", math.Floor(r
 // Summary describes the period in a sentence.
 func (h *DestinationHistory) Summary() string {
 	const minute = "2006-01-02 15:04"
+	if h.NotTried {
+		return "Not tried yet: no delivery and no outage is recorded."
+	}
 	if h.Longest == nil {
 		return fmt.Sprintf("No outage since %s UTC.", h.Since.Format(minute))
 	}

@@ -33,5 +33,5 @@ func (s *Storage) LogLimit() int64 {
 	if now.Scarce {
 		return 0
 	}
-	return max(0, min(s.options.MaxBytes, now.WALBytes+now.FreeBytes-s.standbyReserve()))
+	return max(0, min(s.MaxBytes(), now.WALBytes+now.FreeBytes-s.standbyReserve()))
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -69,6 +70,7 @@ type Options struct {
 // When the disk is full, it empties that file, so that cursors, votes and snapshots still have space.
 type Storage struct {
 	options       Options
+	maxBytes      atomic.Int64
 	refilled      time.Time // when the log was last asked to make a spare segment
 	state         loop.Latest[State]
 	growth        backlogGrowth
@@ -86,6 +88,7 @@ type Segments interface {
 // Open makes the spare file and checks the disk for the first time.
 func Open(options Options, now time.Time) (*Storage, error) {
 	s := &Storage{options: options}
+	s.SetMaxBytes(options.MaxBytes)
 	if err := s.fillSpareFile(); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return nil, err
 	}
@@ -93,7 +96,18 @@ func Open(options Options, now time.Time) (*Storage, error) {
 }
 
 // MaxBytes returns the size of the log at which writes are rejected.
-func (s *Storage) MaxBytes() int64 { return s.options.MaxBytes }
+func (s *Storage) MaxBytes() int64 { return s.maxBytes.Load() }
+
+// SetMaxBytes changes that size, from the next check on.
+func (s *Storage) SetMaxBytes(bytes int64) { s.maxBytes.Store(bytes) }
+
+// LimitFor is ResolveMaxBytes while the log is open.
+func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
+	if c.MaxBytes > 0 {
+		return c.MaxBytes, nil
+	}
+	return limitOnDisk(c, s.options.Log.Info().Bytes)
+}
 
 // ForgetGrowth begins the measurement of the backlog's growth anew. Only the goroutine that calls Check may call it.
 func (s *Storage) ForgetGrowth() { s.growth = backlogGrowth{} }
@@ -126,7 +140,7 @@ func (s *Storage) Check(now time.Time) error {
 	usedBytes := s.countUsedBytes(info.Bytes - next.RetainedBytes)
 	next.Full = s.findReachedLimit(next, usedBytes, wasFull)
 
-	room := max(0, min(next.FreeBytes+next.RetainedBytes-s.options.MinFreeBytes, s.options.MaxBytes-usedBytes))
+	room := max(0, min(next.FreeBytes+next.RetainedBytes-s.options.MinFreeBytes, s.MaxBytes()-usedBytes))
 	// The log is nearly full when less than a fifth of its room is left. It stays nearly full until a quarter is left again.
 	all := room + usedBytes
 	next.NearlyFull = room < all/5 || previous.NearlyFull && room < all/4
@@ -164,7 +178,7 @@ func (s *Storage) Check(now time.Time) error {
 // countUsedBytes returns how much of storage.max_bytes the log uses. Entries that all destinations have use at most half. The log deletes
 // its last entries only after new ones have come. So it could stay full for ever, for example after storage.max_bytes was lowered.
 func (s *Storage) countUsedBytes(walBytes int64) int64 {
-	if half := s.options.MaxBytes / 2; walBytes > half && s.options.NeededBytes() <= uint64(half) {
+	if half := s.MaxBytes() / 2; walBytes > half && s.options.NeededBytes() <= uint64(half) {
 		return half
 	}
 	return walBytes
@@ -191,13 +205,6 @@ func ResolveMaxBytes(c config.Storage) (config.Bytes, error) {
 	if c.MaxBytes > 0 {
 		return c.MaxBytes, nil
 	}
-	diskBytes, freeBytes, err := statDisk(c.Path)
-	if err != nil {
-		return 0, err
-	}
-	if diskBytes == 0 {
-		return 0, fmt.Errorf("the file system of %s does not say how large it is: set storage.max_bytes", c.Path)
-	}
 	files, err := os.ReadDir(filepath.Join(c.Path, "wal"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
@@ -210,13 +217,24 @@ func ResolveMaxBytes(c config.Storage) (config.Bytes, error) {
 		}
 		logBytes += info.Size()
 	}
-	return config.Bytes(deriveMaxBytes(diskBytes, freeBytes, logBytes)), nil
+	return limitOnDisk(c, logBytes)
 }
 
-// deriveMaxBytes returns 80 % of the disk, or less if other files leave less room for the log. It returns whole MiB, which are easy to
+func limitOnDisk(c config.Storage, logBytes int64) (config.Bytes, error) {
+	diskBytes, freeBytes, err := statDisk(c.Path)
+	if err != nil {
+		return 0, err
+	}
+	if diskBytes == 0 {
+		return 0, fmt.Errorf("the file system of %s does not say how large it is: set storage.max_bytes to a size", c.Path)
+	}
+	return config.Bytes(deriveMaxBytes(c.ShareOfDisk(), diskBytes, freeBytes, logBytes)), nil
+}
+
+// deriveMaxBytes returns a share of the disk, or less if other files leave less room for the log. It returns whole MiB, which are easy to
 // read.
-func deriveMaxBytes(diskBytes, freeBytes, logBytes int64) int64 {
-	return max(DerivedBytesMin, min(diskBytes/5*4, freeBytes+logBytes)>>20<<20)
+func deriveMaxBytes(share config.Share, diskBytes, freeBytes, logBytes int64) int64 {
+	return max(DerivedBytesMin, min(int64(float64(diskBytes)*float64(share)/100), freeBytes+logBytes)>>20<<20)
 }
 
 // findReachedLimit describes the limit that is reached. It returns an empty text if none is. A full disk needs a little more room than the
@@ -224,11 +242,11 @@ func deriveMaxBytes(diskBytes, freeBytes, logBytes int64) int64 {
 func (s *Storage) findReachedLimit(now State, usedBytes int64, wasFull bool) string {
 	slackFree, slackMax := int64(0), int64(0)
 	if wasFull {
-		slackFree, slackMax = s.options.MinFreeBytes/16, s.options.MaxBytes/64
+		slackFree, slackMax = s.options.MinFreeBytes/16, s.MaxBytes()/64
 	}
 	switch {
-	case usedBytes > s.options.MaxBytes-slackMax:
-		return fmt.Sprintf("the log has reached storage.max_bytes, which is %s", text.Size(s.options.MaxBytes))
+	case usedBytes > s.MaxBytes()-slackMax:
+		return fmt.Sprintf("the log has reached storage.max_bytes, which is %s", text.Size(s.MaxBytes()))
 	case now.FreeBytes+now.RetainedBytes < s.options.MinFreeBytes+slackFree:
 		return fmt.Sprintf("%s are free on the disk, storage.min_free_bytes is %s", text.Size(now.FreeBytes), text.Size(s.options.MinFreeBytes))
 	case now.Scarce: // the disk has a quota or no free inode, or storage.min_free_bytes is smaller than a segment

@@ -101,7 +101,7 @@ func TestDeriveMaxBytes(t *testing.T) {
 		{"a disk full of the log", 100 * gib, 0, 90 * gib, 80 * gib},
 		{"a disk full of other files", 100 * gib, 0, 0, DerivedBytesMin},
 	} {
-		if got := deriveMaxBytes(tt.disk, tt.free, tt.log); got != tt.want {
+		if got := deriveMaxBytes(80, tt.disk, tt.free, tt.log); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
 		}
 	}
@@ -114,7 +114,7 @@ func TestResolveMaxBytes(t *testing.T) {
 	expect.NoError(t, err)
 	segment := filepath.Join(c.Path, "wal", "1.wal")
 	expect.NoError(t, errors.Join(os.Mkdir(filepath.Dir(segment), 0o700), os.WriteFile(segment, nil, 0o600), os.Truncate(segment, diskBytes)))
-	if got, err := ResolveMaxBytes(c); err != nil || int64(got) != deriveMaxBytes(diskBytes, diskBytes, 0) {
+	if got, err := ResolveMaxBytes(c); err != nil || int64(got) != deriveMaxBytes(80, diskBytes, diskBytes, 0) {
 		t.Errorf("%s, %v; want 80 %% of a disk of %s", got, err, config.Bytes(diskBytes))
 	}
 	c.MaxBytes = 5

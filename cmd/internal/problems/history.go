@@ -74,6 +74,9 @@ func (h *History) AddPoints(destinations []fsm.Destination, now time.Time) {
 	h.past.Backlogs = backlogs
 }
 
+// AddNote adds an event that is about no problem.
+func (h *History) AddNote(at time.Time, text string) { h.addEvent(Event{At: at, Text: text}) }
+
 // addEvent adds an event unless the history has it already. A node that has copied the leader's history finds the same problems itself.
 func (h *History) addEvent(next Event) {
 	h.mu.Lock()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/disk"
 	"github.com/highlander-io/highlander/cmd/internal/gate"
 	"github.com/highlander-io/highlander/cmd/server/port"
@@ -35,6 +36,7 @@ var (
 		{"disk_slow", findDiskSlow, ""},
 		{"join_unconfigured", findJoinUnconfigured, ""},
 		{"reload_failed", findReloadFailed, "%s has reloaded its configuration file"},
+		{"repair_lost_samples", findRepairLostSamples, ""},
 		{api.KindRejected, findRequestsRejected, ""},
 		{kindRestart, findRestartNeeded, ""},
 	}
@@ -88,6 +90,8 @@ type Observation struct {
 	Leaderless error // why this node is not ready: no leader is known, or the node has not caught up with it; nil if it is ready
 	WebFile    error // why the web port cannot use web.config_file; nil if it can
 	Reload     error // error of the last reload; nil if it succeeded
+
+	Loss datadir.Loss // what the last repair of this node could not save
 
 	Version         string
 	FeatureLevel    uint64

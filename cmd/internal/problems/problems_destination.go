@@ -48,7 +48,7 @@ var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses
 // backlogText describes the size of a destination's backlog, and when the log will be full.
 func (l *Observation) backlogText(name string) string {
 	d := l.Registered[name]
-	sentence := fmt.Sprintf("%s samples are waiting: %s of %s", text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), text.Size(int64(l.Config.Storage.MaxBytes)))
+	sentence := fmt.Sprintf("%s waiting: %s of %s", text.CountIs(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes), text.Size(int64(l.Config.Storage.MaxBytes)))
 	full := api.FiniteOrNil(l.Disk.TimeToFull)
 	for _, report := range l.Reports {
 		if report.FullIn != nil && (full == nil || *report.FullIn < *full) {

@@ -70,10 +70,18 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 func (l *Observation) describeDrops(destination, reason string) (api.Problem, bool) {
 	count := l.Drops[dropID{destination, reason}]
 	age := max(l.Now.Sub(count.last), time.Second)
-	return api.Problem{
-		Subject: destination, Since: count.since,
-		Detail: fmt.Sprintf("At least %s, the last one %s ago.", text.Count(count.samples, "sample"), text.Duration(age)),
-	}, age < dropMemory(reason)
+	detail := fmt.Sprintf("At least %s, the last one %s ago.", text.Count(count.samples, "sample"), text.Duration(age))
+	return api.Problem{Subject: destination, Since: count.since, Detail: detail + l.quoteStorage(destination, reason)},
+		age < dropMemory(reason)
+}
+
+// quoteStorage returns a sentence with the last response for which samples were dropped with a reason, if that is known.
+func (l *Observation) quoteStorage(destination, reason string) string {
+	last, isKnown := l.Deliveries[destination].LastDrops[reason]
+	if !isKnown {
+		return ""
+	}
+	return fmt.Sprintf(" The storage's last response: %s", last.Answer)
 }
 
 // outOfOrderAfter is how long samples must be refused as out of order to be a problem. After a change of leader, that is normal for a

@@ -21,7 +21,7 @@ import (
 const replaceCA = "Do not just replace the file, which cuts the nodes off from each other. " +
 	"Make a new CA: `highlander tls ca --dir new`. On every node, append new/ca.crt to the CA file. " +
 	"Only then give each node a certificate from it: `highlander tls node NAME --dir new`. " +
-	"Last, remove the old CA from the file on every node."
+	"Last, remove the old CA from the file on every node, and move the new ca.crt and ca.key over the old ones."
 
 func findCertificateUnusable(l *Observation, report func(api.Problem)) {
 	for _, f := range l.CertificateFaults {
@@ -115,7 +115,7 @@ func findCertificateExpires(l *Observation, report func(api.Problem)) {
 func findDiskShort(l *Observation, report func(api.Problem)) {
 	p := api.Problem{
 		Subject: l.Self,
-		Action:  "Fix the destination with the largest backlog. Or give the log more room: free space on the disk or raise storage.max_bytes, and restart.",
+		Action:  "Fix the destination with the largest backlog. Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload.",
 	}
 	switch {
 	case l.Disk.Full != "":

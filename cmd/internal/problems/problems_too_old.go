@@ -29,8 +29,10 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 				p.Detail += " Lost: " + lost.Detail
 				p.Action = stopLoss(d.Name, l.heldAdvice(d.Name, held)) + ". " + replayAdvice(d.Name)
 			}
+			p.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
 			report(p)
 		case isLosing:
+			lost.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
 			report(describeLost(lost))
 		case isDropping && hasAgeLimit: // the operator wants this loss, so it is only a warning
 			dropped.Text = fmt.Sprintf("Samples for %s were dropped as too old, for its sample_age_limit or for the storage", d.Name)

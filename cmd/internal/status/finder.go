@@ -3,12 +3,14 @@ package status
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/loop"
 	"github.com/highlander-io/highlander/cmd/internal/problems"
 	"github.com/highlander-io/highlander/cmd/server/port"
@@ -31,12 +33,23 @@ type Finder struct {
 	faultsAt       time.Time
 	drops          problems.DropCounts
 	flow           flowMeter
+	level          *uint64      // the feature level when this node was last ready; nil if it never was
+	loss           datadir.Loss // of the last repair, until it is acknowledged
 	unconfigured   loop.Latest[map[string]time.Time]
 }
 
 // NewFinder returns a finder that keeps the problems of a reporter up to date. web is the web port of the node.
 func NewFinder(reporter *Reporter, web *port.Port) *Finder {
-	return &Finder{deps: reporter.deps, reporter: reporter, web: web, started: reporter.deps.Now(), flow: newFlowMeter()}
+	f := &Finder{deps: reporter.deps, reporter: reporter, web: web, started: reporter.deps.Now(), flow: newFlowMeter()}
+	f.readLoss()
+	return f
+}
+
+func (f *Finder) readLoss() {
+	var err error
+	if f.loss, err = datadir.ReadLoss(f.deps.Config().Storage.Path); err != nil {
+		f.deps.Logger.Error("a repair has lost samples, and its note cannot be read", "err", err)
+	}
 }
 
 const (
@@ -69,6 +82,7 @@ func (f *Finder) Update() {
 	f.noteUnconfigured(destinations, now)
 	if l.Leaderless == nil { // a node that is not ready may still read old drops from its log, which are no news
 		f.drops = f.drops.Update(destinations, now)
+		f.noteFeatureLevel(l.FeatureLevel, now)
 		groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 		f.reporter.flow.Store(f.flow.measure(f.reporter, groups, destinations, now))
 	}
@@ -105,6 +119,18 @@ func (f *Finder) noteUnconfigured(destinations []fsm.Destination, now time.Time)
 	f.unconfigured.Store(next)
 }
 
+// noteFeatureLevel reports a rise of the level, which cannot be undone. The first level of a new cluster is none.
+func (f *Finder) noteFeatureLevel(level uint64, now time.Time) {
+	before := f.level
+	f.level = &level
+	if before == nil || level <= *before || *before == 0 && !f.deps.State.HoldsBatches() {
+		return
+	}
+	f.deps.Logger.Info("the feature level has risen: releases that lack the new level cannot open the data directory any more",
+		"from", *before, "to", level)
+	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: no rollback to a release without it", *before, level))
+}
+
 // isHealthy says whether subject is a node that answers, or a destination that takes samples.
 func (f *Finder) isHealthy(subject string) bool {
 	return f.reporter.view.Load().destinations[subject].State == egress.Up ||
@@ -119,8 +145,12 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 	if time.Since(f.faultsAt) >= faultInterval {
 		f.faults, f.faultsAt = f.deps.Config().CertificateFaults(now), time.Now()
 	}
+	if f.loss.IsShown(now) { // only a repair writes the file, so it is read again only to see it go
+		f.readLoss()
+	}
 	return &problems.Observation{
-		Now: now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
+		Loss: f.loss,
+		Now:  now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
 		Foreign: f.deps.Node.ForeignDialed(), Leaderless: f.deps.Node.Ready(), Certificates: f.certificates,
 		Members: f.deps.Node.Nodes(), ConfigFile: f.deps.ConfigFile, Reload: f.deps.Reloads.Failed(),
 		Rejections: f.web.Rejections.List(), WebFile: f.web.CheckFile(), Started: f.started,

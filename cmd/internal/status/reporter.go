@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -342,7 +343,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 			continue
 		}
 		status, told := view.destinations[d.Name]
-		replayError := r.deps.Egress.ReplayError(d.Name)
+		replayError, lastDrops := r.deps.Egress.ReplayError(d.Name), status.LastDrops
 		if !own.Leading && status.Replay != nil {
 			replayError = status.Replay.Error
 		}
@@ -350,6 +351,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 			status = api.DestinationStatus{
 				State: own.State, Since: own.Since.UTC(), Error: own.Error, Backlog: api.Backlog{OldestSeconds: own.Oldest.Seconds()},
 				DeadlineSeconds: own.Deadline.Seconds(), InOrderBecause: own.WhyInOrder,
+				NotTried: own.IsUntried && own.State == egress.Up, LastDrops: withNewDrops(lastDrops, own.Drops),
 				BytesPerSecond: cmp.Or(own.Speed, status.BytesPerSecond),
 				Link:           api.Link{SamplesPerSecond: cmp.Or(own.SamplesPerSecond, status.SamplesPerSecond), RequestsCut: own.Cuts},
 			}
@@ -367,6 +369,16 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 		list = append(list, status)
 	}
 	return list
+}
+
+// withNewDrops adds what this leader has seen to what earlier ones saw.
+func withNewDrops(known map[string]api.LastDrop, drops []egress.Drop) map[string]api.LastDrop {
+	all := map[string]api.LastDrop{}
+	maps.Copy(all, known)
+	for _, drop := range drops {
+		all[drop.Reason] = api.LastDrop{Answer: drop.Answer, At: drop.Time.UTC()}
+	}
+	return all
 }
 
 func describeSamples(c fsm.SampleCounters) api.GroupSamples {

@@ -90,6 +90,11 @@ func Count[T Integer](n T, thing string) string {
 	return Number(n) + " " + thing + VerbForm(int(n), "", "s")
 }
 
+// CountIs is Count with the verb that fits: 1 sample is, 2 samples are.
+func CountIs[T Integer](n T, thing string) string {
+	return Count(n, thing) + " " + VerbForm(int(n), "is", "are")
+}
+
 // List writes a list of names: n1, n2 and n3.
 func List(names []string) string {
 	if len(names) < 2 {

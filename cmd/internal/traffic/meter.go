@@ -121,6 +121,10 @@ func (m *Meter) read() *reading {
 		return m.last
 	}
 	r, now := &reading{lines: map[line]*amount{}}, m.Now()
+	// The recent part of the log ends with its last batch, however long ago that came.
+	if now.Sub(time.UnixMilli(m.State.LogClock())) >= period {
+		return &reading{span: period}
+	}
 	var d decoder
 	part := m.visitRecent(decodedMax, func(b *fsm.Batch) int {
 		age := now.Sub(time.UnixMilli(b.Time))

@@ -152,3 +152,13 @@ func TestRatesFollowTheCounters(t *testing.T) {
 	}
 	expect.Equal(t, "rates", fmt.Sprint(got), "map[begun anew:1 new:3 steady:5 stopped:0]")
 }
+
+func TestTopOfAnIdleLogReadsNothing(t *testing.T) {
+	n := newNode()
+	n.apply(n.batch("prod", "node", "cpu", 15, wire.V1))
+	n.now = n.now.Add(time.Hour)
+	expect.Equal(t, "samples per second", n.Top(nil, 10).Total.SamplesPerSecond, 0)
+	expect.Equal(t, "entries that were read", n.reads, 0)
+	n.apply(n.batch("prod", "node", "cpu", 15, wire.V1))
+	expect.Equal(t, "jobs after the next write", len(n.Top(nil, 10).Jobs), 1)
+}

@@ -84,8 +84,8 @@ func overlap(o fsm.Outage, start int64) int64 { return max(0, min(o.To, start+da
 // Describe returns the history of a destination up to now.
 func Describe(name string, h fsm.DeliveryHistory, at time.Time) api.DestinationHistory {
 	now := at.UnixMilli()
-	since := now
-	if h.Since != 0 {
+	since, isEmpty := now, h.Since == 0
+	if !isEmpty {
 		since = min(now, max(h.Since, startOfDay(now)-daysBefore*day))
 	}
 	open, isOpen := openOutage(h)
@@ -96,7 +96,7 @@ func Describe(name string, h fsm.DeliveryHistory, at time.Time) api.DestinationH
 			Ongoing: isOpen && o.From == open.From,
 		}
 	}
-	result := api.DestinationHistory{Name: name, Since: time.UnixMilli(since).UTC(), Outages: []api.Outage{}}
+	result := api.DestinationHistory{Name: name, Since: time.UnixMilli(since).UTC(), Outages: []api.Outage{}, NotTried: isEmpty}
 	var down int64
 	for start := startOfDay(since); start <= now; start += day {
 		d := findDay(h, start)

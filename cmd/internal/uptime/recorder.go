@@ -105,14 +105,22 @@ func (r *Recorder) Update(ctx context.Context) {
 		if !isRegistered || !s.Leading || r.deps.State.FeatureLevel() < fsm.Level3 {
 			continue
 		}
+		if s.IsUntried && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			continue // the time before the first request is no uptime
+		}
 		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
 		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
 			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: shorten(s.Error)}
 		}
 		// A new leader calls a destination up before it has tried it.
-		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 || d.Backlog.Entries == 0)
+		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)
+		isWorking := s.State == egress.Up && !s.IsUntried
 		records[s.Name] = cmp.Or(r.records[s.Name], &record{firstSeen: now, written: now})
-		r.write(ctx, s.Name, records[s.Name], o, bytesInterval)
+		interval := bytesInterval
+		if isWorking && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			interval = 0 // until the first entry, the history says that the destination was not tried
+		}
+		r.write(ctx, s.Name, records[s.Name], o, interval)
 	}
 	r.records = records
 }

@@ -144,3 +144,13 @@ func TestNothingIsRecordedBelowLevel3(t *testing.T) {
 	s.deliver(1)
 	expect.Equal(t, "last entry", s.state.Applied(), applied)
 }
+
+func TestTimeBeforeTheFirstRequestIsNoUptime(t *testing.T) {
+	s := newSite(t, fsm.Level3)
+	s.status.IsUntried = true
+	s.pass(time.Hour)
+	expect.Equal(t, "not tried", s.history().NotTried, true)
+	s.status.IsUntried = false
+	s.fail(time.Minute)
+	expect.Equal(t, "uptime", s.history().Uptime, 0)
+}

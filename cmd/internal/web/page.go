@@ -21,11 +21,15 @@ import (
 //go:embed page.html
 var pageSource string
 
+//go:embed page.js
+var pageScript string
+
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"bytes": text.Size[int64], "size": text.Size[uint64], "number": text.Number[uint64], "count": text.Count[int], "code": codeHTML, "color": sourceColor,
 	"count64": text.Count[uint64], "rate": text.Rate, "uptime": api.UptimeText, "name": nameHTML,
-	"age":   func(since time.Time) string { return text.Duration(time.Since(since)) },
-	"clock": func(at time.Time) string { return at.UTC().Format("15:04:05") },
+	"script": func() template.JS { return template.JS(pageScript) },
+	"age":    func(since time.Time) string { return text.Duration(time.Since(since)) },
+	"clock":  func(at time.Time) string { return at.UTC().Format("15:04:05") },
 }).Parse(pageSource))
 
 // codeHTML formats the commands of a sentence as code. All else stays text, backquotes in names too.

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// table is printed in columns. A column whose title begins with + is shown with --wide only.
+type table struct {
+	titles []string
+	rows   [][]string
+}
+
+func newTable(titles ...string) *table { return &table{titles: titles} }
+
+// addRow adds a row with a cell for each column. An empty cell is shown as "-".
+func (t *table) addRow(cells ...string) { t.rows = append(t.rows, cells) }
+
+var (
+	// nameTitles are the columns with names, which lose their middle if the table is too wide.
+	nameTitles = []string{
+		"TENANT", "GROUP", "SOURCE", "CURRENT", "OTHER SOURCES", "FROM", "TO", "NODE", "VERSION", "ADDRESS", "DESTINATION",
+		"JOB", "METRIC",
+	}
+	// proseTitles are the last columns whose cells lose their end instead.
+	proseTitles = []string{"ANSWER", "CAUSE", "NOTE", "SERIES", "DROPPED"}
+)
+
+const (
+	// nameWidthMin and proseWidthMin are the widths below which a column is rather left out.
+	nameWidthMin  = 10
+	proseWidthMin = 12
+	columnGap     = 2
+)
+
+// column has the title of a column, and then its cells.
+type column []string
+
+func (c column) width() (width int) {
+	for _, cell := range c {
+		width = max(width, utf8.RuneCountInString(cell))
+	}
+	return width
+}
+
+// printTable prints a table. Without --wide it fits the table to the terminal (CLI-7).
+func (p *printer) printTable(t *table) {
+	columns := t.columns(p.wide)
+	all := len(columns)
+	if !p.wide {
+		columns = fitColumns(columns, p.tableWidth())
+	}
+	widths := make([]int, len(columns))
+	for i, c := range columns {
+		widths[i] = c.width() + columnGap
+	}
+	for row := range len(t.rows) + 1 {
+		var line strings.Builder
+		for i, c := range columns {
+			fmt.Fprintf(&line, "%-*s", widths[i], c[row])
+		}
+		shown := strings.TrimRight(line.String(), " ")
+		if !p.wide {
+			shown = cutEnd(shown, p.tableWidth())
+		}
+		fmt.Fprintln(p, p.colorizeStates(shown))
+	}
+	if left := all - len(columns); left > 0 {
+		fmt.Fprintf(p, "and %s: add --wide\n", text.Count(left, "more column"))
+	}
+}
+
+// columns returns the columns that are to be shown, with printable cells.
+func (t *table) columns(isWide bool) (columns []column) {
+	for i, title := range t.titles {
+		title, needsWide := strings.CutPrefix(title, "+")
+		if needsWide && !isWide {
+			continue
+		}
+		c := column{title}
+		for _, row := range t.rows {
+			cell := "-"
+			if i < len(row) && row[i] != "" {
+				cell = printable(row[i])
+			}
+			c = append(c, cell)
+		}
+		columns = append(columns, c)
+	}
+	return columns
+}
+
+// fitColumns shortens names no more than the width needs. If that is not enough, it leaves out columns from the right,
+// where the least useful ones stand.
+func fitColumns(columns []column, width int) []column {
+	for count := len(columns); count > 1; count-- {
+		if leastWidth(columns[:count]) <= width {
+			return columns[:count]
+		}
+		for nameWidth := width; nameWidth >= nameWidthMin; nameWidth-- {
+			if shortened := shortenNames(columns[:count], nameWidth); leastWidth(shortened) <= width {
+				return shortened
+			}
+		}
+	}
+	return columns[:1]
+}
+
+// leastWidth returns the length of the longest line, if prose at its end is cut as far as it may be.
+func leastWidth(columns []column) int {
+	width := columnGap * (len(columns) - 1)
+	for i, c := range columns {
+		if i == len(columns)-1 && slices.Contains(proseTitles, c[0]) {
+			return width + min(c.width(), proseWidthMin)
+		}
+		width += c.width()
+	}
+	return width
+}
+
+// shortenNames returns the columns with names of at most this width. Names that would look the same stay whole.
+func shortenNames(columns []column, width int) []column {
+	meanings := map[string]string{}
+	isAmbiguous := map[string]bool{}
+	changeNames(columns, func(name string) string {
+		short := cutMiddle(name, width)
+		if other, isTaken := meanings[short]; isTaken && other != name {
+			isAmbiguous[short] = true
+		}
+		meanings[short] = name
+		return name
+	})
+	return changeNames(columns, func(name string) string {
+		if short := cutMiddle(name, width); !isAmbiguous[short] {
+			return short
+		}
+		return name
+	})
+}
+
+// changeNames returns a copy of the columns, with each word in a column of names changed.
+func changeNames(columns []column, change func(name string) string) []column {
+	changed := slices.Clone(columns)
+	for i, c := range columns {
+		if !slices.Contains(nameTitles, c[0]) {
+			continue
+		}
+		changed[i] = column{c[0]}
+		for _, cell := range c[1:] {
+			words := strings.Split(cell, " ")
+			for k := range words {
+				words[k] = change(words[k])
+			}
+			changed[i] = append(changed[i], strings.Join(words, " "))
+		}
+	}
+	return changed
+}
+
+// cutMiddle keeps both ends of a name: they have the namespace of a server, and the number of its replica.
+func cutMiddle(name string, width int) string {
+	if utf8.RuneCountInString(name) <= width {
+		return name
+	}
+	runes := []rune(name)
+	head := (width - 1) / 2
+	tail := width - 1 - head
+	return string(runes[:head]) + "…" + string(runes[len(runes)-tail:])
+}
+
+func cutEnd(line string, width int) string {
+	if utf8.RuneCountInString(line) <= width {
+		return line
+	}
+	return string([]rune(line)[:width-1]) + "…"
+}

@@ -1,0 +1,23 @@
+package problems
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+func findRepairLostSamples(l *Observation, report func(api.Problem)) {
+	if !l.Loss.IsShown(l.Now) {
+		return
+	}
+	entries := text.Number(l.Loss.Entries) + text.VerbForm(int(l.Loss.Entries), " entry", " entries")
+	report(api.Problem{
+		Effect: api.DataLost, Subject: l.Self, Since: l.Loss.Repaired,
+		Text:   fmt.Sprintf("The repair of %s could not save all of its backlog: samples are missing %s", l.Self, l.Loss.Period()),
+		Detail: fmt.Sprintf("It could not read %s that still waited for delivery. Nearly every entry holds samples.", entries),
+		Action: fmt.Sprintf("The Prometheus servers may still have that period in their own databases. This problem ends "+
+			"a day after the repair, or when you run on %s: `highlander wal acknowledge --storage.path %s`",
+			l.Self, text.ShellWord(l.Config.Storage.Path)),
+	})
+}

@@ -1,0 +1,42 @@
+package system
+
+import (
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+const (
+	headline     = `document.querySelector("h1").textContent`
+	uptimeIsOpen = `document.querySelector("details.history")?.open`
+)
+
+func TestPageInABrowserIsNeverOlderThanItSays(t *testing.T) {
+	r := harness.NewRig(t, 3).Start()
+	r.Source("a").Start().WaitAccepted(1)
+	n := r.Nodes[0]
+	browser := harness.StartBrowser(t)
+	browser.Open(n.URL("/"))
+	browser.WaitFor(headline, "No problems")
+	browser.Click("details.history summary")
+	r.StopSources()
+
+	for _, other := range r.Others(n) {
+		other.Kill()
+	}
+	browser.WaitFor(headline, "Writes are rejected")
+	browser.WaitFor("document.body.innerText", "unknown") // the state of the destination
+	expect.Equal(t, "the uptime is still open", browser.Evaluate(uptimeIsOpen), "true")
+
+	n.Pause() // it accepts connections, and never responds
+	browser.WaitFor(headline, "No status since ")
+	browser.WaitFor("document.title", "this node is not responding")
+
+	n.Resume()
+	for _, other := range r.Others(n) {
+		other.Start()
+	}
+	browser.WaitFor(headline, "Writes are accepted")
+	expect.Equal(t, "the uptime is still open", browser.Evaluate(uptimeIsOpen), "true")
+}
