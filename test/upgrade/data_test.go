@@ -57,7 +57,7 @@ func (s *Scenario) checkFixtureArrives(commit string) {
 	}
 	s.WaitDrained("archive")
 	s.WaitDrained("lts")
-	ofGroupH := 14*20 - int(was.Samples.Dropped["relabel"]) // the requests of source c that archive has still to drop
+	ofGroupH := 14*20 - int(archive.Samples.Dropped["relabel"]) // the requests of source c that archive has still to drop
 	expect.Equal(s.T, "samples at archive", len(Arrived(s.T, s.Archive)), int(was.Backlog.Samples)-ofGroupH)
 	expect.Equal(s.T, "samples at lts with the dead letters", len(Arrived(s.T, s.Storage)), want.Undelivered.Samples+2)
 	s.WaitCounters()
