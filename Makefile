@@ -3,7 +3,8 @@
 # make test-release  the same, and the tests that need not run with every change: test/README.md lists them
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
 # .ci/run      what CI runs: make test, macos, lint and race, with CI=true
-# make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; SHOW=text prints the series that have this text
+# make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
+#              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
@@ -112,7 +113,8 @@ fuzz:
 sim: export CGO_ENABLED := 0
 sim: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
 sim:
-	cd test/prompeer && go test -count=1 -timeout 0 -run '^TestSeeds$$' ./sim -seeds $(SEEDS) -first-seed $(FIRST_SEED) -show '$(SHOW)'
+	cd test/prompeer/sim && go test -count=1 -timeout 0 -run '^TestSeeds$$' -seeds $(SEEDS) -first-seed $(FIRST_SEED) \
+	  -ordinary=$(if $(ORDINARY),true,false) -show '$(SHOW)' -known '$(KNOWN)'
 
 bench: deps build
 	go test -run '^$$' -bench . -benchmem $$(go list ./... | grep -v /test/)

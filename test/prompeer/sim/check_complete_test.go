@@ -2,26 +2,30 @@ package sim
 
 import (
 	"slices"
-	"time"
 )
 
-// checkComplete looks for holes that a standby's good scrape could have closed.
+// checkComplete looks for holes that a standby's good scrape could have closed, and for intervals that are stored twice.
 func (v *view) checkComplete() {
 	for _, s := range v.all {
 		isDropped := s.kind == native && v.storage.dropsHistograms
 		if s.kind > up || s.kind == info || s.kind == churn || s.target.isFederated || isDropped {
 			continue
 		}
-		var last *sample
-		for _, m := range v.stored[s] {
-			if !m.isGood() {
-				continue
+		good := slices.DeleteFunc(slices.Clone(v.stored[s]), func(m *sample) bool { return !m.isGood() })
+		for i := 1; i < len(good); i++ {
+			v.checkHole(good[i-1], good[i])
+			if i > 1 {
+				v.checkStoredOnce(good[i-2], good[i-1], good[i])
 			}
-			if last != nil {
-				v.checkHole(last, m)
-			}
-			last = m
 		}
+	}
+}
+
+// checkStoredOnce looks for a sample that is filled between two consecutive scrapes of another server.
+func (v *view) checkStoredOnce(last, m, next *sample) {
+	isConsecutive := next.scrape.began-last.scrape.began <= m.series.target.interval
+	if last.from == next.from && m.from != last.from && isConsecutive && v.currentAt(v.loggedAt(m)) != m.from {
+		v.blame(m, v.excuseForDouble(m), kindDouble, "%s has %v between %v and %v", m.series.key, m, last, next)
 	}
 }
 
@@ -32,24 +36,16 @@ func (v *view) checkHole(last, next *sample) {
 		return
 	}
 	for _, m := range between(s.samples, last.time, next.time) {
-		fits := m.scrape.began > last.scrape.began+max(interval/2, last.scrape.takes)+2*guard &&
-			next.scrape.began > m.scrape.began+max(interval/2, m.scrape.takes)+2*guard
-		fits = fits && len(between(v.stored[s], m.time-guard.Milliseconds()-1, m.time+1)) == 0 // another server's `up` = 0
-		if !fits || !m.isGood() || m.status != 202 || m.isShifted() || v.excusesHole(last, m, next) {
+		if !m.isGood() || m.acked == 0 || m.isShifted() || v.isOfCurrent(m) {
 			continue
 		}
-		cause := "without a switchover"
-		switch from, to := momentOf(last.time), momentOf(next.time); {
-		case v.happened(eventClocks, from-time.Hour, to):
-			cause = "after a wrong clock"
-		case v.happened(eventBufferLost, from, to):
-			cause = "after a restart"
-		case v.switchedOver(from, to+time.Minute):
-			cause = "at a switchover"
+		fits := m.scrape.began > last.scrape.began+max(interval/2, last.scrape.takes)+2*guard &&
+			next.scrape.began > m.scrape.began+max(interval/2, m.scrape.takes)+2*guard
+		isTaken := len(between(v.stored[s], m.time-guard.Milliseconds()-1, m.time+1)) > 0 // by another server's `up` = 0
+		if fits && !isTaken {
+			v.blame(m, v.excuseForHole(last, m, next), kindHole,
+				"%s: nothing between %v and %v, though there is %v", s.key, last, next, m)
 		}
-		v.fail("complete: a hole that a standby could close, "+cause, v.group, momentOf(m.time),
-			"%s: nothing between %v and %v, though there is %v", s.key, last, next, m)
-		return
 	}
 }
 

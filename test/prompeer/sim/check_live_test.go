@@ -22,87 +22,58 @@ func (v *view) checkLive() {
 				newest = m
 			}
 		}
-		if !isChecked || g.isStuck || newest == nil || newest.made < v.end-g.late-2*time.Minute {
+		if !isChecked || newest == nil || newest.made < v.end-g.late-2*time.Minute {
 			continue
 		}
 		interval := ruleInterval
 		if s.target != nil {
 			interval = s.target.interval
 		}
-		if newest.from.isTiny { // a fill waits for the current source's next round
+		if newest.from.isTiny || g.isNoPair { // a fill waits for the current source's next round
 			interval *= 2
 		}
 		due := newest.time - (lagMax + v.deadline + interval + g.skew()).Milliseconds()
 		isRecent := func(p point) bool { return p.time >= due && p.time < newest.time+lagMax.Milliseconds() }
-		wasOffered := func(m *sample) bool { return m.isGood() && m.offered > 0 && m.offered < v.end-v.deadline }
-		hasJustResumed := !slices.ContainsFunc(between(s.samples, due-1, newest.time), wasOffered)
-		if slices.ContainsFunc(v.atEnd[s.key], isRecent) || hasJustResumed || v.excusesLag(newest) {
+		if slices.ContainsFunc(v.atEnd[s.key], isRecent) {
 			continue
 		}
+		kind := kindNotAccepted
 		isLogged := slices.ContainsFunc(v.logged[s.key], func(p loggedPoint) bool { return isRecent(p.point) && p.at < v.end })
-		if isLogged && v.excusesSlowSearch() {
-			continue
+		if isLogged {
+			kind = kindBehind
 		}
-		v.fail("live: "+v.causeOfLag(isLogged), g, v.end, "%s lacks %v", s.key, newest)
-		return
+		v.blame(newest, v.excuseForLag(newest, due, isLogged), kind, "%s lacks %v", s.key, newest)
 	}
-}
-
-func (v *view) causeOfLag(isLogged bool) string {
-	changes := v.switchovers[v.group.id]
-	switch {
-	case isLogged:
-		return "delivery is behind" + v.causeOfBacklog()
-	case len(changes) > 0 && changes[len(changes)-1].To == "tiny":
-		return "a tiny source stays current"
-	case v.lasting == lastsClock:
-		return "a source with a wrong clock stays current"
-	case v.hasEvent(eventClocks):
-		return "no failover after a wrong clock"
-	}
-	return "a group's samples are not accepted"
-}
-
-func (o *outcome) causeOfBacklog() string {
-	switch {
-	case o.storage.failsDuplicates:
-		return ", at a storage that responds 500 to a duplicate"
-	case o.lasting == lastsTenant || o.lasting == lastsGroup:
-		return ", beside a failing tenant or group"
-	case o.lasting == lastsSlowLookUp:
-		return ", with a slow DNS look-up"
-	case o.lasting == lastsClock || o.hasEvent(eventClocks):
-		return ", after a wrong clock"
-	case o.lasting == lastsSlowStorage:
-		return ", at a slow storage"
-	}
-	return ""
 }
 
 // checkCounted checks that the counters add up, and that `delivered` is what the storage has.
 func (o *outcome) checkCounted() {
 	c := &o.counters
-	var logged, stored, accepted uint64
+	var logged, stored, disordered, accepted uint64
 	for _, g := range o.groups {
 		for key, s := range g.series {
 			for i, p := range o.logged[key] {
+				logged++
 				// A storage that drops a sample with a 2xx has confirmed it.
-				if logged++; o.stored.has(key, p.point) || o.storage.isVictoria || s.kind == native && o.storage.dropsHistograms ||
-					i > 0 && o.excusesDisorder(o.logged[key][i-1], p) {
+				isDropped := o.storage.isVictoria || s.kind == native && o.storage.dropsHistograms
+				if isDropped || o.stored.has(key, p.point) {
 					stored++
+				} else if i > 0 && o.isDisorderOfWrongNode(o.logged[key][i-1], p) {
+					disordered++
 				}
 			}
 		}
 	}
 	for _, g := range o.groupCounters {
 		if accepted += g.Samples.Accepted; !g.Samples.Balanced() || !g.Standby.Balanced() {
-			o.fail("counted: the counters do not add up", nil, o.end, "group %s: %+v", g.ID.Name, g.Samples)
+			o.fail(kindUnbalanced, nil, o.end, "group %s: %+v", g.ID.Name, g.Samples)
 		}
 	}
 	if !c.Balanced() || accepted != logged || c.Accepted != logged {
-		o.fail("counted: the counters do not add up", nil, o.end, "the log has %d samples, the groups count %d, the destination %+v", logged, accepted, c)
+		o.fail(kindUnbalanced, nil, o.end, "the log has %d samples, the groups count %d, the destination %+v", logged, accepted, c)
 	}
 	if c.Delivered > stored {
-		o.fail("counted: more is delivered than stored", nil, o.end, "%d and %d", c.Delivered, stored)
+		why := excuseIf(c.Delivered <= stored+disordered, wrongMajority)
+		o.failUnless(why, kindOvercounted, nil, o.end, "%d and %d", c.Delivered, stored)
 	}
 }

@@ -3,6 +3,8 @@ package sim
 import (
 	"slices"
 	"time"
+
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // checkTrue checks that the storage has nothing that never happened. newView has checked that a server sent each sample.
@@ -16,6 +18,8 @@ func (v *view) checkTrue() {
 			v.checkDownIsStored(s)
 		case s.kind == ruleDown:
 			v.checkRuleResult(s)
+		case s.kind == ruleSum:
+			v.checkFilledResults(s)
 		}
 	}
 	for _, t := range v.targets() {
@@ -44,12 +48,8 @@ func (v *view) checkCounter(s *series) {
 		// A reset explains one fall. To store a value from before it after one from behind it makes another.
 		isFalse := last != nil && (readAt(m) < readAt(last) && m.value != last.value ||
 			m.value < last.value && !s.target.wasReset(readAt(last), readAt(m)))
-		if isFalse && !v.excusesFall(last, m) {
-			cause := "after a slow scrape"
-			if (m.from.skew - last.from.skew).Abs() > guard {
-				cause = "clocks differ by seconds"
-			}
-			v.fail("true: a counter falls, "+cause, v.group, momentOf(m.time), "%s: %v, then %v", s.key, last, m)
+		if isFalse {
+			v.blame(m, v.excuseForFall(last, m), kindFall, "%s: %v, then %v", s.key, last, m)
 		}
 		last = m
 	}
@@ -64,15 +64,9 @@ func (v *view) checkHistogram(t *target) {
 			for _, other := range buckets {
 				seen := v.visibleAt(other, m.time)
 				isSame := seen == own || seen != nil && own != nil && readAt(seen) == readAt(own)
-				if isSame || v.excusesTornScrape(t, m) || v.excusesTornStart(m) || v.excusesTornMarkers(other, m) {
-					continue
+				if !isSame {
+					v.blame(m, v.excuseForTornScrape(m, other, seen), kindTorn, "%s has %v, and %s has %v", s.key, m, other.key, seen)
 				}
-				cause := "at a fill"
-				if at := momentOf(m.time); v.switchedOver(at-time.Minute, at+time.Minute) {
-					cause = "at a switchover"
-				}
-				v.fail("true: a histogram mixes scrapes, "+cause, v.group, momentOf(m.time), "%s has %v, and %s has %v", s.key, m, other.key, seen)
-				return
 			}
 		}
 	}
@@ -83,21 +77,12 @@ func (v *view) checkOneVersion(versions []*series) {
 	for i, s := range versions {
 		for _, m := range v.stored[s] {
 			for _, other := range slices.Concat(versions[:i], versions[i+1:]) {
-				if seen := v.visibleAt(other, m.time); seen != nil && !m.isMarker() && !v.excusesTwoVersions(seen, m) {
-					v.fail("true: two versions of a series exist"+throughRule(s), v.group, momentOf(m.time),
-						"%s has %v, and %s has %v", s.key, m, other.key, seen)
-					return
+				if seen := v.visibleAt(other, m.time); seen != nil && !m.isMarker() {
+					v.blame(m, v.excuseForTwoVersions(seen, m), kindTwoVersions, "%s has %v, and %s has %v", s.key, m, other.key, seen)
 				}
 			}
 		}
 	}
-}
-
-func throughRule(s *series) string {
-	if s.kind == ruleInfo {
-		return ", through a rule"
-	}
-	return ""
 }
 
 func (v *view) loggedAt(m *sample) time.Duration {
@@ -115,8 +100,8 @@ func (v *view) checkMarkersArePrompt(versions []*series) {
 			for _, s := range versions {
 				for _, m := range between(v.stored[s], marker.time-1, marker.time+1) {
 					due := max(marker.acked, v.loggedAt(m))
-					if s != old && !m.isMarker() && v.loggedAt(marker) > due && !v.excusesLostMarker(marker) {
-						v.fail("true: two versions of a series exist for a moment"+throughRule(s), v.group, due,
+					if s != old && !m.isMarker() && v.loggedAt(marker) > due {
+						v.blame(marker, v.excuseForOpenSeries(marker), kindLateMarker,
 							"%s: %v is accepted at %v", old.key, marker, v.loggedAt(marker))
 					}
 				}
@@ -133,9 +118,7 @@ func (v *view) checkNoFalseDown(s *series) {
 			if m.value != 0 || other == m.from || before == nil || after == nil || !before.isGood || !after.isGood {
 				continue
 			}
-			if !v.excusesFalseDown(m, before, after) {
-				v.fail("true: up is 0 while a server scrapes the target", v.group, momentOf(m.time), "%s: %v beside %s", s.key, m, other.name)
-			}
+			v.blame(m, v.excuseForFalseDown(m, other, before, after), kindFalseDown, "%s: %v beside %s", s.key, m, other.name)
 		}
 	}
 }
@@ -144,25 +127,21 @@ func (v *view) checkNoFalseDown(s *series) {
 func (v *view) checkDownIsStored(s *series) {
 	interval := s.target.interval.Milliseconds()
 	for _, m := range s.samples {
-		if m.value != 0 || m.status != 204 || m.isShifted() || momentOf(m.time) > v.end-3*time.Minute {
+		if m.value != 0 || !v.isOfCurrent(m) || m.isShifted() || momentOf(m.time) > v.end-3*time.Minute {
 			continue
 		}
-		var failures []*scrape
 		haveAllFailed := true
 		for _, other := range v.group.servers {
 			switch before, after := other.around(s.target, m.time); {
 			case other == m.from || before == nil && after == nil:
-			case before != nil && !before.isGood:
-				failures = append(failures, before)
-			case after != nil && !after.isGood:
-				failures = append(failures, after)
+			case before != nil && !before.isGood, after != nil && !after.isGood:
 			default:
 				haveAllFailed = false
 			}
 		}
 		isStored := slices.ContainsFunc(between(v.stored[s], m.time-interval-1, m.time+interval+1), func(m *sample) bool { return !m.isGood() })
-		if haveAllFailed && !isStored && !v.excusesMissingDown(m, failures) {
-			v.fail("true: all servers failed, and up is never 0", v.group, momentOf(m.time), "%s: %v", s.key, m)
+		if haveAllFailed && !isStored {
+			v.blame(m, noExcuse, kindHiddenOutage, "%s: %v", s.key, m)
 		}
 	}
 }
@@ -172,17 +151,35 @@ func (v *view) checkRuleResult(s *series) {
 	if s.target == nil {
 		return
 	}
-	ups, interval := v.stored[v.seriesOf(s.target, up)[0]], s.target.interval.Milliseconds()
+	ups, interval := v.storedUp(s.target), s.target.interval.Milliseconds()
 	for _, m := range v.stored[s] {
 		near := between(ups, m.time-2*interval-10_000, m.time+interval+1)
 		isContradicted := len(near) > 0 && near[len(near)-1].time > m.time && !slices.ContainsFunc(near, func(u *sample) bool {
 			return !u.isGood() || u.from == m.from
 		})
-		wasCurrent := slices.ContainsFunc(between(s.samples, m.time-2*ruleInterval.Milliseconds()-1, m.time), func(o *sample) bool {
-			return o.from == m.from && v.isStored(o) && o.status == 204
+		if m.status == 202 && !m.isMarker() && isContradicted {
+			v.blame(m, v.excuseForRuleResult(m), kindFalseRule, "%s: %v", s.key, m)
+		}
+	}
+}
+
+// checkFilledResults looks for a standby's result of a rule that fills a hole of the current source with a value
+// that the results on both sides do not bear out.
+func (v *view) checkFilledResults(s *series) {
+	list := v.stored[s]
+	for i := 1; i+1 < len(list); i++ {
+		last, m, next := list[i-1], list[i], list[i+1]
+		for k := i + 1; k < len(list) && next.from == m.from; k++ {
+			next = list[k]
+		}
+		if m.status != 202 || m.from == last.from || last.from != next.from || m.isMarker() {
+			continue
+		}
+		tookOver := slices.ContainsFunc(v.switchovers[v.group.id], func(change fsm.PastSwitchover) bool {
+			return momentOf(change.At) >= last.acked && momentOf(change.At) <= v.loggedAt(next)
 		})
-		if m.status == 202 && !wasCurrent && !m.isMarker() && isContradicted && !v.excusesRuleResult(m) {
-			v.fail("true: a standby's rule contradicts the samples", v.group, momentOf(m.time), "%s: %v", s.key, m)
+		if !tookOver && (m.value < min(last.value, next.value) || m.value > max(last.value, next.value)) {
+			v.blame(m, noExcuse, kindRuleOutside, "%s has %v between %v and %v", s.key, m, last, next)
 		}
 	}
 }

@@ -63,49 +63,68 @@ func (p planting) firstMarker() *sample {
 }
 
 var plantings = map[string]func(p planting){
-	"true: no server sent a sample": func(p planting) {
+	kindInvented: func(p planting) {
 		m := p.next(gauge, p.current)
 		p.outcome.stored[m.series.key][0].value++
 		p.direct[m.series.key][0].value++
 	},
-	"true: a counter falls":                func(p planting) { p.store(p.next(counter, p.current), 1) },
-	"true: a histogram mixes":              func(p planting) { m := p.next(bucket, p.standby); p.store(m, m.value) },
-	"true: two versions of a series exist": func(p planting) { p.remove(p.firstMarker()) },
-	"true: two versions of a series exist for a moment": func(p planting) {
+	kindFall:        func(p planting) { p.store(p.next(counter, p.current), 1) },
+	kindTorn:        func(p planting) { m := p.next(bucket, p.standby); p.store(m, m.value) },
+	kindTwoVersions: func(p planting) { p.remove(p.firstMarker()) },
+	kindLateMarker: func(p planting) {
 		log := p.logged[p.firstMarker().series.key]
 		log[len(log)-1].at += 10 * time.Second
 	},
-	"true: up is 0": func(p planting) { p.store(p.next(up, p.current), 0) },
-	"true: all servers failed": func(p planting) {
+	kindFalseDown: func(p planting) { p.store(p.next(up, p.current), 0) },
+	kindHiddenOutage: func(p planting) {
 		m := p.next(up, p.current)
 		before, _ := p.standby.around(p.target, m.time)
 		p.remove(m)
 		m.value, before.isGood = 0, false
 	},
-	"true: a standby's rule": func(p planting) {
+	kindFalseRule: func(p planting) {
 		m := *p.next(up, p.standby)
 		m.series = p.group.findSeries(labels.FromStrings(model.MetricNameLabel, "instance:down:count"), ruleDown, p.target)
 		m.series.samples = append(m.series.samples, &m)
 		p.store(&m, 1)
 	},
-	"complete: a hole": func(p planting) {
+	kindHole: func(p planting) {
 		m := p.next(counter, p.current)
 		for _, later := range between(p.view.stored[m.series], m.time-1, m.time+20_000) {
 			p.remove(later)
 		}
 	},
-	"never worse: a sample of the current source": func(p planting) { p.remove(p.next(gauge, p.current)) },
-	"never worse: a series does not end":          func(p planting) { p.remove(p.firstMarker()) },
-	"never worse: delivery loses": func(p planting) {
+	kindDouble: func(p planting) { m := p.next(gauge, p.standby); p.store(m, m.value) },
+	kindNeedlessFill: func(p planting) {
+		m := p.next(report, p.standby)
+		p.store(m, m.value)
+		p.logged[m.series.key] = append(p.logged[m.series.key], loggedPoint{point{m.time, m.value}, m.acked})
+	},
+	kindFalseAlarm: func(p planting) {
+		p.alarms = append(p.alarms, alarm{at: plantedAt, group: p.group.id, kind: alarmLacks})
+	},
+	kindLateFailover: func(p planting) {
+		p.current.arrivals = slices.DeleteFunc(p.current.arrivals, func(at time.Duration) bool {
+			return at > 4*time.Minute && at < 5*time.Minute
+		})
+	},
+	kindLatePartial: func(p planting) {
+		for _, sc := range p.current.scrapes[p.target] {
+			sc.isGood = sc.began < 4*time.Minute
+		}
+	},
+	kindMissing:  func(p planting) { p.remove(p.next(gauge, p.current)) },
+	kindLeftOpen: func(p planting) { p.remove(p.firstMarker()) },
+	kindUndelivered: func(p planting) {
 		p.outcome.stored[p.next(gauge, p.current).series.key] = nil
 	},
-	"never worse: a needless switchover": func(p planting) {
+	kindNoCause: func(p planting) {
 		change := fsm.PastSwitchover{At: unixMilli(plantedAt), From: p.current.name, To: p.standby.name, Reason: fsm.ReasonPartial}
 		p.switchovers[p.group.id] = append(p.switchovers[p.group.id], change)
 	},
-	"live: delivery is behind":            func(p planting) { clear(p.atEnd) },
-	"counted: the counters do not add up": func(p planting) { p.counters.Delivered-- },
-	"counted: more is delivered":          func(p planting) { p.counters.Delivered += p.counters.Accepted },
+	kindBehind:      func(p planting) { clear(p.atEnd) },
+	kindUnbalanced:  func(p planting) { p.counters.Delivered-- },
+	kindOvercounted: func(p planting) { p.counters.Delivered += p.counters.Accepted },
 }
 
 // Each check finds a violation that is planted in a run that passes. So the seeds can fail.
@@ -135,10 +154,9 @@ func TestControls(t *testing.T) {
 // newCalmWorld returns one healthy pair, and no faults.
 func newCalmWorld(t *testing.T) *world {
 	w := newEmptyWorld(t, 1)
-	g := &group{id: fsm.GroupID{Tenant: "one", Name: "g0"}, isFill: true, series: map[string]*series{}}
-	g.targets = []*target{{job: "app", instance: "t0", interval: 15 * time.Second, versionEvery: time.Minute}}
-	g.servers = []*server{w.drawServer(g, "a", true, false), w.drawServer(g, "b", true, false)}
-	w.groups, w.isCalm = []*group{g}, true
-	w.build(storageKinds[0], 1)
+	g := w.addGroup("one", &target{job: "app", instance: "t0", interval: 15 * time.Second, versionEvery: time.Minute})
+	w.addServer(g, "a", true)
+	w.addServer(g, "b", true)
+	w.build(setup{storage: plainPrometheus, nodes: 1})
 	return w
 }

@@ -1,8 +1,8 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,14 +12,27 @@ import (
 
 // Kinds of events that the checks ask for.
 const (
-	eventBufferLost = "all nodes are killed"
-	eventLeader     = "the leader changes"
-	eventLogFails   = "proposals fail"
-	eventClocks     = "clocks are off by hours"
-	eventNodeClock  = "the clock of the nodes is off by hours"
-	eventCutOff     = "a server cannot send"
-	eventHeadDown   = "a head of the storage is down"
-	eventOutage     = "the storage is unreachable"
+	eventBufferLost    = "all nodes are killed"
+	eventLeader        = "the leader changes"
+	eventLogFails      = "proposals fail"
+	eventClocks        = "clocks are off by hours"
+	eventNodeClock     = "the clock of the nodes is off by hours"
+	eventCutOff        = "a server cannot send"
+	eventHeadDown      = "a head of the storage is down"
+	eventOutage        = "the storage is unreachable"
+	eventLinkSilent    = "the link is silent"
+	eventLinkResets    = "the link resets"
+	eventResponsesLost = "responses are lost"
+	eventRestart       = "a server restarts"
+	eventUnreachable   = "a server cannot reach targets"
+	eventSlowScrapes   = "scrapes are in turn quick, slow and timed out"
+	eventSkipsRules    = "a server skips its rules"
+	eventOneDown       = "a target is down"
+	eventReset         = "a target resets its counters"
+	eventAllDown       = "all targets are down"
+	eventPromotion     = "an operator promotes"
+	eventPower         = "a power failure"
+	eventElection      = "an election"
 )
 
 // fault is a kind of fault that heals. draw chooses its victims, and returns what it does to them.
@@ -40,18 +53,20 @@ func counted(n *atomic.Int32, lasts time.Duration) func() {
 
 // troubled returns a fault in a server's scrapes of some targets.
 func troubled(w *world, s *server, lasts time.Duration, field func(*trouble) *int) (event, func()) {
-	targets, names := []*target{pick(w, s.targets...)}, "all targets"
+	targets := []*target{pick(w, s.targets...)}
 	if w.oneIn(3) {
 		targets = s.targets
-	} else {
-		names = targets[0].instance
 	}
+	return troubleFor(s, targets, lasts, field)
+}
+
+func troubleFor(s *server, targets []*target, lasts time.Duration, field func(*trouble) *int) (event, func()) {
 	change := func(by int) {
 		for _, t := range targets {
 			s.changeTrouble(t, func(t *trouble) { *field(t) += by })
 		}
 	}
-	return event{until: lasts, text: s.name + ", " + names, group: s.group}, func() {
+	return event{until: lasts, text: fmt.Sprint(s.name, " ", targets), group: s.group}, func() {
 		change(1)
 		time.Sleep(lasts)
 		change(-1)
@@ -76,22 +91,26 @@ func (w *world) changeCluster(kind string, do func()) {
 }
 
 var faults = []fault{
-	{name: "a server restarts", draw: func(w *world, s *server) (event, func()) {
+	{name: eventRestart, draw: func(w *world, s *server) (event, func()) {
 		away, flushes := pick(w, time.Second, w.between(time.Second, 30*time.Second), 3*time.Minute), w.oneIn(2)
-		return event{until: away, text: fmt.Sprint(s.name, ", cleanly ", flushes), group: s.group}, func() { s.restart(flushes, away) }
+		return event{until: away, text: fmt.Sprint(s.name, ", cleanly ", flushes), group: s.group, server: s}, func() { s.restart(flushes, away) }
 	}},
-	{name: "a server cannot reach targets", draw: func(w *world, s *server) (event, func()) {
+	{name: eventUnreachable, draw: func(w *world, s *server) (event, func()) {
 		return troubled(w, s, w.between(time.Second, 3*time.Minute), func(t *trouble) *int { return &t.unreachable })
 	}},
 	{name: "a server loses targets in its discovery", draw: func(w *world, s *server) (event, func()) {
 		return troubled(w, s, w.between(time.Second, 3*time.Minute), func(t *trouble) *int { return &t.undiscovered })
 	}},
-	{name: "scrapes are in turn quick, slow and timed out", draw: func(w *world, s *server) (event, func()) {
+	{name: eventSlowScrapes, draw: func(w *world, s *server) (event, func()) {
 		return troubled(w, s, w.between(time.Minute, 4*time.Minute), func(t *trouble) *int { return &t.slow })
 	}},
 	{name: "one scrape times out", draw: func(w *world, s *server) (event, func()) {
 		t := pick(w, s.targets...)
-		return event{text: s.name + ", " + t.instance, group: s.group}, func() { s.changeTrouble(t, func(t *trouble) { t.timeouts = 1 }) }
+		return event{text: s.name + ", " + t.String(), group: s.group}, func() { s.changeTrouble(t, func(t *trouble) { t.timeouts = 1 }) }
+	}},
+	{name: eventSkipsRules, draw: func(w *world, s *server) (event, func()) {
+		lasts := w.between(ruleInterval, 3*ruleInterval)
+		return event{until: lasts, text: s.name, group: s.group}, counted(&s.skipsRules, lasts)
 	}},
 	{name: eventCutOff, draw: func(w *world, s *server) (event, func()) {
 		lasts := w.between(time.Second, 90*time.Second)
@@ -107,44 +126,37 @@ var faults = []fault{
 			s.slowShard.Store(0)
 		}
 	}},
-	{name: "all targets are down", draw: func(w *world, s *server) (event, func()) {
+	{name: eventAllDown, draw: func(w *world, s *server) (event, func()) {
 		lasts, restarts := pick(w, s.targets[0].interval, w.between(time.Second, 2*time.Minute)), w.oneIn(3)
-		return event{until: lasts, text: fmt.Sprint("with a reset ", restarts), group: s.group}, func() {
-			for _, t := range s.group.targets {
-				t.change(func() { t.down++ })
-			}
-			time.Sleep(lasts)
-			for _, t := range s.group.targets {
-				t.change(func() {
-					if t.down--; restarts {
-						t.resets = append(t.resets, w.now())
-					}
-				})
-			}
-		}
+		return event{until: lasts, text: fmt.Sprint("with a reset ", restarts), group: s.group}, func() { w.keepDown(s.group.targets, lasts, restarts) }
 	}},
-	{name: "a target resets its counters", draw: func(w *world, s *server) (event, func()) {
+	{name: eventOneDown, draw: func(w *world, s *server) (event, func()) {
 		t := pick(w, s.targets...)
-		return event{text: t.instance, group: s.group}, func() { t.change(func() { t.resets = append(t.resets, w.now()) }) }
+		lasts := pick(w, t.interval, w.between(time.Second, 2*time.Minute))
+		return event{until: lasts, text: t.String(), group: s.group}, func() { w.keepDown([]*target{t}, lasts, false) }
 	}},
-	{name: "an operator promotes", draw: func(w *world, s *server) (event, func()) {
+	{name: eventReset, draw: func(w *world, s *server) (event, func()) {
+		t := pick(w, s.targets...)
+		return event{text: t.String(), group: s.group}, func() { t.resetAt(w.now()) }
+	}},
+	{name: eventPromotion, draw: func(w *world, s *server) (event, func()) {
 		if s.isTiny {
 			s = s.group.servers[0]
 		}
-		return event{text: s.name, group: s.group}, func() {
-			if w.cluster.hasLeader() {
-				w.cluster.command(&fsm.SourceOp{Op: fsm.OpPromote, Group: s.group.id, Source: s.name})
-			}
-		}
+		return event{text: s.name, group: s.group}, func() { w.cluster.promote(s) }
 	}},
 	{name: eventClocks, repeats: true, draw: drawWrongClocks},
-	{name: "an election", repeats: true, draw: func(w *world, _ *server) (event, func()) {
+	{name: eventElection, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		crashes := w.oneIn(2) && len(w.cluster.nodes) > 1
 		return event{}, func() { w.changeCluster(eventLeader, func() { w.cluster.changeLeader(crashes) }) }
 	}},
-	{name: "a power failure", repeats: true, draw: func(w *world, s *server) (event, func()) {
+	{name: eventPower, repeats: true, draw: func(w *world, s *server) (event, func()) {
 		away, isRestarted := pick(w, 5*time.Second, 70*time.Second, 70*time.Second, 20*time.Minute), w.oneIn(2)
 		late, slower := w.between(0, 25*time.Second), pick(w, nil, s.group)
+		if w.isOrdinary { // each would be a second fault
+			isRestarted = false
+			slower = nil
+		}
 		return event{text: fmt.Sprintf("%s restarts meanwhile: %t", s, isRestarted)}, func() {
 			w.changeCluster(eventBufferLost, func() {
 				if isRestarted {
@@ -160,21 +172,17 @@ var faults = []fault{
 		}
 	}},
 	{name: eventLogFails, repeats: true, draw: func(w *world, _ *server) (event, func()) {
-		return event{until: 20 * time.Second}, func() {
-			w.cluster.failures.Store(5)
-			time.Sleep(20 * time.Second)
-			w.cluster.failures.Store(0)
-		}
+		return event{until: proposalsFailFor}, w.cluster.failProposals
 	}},
 	{name: eventOutage, draw: func(w *world, _ *server) (event, func()) {
 		lasts := pick(w, w.between(time.Second, 2*time.Minute), w.between(time.Minute, 10*time.Minute), w.between(30*time.Minute, 45*time.Minute))
 		return event{until: lasts}, func() { w.cutLink(lasts) }
 	}},
-	{name: "the link is silent", repeats: true, draw: func(w *world, _ *server) (event, func()) {
+	{name: eventLinkSilent, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		lasts := w.between(time.Second, 2*time.Minute)
 		return event{until: lasts}, counted(&w.link.silent, lasts)
 	}},
-	{name: "the link resets", repeats: true, draw: func(w *world, _ *server) (event, func()) {
+	{name: eventLinkResets, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		every := w.between(200*time.Millisecond, 3*time.Second)
 		return event{until: 20 * every}, func() {
 			for range 20 {
@@ -183,13 +191,44 @@ var faults = []fault{
 			}
 		}
 	}},
-	{name: "responses are lost", repeats: true, draw: func(w *world, _ *server) (event, func()) {
+	{name: eventResponsesLost, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		return event{}, func() { w.storage.lostResponses.Store(3) }
 	}},
 	{name: eventHeadDown, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		lasts := w.between(time.Second, 3*time.Minute)
 		return event{until: lasts}, counted(&w.storage.downHeads, lasts)
 	}},
+}
+
+// keepDown keeps every server from scraping some targets for a while. They may come back with a reset.
+func (w *world) keepDown(targets []*target, lasts time.Duration, restarts bool) {
+	for _, t := range targets {
+		t.change(func() { t.down++ })
+	}
+	time.Sleep(lasts)
+	for _, t := range targets {
+		t.change(func() {
+			if t.down--; restarts {
+				t.resets = append(t.resets, w.now())
+			}
+		})
+	}
+}
+
+func (t *target) resetAt(at time.Duration) { t.change(func() { t.resets = append(t.resets, at) }) }
+
+func (c *cluster) promote(s *server) {
+	if c.hasLeader() {
+		c.command(&fsm.SourceOp{Op: fsm.OpPromote, Group: s.group.id, Source: s.name})
+	}
+}
+
+const proposalsFailFor = 20 * time.Second
+
+func (c *cluster) failProposals() {
+	c.failures.Store(5)
+	time.Sleep(proposalsFailFor)
+	c.failures.Store(0)
 }
 
 func (w *world) cutLink(lasts time.Duration) {
@@ -207,6 +246,9 @@ func (w *world) cutLink(lasts time.Duration) {
 func drawWrongClocks(w *world, s *server) (event, func()) {
 	by, lasts := pick(w, 2*time.Hour, 2*time.Hour, -3*time.Hour), pick(w, 10*time.Second, w.between(10*time.Second, 6*time.Minute))
 	who := pick(w, "server", "nodes", "nodes at their start", "nodes and server")
+	if w.isOrdinary {
+		who = pick(w, "server", "nodes")
+	}
 	hasServer, hasNodes := who == "server" || who == "nodes and server", who != "server"
 	set := func(by time.Duration) {
 		if hasServer {
@@ -222,7 +264,7 @@ func drawWrongClocks(w *world, s *server) (event, func()) {
 	if hasServer {
 		e.text, e.group, e.server = fmt.Sprintf("%s %s %v", who, s.name, by), s.group, s
 	}
-	isOffline := w.oneIn(3) // a clock goes wrong more easily while NTP is out of reach
+	isOffline := !w.isOrdinary && w.oneIn(3) // a clock goes wrong more easily while NTP is out of reach
 	if isOffline {
 		e.text += ", while the storage is unreachable"
 	}
@@ -241,111 +283,70 @@ func drawWrongClocks(w *world, s *server) (event, func()) {
 	}
 }
 
-// causeRandomFaults lets a few kinds of faults strike again and again, and returns when all have healed. Few kinds meet
-// each other more often than many would.
+// possibleFaults returns the kinds of faults that the storage can get over. One that responds 500 to a duplicate never
+// gets over a repeat, whoever sends it.
+func (w *world) possibleFaults() []fault {
+	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.repeats && w.storage.failsDuplicates })
+}
+
+// strike starts a fault that lasts for e.until, and notes it in the story.
+func (w *world) strike(kind string, e event, do func()) {
+	e.kind = kind
+	e.at = w.now()
+	e.until += e.at
+	w.note(e)
+	w.faults.Go(do)
+}
+
+// causeOneFault strikes once. Half of the time it strikes a current source, which has most to lose.
+func (w *world) causeOneFault() {
+	time.Sleep(w.between(time.Second, 3*time.Minute))
+	kinds, s := w.possibleFaults(), pick(w, w.servers()...)
+	if w.oneIn(2) {
+		s = cmp.Or(w.currentOf(s.group), s)
+	}
+	f := kinds[w.random.IntN(len(kinds))]
+	e, do := f.draw(w, s)
+	w.strike(f.name, e, do)
+}
+
+// causeRandomFaults lets a few kinds of faults strike again and again. Few kinds meet each other more often than many
+// would.
 func (w *world) causeRandomFaults() {
-	kinds := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-		return f.repeats && w.storage.failsDuplicates // such a storage never gets over a repeat, whoever sends it
-	})
+	kinds := w.possibleFaults()
 	w.random.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	kinds = kinds[:2+w.random.IntN(4)]
 	longOnes := 0
 	for range 8 + w.random.IntN(16) {
 		f, s := kinds[w.random.IntN(len(kinds))], pick(w, w.servers()...)
 		e, do := f.draw(w, s)
-		if f.name == "a power failure" || e.until > 20*time.Minute {
+		if f.name == eventPower || e.until > 20*time.Minute {
 			if longOnes++; longOnes > 2 {
 				continue
 			}
 		}
-		e.kind, e.at, e.until = f.name, w.now(), w.now()+e.until
-		w.note(e)
-		w.faults.Go(do)
+		w.strike(f.name, e, do)
 		time.Sleep(w.between(time.Second, time.Minute))
 	}
-	w.faults.Wait()
 }
 
-// The faults that stay for good.
-const (
-	lastsNothing     = ""
-	lastsDeath       = "the current server of each group is dead"
-	lastsTenant      = "a tenant always gets"
-	lastsGroup       = "a group always gets"
-	lastsSlowStorage = "the storage is slower than the scrape interval"
-	lastsLateGroup   = "a group is always late"
-	lastsSlowLookUp  = "a DNS look-up takes 10 s"
-	lastsClock       = "the clock of each current server is 2 h ahead"
-)
-
-// drawLastingFault chooses the fault that stays. Some are there from the beginning.
-func (w *world) drawLastingFault() string {
-	lasting := pick(w, lastsNothing, lastsDeath, lastsDeath, lastsTenant, lastsTenant, lastsGroup, lastsSlowStorage, lastsLateGroup, lastsSlowLookUp, lastsClock)
-	switch {
-	case w.storage.failsDuplicates && lasting != lastsDeath && lasting != lastsLateGroup:
-		return lastsNothing
-	case lasting == lastsSlowStorage && w.storage.window == 0:
-		return lastsNothing // a series could never keep up
-	case lasting == lastsSlowStorage:
-		w.storage.latency = 7 * time.Second
-	case lasting == lastsLateGroup:
-		w.groups[0].late = 40 * time.Minute
-	case lasting == lastsSlowLookUp:
-		w.link.lookUp = 10 * time.Second
-	}
-	return lasting
+// currentOf returns the server that is current now, or nil.
+func (w *world) currentOf(g *group) *server {
+	name, _, _ := w.cluster.state.Load().Current(g.id)
+	return g.findServer(name)
 }
 
-func (w *world) startLastingFault() {
-	e := event{at: w.now(), until: w.now() + settling, kind: w.lasting}
-	switch w.lasting {
-	case lastsNothing:
-		return
-	case lastsLateGroup: // it sends nothing at first, so the random faults have missed it
-		time.Sleep(max(0, w.groups[0].late+warmUp-w.now()))
-		lasts := w.between(time.Second, 50*time.Minute)
-		w.note(event{at: w.now(), until: w.now() + lasts, kind: eventOutage})
-		w.cutLink(lasts)
-	case lastsDeath, lastsClock:
-		time.Sleep(time.Minute)
-		e.at = w.now()
-		for _, s := range w.servers() {
-			if current, _, _ := w.cluster.state.Load().Current(s.group.id); s.name == current && w.lasting == lastsDeath {
-				s.stop(false)
-			} else if s.name == current {
-				s.shift.Store(int64(2 * time.Hour))
-			}
-		}
-	case lastsTenant, lastsGroup:
-		e.text = w.failForGood(pick(w, w.groups...))
+func (g *group) findServer(name string) *server {
+	if i := slices.IndexFunc(g.servers, func(s *server) bool { return s.name == name }); i >= 0 {
+		return g.servers[i]
 	}
-	w.note(e)
+	return nil
 }
 
-// failForGood makes the storage fail for a group, or for its tenant.
-func (w *world) failForGood(victim *group) (text string) {
-	how := "500"
-	if w.lasting == lastsTenant {
-		how = pick(w, "500", "a timeout", "a reset", "401", "429")
-	} else if w.oneIn(2) {
-		how = pick(w, "a timeout", "a reset")
-	}
-	for _, g := range w.groups {
-		g.isStuck = g == victim || w.lasting == lastsTenant && g.id.Tenant == victim.id.Tenant
-	}
-	fail := func(response http.ResponseWriter, r *http.Request, hasGroup func(string) bool) bool {
-		if r.Header.Get("X-Scope-OrgID") != victim.id.Tenant || w.lasting == lastsGroup && !hasGroup(victim.id.Name) {
-			return false
-		}
-		if status, isStatus := map[string]int{"500": 500, "401": 401, "429": 429}[how]; isStatus {
-			response.WriteHeader(status)
-			return true
-		}
-		if how == "a timeout" {
-			<-r.Context().Done()
-		}
-		panic(http.ErrAbortHandler)
-	}
-	w.storage.lasting.Store(&fail)
-	return fmt.Sprintf("%s: group %s of tenant %s", how, victim.id.Name, victim.id.Tenant)
+// concernsOnlyDelivery says whether an event happens behind the log, where no source can notice it.
+func (e event) concernsOnlyDelivery() bool {
+	return slices.Contains([]string{
+		eventOutage, eventHeadDown, eventLinkSilent, eventLinkResets, eventResponsesLost,
+		lastsTenant, lastsManyTenants, lastsGroup, lastsSlowStorage, lastsSlowLookUp,
+	}, e.kind)
 }

@@ -23,26 +23,87 @@ type outcome struct {
 	atEnd          database      // the storage at the moment end
 	stored, direct database
 	counters       fsm.Destination
+	countersAtEnd  fsm.Destination
 	groupCounters  []fsm.Group
 
+	views    map[*group]*view
 	failures []failure
+	excused  map[excuse]bool // the excuses that the checks have needed
 }
+
+// The kinds of failure. Those that end in a space get a cause.
+const (
+	kindInvented       = "true: no server sent a sample"
+	kindFall           = "true: a counter falls"
+	kindTorn           = "true: a histogram mixes scrapes"
+	kindTwoVersions    = "true: two versions of a series exist"
+	kindLateMarker     = "true: a series ends after its next version began"
+	kindFalseDown      = "true: up is 0 while a server scrapes the target"
+	kindHiddenOutage   = "true: all servers failed, and up is never 0"
+	kindFalseRule      = "true: a standby's rule contradicts the samples"
+	kindRuleOutside    = "true: a filled result of a rule is not between its neighbours"
+	kindHole           = "complete: a hole that a standby could close"
+	kindSiteLost       = "complete: a server that is no replica loses samples"
+	kindDouble         = "once: an interval is stored from two servers"
+	kindNeedlessFill   = "once: a healthy group stores a standby's sample"
+	kindMissing        = "never worse: a sample of the current source is missing"
+	kindLeftOpen       = "never worse: a series does not end"
+	kindUndelivered    = "never worse: delivery loses samples"
+	kindNoCause        = "quiet: a switchover without a cause, for "
+	kindFalseAlarm     = "quiet: a problem without a cause: "
+	kindNoUpUnreported = "told: no problem says that a group without up gets no fills"
+	kindLateFailover   = "live: a failover is overdue"
+	kindLatePartial    = "live: a source that lacks a target stays current"
+	kindBehind         = "live: delivery is behind"
+	kindUndrained      = "live: the backlog does not drain after all faults have ended"
+	kindNotAccepted    = "live: the newest samples of a series are not accepted"
+	kindUnbalanced     = "counted: the counters do not add up"
+	kindOvercounted    = "counted: more is delivered than stored"
+)
 
 // failure is a violation of a check.
 type failure struct {
-	kind  string // the check, what is wrong, and the likely cause; known_test.go lists kinds
-	group *group
-	at    time.Duration
-	text  string
+	kind   string
+	group  *group
+	target *target // nil, unless it concerns one
+	sample *sample // the same
+	alarm  alarm
+	at     time.Duration
+	text   string
+	// withheld is the excuse that it would have in a world with several faults.
+	withheld excuse
+}
+
+// record notes a violation, or else that its excuse was needed.
+func (o *outcome) record(f failure, why excuse, format string, args ...any) {
+	if o.allows(why) {
+		o.excused[why] = true
+		return
+	}
+	f.withheld = why
+	f.text = fmt.Sprintf(format, args...)
+	o.failures = append(o.failures, f)
 }
 
 func (o *outcome) fail(kind string, g *group, at time.Duration, format string, args ...any) {
-	o.failures = append(o.failures, failure{kind, g, at, fmt.Sprintf(format, args...)})
+	o.failUnless(noExcuse, kind, g, at, format, args...)
+}
+
+func (o *outcome) failUnless(why excuse, kind string, g *group, at time.Duration, format string, args ...any) {
+	o.record(failure{kind: kind, group: g, at: at}, why, format, args...)
+}
+
+// blame records a violation that a sample shows.
+func (v *view) blame(m *sample, why excuse, kind, format string, args ...any) {
+	f := failure{kind: kind, group: v.group, target: m.series.target, sample: m, at: momentOf(m.time)}
+	v.record(f, why, format, args...)
 }
 
 // check runs all checks.
 func (o *outcome) check() []failure {
 	o.failures = nil
+	o.excused = map[excuse]bool{}
+	o.views = map[*group]*view{}
 	o.checkCounted()
 	for _, g := range o.groups {
 		// What delivery has lost or held back is reported once, and not again as a fault of the sources.
@@ -55,9 +116,12 @@ func (o *outcome) check() []failure {
 			d = o.direct
 		}
 		v := o.newView(g, d)
+		o.views[g] = v
 		v.checkTrue()
 		v.checkComplete()
 		v.checkNeverWorse()
+		v.checkHealthy()
+		v.checkSwitchovers()
 		v.checkLive()
 	}
 	return o.failures
@@ -84,7 +148,7 @@ func (o *outcome) newView(g *group, d database) *view {
 			i := slices.IndexFunc(same, func(m *sample) bool { return math.Float64bits(m.value) == math.Float64bits(p.value) })
 			switch {
 			case i < 0:
-				o.fail("true: no server sent a sample", g, momentOf(p.time), "%s has %v", key, p.value)
+				o.fail(kindInvented, g, momentOf(p.time), "%s has %v", key, p.value)
 			case !same[i].isShifted():
 				v.stored[s] = append(v.stored[s], same[i])
 			}
@@ -136,10 +200,12 @@ func (v *view) happened(kind string, from, to time.Duration) bool {
 	})
 }
 
-func (v *view) switchedOver(from, to time.Duration) bool {
-	return slices.ContainsFunc(v.switchovers[v.group.id], func(s fsm.PastSwitchover) bool {
-		return s.Reason != fsm.ReasonFirst && momentOf(s.At) >= from && momentOf(s.At) <= to
-	})
+// storedUp returns the stored samples of a target's `up`.
+func (v *view) storedUp(t *target) []*sample {
+	if list := v.seriesOf(t, up); len(list) > 0 {
+		return v.stored[list[0]]
+	}
+	return nil
 }
 
 func (m *sample) String() string {

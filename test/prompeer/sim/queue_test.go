@@ -146,11 +146,15 @@ func (s *server) attempt(ctx context.Context, body []byte, batch []*sample) (sta
 	to.ServeHTTP(response, s.newRequest(ctx, body))
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
+	if hasLeader {
+		s.arrivals = append(s.arrivals, began)
+	}
 	for _, m := range batch {
 		if m.offered == 0 && hasLeader {
 			m.offered = began
 		}
 		if m.acked == 0 && response.Code < 300 {
+			m.sent = began
 			m.acked, m.status = w.now(), response.Code
 		}
 	}

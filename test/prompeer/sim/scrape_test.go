@@ -2,14 +2,11 @@ package sim
 
 import (
 	"context"
-	"slices"
 	"time"
-
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 )
 
-// discoveryDelay is how long a server takes from its start until it scrapes.
+// discoveryDelay is how long a server takes from its start until it scrapes. It also learns of a pod's
+// beginning and end up to so much later.
 const discoveryDelay = 5 * time.Second
 
 // scrape is one scrape of a target by a server.
@@ -36,13 +33,14 @@ type scrapeLoop struct {
 
 func (l *scrapeLoop) run(ctx context.Context) {
 	w, interval := l.server.world, l.target.interval
-	offset := w.offsetOf(interval, l.server.String(), l.target.instance)
+	offset := w.offsetOf(interval, l.server.String(), l.target.String())
+	learnsAfter := w.offsetOf(discoveryDelay, l.server.String(), l.target.String(), "discovery")
 	if !w.sleepUntil(ctx, w.now()+discoveryDelay) {
 		return
 	}
 	for missed := 0; w.sleepUntil(ctx, w.nextTick(offset, interval)); {
 		trouble := l.server.changeTrouble(l.target, func(t *trouble) { t.timeouts = max(0, t.timeouts-1) })
-		if trouble.undiscovered == 0 {
+		if trouble.undiscovered == 0 && l.target.existsAt(w.now()-learnsAfter) {
 			missed = 0
 			l.scrapeOnce(ctx, trouble)
 			continue
@@ -83,6 +81,7 @@ func (l *scrapeLoop) newScrape(at time.Duration) *scrape {
 func (l *scrapeLoop) record(sc *scrape, lines []exposed) {
 	before := l.live
 	l.live = nil
+	isLive := make(map[*series]bool, len(lines))
 	for _, line := range lines {
 		s := l.find(line)
 		if line.time != 0 {
@@ -90,10 +89,11 @@ func (l *scrapeLoop) record(sc *scrape, lines []exposed) {
 			continue
 		}
 		l.live = append(l.live, s)
+		isLive[s] = true
 		sc.add(s, line.value)
 	}
 	for _, s := range before {
-		if !slices.Contains(l.live, s) {
+		if !isLive[s] {
 			sc.add(s, stale)
 		}
 	}
@@ -130,6 +130,7 @@ func (l *scrapeLoop) endTarget(at time.Duration) {
 func (l *scrapeLoop) commit(sc *scrape) {
 	s := l.server
 	if s.commit(l.queue, sc.samples) {
+		sc.samples = s.group.keeps.filter(sc.samples)
 		s.group.mu.Lock()
 		defer s.group.mu.Unlock()
 		s.scrapes[l.target] = append(s.scrapes[l.target], sc)
@@ -148,8 +149,7 @@ func (l *scrapeLoop) find(line exposed) *series {
 		g := l.server.group
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		set := append([]string{model.MetricNameLabel, line.name, "job", line.target.job, "instance", line.target.instance}, line.labels...)
-		l.byName[name] = g.findSeries(labels.FromStrings(set...), line.kind, line.target)
+		l.byName[name] = g.findSeries(line.target.labelsOf(line), line.kind, line.target)
 	}
 	return l.byName[name]
 }

@@ -28,6 +28,9 @@ type group struct {
 	isFill  bool
 	targets []*target
 	servers []*server
+	keeps   allowList
+	// isNoPair says that each server has targets of its own, and none of another.
+	isNoPair bool
 	// isStuck says that a lasting fault keeps the group's samples from the storage, and late by how much its servers
 	// send them late.
 	isStuck bool
@@ -35,6 +38,56 @@ type group struct {
 
 	mu     sync.Mutex // guards series, and the samples and scrapes of the servers
 	series map[string]*series
+}
+
+// allowList says what the servers' write_relabel_configs let through.
+type allowList string
+
+const (
+	keepsAll      allowList = ""
+	keepsReports  allowList = "some metrics, up and scrape_*"
+	keepsUp       allowList = "some metrics and up"
+	keepsNoReport allowList = "some metrics, but neither up nor scrape_*"
+)
+
+// filter returns the samples that a server sends.
+func (a allowList) filter(samples []*sample) []*sample {
+	if a == keepsAll {
+		return samples
+	}
+	return slices.DeleteFunc(slices.Clone(samples), func(m *sample) bool {
+		switch m.series.kind {
+		case up:
+			return a == keepsNoReport
+		case report:
+			return a != keepsReports
+		}
+		return m.series.labels.Get(model.MetricNameLabel) == "temperature"
+	})
+}
+
+// getsFills says whether the group has what fills need: the setting, and the metric `up`.
+func (g *group) getsFills() bool { return g.isFill && g.keeps != keepsNoReport }
+
+// hasNamesake says whether another target of the group has the job and the instance of one.
+func (g *group) hasNamesake(t *target) bool {
+	return t != nil && slices.ContainsFunc(g.targets, func(other *target) bool {
+		return other != t && other.job == t.job && other.instance == t.instance
+	})
+}
+
+// findTarget returns the target that the result of a rule is about, or nil.
+func (g *group) findTarget(set labels.Labels) *target {
+	for _, t := range g.targets {
+		instance := t.instance
+		if t.isGateway && set.Get("job") == "batch" {
+			instance = "worker"
+		}
+		if set.Get("instance") == instance && set.Get(t.label) == t.value {
+			return t
+		}
+	}
+	return nil
 }
 
 // findSeries returns a series of the group. The caller holds mu.
@@ -59,6 +112,7 @@ type server struct {
 	byLabels bool
 	shards   int
 	deadline time.Duration
+	startsAt time.Duration
 	via      int           // the node to which it writes
 	skew     time.Duration // its clock is off by so much all the time
 
@@ -66,7 +120,9 @@ type server struct {
 	cut        atomic.Int32 // number of faults that keep it from sending
 	unanswered atomic.Int32 // so many of its next requests get no response
 	slowShard  atomic.Int64 // its first shard takes so many nanoseconds longer for each request
+	skipsRules atomic.Int32 // number of faults that keep it from evaluating its rules
 
+	arrivals []time.Duration // when its attempts reached a leader; group.mu guards it
 	db       *tsdb.DB
 	scrapes  map[*target][]*scrape
 	troubles map[*target]trouble // group.mu guards it
@@ -140,6 +196,7 @@ func (s *server) commit(q *queue, samples []*sample) (isStored bool) {
 }
 
 func (s *server) enqueue(q *queue, samples []*sample) {
+	samples = s.group.keeps.filter(samples)
 	s.group.mu.Lock()
 	for _, m := range samples {
 		m.from, m.made = s, s.world.now()
@@ -165,8 +222,9 @@ func parse(query string) parser.Expr {
 func (s *server) evaluateRules(ctx context.Context, q *queue) {
 	none, logger := labels.EmptyLabels(), slog.New(slog.DiscardHandler)
 	list := []rules.Rule{
-		rules.NewRecordingRule("instance:down:count", parse(`count by (instance) (up == 0)`), none),
-		rules.NewRecordingRule("instance:build_info:max", parse(`max by (job, instance, version) (build_info)`), none),
+		rules.NewRecordingRule("instance:down:count", parse(`count without (job, cluster) (up == 0)`), none),
+		rules.NewRecordingRule("instance:build_info:max", parse(`max without (cluster) (build_info)`), none),
+		rules.NewRecordingRule("cluster:up:sum", parse(`sum by (site) (up)`), none),
 		rules.NewAlertingRule("Watchdog", parse(`vector(1)`), 0, 0, none, none, none, "", true, logger),
 	}
 	g := rules.NewGroup(rules.GroupOptions{Name: "sim", Interval: ruleInterval, Rules: list, Opts: &rules.ManagerOptions{
@@ -175,7 +233,9 @@ func (s *server) evaluateRules(ctx context.Context, q *queue) {
 	}})
 	offset := s.world.offsetOf(ruleInterval, s.String(), "rules")
 	for at := s.world.nextTick(offset, ruleInterval); s.world.sleepUntil(ctx, at); at += ruleInterval {
-		g.Eval(context.WithoutCancel(ctx), time.UnixMilli(s.clockAt(at)))
+		if s.skipsRules.Load() == 0 {
+			g.Eval(context.WithoutCancel(ctx), time.UnixMilli(s.clockAt(at)))
+		}
 	}
 }
 
@@ -195,7 +255,9 @@ type ruleAppender struct {
 	samples    []*sample
 }
 
-var ruleKinds = map[string]kind{"instance:down:count": ruleDown, "instance:build_info:max": ruleInfo, "ALERTS": alert}
+var ruleKinds = map[string]kind{
+	"instance:down:count": ruleDown, "instance:build_info:max": ruleInfo, "cluster:up:sum": ruleSum, "ALERTS": alert,
+}
 
 func (a *ruleAppender) Append(
 	ref storage.SeriesRef, set labels.Labels, st, t int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram,
@@ -207,10 +269,7 @@ func (a *ruleAppender) Append(
 		return ref, err
 	}
 	g := a.ruleOutput.server.group
-	var about *target
-	if i := slices.IndexFunc(g.targets, func(t *target) bool { return t.instance == set.Get("instance") }); i >= 0 {
-		about = g.targets[i]
-	}
+	about := g.findTarget(set)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a.samples = append(a.samples, &sample{series: g.findSeries(set, k, about), time: t, value: v})

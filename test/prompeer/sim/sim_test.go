@@ -4,88 +4,67 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/highlander-io/highlander/test/harness"
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 30, "number of seeds")
-	firstSeed = flag.Uint64("first-seed", 1, "the first seed")
-	show      = flag.String("show", "", "print the samples of the series whose labels contain this text, and highlander's log")
+	seeds        = flag.Uint64("seeds", budgetSeeds, "number of seeds")
+	firstSeed    = flag.Uint64("first-seed", 1, "the first seed")
+	onlyOrdinary = flag.Bool("ordinary", false, "run only worlds with no fault, or one")
+	show         = flag.String("show", "", "print the samples of the series whose labels contain this text, and highlander's log")
+	showKnown    = flag.String("known", "", "let the known fault of this name fail, to get its story")
 )
-
-// simulate runs a seed, and calls judge with its outcome.
-func simulate(t *testing.T, seed uint64, judge func(t *testing.T, o *outcome)) {
-	inBubble(t, func(t *testing.T) { judge(t, newWorld(t, seed).run()) })
-}
 
 func inBubble(t *testing.T, run func(t *testing.T)) {
 	t.Parallel()
 	synctest.Test(t, run)
 }
 
+// ofSeeds counts the worlds of TestSeeds.
+var ofSeeds tally
+
+func TestMain(m *testing.M) {
+	status := m.Run()
+	if ofSeeds.worlds > 0 {
+		fmt.Print(ofSeeds.table())
+	}
+	os.Exit(status)
+}
+
 func TestSeeds(t *testing.T) {
 	t.Parallel()
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		expectPass(t, seed)
+	ofSeeds = tally{}
+	t.Cleanup(func() {
+		if ofSeeds.worlds == budgetSeeds && *firstSeed == 1 && !*onlyOrdinary {
+			ofSeeds.checkBudget(t)
+		}
+	})
+	seed := *firstSeed
+	for range *seeds {
+		if *onlyOrdinary && !isOrdinarySeed(seed) {
+			seed++
+		}
+		runSeed(t, seed)
+		seed++
 	}
 }
 
-// These seeds have each found a fault that the first ones do not show.
-func TestSeedsThatFoundFaults(t *testing.T) {
-	t.Parallel()
-	for _, seed := range []uint64{2020, 2027, 2041, 2053, 2074, 2103, 2109, 3037, 3087, 3179, 4094, 4130, 4187} {
-		expectPass(t, seed)
-	}
-}
-
-// The same for faults that need several causes at once.
-func TestSeedsThatFoundRareFaults(t *testing.T) {
-	harness.OnlyForRelease(t)
-	t.Parallel()
-	for _, seed := range []uint64{
-		3056, 3163, 4021, 4053, 4167, 5033, 5038, 5053, 10008, 10023, 10184, 10190, 10413, 10521, 11139, 11239, 11493, 11606, 11771,
-		12034, 12177, 12269, 12503, 12708, 12977, 13128, 13210, 20000, 20069, 20106, 20223, 20261, 20335, 20406, 20709, 20766, 21114, 21438,
-		21786, 22280, 22602, 23216, 23235, 23784, 50033, 50129, 50256, 50323, 70307, 70320, 70491, 80042, 80073, 80319, 80598, 90039,
-		100753, 101890, 110219, 110384, 110821, 111177, 111399, 120160, 121122, 121297,
-		11075, 110627, 111060, 121462, 121508, 121553, 131590, 131725, 141268, 150012, 151115, 151266, 160412, 161118, 161693, 170058,
-		170061, 170136, 170638, 170832, 171696, 171808, 180153, 180679, 180997, 181743, 190288, 190587, 190677, 200190,
-	} {
-		expectPass(t, seed)
-	}
-}
-
-func expectPass(t *testing.T, seed uint64) {
+func runSeed(t *testing.T, seed uint64) {
 	t.Run(fmt.Sprint(seed), func(t *testing.T) {
-		simulate(t, seed, func(t *testing.T, o *outcome) {
-			unknown := slices.DeleteFunc(o.check(), func(f failure) bool { return known[f.kind] != 0 })
+		inBubble(t, func(t *testing.T) {
+			o := drawWorld(t, seed).run()
+			unknown, shown := o.sortOut(o.check())
+			ofSeeds.add(o, shown, len(unknown) > 0)
 			if len(unknown) > 0 {
-				t.Error(o.tell(unknown))
+				t.Errorf("%s\nrepeat it: make sim SEEDS=1 FIRST_SEED=%d", o.tell(unknown), seed)
 			}
 		})
 	})
-}
-
-func TestKnownFailuresStillOccur(t *testing.T) {
-	t.Parallel()
-	for _, seed := range slices.Compact(slices.Sorted(maps.Values(known))) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, seed, func(t *testing.T, o *outcome) {
-				found := o.check()
-				for kind, shownBy := range known {
-					if shownBy == seed && !slices.ContainsFunc(found, func(f failure) bool { return f.kind == kind }) {
-						t.Errorf("%q no longer occurs with seed %d: remove it from the list, or give it another seed", kind, seed)
-					}
-				}
-			})
-		})
-	}
 }
 
 // tell returns the first failure of each kind, with the story that led to it.
@@ -96,6 +75,9 @@ func (o *outcome) tell(failures []failure) string {
 	for _, f := range failures {
 		if counts[f.kind]++; counts[f.kind] == 1 {
 			fmt.Fprintf(&text, "\nFAILED %s\n    at %v: %s", f.kind, f.at.Truncate(time.Millisecond), f.text)
+			if f.withheld != noExcuse {
+				fmt.Fprintf(&text, "\n    only a world with several faults has the excuse %s", f.withheld)
+			}
 			groups[f.group] = true
 		}
 	}
@@ -112,7 +94,6 @@ func (o *outcome) tell(failures []failure) string {
 		}
 	}
 	o.showSeries(&text)
-	fmt.Fprintf(&text, "\nrepeat it: make sim SEEDS=1 FIRST_SEED=%d", o.seed)
 	return text.String()
 }
 

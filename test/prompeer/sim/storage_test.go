@@ -54,6 +54,7 @@ type store struct {
 	now func() int64
 
 	busy          atomic.Int32 // requests in progress
+	slowness      atomic.Int64 // each response takes so many nanoseconds longer
 	downHeads     atomic.Int32 // while above 0, the first head is down
 	lostResponses atomic.Int32 // so many of the next requests are carried out, and get no response
 	// lasting may respond instead of the storage. It gets the tenant, and whether the request has samples of a group.
@@ -122,7 +123,7 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.decodedMax == 0 || len(raw) <= s.decodedMax {
 		status, text = s.write(r.Header.Get("X-Scope-OrgID"), &req)
 	}
-	if time.Sleep(s.latency); s.lostResponses.Load() > 0 {
+	if time.Sleep(s.latency + time.Duration(s.slowness.Load())); s.lostResponses.Load() > 0 {
 		s.lostResponses.Add(-1)
 		panic(http.ErrAbortHandler)
 	}

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 )
@@ -26,6 +28,7 @@ const (
 	ownTime  // a counter with timestamps of its own
 	ruleInfo // a recording rule that copies an info series
 	ruleDown // a recording rule that says that a target is down
+	ruleSum  // a recording rule that counts the targets that are up
 	alert
 )
 
@@ -55,6 +58,7 @@ type sample struct {
 
 	made    time.Duration // when the server stored it
 	offered time.Duration // the first attempt that reached a leader; 0: none
+	sent    time.Duration // the beginning of the attempt that got the 2xx
 	acked   time.Duration // the moment of the 2xx; 0: none
 	status  int
 }
@@ -69,16 +73,51 @@ func (m *sample) isShifted() bool { return (momentOf(m.time) - m.made).Abs() > 3
 // target is something that servers scrape. Its values are functions of true time.
 type target struct {
 	job, instance string
-	interval      time.Duration
-	versionEvery  time.Duration // how often the label of its info series changes; 0: never
+	// label and its value tell it from other targets with this job and instance, as `metrics_path` or `pod` do.
+	label, value string
+	interval     time.Duration
+	versionEvery time.Duration // how often the label of its info series changes; 0: never
 	// upstream is the target whose newest scrape this one serves, with that scrape's timestamps, as /federate does.
 	upstream    *target
 	isFederated bool
 	hasOwnTimes bool
+	// isGateway says that its series keep a job and an instance of their own, as with `honor_labels`.
+	isGateway     bool
+	hasCountGauge bool // it has a gauge with the name of a counter
+	width         int  // number of further gauges
+	// A pod exists from born until deleted; 0 stands for always. It still responds for grace after that.
+	born, deleted, grace time.Duration
 
 	mu     sync.Mutex
 	resets []time.Duration
 	down   int // number of faults that keep every server from scraping it
+}
+
+func (t *target) String() string {
+	if t.label == "" {
+		return t.instance
+	}
+	return t.instance + "/" + t.value
+}
+
+func (t *target) isPod() bool { return t.born > 0 || t.deleted > 0 }
+
+// existsAt says whether service discovery lists the target at a moment.
+func (t *target) existsAt(at time.Duration) bool {
+	return (t.born == 0 || at >= t.born) && (t.deleted == 0 || at < t.deleted)
+}
+
+// labelsOf returns the labels that a server gives to a line of the target.
+func (t *target) labelsOf(line exposed) labels.Labels {
+	set := labels.NewBuilder(labels.FromStrings(line.labels...))
+	set.Set(model.MetricNameLabel, line.name).Set("job", t.job).Set("instance", t.instance)
+	if t.label != "" {
+		set.Set(t.label, t.value)
+	}
+	if t.isGateway && line.kind != up && line.kind != report {
+		set.Set("job", "batch").Set("instance", "worker")
+	}
+	return set.Labels()
 }
 
 // exposed is one line of a target's response.
@@ -106,7 +145,7 @@ func (t *target) eventsAt(at time.Duration) float64 {
 func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.down > 0 {
+	if t.down > 0 || t.deleted > 0 && at > t.deleted+t.grace {
 		return nil, false
 	}
 	if u := t.upstream; u != nil {
@@ -126,6 +165,18 @@ func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 		if turn%3 == 1 {
 			lines = append(lines, exposed{name: "jobs_total", labels: []string{"id", fmt.Sprint(turn)}, kind: churn, value: t.eventsAt(at), target: t})
 		}
+	}
+	if t.hasCountGauge {
+		// It is steady but for short spikes, which only one server may see.
+		connections := 10.0
+		if at%(37*time.Second) < 6*time.Second {
+			connections = 12
+		}
+		lines = append(lines, exposed{name: "connections_count", kind: gauge, value: connections, target: t})
+	}
+	for i := range t.width {
+		id := []string{"id", strconv.Itoa(i)}
+		lines = append(lines, exposed{name: "queue_length", labels: id, kind: gauge, value: float64(i), target: t})
 	}
 	if t.hasOwnTimes {
 		measured := at.Truncate(7 * time.Second)

@@ -2,13 +2,11 @@ package sim
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -52,16 +50,20 @@ type world struct {
 	link    *link
 	storage *store
 	// direct is a storage of the same kind that gets each batch at the moment it is accepted, and has no fault.
-	direct   *store
-	ageLimit time.Duration
-	deadline time.Duration // the destination's batch_send_deadline
+	direct        *store
+	ageLimit      time.Duration
+	deadline      time.Duration // the destination's batch_send_deadline
+	claimedWindow time.Duration
 
-	isCalm  bool // it has no faults
-	faults  sync.WaitGroup
-	lasting string // the fault that stays for good
+	// isOrdinary says that it has no fault, or one. Then hardly anything is excused.
+	isOrdinary bool
+	script     func() // causes the faults that heal
+	faults     sync.WaitGroup
+	lasting    string // the fault that stays until the servers stop
 
 	mu          sync.Mutex
 	story       []event
+	alarms      []alarm
 	logged      map[string][]loggedPoint // what the log has accepted, by series
 	switchovers map[fsm.GroupID][]fsm.PastSwitchover
 }
@@ -72,8 +74,10 @@ type event struct {
 	kind      string
 	text      string
 	group     *group  // nil: it concerns all
-	server    *server // whose clock is wrong
+	server    *server // which restarts, or whose clock is wrong
 }
+
+const eventWorld = "world"
 
 type loggedPoint struct {
 	point
@@ -128,72 +132,67 @@ func (w *world) note(e event) {
 	w.story = append(w.story, e)
 }
 
-var storageKinds = []storageKind{
-	{name: "Prometheus", heads: 1},
-	{name: "Prometheus with a window", heads: 1, window: 2 * time.Hour},
-	{name: "Cortex", heads: 2, keepsGood: true, dropsHistograms: true, decodedMax: 300_000},
-	{name: "Mimir with a window", heads: 3, keepsGood: true, window: 2 * time.Hour},
-	{name: "VictoriaMetrics", heads: 1, keepsGood: true, isVictoria: true, window: 30 * 24 * time.Hour},
-	{name: "a storage with words of its own", heads: 1, ownWords: true},
-	{name: "a storage that responds 500 to a duplicate", heads: 1, failsDuplicates: true},
-}
-
 func newEmptyWorld(t testing.TB, seed uint64) *world {
 	w := &world{
 		t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), logged: map[string][]loggedPoint{},
-		switchovers: map[fsm.GroupID][]fsm.PastSwitchover{},
+		switchovers: map[fsm.GroupID][]fsm.PastSwitchover{}, script: func() {},
 	}
 	w.logger = slog.New(slog.NewTextHandler(&w.logs, nil))
 	return w
 }
 
-// newWorld draws a world. Nothing runs yet.
-func newWorld(t testing.TB, seed uint64) *world {
-	w := newEmptyWorld(t, seed)
-	tenants := []string{"one", pick(w, "one", "two"), pick(w, "one", "two")}[:2+w.random.IntN(2)]
-	for i, tenant := range tenants {
-		w.groups = append(w.groups, w.drawGroup(fsm.GroupID{Tenant: tenant, Name: fmt.Sprint("g", i)}))
-	}
-	k := pick(w, storageKinds...)
-	k.latency = pick(w, time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
-	w.build(k, 0)
-	return w
+// setup has what a world needs beside its groups.
+type setup struct {
+	storage        storageKind
+	nodes          int
+	bytesPerSecond int
+	lookUp         time.Duration // the time of a DNS look-up
+
+	// The destination's settings.
+	ageLimit      time.Duration
+	deadline      time.Duration // batch_send_deadline
+	claimedWindow time.Duration // out_of_order_time_window, which the storage may not have
+	isNewestFirst bool
 }
 
-// build adds storages, link and cluster to the groups. With 0 nodes, their number is drawn.
-func (w *world) build(k storageKind, nodes int) {
+// build adds storages, link and cluster to the groups.
+func (w *world) build(s setup) {
 	var tenants []string
 	for _, g := range w.groups {
 		tenants = append(tenants, g.id.Tenant)
+		w.note(event{kind: eventWorld, text: g.describe(), group: g})
 	}
 	now := func() int64 { return unixMilli(w.now()) }
-	w.storage, w.direct = newStore(w.t, k, tenants, now), newStore(w.t, k, tenants, now)
-	w.link = &link{open: pipes.Serve(w.t, w.storage), conns: map[*conn]struct{}{}, bytesPerSecond: pick(w, 0, 0, 30_000)}
-	if !w.isCalm {
-		w.lasting = w.drawLastingFault()
+	w.storage = newStore(w.t, s.storage, tenants, now)
+	w.direct = newStore(w.t, s.storage, tenants, now)
+	w.link = &link{
+		open: pipes.Serve(w.t, w.storage), conns: map[*conn]struct{}{}, bytesPerSecond: s.bytesPerSecond, lookUp: s.lookUp,
 	}
-	nodes = cmp.Or(nodes, pick(w, 1, 3))
-	w.note(event{kind: "world", text: fmt.Sprintf("%d nodes; %s, %v away, %d bytes/s", nodes, k.name, w.storage.latency, w.link.bytesPerSecond)})
-	w.cluster = newCluster(w, nodes, w.drawSettings())
+	w.ageLimit = s.ageLimit
+	w.deadline = s.deadline
+	w.claimedWindow = s.claimedWindow
+	w.note(event{kind: eventWorld, text: fmt.Sprintf("%d nodes; %s, window %v, %v away, %d bytes/s",
+		s.nodes, s.storage.name, s.storage.window, s.storage.latency, s.bytesPerSecond)})
+	w.cluster = newCluster(w, s.nodes, w.configure(s))
 }
 
-// drawSettings writes a configuration file, and leaves all else at the product's defaults.
-func (w *world) drawSettings() hlserver.DataPath {
+// configure writes a configuration file, and leaves all else at the product's defaults.
+func (w *world) configure(s setup) hlserver.DataPath {
 	keys := []string{"name: " + destination, "url: http://storage.example/push"}
-	if w.link.lookUp > 0 {
+	if s.lookUp > 0 {
 		keys = append(keys, "remote_timeout: 2m")
 	}
 	var queue []string
-	if w.oneIn(3) && w.lasting != lastsLateGroup {
-		w.ageLimit, queue = 100*time.Minute, append(queue, "sample_age_limit: 100m")
+	if s.ageLimit > 0 {
+		queue = append(queue, "sample_age_limit: "+s.ageLimit.String())
 	}
-	if w.deadline = []time.Duration{5 * time.Second, 2 * time.Minute, 0, 0, 0, 0}[w.hash("deadline")%6]; w.deadline > 0 {
-		queue = append(queue, "batch_send_deadline: "+w.deadline.String())
+	if s.deadline > 0 {
+		queue = append(queue, "batch_send_deadline: "+s.deadline.String())
 	}
-	if w.storage.window > 0 && !w.storage.isVictoria && w.hash("window")%4 > 0 {
-		keys = append(keys, "out_of_order_time_window: "+w.storage.window.String())
+	if s.claimedWindow > 0 {
+		keys = append(keys, "out_of_order_time_window: "+s.claimedWindow.String())
 	}
-	if w.hash("newest first")%2 == 0 {
+	if s.isNewestFirst {
 		keys = append(keys, "newest_first: true")
 	}
 	keys = append(keys, "queue_config: {"+strings.Join(queue, ", ")+"}")
@@ -204,55 +203,26 @@ func (w *world) drawSettings() hlserver.DataPath {
 		}
 	}
 	text := fmt.Sprintf("{sources: {overrides: [%s]}, remote_write: [{%s}]}", strings.Join(overrides, ", "), strings.Join(keys, ", "))
-	w.note(event{kind: "world", text: text})
+	w.note(event{kind: eventWorld, text: text})
 	c, _, err := config.Parse([]byte(text))
 	expect.NoError(w.t, err)
 	return hlserver.NewDataPath(&c)
 }
 
-func (w *world) drawGroup(id fsm.GroupID) *group {
-	g := &group{id: id, isFill: !w.oneIn(5), series: map[string]*series{}}
-	interval := pick[time.Duration](w, 5, 15, 15, 15, 30, 60) * time.Second
-	for i := range 2 + w.random.IntN(3) {
-		t := &target{job: "app", instance: fmt.Sprint("t", i), interval: interval, hasOwnTimes: w.oneIn(5)}
-		if w.oneIn(2) {
-			t.versionEvery = w.between(3*interval, 3*interval+2*time.Minute)
-		}
-		g.targets = append(g.targets, t)
-	}
-	if w.oneIn(4) {
-		g.targets = append(g.targets, &target{job: "slow", instance: "slow", interval: time.Minute})
-	}
-	if w.oneIn(4) {
-		upstream := &target{job: "far", instance: "upstream", interval: 15 * time.Second, isFederated: true}
-		g.targets = append(g.targets, &target{job: "federate", instance: "federate", interval: max(interval, upstream.interval), upstream: upstream})
-	}
-	isAgent, byLabels := w.oneIn(4), w.oneIn(2)
-	for _, name := range []string{"a", "b", "c"}[:pick(w, 1, 2, 2, 2, 2, 3)] {
-		g.servers = append(g.servers, w.drawServer(g, name, isAgent, byLabels))
-	}
-	if len(g.servers) > 1 && w.oneIn(8) {
-		pick(w, g.servers...).skew = w.between(2*time.Second, 25*time.Second) * pick[time.Duration](w, -1, 1)
-	}
-	if len(g.servers) == 2 && len(g.targets) > 3 && w.oneIn(4) {
-		tiny := w.drawServer(g, "tiny", true, byLabels)
-		tiny.isTiny, tiny.targets = true, []*target{{job: "own", instance: "own", interval: interval}}
-		g.servers = append(g.servers, tiny)
-	}
-	text := fmt.Sprintf("tenant %s, %d targets every %v, agents %t, by labels %t:", id.Tenant, len(g.targets), interval, isAgent, byLabels)
-	for _, s := range g.servers {
-		text += fmt.Sprintf(" %s (%d shards, deadline %v, clock %v)", s.name, s.shards, s.deadline, s.skew)
-	}
-	w.note(event{kind: "world", text: text, group: g})
+// addGroup adds a group with fills, and without servers.
+func (w *world) addGroup(tenant string, targets ...*target) *group {
+	id := fsm.GroupID{Tenant: tenant, Name: fmt.Sprint("g", len(w.groups))}
+	g := &group{id: id, isFill: true, targets: targets, series: map[string]*series{}}
+	w.groups = append(w.groups, g)
 	return g
 }
 
-func (w *world) drawServer(g *group, name string, isAgent, byLabels bool) *server {
+// addServer adds a server with Prometheus' default queue, which scrapes all targets of a group.
+func (w *world) addServer(g *group, name string, isAgent bool) *server {
 	s := &server{
-		world: w, group: g, name: name, targets: g.targets, isAgent: isAgent, byLabels: byLabels,
-		protocol: pick(w, wire.V1, wire.V1, wire.V2), shards: pick(w, 1, 2, 4), via: w.random.IntN(3),
-		deadline: pick[time.Duration](w, 2, 5, 5) * time.Second, skew: w.between(-guard*2/5, guard*2/5),
-		scrapes: map[*target][]*scrape{}, troubles: map[*target]trouble{}, lifecycle: make(chan struct{}, 1),
+		world: w, group: g, name: name, targets: g.targets, isAgent: isAgent, protocol: wire.V1, shards: 1,
+		deadline: 5 * time.Second, scrapes: map[*target][]*scrape{}, troubles: map[*target]trouble{},
+		lifecycle: make(chan struct{}, 1),
 	}
 	for _, t := range g.targets {
 		if t.job == "slow" {
@@ -262,7 +232,25 @@ func (w *world) drawServer(g *group, name string, isAgent, byLabels bool) *serve
 	if !isAgent {
 		s.db = openDB(w.t, 0)
 	}
+	g.servers = append(g.servers, s)
 	return s
+}
+
+func (g *group) describe() string {
+	text := fmt.Sprintf("tenant %s, targets %v every %v", g.id.Tenant, g.targets, g.targets[0].interval)
+	if g.keeps != keepsAll {
+		text += ", sends " + string(g.keeps)
+	}
+	for _, t := range g.targets {
+		if t.isPod() {
+			text += fmt.Sprintf(", %s from %v until %v", t, t.born, t.deleted)
+		}
+	}
+	text += fmt.Sprintf(", agents %t, by labels %t:", g.servers[0].isAgent, g.servers[0].byLabels)
+	for _, s := range g.servers {
+		text += fmt.Sprintf(" %s (from %v, %d shards, deadline %v, clock %v)", s.name, s.startsAt, s.shards, s.deadline, s.skew)
+	}
+	return text
 }
 
 // noteAccepted records a batch that the log has accepted, and writes it to the direct storage.
@@ -304,35 +292,39 @@ func (w *world) servers() (all []*server) {
 	return all
 }
 
-// run runs the world: without faults, with random ones, and with one that stays. Then the servers stop, and the backlog
-// drains.
+// run runs the world: without faults, with those that heal, and with one that lasts. Then the servers stop, the lasting
+// fault ends too, and the backlog drains.
 func (w *world) run() *outcome {
 	c, o := w.cluster, &outcome{world: w}
 	for _, n := range c.nodes {
 		c.boot(n)
 	}
 	c.elect(c.nodes[0])
+	stopWatching := w.watchAlarms()
 	for _, s := range w.servers() {
-		if s.isTiny {
-			time.Sleep(time.Minute) // so that it is not the first source
-		}
-		s.start()
+		w.faults.Go(func() {
+			time.Sleep(s.startsAt)
+			s.start()
+		})
 	}
 	time.Sleep(warmUp)
-	if !w.isCalm {
-		w.causeRandomFaults()
-	}
+	w.faults.Wait()
+	w.script()
+	w.faults.Wait()
 	o.calm = w.now()
 	w.startLastingFault()
 	time.Sleep(settling)
-	o.end, o.atEnd = w.now(), w.storage.query()
+	o.end = w.now()
+	o.atEnd = w.storage.query()
+	o.countersAtEnd, _ = c.state.Load().Destination(destination)
+	stopWatching()
 	for _, s := range w.servers() {
 		s.stop(true)
 	}
+	w.endLastingFault()
 	time.Sleep(2*time.Minute + w.deadline) // a standby that stops last may still take over
-	isStuck := slices.ContainsFunc(w.groups, func(g *group) bool { return g.isStuck })
 	for deadline := w.now() + draining; w.now() < deadline; time.Sleep(10 * time.Second) {
-		if o.counters, _ = c.state.Load().Destination(destination); o.counters.Backlog.Entries == 0 || isStuck {
+		if o.counters, _ = c.state.Load().Destination(destination); o.counters.Backlog.Entries == 0 {
 			break
 		}
 	}

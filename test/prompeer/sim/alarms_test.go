@@ -1,0 +1,90 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// The facts from which the status makes its problems, by the names of these.
+const (
+	alarmLacks  = "source_partial for targets"
+	alarmRate   = "source_partial for the rate"
+	alarmDiffer = "sources_differ"
+	alarmClocks = "clock_differs"
+	alarmTwice  = "source_twice"
+	alarmMissed = "missed scrapes"
+	// alarmNoUp is due for a group that does not send `up`. The product has no such problem yet.
+	alarmNoUp = "no fills without up"
+)
+
+// alarm is the beginning of something that the status would have told an operator.
+type alarm struct {
+	at     time.Duration
+	group  fsm.GroupID
+	kind   string
+	source string   // the source that it blames, if any
+	jobs   []string // the jobs that it names, if any
+}
+
+// watchAlarms asks the leader every two seconds, until stop is called.
+func (w *world) watchAlarms() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		var before []alarm
+		missed := map[fsm.GroupID]uint64{}
+		for sleep(ctx, 2*time.Second) {
+			leader := w.cluster.leader.Load()
+			if leader == nil {
+				continue
+			}
+			raised := readAlarms(leader.Handler, missed)
+			for _, a := range raised {
+				if !slices.ContainsFunc(before, a.isSame) {
+					a.at = w.now()
+					w.alarms = append(w.alarms, a)
+				}
+			}
+			before = raised
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
+func (a alarm) isSame(other alarm) bool {
+	return a.group == other.group && a.kind == other.kind && a.source == other.source
+}
+
+// readAlarms returns what a leader reports now. missed has the counts of missed scrapes from the last call.
+func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised []alarm) {
+	for _, f := range leader.Fills() {
+		for _, lack := range f.Lacks {
+			raised = append(raised, alarm{group: f.Group, kind: alarmLacks, source: lack.Source, jobs: lack.Jobs})
+		}
+		if f.Differ {
+			raised = append(raised, alarm{group: f.Group, kind: alarmDiffer})
+		}
+		if f.DisorderedTargets > 0 {
+			raised = append(raised, alarm{group: f.Group, kind: alarmClocks, jobs: f.DisorderedJobs})
+		}
+		if f.MissedScrapes > missed[f.Group] {
+			raised = append(raised, alarm{group: f.Group, kind: alarmMissed})
+		}
+		missed[f.Group] = f.MissedScrapes
+	}
+	for _, p := range leader.PartialSources() {
+		raised = append(raised, alarm{group: p.Group, kind: alarmRate, source: p.Current})
+	}
+	for _, c := range leader.NameConflicts() {
+		raised = append(raised, alarm{group: c.Group, kind: alarmTwice, source: c.Source})
+	}
+	return raised
+}

@@ -1,0 +1,130 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"text/tabwriter"
+)
+
+// budgetSeeds is how many seeds `make test` runs, from 1 on.
+const budgetSeeds = 30
+
+// budget says how many of those worlds need each exception. Lower a number when the product gets better, and never
+// raise one, unless the generator changes what the seeds mean.
+var budget = map[excuse]int{
+	lostShard: 2, lostBuffer: 3, noFills: 4, lateStandby: 1, wrongMajority: 2, oldVersion: 1,
+}
+
+// budgetSlack allows for the order of goroutines, which a seed does not fix.
+const budgetSlack = 2
+
+// tally counts in how many worlds each excuse was needed, and each known fault showed.
+type tally struct {
+	mu               sync.Mutex
+	worlds, ordinary int
+	rows             map[string]*row
+}
+
+type row struct {
+	worlds, ordinary int
+	seed             uint64 // the lowest one, of an ordinary world if there is one
+}
+
+const (
+	rowAnyException = "any exception"
+	rowAnyKnown     = "any known fault"
+	rowFailed       = "failed"
+)
+
+func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
+	names := slices.Clone(shown)
+	for why := range o.excused {
+		names = append(names, string(why))
+	}
+	if slices.ContainsFunc(exceptions, func(why excuse) bool { return o.excused[why] }) {
+		names = append(names, rowAnyException)
+	}
+	if len(shown) > 0 {
+		names = append(names, rowAnyKnown)
+	}
+	if hasFailed {
+		names = append(names, rowFailed)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.worlds++
+	if o.isOrdinary {
+		t.ordinary++
+	}
+	for _, name := range names {
+		t.row(name).add(o)
+	}
+}
+
+func (t *tally) row(name string) *row {
+	if t.rows == nil {
+		t.rows = map[string]*row{}
+	}
+	if t.rows[name] == nil {
+		t.rows[name] = &row{}
+	}
+	return t.rows[name]
+}
+
+func (r *row) add(o *outcome) {
+	isFirst := r.worlds == 0 || o.isOrdinary && r.ordinary == 0
+	if isFirst || o.seed < r.seed && o.isOrdinary == isOrdinarySeed(r.seed) {
+		r.seed = o.seed
+	}
+	r.worlds++
+	if o.isOrdinary {
+		r.ordinary++
+	}
+}
+
+func (t *tally) checkBudget(test *testing.T) {
+	for _, why := range exceptions {
+		switch needed := t.row(string(why)).worlds; {
+		case needed > budget[why]+budgetSlack:
+			test.Errorf("%d worlds need the excuse %s, and the budget is %d", needed, why, budget[why])
+		case needed < budget[why]-budgetSlack:
+			test.Errorf("only %d worlds need the excuse %s: lower its budget from %d", needed, why, budget[why])
+		}
+	}
+}
+
+// table returns the shares of the worlds, as `make sim` prints them.
+func (t *tally) table() string {
+	var text strings.Builder
+	columns := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	section := func(title string, names ...string) {
+		fmt.Fprintf(columns, "\t\t\t\t\n%s\tof %d worlds\t\tof %d ordinary ones\tseed\n", title, t.worlds, t.ordinary)
+		for _, name := range names {
+			r, seed := t.row(name), ""
+			if r.worlds > 0 {
+				seed = fmt.Sprint(r.seed)
+			}
+			share := 100 * float64(r.worlds) / float64(max(1, t.worlds))
+			fmt.Fprintf(columns, "  %s\t%d\t%.1f %%\t%d\t%s\n", name, r.worlds, share, r.ordinary, seed)
+		}
+	}
+	section("exceptions", append(namesOf(exceptions), rowAnyException)...)
+	section("bounds of the promises", namesOf(bounds)...)
+	var faults []string
+	for _, k := range known {
+		faults = append(faults, k.name)
+	}
+	section("known faults", append(faults, rowAnyKnown, rowFailed)...)
+	_ = columns.Flush() // a strings.Builder never fails
+	return text.String()
+}
+
+func namesOf(list []excuse) (names []string) {
+	for _, why := range list {
+		names = append(names, string(why))
+	}
+	return names
+}
