@@ -50,6 +50,9 @@ const (
 	FlagBackfill
 	// FlagFill marks samples of a standby, which Source names, for which the current source has none. It needs Level2.
 	FlagFill
+	// FlagPostponed marks a copy of series whose stale markers or `up` = 0 wait for a standby's evidence. It is there for
+	// the next leader, and is neither accepted nor counted. It needs Level4.
+	FlagPostponed
 )
 
 func (b *Batch) encodeOrDecode(c *codec) {
@@ -110,6 +113,7 @@ const (
 	Duplicate     Verdict = 2 // this part of the request was accepted before; the source gets the same answer as then
 	NotCurrent    Verdict = 3 // the source is not current in the epoch of the batch; ingest routes the request again
 	NoDestination Verdict = 4 // no destination is registered yet
+	Noted         Verdict = 5 // the batch has FlagPostponed, and is not delivered
 )
 
 // applyBatch decides whether a batch is accepted, and counts its samples. The names in b are parts of the entry, so the state copies the
@@ -138,6 +142,9 @@ func (s *state) applyBatch(index uint64, entryBytes int, b *Batch) Verdict {
 func (s *state) verdictOf(b *Batch) Verdict {
 	if len(s.destinations) == 0 {
 		return NoDestination
+	}
+	if b.Flags&FlagPostponed != 0 && s.featureLevel >= Level4 {
+		return Noted
 	}
 	if b.Flags&FlagWithoutSource != 0 {
 		return Accepted

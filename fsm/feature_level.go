@@ -10,9 +10,13 @@ const Level2 = 2
 // the state are in a snapshot only if codec.level3 says so.
 const Level3 = 3
 
+// Level4 is the feature level of everything that release 1.2.0 cannot read: the headers of tenants, and batches with
+// FlagPostponed. Fields of the state are in a snapshot only if codec.level4 says so.
+const Level4 = 4
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level3
+var FeatureLevel uint64 = Level4
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.
@@ -20,6 +24,9 @@ func (c *codec) level2() bool { return c.level >= Level2 }
 
 // level3 is level2 for the fields of Level3.
 func (c *codec) level3() bool { return c.level >= Level3 }
+
+// level4 is level2 for the fields of Level4.
+func (c *codec) level4() bool { return c.level >= Level4 }
 
 // ClusterOp raises the feature level of the cluster.
 type ClusterOp struct {

@@ -15,14 +15,17 @@ import (
 const (
 	snapshotMagic   = "HLFS"
 	SnapshotVersion = 1
-	// Later versions mark a snapshot with the fields of Level2 or Level3, so that an older build names the version
+	// Later versions mark a snapshot with the fields of Level2 or a later level, so that an older build names the version
 	// instead of reporting damage.
 	snapshotVersion2 = 2
 	snapshotVersion3 = 3
+	snapshotVersion4 = 4
 )
 
 func (s *state) snapshotVersion() byte {
 	switch c := (codec{level: s.featureLevel}); {
+	case c.level4():
+		return snapshotVersion4
 	case c.level3():
 		return snapshotVersion3
 	case c.level2():
@@ -104,8 +107,8 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion3 {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 3", ErrVersion, v)
+	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion4 {
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 4", ErrVersion, v)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {

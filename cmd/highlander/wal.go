@@ -365,6 +365,9 @@ func flagNames(b fsm.Batch) (names []string) {
 	if flags&fsm.FlagBackfill != 0 {
 		names = append(names, "backfill")
 	}
+	if flags&fsm.FlagPostponed != 0 {
+		names = append(names, "postponed")
+	}
 	if flags&fsm.FlagFill != 0 {
 		names = append(names, "fill")
 	}

@@ -162,6 +162,8 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 // wasAccepted says whether the node had accepted a batch. verdict is what the state says to it now.
 func (s *survey) wasAccepted(index uint64, b *fsm.Batch, verdict any) bool {
 	switch {
+	case b.Flags&fsm.FlagPostponed != 0:
+		return false
 	case index <= s.snapshot:
 		return !s.state.NotAccepted(index)
 	case s.isExact || verdict == fsm.Accepted || verdict == fsm.Duplicate:
