@@ -72,7 +72,7 @@ func (l *leadership) bufferRequest(ctx context.Context, rq *request) (a answer, 
 	if rq.scan != nil { // the answer to a standby also counts bad series: they are rejected only if the request is backfilled
 		counts := rq.scan.Counts
 		counts.Add(&rq.scan.Rejected)
-		rq.seen.NoteCounts(counts, rq.scan.readUps(), len(rq.body))
+		rq.noteDecoded(counts)
 		a.written = newWrittenCounts(counts)
 		if rq.epoch != 0 || !l.budget.isHalfFree() { // buffering may take seconds; a former current source's scan may be cut
 			rq.releaseScan()

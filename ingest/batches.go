@@ -112,6 +112,11 @@ func (l *leadership) proposeBatches(ctx context.Context, rq *request) error {
 // returns switchover.ErrCurrentChanged if the source is no longer current.
 func (rq *request) awaitBatches(ctx context.Context) (err error) {
 	defer func() { rq.noteFailure(ctx, err) }()
+	for _, f := range rq.copies {
+		if _, _, err := f.Wait(ctx); err != nil {
+			return fmt.Errorf("not committed, try again: %w", err)
+		}
+	}
 	fresh := 0
 	for _, f := range rq.futures {
 		response, _, err := f.Wait(ctx)
@@ -131,9 +136,9 @@ func (rq *request) awaitBatches(ctx context.Context) (err error) {
 		}
 	}
 	if !rq.backfill {
-		rq.seen.NoteCounts(rq.scan.Counts, rq.scan.readUps(), len(rq.body))
+		rq.noteDecoded(rq.scan.Counts)
 		if fresh > 0 && fresh == len(rq.parts) && !rq.from.NeverCurrent {
-			rq.seen.NoteDelivered(rq.epoch, rq.scan.Counts, rq.readScrapes(), rq.client.host)
+			rq.seen.NoteDelivered(rq.epoch, rq.scan.Counts, rq.readScrapes((*wire.Series).IsUp), rq.client.host)
 		}
 	}
 	return nil
@@ -142,13 +147,21 @@ func (rq *request) awaitBatches(ctx context.Context) (err error) {
 // scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
 const scrapesMax = 1024
 
-// readScrapes returns the samples of the metric `up` in a request. Prometheus writes one for each scrape. If there are too many, those of
-// the series with the smallest hashes stay, which the tracker watches.
-func (rq *request) readScrapes() []tracker.Scrape {
+// noteDecoded tells the tracker what the decoded body of a request shows of its source.
+func (rq *request) noteDecoded(counts wire.Counts) {
+	rq.seen.NoteCounts(counts, rq.scan.readUps(), len(rq.body))
+	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
+		rq.seen.NoteSeries(rq.readScrapes(func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
+	}
+}
+
+// readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
+// many, those of the series with the smallest hashes stay, which the tracker watches.
+func (rq *request) readScrapes(isWanted func(*wire.Series) bool) []tracker.Scrape {
 	s := rq.scan
 	s.scrapes = s.scrapes[:0]
 	for i := range s.Series {
-		if !s.Series[i].IsUp() || s.Series[i].Reason != "" {
+		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
 			continue
 		}
 		series := s.SeriesHash(i, wire.Labels{Pairs: rq.options.sameTarget})

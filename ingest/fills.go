@@ -66,6 +66,7 @@ type groupFills struct {
 	clocks     []clockReading
 	clockJumps int       // tracker.GroupClock.Jumps when the table was built
 	waitsSince time.Time // see mayWait
+	pauses     pauseBudget
 
 	// fills.mu guards these fields.
 	standbys []string  // the sources with buffered requests
@@ -237,7 +238,7 @@ func (g *groupFills) forgetHeld() {
 	g.table.ForgetHeld()
 }
 
-// restorePostponed carries the postponed samples, which are in no buffer, over to a new table.
+// restorePostponed carries the postponed samples, which are in no accepted batch, over to a new table.
 func (f *fills) restorePostponed(g *groupFills) {
 	if len(g.postponed) > 0 && f.isFilling(g.id) { // their evidence comes first
 		clock, _ := g.table.Clock()

@@ -60,6 +60,8 @@ type builtTable struct {
 	epoch   uint64
 	clock   tracker.GroupClock
 	newest  int64 // the newest sample time in the state, which may have been set back
+	// postponed has the requests of which the log has a copy because some of their samples waited for evidence.
+	postponed []*fill.Own
 }
 
 // install gives a group its table, and says whether that is its first one.
@@ -72,6 +74,9 @@ func (f *fills) install(g *groupFills, t builtTable) (isFirst bool) {
 	}
 	g.table, g.current, g.epoch, g.built = t.Table, t.current, t.epoch, nil
 	g.clockJumps = t.clock.Jumps
+	if len(g.postponed) == 0 { // otherwise this leader's last table has known them all, also if their copies have failed
+		g.postponed = t.postponed
+	}
 	f.restorePostponed(g)
 	isFirst, g.hasUpkeep = !g.hasUpkeep, true
 	return isFirst
@@ -130,7 +135,7 @@ func (b *tableBuilder) makeTables(since int64) {
 		newest := max(b.l.state.NewestAccepted(g.id), b.state.NewestFilled(g.id))
 		t := fill.New(&b.memory, current, min(since, newest))
 		b.configure(g.id, t)
-		b.tables[g.id] = builtTable{t, current, epoch, b.l.tracker.Clock(g.id), newest}
+		b.tables[g.id] = builtTable{t, current, epoch, b.l.tracker.Clock(g.id), newest, nil}
 	}
 }
 
@@ -139,7 +144,12 @@ func (b *tableBuilder) readLog(ctx context.Context) error {
 		if b.tables == nil {
 			b.makeTables(batch.Time)
 		}
-		if t, isWanted := b.tables[batch.Group]; isWanted && batch.Flags&fsm.FlagWithoutSource == 0 {
+		switch t, isWanted := b.tables[batch.Group]; {
+		case !isWanted || batch.Flags&fsm.FlagWithoutSource != 0:
+		case batch.Flags&fsm.FlagPostponed != 0:
+			t.postponed = append(t.postponed, &fill.Own{Body: slices.Clone(batch.Body), Protocol: batch.Protocol, Source: batch.Source})
+			b.tables[batch.Group] = t
+		default:
 			b.replay(t, batch)
 		}
 	})
@@ -161,7 +171,7 @@ func (b *tableBuilder) replay(t builtTable, batch *fsm.Batch) {
 	if t.clock.NodeAhead < 0 { // the batch may be from before the sources had outvoted the node
 		present = t.clock.Present.UnixMilli()
 	}
-	body := fill.Body{Request: &b.scan, Hashes: b.hashes, Believed: present + fsm.FutureMax.Milliseconds()}
+	body := fill.Body{Request: &b.scan, Hashes: b.hashes, Replicas: b.options.sameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
 	origin := fill.FromCurrent
 	switch {
 	case batch.Flags&fsm.FlagFill != 0:

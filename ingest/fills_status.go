@@ -28,6 +28,10 @@ type FillStatus struct {
 	// SharesFewSeries is true.
 	Differ          bool
 	SharesFewSeries bool
+	// Strangers are the standbys that share no target with the current source. All that they send is stored.
+	Strangers []string
+	// LacksUp says that no source has sent the metric `up` for twice MaxLag. Then there are no scrapes to fill or compare.
+	LacksUp bool
 	// DisorderedTargets get no fills at the moment, because the sources' counters contradict their timestamps.
 	DisorderedTargets int
 	DisorderedJobs    []string // their jobs, or the first of them by name
@@ -73,12 +77,18 @@ func (u *upkeep) compare(countsShared bool) {
 	switch {
 	case !u.isFilling(g.id):
 		u.differsSince = time.Time{}
+		u.hadUpAt = now
 	case hasHorizon:
+		if g.table.HasTargets() || len(u.standbysOf(g)) == 0 {
+			u.hadUpAt = now
+		}
+		status.LacksUp = now.Sub(u.hadUpAt) >= 2*u.l.tracker.Policy(g.id).MaxLag
+		status.Strangers = g.table.Strangers()
 		if countsShared {
 			u.sharesFew = g.table.SharesFewSeries()
 		}
 		u.noteComparisons(g.table.Compare(horizon.Usual), &status)
-		disordered := g.table.Disordered()
+		disordered := g.table.Disordered(horizon.Usual)
 		status.DisorderedTargets, status.DisorderedJobs = disordered.Targets, disordered.Jobs
 	}
 	missed := g.table.MissedScrapes()

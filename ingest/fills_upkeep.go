@@ -31,8 +31,11 @@ func (f *fills) patience(id fsm.GroupID) time.Duration {
 	return min(f.l.tracker.SilenceTimeout(id)*2/3, patienceMax)
 }
 
+// delay is how long a source usually takes at most to send a sample: 5 s by default.
+func (f *fills) delay(id fsm.GroupID) time.Duration { return min(f.patience(id)/2, delayMax) }
+
 func (f *fills) configure(id fsm.GroupID, t *fill.Table) {
-	t.Guard, t.Delay = f.l.options.Load().ClockSkewGuard, min(f.patience(id)/2, delayMax)
+	t.Guard, t.Delay = f.l.options.Load().ClockSkewGuard, f.delay(id)
 }
 
 // upkeep is the background work for one group.
@@ -43,11 +46,12 @@ type upkeep struct {
 	expiredAt    time.Time
 	differsSince time.Time
 	sharesFew    bool
+	hadUpAt      time.Time // when the group last had the metric `up`, or no use for it
 }
 
 // runUpkeep keeps the table of a group up to date, until ctx ends or the group no longer needs it.
 func (f *fills) runUpkeep(ctx context.Context, g *groupFills) {
-	u := upkeep{fills: f, g: g, expiredAt: f.l.now()}
+	u := upkeep{fills: f, g: g, expiredAt: f.l.now(), hadUpAt: f.l.now()}
 	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()
 	for n := 0; ; n++ {

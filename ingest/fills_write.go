@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/switchover"
@@ -35,6 +36,7 @@ const (
 func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 	f := l.fills
 	rq.fills = nil
+	rq.copies = nil
 	if f.state == nil || rq.from.NeverCurrent || rq.scan.Counts.Samples() == 0 {
 		return l.proposeBatches(ctx, rq)
 	}
@@ -44,18 +46,41 @@ func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 		return l.proposeBatches(ctx, rq)
 	}
 	body := f.bodyOf(rq)
+	pausesUntil := l.now().Add(f.delay(g.id) + pauseSlack)
+	for {
+		err := f.proposeThroughTable(ctx, g, rq, body, pausesUntil)
+		switch {
+		case errors.Is(err, errTableClosed): // closed groups have left f.groups, so the next attempt finds another one or none
+			return l.proposeWithFills(ctx, rq)
+		case !errors.Is(err, errExpectsStandby):
+			return err
+		}
+		select {
+		case <-time.After(pauseStep):
+		case <-ctx.Done():
+			return errLate
+		}
+	}
+}
+
+var (
+	errTableClosed    = errors.New("the group no longer has this table")
+	errExpectsStandby = errors.New("a standby is about to send what a hole needs")
+)
+
+// proposeThroughTable is one attempt of proposeWithFills. Before pausesUntil it may ask for a pause, with errExpectsStandby.
+func (f *fills) proposeThroughTable(ctx context.Context, g *groupFills, rq *request, body fill.Body, pausesUntil time.Time) error {
 	if err := f.acquireTable(ctx, g); err != nil {
 		return err
 	}
-	if g.isClosed { // closed groups have left f.groups, so the next attempt finds another one or none
-		g.release()
-		return l.proposeWithFills(ctx, rq)
-	}
 	defer g.release()
+	if g.isClosed {
+		return errTableClosed
+	}
 	if g.epoch != rq.epoch {
 		return switchover.ErrCurrentChanged
 	}
-	if err := f.prepare(g, rq, body); err != nil {
+	if err := f.prepare(g, rq, body, pausesUntil); err != nil {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -73,12 +98,12 @@ func (l *leadership) proposeWithFills(ctx context.Context, rq *request) error {
 func (f *fills) bodyOf(rq *request) fill.Body {
 	rq.scan.hashes = rq.scan.AppendHashes(rq.scan.hashes[:0], rq.sourceLabels())
 	believed := f.l.tracker.BatchTime(rq.from.Group).Add(fsm.FutureMax)
-	return fill.Body{Request: &rq.scan.Request, Hashes: rq.scan.hashes, Believed: believed.UnixMilli()}
+	return fill.Body{Request: &rq.scan.Request, Hashes: rq.scan.hashes, Replicas: rq.options.sameTarget, Believed: believed.UnixMilli()}
 }
 
 // prepare shows the table the request, and what it needs of the standbys for it. It returns an error if the request
 // must wait for a standby.
-func (f *fills) prepare(g *groupFills, rq *request, body fill.Body) error {
+func (f *fills) prepare(g *groupFills, rq *request, body fill.Body, pausesUntil time.Time) error {
 	if !g.table.Inspect(body) || !f.isFilling(g.id) {
 		return nil
 	}
@@ -90,6 +115,12 @@ func (f *fills) prepare(g *groupFills, rq *request, body fill.Body) error {
 	}
 	if !rq.backfill && g.table.AwaitsStandbys() && g.mayWait(now, f.l.tracker.Policy(g.id).FailoverTimeout) {
 		return errAwaitsStandby
+	}
+	if rq.backfill || !now.Before(pausesUntil) || !g.table.ExpectsStandby() {
+		return nil
+	}
+	if isAllowed := g.pauses.take(now); isAllowed {
+		return errExpectsStandby
 	}
 	return nil
 }
@@ -114,6 +145,7 @@ func (f *fills) admit(ctx context.Context, g *groupFills, rq *request, body fill
 	if err := f.write(ctx, g, result.Fills, liveFillTimeMax); err != nil {
 		return err
 	}
+	f.keepPostponed(g, rq, result.Postponed)
 	if result.IsCut {
 		rq.deduplicated, rq.moved = rq.deduplicated+result.LeftOut, result.Moved
 		if err := rq.cutIntoParts(); err != nil {
@@ -121,6 +153,21 @@ func (f *fills) admit(ctx context.Context, g *groupFills, rq *request, body fill
 		}
 	}
 	return f.l.proposeBatches(ctx, rq)
+}
+
+// keepPostponed proposes a copy of postponed samples, ahead of the request that no longer has them. So the 204 of that
+// request does not rest on this leader's memory.
+func (f *fills) keepPostponed(g *groupFills, rq *request, parts []wire.Part) {
+	if f.state.FeatureLevel() < fsm.Level4 {
+		return
+	}
+	for _, part := range parts {
+		b := fsm.Batch{
+			Group: g.id, Source: rq.from.Source, Epoch: g.epoch, Part: 1, Parts: 1, Protocol: rq.protocol,
+			Time: f.l.tracker.BatchTime(g.id).UnixMilli(), Flags: fsm.FlagPostponed, Counts: part.Counts, Body: part.Body,
+		}
+		rq.copies = append(rq.copies, f.l.node.Propose(b.Append(nil), proposeTimeout))
+	}
 }
 
 // noteFailure tells the table of a request that the request's batches may not be in the log. A caller that only stopped

@@ -38,6 +38,7 @@ type request struct {
 	fills        *groupFills // the table through which the batches have gone; nil: none
 	parts        []wire.Part // bodies of the request's batches
 	futures      []Future    // results of the proposed batches
+	copies       []Future    // results of the batches with fsm.FlagPostponed
 	duplicate    bool        // the log already has the request
 	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
 	moved        uint64      // number of samples that were written before the request, among its fills

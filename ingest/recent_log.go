@@ -11,7 +11,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// readRecentBatches calls use for each accepted batch in the part of the log that is kept for switchovers.
+// readRecentBatches calls use for each accepted or postponed batch in the part of the log that is kept for switchovers.
 func (l *leadership) readRecentBatches(ctx context.Context, use func(*fsm.Batch)) error {
 	limit, from := l.state.Applied(), max(l.state.MarginStart(), l.entries.First())
 	reader := l.entries.Reader(from)
@@ -24,14 +24,16 @@ func (l *leadership) readRecentBatches(ctx context.Context, use func(*fsm.Batch)
 		if err != nil {
 			return fmt.Errorf("read the log from index %d on: %w", from, err)
 		}
-		if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindBatch || l.state.NotAccepted(index) {
+		if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindBatch {
 			continue
 		}
 		batch, err := fsm.DecodeBatch(entry)
 		if err != nil {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
-		use(&batch)
+		if batch.Flags&fsm.FlagPostponed != 0 || !l.state.NotAccepted(index) {
+			use(&batch)
+		}
 	}
 	return context.Cause(ctx)
 }

@@ -1,7 +1,6 @@
 package tracker
 
 import (
-	"cmp"
 	"math"
 	"time"
 
@@ -154,8 +153,8 @@ func (v *clockVotes) note(isWrong bool, votes int, now time.Time, memory time.Du
 func (s *Source) noteWitness(c wire.Counts, ups Ups, now time.Time) {
 	g := s.group
 	if ups.Count > 0 {
-		c.MinTime, c.MaxTime, s.sendsUp = ups.Median, ups.Median, true
-		g.round = cmp.Or(g.round, presumedInterval)
+		c.MinTime, c.MaxTime = ups.Median, ups.Median
+		s.noteSendsUp()
 	} else if s.sendsUp {
 		return
 	}

@@ -90,7 +90,6 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	now := g.deps.Now()
 	s.servers.noteScrapes(scrapes, host, now)
 	g.knownRound = cmp.Or(s.servers.shortestInterval(), g.knownRound)
-	g.round = cmp.Or(g.knownRound, g.round)
 	s.timeoutBefore = s.silenceTimeout()
 	if reached, isBelieved := g.newestTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())

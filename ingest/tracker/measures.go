@@ -1,6 +1,7 @@
 package tracker
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -32,6 +33,7 @@ type intervalEstimate struct {
 	interval    time.Duration // estimated interval between requests; 0: not known yet
 	longest     time.Duration // longest gap between requests so far, while the interval is not known
 	pauses      longestGaps
+	learned     time.Duration // for how long earlier leaders have seen the source send
 }
 
 // longestGaps has the longest gap between requests in this period, and in the two before it. A source with few targets
@@ -91,9 +93,21 @@ func (p *intervalEstimate) noteRequest(now time.Time) {
 	p.interval = max(p.interval, intervalFor(pause), time.Nanosecond) // 0 would mean that the interval is not known
 }
 
-// usual returns the interval. It believes each recent pause up to the length of a round of scrapes, even if it came only once.
+// sparsePause is a pause between requests that Prometheus makes only when it has nothing to send.
+const sparsePause = sendDeadline * 3 / 2
+
+// usual returns the interval, given the length of a round of scrapes, or 0 if that is not known. No pause of a healthy
+// source is longer than a round.
 func (p *intervalEstimate) usual(round time.Duration) time.Duration {
-	return max(p.interval, intervalFor(min(slices.Max(p.pauses.gaps[:]), round)))
+	gaps := p.pauses.gaps
+	slices.Sort(gaps[:])
+	longest, recurring := gaps[len(gaps)-1], gaps[len(gaps)-2]
+	if recurring > sparsePause {
+		longest = max(longest, round) // it has so few targets that the end of one can lengthen its pause by any amount
+	}
+	round = cmp.Or(round, presumedInterval)
+	unseen := round - max(p.last.Sub(p.first), p.learned) // the rest of its first round may be one pause
+	return max(p.interval, intervalFor(min(max(longest, unseen), round)))
 }
 
 // isNew says whether the estimate rests on too short a time to be reliable.

@@ -46,6 +46,7 @@ type Source struct {
 	isFarLarger       bool      // the current source sends only a fraction of what this one does
 	largerSince       time.Time // since when that has been so, but for short swings; zero: it has not
 	servers           servers
+	sampled           servers // any series of its first requests; see NoteSeries
 	metadata          metadataStreak
 }
 
@@ -203,7 +204,7 @@ func (s *Source) silenceTimeout() time.Duration {
 func (s *Source) usualInterval() time.Duration {
 	g := s.group
 	if s.pace.interval > 0 {
-		return s.pace.usual(g.round)
+		return s.pace.usual(g.round())
 	}
 	if !g.longestKnown {
 		g.longest, g.longestKnown = 0, true
@@ -211,7 +212,7 @@ func (s *Source) usualInterval() time.Duration {
 			g.longest = max(g.longest, other.pace.interval)
 		}
 	}
-	return cmp.Or(g.longest, presumedInterval)
+	return max(cmp.Or(g.longest, presumedInterval), s.pace.usual(g.round()))
 }
 
 // samplesPerSecond returns how many samples the source sends per second, or NaN while that is not known. The time in which all requests

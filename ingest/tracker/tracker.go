@@ -71,9 +71,9 @@ type group struct {
 	searched  time.Time        // when a search for silent sources of the group last found none
 	gapWait   gapWait
 	targets   comparedTargets
-	// round is the shortest scrape interval of the current source. Until a target has come twice, it is presumedInterval,
-	// and knownRound is 0. Both are 0 in a group without the metric `up`.
-	round, knownRound time.Duration
+	// knownRound is the shortest scrape interval of the current source, by the metric `up`. seriesRound is the shortest
+	// distance between two samples of any series. Both are 0 until one has come twice.
+	knownRound, seriesRound time.Duration
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool
@@ -179,9 +179,10 @@ func (t *Tracker) LearnInterval(id fsm.GroupID, source string, arrivals []int64)
 	defer t.mu.Unlock()
 	if s, err := t.findOrAddSource(id, source); err == nil && s.pace.isNew() {
 		s.pace.pauses.add(p.pauses, t.deps.Now())
+		s.pace.learned = max(s.pace.learned, p.last.Sub(p.first))
 		s.pace.interval, s.group.longestKnown = max(s.pace.interval, p.interval), false
 		if s.timeoutBefore > 0 {
-			s.timeoutBefore = max(s.timeoutBefore, 2*p.usual(s.group.round))
+			s.timeoutBefore = max(s.timeoutBefore, 2*p.usual(s.group.round()))
 		}
 	}
 }

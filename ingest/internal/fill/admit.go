@@ -40,6 +40,7 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 		t.inspected = *t.pooled
 	}
 	t.inspected = t.inspected[:0]
+	t.findTargets(b)
 	for i := range b.Series {
 		at := t.findRow(b, i)
 		if at < 0 {
@@ -76,7 +77,9 @@ type Admitted struct {
 	Fills []Fill // they must be committed before the request. The list is valid until the next call of the table
 	// The request's samples that Parts now leaves out: those that are deduplicated or postponed, and those among Fills.
 	LeftOut, Moved uint64
-	IsCut          bool // the bodies of the request's batches must be built again
+	// Postponed has the series with postponed samples. A table that is built from the log can get them by Postpone.
+	Postponed []wire.Part
+	IsCut     bool // the bodies of the request's batches must be built again
 }
 
 // Admit decides about the request that was inspected last, which then counts as written to the log. Without isFilling,
@@ -101,6 +104,7 @@ func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 		result = t.cutRequest(b)
 	}
 	t.noteClock(b)
+	result.Postponed = a.postponed
 	result.Fills, result.IsCut = t.fills, isChanged || a.own != nil
 	return result, nil
 }
@@ -134,6 +138,9 @@ func (t *Table) noteClock(b Body) {
 			t.since = max(t.since, newest)
 		}
 		t.clock = max(t.clock, newest)
+		if t.current != 0 {
+			t.noteRequest(t.current, newest)
+		}
 	}
 }
 
@@ -151,8 +158,10 @@ type admission struct {
 	isFilling bool
 	at        int // position in inspected
 
-	own     *Own // the request, once a sample of it is postponed or moved
-	request uint32
+	own          *Own // the request, once a sample of it is postponed or moved
+	request      uint32
+	hasPostponed bool
+	postponed    []wire.Part // see Admitted
 }
 
 // admitSample says whether a sample of the current source stays in its request.
@@ -170,6 +179,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 	if s.Kind != wire.StaleMarker {
 		r.flags |= isOfCurrent
 	}
+	a.noteShared(r, a.current)
 	upTo := s.Time
 	switch {
 	case sc == nil || sc.verdict != open || sc.state == unknown:
@@ -322,13 +332,16 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 		}
 		if s.Value < r.value && r.has(isCounter) {
 			if r.hasValueOf(from) {
-				r.noteFall(s.Value)
+				r.noteFall(r.value, s.Value)
 				g.noteReset(r.last, s.Time) // a new table learns it only here
 			}
 			resetFrom := g.resetFrom(r.last, s.Time)
 			if r.has(isScraped) && (g.resetLogged < resetFrom && resetFrom != forever || g.resetLogged < s.Time-skewMax) {
 				g.resetLogged = s.Time
 			}
+		}
+		if r.doubt > 0 && s.Value >= r.value {
+			r.doubt--
 		}
 		r.value = s.Value
 	}

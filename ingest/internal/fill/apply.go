@@ -16,7 +16,7 @@ func (t *Table) addFill(r *row, request, series uint32, at int64) {
 		from = t.current // the log takes nothing but fills from another source
 	}
 	t.fills = append(t.fills, Fill{
-		Item: rq.item, Own: rq.own, Source: t.sources[from-1], Series: int(series), Time: at, Round: t.rounds[r],
+		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: t.rounds[r],
 	})
 	t.rounds[r]++
 }
@@ -68,7 +68,7 @@ func (t *Table) mayFollow(r *row, h *held) bool {
 func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
 	isUsual := next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r))
-	if isUsual || !t.mayFollow(r, h) {
+	if isUsual || r.has(isAlert) || !t.mayFollow(r, h) {
 		return false
 	}
 	if !r.has(isScraped) {

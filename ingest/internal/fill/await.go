@@ -1,8 +1,13 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"iter"
+	"slices"
 
-// A scrape of another source is of no use after the current source's next one. In two cases the inspected request is
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// A scrape of another source is of no use after the current source's next one. In some cases the inspected request is
 // worth a short wait for it.
 
 // AwaitsStandbys says whether most scrapes of the inspected request resume after a hole, and no standby has sent the end
@@ -10,25 +15,70 @@ import "github.com/highlander-io/highlander/fsm/wire"
 // and after all targets were down.
 func (t *Table) AwaitsStandbys() bool {
 	resumed, all, isOwed := 0, 0, false
-	seen := make(map[uint32]struct{})
-	for i := range t.inspected {
-		s := &t.inspected[i]
-		r := &t.rows[s.row]
-		if _, isSeen := seen[r.target]; isSeen || !r.has(isScraped) || r.has(isReport) || s.Kind != wire.Scraped {
+	counted := make(map[*target]bool)
+	for next := range t.nextScrapes() {
+		if counted[next.target] {
 			continue
 		}
-		seen[r.target] = struct{}{}
-		g := &t.targets.list[r.target]
-		sc, last := g.find(t.current, s.Time), g.before(s.Time, isTakenAndGood)
-		if sc == nil || last == nil || g.step.interval() == 0 {
-			continue
-		}
-		if all++; isHole(s.Time-last.time, g.interval()) {
+		counted[next.target] = true
+		all++
+		if isHole(next.own.time-next.last.time, next.target.interval()) {
 			resumed++
-			isOwed = isOwed || sc.verdict == open && t.isOwed(g, last.time, s.Time)
+			isOwed = isOwed || next.own.verdict == open && t.isOwed(next.target, next.last.time, next.own.time)
 		}
 	}
 	return isOwed && 2*resumed > all
+}
+
+// ExpectsStandby says whether the inspected request ends a hole in some target, and a standby that is up to date is about
+// to send the scrape for it.
+func (t *Table) ExpectsStandby() bool {
+	for next := range t.nextScrapes() {
+		g, own := next.target, next.own
+		if own.verdict != open || !isHole(own.time-next.last.time, g.interval()) {
+			continue
+		}
+		isOnTime := func(p presence) bool {
+			return p.source != t.current && !p.hasLeft && p.newest() >= own.time-2*g.interval()-t.Delay.Milliseconds()
+		}
+		if slices.ContainsFunc(g.sources, isOnTime) && t.isOwed(g, next.last.time, own.time) {
+			return true
+		}
+	}
+	return false
+}
+
+// nextScrape is a good scrape of the inspected request, with the last good one before it that is taken, or will be.
+type nextScrape struct {
+	target    *target
+	own, last *scrape
+}
+
+// nextScrapes yields each good scrape in the inspected request.
+func (t *Table) nextScrapes() iter.Seq[nextScrape] {
+	return func(yield func(nextScrape) bool) {
+		type key struct {
+			target uint32
+			time   int64
+		}
+		seen := make(map[key]bool)
+		isKept := func(sc *scrape) bool {
+			return isTakenAndGood(sc) || sc.source == t.current && sc.state == good && sc.verdict == open
+		}
+		for i := range t.inspected {
+			s := &t.inspected[i]
+			r := &t.rows[s.row]
+			if !r.has(isScraped) || r.has(isReport) || s.Kind != wire.Scraped || seen[key{r.target, s.Time}] {
+				continue
+			}
+			seen[key{r.target, s.Time}] = true
+			g := &t.targets.list[r.target]
+			next := nextScrape{g, g.find(t.current, s.Time), g.before(s.Time, isKept)}
+			if next.own != nil && next.last != nil && g.step.interval() > 0 && !yield(next) {
+				return
+			}
+		}
+	}
 }
 
 // isOwed says whether a standby may yet send what a hole in a target needs, and none has done so.
@@ -41,8 +91,8 @@ func (t *Table) isOwed(g *target, from, until int64) (isOwed bool) {
 		needed = max(needed, own.time)
 	}
 	isHeard := false
-	for i, newest := range t.newest {
-		source := sourceID(i + 1)
+	for i := range t.sources {
+		source, newest := sourceID(i+1), t.sources[i].buffered
 		if source == t.current || newest == never {
 			continue
 		}

@@ -27,12 +27,12 @@ const jobsMax = 5
 
 // Compare compares each standby with the current source. horizon is Horizon.Usual.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
-	for i, name := range t.sources {
+	for i := range t.sources {
 		standby := sourceID(i + 1)
 		if standby == t.current {
 			continue
 		}
-		c, longest := Comparison{Standby: name}, int64(0)
+		c, longest := Comparison{Standby: t.sources[i].name}, int64(0)
 		for k := range t.targets.list {
 			g := &t.targets.list[k]
 			ofCurrent, ofStandby := g.presenceOf(t.current), g.presenceOf(standby)
@@ -40,30 +40,40 @@ func (t *Table) Compare(horizon int64) (list []Comparison) {
 				c.IsSmaller = true
 			}
 			if g.step.interval() > 0 {
-				c.StandbyLacks.add(g, ofStandby, ofCurrent, horizon, t.clock)
+				c.StandbyLacks.add(g, t.sinceResumed(ofStandby), ofCurrent, horizon, t.clock)
 				// The log does not show what the current source scraped while it was a standby, nor a scrape that another
 				// source's has stood for.
 				ofCurrent.good = max(ofCurrent.good, t.since-g.interval()/2)
-				c.CurrentLacks.add(g, ofCurrent, ofStandby, horizon, t.clock)
+				c.CurrentLacks.add(g, t.sinceResumed(ofCurrent), ofStandby, horizon, t.clock)
 				longest = max(longest, g.interval())
 			}
 		}
-		c.IsBehind = t.newest[i] < horizon-longest
+		c.IsBehind = t.sources[i].buffered < horizon-longest
 		list = append(list, c)
 	}
 	return list
 }
 
-// add counts a target if one source has missed two scrapes of it in a row, and the other one still scrapes it. A scrape
-// is missed if it has failed, or should have ended by the horizon.
+// sinceResumed returns a presence in which nothing is missed before the source began to scrape, or began again. A server
+// that starts needs a whole interval to reach each target.
+func (t *Table) sinceResumed(p presence) presence {
+	if p.source != 0 {
+		p.good = max(p.good, t.source(p.source).resumed)
+	}
+	return p
+}
+
+// add counts a target if one source has missed two scrapes of it in a row, and the other one has had both and still
+// scrapes it. So a target that ends is not lacked. A scrape is missed if it has failed, or should have ended by the horizon.
 func (l *Lack) add(g *target, own, other presence, horizon, now int64) {
 	from, interval := max(own.good, other.since), g.interval()
 	missedUpTo := max(own.failed, horizon-max(own.took, other.took)-interval/2)
-	if isHole(horizon-other.good, interval) || other.good <= from || !isHole(missedUpTo-from, interval) {
+	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !isHole(horizon-other.good, interval)
+	if !goesOn || !isHole(missedUpTo-from, interval) {
 		return
 	}
 	l.Targets++
-	l.For = max(l.For, time.Duration(now-max(own.good+interval, other.since))*time.Millisecond)
+	l.For = max(l.For, time.Duration(min(now, other.good+interval)-max(own.good+interval, other.since))*time.Millisecond)
 	l.Jobs = addJob(l.Jobs, g.job)
 }
 
@@ -75,10 +85,10 @@ func addJob(jobs []string, job string) []string {
 }
 
 // Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It
-// leaves out those on localhost, which are different things for each server.
-func (t *Table) Disordered() (l Lack) {
+// leaves out those on localhost, which are different things for each server. horizon is Horizon.Usual.
+func (t *Table) Disordered(horizon int64) (l Lack) {
 	for i := range t.targets.list {
-		if g := &t.targets.list[i]; !g.isLocal && t.isDisordered(g, t.clock) {
+		if g := &t.targets.list[i]; !g.isLocal && t.blamesClocks(g, horizon) {
 			l.Targets, l.Jobs = l.Targets+1, addJob(l.Jobs, g.job)
 		}
 	}

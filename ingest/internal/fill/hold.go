@@ -71,13 +71,16 @@ func (t *Table) holdRequest(b Body, of request) {
 	if from == 0 || from == t.current || b.Counts.Samples() == 0 || !isBelieved {
 		return
 	}
-	t.newest[from-1] = max(t.newest[from-1], newest)
+	sender := t.source(from)
+	sender.buffered = max(sender.buffered, newest)
+	t.noteRequest(from, newest)
 	of.scraped, of.holds = max(of.scraped, newest), 1
 	rq := t.held.addRequest(of)
 	defer t.held.releaseRequest(rq)
+	t.findTargets(b)
 	for i := range b.Series {
 		at := t.findRow(b, i)
-		if at < 0 || t.rows[at].has(isAlert) {
+		if at < 0 || t.rows[at].has(isAlert) && t.isReplica(from) {
 			continue
 		}
 		r := &t.rows[at]
@@ -101,10 +104,14 @@ func (t *Table) noteSeen(r *row, from sourceID, s wire.Reading) {
 	if sc := t.noteScrape(r, from, s); sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
 		t.targets.list[r.target].count(sc, r, s.Kind)
 	}
+	t.noteShared(r, from)
 	if s.Kind == wire.StaleMarker {
 		s.Value = r.seenValue
 	} else if r.has(isCounter) {
 		t.compareValues(r, from, s)
+		if from == r.seenBy && s.Time > r.seen && s.Value < r.seenValue {
+			r.noteSeenFall(r.seenValue, s.Value)
+		}
 	}
 	if r.has(isLoose) && !r.has(isOfCurrent|isSeenEnded) && from == r.seenBy && s.Time > r.seen {
 		r.noteStep(s.Time - r.seen)

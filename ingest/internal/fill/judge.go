@@ -114,7 +114,24 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 func (t *Table) closesHole(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	return t.fitsBetween(g, last, sc, t.nextOfCurrent(g, sc.time)) && g.isWhole(sc) && !t.isDisordered(g, sc.time) &&
-		!t.awaitsFirstUp(g, sc)
+		!t.awaitsFirstUp(g, sc) && !t.mayBeEnding(g, sc)
+}
+
+// mayBeEnding says whether a standby's good scrape follows the last one of the current source, and may be the standby's
+// last too. Servers learn at different moments that a target is gone, which makes no hole.
+func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
+	last := g.before(sc.time, isTakenAndGood)
+	if last == nil || last.source != t.current || isHole(sc.time-last.time, g.interval()) {
+		return false
+	}
+	own := g.presenceOf(t.current)
+	hasStopped := own.good <= last.time && (own.hasLeft || own.failed < last.time)
+	return hasStopped && t.nextOfCurrent(g, sc.time) == forever && g.presenceOf(sc.source).good <= sc.time
+}
+
+// awaitsNextScrape says whether only the standby's next scrape can tell if its target has ended.
+func (t *Table) awaitsNextScrape(g *target, sc *scrape) bool {
+	return sc.state == good && g.presenceOf(sc.source).newest() <= sc.time && t.mayBeEnding(g, sc)
 }
 
 // hasBetter says whether another standby has a later scrape that keeps the rhythm of the target better.
@@ -195,14 +212,5 @@ func (t *Table) isTrueAtLast(g *target, own *scrape) bool {
 	if own.state == unknown && !own.has(hasPostponed) || g.newestForeign >= own.time && !isStillDown {
 		return false
 	}
-	w := t.findWitness(g, own)
-	if w != undecided {
-		return w == uncontradicted
-	}
-	// If the current source scrapes well again, a standby's good scrape just before may be all that is known of this time.
-	interval := g.interval()
-	failure := g.after(own.time-interval, func(sc *scrape) bool { return sc.source != own.source && sc.state == failed })
-	last := g.before(own.time+1, func(sc *scrape) bool { return sc.source != own.source && sc.state != failed })
-	return failure != nil && failure.time <= own.time+interval ||
-		isHole(t.nextOfCurrent(g, own.time)-own.time, interval) || own.time-last.time > interval
+	return t.findWitness(g, own) != contradicted // a witness that has not come in time contradicts nothing
 }

@@ -19,8 +19,9 @@ func (m *Memory) Used() int64 { return m.used.Load() }
 const (
 	rowBytes    = int64(unsafe.Sizeof(row{})) + indexPerRow*4
 	heldBytes   = int64(unsafe.Sizeof(held{}))
-	scrapeBytes = int64(unsafe.Sizeof(scrape{}))
-	targetBytes = 256 // with its job, two sources, and its entry in the map
+	scrapeBytes = int64(unsafe.Sizeof(scrape{})) + 24 // with its entry in targets.byMoment
+	targetBytes = 320                                 // with its job, two sources, and its entry in targets.byAddress
+	labelBytes  = 8
 )
 
 // charge adds bytes to the table's memory, or gives them back if they are negative. It says whether there was room.
@@ -91,22 +92,23 @@ func (t *Table) Expire() {
 	if expired > len(t.rows)/16 || expired > 0 && t.wasFull || hasSpareHeld {
 		t.compact(len(t.rows) - expired)
 	}
+	t.targets.indexMoments()
 }
 
 // compact copies the rows that have not expired, with their targets and held samples.
 func (t *Table) compact(remaining int) {
 	rows, samples := newList[row](t.mapped, 0, remaining), newList[held](t.mapped, 1, t.held.count+1)
 	var kept targets
+	positions := make([]uint32, len(t.targets.list)) // in kept, plus one
 	for _, r := range t.rows {
 		if r.isExpired() {
 			t.unknownUpTo = max(t.unknownUpTo, r.last)
 			continue
 		}
-		g := &t.targets.list[r.target]
-		var known bool
-		if r.target, known = kept.byHash[g.hash]; !known {
-			r.target = kept.add(*g)
+		if positions[r.target] == 0 {
+			positions[r.target] = kept.add(t.targets.list[r.target]) + 1
 		}
+		r.target = positions[r.target] - 1
 		if r.held != 0 {
 			samples = t.held.appendRing(samples, r.held)
 			r.held = uint32(len(samples) - 1)
@@ -119,7 +121,7 @@ func (t *Table) compact(remaining int) {
 	t.buildIndex()
 	bytes := int64(cap(rows))*rowBytes + int64(cap(samples))*heldBytes + t.own.bytes
 	for i := range kept.list {
-		bytes += targetBytes + int64(cap(kept.list[i].scrapes))*scrapeBytes
+		bytes += targetBytes + int64(cap(kept.list[i].scrapes))*scrapeBytes + int64(len(kept.list[i].labels))*labelBytes
 	}
 	t.memory.used.Add(bytes - t.charged)
 	t.charged = bytes

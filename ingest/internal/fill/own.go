@@ -64,7 +64,7 @@ func (t *Table) Postpone(b Body, of *Own) error {
 // request among those with held samples.
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
-		a.own = &Own{Protocol: a.body.Protocol, Source: a.sources[a.current-1]}
+		a.own = &Own{Protocol: a.body.Protocol, Source: a.source(a.current).name}
 		newest, _ := a.body.Counts.BelievedTime(a.body.Believed)
 		a.request = a.held.addRequest(request{own: a.own, source: a.current, scraped: newest, holds: 1})
 	}
@@ -86,6 +86,12 @@ func (a *admission) copyOwn() error {
 	}
 	a.own.Body = parts[0].Body
 	a.keepOwn(a.own)
+	if !a.hasPostponed {
+		return nil
+	}
+	if a.postponed, err = a.body.Parts(a.own.series, false, a.body.MaxStored); err != nil {
+		return fmt.Errorf("copy %d series of a request for the log: %w", len(a.own.series), err)
+	}
 	return nil
 }
 
@@ -105,6 +111,7 @@ func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 	if a.memory.used.Load() >= a.memory.max.Load() {
 		return false
 	}
+	a.hasPostponed = true
 	if sc.flags |= hasPostponed; !r.has(isPostponed) {
 		r.flags |= isPostponed
 		a.Table.own.series = append(a.Table.own.series, r.hash)

@@ -27,7 +27,10 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
 	t.settlePostponed()
-	if !slices.ContainsFunc(t.held.requests, func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }) {
+	mayBeDue := func(rq request) bool {
+		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.isUnrivalled(rq.source))
+	}
+	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
 	}
 	for ; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
@@ -45,6 +48,10 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	g, h := &t.targets.list[r.target], t.held.oldest(r)
 	from, interval := t.held.sourceOf(h), g.interval()
+	if t.isUnrivalled(from) && !r.has(isOfCurrent) {
+		t.releaseUnrivalled(r)
+		return true
+	}
 	if !g.hasScrapes() {
 		interval = cmp.Or(t.intervalOf(r), interval)
 	}
@@ -55,7 +62,15 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 		return false
 	}
 	mayWait := overdue < horizon.Usual-horizon.Retried+interval
-	if !r.has(isScraped) && sc != nil { // its `up` may have come since
+	if mayWait && !t.isReplica(from) && !t.isStranger(from) { // it is too early to tell
+		return false
+	}
+	if !r.has(isScraped) { // its `up` may have come since
+		t.placeByTime(r, moment{h.time, from})
+		g = &t.targets.list[r.target]
+		sc = g.find(from, h.time)
+	}
+	if !r.has(isScraped) && sc != nil {
 		g.classify(r, from, sc, h.time)
 	}
 	if !r.has(isScraped) || sc == nil {
@@ -63,7 +78,7 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	}
 	if sc.verdict == open {
 		lacksEvidence := from == t.current && (overdue < interval || sc.state == unknown) ||
-			from != t.current && (g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc))
+			from != t.current && (g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc))
 		if lacksEvidence && mayWait {
 			return false
 		}
@@ -93,6 +108,18 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 	}
 	t.held.removeOldest(r)
 	return true
+}
+
+// releaseUnrivalled fills the oldest held sample of a series that only one source can have.
+func (t *Table) releaseUnrivalled(r *row) {
+	g, h := &t.targets.list[r.target], t.held.oldest(r)
+	if h.time > r.last {
+		if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(isReal) {
+			t.take(g, sc, true)
+		}
+		t.fillOldest(r)
+	}
+	t.held.removeOldest(r)
 }
 
 // isOvertakenEnd says whether a stale marker is of a fill, or is the current source's before one. A series that has
@@ -176,7 +203,10 @@ func (t *Table) releaseLoose(r *row, mayWait bool) (isRemoved bool) {
 
 func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
 	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
-	if r.has(isRule) {
+	if t.isStranger(from) && !r.has(isOfCurrent) {
+		return t.continuesSeries(r, h)
+	}
+	if r.has(isRule | isAlert) {
 		return false
 	}
 	if g.hasScrapes() {
@@ -185,5 +215,15 @@ func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
 	}
 	// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
 	half := cmp.Or(t.intervalOf(r), presumedStep) / 2
-	return g.isNamed && h.time-g.newestOwn >= half && (h.time-r.last >= half || h.kind == wire.StaleMarker)
+	return g.isNamed && h.time-g.newestOwn >= half && t.continuesSeries(r, h)
+}
+
+// continuesSeries is the rule for a series that only standbys have, and no scrape decides. It stays with one source for
+// as long as that goes on, so two of them are deduplicated and their values are not mixed.
+func (t *Table) continuesSeries(r *row, h *held) bool {
+	if !r.isLive() || r.lastBy == t.held.sourceOf(h) {
+		return true
+	}
+	goesOn := t.held.contains(r, forever, func(other *held) bool { return t.held.sourceOf(other) == r.lastBy })
+	return !goesOn && (h.time-r.last >= t.intervalOf(r)/2 || h.kind == wire.StaleMarker)
 }

@@ -18,6 +18,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && len(t.rows) == 0 && b.Counts.Samples() > 0 {
 		t.unknownUpTo = min(t.unknownUpTo, newest) // the clock of a node may have been ahead
 	}
+	t.findTargets(b)
 	for i := range b.Series {
 		at := t.findRow(b, i)
 		if at < 0 {
@@ -25,13 +26,14 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			continue
 		}
 		r := &t.rows[at]
-		g := &t.targets.list[r.target]
 		t.readings = b.AppendReadings(t.readings[:0], i)
 		for _, s := range t.readings {
 			if s.Time > b.Believed || s.Time <= r.last {
 				continue
 			}
 			sc := t.noteScrape(r, from, s)
+			g := &t.targets.list[r.target]
+			t.noteShared(r, from)
 			if sc != nil && origin != FromFill {
 				g.count(sc, r, s.Kind)
 			}

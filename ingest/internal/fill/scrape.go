@@ -21,6 +21,7 @@ type scrape struct {
 	verdict       verdict
 	idle          uint8 // calls of Expire since its last sample
 	flags         scrapeFlags
+	ended         uint16 // series for which it has a stale marker
 }
 
 type scrapeState uint8
@@ -113,6 +114,14 @@ func (g *target) after(at int64, fits func(*scrape) bool) *scrape {
 	return nil
 }
 
+// newestScrape returns the time of the newest scrape of any source, or never.
+func (g *target) newestScrape() int64 {
+	if len(g.scrapes) == 0 {
+		return never
+	}
+	return g.scrapes[len(g.scrapes)-1].time
+}
+
 func isTaken(sc *scrape) bool { return sc.verdict == taken }
 
 // isInLog is also true for a failed scrape whose markers went into the log before it had a verdict.
@@ -141,8 +150,12 @@ func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 // noteScrape notes what a sample says about its scrape, and returns that. It returns nil for a loose series. To note a
 // sample twice changes nothing.
 func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
+	if !r.has(isScraped) || t.targets.list[r.target].hasLeft {
+		t.placeByTime(r, moment{s.Time, from})
+	}
 	g := &t.targets.list[r.target]
 	if r.has(isUp) {
+		t.noteSourceUp(g, from, s.Time)
 		g.noteUp(from, s.Sample)
 	}
 	sc := g.find(from, s.Time)
@@ -156,6 +169,15 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 			return nil
 		}
 	}
+	if r.has(isUp) && !sc.has(hasUp) {
+		t.targets.noteMoment(r.target, moment{s.Time, from})
+	}
+	t.noteSample(g, sc, r, from, s)
+	return sc
+}
+
+// noteSample notes what a sample says about the scrape to which it belongs.
+func (t *Table) noteSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
 	before := sc.state
 	if sc.idle = 0; r.has(isScraped) {
 		sc.flags |= isReal
@@ -181,7 +203,6 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 		sc.verdict = open
 	}
 	t.own.hasEvidence = t.own.hasEvidence || sc.state != before && sc.has(hasPostponed)
-	return sc
 }
 
 func toInt32(v, most float64) int32 {
@@ -242,7 +263,7 @@ func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 		p := &g.sources[i]
 		p.age, p.shortFor = min(p.age, idleMax)+1, min(p.shortFor, idleMax)+1
 		if g.before(forever, func(sc *scrape) bool {
-			return sc.source == p.source && sc.idle == 0 && sc.state == good && !g.fullness.isShort(sc)
+			return sc.source == p.source && sc.idle == 0 && sc.state == good && !g.isShort(sc)
 		}) != nil {
 			p.shortFor = 0
 		}
@@ -252,13 +273,14 @@ func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	if last := g.before(forever, isTaken); last != nil {
 		needed = min(last.time, oldestHeld) - 3*g.interval()
 	}
+	isDisordered := t.isDisordered(g, g.newestScrape())
 	kept := g.scrapes[:0]
 	for _, sc := range g.scrapes {
 		sc.idle++
 		switch {
 		case sc.idle <= 1, sc.idle <= idleMax && sc.has(isReal) && sc.time >= needed:
 			kept = append(kept, sc)
-		case t.isReadLate(g, &sc):
+		case isDisordered && t.isReadLate(g, &sc):
 			g.disorderedAt = max(g.disorderedAt, sc.time)
 		}
 	}

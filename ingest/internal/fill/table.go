@@ -4,7 +4,6 @@ import (
 	"math"
 	"math/bits"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,8 +20,10 @@ const (
 // Body is a scanned request.
 type Body struct {
 	*wire.Request
-	Hashes   []uint64 // from Request.AppendHashes. That is most of the work for a request, and needs no table
-	Believed int64    // later sample times are wrong, and the table ignores them
+	Hashes []uint64 // from Request.AppendHashes. That is most of the work for a request, and needs no table
+	// Replicas name the labels in which the same target of two servers may differ.
+	Replicas []wire.Pair
+	Believed int64 // later sample times are wrong, and the table ignores them
 }
 
 func isTracked(s *wire.Series) bool { return s.Reason == "" && s.Counts.Samples() > 0 }
@@ -60,32 +61,28 @@ type Table struct {
 	held    heldSamples
 	own     ownSamples
 
-	sources []string // names of the sources; a sourceID is a position in this list plus one
-	newest  []int64  // newest sample time in the requests that Hold has seen, in the order of sources
-	current sourceID
-	since   int64 // the first value of clock, or the last one of the source before if that is later
-	clock   int64 // newest sample time of the current source
+	sources  []source // a sourceID is a position in this list plus one
+	families int      // see source.family
+	current  sourceID
+	since    int64 // the first value of clock, or the last one of the source before if that is later
+	clock    int64 // newest sample time of the current source
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
 	unknownUpTo int64
+	skewSeenAt  int64  // time of the last scrape that was read later than any duration explains
 	missed      uint64 // see MissedScrapes
 
 	// Memory that each call uses again.
-	inspected []inspected // from Inspect until Admit
-	pooled    *[]inspected
-	readings  []wire.Reading
-	labels    []wire.Label
-	kept      []int64
-	fills     []Fill
-	rounds    map[*row]int // number of fills of each series in fills
+	inspected   []inspected // from Inspect until Admit
+	pooled      *[]inspected
+	readings    []wire.Reading
+	labels      []wire.Label
+	labelHashes []uint64 // see readLabels
+	kept        []int64
+	fills       []Fill
+	rounds      map[*row]int // number of fills of each series in fills
 }
 
-// sourceID stands for a source within a table. 0 is no source.
-type sourceID uint8
-
-// someSource stands for a source that is not known any more.
-const someSource sourceID = math.MaxUint8
-
-// row is what the table knows about one series. It takes 56 bytes.
+// row is what the table knows about one series. It takes 64 bytes.
 type row struct {
 	hash      uint64
 	last      int64   // time of the newest sample in the log
@@ -98,11 +95,13 @@ type row struct {
 	step      uint16   // for a loose series, the distance between the last two samples of one source, in tenths of a second
 	lastBy    sourceID // the source of the sample at last
 	seenBy    sourceID
-	idle      uint8 // calls of Expire since the last sample of any source
-	falls     uint8 // see fallsMax
+	idle      uint8  // calls of Expire since the last sample of any source
+	falls     uint8  // see fallsMax
+	doubt     uint8  // so many more samples must not fall until the series may speak against a clock; see values.go
+	siblings  uint16 // target.siblings when the series was placed by its labels
 }
 
-type rowFlags uint16
+type rowFlags uint32
 
 const (
 	isUp           rowFlags = 1 << iota // the metric is `up`
@@ -110,6 +109,7 @@ const (
 	isDuration                          // the metric is scrape_duration_seconds
 	isSize                              // the metric says how many samples a scrape has
 	isCounter                           // the series never falls, but for a reset
+	mayBeGauge                          // its name is only a weak hint that it is a counter
 	isBucket                            // the series is a part of a classic histogram
 	isRule                              // the metric has the name of a recording rule
 	isAlert                             // the series is an alert, which is never filled
@@ -153,8 +153,10 @@ func flagsOf(metric string, isHistogram bool) rowFlags {
 		return isRule
 	case strings.HasSuffix(metric, "_bucket"):
 		return isCounter | isBucket
-	case isHistogram, strings.HasSuffix(metric, "_total"), strings.HasSuffix(metric, "_count"):
+	case isHistogram, strings.HasSuffix(metric, "_total"):
 		return isCounter
+	case strings.HasSuffix(metric, "_count"):
+		return isCounter | mayBeGauge
 	}
 	return 0
 }
@@ -162,23 +164,11 @@ func flagsOf(metric string, isHistogram bool) rowFlags {
 // New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
-	t := &Table{memory: memory, mapped: new(mappings), clock: never, since: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
+	t := &Table{memory: memory, mapped: new(mappings), clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
 	runtime.AddCleanup(t, (*mappings).freeAll, t.mapped) // a node that stops leading just drops its tables
 	t.current = t.sourceID(current)
 	return t
 }
-
-// sourceID returns the id of a source, or 0 if the table has too many sources.
-func (t *Table) sourceID(name string) sourceID {
-	i := slices.Index(t.sources, name)
-	if i < 0 && len(t.sources) < int(someSource)-1 {
-		i, t.sources, t.newest = len(t.sources), append(t.sources, name), append(t.newest, never)
-	}
-	return sourceID(i + 1)
-}
-
-// HasRoomForSources says whether the table can tell another source from those that it knows.
-func (t *Table) HasRoomForSources() bool { return len(t.sources) < int(someSource)-1 }
 
 // SetCurrent tells the table of a switchover. As after ForgetHeld, the caller shows it the buffered requests of the
 // standbys again.
@@ -224,8 +214,22 @@ func (t *Table) findRow(b Body, i int) int {
 			}
 		}
 	}
-	t.lastRow, t.rows[at].idle = at, 0
+	t.lastRow = at
+	r := &t.rows[at]
+	r.idle = 0
+	if r.siblings != t.targets.list[r.target].siblings {
+		t.placeAgain(r, b, i)
+	}
 	return at
+}
+
+// findTargets adds the new targets of a body. A scrape ends with its `up`, so the series before it would not find them.
+func (t *Table) findTargets(b Body) {
+	for i := range b.Series {
+		if b.Series[i].IsUp() && isTracked(&b.Series[i]) && t.lookUp(b.Hashes[i]) < 0 {
+			t.targetOfUp(t.readLabels(b, i))
+		}
+	}
 }
 
 func (t *Table) firstProbe(hash uint64) int {
@@ -271,13 +275,15 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 		}
 		t.buildIndex()
 	}
-	t.labels = b.Request.Labels(i, t.labels[:0])
-	target, ok := t.findTarget(t.labels)
+	target, ok := t.placeNew(b, i)
 	if !ok {
 		return -1
 	}
-	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target}
+	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
 	r.flags = flagsOf(b.MetricName(i), b.Series[i].Counts.Histograms > 0)
+	if r.has(mayBeGauge) {
+		r.doubt = doubtMax
+	}
 	t.rows = append(t.rows, r)
 	t.addToIndex(len(t.rows) - 1)
 	return len(t.rows) - 1

@@ -5,24 +5,28 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/zeebo/xxh3"
-
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// targets are the pairs of `job` and `instance` that the series of a table have.
+// targets are the targets of a table. place.go says which series belong to each.
 type targets struct {
-	list   []target
-	byHash map[uint64]uint32 // positions in list
+	list []target
+	// The maps have positions in list.
+	byAddress map[uint64][]uint32 // by the hash of `job` and `instance`
+	byMoment  map[moment]scrapedAt
 }
 
-// target has the recent scrapes of one target by all sources. Labels without the metric `up`, as from recording rules,
-// are a target without scrapes.
+// target has the recent scrapes of one target by all sources. It is known by the labels of its `up`. The series of a
+// `job` and `instance` without that metric, as from recording rules, are a target without labels and without scrapes.
 type target struct {
-	hash      uint64
+	address uint64   // hash of `job` and `instance`
+	labels  []uint64 // see Table.labelHashes; nil until its `up` has come
+	// siblings counts the other targets that its address has had. A series is placed again when that changes.
+	siblings  uint16
 	job       string
 	isLocal   bool // the instance is localhost
 	isNamed   bool // it has a job and an instance
+	hasLeft   bool // some source has ended its `up`
 	step      step
 	longUntil int64 // end of the last distance of more than a minute that step has learned from
 	// newestOwn is the time of the newest sample in the log that a source has sent while it was current.
@@ -56,39 +60,28 @@ func (p presence) newest() int64 { return max(p.good, p.failed) }
 
 const jobBytesMax = 64
 
-// findTarget returns the position of the target of a series, and adds the target if it is new and there is memory.
-func (t *Table) findTarget(labels []wire.Label) (at uint32, ok bool) {
-	var job, instance string
-	for _, l := range labels {
-		switch l.Name {
-		case "job":
-			job = l.Value
-		case "instance":
-			instance = l.Value
-		}
+// addTarget adds a target without labels, if there is memory.
+func (t *Table) addTarget(at address) (position uint32, ok bool) {
+	if !t.charge(targetBytes) {
+		return 0, false
 	}
-	hash := xxh3.HashStringSeed(instance, xxh3.HashString(job))
-	if at, ok = t.targets.byHash[hash]; ok || !t.charge(targetBytes) {
-		return at, ok
-	}
-	job = strings.Clone(strings.ToValidUTF8(job[:min(len(job), jobBytesMax)], ""))
 	isLocal := slices.ContainsFunc([]string{"localhost:", "127.0.0.1:", "[::1]:"}, func(host string) bool {
-		return strings.HasPrefix(instance, host)
+		return strings.HasPrefix(at.instance, host)
 	})
-	g := target{
-		hash: hash, job: job, isLocal: isLocal, isNamed: job != "" && instance != "",
-		longUntil: never, newestOwn: never, newestForeign: never,
-		resetLogged: never, disorderedAt: never,
-	}
-	return t.targets.add(g), true
+	return t.targets.add(target{
+		address: at.hash, job: strings.Clone(strings.ToValidUTF8(at.job[:min(len(at.job), jobBytesMax)], "")),
+		isLocal: isLocal, isNamed: at.job != "" && at.instance != "",
+		longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never,
+	}), true
 }
 
 func (ts *targets) add(g target) uint32 {
-	if ts.byHash == nil {
-		ts.byHash = make(map[uint64]uint32)
+	if ts.byAddress == nil {
+		ts.byAddress = make(map[uint64][]uint32)
 	}
 	at := uint32(len(ts.list))
-	ts.list, ts.byHash[g.hash] = append(ts.list, g), at
+	ts.list = append(ts.list, g)
+	ts.byAddress[g.address] = append(ts.byAddress[g.address], at)
 	return at
 }
 
@@ -129,7 +122,9 @@ func (g *target) noteUp(from sourceID, s wire.Sample) {
 			g.longUntil = s.Time
 		}
 	}
-	if p.hasLeft = s.Kind == wire.StaleMarker; s.Kind != wire.Scraped {
+	p.hasLeft = s.Kind == wire.StaleMarker
+	g.hasLeft = g.hasLeft || p.hasLeft
+	if s.Kind != wire.Scraped {
 		p.failed = s.Time
 		return
 	}

@@ -13,19 +13,36 @@ const (
 	// A series whose falls weigh fallsMax counts as a gauge with the name of a counter. A fall that looks like a reset
 	// weighs 1, and that much is forgiven after fallMemory calls of Expire.
 	fallsMax, smallFall, fallMemory = 12, 4, 5
+	// doubtMax is how many samples of a series that may be a gauge must not fall, until its values say anything about clocks.
+	doubtMax = 4
 	// disorderMemory is how long a target gets no fills after its counters have contradicted its timestamps.
 	disorderMemory = 5 * 60_000
 	// skewMax is the largest difference between two clocks that are both believed.
 	skewMax = 60_000
 )
 
-// noteFall notes that one source has a lower value of a counter than before.
-func (r *row) noteFall(to float64) {
-	if r.falls++; to >= r.value/2 {
+// noteFall notes that the log has a lower value of a counter than before, from one source.
+func (r *row) noteFall(from, to float64) {
+	r.falls++
+	if !looksLikeReset(from, to) || r.has(mayBeGauge) {
 		r.falls += smallFall - 1
 	}
 	r.set(isCounter, r.falls < fallsMax)
+	r.noteSeenFall(from, to)
 }
+
+// noteSeenFall notes that any source has a lower value of a counter than before. That is how a gauge shows.
+func (r *row) noteSeenFall(from, to float64) {
+	if r.has(mayBeGauge) || !looksLikeReset(from, to) {
+		r.doubt = doubtMax
+	}
+	if r.has(mayBeGauge) && !looksLikeReset(from, to) {
+		r.set(isCounter, false)
+	}
+}
+
+// looksLikeReset says whether a counter has fallen further than any difference between two clocks could make it.
+func looksLikeReset(from, to float64) bool { return to < from/2 }
 
 // compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby.
 func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
@@ -57,13 +74,14 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	for _, o := range others {
 		switch {
 		case o.source == from || o.source == 0:
-		case o.time < s.Time && s.Value < o.value/2 && !knowsOwn:
+		case o.time < s.Time && looksLikeReset(o.value, s.Value) && !knowsOwn:
 			g.noteReset(o.time, readUntil) // no clock makes a counter so much smaller
+		case r.doubt > 0:
 		case o.isOlder: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
-			g.noteReadAfter(o.source, o.time, s.Time)
+			t.noteReadAfter(g, o.source, o.time, s.Time)
 		case o.time > s.Time && s.Value > o.value:
-			g.noteReadAfter(from, s.Time, o.time)
+			t.noteReadAfter(g, from, s.Time, o.time)
 		}
 	}
 }
@@ -116,34 +134,57 @@ func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, unt
 // isPlainReset says whether a reset explains the fall of a counter from a value at a time to its next sample. The time of
 // a reset is known only roughly, so a small fall near one may still come from a clock. A fill must not risk that.
 func (g *target) isPlainReset(at int64, value float64, next wire.Reading) bool {
-	return g.wasReset(at, next.Time) && next.Value < value/2
+	return g.wasReset(at, next.Time) && looksLikeReset(value, next.Value)
 }
 
 // noteReadAfter notes that a scrape has a higher value than another source had at a later time. If that
 // is later than any clock explains, there was a reset that no source could see.
-func (g *target) noteReadAfter(source sourceID, at, later int64) {
+func (t *Table) noteReadAfter(g *target, source sourceID, at, later int64) {
 	if sc := g.find(source, at); sc != nil && sc.has(isReal) && !g.wasReset(at, later) && later-at <= skewMax+int64(sc.took) {
 		sc.late = max(sc.late, int32(min(later-at, stepMax)))
+		if !g.isLocal && g.step.isConfirmed() && later-at > g.interval()+t.Guard.Milliseconds() {
+			t.skewSeenAt = max(t.skewSeenAt, at)
+		}
 	}
 }
 
 // isReadLate says whether a scrape was read later than its time, its duration and the guard explain.
 func (t *Table) isReadLate(g *target, sc *scrape) bool {
-	if int64(sc.late) <= int64(sc.took)+t.Guard.Milliseconds() {
+	guard := t.Guard.Milliseconds()
+	switch {
+	case int64(sc.late) <= int64(sc.took)+guard:
 		return false
+	case sc.has(hasDuration):
+		return true
+	case g.presenceOf(sc.source).took > 0:
+		return false // the duration is in a shard that is late
 	}
-	return sc.has(hasDuration) || g.presenceOf(sc.source).took == 0 // otherwise the duration is in a shard that is late
+	// The source sends no durations. A scrape may take its whole interval, unless another target has shown a wrong clock.
+	return int64(sc.late) > g.interval()+guard || t.skewSeenAt > sc.time-disorderMemory
 }
 
 // isDisordered says whether the counters of a target have contradicted their timestamps shortly before a time. Then the
 // clocks differ, or each source scrapes something else under this name.
 func (t *Table) isDisordered(g *target, at int64) bool {
-	for i := g.search(at - disorderMemory); i < len(g.scrapes); i++ {
-		if t.isReadLate(g, &g.scrapes[i]) {
-			return true
+	return g.disorderedAt > at-disorderMemory || t.isReadLateTwice(g, at, func(*scrape) bool { return true })
+}
+
+// isReadLateTwice says whether two scrapes shortly before a time, for which counts is true, were read late. One may have
+// seen a spike of a gauge that no sample has shown to fall yet.
+func (t *Table) isReadLateTwice(g *target, at int64, counts func(*scrape) bool) bool {
+	late := 0
+	for i := g.search(at - disorderMemory); i < len(g.scrapes) && late < 2; i++ {
+		if sc := &g.scrapes[i]; t.isReadLate(g, sc) && counts(sc) {
+			late++
 		}
 	}
-	return g.disorderedAt > at-disorderMemory
+	return late == 2
+}
+
+// blamesClocks says whether a disorder is sure enough to be reported: the next scrapes have had their chance to show a fall.
+func (t *Table) blamesClocks(g *target, horizon int64) bool {
+	isSettled := func(sc *scrape) bool { return sc.time+g.interval() <= horizon }
+	return g.disorderedAt > t.clock-disorderMemory || t.isReadLateTwice(g, t.clock, isSettled)
 }
 
 // wouldFall is the backstop: it says whether a counter would fall, only because its next sample is another source's. On
@@ -153,7 +194,7 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 		return false
 	}
 	g := &t.targets.list[r.target]
-	isSmall, isFirst, resetFrom := s.Value >= r.value/2, g.resetLogged > r.last, g.resetFrom(r.last, s.Time)
+	isSmall, isFirst, resetFrom := !looksLikeReset(r.value, s.Value), g.resetLogged > r.last, g.resetFrom(r.last, s.Time)
 	isLogged := !isFirst && g.resetLogged >= resetFrom-skewMax // one reset explains one fall, and clocks blur its time
 	return resetFrom == forever || isSmall && isLogged || (isSmall || isLogged) && t.isDisordered(g, s.Time)
 }

@@ -1,6 +1,10 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"math"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
 
 // This file says whether all shards of a source have sent their part of a scrape.
 
@@ -32,12 +36,28 @@ func (f *fullness) endPeriod() {
 	}
 }
 
-func (f *fullness) isShort(sc *scrape) bool {
-	all := f.before
-	if all.add(f.now); all.hasSize {
+// isShort says whether any source has lately had a fuller scrape of the target.
+func (g *target) isShort(sc *scrape) bool {
+	all := g.fullness.before
+	if all.add(g.fullness.now); all.hasSize {
 		return !sc.has(hasSize) || sc.size-sc.samples > all.lack
 	}
-	return sc.samples < all.samples
+	// Without sizes, only stale markers tell a scrape that has shrunk from a part of one.
+	ended := int32(0)
+	for i := range g.sources {
+		ended = max(ended, g.countEnded(g.sources[i].source, sc.time))
+	}
+	return sc.samples+ended < all.samples
+}
+
+// countEnded returns how many series a source has ended in its good scrapes up to a time.
+func (g *target) countEnded(source sourceID, upTo int64) (ended int32) {
+	for i := range g.scrapes {
+		if sc := &g.scrapes[i]; sc.source == source && sc.state == good && sc.time <= upTo {
+			ended += int32(sc.ended)
+		}
+	}
+	return ended
 }
 
 // count counts a sample of a scrape, if its size does.
@@ -45,7 +65,12 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 	if kind == wire.Scraped && !r.has(isUp|isReport) {
 		sc.samples++
 	}
-	g.fullness.note(sc)
+	if kind == wire.StaleMarker && sc.ended < math.MaxUint16 {
+		sc.ended++
+	}
+	if sc.has(isReal) { // until then its samples may be those of another target at this address
+		g.fullness.note(sc)
+	}
 }
 
 // countAgain prepares the scrapes of all sources but one for their requests being shown again. Those that are in the log
@@ -59,13 +84,14 @@ func (g *target) countAgain(besides sourceID) {
 	for i := range g.scrapes {
 		if sc := &g.scrapes[i]; sc.source != besides {
 			sc.samples = 0
+			sc.ended = 0
 		}
 	}
 }
 
 // isSurelyWhole is isWhole, if no source has had a fuller scrape lately.
 func (g *target) isSurelyWhole(sc *scrape) bool {
-	return sc.has(wasWhole) || g.isWhole(sc) && !g.fullness.isShort(sc)
+	return sc.has(wasWhole) || g.isWhole(sc) && !g.isShort(sc)
 }
 
 // isWhole says whether a good scrape has come whole. It then lacks no more of its size than its source's other scrapes
@@ -78,10 +104,14 @@ func (g *target) isWhole(sc *scrape) bool {
 		return true
 	}
 	var previous *scrape
+	var continued int32 // series of the scrapes before it that have no stale marker
 	most, lacksMore, isAlone, from := int32(0), false, g.fullness.before == fullest{}, g.search(sc.time)
 	for i := max(0, from-neighboursMax); i < min(len(g.scrapes), from+neighboursMax); i++ {
 		other := &g.scrapes[i]
-		if other == sc || other.state != good {
+		if other.source == sc.source && other.state == failed && other.time < sc.time {
+			continued = 0 // a failed scrape ends all series, and not all of them need come back
+		}
+		if other == sc || other.state != good || !other.has(isReal) {
 			continue
 		}
 		if isAlone = false; other.source != sc.source || other.samples == 0 {
@@ -89,6 +119,7 @@ func (g *target) isWhole(sc *scrape) bool {
 		}
 		if other.time < sc.time {
 			previous, most = other, max(most, other.samples)
+			continued = max(continued-int32(other.ended), other.samples)
 		}
 		lacksMore = lacksMore || other.has(hasSize) && (!sc.has(hasSize) || sc.size-sc.samples > other.size-other.samples)
 	}
@@ -97,10 +128,10 @@ func (g *target) isWhole(sc *scrape) bool {
 	p := g.presenceOf(sc.source)
 	isNew, hasShrunk := previous == nil || p.age <= 1, p.shortFor <= 1 && sc.samples < max(g.fullness.now.samples, g.fullness.before.samples)
 	switch {
-	case isAlone && sc.has(hasSize), (isNew || hasShrunk) && g.fullness.isShort(sc):
+	case isAlone && sc.has(hasSize), (isNew || hasShrunk) && g.isShort(sc):
 		return false
 	case !sc.has(hasSize):
-		return !lacksMore && sc.samples >= most
+		return !lacksMore && sc.samples+int32(sc.ended) >= continued
 	}
 	return !lacksMore || previous != nil && sc.samples == previous.samples && sc.samples >= most
 }

@@ -18,7 +18,7 @@ const (
 	alarmClocks = "clock_differs"
 	alarmTwice  = "source_twice"
 	alarmMissed = "missed scrapes"
-	// alarmNoUp is due for a group that does not send `up`. The product has no such problem yet.
+	// alarmNoUp is due for a group that does not send `up`.
 	alarmNoUp = "no fills without up"
 )
 
@@ -68,6 +68,9 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 	for _, f := range leader.Fills() {
 		for _, lack := range f.Lacks {
 			raised = append(raised, alarm{group: f.Group, kind: alarmLacks, source: lack.Source, jobs: lack.Jobs})
+		}
+		if f.LacksUp {
+			raised = append(raised, alarm{group: f.Group, kind: alarmNoUp})
 		}
 		if f.Differ {
 			raised = append(raised, alarm{group: f.Group, kind: alarmDiffer})

@@ -1,0 +1,258 @@
+package fill
+
+import (
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// This file says to which target a series belongs. Many targets may share `job` and `instance`: the paths of a kubelet,
+// the modules of a blackbox exporter, a pod and its successor. The labels of a series give a first answer. Relabelling
+// may have removed some and honor_labels may have overwritten any, so the times of its samples have the last word.
+
+// address is the `job` and `instance` of a series.
+type address struct {
+	job, instance string
+	hash          uint64
+}
+
+// readLabels returns the address of series i, and leaves the hashes of its labels in t.labelHashes, sorted. These lack
+// the metric name, and the labels in which two servers may differ.
+func (t *Table) readLabels(b Body, i int) (at address) {
+	t.labels = b.Labels(i, t.labels[:0])
+	t.labelHashes = t.labelHashes[:0]
+	for _, l := range t.labels {
+		switch l.Name {
+		case "job":
+			at.job = l.Value
+		case "instance":
+			at.instance = l.Value
+		}
+		isReplica := slices.ContainsFunc(b.Replicas, func(p wire.Pair) bool { return p.Replica == l.Name })
+		if l.Name != "__name__" && l.Value != "" && !isReplica {
+			t.labelHashes = append(t.labelHashes, xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name)))
+		}
+	}
+	slices.Sort(t.labelHashes)
+	at.hash = xxh3.HashStringSeed(at.instance, xxh3.HashString(at.job))
+	return at
+}
+
+// placeNew returns the target of a series that is new to the table. ok is false if there is no memory for one.
+func (t *Table) placeNew(b Body, i int) (position uint32, ok bool) {
+	at := t.readLabels(b, i)
+	if b.Series[i].IsUp() {
+		return t.targetOfUp(at)
+	}
+	if position, _, ok = t.closestTarget(at); ok {
+		return position, true
+	}
+	for _, position := range t.targets.byAddress[at.hash] {
+		if t.targets.list[position].labels == nil {
+			return position, true
+		}
+	}
+	return t.addTarget(at)
+}
+
+// targetOfUp returns the target that has exactly the labels that were read last, and adds it if it is new.
+func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
+	siblings := t.targets.byAddress[at.hash]
+	for _, position := range siblings {
+		if labels := t.targets.list[position].labels; labels != nil && slices.Equal(labels, t.labelHashes) {
+			return position, true
+		}
+	}
+	if !t.charge(int64(len(t.labelHashes)) * labelBytes) {
+		return 0, false
+	}
+	if len(siblings) == 1 && t.targets.list[siblings[0]].labels == nil {
+		position = siblings[0] // its first series have come before it
+	} else {
+		for _, sibling := range siblings {
+			t.targets.list[sibling].siblings++
+		}
+		if position, ok = t.addTarget(at); !ok {
+			return 0, false
+		}
+		t.targets.list[position].siblings = uint16(len(siblings))
+	}
+	t.targets.list[position].labels = append([]uint64{}, t.labelHashes...)
+	return position, true
+}
+
+// closestTarget returns the target at an address with which the labels that were read last have most in common. One
+// whose labels they all have goes first, and isExact says so. ok is false if there is none, or several.
+func (t *Table) closestTarget(at address) (position uint32, isExact, ok bool) {
+	const exactBonus = 1 << 20
+	best := -1
+	for _, candidate := range t.targets.byAddress[at.hash] {
+		labels := t.targets.list[candidate].labels
+		if labels == nil {
+			continue
+		}
+		score := countShared(labels, t.labelHashes)
+		if score == len(labels) {
+			score += exactBonus
+		}
+		switch {
+		case score > best:
+			best = score
+			position = candidate
+			ok = true
+		case score == best:
+			ok = false
+		}
+	}
+	return position, best >= exactBonus, ok
+}
+
+// countShared counts the values that two sorted lists both have.
+func countShared(a, b []uint64) (shared int) {
+	for _, value := range a {
+		for len(b) > 0 && b[0] < value {
+			b = b[1:]
+		}
+		if len(b) > 0 && b[0] == value {
+			shared++
+		}
+	}
+	return shared
+}
+
+// placeAgain moves a known series to a target that has been added at its address, if its labels fit that one better.
+func (t *Table) placeAgain(r *row, b Body, i int) {
+	r.siblings = t.targets.list[r.target].siblings
+	if r.has(isUp) {
+		return
+	}
+	position, isExact, ok := t.closestTarget(t.readLabels(b, i))
+	if ok && position != r.target && (isExact || !r.has(isScraped)) {
+		t.moveRow(r, position)
+	}
+}
+
+// moment is the time of a scrape by one source.
+type moment struct {
+	time   int64
+	source sourceID
+}
+
+// scrapedAt has the positions, plus one, of the targets that were scraped at a moment. Among thousands of targets it
+// is common for two to share a millisecond, and rare for three.
+type scrapedAt [2]uint32
+
+// noteMoment notes that the `up` of a target has come.
+func (ts *targets) noteMoment(position uint32, at moment) {
+	if ts.byMoment == nil {
+		ts.byMoment = make(map[moment]scrapedAt)
+	}
+	scraped := ts.byMoment[at]
+	if free := slices.Index(scraped[:], 0); free >= 0 && !slices.Contains(scraped[:], position+1) {
+		scraped[free] = position + 1
+		ts.byMoment[at] = scraped
+	}
+}
+
+// indexMoments builds byMoment from the scrapes that the targets still have.
+func (ts *targets) indexMoments() {
+	ts.byMoment = nil
+	for position := range ts.list {
+		for _, sc := range ts.list[position].scrapes {
+			if sc.has(hasUp) {
+				ts.noteMoment(uint32(position), moment{sc.time, sc.source})
+			}
+		}
+	}
+}
+
+func (g *target) hasUpAt(at moment) bool {
+	sc := g.find(at.source, at.time)
+	return sc != nil && sc.has(hasUp)
+}
+
+// placeByTime moves a series to the one target whose scrapes have the times of its samples, unless its own target's do.
+// now is the moment of its next sample.
+func (t *Table) placeByTime(r *row, now moment) {
+	g := &t.targets.list[r.target]
+	mayBeElsewhere := g.siblings > 0 || g.labels == nil
+	if r.has(isUp|isRule|isAlert) || !mayBeElsewhere || len(t.targets.byMoment) == 0 || g.hasUpAt(now) {
+		return
+	}
+	logged := moment{r.last, r.lastBy}
+	seen := moment{r.seen, r.seenBy}
+	// Among the few targets of an address, one time in common is enough, until the series has a rhythm of its own.
+	for _, at := range [...]moment{now, logged, seen} {
+		if r.step != 0 || r.has(isScraped) && at != now {
+			break
+		}
+		if position, ok := t.onlyTargetAt(at, func(other *target) bool { return other.address == g.address }); ok {
+			t.moveRow(r, position)
+			return
+		}
+	}
+	// Among all targets it may be chance, and stay so in each interval. Two servers scrape at unrelated times.
+	if r.has(isScraped) || logged == seen || logged.source == seen.source && seen.source == t.current {
+		return
+	}
+	fitsSeen := func(other *target) bool {
+		return (g.labels == nil || other.address == g.address) && other.hasUpAt(seen)
+	}
+	if position, ok := t.onlyTargetAt(logged, fitsSeen); ok {
+		t.moveRow(r, position)
+	}
+}
+
+// onlyTargetAt returns the target that was scraped at a moment and fits, if there is exactly one.
+func (t *Table) onlyTargetAt(at moment, fits func(*target) bool) (position uint32, ok bool) {
+	for _, candidate := range t.targets.byMoment[at] {
+		if candidate == 0 || !fits(&t.targets.list[candidate-1]) {
+			continue
+		}
+		if ok {
+			return 0, false
+		}
+		position = candidate - 1
+		ok = true
+	}
+	return position, ok
+}
+
+// moveRow gives a series to another target. The samples that the table still knows of it count there from now on.
+func (t *Table) moveRow(r *row, position uint32) {
+	if position == r.target {
+		return
+	}
+	from := &t.targets.list[r.target]
+	to := &t.targets.list[position]
+	r.target = position
+	r.siblings = to.siblings
+	r.step = 0
+	r.flags &^= isScraped | isLoose
+	move := func(source sourceID, s wire.Reading) {
+		sc := to.find(source, s.Time)
+		if sc == nil {
+			return
+		}
+		r.flags |= isScraped
+		if was := from.find(source, s.Time); was != nil && s.Kind == wire.Scraped && !r.has(isReport) {
+			was.samples = max(0, was.samples-1)
+		}
+		t.noteSample(to, sc, r, source, s)
+		to.count(sc, r, s.Kind)
+	}
+	if r.isLive() {
+		move(r.lastBy, wire.Reading{Sample: wire.Sample{Time: r.last, Kind: wire.Scraped}, Value: r.value})
+	}
+	isSeenHeld := false
+	t.held.contains(r, forever, func(h *held) (stops bool) {
+		move(t.held.sourceOf(h), h.reading())
+		isSeenHeld = isSeenHeld || h.time == r.seen
+		return false
+	})
+	if r.seenBy != 0 && !isSeenHeld && !r.has(isSeenEnded) && (r.seen != r.last || r.seenBy != r.lastBy) {
+		move(r.seenBy, wire.Reading{Sample: wire.Sample{Time: r.seen, Kind: wire.Scraped}, Value: r.seenValue})
+	}
+}

@@ -1,0 +1,40 @@
+package tracker
+
+import (
+	"cmp"
+	"time"
+)
+
+// A small server sends nothing between two rounds of scrapes, which must not count as silence. The metric `up` tells
+// how long a round is. An allow-list may leave that out, and a new leader may hear only a standby.
+
+// round returns how long the group's sources take at most until they send the same series again, or 0.
+func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRound) }
+
+// NeedsSeries says whether NoteSeries should get the series of a decoded request, or only its `up` series. That ends
+// within a few minutes.
+func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), s.sendsUp
+}
+
+// NoteSeries notes samples of any series, as if each were a scrape of a target.
+func (s *Source) NoteSeries(samples []Scrape) {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s.sampled.noteScrapes(samples, "", g.deps.Now())
+	if shortest := s.sampled.shortestInterval(); shortest > 0 {
+		g.seriesRound = min(shortest, presumedInterval)
+		s.sampled = servers{}
+	}
+}
+
+// noteSendsUp notes that a request has the metric `up`. Other series, such as rules, may come more often than scrapes.
+func (s *Source) noteSendsUp() {
+	if !s.sendsUp {
+		s.sendsUp, s.sampled, s.group.seriesRound = true, servers{}, 0
+	}
+}
