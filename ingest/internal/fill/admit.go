@@ -231,7 +231,7 @@ func (t *Table) standsIn(r *row, own *scrape) bool {
 
 // isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
 func (g *target) isTooSoon(r *row, sc *scrape) bool {
-	return r.isLive() && sc.time-r.last < g.interval()/2
+	return r.isLive() && isSameRound(sc.time-r.last, g.interval())
 }
 
 // endOfStandIns returns the time before which other sources' scrapes stand for one of the current source that is passed.

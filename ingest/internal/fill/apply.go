@@ -76,61 +76,25 @@ func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
 	}
 	sc := g.find(from, h.time)
 	switch {
-	case h.kind == wire.StaleMarker && (g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from):
-		return !t.hasTakenEnd(r, h, next)
+	case h.kind == wire.StaleMarker:
+		return t.judgeEnd(r, h, sc, next) == trueEnd
 	case from == t.current:
-		if sc != nil && sc.verdict == open && !t.mayHideScrapes(r, sc) { // a later scrape had its verdict first
-			t.judgeBefore(g, sc.time+1)
-		}
-		return sc == nil || sc.verdict != passed || sc.state == good || g.staysUnfilled(h)
-	case sc == nil:
-		return false
-	case next != nil && t.wouldFallTo(r, h, sc, *next):
-		return false
-	case from != r.lastBy && t.fallsSoon(r, h.reading()) && !g.isPlainReset(r.last, r.value, h.reading()):
+		return t.isOwnNeeded(r, sc)
+	case sc == nil, t.risksFall(r, h, sc, next):
 		return false
 	case sc.verdict == taken:
 		// Reports of failed scrapes stay those of the current source.
-		return !r.has(isReport) || r.lastBy == from || h.time-r.last >= g.interval()/2 || h.kind == wire.StaleMarker
+		return !r.has(isReport) || r.lastBy == from || !isSameRound(h.time-r.last, g.interval())
 	}
 	return h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next)
 }
 
-// staysUnfilled says whether a hole follows a stale marker that a standby has contradicted, and no fill closes it.
-func (g *target) staysUnfilled(h *held) bool {
-	next := g.after(h.time, isTakenAndGood)
-	return h.kind == wire.StaleMarker && next != nil && isHole(next.time-h.time, 2*g.interval())
-}
-
-// wouldFallTo says whether a counter would fall from a held sample to the current source's next one, with no reset to explain it.
-func (t *Table) wouldFallTo(r *row, h *held, sc *scrape, next wire.Reading) bool {
-	if isLower := next.Time > h.time && r.has(isCounter) && next.Value < h.value; !isLower {
-		return false
+// isOwnNeeded says whether a postponed sample of the current source is written after all.
+func (t *Table) isOwnNeeded(r *row, sc *scrape) bool {
+	if sc != nil && sc.verdict == open && !t.mayHideScrapes(r, sc) { // a later scrape had its verdict first
+		t.judgeBefore(&t.targets.list[r.target], sc.time+1)
 	}
-	g := &t.targets.list[r.target]
-	if own := g.find(t.current, next.Time); sc.verdict == taken && !sc.has(isFill) || own != nil && own.verdict == passed {
-		return false // the rest of a former source's scrape goes first; the next sample follows only if it does not fall
-	}
-	return h.value < r.value || !g.isPlainReset(h.time, h.value, next) // one reset explains one fall
-}
-
-// hasTakenEnd says whether another scrape's marker ends a series in the place of a held one, together with its other shards.
-func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
-	g := &t.targets.list[r.target]
-	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {
-		return false
-	}
-	return next != nil && next.Kind == wire.StaleMarker || t.held.contains(r, h.time+g.interval(), func(other *held) bool {
-		sc := g.find(t.held.sourceOf(other), other.time)
-		return other != h && other.kind == wire.StaleMarker && sc != nil && sc.verdict == taken
-	})
-}
-
-// leavesOpen says whether the log has a target as down, and one of its series as alive that a source wrote last. The
-// failed scrape is another source's, which may never have had the series. So only this source's marker can end it.
-func (g *target) leavesOpen(r *row, from sourceID) bool {
-	return r.lastBy == from && r.isLive() && !r.has(isUp|isReport) &&
-		g.after(r.last+1, isTaken) != nil && g.after(r.last+1, isTakenAndGood) == nil
+	return sc == nil || sc.verdict != passed || sc.state == good
 }
 
 // lacks says whether a scrape is taken, and a series has no sample of it: neither in the log nor held.
@@ -173,6 +137,6 @@ func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
 	if g.hasScrapes() && !r.has(isRule) && g.newestForeign < r.last { // irregular timestamps are no hole
 		return false
 	}
-	isInHole := next.Time-r.last > step*7/4 && h.time-r.last >= step/2 && next.Time-h.time >= t.distanceBefore(step)
+	isInHole := next.Time-r.last > step*7/4 && !isSameRound(h.time-r.last, step) && next.Time-h.time >= t.distanceBefore(step)
 	return isInHole && h.value >= min(r.value, next.Value) && h.value <= max(r.value, next.Value)
 }

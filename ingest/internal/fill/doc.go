@@ -9,11 +9,13 @@
 // because the series of a scrape arrive in several shards.
 //
 //	table.go     Table, and the rows of its series
+//	sources.go   the sources as wholes: which of them are replicas
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
+//	place.go     to which target a series belongs
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go says whether one has come whole
 //	values.go    counters check the timestamps
 //	judge.go     the rules for scrapes
-//	apply.go     the rules for one held sample
+//	apply.go     the rules for one held sample; falls.go has that for counters, and ends.go that for stale markers
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence

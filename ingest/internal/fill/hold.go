@@ -129,7 +129,7 @@ func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	}
 	g := &t.targets.list[r.target]
 	isDown := r.has(isUp) && r.value == 0
-	isNear := g.step.isConfirmed() && s.Time-r.last < int64(g.step.usual)/2
+	isNear := g.step.isConfirmed() && isSameRound(s.Time-r.last, int64(g.step.usual))
 	return isNear && s.Kind == wire.Scraped && r.has(isScraped) && r.isLive() && !isDown && s.Time > g.newestForeign
 }
 

@@ -107,7 +107,7 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 		return next-sc.time > interval+interval/10 || g.before(sc.time, isTaken) != nil
 	}
 	isReadLater := sc.source == last.source || sc.time > last.readUntil()+guard
-	return isReadLater && isHole(next-last.time, interval) && sc.time-last.time >= interval/2
+	return isReadLater && isHole(next-last.time, interval) && !isSameRound(sc.time-last.time, interval)
 }
 
 // closesHole says whether a standby's good scrape is needed and can be trusted.

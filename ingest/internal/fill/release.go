@@ -84,26 +84,18 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 		}
 		t.judgeBefore(g, h.time+1)
 	}
-	isMarker := h.kind == wire.StaleMarker && t.mayFollow(r, h)
-	isGone := t.isGone(r)
-	mayWait = mayWait && !isGone
-	if from == t.current {
-		// A false marker ends its series after all, if neither a fill nor the source itself goes on with it.
-		isLast := isMarker && (isGone || t.held.samples[r.held].time == h.time)
-		isNeeded := t.isNeeded(r, h, nil)
-		if isLast && !isNeeded && mayWait {
-			return false
-		}
-		if isLast || isNeeded {
-			t.fillOldest(r)
-		}
-		t.held.removeOldest(r)
-		return true
-	}
-	if mayWait && t.isLate(r, sc) {
+	mayWait = mayWait && !t.isGone(r)
+	if mayWait && from != t.current && t.isLate(r, sc) {
 		return false
 	}
-	if t.isNeeded(r, h, nil) || isMarker && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from)) {
+	isNeeded := t.isNeeded(r, h, nil)
+	if !isNeeded && h.kind == wire.StaleMarker && t.judgeEnd(r, h, sc, nil) == endAtLast {
+		if mayWait && from == t.current {
+			return false
+		}
+		isNeeded = true
+	}
+	if isNeeded {
 		t.fillOldest(r)
 	}
 	t.held.removeOldest(r)
@@ -120,16 +112,6 @@ func (t *Table) releaseUnrivalled(r *row) {
 		t.fillOldest(r)
 	}
 	t.held.removeOldest(r)
-}
-
-// isOvertakenEnd says whether a stale marker is of a fill, or is the current source's before one. A series that has
-// ended gets no later sample that would apply the verdict.
-func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
-	if h.kind != wire.StaleMarker {
-		return false
-	}
-	next := g.after(sc.time, isTaken)
-	return next != nil && next.has(isFill) && (next == sc || sc.source == t.current)
 }
 
 // awaitsFirstUp says whether the current source has sent series of a target around a scrape, but no `up` yet.
@@ -157,32 +139,6 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc) && (r.last != never || !g.isWhole(sc))
 	})
 	return lacked != nil && lacked.time < until
-}
-
-// isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.
-func (t *Table) isGone(r *row) bool {
-	g := &t.targets.list[r.target]
-	next := g.after(r.last+1, isTakenAndGood)
-	isOfNext := func(h *held) bool { return h.time == next.time && h.kind == wire.Scraped }
-	return next != nil && r.isLive() && !r.has(isUp|isReport) && !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
-}
-
-// hasEnded says whether a standby's stale marker is true, although its scrape is not taken. The current source has not
-// sent the series since, and has no marker for it if only fills had it, or if it has restarted. A marker that its source
-// sent while it was current needs only that nothing has followed.
-func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
-	if t.held.requests[h.request].own != nil && g.after(sc.time, func(next *scrape) bool { return next.state == good }) == nil {
-		return true
-	}
-	last := g.before(forever, isTaken)
-	return sc.state == good || last != nil && (last.state == failed || last.source == t.current && last.time > sc.time)
-}
-
-// holdsOwnEnd says whether the source that wrote a series last has a marker for it too, unless that is the given source.
-func (t *Table) holdsOwnEnd(r *row, besides sourceID) bool {
-	return r.lastBy != besides && t.held.contains(r, forever, func(h *held) bool {
-		return h.kind == wire.StaleMarker && t.held.sourceOf(h) == r.lastBy
-	})
 }
 
 // releaseLoose is releaseOldest for a loose series. It is filled while the current source lacks its whole target.
@@ -214,8 +170,7 @@ func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
 		return last != nil && last.source == from && t.nextOfCurrent(g, h.time-g.interval()/2) == forever && !r.has(isBucket)
 	}
 	// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
-	half := cmp.Or(t.intervalOf(r), presumedStep) / 2
-	return g.isNamed && h.time-g.newestOwn >= half && t.continuesSeries(r, h)
+	return g.isNamed && !isSameRound(h.time-g.newestOwn, cmp.Or(t.intervalOf(r), presumedStep)) && t.continuesSeries(r, h)
 }
 
 // continuesSeries is the rule for a series that only standbys have, and no scrape decides. It stays with one source for
@@ -225,5 +180,5 @@ func (t *Table) continuesSeries(r *row, h *held) bool {
 		return true
 	}
 	goesOn := t.held.contains(r, forever, func(other *held) bool { return t.held.sourceOf(other) == r.lastBy })
-	return !goesOn && (h.time-r.last >= t.intervalOf(r)/2 || h.kind == wire.StaleMarker)
+	return !goesOn && (!isSameRound(h.time-r.last, t.intervalOf(r)) || h.kind == wire.StaleMarker)
 }

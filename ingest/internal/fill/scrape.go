@@ -247,7 +247,7 @@ func (g *target) reopen(current sourceID) {
 		switch sc.flags &^= hasPostponed; {
 		case sc.source == current && sc.verdict == passed:
 			// The standby buffer may have dropped a part of one that was too close to the log's.
-			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || sc.time-last.time >= g.interval()/2 {
+			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !isSameRound(sc.time-last.time, g.interval()) {
 				sc.verdict = open
 			}
 		case sc.source != current && (sc.verdict == taken || sc.has(hasMarker)):

@@ -60,3 +60,6 @@ func (s *step) note(distance int64) {
 
 // isHole says whether a scrape is missing between two samples that are so far apart.
 func isHole(distance, interval int64) bool { return distance > interval+interval/2 }
+
+// isSameRound says whether two samples of different sources are so close that one stands for the other.
+func isSameRound(distance, interval int64) bool { return distance < interval/2 }

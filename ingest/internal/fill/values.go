@@ -131,12 +131,6 @@ func (g *target) resetFrom(from, until int64) (earliest int64) {
 
 func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
-// isPlainReset says whether a reset explains the fall of a counter from a value at a time to its next sample. The time of
-// a reset is known only roughly, so a small fall near one may still come from a clock. A fill must not risk that.
-func (g *target) isPlainReset(at int64, value float64, next wire.Reading) bool {
-	return g.wasReset(at, next.Time) && looksLikeReset(value, next.Value)
-}
-
 // noteReadAfter notes that a scrape has a higher value than another source had at a later time. If that
 // is later than any clock explains, there was a reset that no source could see.
 func (t *Table) noteReadAfter(g *target, source sourceID, at, later int64) {
@@ -185,22 +179,4 @@ func (t *Table) isReadLateTwice(g *target, at int64, counts func(*scrape) bool) 
 func (t *Table) blamesClocks(g *target, horizon int64) bool {
 	isSettled := func(sc *scrape) bool { return sc.time+g.interval() <= horizon }
 	return g.disorderedAt > t.clock-disorderMemory || t.isReadLateTwice(g, t.clock, isSettled)
-}
-
-// wouldFall is the backstop: it says whether a counter would fall, only because its next sample is another source's. On
-// localhost that cannot be avoided.
-func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
-	if r.hasValueOf(from) || !t.fallsSoon(r, s) {
-		return false
-	}
-	g := &t.targets.list[r.target]
-	isSmall, isFirst, resetFrom := !looksLikeReset(r.value, s.Value), g.resetLogged > r.last, g.resetFrom(r.last, s.Time)
-	isLogged := !isFirst && g.resetLogged >= resetFrom-skewMax // one reset explains one fall, and clocks blur its time
-	return resetFrom == forever || isSmall && isLogged || (isSmall || isLogged) && t.isDisordered(g, s.Time)
-}
-
-// fallsSoon says whether a sample of a counter is below the newest one in the log, and so close that a clock may be the cause.
-func (t *Table) fallsSoon(r *row, s wire.Reading) bool {
-	return r.has(isCounter) && s.Kind == wire.Scraped && s.Value < r.value && s.Time-r.last <= skewMax &&
-		!t.targets.list[r.target].isLocal
 }
