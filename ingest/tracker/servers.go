@@ -72,10 +72,15 @@ func (t *target) noteScrapes(scrapes []Scrape, host string, now time.Time) {
 	if t.host != host {
 		t.host, t.before, t.since = host, t.host, now
 	}
+	// A server that federates gets the same sample again, if the other has not scraped since. A second server would send
+	// its copy within its deadline.
+	mayBeFederated := !t.since.After(t.last) && now.Sub(t.last) > sparsePause
 	t.last = now
 	late, past, sign := t.late, true, uint8(0)
-	for _, sc := range scrapes {
-		if sc.Time <= t.times[len(t.times)-1] {
+	for i, sc := range scrapes {
+		if newest := t.times[len(t.times)-1]; sc.Time == newest && (mayBeFederated || i > 0) {
+			continue
+		} else if sc.Time <= newest {
 			sign = 1
 			continue
 		}
@@ -109,6 +114,9 @@ func scrapeGapsAlternate(t *[5]int64) bool {
 	a, b, c, d := t[1]-t[0], t[2]-t[1], t[3]-t[2], t[4]-t[3]
 	if up := a < b; up != (b > c) || up != (c < d) {
 		return false
+	}
+	if short, long := min(a, b), max(a, b); long < short*7/2 && (long+short/100)%short <= short/50 {
+		return false // one server leaves out scrapes in a rhythm, as when it federates at another interval than they have
 	}
 	step := min(max(b-a, a-b), max(c-b, b-c), max(d-c, c-d))
 	shortest, longest := min(a+b, b+c, c+d), max(a+b, b+c, c+d)

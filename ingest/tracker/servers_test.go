@@ -171,3 +171,23 @@ func TestShortNameConflictEnds(t *testing.T) {
 		t.Errorf("after 20 s without a request: %+v, want no conflict", got)
 	}
 }
+
+// A server that federates another one gets its `up` with the other's timestamps: twice, or with some left out.
+func TestFederatedTargetsAreNoSecondServer(t *testing.T) {
+	for _, theirInterval := range []time.Duration{10 * time.Second, 15 * time.Second, 30 * time.Second, time.Minute} {
+		r := newRig()
+		for passed := time.Minute; passed < 10*time.Minute; passed += 15 * time.Second {
+			r.clock = start.Add(passed)
+			var scrapes []tracker.Scrape
+			for target := range time.Duration(8) {
+				offset := target * 1100 * time.Millisecond
+				scraped := start.Add((passed - offset).Truncate(theirInterval) + offset)
+				scrapes = append(scrapes, tracker.Scrape{Series: uint64(target + 1), Time: scraped.UnixMilli()})
+			}
+			expect.Value(r.arrive("", "g", "a")).NoteDelivered(1, wire.Counts{}, scrapes, "h")
+			if got := r.NameConflicts(); len(got) > 0 {
+				t.Fatalf("it scrapes every %v: after %v: %+v", theirInterval, passed, got)
+			}
+		}
+	}
+}
