@@ -87,9 +87,10 @@ type TLS struct {
 type Sources struct {
 	Labels          []LabelPair `yaml:"labels"`
 	DefaultGroup    string      `yaml:"default_group"`
-	Unidentified    string      `yaml:"unidentified"`   // UnidentifiedElect, UnidentifiedPass or UnidentifiedReject
-	Tenant          string      `yaml:"tenant"`         // TenantAccept or TenantIgnore
-	RequestWeight   string      `yaml:"request_weight"` // WeightAccept or WeightIgnore
+	Unidentified    string      `yaml:"unidentified"`        // UnidentifiedElect, UnidentifiedPass or UnidentifiedReject
+	Tenant          string      `yaml:"tenant"`              // TenantAccept or TenantIgnore
+	TenantHeaders   []string    `yaml:"tenant_headers,flow"` // the first of them that a request has names its tenant
+	RequestWeight   string      `yaml:"request_weight"`      // WeightAccept or WeightIgnore
 	FailoverTimeout Duration    `yaml:"failover_timeout"`
 	PreemptAfter    Duration    `yaml:"preempt_after"`
 	MaxLag          Duration    `yaml:"max_lag"`
@@ -122,7 +123,8 @@ func (s Sources) LongestFailoverTimeout() Duration {
 }
 
 // LabelPair has the names of two labels. The value of the first one is a series' group, the value of the second one its source. The replica
-// label is removed, and the group label stays.
+// label is removed, and the group label stays. If the file has a list as the group, Group has all its names, with the
+// byte 0xff between them.
 type LabelPair struct {
 	Group   string `yaml:"group"`
 	Replica string `yaml:"replica"`
@@ -135,7 +137,7 @@ const (
 	UnidentifiedReject = "reject" // such writes are answered 400
 )
 
-// Values of Sources.Tenant: whether the tenant in X-Scope-OrgID counts.
+// Values of Sources.Tenant: whether the tenant in Sources.TenantHeaders counts.
 const (
 	TenantAccept = "accept"
 	TenantIgnore = "ignore"
@@ -181,6 +183,7 @@ func Default() Config {
 			DefaultGroup:    "default",
 			Unidentified:    UnidentifiedElect,
 			Tenant:          TenantAccept,
+			TenantHeaders:   []string{"X-Scope-OrgID", "THANOS-TENANT"},
 			RequestWeight:   WeightAccept,
 			FailoverTimeout: Duration(15 * time.Second),
 			PreemptAfter:    Duration(10 * time.Second),

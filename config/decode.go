@@ -54,6 +54,8 @@ func (d *decoder) decodeValue(n *yaml.Node, v reflect.Value, key string) {
 	n = resolveAlias(n)
 	switch t := v.Type(); {
 	case n.Tag == "!!null":
+	case isListOfGroupLabels(n, key):
+		v.SetString(d.decodeGroupLabels(n, key))
 	case isConfigStruct(t):
 		d.visitKeys(n, t, key, func(value *yaml.Node, f reflect.StructField, path string) {
 			field := v.FieldByIndex(f.Index)

@@ -44,17 +44,18 @@ cluster:
 sources:
   labels:                           # labels that name a series' group and source; the replica label is removed
     - {group: cluster, replica: __replica__}
-    - {group: prometheus, replica: prometheus_replica}
+    - {group: prometheus, replica: prometheus_replica}   # a group may be a list, such as [cluster, prometheus]
   default_group: default            # the group of sources that name none
   unidentified: elect               # writes that name no source: elect (the client's host is the source), pass or reject
-  tenant: accept                    # or ignore: the tenant that a request names in X-Scope-OrgID
+  tenant: accept                    # or ignore: the tenant that a request names
+  tenant_headers: [X-Scope-OrgID, THANOS-TENANT]   # the first of them that a request has names its tenant
   request_weight: accept            # or ignore: the weight that a request gives its source
   failover_timeout: 15s             # silence after which a standby takes over
   preempt_after: 10s                # how long a source of higher weight must send before it takes over
   max_lag: 1m                       # how far the current source may be behind a standby
   forget_after: 1h                  # silence after which a source's buffered requests are dropped
   fill: true                        # stores the samples of a standby where the current source has none
-  fill_max_bytes: 256MiB            # the leader's memory for fills; a series takes up to 100 bytes
+  fill_max_bytes: 256MiB            # the leader's memory for fills; a series takes up to 120 bytes
   overrides: []                     # for some tenants and groups; the first match applies
     # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m, fill: false}
 
@@ -78,6 +79,7 @@ remote_write: []
 #    metadata_config: {send: true}
 #    accepts_repeats: auto          # true or false: whether the storage accepts old samples twice; auto: test it
 #    out_of_order_time_window:      # the storage's own, such as 12h or 0s; with it, nothing is tested
+#    tenant_header: ""              # the header for the tenant, such as THANOS-TENANT; by default the one that the sender used
 #    newest_first: false            # after an outage, new samples overtake the backlog; needs that window, or VictoriaMetrics
 #    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes
 #    queue_config:

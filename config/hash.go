@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -111,6 +112,7 @@ func (r RemoteWrite) clusterWideText() string {
 		add("out_of_order_time_window", *r.OutOfOrderTimeWindow, nil)
 	}
 	add("newest_first", r.NewestFirst, false)
+	add("tenant_header", http.CanonicalHeaderKey(r.TenantHeader), "")
 	add("auth", r.authKind(), "")
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		parts = append(parts, "header", name, m.Headers[name])

@@ -31,6 +31,7 @@ type RemoteWrite struct {
 	ProtobufMessage     string            `yaml:"protobuf_message"` // MessageV1 or MessageV2
 	RemoteTimeout       Duration          `yaml:"remote_timeout"`
 	Headers             map[string]string `yaml:"headers,omitempty"`
+	TenantHeader        string            `yaml:"tenant_header,omitempty"` // empty: the header in which the sender named the tenant
 	WriteRelabelConfigs []*relabel.Config `yaml:"write_relabel_configs,omitempty"`
 	MaxBacklogBytes     Bytes             `yaml:"max_backlog_bytes"` // 0: only storage.max_bytes bounds it
 	QueueConfig         QueueConfig       `yaml:"queue_config"`
@@ -206,6 +207,9 @@ func validateDestinations(c *checker) {
 		for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 			c.validateHeader(key("headers"), name, r.Headers[name])
 		}
+		if r.TenantHeader != "" {
+			c.validateTenantHeader(key("tenant_header"), r.TenantHeader)
+		}
 		// Prometheus' library checks the other authentication methods.
 		if kind, _, _ := strings.Cut(r.authKind(), " "); r.SigV4 != nil && kind != "sigv4" {
 			c.fail(key("sigv4"), "expected one way to authenticate, got %s as well", kind)
@@ -264,6 +268,15 @@ func (c *checker) validateHeader(key, name, value string) {
 	case strings.ContainsAny(value, "\r\n\x00"):
 		c.fail(key, "expected a value of one line for %q", name)
 	}
+}
+
+// validateTenantHeader reports a header that cannot name a tenant, because it has another meaning.
+func (c *checker) validateTenantHeader(key, name string) {
+	if canonical := http.CanonicalHeaderKey(name); canonical == "Authorization" || strings.HasPrefix(canonical, "X-Highlander-") {
+		c.fail(key, "expected a header such as THANOS-TENANT, got %q, which has another meaning", name)
+		return
+	}
+	c.validateHeader(key, name, "")
 }
 
 // headerPattern matches the tokens of RFC 9110, section 5.6.2.

@@ -56,7 +56,7 @@ func (s Setting) Default() string {
 	return s.get(&c)
 }
 
-// settings has every scalar key of the file, and cluster.join, in the order of the file.
+// settings has every scalar key of the file, and the lists of texts, in the order of the file.
 var settings = []Setting{
 	{Key: "node.id", Local: true, Usage: "`NAME` this node's name, unique in the cluster and kept in the data directory (default: the host name)"},
 
@@ -88,14 +88,15 @@ var settings = []Setting{
 		Usage: "`LEVEL` use no newer formats than these, to keep the way back to an older release open (default: no limit)"},
 	{Key: "sources.default_group", Usage: "`NAME` group of the sources that name none"},
 	{Key: "sources.unidentified", Usage: "`WHAT` writes that name no source: elect (the client's host is the source), pass (let all through) or reject"},
-	{Key: "sources.tenant", Usage: "`WHAT` accept or ignore the tenant that a request names in X-Scope-OrgID"},
+	{Key: "sources.tenant", Usage: "`WHAT` accept or ignore the tenant that a request names"},
+	{Key: "sources.tenant_headers", Usage: "`HEADERS` in which a request may name its tenant, the first counts; separated by commas, repeatable"},
 	{Key: "sources.request_weight", Usage: "`WHAT` accept or ignore the weight that a request gives its source"},
 	{Key: "sources.failover_timeout", Usage: "`TIME` silence after which a standby takes over"},
 	{Key: "sources.preempt_after", Usage: "`TIME` how long a source of higher weight must send before it takes over"},
 	{Key: "sources.max_lag", Usage: "`TIME` how far the current source may be behind a standby before that takes over"},
 	{Key: "sources.forget_after", Usage: "`TIME` silence after which the buffered requests of a source are dropped"},
 	{Key: "sources.fill", Usage: "store the samples of a standby where the current source has none"},
-	{Key: "sources.fill_max_bytes", Usage: "`SIZE` memory of the leader for fills; a series takes up to 100 bytes"},
+	{Key: "sources.fill_max_bytes", Usage: "`SIZE` memory of the leader for fills; a series takes up to 120 bytes"},
 
 	{Key: "standby.buffer_bytes", Usage: "`SIZE` disk for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
 	{Key: "standby.margin", Usage: "`TIME` how long delivered samples stay in the log for a switchover; more than the longest scrape interval and the sources' remote_timeout"},

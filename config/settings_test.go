@@ -55,7 +55,8 @@ func scalars(c config.Config) (keys []string, values map[string]string) {
 // Each setting has the same value when it is read from a file, set by a flag, and read from the file that Marshal writes.
 func TestSettingsKeepTheirValues(t *testing.T) {
 	// The hash of full is fixed, so keys that are newer than that hash are added here.
-	file := strings.NewReplacer("password: p", "password_file: /p", "max_share:", "retention: 2d, max_share:").Replace(full)
+	file := strings.NewReplacer("password: p", "password_file: /p", "max_share:", "retention: 2d, max_share:",
+		"request_weight:", "tenant_headers: [X-Team]\n  request_weight:").Replace(full)
 	c := mustParse(t, file)
 	out, err := c.Marshal()
 	expect.NoError(t, err)

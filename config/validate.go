@@ -173,16 +173,21 @@ func validateTLS(c *checker) {
 func validateLabels(c *checker) {
 	for i, pair := range c.Sources.Labels {
 		key := "sources.labels[" + strconv.Itoa(i) + "]"
-		for _, l := range [][2]string{{".group", pair.Group}, {".replica", pair.Replica}} {
-			if !model.UTF8Validation.IsValidLabelName(l[1]) || l[1] == model.MetricNameLabel {
-				c.fail(key+l[0], "expected the name of a label, got %q", l[1])
+		names := append(pair.groupLabels(), pair.Replica)
+		for j, name := range names {
+			part := ".group"
+			if j == len(names)-1 {
+				part = ".replica"
+			}
+			if !model.UTF8Validation.IsValidLabelName(name) || name == model.MetricNameLabel {
+				c.fail(key+part, "expected the name of a label, got %q", name)
+			}
+			if name != "" && slices.Contains(names[:j], name) {
+				c.fail(key, "expected two different labels, got %q twice", name)
 			}
 		}
-		if pair.Group == pair.Replica && pair.Group != "" {
-			c.fail(key, "expected two different labels, got %q twice", pair.Group)
-		}
 		if slices.Contains(c.Sources.Labels[:i], pair) {
-			c.fail(key, "expected every pair once, got %q and %q twice", pair.Group, pair.Replica)
+			c.fail(key, "expected every pair once, got %q and %q twice", strings.Join(pair.groupLabels(), ", "), pair.Replica)
 		}
 	}
 }
@@ -194,6 +199,12 @@ func validateSources(c *checker) {
 	}
 	c.requireOneOf("sources.unidentified", s.Unidentified, UnidentifiedElect, UnidentifiedPass, UnidentifiedReject)
 	c.requireOneOf("sources.tenant", s.Tenant, TenantAccept, TenantIgnore)
+	if len(s.TenantHeaders) == 0 {
+		c.fail("sources.tenant_headers", "expected at least one header; to ignore tenants, set sources.tenant: ignore")
+	}
+	for _, name := range s.TenantHeaders {
+		c.validateTenantHeader("sources.tenant_headers", name)
+	}
 	c.requireOneOf("sources.request_weight", s.RequestWeight, WeightAccept, WeightIgnore)
 	c.requirePositive("sources.failover_timeout", s.FailoverTimeout)
 	c.requirePositive("sources.max_lag", s.MaxLag)

@@ -23,6 +23,7 @@ type Destination struct {
 	Protocol      wire.Protocol // the newest version of remote write that the destination gets
 	RemoteTimeout time.Duration // longest time of one attempt
 	Headers       map[string]string
+	TenantHeader  string // the header for the tenant; empty: those in which the senders named it
 	HTTP          config.HTTPClientConfig
 	SigV4         *sigv4.SigV4Config // signs requests for AWS; nil: requests are not signed
 	Relabel       []*relabel.Config
@@ -92,13 +93,15 @@ type target struct {
 	since  time.Time // when this node got these settings
 }
 
-func (d *Destination) newClient(userAgent string, maySend func() error, dial config.DialContextFunc) (*client.Client, error) {
+func (d *Destination) newClient(
+	userAgent string, maySend func() error, dial config.DialContextFunc, sendersHeaders func(tenant string) []string,
+) (*client.Client, error) {
 	if err := d.HTTP.Validate(); err != nil { // Validate also fills in defaults
 		return nil, err
 	}
 	return client.New(client.Options{
 		Name: "remote_write_" + d.Name, URL: d.URL, HTTP: d.HTTP, SigV4: d.SigV4, Headers: d.Headers, UserAgent: userAgent,
 		Timeout: d.RemoteTimeout, BytesPerSecond: d.Queue.MaxBytesPerSecond, MaySend: maySend, Dial: dial,
-		AwaitsTLSFiles: true,
+		AwaitsTLSFiles: true, TenantHeader: d.TenantHeader, SendersHeaders: sendersHeaders,
 	})
 }

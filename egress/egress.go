@@ -115,7 +115,8 @@ func (e *Egress) Load(list []Destination) error {
 		if targets[d.Name] != nil {
 			errs = append(errs, fmt.Errorf("two destinations are named %q", d.Name))
 		}
-		c, err := d.newClient("highlander/"+cmp.Or(e.options.Version, "unknown"), e.options.Node.Lease, e.options.Dial)
+		userAgent := "highlander/" + cmp.Or(e.options.Version, "unknown")
+		c, err := d.newClient(userAgent, e.options.Node.Lease, e.options.Dial, e.options.State.TenantHeaders)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("destination %q: %w", d.Name, err))
 		}

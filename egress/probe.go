@@ -18,7 +18,7 @@ const probeSeries = "highlander_doctor"
 // Probe sends one sample to a destination at once, not through the log. If the destination refuses it, the error has the answer. tooOld
 // says whether the sample was refused only for its time. With the zero time, the request has no series.
 func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (tooOld bool, err error) {
-	c, err := d.newClient("highlander-doctor", nil, nil)
+	c, err := d.newClient("highlander-doctor", nil, nil, nil)
 	if err != nil {
 		return false, err
 	}

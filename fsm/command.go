@@ -28,6 +28,7 @@ const (
 	KindClock         Kind = 14 // times that a wrong clock has left in the state are set back; Level3
 	KindHistory       Kind = 15 // outages of a destination, and the bytes that were sent to it; Level3
 	KindOvertake      Kind = 16 // a cursor jumps to the end of the log, and a lane takes the backlog; Level3
+	KindTenant        Kind = 17 // a sender names its tenant in another header than the usual one; Level4
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -48,6 +49,7 @@ var commands = []fielded{
 	KindClock:         (*ClockOp)(nil),        // clock.go
 	KindHistory:       (*HistoryOp)(nil),      // delivery_history.go
 	KindOvertake:      (*Overtake)(nil),       // overtake.go
+	KindTenant:        (*TenantOp)(nil),       // tenant.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrFeatureLevel is the error of a command that the cluster's feature level does not allow.
-var ErrFeatureLevel = errors.New("the cluster has not agreed on feature level 2 yet")
+var ErrFeatureLevel = errors.New("the cluster has not agreed on the feature level for that yet")
 
 // Operations of ReplayOp.
 const (

@@ -53,6 +53,8 @@ type state struct {
 	retained    retained // what the log keeps for replays; Level2
 
 	histories map[string]DeliveryHistory // by destination; Level3
+
+	tenantHeaders map[string][]string // by tenant, unless it has only UsualTenantHeader; Level4
 }
 
 func newState() state {
@@ -76,6 +78,9 @@ func (s *state) encodeOrDecode(c *codec) {
 	}
 	if c.level3() {
 		codeMapByName(c, &s.histories, (*DeliveryHistory).encodeOrDecode)
+	}
+	if c.level4() {
+		codeMapByName(c, &s.tenantHeaders, codeNames)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

@@ -31,6 +31,12 @@ func (l *leadership) bufferOrWrite(ctx context.Context, rq *request) (a answer, 
 	if err = l.groupGate(rq.from.Group); err != nil { // also for a standby: it would get ahead, take over and be backfilled
 		return a, err
 	}
+	if len(rq.ignored) > 0 {
+		l.ignored.note(rq, l.now())
+	}
+	if err = l.commitTenantHeaders(ctx, rq); err != nil {
+		return a, err
+	}
 	for range attemptsMax {
 		current, epoch, _ := l.state.Current(rq.from.Group)
 		if isStandby := current != "" && current != rq.from.Source; isStandby && !rq.from.NeverCurrent {

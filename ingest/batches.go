@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/switchover"
-	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
 var (
@@ -142,38 +140,6 @@ func (rq *request) awaitBatches(ctx context.Context) (err error) {
 		}
 	}
 	return nil
-}
-
-// scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
-const scrapesMax = 1024
-
-// noteDecoded tells the tracker what the decoded body of a request shows of its source.
-func (rq *request) noteDecoded(counts wire.Counts) {
-	rq.seen.NoteCounts(counts, rq.scan.readUps(), len(rq.body))
-	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
-		rq.seen.NoteSeries(rq.readScrapes(func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
-	}
-}
-
-// readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
-// many, those of the series with the smallest hashes stay, which the tracker watches.
-func (rq *request) readScrapes(isWanted func(*wire.Series) bool) []tracker.Scrape {
-	s := rq.scan
-	s.scrapes = s.scrapes[:0]
-	for i := range s.Series {
-		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
-			continue
-		}
-		series := s.SeriesHash(i, wire.Labels{Pairs: rq.options.sameTarget})
-		s.Times(i, func(ms int64) {
-			if len(s.scrapes) == scrapesMax {
-				slices.SortStableFunc(s.scrapes, func(a, b tracker.Scrape) int { return cmp.Compare(a.Series, b.Series) })
-				s.scrapes = s.scrapes[:scrapesMax/2]
-			}
-			s.scrapes = append(s.scrapes, tracker.Scrape{Series: series, Time: ms})
-		})
-	}
-	return s.scrapes
 }
 
 // requestID returns the id of a request. A source that sends the same body again gets the same id, even if highlander divides the body

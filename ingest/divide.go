@@ -173,6 +173,7 @@ func (rq *request) buildRequestPerSource(shares []share) (parts []request, err e
 				return newAnswerError(tooLarge, "the body is too large to be divided among its sources; send one source in each request")
 			}
 			part := request{options: rq.options, protocol: rq.protocol, client: rq.client, from: owner, body: body.Body}
+			part.tenantHeaders, part.ignored = rq.tenantHeaders, rq.ignored
 			if owner.Source != "" {
 				part.id = newRequestID(hash, part.source())
 			}

@@ -59,8 +59,9 @@ func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (
 
 func (rq *request) forwardedHeader(r *http.Request) http.Header {
 	header := make(http.Header, 8)
-	for _, name := range [...]string{headerTenant, headerGroup, headerSource, headerWeight} {
-		if values := r.Header[name]; len(values) > 0 {
+	for name, values := range r.Header {
+		isOwn := name == headerGroup || name == headerSource || name == headerWeight
+		if isOwn || slices.Contains(rq.options.TenantHeaders, name) || rq.options.whyHeaderIsIgnored(name) != "" {
 			header[name] = values
 		}
 	}

@@ -20,12 +20,14 @@ import (
 
 // request is a write request of one source, on its way through this node. A body that mixes sources becomes several requests.
 type request struct {
-	options  *Options
-	protocol wire.Protocol
-	client   Client
-	from     tracker.Request // the source that URL, headers or labels name
-	received *buffer         // memory of the whole body as received
-	body     []byte          // compressed body, or the part of it that belongs to the source
+	options       *Options
+	protocol      wire.Protocol
+	client        Client
+	from          tracker.Request // the source that URL, headers or labels name
+	tenantHeaders []string        // the headers that name its tenant
+	ignored       []Ignored
+	received      *buffer // memory of the whole body as received
+	body          []byte  // compressed body, or the part of it that belongs to the source
 
 	// Only the leader uses the fields below.
 	id         fsm.RequestID          // set by requestID; the log has batchID instead
@@ -58,7 +60,7 @@ const (
 	paramSource = "highlander_source"
 	paramWeight = "highlander_weight"
 
-	headerTenant = "X-Scope-Orgid" // the header X-Scope-OrgID, as net/http writes it
+	headerTenant = fsm.UsualTenantHeader
 	headerGroup  = "X-Highlander-Group"
 	headerSource = "X-Highlander-Source"
 	headerWeight = "X-Highlander-Weight"
@@ -66,7 +68,7 @@ const (
 
 // identify finds out who has sent a request, and reads its URL and headers: tenant, group and source, and the format of its body. An error
 // names the wrong header or parameter.
-func (rq *request) identify(r *http.Request, forwarded bool) (err error) {
+func (rq *request) identify(r *http.Request, forwarded, keepsTenantHeaders bool) (err error) {
 	o, from := rq.options, &rq.from
 	if r.Method != http.MethodPost {
 		return newAnswerError(badMethod, "writes are POST requests")
@@ -78,7 +80,7 @@ func (rq *request) identify(r *http.Request, forwarded bool) (err error) {
 		return bodyTooLargeError(o)
 	}
 	if !o.IgnoreTenant {
-		from.Group.Tenant, err = readParameterOrHeader(r, "", headerTenant)
+		err = rq.readTenant(r, keepsTenantHeaders)
 	}
 	if err == nil {
 		from.Group.Name, err = readParameterOrHeader(r, paramGroup, headerGroup)
@@ -95,6 +97,7 @@ func (rq *request) identify(r *http.Request, forwarded bool) (err error) {
 	if from.Source != "" && from.Group.Name == "" {
 		from.Group.Name = o.DefaultGroup
 	}
+	rq.findIgnored(r)
 	rq.client = identifyClient(r, forwarded)
 	return nil
 }

@@ -37,6 +37,7 @@ type leadership struct {
 	lines       *rate.Limiter // limits log lines about events that a client can cause very often; see linesPerSecond
 	compression *compression
 	since       time.Time
+	ignored     recentlyIgnored
 
 	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
 	hasLearned bool
@@ -46,6 +47,7 @@ func (h *Handler) newLeadership() *leadership {
 	l := &leadership{
 		Handler: h, counters: newCounters(h), ready: make(chan struct{}), lines: rate.NewLimiter(linesPerSecond, linesBurst),
 		compression: newCompression(h.state), since: h.now(), learning: make(chan struct{}, 1),
+		ignored: recentlyIgnored{byName: map[string]Ignored{}},
 	}
 	l.tracker = tracker.New(h.standbys.LatestArrival(), tracker.Deps{
 		State: h.state, Now: h.now, Options: func() *tracker.Options { return &h.options.Load().tracked }, AnswerTime: commitTimeout,
@@ -277,6 +279,18 @@ func (h *Handler) PartialSources() []PartialSource {
 
 // NameConflict describes several servers of a group that send under one name, or without a name.
 type NameConflict = tracker.NameConflict
+
+// DifferingLabel is a label that tells servers of one group apart.
+type DifferingLabel = tracker.DifferingLabel
+
+// DifferingLabels returns such a label for each group in which this node has found one as the leader. That is a hint for
+// the explanation of a problem, and proves nothing.
+func (h *Handler) DifferingLabels() map[fsm.GroupID]DifferingLabel {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.DifferingLabels()
+	}
+	return nil
+}
 
 // NameConflictsAfter is how long a new leader needs to find every name conflict.
 const NameConflictsAfter = tracker.NameConflictsAfter

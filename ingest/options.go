@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -20,9 +21,10 @@ const (
 type Options struct {
 	Pairs         []wire.Pair // labels that name the group and source of a series; the source's label is removed
 	DefaultGroup  string
-	Unidentified  string // what happens to series that name no source: Elect, Pass or Reject
-	IgnoreTenant  bool   // ignore the tenant that a request names
-	RequestWeight bool   // accept the weight that a request names
+	Unidentified  string   // what happens to series that name no source: Elect, Pass or Reject
+	IgnoreTenant  bool     // ignore the tenant that a request names
+	TenantHeaders []string // the first of them that a request has names its tenant; if empty, X-Scope-OrgID
+	RequestWeight bool     // accept the weight that a request names
 	Policy        fsm.Policy
 	Override      func(fsm.GroupID, fsm.Policy) fsm.Policy // returns the policy of a group, made from the general policy; if nil, every group has the general policy
 	ForgetAfter   time.Duration                            // how long a source must be silent until the leader forgets it
@@ -62,6 +64,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
 	setDefault(&o.FillBytes, 256<<20)
+	o.TenantHeaders = canonicalHeaders(o.TenantHeaders)
 	o.Policy.RequestWeight = o.RequestWeight
 	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
@@ -73,6 +76,19 @@ func (o Options) withDefaults() Options {
 		MaxSources: o.MaxSources, MaxTenantSources: tenantSourcesMax,
 	}
 	return o
+}
+
+// canonicalHeaders returns the tenant headers as net/http writes them, each once.
+func canonicalHeaders(names []string) (canonical []string) {
+	for _, name := range names {
+		if name = http.CanonicalHeaderKey(name); !slices.Contains(canonical, name) {
+			canonical = append(canonical, name)
+		}
+	}
+	if len(canonical) == 0 {
+		return []string{headerTenant}
+	}
+	return canonical
 }
 
 func setDefault[T comparable](to *T, value T) {

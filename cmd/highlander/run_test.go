@@ -102,7 +102,7 @@ var sample = map[string]string{
 	"sources.default_group": "g", "sources.unidentified": "pass", "sources.tenant": "ignore", "sources.request_weight": "ignore", "sources.failover_timeout": "20s",
 	"sources.preempt_after": "5s", "sources.max_lag": "2m", "sources.forget_after": "2h", "standby.buffer_bytes": "1MiB", "standby.margin": "2m",
 	"standby.clock_skew_guard": "1s", "web.external_url": "https://ops.example/h", "web.route_prefix": "/p",
-	"web.deprecated_names": "false", "cluster.max_feature_level": "1",
+	"web.deprecated_names": "false", "cluster.max_feature_level": "1", "sources.tenant_headers": "X-A,X-B",
 	"sources.fill": "false", "sources.fill_max_bytes": "1GiB",
 }
 

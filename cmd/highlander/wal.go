@@ -206,6 +206,7 @@ var (
 		fsm.KindWindow:        "window",
 		fsm.KindHistory:       "history",
 		fsm.KindOvertake:      "overtake",
+		fsm.KindTenant:        "tenant",
 		fsm.KindClock:         "clock",
 	}
 )

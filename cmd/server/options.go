@@ -48,6 +48,7 @@ func ingestOptions(c *config.Config) ingest.Options {
 		DefaultGroup:  c.Sources.DefaultGroup,
 		Unidentified:  c.Sources.Unidentified,
 		IgnoreTenant:  c.Sources.Tenant == config.TenantIgnore,
+		TenantHeaders: c.Sources.TenantHeaders,
 		RequestWeight: c.Sources.RequestWeight == config.WeightAccept,
 		Policy: fsm.Policy{
 			FailoverTimeout: time.Duration(c.Sources.FailoverTimeout),
@@ -133,6 +134,7 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 		Protocol:      protocol,
 		RemoteTimeout: time.Duration(r.RemoteTimeout),
 		Headers:       r.Headers,
+		TenantHeader:  r.TenantHeader,
 		HTTP:          r.HTTP,
 		SigV4:         r.SigV4,
 		Relabel:       r.WriteRelabelConfigs,

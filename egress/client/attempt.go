@@ -114,9 +114,7 @@ func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request 
 	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(t.body)), nil }
 	req.Body, _ = req.GetBody()
 	req.ContentLength = int64(len(t.body))
-	if t.request.Tenant != "" && !t.client.tenanted {
-		req.Header.Set(headerTenant, t.request.Tenant)
-	}
+	t.client.setTenant(req.Header, t.request.Tenant)
 	req.Header.Set("Content-Encoding", t.encoding)
 	switch {
 	case t.request.Protocol == wire.V2:

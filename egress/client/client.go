@@ -34,6 +34,10 @@ type Options struct {
 	Headers   map[string]string
 	UserAgent string
 	Timeout   time.Duration // longest time of one attempt, without its waits for bandwidth; zero means 30 s
+	// TenantHeader names the tenant of a request. If it is empty, the headers that SendersHeaders returns do, in their
+	// canonical form. Without both, X-Scope-OrgID does.
+	TenantHeader   string
+	SendersHeaders func(tenant string) []string
 	// BytesPerSecond limits the bodies of all requests together, as they are sent; zero means no limit.
 	BytesPerSecond int64
 	// MaySend is called before each attempt, and after each wait for bandwidth. If it returns an error, nothing more

@@ -121,13 +121,13 @@ func (o Options) withoutCredentials() Options {
 	}
 	o.HTTP.TLSConfig.ServerName = ""
 	for name, value := range all.Headers {
-		if http.CanonicalHeaderKey(name) == headerTenant {
+		if http.CanonicalHeaderKey(name) == all.tenantHeader() {
 			o.Headers[name] = value
 		}
 	}
 	if all.HTTP.HTTPHeaders != nil {
 		for name, header := range all.HTTP.HTTPHeaders.Headers {
-			if http.CanonicalHeaderKey(name) == headerTenant {
+			if http.CanonicalHeaderKey(name) == all.tenantHeader() {
 				o.HTTP.HTTPHeaders = &config.Headers{Headers: map[string]config.Header{name: header}}
 			}
 		}

@@ -90,8 +90,8 @@ func newSecrets(o Options) (s secrets, tenanted bool) {
 			s.headers[http.CanonicalHeaderKey(name)] = true
 		}
 	}
-	tenanted = s.headers[headerTenant]
-	delete(s.headers, headerTenant)
+	tenanted = s.headers[o.tenantHeader()]
+	delete(s.headers, o.tenantHeader())
 	if u, err := url.Parse(o.URL); err == nil {
 		for name, values := range u.Query() {
 			for _, value := range values {

@@ -10,8 +10,10 @@ import (
 // changes. So a label that is not configured costs one look into a table.
 type identityLabels struct {
 	pairs []Pair
-	names []watched
-	table [watchSlots]uint16 // for each slot (see slotOfName), the position in names of its first name, counted from 1; 0 if the slot is empty
+	// A series' values are kept in places: for each pair those of its group labels, then that of its replica label.
+	places []placesOfPair
+	names  []watched
+	table  [watchSlots]uint16 // for each slot (see slotOfName), the position in names of its first name, counted from 1; 0 if the slot is empty
 }
 
 // watched is the name of a configured group or replica label.
@@ -20,13 +22,13 @@ type watched struct {
 	prefix  uint64
 	next    uint16 // position in names of the next name with the same slot, counted from 1; 0 if there is none
 	replica bool   // the name of a replica label, which is removed from each series
-	uses    []use
+	places  []int
 }
 
-type use struct {
-	pair    int
-	replica bool
-}
+type placesOfPair struct{ firstGroup, replica int }
+
+// groupSeparator stands between the names in Pair.Group.
+const groupSeparator = "\xff"
 
 const watchSlots = 64
 
@@ -38,13 +40,24 @@ func (m *identityLabels) setPairs(l Labels) {
 		return
 	}
 	*m = identityLabels{pairs: slices.Clone(l.Pairs)}
-	for i, p := range m.pairs {
-		m.addName(p.Group, use{i, false})
-		m.addName(p.Replica, use{i, true})
+	for _, p := range m.pairs {
+		first, groups := m.countPlaces(), strings.Split(p.Group, groupSeparator)
+		for i, name := range groups {
+			m.addName(name, first+i, false)
+		}
+		m.addName(p.Replica, first+len(groups), true)
+		m.places = append(m.places, placesOfPair{first, first + len(groups)})
 	}
 }
 
-func (m *identityLabels) addName(name string, u use) {
+func (m *identityLabels) countPlaces() int {
+	if len(m.places) == 0 {
+		return 0
+	}
+	return m.places[len(m.places)-1].replica + 1
+}
+
+func (m *identityLabels) addName(name string, place int, isReplica bool) {
 	i := slices.IndexFunc(m.names, func(w watched) bool { return w.name == name })
 	if i < 0 {
 		if name == "" {
@@ -56,8 +69,8 @@ func (m *identityLabels) addName(name string, u use) {
 		m.names = append(m.names, watched{name: name, prefix: prefix, next: m.table[slot]})
 		m.table[slot] = uint16(i + 1)
 	}
-	m.names[i].uses = append(m.names[i].uses, u)
-	m.names[i].replica = m.names[i].replica || u.replica
+	m.names[i].places = append(m.names[i].places, place)
+	m.names[i].replica = m.names[i].replica || isReplica
 }
 
 // find returns the configured label name that equals b[off:off+n], or nil.
@@ -99,13 +112,14 @@ func firstEightBytes(b []byte, off, n int) uint64 {
 
 // foundLabels holds the values of the group and replica labels of one series.
 type foundLabels struct {
-	values  [][2]span // for each configured pair: value of the group label, value of the replica label
+	values  []span // by place
+	joined  []byte // the name of a group that has several labels
 	touched bool
 }
 
-func (n *foundLabels) reset(pairs int) {
-	if n.touched || len(n.values) != pairs {
-		n.values = slices.Grow(n.values[:0], pairs)[:pairs]
+func (n *foundLabels) reset(places int) {
+	if n.touched || len(n.values) != places {
+		n.values = slices.Grow(n.values[:0], places)[:places]
 		clear(n.values)
 		n.touched = false
 	}
@@ -114,26 +128,38 @@ func (n *foundLabels) reset(pairs int) {
 // noteValue stores the value of a group or replica label for each pair that has this label.
 func (n *foundLabels) noteValue(w *watched, value span) {
 	n.touched = true
-	for _, u := range w.uses {
-		if u.replica {
-			n.values[u.pair][1] = value
-		} else {
-			n.values[u.pair][0] = value
-		}
+	for _, place := range w.places {
+		n.values[place] = value
 	}
 }
 
 // identity returns the group and source of a series. They come from the first pair whose replica label has a value. A label with an empty
 // value counts as missing.
-func (n *foundLabels) identity(raw []byte) Identity {
+func (n *foundLabels) identity(raw []byte, pairs []placesOfPair) Identity {
 	if n.touched {
-		for _, v := range n.values {
-			if v[1].len() > 0 {
-				return Identity{stringView(raw[v[0].start:v[0].end]), stringView(raw[v[1].start:v[1].end])}
+		for _, p := range pairs {
+			if replica := n.values[p.replica]; replica.len() > 0 {
+				return Identity{n.groupOf(raw, n.values[p.firstGroup:p.replica]), stringView(raw[replica.start:replica.end])}
 			}
 		}
 	}
 	return Identity{}
+}
+
+// groupOf returns the name of the group with these values of its labels. It is valid until the next call.
+func (n *foundLabels) groupOf(raw []byte, values []span) string {
+	if len(values) == 1 {
+		return stringView(raw[values[0].start:values[0].end])
+	}
+	n.joined = n.joined[:0]
+	for _, v := range values {
+		if v.len() > 0 && len(n.joined) > 0 {
+			n.joined = append(n.joined, '/')
+		}
+		value := raw[v.start:v.end]
+		n.joined = append(n.joined, value[:min(len(value), identityBytesMax)]...)
+	}
+	return stringView(n.joined)
 }
 
 // findOrAddIdentity returns the index of a group and source in Request.Identities, and adds them if they are new. Usually the series before

@@ -3,7 +3,8 @@ package wire
 import "unsafe"
 
 // Pair names the two labels that say where a series comes from: its group, and the replica (source) within the group. A pair matches a
-// series whose replica label has a value.
+// series whose replica label has a value. Group may have several names, with the byte 0xff between them. Then the group is
+// the values of those that the series has, with a slash between them.
 type Pair struct{ Group, Replica string }
 
 // Labels says which labels name the group and source of a series. Of several pairs that match, the first counts. The replica labels of all

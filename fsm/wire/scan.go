@@ -156,7 +156,7 @@ func (s *scanner) readSeries(field *fields) error {
 	series := &r.Series[len(r.Series)-1]
 	*series = Series{head: int32(field.head), start: int32(field.start), end: int32(field.end), from: int32(len(r.replicas)), canonical: true}
 	series.Counts.Series = 1
-	s.named.reset(len(s.matcher.pairs))
+	s.named.reset(s.matcher.countPlaces())
 	var c labelCheck
 	f := field.nested()
 	switch {
@@ -275,7 +275,7 @@ func (s *scanner) checkMetadataRef(series *Series, c *labelCheck, ref uint32) {
 // not count, because storages refuse an empty series.
 func (s *scanner) finishSeries(series *Series) (err error) {
 	r := s.r
-	series.Identity, err = s.findOrAddIdentity(s.named.identity(r.raw))
+	series.Identity, err = s.findOrAddIdentity(s.named.identity(r.raw, s.matcher.places))
 	switch {
 	case err != nil:
 		return err

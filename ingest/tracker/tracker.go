@@ -71,6 +71,7 @@ type group struct {
 	searched  time.Time        // when a search for silent sources of the group last found none
 	gapWait   gapWait
 	targets   comparedTargets
+	labels    labelSurvey
 	// knownRound is the shortest scrape interval of the current source, by the metric `up`. seriesRound is the shortest
 	// distance between two samples of any series. Both are 0 until one has come twice.
 	knownRound, seriesRound time.Duration

@@ -52,10 +52,12 @@ var (
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
 		{"feature_level_held", findLevelHeld, ""},
 		{"fills_limited", findFillsLimited, ""},
+		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
 		{api.KindDropped, findSamplesDropped, ""},
 		{api.KindTooOld, findSamplesTooOld, ""},
+		{"sender_option_ignored", findSenderOptionIgnored, ""},
 		{"series_refused", findSeriesRefused, ""},
 		{"share_used_up", findShareUsedUp, "the log has room for %s again"},
 		{"source_behind", findSourceBehind, ""},
@@ -121,6 +123,8 @@ type Observation struct {
 	Partials          []ingest.PartialSource
 	Fills             []ingest.FillStatus
 	NameConflicts     []ingest.NameConflict
+	DifferingLabels   map[fsm.GroupID]ingest.DifferingLabel
+	Ignored           []ingest.Ignored
 	Past              Past
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
 	NodeClockAhead time.Duration

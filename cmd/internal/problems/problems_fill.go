@@ -28,13 +28,13 @@ func reportLackingSources(l *Observation, report func(api.Problem)) (explained m
 				effect = fmt.Sprintf("The samples of %s fill the holes, but recording rules and alerts are those of %s "+
 					"while it is current.", lack.Other, lack.Source)
 			}
-			report(api.Problem{
+			report(l.explainByLabel(api.Problem{
 				Subject: SubjectOf(f.Group, lack.Source),
 				Text: fmt.Sprintf("Source %s of %s lacks targets%s that %s scrapes",
 					lack.Source, GroupText(f.Group), jobsText(lack.Jobs), lack.Other),
 				Detail: text.Count(lack.Targets, "target"),
 				Action: fmt.Sprintf("Look at the Targets page of Prometheus %s. %s", lack.Source, effect),
-			})
+			}, f.Group))
 		}
 	}
 	return explained
@@ -71,7 +71,12 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 			Action: "If they are shards or sites, give each shard and each site a group of its own: highlander_group in " +
 				"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages.",
 		}
-		if len(f.Lacks) == 0 {
+		if len(f.Strangers) > 0 {
+			p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later",
+				GroupText(f.Group), text.List(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
+			p.Action = "Give each server, shard or site a group of its own: highlander_group in the URL. If they are a pair, name " +
+				"the label that tells them apart as replica in sources.labels."
+		} else if len(f.Lacks) == 0 {
 			p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored",
 				GroupText(f.Group))
 			p.Action = "If a label tells the servers of a pair apart, name it as replica label in sources.labels. If they are " +
@@ -82,7 +87,23 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 			details = append(details, fmt.Sprintf("%s lacks %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
 		}
 		p.Detail = strings.Join(details, "; ")
-		report(p)
+		report(l.explainByLabel(p, f.Group))
+	}
+}
+
+// findGroupLacksUp finds groups with a standby whose sources do not send the metric `up`.
+func findGroupLacksUp(l *Observation, report func(api.Problem)) {
+	for _, f := range l.Fills {
+		if f.LacksUp {
+			report(api.Problem{
+				Subject: SubjectOf(f.Group, ""),
+				Text: fmt.Sprintf("The sources of %s do not send the metric up: missed scrapes are not filled, and a source "+
+					"that loses targets is not replaced", GroupText(f.Group)),
+				Action: "Keep up and scrape_* in the write_relabel_configs of the sources; if they cost money, drop them in those of " +
+					"highlander. If a target's own label cluster has made this group, name the group in the URL. To do without: " +
+					"fill: false in sources.overrides.",
+			})
+		}
 	}
 }
 

@@ -233,6 +233,20 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a replica label stays", "sources_differ", api.Warning, "The sources of group prod hardly share a series", "sources.labels", func(l *Observation) {
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Differ: true, SharesFewSeries: true}}
 		}},
+		{"single servers in one group", "sources_differ", api.Warning, "The sources of group prod are no replicas of each other, so all that b sends is stored too", "a group of its own", func(l *Observation) {
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Differ: true, Strangers: []string{"b"}}}
+		}},
+		{"two clusters in one group", "source_partial", api.Warning, "Source a of group monitoring/k8s lacks targets that b scrapes. Its servers differ in the label cluster (east, west)", "{group: [cluster, prometheus], replica: prometheus_replica}", func(l *Observation) {
+			id := fsm.GroupID{Name: "monitoring/k8s"}
+			l.Fills = []ingest.FillStatus{{Group: id, Lacks: []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5}}}}
+			l.DifferingLabels = map[fsm.GroupID]ingest.DifferingLabel{id: {Name: "cluster", Values: []string{"east", "west"}}}
+		}},
+		{"an allow-list leaves out up", "group_lacks_up", api.Warning, "The sources of group prod do not send the metric up", "Keep up and scrape_*", func(l *Observation) {
+			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, LacksUp: true}}
+		}},
+		{"a parameter for the storage", "sender_option_ignored", api.Warning, "The URL parameter extra_label of a sender is ignored", "external_labels", func(l *Observation) {
+			l.Ignored = []ingest.Ignored{{Name: "extra_label", IsParameter: true, Reason: ingest.IgnoredForStorage, Host: "h"}}
+		}},
 		{"too many series for fills", "fills_limited", api.Warning, "Some series of group prod get no fills", "sources.fill_max_bytes", func(l *Observation) {
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, IsFull: true}}
 		}},

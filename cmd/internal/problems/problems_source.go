@@ -10,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
 )
 
 const (
@@ -189,7 +190,7 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 			effect = "they scrape different targets, and none of them has a standby"
 			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url."
 		}
-		report(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action})
+		report(l.explainByLabel(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action}, c.Group))
 	}
 }
 
@@ -202,11 +203,15 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		effect := "they are treated as one source, and each sample is stored twice or more"
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
 			effect = fmt.Sprintf("they are treated as sources of %s, and only %s is let through", GroupText(c.Group), l.Groups[i].Current)
+			if slices.ContainsFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == c.Group && len(f.Strangers) > 0 }) {
+				effect = fmt.Sprintf("they are treated as sources of %s, though they are no replicas. All are stored, some later",
+					GroupText(c.Group))
+			}
 		}
-		report(api.Problem{
+		report(l.explainByLabel(api.Problem{
 			Subject: SubjectOf(c.Group, c.Source), Action: namingAdvice,
 			Text: fmt.Sprintf("Several servers without a name send from %s: %s", text.List(c.Hosts), effect),
-		})
+		}, c.Group))
 	}
 }
 

@@ -23,7 +23,7 @@ var destinations = []string{"lts", "down", "remote"}
 func foundNode(t *testing.T) *node {
 	n := &node{t: t, dir: t.TempDir(), state: fsm.New(fsm.Options{})}
 	n.entries = []*raft.Log{expect.Value(cluster.FoundAlone(n.dir, "n1", "127.0.0.1:6746"))}
-	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level4})
 	return n
 }
 
@@ -58,6 +58,7 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.ReplayOp{Op: fsm.OpCancel, Destination: "lts"})
 	n.apply(&fsm.DestinationOp{Op: fsm.OpForget, Name: "gone"})
 
+	n.apply(&fsm.TenantOp{Tenant: "team", Header: "Thanos-Tenant"})
 	n.send(team, "t", 1)
 	n.send(prod, "a", 1)
 	n.pass(1, func(m *fsm.CursorMove) { m.Deferred = map[string]fsm.Backlog{"team": one} })
@@ -131,6 +132,7 @@ func TestOnlyTheFirstStartCompletesARepair(t *testing.T) {
 	n.damage(5) // registers the destination that is down
 	expect.Value(repair.Run(t.Context(), n.options()))
 	expect.Equal(t, "added at the first start", fmt.Sprint(expect.Value(repair.Complete(t.Context(), n.options(destinations...)))), "[down]")
+	expect.Equal(t, "headers of a tenant", fmt.Sprint(n.reopen().state.TenantHeaders("team")), "[X-Scope-Orgid Thanos-Tenant]")
 	expect.Equal(t, "added at a later one", len(expect.Value(repair.Complete(t.Context(), n.options("new")))), 0)
 }
 

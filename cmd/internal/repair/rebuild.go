@@ -40,6 +40,7 @@ func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, no
 	b := &builder{old: old, log: log, now: now, term: first.Term, last: first.Index, pending: []*raft.Log{first}}
 	b.state = fsm.New(fsm.Options{Fatal: func(err error) { b.err = cmp.Or(b.err, err) }})
 	b.writeSettings()
+	b.writeTenants()
 	b.writeDestinations()
 	_, _, err := wal.Salvage(old.logDir, func(e wal.Entry) error {
 		if batch, err := fsm.DecodeBatch(e.Data); err == nil && e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
@@ -90,6 +91,21 @@ func (b *builder) writeSettings() {
 	}
 	if r := b.old.retention; b.old.level >= fsm.Level2 {
 		b.require(&fsm.Retention{Duration: r.Duration, MaxBytes: r.MaxBytes, Time: b.now})
+	}
+}
+
+// writeTenants writes the headers of the tenants that have other ones than the usual.
+func (b *builder) writeTenants() {
+	tenants := maps.Clone(b.old.tenants)
+	for _, g := range b.old.state.Groups() {
+		tenants[g.ID.Tenant] = true
+	}
+	for _, tenant := range slices.Sorted(maps.Keys(tenants)) {
+		if headers := b.old.state.TenantHeaders(tenant); !slices.Equal(headers, []string{fsm.UsualTenantHeader}) {
+			for _, header := range headers {
+				b.require(&fsm.TenantOp{Tenant: tenant, Header: header, Time: b.now})
+			}
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -33,6 +34,7 @@ type survey struct {
 	destinations map[string]*fsm.Destination
 	reached      map[string]reach // by destination, from the cursor commands after that moment
 	notAccepted  map[uint64]bool  // indexes of batches
+	tenants      map[string]bool  // of the accepted batches
 	level        uint64           // the feature level of the cluster, or the least that its batches need
 	retention    fsm.Retention
 	lost         []gap
@@ -49,7 +51,8 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	}
 	s := &survey{
 		logDir: filepath.Join(dir, "wal"), nodes: cluster.NodesOf(meta.Configuration), snapshot: meta.Index,
-		lastTerm: meta.Term, isExact: true, notAccepted: map[uint64]bool{}, reached: map[string]reach{},
+		lastTerm: meta.Term, isExact: true, notAccepted: map[uint64]bool{}, tenants: map[string]bool{},
+		reached: map[string]reach{},
 	}
 	s.state = fsm.New(fsm.Options{Fatal: func(err error) { s.failure = err }})
 	if s.snapshot > 0 {
@@ -136,6 +139,7 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 			s.notAccepted[e.Index] = true
 		} else {
 			s.noteBatch(&b)
+			s.tenants[strings.Clone(b.Group.Tenant)] = true
 		}
 		if b.IsZstd() || b.Flags&fsm.FlagFill != 0 {
 			s.level = fsm.Level2

@@ -173,6 +173,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.HoldsRefused = f.deps.State.FeatureLevel() >= fsm.Level2
 	l.Registering, l.Destinations, l.Drops = f.deps.Egress.Registering(), f.deps.Egress.Status(), f.drops
 	l.Rejection, l.OversizedBacklogs, l.Shares = f.deps.Gate.Rejection(), f.deps.Gate.ListOversizedBacklogs(), f.deps.Gate.Shares()
+	l.DifferingLabels, l.Ignored = f.deps.Ingest.DifferingLabels(), f.deps.Ingest.RecentlyIgnored()
 	l.Fills, l.NodeClockAhead = f.deps.Ingest.Fills(), f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

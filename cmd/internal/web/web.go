@@ -64,6 +64,13 @@ const (
 	readersOfOne = 8
 )
 
+// adviseOnVminsertPath answers a sender that has kept the path of a VictoriaMetrics cluster, which names an account.
+func adviseOnVminsertPath(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "highlander takes writes at /api/v1/write. Put vminsert's path, with its account, into the url of the destination. "+
+		"For several accounts, use /insert/multitenant/prometheus/api/v1/write there, and give each sender the external label "+
+		"vm_account_id.", http.StatusNotFound)
+}
+
 func (h *webHandler) routes() http.Handler {
 	mux := http.NewServeMux()
 	metrics := deprecated.WithMetrics(h.deps.Registry, func() bool { return h.deps.Config().Web.DeprecatedNames })
@@ -79,6 +86,7 @@ func (h *webHandler) routes() http.Handler {
 	} {
 		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, port.BuildOneAtATime(handler)))
 	}
+	mux.HandleFunc("POST /insert/", adviseOnVminsertPath)
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, "highlander is healthy.")
 	})

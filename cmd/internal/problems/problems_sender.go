@@ -1,0 +1,66 @@
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// findSenderOptionIgnored finds headers and URL parameters that a storage would have obeyed.
+func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
+	for _, item := range l.Ignored {
+		name := strings.Map(replaceUnprintable, item.Name)
+		what, advice := "header", "Set it under headers of the destination, and remove it from the sender."
+		if item.IsParameter {
+			what, advice = "URL parameter", "Add it to the url of the destination, and remove it from the sender."
+		}
+		switch {
+		case item.Reason == ingest.IgnoredUnknown:
+			advice = "Check its spelling: highlander knows highlander_group, highlander_source and highlander_weight, " +
+				"and the headers X-Highlander-Group, X-Highlander-Source and X-Highlander-Weight."
+		case item.Reason == ingest.IgnoredNotListed:
+			advice = "Tenants that differ only in it are merged. Add it to sources.tenant_headers."
+		case item.Reason == ingest.IgnoredOtherTenant:
+			advice = "The request names two tenants, and the first of sources.tenant_headers counts. Remove one of the headers."
+		case item.Reason == ingest.IgnoredBelowLevel:
+			advice = "Tenants that differ only in it are merged. It needs feature level 4: upgrade all nodes, and remove " +
+				"cluster.max_feature_level."
+		case strings.HasPrefix(name, "extra_label"):
+			advice = "Put the label into external_labels of the sender. If all senders have the same, add it to the url of the destination."
+		}
+		report(api.Problem{
+			Subject: name, Text: fmt.Sprintf("The %s %s of a sender is ignored, and does not reach the storage", what, name),
+			Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)), Action: advice,
+		})
+	}
+}
+
+// explainByLabel adds to a problem of a group that some label tells its servers apart, if one does. That is the likely
+// cause then, so the action changes too.
+func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Problem {
+	label, isFound := l.DifferingLabels[group]
+	if !isFound {
+		return p
+	}
+	name := strings.Map(replaceUnprintable, label.Name)
+	values := slices.Clone(label.Values)
+	for i := range values {
+		values[i] = strings.Map(replaceUnprintable, values[i])
+	}
+	p.Text += fmt.Sprintf(". Its servers differ in the label %s (%s)", name, strings.Join(values, ", "))
+	entry := fmt.Sprintf("{group: %s, replica: LABEL}", name)
+	if strings.Contains(group.Name, "/") { // the Prometheus Operator's NAMESPACE/NAME
+		entry = fmt.Sprintf("{group: [%s, prometheus], replica: prometheus_replica}", name)
+	}
+	ofSites := fmt.Sprintf("give each a group of its own: ?highlander_group=%s in its remote_write url, or %s in sources.labels.",
+		text.Name(cmp.Or(values[0], "NAME")), entry)
+	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s If it tells the servers of a pair apart, name it as replica in "+
+		"sources.labels.", name, ofSites)
+	return p
+}

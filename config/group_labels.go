@@ -1,0 +1,41 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// groupSeparator stands between the names in LabelPair.Group, as in wire.Pair. It is not valid UTF-8, so no name has it.
+const groupSeparator = "\xff"
+
+func (p LabelPair) groupLabels() []string { return strings.Split(p.Group, groupSeparator) }
+
+// MarshalYAML writes several group labels as a list.
+func (p LabelPair) MarshalYAML() (any, error) {
+	type plain LabelPair
+	if !strings.Contains(p.Group, groupSeparator) {
+		return plain(p), nil
+	}
+	return struct {
+		Group   []string `yaml:"group,flow"`
+		Replica string   `yaml:"replica"`
+	}{p.groupLabels(), p.Replica}, nil
+}
+
+func isListOfGroupLabels(n *yaml.Node, key string) bool {
+	return n.Kind == yaml.SequenceNode && indices.ReplaceAllString(key, "") == "sources.labels.group"
+}
+
+// decodeGroupLabels returns the names in a list as a value of LabelPair.Group.
+func (d *decoder) decodeGroupLabels(list *yaml.Node, key string) string {
+	names := make([]string, len(list.Content))
+	for i, item := range list.Content {
+		if item = resolveAlias(item); item.Kind != yaml.ScalarNode {
+			d.addError(item.Line, fmt.Sprintf("%s[%d]", key, i), "expected the name of a label, got %s", describeValue(item, key))
+		}
+		names[i] = item.Value
+	}
+	return strings.Join(names, groupSeparator)
+}

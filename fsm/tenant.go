@@ -1,0 +1,78 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// UsualTenantHeader is X-Scope-OrgID, as net/http writes it. It names each tenant for which the state has no headers.
+const UsualTenantHeader = "X-Scope-Orgid"
+
+// tenantHeadersMax bounds the headers of one tenant. The oldest one makes room.
+const tenantHeadersMax = 8
+
+// TenantOp notes that a sender names its tenant in a header, so that the destinations get the tenant in that header too.
+// It comes before the sender's first batch. It needs Level4.
+type TenantOp struct {
+	Tenant string `json:"tenant"`
+	Header string `json:"header"`
+	Time   int64  `json:"time"`
+}
+
+func (o *TenantOp) encodeOrDecode(c *codec) {
+	c.names(&o.Tenant, &o.Header)
+	c.require(o.Tenant != "" && o.Header != "", "no tenant or no header")
+	c.ints(&o.Time)
+}
+
+func (o *TenantOp) applyTo(s *state, _ uint64) error {
+	if s.featureLevel < Level4 {
+		return fmt.Errorf("header of a tenant: %w", ErrFeatureLevel)
+	}
+	headers, isKnown := s.tenantHeaders[o.Tenant]
+	if !isKnown {
+		inUse := s.tenantsWithGroups()
+		if len(s.tenantHeaders) >= GroupsMax {
+			maps.DeleteFunc(s.tenantHeaders, func(tenant string, _ []string) bool { return !inUse[tenant] })
+		}
+		if len(s.tenantHeaders) >= GroupsMax {
+			return fmt.Errorf("header of tenant %q: %w: %d tenants", o.Tenant, ErrLimit, GroupsMax)
+		}
+		if inUse[o.Tenant] { // its batches so far came with the usual header
+			headers = []string{UsualTenantHeader}
+		}
+	}
+	if !slices.Contains(headers, o.Header) { // readers keep the old list, so it must not change
+		headers = slices.Concat(headers[max(0, len(headers)+1-tenantHeadersMax):], []string{o.Header})
+	}
+	if s.tenantHeaders == nil {
+		s.tenantHeaders = map[string][]string{}
+	}
+	s.tenantHeaders[o.Tenant] = headers
+	return nil
+}
+
+func (s *state) tenantsWithGroups() map[string]bool {
+	tenants := map[string]bool{}
+	for id := range s.groups.byID {
+		tenants[id.Tenant] = true
+	}
+	return tenants
+}
+
+func codeNames(names *[]string, c *codec) {
+	codeList(c, names, func(name *string, c *codec) { c.names(name) })
+}
+
+var usualTenantHeaders = []string{UsualTenantHeader}
+
+// TenantHeaders returns the headers in which senders have named a tenant. The caller must not change the list.
+func (f *FSM) TenantHeaders(tenant string) []string {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if headers, isKnown := f.state.tenantHeaders[tenant]; isKnown {
+		return headers
+	}
+	return usualTenantHeaders
+}

@@ -1,0 +1,71 @@
+package ingest
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// This file reads what the tracker wants to know from the decoded body of a request.
+
+// scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
+const scrapesMax = 1024
+
+// noteDecoded tells the tracker what the decoded body of a request shows of its source.
+func (rq *request) noteDecoded(counts wire.Counts) {
+	rq.seen.NoteCounts(counts, rq.scan.readUps(), len(rq.body))
+	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
+		rq.seen.NoteSeries(rq.readScrapes(func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
+	}
+	if rq.seen.NeedsLabels() {
+		if common, hasSeries := rq.readCommonLabels(); hasSeries {
+			rq.seen.NoteLabels(common, rq.client.host)
+		}
+	}
+}
+
+// readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
+// many, those of the series with the smallest hashes stay, which the tracker watches.
+func (rq *request) readScrapes(isWanted func(*wire.Series) bool) []tracker.Scrape {
+	s := rq.scan
+	s.scrapes = s.scrapes[:0]
+	for i := range s.Series {
+		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
+			continue
+		}
+		series := s.SeriesHash(i, wire.Labels{Pairs: rq.options.sameTarget})
+		s.Times(i, func(ms int64) {
+			if len(s.scrapes) == scrapesMax {
+				slices.SortStableFunc(s.scrapes, func(a, b tracker.Scrape) int { return cmp.Compare(a.Series, b.Series) })
+				s.scrapes = s.scrapes[:scrapesMax/2]
+			}
+			s.scrapes = append(s.scrapes, tracker.Scrape{Series: series, Time: ms})
+		})
+	}
+	return s.scrapes
+}
+
+// seriesForLabels is how many series stand for all of a request in readCommonLabels.
+const seriesForLabels = 8
+
+// readCommonLabels returns the labels that the series of a request share, without the replica labels. They are parts of the body.
+func (rq *request) readCommonLabels() (common []wire.Label, hasSeries bool) {
+	s := rq.scan
+	var labels []wire.Label
+	for i := 0; i < len(s.Series); i += len(s.Series)/seriesForLabels + 1 {
+		switch {
+		case s.Series[i].Reason != "":
+		case !hasSeries:
+			common, hasSeries = s.Labels(i, nil), true
+		default:
+			labels = s.Labels(i, labels[:0])
+			common = slices.DeleteFunc(common, func(l wire.Label) bool { return !slices.Contains(labels, l) })
+		}
+		common = common[:min(len(common), 64)] // the search above is quadratic
+	}
+	return slices.DeleteFunc(common, func(l wire.Label) bool {
+		return slices.ContainsFunc(rq.options.Pairs, func(p wire.Pair) bool { return p.Replica == l.Name })
+	}), hasSeries
+}

@@ -1,0 +1,128 @@
+package tracker
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// An external label has one value in all series of a request. If it has another value in other requests of the group,
+// it tells servers apart that the group's name does not. That explains several problems, and decides nothing.
+
+const (
+	labelsEvery    = 100 * time.Millisecond // how often a request of a group is looked at, at most
+	labelsPeriod   = 15 * time.Minute       // after which a survey begins anew, because labels change
+	labelsRequests = 12                     // how many requests a survey needs
+	labelsMixed    = 4                      // how many of them must have several targets, to show that a label is not that of a target
+	labelsMax      = 32
+	labelValuesMax = 4
+	labelBytesMax  = 64
+)
+
+// DifferingLabel is a label that tells servers of one group apart.
+type DifferingLabel struct {
+	Name   string
+	Values []string // some of them, in order
+}
+
+// labelSurvey finds a group's DifferingLabel.
+type labelSurvey struct {
+	began, last time.Time
+	requests    int
+	mixed       int                   // requests with series of several targets
+	candidates  map[string]*candidate // the labels that had one value in each request
+	before      DifferingLabel        // the result of the last period
+}
+
+type candidate struct {
+	values  []string
+	senders []string // the first one of each value
+	// variesInSender says that one source and host has sent several values. Either a proxy hides two servers, or this is
+	// a target's label, and each request had only one target.
+	variesInSender bool
+}
+
+// NeedsLabels says whether NoteLabels should get the labels of a decoded request.
+func (s *Source) NeedsLabels() bool {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now, survey := g.deps.Now(), &g.labels
+	if now.Sub(survey.began) >= labelsPeriod {
+		*survey = labelSurvey{began: now, before: survey.result()}
+	}
+	return (survey.requests == 0 || len(survey.candidates) > 0) && now.Sub(survey.last) >= labelsEvery
+}
+
+// NoteLabels notes the labels that all series of a request have in common, without those that name the source.
+func (s *Source) NoteLabels(common []wire.Label, host string) {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.labels.note(common, s.Name+" "+host, g.deps.Now())
+}
+
+func (s *labelSurvey) note(common []wire.Label, sender string, now time.Time) {
+	find := func(name string) int {
+		return slices.IndexFunc(common, func(l wire.Label) bool { return l.Name == name })
+	}
+	if s.requests == 0 {
+		s.candidates = map[string]*candidate{}
+		for _, l := range common[:min(len(common), labelsMax)] {
+			if len(l.Name) <= labelBytesMax && l.Name != "__name__" && l.Name != "job" && l.Name != "instance" {
+				s.candidates[strings.Clone(l.Name)] = &candidate{}
+			}
+		}
+	}
+	s.requests++
+	s.last = now
+	if find("instance") < 0 {
+		s.mixed++
+	}
+	for name, c := range s.candidates {
+		if i := find(name); i >= 0 {
+			c.note(common[i].Value[:min(len(common[i].Value), labelBytesMax)], sender)
+		} else {
+			delete(s.candidates, name)
+		}
+	}
+}
+
+func (c *candidate) note(value, sender string) {
+	if i := slices.Index(c.senders, sender); i >= 0 && c.values[i] != value {
+		c.variesInSender = true
+	}
+	if len(c.values) < labelValuesMax && !slices.Contains(c.values, value) {
+		c.values = append(c.values, strings.Clone(value))
+		c.senders = append(c.senders, sender)
+	}
+}
+
+func (s *labelSurvey) result() (found DifferingLabel) {
+	if s.requests < labelsRequests {
+		return s.before
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.candidates)) {
+		c := s.candidates[name]
+		differs := len(c.values) > 1 && (!c.variesInSender || s.mixed >= labelsMixed)
+		if differs && (found.Name == "" || name == "cluster") {
+			found = DifferingLabel{name, slices.Sorted(slices.Values(c.values))}
+		}
+	}
+	return found
+}
+
+// DifferingLabels returns the label that tells servers apart, for each group that has one.
+func (t *Tracker) DifferingLabels() map[fsm.GroupID]DifferingLabel {
+	all := map[fsm.GroupID]DifferingLabel{}
+	t.forEachGroup(func(g *group) {
+		if found := g.labels.result(); found.Name != "" {
+			all[g.id] = found
+		}
+	})
+	return all
+}
