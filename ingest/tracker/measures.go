@@ -102,7 +102,7 @@ func (p *intervalEstimate) usual(round time.Duration) time.Duration {
 	gaps := p.pauses.gaps
 	slices.Sort(gaps[:])
 	longest, recurring := gaps[len(gaps)-1], gaps[len(gaps)-2]
-	if recurring > sparsePause {
+	if recurring > sparsePause || longest > sparsePause && p.isNew() {
 		longest = max(longest, round) // it has so few targets that the end of one can lengthen its pause by any amount
 	}
 	round = cmp.Or(round, presumedInterval)
