@@ -47,7 +47,7 @@ func showNodes(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	return c.out.print(doc.Cluster, func() { printNodes(c.out, &doc) })
+	return c.out.print(doc.Cluster, func() { printNodes(c.out, &doc, true) })
 }
 
 func joinCluster(c *invocation) error {

@@ -83,7 +83,7 @@ func printStatus(c *invocation) error {
 		printProblems(c.out, &doc)
 		if !c.Bool("check") && len(doc.Cluster.Nodes) > 0 { // without nodes, a problem says why there are none
 			fmt.Fprintln(c.out)
-			printNodes(c.out, &doc)
+			printNodes(c.out, &doc, doc.Cluster.HasLaggingNode())
 		}
 		if !c.Bool("check") && doc.HasReplicatedState() {
 			fmt.Fprintln(c.out)
@@ -132,12 +132,16 @@ func printProblems(out *printer, doc *api.Document) {
 	}
 }
 
-func printNodes(out *printer, doc *api.Document) {
+func printNodes(out *printer, doc *api.Document, showsIndex bool) {
 	if len(doc.Cluster.Nodes) == 0 {
 		fmt.Fprintln(out, "This node does not belong to a cluster yet: `highlander status` says why.")
 		return
 	}
-	t := newTable("NODE", "STATE", "APPLIED", "FREE", "VERSION", "ADDRESS", "+CONFIGURATION", "+UUID")
+	applied := "+APPLIED"
+	if showsIndex {
+		applied = "APPLIED"
+	}
+	t := newTable("NODE", "STATE", applied, "FREE", "VERSION", "ADDRESS", "+CONFIGURATION", "+UUID")
 	for _, n := range doc.Cluster.Nodes {
 		if !n.Reachable && n.UUID != doc.Node.UUID {
 			t.addRow(n.ID, "unreachable", "", "", "", n.Address, "", n.UUID)

@@ -45,6 +45,7 @@ func (s *Server) openPorts() error {
 	}
 	s.web = port.New("web port", listener, webConnectionLimit(), s.webServer())
 	s.web.Rejections = &port.Rejections{Now: s.options.Now}
+	s.web.ProbePaths = web.ProbePaths(c.Web)
 	s.onClose("web port", s.web.Close)
 	socket, err := listenAdmin(c.Storage.Path)
 	if err != nil {

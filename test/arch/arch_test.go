@@ -16,7 +16,7 @@ const module = "github.com/highlander-io/highlander/"
 // allowed lists for each area of the repository the areas that its packages may import. Every package belongs to one area.
 var allowed = map[string][]string{
 	"cmd/highlander": {"cmd/server", "cmd/internal", "config", "wal", "fsm"},
-	"cmd/internal":   {"config", "cluster", "wal", "fsm", "ingest", "egress"},
+	"cmd/internal":   {"docs", "config", "cluster", "wal", "fsm", "ingest", "egress"},
 	"cmd/server":     {"cmd/internal", "config", "cluster", "wal", "fsm", "ingest", "egress"},
 	"ingest":         {"fsm"},
 	"egress":         {"fsm"},
@@ -24,6 +24,7 @@ var allowed = map[string][]string{
 	"wal":            {},
 	"cluster":        {},
 	"config":         {},
+	"docs":           {},
 	"test":           {"cmd/server", "fsm", "wal"},
 }
 

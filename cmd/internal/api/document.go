@@ -125,6 +125,18 @@ type ClusterStatus struct {
 	Nodes        []MemberStatus `json:"nodes"`
 }
 
+// lagEntries is how far a node may be behind without lagging. The nodes are not asked at the same moment.
+const lagEntries = 1000
+
+// HasLaggingNode says whether a node that responds is far behind another in the log. Only then do the indexes interest people.
+func (c ClusterStatus) HasLaggingNode() bool {
+	newest := uint64(0)
+	for _, n := range c.Nodes {
+		newest = max(newest, n.AppliedIndex)
+	}
+	return slices.ContainsFunc(c.Nodes, func(n MemberStatus) bool { return n.Reachable && newest-n.AppliedIndex > lagEntries })
+}
+
 // MemberStatus is one member of the cluster.
 type MemberStatus struct {
 	ID           string `json:"id"`
@@ -163,18 +175,25 @@ type GroupStatus struct {
 
 // SourceStatus is one source of a group. Times are absent if this node does not know them.
 type SourceStatus struct {
-	Name              string    `json:"name"`
-	Weight            uint64    `json:"weight"`
-	State             string    `json:"state"` // current, standby, silent
-	FirstRequestAt    time.Time `json:"first_request_at,omitzero"`
-	LastRequestAt     time.Time `json:"last_request_at,omitzero"`
-	IntervalSeconds   float64   `json:"interval_seconds,omitzero"` // usual time between two requests of the source
-	NewestSampleAt    time.Time `json:"newest_sample_at,omitzero"`
-	ClockAheadSeconds float64   `json:"clock_ahead_seconds,omitzero"`
-	Coverage          float64   `json:"coverage"`
-	Received          uint64    `json:"received"`
-	Filled            uint64    `json:"filled"` // samples that were stored because the current source had none there
+	Name              string         `json:"name"`
+	Weight            uint64         `json:"weight"`
+	State             string         `json:"state"` // current, standby, silent
+	FirstRequestAt    time.Time      `json:"first_request_at,omitzero"`
+	LastRequestAt     time.Time      `json:"last_request_at,omitzero"`
+	IntervalSeconds   float64        `json:"interval_seconds,omitzero"` // usual time between two requests of the source
+	NewestSampleAt    time.Time      `json:"newest_sample_at,omitzero"`
+	ClockAheadSeconds float64        `json:"clock_ahead_seconds,omitzero"`
+	Coverage          float64        `json:"coverage"`
+	Received          uint64         `json:"received"`
+	Filled            uint64         `json:"filled"` // samples that were stored because the current source had none there
+	Lacks             *LackedTargets `json:"lacks,omitempty"`
 	*DeprecatedSource
+}
+
+// LackedTargets are targets that another source of the group scrapes, and this one does not.
+type LackedTargets struct {
+	Targets int      `json:"targets"`
+	Jobs    []string `json:"jobs"` // the first of their jobs by name
 }
 
 // GroupSamples balance: received = accepted + deduplicated + duplicate + the sum of rejected.

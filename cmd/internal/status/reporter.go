@@ -275,6 +275,11 @@ func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
 			MissedScrapes: fills[group.ID].MissedScrapes, LastMissedAt: fills[group.ID].LastMissed.UTC(),
 			AcceptedPerSecond: rates[group.ID],
 		}
+		for _, lack := range fills[group.ID].Lacks {
+			if k := slices.IndexFunc(list[i].Sources, func(s api.SourceStatus) bool { return s.Name == lack.Source }); k >= 0 {
+				list[i].Sources[k].Lacks = &api.LackedTargets{Targets: lack.Targets, Jobs: lack.Jobs}
+			}
+		}
 		for k, change := range group.History {
 			list[i].Switchovers[k] = api.Switchover{
 				At: time.UnixMilli(change.At).UTC(), Epoch: change.Epoch, From: change.From, To: change.To, Reason: change.Reason,

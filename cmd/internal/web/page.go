@@ -24,9 +24,14 @@ var pageSource string
 //go:embed page.js
 var pageScript string
 
+//go:embed page.css
+var pageStyle string
+
+func style() template.CSS { return template.CSS(pageStyle) }
+
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"bytes": text.Size[int64], "size": text.Size[uint64], "number": text.Number[uint64], "count": text.Count[int], "code": codeHTML, "color": sourceColor,
-	"count64": text.Count[uint64], "rate": text.Rate, "uptime": api.UptimeText, "name": nameHTML,
+	"count64": text.Count[uint64], "rate": text.Rate, "uptime": api.UptimeText, "name": nameHTML, "style": style,
 	"script": func() template.JS { return template.JS(pageScript) },
 	"age":    func(since time.Time) string { return text.Duration(time.Since(since)) },
 	"clock":  func(at time.Time) string { return at.UTC().Format("15:04:05") },
@@ -39,11 +44,25 @@ func codeHTML(sentence string) template.HTML {
 	for _, span := range text.Spans.FindAllStringIndex(sentence, -1) {
 		if from, to := span[0], span[1]; sentence[from] == '`' {
 			out.WriteString(template.HTMLEscapeString(sentence[done:from]))
-			out.WriteString("<code>" + template.HTMLEscapeString(sentence[from+1:to-1]) + "</code>")
+			out.WriteString("<code>" + commandHTML(sentence[from+1:to-1]) + "</code>")
 			done = to
 		}
 	}
 	return template.HTML(out.String() + template.HTMLEscapeString(sentence[done:]))
+}
+
+// commandHTML keeps a browser from breaking a flag at one of its dashes.
+func commandHTML(command string) string {
+	words := strings.Split(template.HTMLEscapeString(command), " ")
+	for i, word := range words {
+		if strings.HasPrefix(word, "-") {
+			flag, value, hasValue := strings.Cut(word, "=")
+			if words[i] = `<span class="word">` + flag + "</span>"; hasValue {
+				words[i] += "=" + value
+			}
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 // nameHTML lets a long name wrap after its separators, and nowhere else if that is enough.
@@ -57,9 +76,10 @@ const (
 	// SearchFrom is the number of groups from which the status page has a search field.
 	SearchFrom = 20
 	// How many groups, problems and events the page shows at first.
-	pageGroups   = 30
-	pageProblems = 10
-	pageEvents   = 15
+	pageGroups      = 30
+	pageProblems    = 10
+	pageEvents      = 15
+	pageSwitchovers = 8
 	// pageTopLines is how many groups, jobs and metrics the page shows of the traffic.
 	pageTopLines = 8
 )
@@ -72,16 +92,28 @@ type pageData struct {
 	First    []api.Problem
 	More     []api.Problem // problems that the page shows only after a click
 	Span     string        // how far back the plots go, such as 30m
-	Plots    map[string]template.HTML
+	Plots    map[string]*backlogPlot
 	Search   string
 	Searches bool
 	Rows     []groupRow
 	Hidden   int
 	Events   []problems.Event
+	Flow     flow
 
 	Histories map[string]*api.DestinationHistory // by destination; none below feature level 3
 	Top       *api.Top
 	TopLists  []topList
+}
+
+// linkedProblem is a problem with the link to its entry in the runbook.
+type linkedProblem struct {
+	api.Problem
+	Entry string
+}
+
+// WithEntry adds the link to a problem.
+func (d *pageData) WithEntry(p api.Problem) linkedProblem {
+	return linkedProblem{p, d.Base + "runbook#" + runbookAnchor(p.Kind)}
 }
 
 // topList is one table of the traffic.
@@ -94,6 +126,11 @@ type topList struct {
 // Rule returns the rule that drops a line.
 func (l topList) Rule(name string) string {
 	return api.DropRule(api.LabelValue{Label: l.Label, Value: name})
+}
+
+func (d *pageData) setHistory(history api.DestinationHistory) {
+	d.Histories[history.Name] = &history
+	d.Plots[history.Name].outages = history.Outages
 }
 
 func (d *pageData) setTop(top api.Top) {
@@ -112,6 +149,16 @@ type groupRow struct {
 	Timeline        template.HTML
 	Last            string // the last switchover, in words
 	urgency         int    // orders the groups: the higher, the further up
+}
+
+// Changes lists the group's last switchovers, the newest first.
+func (r groupRow) Changes() (list []problems.Event) {
+	for k := len(r.Switchovers) - 1; k >= 0 && len(list) < pageSwitchovers; k-- {
+		if r.Switchovers[k].From != "" {
+			list = append(list, problems.Event{At: r.Switchovers[k].At, Text: switchoverText(r.GroupStatus, k)})
+		}
+	}
+	return list
 }
 
 func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span time.Duration) groupRow {
@@ -143,7 +190,7 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	data.setTop(h.deps.Reporter.Meter.Top(nil, pageTopLines))
 	for _, d := range document.Destinations {
 		if document.Cluster.FeatureLevel >= fsm.Level3 {
-			data.Histories[d.Name] = new(uptime.Describe(d.Name, h.deps.State.DeliveryHistory(d.Name), data.Now))
+			data.setHistory(uptime.Describe(d.Name, h.deps.State.DeliveryHistory(d.Name), data.Now))
 		}
 	}
 	if err := page.Execute(&out, data); err != nil {
@@ -156,7 +203,7 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 }
 
 func newPageData(document api.Document, past problems.Past, now time.Time, search string, all bool) *pageData {
-	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]template.HTML{}, Searches: len(document.Groups) >= SearchFrom}
+	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]*backlogPlot{}, Searches: len(document.Groups) >= SearchFrom}
 	data.Histories = map[string]*api.DestinationHistory{}
 	shown := min(pageProblems, len(document.Problems))
 	data.First, data.More = document.Problems[:shown], document.Problems[shown:]
@@ -164,18 +211,18 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 	data.Span = text.Duration(span)
 	for _, d := range document.Destinations {
 		present := problems.Point{At: now, Samples: d.Backlog.Samples, Bytes: d.Backlog.Bytes}
-		data.Plots[d.Name] = plotBacklog(append(slices.Clip(past.Backlogs[d.Name]), present), now, span)
+		data.Plots[d.Name] = &backlogPlot{points: append(slices.Clip(past.Backlogs[d.Name]), present), now: now, span: span}
 	}
 	for i := range document.Groups {
-		g := &document.Groups[i]
-		if !strings.Contains(strings.ToLower(problems.SubjectOf(g.ID(), "")), strings.ToLower(search)) {
-			continue
-		}
-		data.Rows = append(data.Rows, newGroupRow(g, &document, now, span))
+		data.Rows = append(data.Rows, newGroupRow(&document.Groups[i], &document, now, span))
 	}
 	slices.SortStableFunc(data.Rows, func(a, b groupRow) int {
 		return cmp.Or(b.urgency-a.urgency, cmp.Compare(b.AcceptedPerSecond, a.AcceptedPerSecond),
 			cmp.Compare(b.Samples.Accepted, a.Samples.Accepted))
+	})
+	data.Flow = data.newFlow(data.Rows)
+	data.Rows = slices.DeleteFunc(data.Rows, func(row groupRow) bool {
+		return !strings.Contains(strings.ToLower(problems.SubjectOf(row.ID(), "")), strings.ToLower(search))
 	})
 	if hidden := len(data.Rows) - pageGroups; hidden > 0 && !all {
 		data.Rows, data.Hidden = data.Rows[:pageGroups], hidden
@@ -190,7 +237,7 @@ func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
 		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
 	}
 	name := problems.SubjectOf(g.ID(), "")
-	isGroups := strings.HasPrefix(p.Kind, "source_") || strings.HasPrefix(p.Kind, "group_") || p.Kind == "clock_differs"
+	isGroups := isOfSources(p) || p.Kind == "clock_differs"
 	return isGroups && (p.Subject == name || strings.HasPrefix(p.Subject, name+"/"))
 }
 

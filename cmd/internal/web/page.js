@@ -1,5 +1,6 @@
 // Replaces the page by that of now, every five seconds. What is open or typed stays.
 const interval = 5000;
+const icon = document.querySelector("link[rel=icon]");
 let shownAt = new Date();
 let isLoading = false;
 
@@ -21,6 +22,7 @@ function show(next) {
   const selection = typed && [typed.selectionStart, typed.selectionEnd];
   document.querySelector("main").replaceWith(next.querySelector("main"));
   document.title = next.title;
+  icon.href = next.querySelector("link[rel=icon]").href;
   const input = document.querySelector("input");
   if (typed && input) {
     input.value = typed.value;
@@ -37,7 +39,10 @@ function showFailure(error) {
   const cause = error.name === "Error" ? error.message : "this node is not responding";
   const time = shownAt.toISOString().slice(11, 19);
   document.querySelector("main").classList.add("outdated");
-  document.title = document.querySelector("h1").textContent = `No status since ${time} UTC: ${cause}.`;
+  const headline = `No status since ${time} UTC: ${cause}.`;
+  document.querySelector("h1").textContent = headline;
+  document.title = "🔴 " + headline;
+  icon.href = icon.dataset.outdated;
 }
 
 async function refresh() {

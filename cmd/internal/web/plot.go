@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"strings"
@@ -27,22 +28,60 @@ func plotX(at, now time.Time, span time.Duration) float64 {
 	return min(max(plotWidth*(1-now.Sub(at).Seconds()/span.Seconds()), 0), plotWidth)
 }
 
-// plotBacklog draws a backlog as an area, with its scales. The last point is the present backlog.
-func plotBacklog(points []problems.Point, now time.Time, span time.Duration) template.HTML {
+// backlogPlot is the backlog of a destination over time. The last point is the present backlog.
+type backlogPlot struct {
+	points  []problems.Point
+	outages []api.Outage
+	now     time.Time
+	span    time.Duration
+}
+
+func (p *backlogPlot) x(at time.Time) float64 { return plotX(at, p.now, p.span) }
+
+// HTML draws the backlog as an area, with its scales.
+func (p *backlogPlot) HTML() template.HTML {
 	top := uint64(plotBytesMin)
-	for _, p := range points {
-		top = max(top, p.Bytes)
+	for _, point := range p.points {
+		top = max(top, point.Bytes)
 	}
-	var line strings.Builder
-	for _, p := range points {
-		fmt.Fprintf(&line, " %.1f,%.1f", plotX(p.At, now, span), plotHeight-float64(p.Bytes)/float64(top)*(plotHeight-2))
+	var line, out strings.Builder
+	for _, point := range p.points {
+		fmt.Fprintf(&line, " %.1f,%.1f", p.x(point.At), plotHeight-float64(point.Bytes)/float64(top)*(plotHeight-2))
 	}
-	return template.HTML(fmt.Sprintf(`<div class="scale">%s</div>`+
-		`<svg class="plot" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img"><title>backlog</title>`+
-		`<polygon points="%.1f,%d%s %d,%d"/><polyline points="%s"/></svg>`+
-		`<div class="axis"><span>%s ago</span><span>now</span></div>`,
-		text.Size(top), plotWidth, plotHeight, plotX(points[0].At, now, span), plotHeight, line.String(), plotWidth, plotHeight,
-		line.String(), text.Duration(span)))
+	fmt.Fprintf(&out, `<div class="scale">%s</div><svg class="plot" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="backlog">`,
+		text.Size(top), plotWidth, plotHeight)
+	for _, o := range p.outages {
+		if until := o.From.Add(time.Duration(o.Seconds * float64(time.Second))); p.x(until) > 0 {
+			fmt.Fprintf(&out, `<rect class="outage" x="%.1f" width="%.1f" height="%d"/>`, p.x(o.From), max(p.x(until)-p.x(o.From), 1), plotHeight)
+		}
+	}
+	fmt.Fprintf(&out, `<line x1="%d" x2="%[1]d" y2="%d"/><polygon points="%.1f,%[2]d%[4]s %d,%[2]d"/><polyline points="%[4]s"/>`,
+		plotWidth/2, plotHeight, p.x(p.points[0].At), line.String(), plotWidth)
+	p.writeValues(&out)
+	fmt.Fprintf(&out, `</svg><div class="axis"><span>%s, %s ago</span><span>%s</span><span>now, %s UTC</span></div>`,
+		minuteText(p.now.Add(-p.span)), text.Duration(p.span), minuteText(p.now.Add(-p.span/2)), minuteText(p.now))
+	return template.HTML(out.String())
+}
+
+func minuteText(at time.Time) string { return at.UTC().Format("15:04") }
+
+// writeValues covers the plot with strips. Each shows its largest backlog while the pointer is over it.
+func (p *backlogPlot) writeValues(out *strings.Builder) {
+	const strips, width = 60, plotWidth / 60
+	var largest [strips]*problems.Point
+	for i := range p.points {
+		point, strip := &p.points[i], min(int(p.x(p.points[i].At))/width, strips-1)
+		if largest[strip] == nil || point.Bytes >= largest[strip].Bytes {
+			largest[strip] = point
+		}
+	}
+	var shown *problems.Point
+	for strip, point := range largest {
+		if shown = cmp.Or(point, shown); shown != nil {
+			fmt.Fprintf(out, `<rect class="value" x="%d" width="%d" height="%d"><title>%s: %s, %s</title></rect>`,
+				strip*width, width, plotHeight, shown.At.UTC().Format(time.TimeOnly), text.Count(shown.Samples, "sample"), text.Size(shown.Bytes))
+		}
+	}
 }
 
 // plotSources draws a time line that shows which source of a group was current at which time.

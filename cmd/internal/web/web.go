@@ -43,6 +43,12 @@ func New(deps Deps) http.Handler {
 	return plainByDefault(belowPrefix(deps.Config().Web, (&webHandler{deps}).routes()))
 }
 
+// ProbePaths returns the paths that need no password, because Kubernetes and load balancers send none.
+func ProbePaths(web config.Web) []string {
+	prefix := web.PathPrefix()
+	return []string{prefix + "/-/healthy", prefix + "/-/ready", prefix + "/-/leader"}
+}
+
 // plainByDefault makes a response plain text unless its handler names another type. Responses repeat names and errors
 // of senders and storages, and neither net/http nor a browser may guess from those that they are HTML.
 func plainByDefault(next http.Handler) http.Handler {
@@ -86,6 +92,7 @@ func (h *webHandler) routes() http.Handler {
 	} {
 		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, port.BuildOneAtATime(handler)))
 	}
+	mux.HandleFunc("GET /runbook", serveRunbook)
 	mux.HandleFunc("POST /insert/", adviseOnVminsertPath)
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, "highlander is healthy.")

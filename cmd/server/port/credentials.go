@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,10 +22,11 @@ import (
 //
 // Prometheus' toolkit does not check the passwords: it reads the file by itself, and lets everybody pass while `cp` rewrites that.
 type credentials struct {
-	files   *webFiles
-	next    http.Handler
-	key     []byte
-	matches func(hash, password string) bool
+	files      *webFiles
+	next       http.Handler
+	probePaths []string
+	key        []byte
+	matches    func(hash, password string) bool
 
 	// Each client address belongs to one of these queues. Passwords that are not remembered are checked one at a time in each queue. So a
 	// flood of them delays only the addresses of one queue.
@@ -55,6 +57,10 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var client ingest.Client
 	if len(file.Users) > 0 || broken != nil { // a broken file may be meant to add the first user
+		if c.isProbe(r) {
+			c.next.ServeHTTP(statusOnly{w}, r)
+			return
+		}
 		switch isRight, isKnown := c.checkPassword(file, r); {
 		case !isRight && broken != nil: // after a 401 the sender would drop its samples
 			rejectRequest(w, http.StatusServiceUnavailable, "the web configuration file has an error; try again")
@@ -78,6 +84,17 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	c.next.ServeHTTP(w, r.WithContext(ingest.WithClient(r.Context(), client)))
 }
+
+// isProbe says whether a request without a password asks for one of the probe paths, in its plain spelling.
+func (c *credentials) isProbe(r *http.Request) bool {
+	isRead := (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.ContentLength == 0
+	return isRead && r.Header.Get("Authorization") == "" && slices.Contains(c.probePaths, r.URL.EscapedPath())
+}
+
+// statusOnly leaves out the body of a response, which may name nodes and errors.
+type statusOnly struct{ http.ResponseWriter }
+
+func (statusOnly) Write(body []byte) (int, error) { return len(body), nil }
 
 // rejectRequest answers with an error. net/http first waits for the request's body: a stranger must not hold a connection that way.
 func rejectRequest(w http.ResponseWriter, status int, text string) {

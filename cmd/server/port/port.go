@@ -23,6 +23,9 @@ type Port struct {
 	// Rejections, if set before Serve, gets the write requests that this port rejects.
 	Rejections *Rejections
 
+	// ProbePaths respond with their status alone to a GET or HEAD request without a password. Set it before Serve.
+	ProbePaths []string
+
 	name        string // name of the port in errors
 	listener    net.Listener
 	server      *http.Server
@@ -67,7 +70,9 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 		if !errors.Is(err, errUnopened) {
 			return err
 		}
-		p.server.Handler = newCredentials(files, routes) // instead of the toolkit's handler
+		checked := newCredentials(files, routes)
+		checked.probePaths = p.ProbePaths
+		p.server.Handler = checked // instead of the toolkit's handler
 		p.files.Store(files)
 	}
 	if p.Rejections != nil {
