@@ -117,13 +117,18 @@ func DefaultRemoteWrite() RemoteWrite {
 
 func (r *RemoteWrite) setDefaults() { *r = DefaultRemoteWrite() }
 
-const noLogin = "highlander cannot authenticate in this way; expected basic_auth, authorization, oauth2 or sigv4"
+const (
+	noLogin      = "highlander cannot authenticate in this way; expected basic_auth, authorization, oauth2 or sigv4. "
+	noAzureLogin = noLogin + "With a client secret, this does the same: oauth2: {client_id: ID, client_secret_file: FILE, " +
+		"token_url: https://login.microsoftonline.com/TENANT/oauth2/v2.0/token, scopes: [https://monitor.azure.com//.default]}"
+	noGoogleLogin = noLogin + "Google Cloud's Managed Service for Prometheus takes no remote write"
+)
 
 // prometheusKeys are keys of Prometheus that highlander cannot use. A key with a text is an error with this text, because the storage would
 // accept nothing without it. All other keys are ignored, with a warning.
 var prometheusKeys = map[string]string{
-	"remote_write.azuread":                              noLogin,
-	"remote_write.google_iam":                           noLogin,
+	"remote_write.azuread":                              noAzureLogin,
+	"remote_write.google_iam":                           noGoogleLogin,
 	"remote_write.metadata_config.send_interval":        "",
 	"remote_write.metadata_config.max_samples_per_send": "",
 	"remote_write.round_robin_dns":                      "",

@@ -51,6 +51,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 		return file
 	}
 	write("mimir.password", "secret")
+	write("azure-secret", "secret")
 	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "clients-ca.crt")))
 	here := strings.NewReplacer("/etc/highlander/", dir+"/", "/var/lib/highlander", dir+"/data")
 	checked := map[string]int{}
@@ -67,6 +68,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 			}
 			switch {
 			case file["apiVersion"] != nil: // a manifest of Kubernetes
+			case file["prometheus"] != nil: // values of kube-prometheus-stack, which test/packages decodes
 			case file["receivers"] != nil: // TestAlertsArriveOnce starts Alertmanager with it
 			case file["basic_auth_users"] != nil:
 				checked["web"]++
