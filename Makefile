@@ -8,7 +8,7 @@
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
-# make release VERSION=v1.1.0   dist/: binaries, deb, rpm, image, list of what is in them, checksums; installs podman if it is missing
+# make release VERSION=v1.1.0   dist/: binaries, deb, rpm, image, Helm chart, list of what is in them, checksums; installs podman if it is missing
 # make clean
 
 SHELL := /bin/bash
@@ -29,6 +29,7 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB      ?= https://vuln.go.dev
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
+HELM        := helm.sh/helm/v4/cmd/helm@v4.3.2
 CONTAINERS  ?= podman
 DIST        ?= dist
 FUZZTIME ?= 10s
@@ -126,9 +127,17 @@ demo: deps build
 soak: deps build
 	scripts/soak $(SOAK_MINUTES)
 
-release: release-amd64 release-arm64
+release: release-amd64 release-arm64 release-chart
 	go run $(CYCLONEDX) bin -json -licenses -version v$(NUMBER) -output $(DIST)/highlander-$(NUMBER).cdx.json $(DIST)/highlander-$(NUMBER)-linux-amd64
 	cd $(DIST) && sha256sum * >SHA256SUMS
+
+release-chart: release-texts bin/helm
+	bin/helm package scripts/helm/highlander --version $(NUMBER) --app-version $(NUMBER) --destination $(DIST)
+
+# Building Helm takes minutes, so one that is installed is used.
+bin/helm:
+	mkdir -p bin
+	if installed=$$(command -v helm); then ln -sf "$$installed" $@; else CGO_ENABLED=0 GOBIN=$(CURDIR)/bin go install $(HELM); fi
 
 # The packages and the image are made of bin/release.
 release-%: release-texts

@@ -29,6 +29,7 @@ type manifests struct {
 	scrape monitoring.PodMonitor
 	nodes  core.Service // the headless service, which gives each pod its host name
 	web    core.Service
+	secret core.Secret // only the chart makes it
 }
 
 // renderManifests renders the manifests and decodes each into the Go type of its API. An unknown field fails the test.
@@ -66,7 +67,10 @@ func renderManifests(t testing.TB) *manifests {
 // Every label selector in the manifests selects the pods of the StatefulSet.
 func TestManifestsSelectTheirPods(t *testing.T) {
 	harness.OnlyForRelease(t)
-	m := renderManifests(t)
+	checkSelectors(t, renderManifests(t))
+}
+
+func checkSelectors(t *testing.T, m *manifests) {
 	pod := m.set.Spec.Template.Labels
 	for name, selector := range map[string]map[string]string{
 		"StatefulSet":         m.set.Spec.Selector.MatchLabels,
@@ -109,6 +113,7 @@ func (p *pods) createNetwork(storage string) {
 	runProgram(p.t, "mkdir", "-p", "/run/netns") // ip makes it with the first namespace
 	runProgram(p.t, "mount", "-t", "tmpfs", "tmpfs", "/run/netns")
 	runProgram(p.t, "ip", "link", "add", "pods", "type", "bridge")
+	p.t.Cleanup(func() { runProgram(p.t, "ip", "link", "delete", "pods") })
 	runProgram(p.t, "ip", "address", "add", "10.6.0.254/24", "dev", "pods")
 	runProgram(p.t, "ip", "link", "set", "pods", "up")
 	p.hosts = []string{"--add-host", storage + ":10.6.0.254"}
@@ -116,6 +121,7 @@ func (p *pods) createNetwork(storage string) {
 		name := p.name(i)
 		runProgram(p.t, "ip", "netns", "add", name)
 		runProgram(p.t, "ip", "link", "add", fmt.Sprint("pod", i), "type", "veth", "peer", "name", "eth0", "netns", name)
+		p.t.Cleanup(func() { runProgram(p.t, "ip", "link", "delete", fmt.Sprint("pod", i)) })
 		runProgram(p.t, "ip", "link", "set", fmt.Sprint("pod", i), "master", "pods", "up")
 		runProgram(p.t, "ip", "-n", name, "address", "add", p.address(i)+"/24", "dev", "eth0")
 		runProgram(p.t, "ip", "-n", name, "link", "set", "eth0", "up")
@@ -168,12 +174,20 @@ func (p *pods) sendProbe(i int, probe *core.Probe) error {
 // Three pods form a cluster, pass their probes and deliver samples, also while one pod is stopped.
 func TestPodsFormACluster(t *testing.T) {
 	harness.OnlyForRelease(t)
-	p := &pods{t: t, podman: newPodman(t).loadImage(), m: renderManifests(t), config: t.TempDir(), secret: t.TempDir()}
+	checkPods(t, renderManifests(t))
+}
+
+func checkPods(t *testing.T, m *manifests) {
+	p := &pods{t: t, podman: newPodman(t).loadImage(), m: m, config: t.TempDir(), secret: t.TempDir()}
 	for name, text := range p.m.config.Data {
 		expect.NoError(t, os.WriteFile(filepath.Join(p.config, name), []byte(text), 0o644))
 	}
-	for _, args := range [][]string{{"tls", "ca"}, {"tls", "node", "tls"}} { // the commands of docs/kubernetes.md
-		harness.MustRun(t, append(args, "--dir", p.secret)...)
+	for name, text := range m.secret.Data {
+		expect.NoError(t, os.WriteFile(filepath.Join(p.secret, name), text, 0o600))
+	}
+	if len(m.secret.Data) == 0 { // the commands of docs/kubernetes.md
+		harness.MustRun(t, "tls", "ca", "--dir", p.secret)
+		harness.MustRun(t, "tls", "node", "tls", "--dir", p.secret)
 	}
 	runProgram(t, "chown", "-R", fmt.Sprint(imageUser), p.secret)
 	p.createNetwork("victoria-metrics")
@@ -193,7 +207,9 @@ func TestPodsFormACluster(t *testing.T) {
 	}
 	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: urls, Log: log}
 	source.Burst(5)
-	p.podman.run("stop", p.name(0))
+	if len(urls) > 1 {
+		p.podman.run("stop", p.name(0))
+	}
 	source.Burst(5)
 	lts.WaitTaken(10 * 20)
 }

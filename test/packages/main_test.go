@@ -50,7 +50,7 @@ func buildReleases() error {
 		return err
 	}
 	for _, version := range []string{first, second} {
-		cmd := exec.Command("make", "-C", harness.Root(), "release-amd64", "VERSION=v"+version, "DIST="+filepath.Join(dir, version))
+		cmd := exec.Command("make", "-C", harness.Root(), "release-amd64", "release-chart", "VERSION=v"+version, "DIST="+filepath.Join(dir, version))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
 		}

@@ -1,0 +1,8 @@
+apiVersion: v2
+name: highlander
+description: Lets one Prometheus server of each pair through to long-term storage, and buffers while that is down
+home: https://github.com/highlander-io/highlander
+type: application
+# `make release` sets both to the release.
+version: 1.2.0
+appVersion: 1.2.0

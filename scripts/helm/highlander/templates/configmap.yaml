@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "highlander.metadata" (list . "") | nindent 2 }}
+data:
+  highlander.yml: {{ toJson .Values.config }}
