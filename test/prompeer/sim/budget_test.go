@@ -2,11 +2,14 @@ package sim
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"text/tabwriter"
+
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // budgetSeeds is how many seeds `make test` runs, from 1 on.
@@ -20,6 +23,16 @@ var budget = map[excuse]int{
 
 // budgetSlack allows for the order of goroutines, which a seed does not fix.
 const budgetSlack = 2
+
+func TestManualNamesEachExcuse(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/guarantees.md")
+	expect.NoError(t, err)
+	for _, why := range slices.Concat(exceptions, bounds) {
+		if !strings.Contains(string(page), "| `"+string(why)+"` |") {
+			t.Errorf("docs/guarantees.md has no row for the excuse %s", why)
+		}
+	}
+}
 
 // tally counts in how many worlds each excuse was needed, and each known fault showed.
 type tally struct {

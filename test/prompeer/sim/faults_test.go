@@ -28,6 +28,7 @@ const (
 	eventSlowScrapes   = "scrapes are in turn quick, slow and timed out"
 	eventSkipsRules    = "a server skips its rules"
 	eventOneDown       = "a target is down"
+	eventUnanswered    = "a request gets no response"
 	eventReset         = "a target resets its counters"
 	eventAllDown       = "all targets are down"
 	eventPromotion     = "an operator promotes"
@@ -116,7 +117,7 @@ var faults = []fault{
 		lasts := w.between(time.Second, 90*time.Second)
 		return event{until: lasts, text: s.name, group: s.group}, counted(&s.cut, lasts)
 	}},
-	{name: "a request gets no response", draw: func(_ *world, s *server) (event, func()) {
+	{name: eventUnanswered, draw: func(_ *world, s *server) (event, func()) {
 		return event{until: remoteTimeout, text: s.name, group: s.group}, func() { s.unanswered.Store(1) }
 	}},
 	{name: "a shard is 3 s behind", draw: func(_ *world, s *server) (event, func()) {

@@ -53,10 +53,9 @@ var known = []knownFault{
 	{name: "early-silence", issue: 43, scenario: "a small healthy pair scrapes once a minute", explains: func(v *view, f failure) bool {
 		return f.is(kindNoCause+fsm.ReasonSilence) && v.isEarly(f.at)
 	}},
-	{name: "early-double", issue: 43, seed: 198, explains: func(v *view, f failure) bool {
-		// Until it has seen two scrapes of a target, the leader takes its interval for 15 s.
-		isSlow := f.target != nil && f.target.interval > 15*time.Second
-		return f.is(kindDouble, kindNeedlessFill) && isSlow && (v.isEarly(f.at) || f.at < f.target.born+2*f.target.interval)
+	{name: "silence-without-up", issue: 43, scenario: "a small healthy pair without up scrapes once a minute", explains: func(v *view, f failure) bool {
+		// The leader learns the length of a round of scrapes from `up`.
+		return f.is(kindNoCause+fsm.ReasonSilence) && v.group.keeps == keepsNoReport
 	}},
 	{name: "starting-server-lacks", issue: 43, scenario: "a third server starts", explains: func(v *view, f failure) bool {
 		return f.is(kindFalseAlarm+alarmLacks) && v.isStarting(f.alarm.source, f.at)
@@ -95,16 +94,19 @@ var known = []knownFault{
 		isAlert := f.is(kindMissing) && f.sample.series.kind == alert
 		return isAlert && f.sample.from.skew < -guard && v.currentAt(f.at) != f.sample.from
 	}},
-	{name: "timeouts-look-like-two-servers", issue: 43, seed: 27, explains: func(v *view, f failure) bool {
-		// If every third scrape fails, long and short distances between the others alternate.
-		return f.is(kindFalseAlarm+alarmTwice) && v.happened(eventSlowScrapes, f.at-3*time.Minute, f.at)
+	{name: "gaps-look-like-two-servers", issue: 43, seed: 27, explains: func(v *view, f failure) bool {
+		// Long and short distances between a source's scrapes alternate if every third one fails, or if the source is
+		// current only half of the time.
+		from := f.at - 3*time.Minute
+		hasSwitched := slices.ContainsFunc(v.tenures(), func(t tenure) bool { return t.from > from && t.until < f.at })
+		return f.is(kindFalseAlarm+alarmTwice) && (hasSwitched || v.happened(eventSlowScrapes, from, f.at))
 	}},
 	{name: "large-repeat-in-own-words", issue: 44, seed: 5, explains: func(v *view, f failure) bool {
 		// The storage refuses a repeat of a thousand series, and the search ends before it has found the new samples.
 		isLarge := func(t *target) bool { return t.width > 0 }
 		return f.is(kindUndelivered) && v.storage.ownWords && v.counters.DeadLetter > 0 && slices.ContainsFunc(v.group.targets, isLarge)
 	}},
-	{name: "more-tenants-than-lanes", issue: 44, seed: 133, explains: func(v *view, f failure) bool {
+	{name: "more-tenants-than-lanes", issue: 44, seed: 1014, explains: func(v *view, f failure) bool {
 		return f.is(kindBehind) && v.happened(lastsManyTenants, v.calm, v.end)
 	}},
 }

@@ -92,13 +92,39 @@ var ofSources = map[string]scenario{
 	},
 	"the current source restarts during an outage, and the standby resumes later": func(w *world, _ *setup) {
 		w.isOrdinary = false
-		g := w.addPair(4, changingApps(3)...)
+		w.addPair(4, changingApps(3)...)
+		w.addPair(1, apps(3, usual)...).isFill = false
 		w.script = func() {
-			current := w.currentOf(g)
-			w.cutOff(w.standbyOf(g), 76*time.Second)
+			var currents []*server
+			for _, g := range w.groups {
+				currents = append(currents, w.currentOf(g))
+				w.cutOff(w.standbyOf(g), 76*time.Second)
+			}
 			w.cutPower(70 * time.Second)
 			time.Sleep(55 * time.Second)
-			w.restartServer(current, time.Second)
+			for _, current := range currents {
+				w.restartServer(current, time.Second)
+			}
+		}
+	},
+	"a shard of the standby is stuck while the current source lacks targets": func(w *world, _ *setup) {
+		w.isOrdinary = false
+		g := w.addPair(4, apps(4, usual)...)
+		w.script = func() {
+			repeat(4, 97*time.Second, func() {
+				w.loseRequest(w.standbyOf(g))
+				w.cannotReach(w.currentOf(g), usual, g.targets...)
+			})
+		}
+	},
+	"proposals fail while holes are filled": func(w *world, _ *setup) {
+		g := w.addPair(2, apps(4, usual)...)
+		w.script = func() {
+			repeat(6, 67*time.Second, func() {
+				w.cannotReach(w.currentOf(g), usual, g.targets...)
+				time.Sleep(usual)
+				w.failProposals()
+			})
 		}
 	},
 	"the current source skips its rules while the standby lacks a target": func(w *world, _ *setup) {
@@ -134,7 +160,7 @@ var ofSources = map[string]scenario{
 	},
 	"an operator promotes the standby again and again": func(w *world, _ *setup) {
 		g := w.addPair(4, apps(4, usual)...)
-		w.script = func() { repeat(5, 41*time.Second, func() { w.promote(w.standbyOf(g)) }) }
+		w.script = func() { repeat(8, 41*time.Second, func() { w.promote(w.standbyOf(g)) }) }
 	},
 	"proposals fail while fills end their series": func(w *world, _ *setup) {
 		g := w.addPair(4, changingApps(3)...)
@@ -198,17 +224,12 @@ var ofDelivery = map[string]scenario{
 			})
 		}
 	},
-	"more tenants fail than there are lanes": func(w *world, _ *setup) {
-		w.addSingle("one", 5*time.Second).shards = 4
-		w.addCrowd()
-		w.script = func() { w.failForGood(lastsManyTenants, "401", (*group).isOfCrowd) }
-	},
 }
 
 // ofSites has set-ups that real sites have.
 var ofSites = map[string]scenario{
 	"a healthy pair": func(w *world, _ *setup) {
-		w.addPair(4, append(changingApps(6), newFederation(usual))...)
+		w.addPair(4, append(changingApps(12), newFederation(usual))...)
 	},
 	"a healthy pair scrapes a kubelet": func(w *world, _ *setup) {
 		w.addPair(2, append(apps(2, usual), newKubelet(usual)...)...)
@@ -218,6 +239,11 @@ var ofSites = map[string]scenario{
 			g, isAgent := w.addGroup("one", apps(2+i/2, time.Minute)...), i%2 == 0
 			w.addServer(g, "a", isAgent)
 			w.addServer(g, "b", isAgent)
+		}
+	},
+	"a small healthy pair without up scrapes once a minute": func(w *world, _ *setup) {
+		for range 4 {
+			w.addPair(2, apps(3, time.Minute)...).keeps = keepsNoReport
 		}
 	},
 	"a third server starts": func(w *world, _ *setup) {

@@ -76,6 +76,10 @@ func (w *world) cutOff(s *server, lasts time.Duration) {
 	w.strike(eventCutOff, event{until: lasts, text: s.name, group: s.group}, counted(&s.cut, lasts))
 }
 
+func (w *world) loseRequest(s *server) {
+	w.strike(eventUnanswered, event{until: remoteTimeout, text: s.name, group: s.group}, func() { s.unanswered.Store(1) })
+}
+
 func (w *world) skipRules(s *server, lasts time.Duration) {
 	w.strike(eventSkipsRules, event{until: lasts, text: s.name, group: s.group}, counted(&s.skipsRules, lasts))
 }
