@@ -5,6 +5,7 @@
 # .ci/run      what CI runs: make test, macos, lint and race, with CI=true
 # make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
 #              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
+# make mutations  breaks rules of ingest, fsm and egress one at a time, and fails if the tests miss one
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
@@ -38,9 +39,9 @@ SEEDS      ?= 200
 FIRST_SEED ?= $(shell date +%s)000
 
 # Packages that run clusters of real processes.
-ON_BINARY := /test/(system|faults|switchover|fills|docs|upgrade)$$
+ON_BINARY := /test/(system|faults|switchover|fills|site|docs|upgrade)$$
 
-.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim bench demo soak deps release clean
+.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release clean
 
 build:
 	$(BUILD) -o bin/highlander ./cmd/highlander
@@ -63,9 +64,12 @@ test: deps build vet
 	cd test/prompeer && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 15m ./...
 
 test-release: export HIGHLANDER_RELEASE := 1
-test-release: test
+test-release: exporters test
 	scripts/deps podman runc ip man systemctl
 	cd test/packages && go test -count=1 -timeout 15m ./...
+
+exporters:
+	scripts/deps prometheus-node-exporter prometheus-blackbox-exporter prometheus-pushgateway
 
 vet:
 	go vet ./...
@@ -116,6 +120,11 @@ sim: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
 sim:
 	cd test/prompeer/sim && go test -count=1 -timeout 0 -run '^TestSeeds$$' -seeds $(SEEDS) -first-seed $(FIRST_SEED) \
 	  -ordinary=$(if $(ORDINARY),true,false) -show '$(SHOW)' -known '$(KNOWN)'
+
+mutations: export CGO_ENABLED := 0
+mutations: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
+mutations:
+	go test -count=1 -timeout 0 -v ./test/mutations -mutate
 
 bench: deps build
 	go test -run '^$$' -bench . -benchmem $$(go list ./... | grep -v /test/)

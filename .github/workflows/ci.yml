@@ -19,10 +19,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Every change gets the targets of .ci/run. What only a release needs, and fresh seeds, run weekly and on request.
+        # Every change gets the targets of .ci/run. What only a release needs, fresh seeds and the mutations run weekly
+        # and on request.
         target: >-
           ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
-          && '["test", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000"]') }}
+          && '["test", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
       image: golang:1.26-bookworm

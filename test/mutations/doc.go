@@ -1,0 +1,6 @@
+// Package mutations breaks rules of ingest, fsm and egress on purpose, one at a time, and demands that a test notices.
+// `make mutations` runs it. The product's files stay as they are: `go test -overlay` compiles a changed copy.
+//
+//	list_test.go       the mutations, each with the tests that must catch it
+//	mutations_test.go  applies them
+package mutations

@@ -1,0 +1,93 @@
+package mutations
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+var mutate = flag.Bool("mutate", false, "run the tests of each mutation, which takes minutes")
+
+// mutation is one small fault. Its old text occurs exactly once in its file.
+type mutation struct {
+	name     string
+	file     string // from the root of the repository
+	old, new string
+	caughtBy tests
+}
+
+// tests are those of a directory that match a pattern of `go test -run`.
+type tests struct{ dir, pattern string }
+
+func in(dir, names string) tests { return tests{dir, "^Test(" + names + ")$"} }
+
+// scenario names one of the simulator.
+func scenario(name string) tests {
+	return tests{"test/prompeer/sim", "^TestScenarios$/^" + regexp.QuoteMeta(strings.ReplaceAll(name, " ", "_")) + "$"}
+}
+
+func TestMutations(t *testing.T) {
+	hasPassed := map[tests]bool{}
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := m.writeOverlay(t)
+			if !*mutate {
+				return // `make test` only keeps the list in step with the code
+			}
+			// A test that fails anyway would seem to catch everything.
+			if !hasPassed[m.caughtBy] {
+				if output, isPassed := m.caughtBy.run(t); !isPassed {
+					t.Fatalf("%v fail without the mutation:\n%s", m.caughtBy, output)
+				}
+				hasPassed[m.caughtBy] = true
+			}
+			output, isPassed := m.caughtBy.run(t, "-overlay", overlay)
+			switch {
+			case isPassed:
+				t.Errorf("missed by %v:\n%s", m.caughtBy, output)
+			case !strings.Contains(output, "--- FAIL"):
+				t.Errorf("it does not compile, or %v do not end:\n%s", m.caughtBy, output)
+			default:
+				t.Log(firstComplaint.FindString(output))
+			}
+		})
+	}
+}
+
+var firstComplaint = regexp.MustCompile(`FAILED .*|\w+_test\.go:\d+: .{15,120}`)
+
+// writeOverlay writes the mutated file, and returns the path of the overlay that names it.
+func (m mutation) writeOverlay(t *testing.T) string {
+	file := filepath.Join(harness.Root(), m.file)
+	text, err := os.ReadFile(file)
+	expect.NoError(t, err)
+	if count := strings.Count(string(text), m.old); count != 1 {
+		t.Fatalf("%s has %q %d times, expected once: break the same rule in today's code", m.file, m.old, count)
+	}
+	dir := t.TempDir()
+	mutated, overlay := filepath.Join(dir, "mutated.go"), filepath.Join(dir, "overlay.json")
+	expect.NoError(t, os.WriteFile(mutated, []byte(strings.Replace(string(text), m.old, m.new, 1)), 0o600))
+	replacements := struct{ Replace map[string]string }{map[string]string{file: mutated}}
+	expect.NoError(t, os.WriteFile(overlay, expect.Value(json.Marshal(replacements)), 0o600))
+	return overlay
+}
+
+func (s tests) run(t *testing.T, flags ...string) (output string, isPassed bool) {
+	args := append([]string{"test", "-count=1", "-vet=off", "-failfast", "-timeout=3m", "-run", s.pattern}, flags...)
+	command := exec.CommandContext(t.Context(), "go", args...)
+	command.Dir = filepath.Join(harness.Root(), s.dir)
+	text, err := command.CombinedOutput()
+	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
+		t.Fatal(err)
+	}
+	return string(text), err == nil
+}
