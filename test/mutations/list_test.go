@@ -169,10 +169,11 @@ var ofState = []mutation{
 
 var ofDelivery = []mutation{
 	{
-		name:     "samples are dropped after three 401s",
-		file:     "egress/internal/verdict/verdict.go",
-		old:      "case r.Samples == 0 && s.Failures >= FailuresUntilChange:",
-		new:      "case (r.Samples == 0 || a.Status == 401) && s.Failures >= FailuresUntilChange:",
+		name: "samples are dropped after three 401s",
+		file: "egress/internal/verdict/verdict.go",
+		old:  "case r.Samples == 0, !hadConnection:",
+		new: "case a.Status == 401 && s.Failures >= 3: return Verdict{Action: Count, Reason: payload.DroppedRefused}\n" +
+			"case r.Samples == 0, !hadConnection:",
 		caughtBy: scenario("a tenant gets 401 for minutes"),
 	},
 	{
@@ -180,14 +181,14 @@ var ofDelivery = []mutation{
 		file:     "egress/internal/verdict/verdict.go",
 		old:      "case isInDoubt:",
 		new:      "case false:",
-		caughtBy: scenario("an ingester is down while a source catches up"),
+		caughtBy: scenario("an ingester is down while requests have several samples of a series"),
 	},
 	{
 		name:     "a failing tenant gets no cursor of its own",
 		file:     "egress/internal/verdict/verdict.go",
 		old:      "return Verdict{Action: IsolateTenant}",
 		new:      "return Verdict{Action: Retry}",
-		caughtBy: scenario("a tenant fails at a storage that refuses repeats in its own words"),
+		caughtBy: in("egress/internal/verdict", "Decide"),
 	},
 	{
 		name:     "a failing group gets no cursor of its own",

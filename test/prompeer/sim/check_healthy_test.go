@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"math"
 	"slices"
 	"time"
 )
@@ -52,25 +51,11 @@ func (v *view) checkOnlyCurrentIsStored() {
 	current := v.group.findServer(changes[0].To)
 	for _, s := range v.all {
 		for _, m := range v.stored[s] {
-			if m.from != current && m.made < until && !isBeyondScrapesOf(current, m) && v.loggedAt(m) < until {
-				v.blame(m, noExcuse, kindNeedlessFill, "%s has %v, while %s is current", s.key, m, current.name)
+			if m.from != current && m.made < until && v.loggedAt(m) < until {
+				v.blame(m, excuseForFill(m, current), kindNeedlessFill, "%s has %v, while %s is current", s.key, m, current.name)
 			}
 		}
 	}
-}
-
-// isBeyondScrapesOf says whether a sample is from before a server's first scrape of the target, or after its last good
-// one. Servers start, and learn of a pod's beginning and end, at different moments. So a standby may be alone there.
-func isBeyondScrapesOf(s *server, m *sample) bool {
-	first, last := int64(math.MaxInt64), int64(math.MinInt64)
-	for _, sc := range s.scrapes[m.series.target] {
-		if sc.isGood {
-			first = min(first, sc.time)
-			last = max(last, sc.time)
-		}
-	}
-	return m.scrape != nil && first <= last && (m.scrape.time < first || m.scrape.time > last) ||
-		m.scrape != nil && first > last && m.series.target.isPod()
 }
 
 // checkAllSitesArrive demands every sample of servers that share no target, since nothing can stand for it.

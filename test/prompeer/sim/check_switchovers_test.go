@@ -172,7 +172,7 @@ func (v *view) checkFailoverIsPrompt(t tenure) {
 	arrivals := slices.Sorted(slices.Values(append(slices.Clone(t.server.arrivals), v.end)))
 	round := v.group.targets[0].interval + 5*time.Second // a standby sends something newer within this time
 	for i := 1; i < len(arrivals); i++ {
-		silent, until := max(arrivals[i-1], t.from), min(arrivals[i], t.until)
+		silent, until := max(arrivals[i-1], t.from, warmUp), min(arrivals[i], t.until)
 		if until-silent < failoverTimeout {
 			continue
 		}
@@ -182,7 +182,7 @@ func (v *view) checkFailoverIsPrompt(t tenure) {
 			pause = max(pause, arrivals[k]-arrivals[k-1])
 		}
 		due := silent + max(failoverTimeout, 2*pause) + v.group.skew() + 3*time.Second
-		if until <= due || silent < warmUp || !v.canDecide(silent, due) {
+		if until <= due || !v.canDecide(silent, due) {
 			continue
 		}
 		if standby := v.findHealthyStandby(t.server, silent-round, due); standby != nil {

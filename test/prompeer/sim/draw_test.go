@@ -176,7 +176,11 @@ func (w *world) drawTargets(interval time.Duration) (targets []*target) {
 		targets = append(targets, &target{job: "slow", instance: "slow", interval: time.Minute})
 	}
 	if w.oneIn(4) {
-		targets = append(targets, newFederation(interval))
+		federation := newFederation(interval)
+		if w.hash("upstream")%3 == 0 {
+			federation.upstream.interval *= 2
+		}
+		targets = append(targets, federation)
 	}
 	if w.oneIn(5) {
 		targets = append(targets, newKubelet(interval)...)

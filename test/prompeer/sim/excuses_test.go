@@ -34,6 +34,7 @@ const (
 	probedSeries  excuse = "probed-series"
 
 	standIn       excuse = "stand-in"
+	aloneAtEdge   excuse = "alone-at-edge"
 	neverEnded    excuse = "never-ended"
 	refusedAnyway excuse = "refused-anyway"
 	storageFails  excuse = "storage-fails"
@@ -47,7 +48,7 @@ var exceptions = []excuse{
 }
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
-var bounds = []excuse{standIn, neverEnded, refusedAnyway, storageFails, justResumed}
+var bounds = []excuse{standIn, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed}
 
 func (w *world) allows(why excuse) bool {
 	return why != noExcuse && (!w.isOrdinary || why == lostShard || slices.Contains(bounds, why))
@@ -252,7 +253,8 @@ func (v *view) excuseForTornScrape(m *sample, other *series, seen *sample) excus
 // excuseForTwoVersions is for a sample of one version of a series, at whose time a query sees an older sample of another.
 func (v *view) excuseForTwoVersions(old, m *sample) excuse {
 	// A server does not end the series that it had before its restart, or that only another server had.
-	ends := slices.DeleteFunc(slices.Clone(between(old.series.samples, old.time+guard.Milliseconds(), m.time+1)), func(e *sample) bool {
+	later := between(old.series.samples, old.time+guard.Milliseconds(), m.time+1)
+	ends := slices.DeleteFunc(slices.Clone(later), func(e *sample) bool {
 		isUsable := e.from == old.from || old.series.kind != ruleInfo // a standby's markers of rules are no fills
 		return !isUsable || !e.isMarker() || e.acked == 0
 	})
@@ -358,7 +360,8 @@ func (v *view) excuseForHole(last, m, next *sample) excuse {
 		v.happened(eventBufferLost, next.offered-time.Minute, next.offered)
 	// The timestamps of a clock that differs leave no room for a scrape that fits by the true time.
 	room := (t.interval/2 + 2*guard).Milliseconds()
-	isSqueezed := areApart(m.from, last.from) && m.time-last.time < room || areApart(m.from, next.from) && next.time-m.time < room
+	isNearLast := areApart(m.from, last.from) && m.time-last.time < room
+	isNearNext := areApart(m.from, next.from) && next.time-m.time < room
 	switch {
 	case v.isMajorityWrong(at) || isNewAndWrong:
 		return wrongMajority
@@ -366,7 +369,7 @@ func (v *view) excuseForHole(last, m, next *sample) excuse {
 		return unclearReset
 	case v.isForgotten(last, m, next):
 		return oldVersion
-	case isSqueezed || v.isMisordered(t, at):
+	case isNearLast || isNearNext || v.isMisordered(t, at):
 		return clockSkew
 	case v.isAwaited(last, m, next):
 		return noExcuse
@@ -374,7 +377,8 @@ func (v *view) excuseForHole(last, m, next *sample) excuse {
 		return noFills
 	}
 	failures := between(v.storedUp(t), m.time, next.time)
-	return excuseIf(v.isLate(m.scrape, next.scrape) || len(failures) > 0 && v.isLate(m.scrape, failures[0].scrape), lateStandby)
+	isAfterFailure := len(failures) > 0 && v.isLate(m.scrape, failures[0].scrape)
+	return excuseIf(isAfterFailure || v.isLate(m.scrape, next.scrape), lateStandby)
 }
 
 // isAwaited says whether the current source has to wait for a standby's sample: the whole group has a gap there, and
@@ -439,6 +443,18 @@ func isHoleAtReset(last, m, next *sample) bool {
 	return m.series.kind.isCounter() && slices.ContainsFunc(between(m.series.samples, last.time, next.time), func(o *sample) bool {
 		return isSmallFall(last, o) || isSmallFall(o, next) || o.value < last.value && next.value < o.value
 	})
+}
+
+// excuseForFill is for a standby's sample in a healthy group. Servers start, and learn of a pod's beginning and end, at
+// different moments. So a standby may be alone before the current source's first good scrape, or after its last one.
+func excuseForFill(m *sample, current *server) excuse {
+	if m.scrape == nil || m.series.target.isFederated {
+		return noExcuse
+	}
+	scrapes := current.scrapes[m.series.target]
+	hasEarlier := slices.ContainsFunc(scrapes, func(sc *scrape) bool { return sc.isGood && sc.time <= m.scrape.time })
+	hasLater := slices.ContainsFunc(scrapes, func(sc *scrape) bool { return sc.isGood && sc.time >= m.scrape.time })
+	return excuseIf(!hasEarlier || !hasLater, aloneAtEdge)
 }
 
 // What stands for a sample of the current source.

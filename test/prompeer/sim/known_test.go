@@ -35,80 +35,176 @@ func (o *outcome) sortOut(failures []failure) (unknown []failure, shown []string
 
 func (f failure) is(kinds ...string) bool { return slices.Contains(kinds, f.kind) }
 
+// known has the faults. Of several that explain a failure, the first one counts.
 var known = []knownFault{
-	{name: "sites-count-as-a-pair", issue: 43, scenario: "three single servers scrape localhost", explains: func(v *view, f failure) bool {
-		return v.group.isNoPair && f.is(kindSiteLost, kindNotAccepted, kindHole)
-	}},
-	{name: "shared-job-and-instance", issue: 43, scenario: "a healthy pair scrapes a kubelet", explains: (*view).isOfNamesakes},
-	{name: "honor-labels", issue: 43, scenario: "the current source cannot reach a pushgateway", explains: func(_ *view, f failure) bool {
-		return f.sample != nil && f.sample.series.labels.Get("job") == "batch"
-	}},
-	{name: "gauge-named-count", issue: 43, scenario: "a gauge is named like a counter", explains: func(_ *view, f failure) bool {
-		if f.is(kindFalseAlarm + alarmClocks) {
-			return slices.Equal(f.alarm.jobs, []string{"db"})
-		}
-		return f.target != nil && f.target.hasCountGauge && f.is(kindHole, kindFalseDown)
-	}},
-	{name: "no-word-without-up", issue: 43, scenario: "an allow-list leaves out up", explains: func(_ *view, f failure) bool { return f.is(kindNoUpUnreported) }},
-	{name: "early-silence", issue: 43, scenario: "a small healthy pair scrapes once a minute", explains: func(v *view, f failure) bool {
-		return f.is(kindNoCause+fsm.ReasonSilence) && v.isEarly(f.at)
-	}},
-	{name: "silence-without-up", issue: 43, scenario: "a small healthy pair without up scrapes once a minute", explains: func(v *view, f failure) bool {
-		// The leader learns the length of a round of scrapes from `up`.
-		return f.is(kindNoCause+fsm.ReasonSilence) && v.group.keeps == keepsNoReport
-	}},
-	{name: "starting-server-lacks", issue: 43, scenario: "a third server starts", explains: func(v *view, f failure) bool {
-		return f.is(kindFalseAlarm+alarmLacks) && v.isStarting(f.alarm.source, f.at)
-	}},
-	{name: "deleted-pod-is-lacked", issue: 43, scenario: "twenty pods are deleted", explains: func(v *view, f failure) bool {
-		isAlarm := f.is(kindFalseAlarm+alarmLacks) && slices.Equal(f.alarm.jobs, []string{"pods"})
-		return (isAlarm || f.is(kindNoCause+fsm.ReasonPartial)) && v.wasPodDeleted(f.at)
-	}},
-	{name: "deleted-pod-makes-silence", issue: 43, scenario: "twenty pods are deleted", explains: func(v *view, f failure) bool {
-		// The pause between two rounds of scrapes grows, and counts as a silence.
-		return f.is(kindNoCause+fsm.ReasonSilence) && v.wasPodDeleted(f.at)
-	}},
-	{name: "unknown-duration", issue: 43, scenario: "an allow-list leaves out the durations of slow scrapes", explains: func(v *view, f failure) bool {
-		// A scrape without scrape_duration_seconds counts as read at once.
-		return v.group.keeps == keepsUp && f.is(kindFalseAlarm+alarmClocks, kindHole, kindFalseDown, kindFall) && v.wasSlow(f.target, f.at)
-	}},
-	{name: "unknown-size", issue: 43, scenario: "an allow-list leaves out the sizes of scrapes that shrink", explains: func(v *view, f failure) bool {
-		// Without scrape_samples_post_metric_relabeling, a scrape in which a series has ended looks like a part of one.
-		return v.group.keeps == keepsUp && f.is(kindHole, kindFalseDown) && v.hasShrunk(f.target, f.at)
-	}},
-	{name: "outage-without-witness", issue: 43, scenario: "both servers fail one scrape of 5 s, with default queues", explains: func(v *view, f failure) bool {
-		// The standby's failure comes after the current source's next scrape, and its good scrape before counts.
-		return f.is(kindHiddenOutage) && v.hasLateWitness(f.sample)
-	}},
-	{name: "outage-lost-with-leader", issue: 43, scenario: "the leader changes while an outage of all targets waits for its witness", explains: func(v *view, f failure) bool {
-		// `up` = 0 has got 204, and waits for its witness in the leader's memory.
-		return f.is(kindHiddenOutage) && v.isMarkerLost(f.sample)
-	}},
-	{name: "standby-is-a-deadline-late", issue: 43, scenario: "the current source fails one scrape of 5 s, with default queues", explains: func(v *view, f failure) bool {
-		// A healthy standby sends a scrape up to batch_send_deadline later, and the current source does not wait for it.
-		isSlowQueue := func(s *server) bool { return s.deadline > f.target.interval*4/10 }
-		return f.withheld == lateStandby && slices.ContainsFunc(v.group.servers, isSlowQueue)
-	}},
-	{name: "alert-of-a-clock-behind", issue: 43, seed: 183, explains: func(v *view, f failure) bool {
-		// The alerts of a new source begin at the switchover, by the leader's clock and not by its own.
-		isAlert := f.is(kindMissing) && f.sample.series.kind == alert
-		return isAlert && f.sample.from.skew < -guard && v.currentAt(f.at) != f.sample.from
-	}},
-	{name: "gaps-look-like-two-servers", issue: 43, seed: 27, explains: func(v *view, f failure) bool {
+	{
+		// Servers that share no target are deduplicated all the same: their rules, and targets with the same name.
+		name: "sites-count-as-a-pair", issue: 43,
+		scenario: "three single servers scrape localhost",
+		explains: func(v *view, f failure) bool {
+			return v.group.isNoPair && f.is(kindSiteLost, kindNotAccepted, kindHole)
+		},
+	},
+	{
+		// Targets that share job and instance count as one, whose scrapes seem to have holes.
+		name: "shared-job-and-instance", issue: 43,
+		scenario: "a healthy pair scrapes a kubelet",
+		explains: (*view).isOfNamesakes,
+	},
+	{
+		// A series with a job and an instance of its own belongs to no scrape.
+		name: "honor-labels", issue: 43,
+		scenario: "the current source cannot reach a pushgateway",
+		explains: func(v *view, f failure) bool {
+			isPushed := f.sample != nil && f.sample.series.labels.Get("job") == "batch"
+			return isPushed && v.group.isFill && !f.is(kindBehind)
+		},
+	},
+	{
+		// A spike that only one server sees looks like a wrong clock, and the target loses its fills.
+		name: "gauge-named-count", issue: 43,
+		scenario: "a gauge is named like a counter",
+		explains: func(_ *view, f failure) bool {
+			if f.is(kindFalseAlarm + alarmClocks) {
+				return slices.Equal(f.alarm.jobs, []string{"db"})
+			}
+			return f.is(kindHole, kindFalseDown) && f.target.hasCountGauge
+		},
+	},
+	{
+		// The product has no such problem. Once it has, readAlarms must raise alarmNoUp for it.
+		name: "no-word-without-up", issue: 43,
+		scenario: "an allow-list leaves out up",
+		explains: func(_ *view, f failure) bool { return f.is(kindNoUpUnreported) },
+	},
+	{
+		// The pause between two rounds of scrapes counts as a silence until the leader has learned it.
+		name: "early-silence", issue: 43,
+		scenario: "a small healthy pair scrapes once a minute",
+		explains: func(v *view, f failure) bool { return f.is(kindNoCause+fsm.ReasonSilence) && v.isEarly(f.at) },
+	},
+	{
+		// The leader learns that pause from `up`.
+		name: "silence-without-up", issue: 43,
+		scenario: "a small healthy pair without up scrapes once a minute",
+		explains: func(v *view, f failure) bool {
+			return f.is(kindNoCause+fsm.ReasonSilence) && v.group.keeps == keepsNoReport
+		},
+	},
+	{
+		// A server lacks the targets that it has not scraped yet.
+		name: "starting-server-lacks", issue: 43,
+		scenario: "a third server starts",
+		explains: func(v *view, f failure) bool {
+			return f.is(kindFalseAlarm+alarmLacks) && v.isStarting(f.alarm.source, f.at)
+		},
+	},
+	{
+		// The server that scrapes a pod last seems to have a target that the other one lacks.
+		name: "deleted-pod-is-lacked", issue: 43,
+		scenario: "twenty pods are deleted",
+		explains: func(v *view, f failure) bool {
+			isAlarm := f.is(kindFalseAlarm+alarmLacks) && slices.Equal(f.alarm.jobs, []string{"pods"})
+			return (isAlarm || f.is(kindNoCause+fsm.ReasonPartial)) && v.wasPodDeleted(f.at)
+		},
+	},
+	{
+		// With fewer targets the pause between two rounds of scrapes grows, and counts as a silence.
+		name: "deleted-pod-makes-silence", issue: 43,
+		scenario: "twenty pods are deleted",
+		explains: func(v *view, f failure) bool { return f.is(kindNoCause+fsm.ReasonSilence) && v.wasPodDeleted(f.at) },
+	},
+	{
+		// A server that federates more often than the other one scrapes sends each `up` twice.
+		name: "federation-looks-like-two-servers", issue: 43,
+		scenario: "a healthy pair federates a server that scrapes less often",
+		explains: func(v *view, f failure) bool {
+			isRepeated := func(t *target) bool { return t.upstream != nil && t.upstream.interval > t.interval }
+			return f.is(kindFalseAlarm+alarmTwice) && slices.ContainsFunc(v.group.targets, isRepeated)
+		},
+	},
+	{
+		// The estimates of two equal rates stay more than a tenth apart, in a group with a single target.
+		name: "rates-of-a-small-group", issue: 43,
+		scenario: "a healthy pair federates a server that scrapes less often",
+		explains: func(v *view, f failure) bool { return f.is(kindFalseAlarm+alarmRate) && len(v.group.targets) == 1 },
+	},
+	{
 		// Long and short distances between a source's scrapes alternate if every third one fails, or if the source is
 		// current only half of the time.
-		from := f.at - 3*time.Minute
-		hasSwitched := slices.ContainsFunc(v.tenures(), func(t tenure) bool { return t.from > from && t.until < f.at })
-		return f.is(kindFalseAlarm+alarmTwice) && (hasSwitched || v.happened(eventSlowScrapes, from, f.at))
-	}},
-	{name: "large-repeat-in-own-words", issue: 44, seed: 5, explains: func(v *view, f failure) bool {
-		// The storage refuses a repeat of a thousand series, and the search ends before it has found the new samples.
-		isLarge := func(t *target) bool { return t.width > 0 }
-		return f.is(kindUndelivered) && v.storage.ownWords && v.counters.DeadLetter > 0 && slices.ContainsFunc(v.group.targets, isLarge)
-	}},
-	{name: "more-tenants-than-lanes", issue: 44, seed: 1014, explains: func(v *view, f failure) bool {
-		return f.is(kindBehind) && v.happened(lastsManyTenants, v.calm, v.end)
-	}},
+		name: "gaps-look-like-two-servers", issue: 43,
+		seed: 27,
+		explains: func(v *view, f failure) bool {
+			if !f.is(kindFalseAlarm + alarmTwice) {
+				return false
+			}
+			from := f.at - 3*time.Minute
+			wasShort := func(t tenure) bool { return t.from > from && t.until < f.at }
+			return slices.ContainsFunc(v.tenures(), wasShort) || v.happened(eventSlowScrapes, from, f.at)
+		},
+	},
+	{
+		// A scrape without scrape_duration_seconds counts as read at once.
+		name: "unknown-duration", issue: 43,
+		scenario: "an allow-list leaves out the durations of slow scrapes",
+		explains: func(v *view, f failure) bool {
+			isOfOrder := f.is(kindFalseAlarm+alarmClocks, kindHole, kindFalseDown, kindFall)
+			return isOfOrder && v.group.keeps == keepsUp && v.wasSlow(f.target, f.at)
+		},
+	},
+	{
+		// Without scrape_samples_post_metric_relabeling, a scrape in which a series has ended looks like a part of one.
+		name: "unknown-size", issue: 43,
+		scenario: "an allow-list leaves out the sizes of scrapes that shrink",
+		explains: func(v *view, f failure) bool {
+			return f.is(kindHole, kindFalseDown) && v.group.keeps == keepsUp && v.hasShrunk(f.target, f.at)
+		},
+	},
+	{
+		// The standby's failure comes after the current source's next scrape, and its good scrape before that counts.
+		name: "outage-without-witness", issue: 43,
+		scenario: "both servers fail one scrape of 5 s, with default queues",
+		explains: func(v *view, f failure) bool { return f.is(kindHiddenOutage) && v.hasLateWitness(f.sample) },
+	},
+	{
+		// `up` = 0 has got 204, and waits for its witness in the leader's memory.
+		name: "outage-lost-with-leader", issue: 43,
+		scenario: "the leader changes while an outage of all targets waits for its witness",
+		explains: func(v *view, f failure) bool { return f.is(kindHiddenOutage) && v.isMarkerLost(f.sample) },
+	},
+	{
+		// A healthy standby sends a scrape up to batch_send_deadline later, and the current source does not wait for it.
+		name: "standby-is-a-deadline-late", issue: 43,
+		scenario: "the current source fails one scrape of 5 s, with default queues",
+		explains: func(v *view, f failure) bool {
+			isSlowQueue := func(s *server) bool { return s.deadline > f.target.interval*4/10 }
+			return f.withheld == lateStandby && slices.ContainsFunc(v.group.servers, isSlowQueue)
+		},
+	},
+	{
+		// The alerts and rules of a new source begin at the switchover, by the leader's clock and not by its own.
+		name: "rules-of-a-clock-behind", issue: 43,
+		scenario: "a server whose clock is behind takes over with rules of its own",
+		explains: func(v *view, f failure) bool {
+			isOfRule := f.is(kindMissing) && f.sample.scrape == nil
+			return isOfRule && f.sample.from.skew < -guard && v.currentAt(f.at) != f.sample.from
+		},
+	},
+	{
+		// The storage refuses a repeat of a thousand series, and good samples become dead letters with it.
+		name: "large-repeat-in-own-words", issue: 44,
+		seed: 5,
+		explains: func(v *view, f failure) bool {
+			hasLarge := slices.ContainsFunc(v.group.targets, func(t *target) bool { return t.width > 0 })
+			return f.is(kindUndelivered) && hasLarge && v.storage.ownWords && v.counters.DeadLetter > 0
+		},
+	},
+	{
+		// The failing tenants that get no lane hold up the healthy ones.
+		name: "more-tenants-than-lanes", issue: 44,
+		seed:     1014,
+		explains: func(v *view, f failure) bool { return f.is(kindBehind) && v.lasting == lastsManyTenants },
+	},
 }
 
 // hasScrape says whether a server has begun such a scrape of a target between two moments. nil stands for any target.
@@ -126,13 +222,15 @@ func (v *view) hasScrape(t *target, from, to time.Duration, is func(*scrape) boo
 
 // wasSlow says whether a good scrape of a target took seconds, in the time for which the product remembers that.
 func (v *view) wasSlow(t *target, at time.Duration) bool {
-	return v.hasScrape(t, at-6*time.Minute, at+time.Minute, func(sc *scrape) bool { return sc.isGood && sc.takes > time.Second })
+	isSlow := func(sc *scrape) bool { return sc.isGood && sc.takes > time.Second }
+	return v.hasScrape(t, at-6*time.Minute, at+time.Minute, isSlow)
 }
 
 // hasShrunk says whether one of the last good scrapes of a target had fewer series than the scrape before it.
 func (v *view) hasShrunk(t *target, at time.Duration) bool {
 	return v.hasScrape(t, at-max(2*time.Minute, 5*t.interval), at+t.interval, func(sc *scrape) bool {
-		return sc.isGood && slices.ContainsFunc(sc.samples, func(m *sample) bool { return m.series.kind == churn && m.isMarker() })
+		isEnd := func(m *sample) bool { return m.series.kind == churn && m.isMarker() }
+		return sc.isGood && slices.ContainsFunc(sc.samples, isEnd)
 	})
 }
 
@@ -163,7 +261,8 @@ func (v *view) isOfNamesakes(f failure) bool {
 // isEarly says whether the leader has heard the group for less than two minutes at a moment.
 func (v *view) isEarly(at time.Duration) bool {
 	const learning = 2 * time.Minute
-	return at < v.tenures()[0].from+learning || v.happened(eventLeader, at-learning, at) || v.happened(eventBufferLost, at-learning, at)
+	hasNewLeader := v.happened(eventLeader, at-learning, at) || v.happened(eventBufferLost, at-learning, at)
+	return hasNewLeader || at < v.tenures()[0].from+learning
 }
 
 // isStarting says whether a server has started so shortly before a moment that it may not have sent each target yet.

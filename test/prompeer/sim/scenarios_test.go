@@ -98,7 +98,7 @@ var ofSources = map[string]scenario{
 			var currents []*server
 			for _, g := range w.groups {
 				currents = append(currents, w.currentOf(g))
-				w.cutOff(w.standbyOf(g), 76*time.Second)
+				w.cutOff(w.standbyOf(g), 72*time.Second)
 			}
 			w.cutPower(70 * time.Second)
 			time.Sleep(55 * time.Second)
@@ -212,17 +212,11 @@ var ofDelivery = map[string]scenario{
 			w.stepClock(second, 2*time.Hour, 5*time.Minute)
 		}
 	},
-	"an ingester is down while a source catches up": func(w *world, s *setup) {
-		// The request has several samples of each series. The healthy ingester refuses its repeat, which hides the other.
+	"an ingester is down while requests have several samples of a series": func(w *world, s *setup) {
+		// The healthy ingester refuses the repeat of such a request, which hides that the other one still fails.
 		s.storage = cortex
-		source := w.addSingle("one", usual)
-		w.script = func() {
-			repeat(3, 3*time.Minute, func() {
-				w.cutOff(source, time.Minute)
-				time.Sleep(time.Minute)
-				w.takeHeadDown(time.Minute)
-			})
-		}
+		w.addSingle("one", 5*time.Second).deadline = 20 * time.Second
+		w.script = func() { w.takeHeadDown(time.Minute) }
 	},
 }
 
@@ -233,6 +227,39 @@ var ofSites = map[string]scenario{
 	},
 	"a healthy pair scrapes a kubelet": func(w *world, _ *setup) {
 		w.addPair(2, append(apps(2, usual), newKubelet(usual)...)...)
+	},
+	"only the standby cannot reach a node, and then one endpoint is down for both": func(w *world, _ *setup) {
+		kubelet := newKubelet(usual)
+		g := w.addPair(2, append(apps(2, usual), kubelet...)...)
+		w.script = func() {
+			w.cannotReach(w.standbyOf(g), 3*usual, kubelet...)
+			time.Sleep(6 * usual)
+			repeat(4, 52*time.Second, func() { w.takeDown(g, kubelet[0], usual) })
+		}
+	},
+	"a pod is replaced under its address": func(w *world, _ *setup) {
+		old, next := newPod("p0", "old", usual), newPod("p0", "new", usual)
+		old.deleted = 3 * time.Minute
+		next.born = old.deleted + 5*time.Second
+		w.addPair(2, append(apps(2, usual), old, next)...)
+	},
+	"the standby restarts": func(w *world, _ *setup) {
+		g := w.addPair(1, apps(6, 30*time.Second)...)
+		w.script = func() { w.restartServer(w.standbyOf(g), 3*time.Minute) }
+	},
+	"a healthy pair federates a server that scrapes less often": func(w *world, _ *setup) {
+		federation := newFederation(usual)
+		federation.upstream.interval = 2 * usual
+		w.addPair(4, federation)
+	},
+	"a server whose clock is behind takes over with rules of its own": func(w *world, _ *setup) {
+		w.isOrdinary = false
+		g := w.addGroup("one", apps(3, usual)...)
+		w.addServer(g, "a", true)
+		behind := w.addServer(g, "b", false)
+		behind.skew = -ruleInterval
+		behind.startsAt = 20 * time.Second
+		w.script = func() { w.promote(behind) }
 	},
 	"a small healthy pair scrapes once a minute": func(w *world, _ *setup) {
 		for i := range 8 {
