@@ -49,9 +49,9 @@ var ofFills = []mutation{
 	},
 	{
 		name:     "a counter may fall because the source changes",
-		file:     "ingest/internal/fill/values.go",
-		old:      "if r.hasValueOf(from) || !t.fallsSoon(r, s) {",
-		new:      "if true {",
+		file:     "ingest/internal/fill/falls.go",
+		old:      "verdict := t.fallFromLog(r, s)",
+		new:      "verdict := fallByReset",
 		caughtBy: scenario("counters are reset at switchovers between clocks that differ"),
 	},
 	{

@@ -18,7 +18,7 @@ const budgetSeeds = 30
 // budget says how many of those worlds need each exception. Lower a number when the product gets better, and never
 // raise one, unless the generator changes what the seeds mean.
 var budget = map[excuse]int{
-	lostShard: 2, lostBuffer: 3, noFills: 4, lateStandby: 1, wrongMajority: 2, oldVersion: 1,
+	lostShard: 2, lostBuffer: 1, noFills: 4, wrongMajority: 1,
 }
 
 // budgetSlack allows for the order of goroutines, which a seed does not fix.
