@@ -15,31 +15,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // known has the comparisons that fail because of a fault of the product, with the issue that fixes it. Some faults need
 // luck to show, so a comparison may be here and pass. Any other failure fails the test.
-var known = map[string]int{
-	// Targets share job and instance.
-	"healthy count: kubelet":              43,
-	"healthy count: blackbox":             43,
-	"intervals are stored once: kubelet":  43,
-	"intervals are stored once: blackbox": 43,
-	"outage is stored: kubelet":           43,
-	"up is true: kubelet":                 43,
-	"rate: kubelet":                       43,
-	"missed scrapes":                      43,
-	// Pods are deleted, or a server is still starting.
-	"false alarm source_partial": 43,
-	"needless switchover":        43,
-	// A gauge has the name of a counter.
-	"false alarm clock_differs":  43,
-	"holes are filled: postgres": 43,
-	"up is true: postgres":       43,
-	// The pair federates.
-	"false alarm source_twice": 43,
-	"healthy count: far":       43,
-
-	"outage is stored: fast":  43,
-	"missing up is reported":  43,
-	"holes are filled: batch": 43,
-}
+var known = map[string]int{}
 
 // site is highlander between a pair of servers and a storage.
 type site struct {

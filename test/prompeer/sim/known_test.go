@@ -76,6 +76,15 @@ var known = []knownFault{
 		},
 	},
 	{
+		// Long and short distances between a source's scrapes alternate if it is current only half of the time. The
+		// scenario in which an operator promotes again and again shows that in some runs.
+		name: "gaps-look-like-two-servers", issue: 43,
+		explains: func(v *view, f failure) bool {
+			wasShort := func(t tenure) bool { return t.from > f.at-3*time.Minute && t.until < f.at }
+			return f.is(kindFalseAlarm+alarmTwice) && slices.ContainsFunc(v.tenures(), wasShort)
+		},
+	},
+	{
 		// The old source's clock is ahead, and its failed scrapes keep out the first good ones of the new source.
 		name: "failures-of-a-clock-ahead", issue: 43,
 		seed: 5025,

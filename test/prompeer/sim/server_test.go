@@ -69,13 +69,6 @@ func (a allowList) filter(samples []*sample) []*sample {
 // getsFills says whether the group has what fills need: the setting, and the metric `up`.
 func (g *group) getsFills() bool { return g.isFill && g.keeps != keepsNoReport }
 
-// hasNamesake says whether another target of the group has the job and the instance of one.
-func (g *group) hasNamesake(t *target) bool {
-	return t != nil && slices.ContainsFunc(g.targets, func(other *target) bool {
-		return other != t && other.job == t.job && other.instance == t.instance
-	})
-}
-
 // findTarget returns the target that the result of a rule is about, or nil.
 func (g *group) findTarget(set labels.Labels) *target {
 	for _, t := range g.targets {
