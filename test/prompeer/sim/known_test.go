@@ -49,12 +49,6 @@ var known = []knownFault{
 		},
 	},
 	{
-		// With scrapes of a minute, the pause between the first two rounds can count as a silence.
-		name: "early-silence", issue: 43,
-		seed:     5170,
-		explains: func(v *view, f failure) bool { return f.is(kindNoCause+fsm.ReasonSilence) && v.isEarly(f.at) },
-	},
-	{
 		// With fewer targets the pause between two rounds of scrapes grows, and counts as a silence.
 		name: "deleted-pod-makes-silence", issue: 43,
 		seed:     5015,
@@ -125,13 +119,6 @@ var known = []knownFault{
 		seed:     1014,
 		explains: func(v *view, f failure) bool { return f.is(kindBehind) && v.lasting == lastsManyTenants },
 	},
-}
-
-// isEarly says whether the leader has heard the group for less than two minutes at a moment.
-func (v *view) isEarly(at time.Duration) bool {
-	const learning = 2 * time.Minute
-	hasNewLeader := v.happened(eventLeader, at-learning, at) || v.happened(eventBufferLost, at-learning, at)
-	return hasNewLeader || at < v.tenures()[0].from+learning
 }
 
 // wasPodDeleted says whether a pod was deleted in the last scrapes before a moment.
