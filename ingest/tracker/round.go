@@ -11,6 +11,20 @@ import (
 // round returns how long the group's sources take at most until they send the same series again, or 0.
 func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRound) }
 
+// sparseSpacing is a mean distance between the scrapes of a server at which the end of a few targets can leave a pause
+// of any length.
+const sparseSpacing = 2500 * time.Millisecond
+
+// leastInterval returns the shortest usual interval that the group's sources are granted. With long rounds and few
+// targets, the pauses so far say little about those after some pods are deleted.
+func (g *group) leastInterval() time.Duration {
+	targets := time.Duration(g.watchedTargets)
+	if targets >= watchedTargets || g.knownRound <= 4*sendDeadline || g.knownRound < targets*sparseSpacing {
+		return 0
+	}
+	return intervalFor(min(g.knownRound, presumedInterval))
+}
+
 // NeedsSeries says whether NoteSeries should get the series of a decoded request, or only its `up` series. That ends
 // within a few minutes.
 func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {

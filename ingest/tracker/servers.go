@@ -19,6 +19,18 @@ import (
 //     from two hosts, but its targets change between them.
 type servers struct {
 	targets []target // the targets whose series have the smallest hashes, as a fair sample of all targets
+	epoch   uint64   // of the last scrapes
+}
+
+// noteEpoch forgets the times of the scrapes if another source was current since. The gap would look like a rhythm.
+func (s *servers) noteEpoch(epoch uint64) {
+	if epoch == s.epoch {
+		return
+	}
+	s.epoch = epoch
+	for i := range s.targets {
+		clear(s.targets[i].times[:])
+	}
 }
 
 const (

@@ -204,7 +204,7 @@ func (s *Source) silenceTimeout() time.Duration {
 func (s *Source) usualInterval() time.Duration {
 	g := s.group
 	if s.pace.interval > 0 {
-		return s.pace.usual(g.round())
+		return max(s.pace.usual(g.round()), g.leastInterval())
 	}
 	if !g.longestKnown {
 		g.longest, g.longestKnown = 0, true

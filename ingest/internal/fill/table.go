@@ -281,9 +281,6 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 	}
 	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
 	r.flags = flagsOf(b.MetricName(i), b.Series[i].Counts.Histograms > 0)
-	if r.has(mayBeGauge) {
-		r.doubt = doubtMax
-	}
 	t.rows = append(t.rows, r)
 	t.addToIndex(len(t.rows) - 1)
 	return len(t.rows) - 1

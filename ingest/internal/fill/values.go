@@ -13,7 +13,7 @@ const (
 	// A series whose falls weigh fallsMax counts as a gauge with the name of a counter. A fall that looks like a reset
 	// weighs 1, and that much is forgiven after fallMemory calls of Expire.
 	fallsMax, smallFall, fallMemory = 12, 4, 5
-	// doubtMax is how many samples of a series that may be a gauge must not fall, until its values say anything about clocks.
+	// doubtMax is how many samples of a series must not fall after a small fall, until its values say anything about clocks.
 	doubtMax = 4
 	// disorderMemory is how long a target gets no fills after its counters have contradicted its timestamps.
 	disorderMemory = 5 * 60_000
@@ -33,7 +33,7 @@ func (r *row) noteFall(from, to float64) {
 
 // noteSeenFall notes that any source has a lower value of a counter than before. That is how a gauge shows.
 func (r *row) noteSeenFall(from, to float64) {
-	if r.has(mayBeGauge) || !looksLikeReset(from, to) {
+	if !looksLikeReset(from, to) {
 		r.doubt = doubtMax
 	}
 	if r.has(mayBeGauge) && !looksLikeReset(from, to) {
@@ -76,7 +76,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 		case o.source == from || o.source == 0:
 		case o.time < s.Time && looksLikeReset(o.value, s.Value) && !knowsOwn:
 			g.noteReset(o.time, readUntil) // no clock makes a counter so much smaller
-		case r.doubt > 0:
+		case r.doubt > 0, r.has(mayBeGauge):
 		case o.isOlder: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
 			t.noteReadAfter(g, o.source, o.time, s.Time)

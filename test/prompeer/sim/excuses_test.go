@@ -27,7 +27,7 @@ const (
 	clockWasAhead excuse = "clock-was-ahead"
 	oldVersion    excuse = "old-version"
 	newRules      excuse = "new-rules"
-	lostMarker    excuse = "lost-marker"
+	splitMarkers  excuse = "split-markers"
 	unclearReset  excuse = "unclear-reset"
 	failingGroup  excuse = "failing-group"
 	slowSearch    excuse = "slow-search"
@@ -44,7 +44,7 @@ const (
 // exceptions are the cases in which the product breaks a promise. An ordinary world gets only lostShard.
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
-	lostMarker, unclearReset, failingGroup, slowSearch, probedSeries,
+	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries,
 }
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
@@ -195,16 +195,6 @@ func (v *view) isLateForNext(sc *scrape, m *sample) bool {
 	return next != nil && v.isLate(sc, next) || last > m.acked+2*t.interval
 }
 
-// isMarkerLost says whether the leader changed while a stale marker or `up` = 0 may have waited for its evidence.
-func (v *view) isMarkerLost(m *sample) bool {
-	interval := ruleInterval
-	if t := m.series.target; t != nil {
-		interval = max(interval, t.interval)
-	}
-	from, to := m.acked-time.Second, m.acked+3*interval
-	return v.happened(eventLeader, from, to) || v.happened(eventBufferLost, from, to)
-}
-
 // Excuses for what is false.
 
 func (v *view) excuseForFall(last, m *sample) excuse {
@@ -245,7 +235,7 @@ func (v *view) excuseForTornScrape(m *sample, other *series, seen *sample) excus
 	case isOldestBuffered && v.isMisordered(t, at):
 		return clockSkew
 	case m.isMarker() && slices.ContainsFunc(between(other.samples, m.time-1, m.time+1), isLeftOut):
-		return lostMarker
+		return splitMarkers
 	}
 	return noExcuse
 }
@@ -280,8 +270,6 @@ func (v *view) excuseForTwoVersions(old, m *sample) excuse {
 		return oldVersion
 	case v.isMajorityWrong(at, momentOf(old.time)):
 		return wrongMajority
-	case v.isMarkerLost(old):
-		return lostMarker
 	case v.isMisordered(t, at):
 		return clockSkew
 	}
@@ -305,9 +293,7 @@ func (v *view) excuseForLateWitness(old, m *sample) excuse {
 
 // excuseForOpenSeries is for a stale marker of the current source that is stored late, or not at all.
 func (v *view) excuseForOpenSeries(marker *sample) excuse {
-	return firstOf(
-		excuseIf(v.isMarkerLost(marker), lostMarker),
-		excuseIf(v.isMajorityWrong(momentOf(marker.time)), wrongMajority))
+	return excuseIf(v.isMajorityWrong(momentOf(marker.time)), wrongMajority)
 }
 
 // excuseForRuleResult is for a standby's result that contradicts the samples.

@@ -2,9 +2,6 @@ package sim
 
 import (
 	"slices"
-	"time"
-
-	"github.com/highlander-io/highlander/fsm"
 )
 
 // knownFault is a fault of the product that is not fixed yet. Its failures are counted, and do not fail a test.
@@ -38,44 +35,12 @@ func (f failure) is(kinds ...string) bool { return slices.Contains(kinds, f.kind
 // known has the faults. Of several that explain a failure, the first one counts.
 var known = []knownFault{
 	{
-		// Spikes that only one server sees can still look like a wrong clock, and the target loses its fills.
-		name: "gauge-named-count", issue: 43,
-		seed: 5062,
-		explains: func(_ *view, f failure) bool {
-			if f.is(kindFalseAlarm + alarmClocks) {
-				return slices.Equal(f.alarm.jobs, []string{"db"})
-			}
-			return f.is(kindHole, kindFalseDown) && f.target.hasCountGauge
-		},
-	},
-	{
-		// With fewer targets the pause between two rounds of scrapes grows, and counts as a silence.
-		name: "deleted-pod-makes-silence", issue: 43,
-		seed:     5015,
-		explains: func(v *view, f failure) bool { return f.is(kindNoCause+fsm.ReasonSilence) && v.wasPodDeleted(f.at) },
-	},
-	{
-		// The estimates of two equal rates stay more than a tenth apart, in a group with a single target.
-		name: "rates-of-a-small-group", issue: 43,
-		scenario: "a healthy pair federates a server that scrapes less often",
-		explains: func(v *view, f failure) bool { return f.is(kindFalseAlarm+alarmRate) && len(v.group.targets) == 1 },
-	},
-	{
 		// The alerts and rules of a new source begin at the switchover, by the leader's clock and not by its own.
 		name: "rules-of-a-clock-behind", issue: 43,
 		scenario: "a server whose clock is behind takes over with rules of its own",
 		explains: func(v *view, f failure) bool {
 			isOfRule := f.is(kindMissing) && f.sample.scrape == nil
 			return isOfRule && f.sample.from.skew < -guard && v.currentAt(f.at) != f.sample.from
-		},
-	},
-	{
-		// Long and short distances between a source's scrapes alternate if it is current only half of the time. The
-		// scenario in which an operator promotes again and again shows that in some runs.
-		name: "gaps-look-like-two-servers", issue: 43,
-		explains: func(v *view, f failure) bool {
-			wasShort := func(t tenure) bool { return t.from > f.at-3*time.Minute && t.until < f.at }
-			return f.is(kindFalseAlarm+alarmTwice) && slices.ContainsFunc(v.tenures(), wasShort)
 		},
 	},
 	{
@@ -119,11 +84,4 @@ var known = []knownFault{
 		seed:     1014,
 		explains: func(v *view, f failure) bool { return f.is(kindBehind) && v.lasting == lastsManyTenants },
 	},
-}
-
-// wasPodDeleted says whether a pod was deleted in the last scrapes before a moment.
-func (v *view) wasPodDeleted(at time.Duration) bool {
-	return slices.ContainsFunc(v.group.targets, func(t *target) bool {
-		return t.deleted > 0 && t.deleted <= at && at < t.deleted+maxLag+2*t.interval
-	})
 }
