@@ -54,7 +54,9 @@ spec:
             - name: HIGHLANDER_CLUSTER_ADVERTISE_ADDRESS
               value: $(HIGHLANDER_NODE_ID).{{ $name }}-nodes:6746
             - {name: HIGHLANDER_CLUSTER_BIND_ADDRESS, value: "0.0.0.0:6746"}
+            {{- if gt (int .Values.replicas) 1 }}
             - {name: HIGHLANDER_CLUSTER_JOIN, value: {{ include "highlander.join" . | quote }}}
+            {{- end }}
             - {name: HIGHLANDER_CLUSTER_TLS_CA_FILE, value: /etc/highlander-tls/ca.crt}
             - {name: HIGHLANDER_CLUSTER_TLS_CERT_FILE, value: /etc/highlander-tls/tls.crt}
             - {name: HIGHLANDER_CLUSTER_TLS_KEY_FILE, value: /etc/highlander-tls/tls.key}
