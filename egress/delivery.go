@@ -27,23 +27,18 @@ const stopWithin = time.Second
 // errSessionOver ends a session that was asked to stop.
 var errSessionOver = errors.New("the session is over")
 
-// delivery sends the batches of the log to one destination while this node leads, in one session after the other. It has
-// the parts that remember what the destination's answers have shown.
+// delivery sends the batches of one lane while this node leads, in one session after the other.
 type delivery struct {
-	egress  *Egress
-	cursor  backlog.Cursor
-	target  *target // nil: the leader's configuration file does not name the destination
-	raft    cursor.Raft
-	metrics *send.Metrics
-	health  *flow.Health
-	refused *probe.Refused
+	egress *Egress
+	lane   backlog.Lane
+	target *target // that of the memory
+	memory *memory
+	raft   cursor.Raft
+	health *flow.Health
 
 	// These need a target.
-	limits  flow.Limits
-	filter  *payload.Filter
-	pace    *flow.Pace
-	gate    *flow.Gate
-	repeats *probe.Repeats
+	filter *payload.Filter
+	queue  *flow.Queue
 
 	survey  *backlog.Survey
 	inOrder atomic.Pointer[string] // why newest_first has no effect at present
@@ -55,33 +50,23 @@ type delivery struct {
 	idle        bool                    // the destination may get no requests, and health has the reason
 }
 
-// newDelivery returns the delivery for a cursor. It keeps the health of the one with the former settings, if there is one.
-func (e *Egress) newDelivery(c backlog.Cursor, t *target, m *send.Metrics, old *delivery) *delivery {
+// newDelivery returns the delivery for a lane. It keeps the health of the one with the former settings, if there is one.
+func (e *Egress) newDelivery(lane backlog.Lane, m *memory, old *delivery) *delivery {
+	t := m.target
 	d := &delivery{
-		egress: e, cursor: c, target: t, raft: e.raft, metrics: m, refused: probe.NewRefused(e.options.Now),
-		done: make(chan struct{}), end: func(error) {}, cancelSends: func() {}, survey: &backlog.Survey{Log: e.log},
+		egress: e, lane: lane, target: t, memory: m, raft: e.raft, survey: &backlog.Survey{Log: e.log},
+		done: make(chan struct{}), end: func(error) {}, cancelSends: func() {},
 	}
 	close(d.done)
-	d.raft.Logger = e.options.Logger.With("destination", c.Destination)
-	d.raft.Drops = flow.NewDrops(d.raft.Logger, e.options.Now)
-	var others *flow.Health
-	if c.IsReplay() {
-		d.raft.Logger = d.raft.Logger.With("replay", true)
-	} else if c.IsOvertaken() {
-		d.raft.Logger = d.raft.Logger.With("overtaken", true)
-	} else if c.Apart {
-		d.raft.Logger = d.raft.Logger.With("tenant", c.Lane)
+	d.raft.Drops = m.drops
+	d.raft.Logger = e.options.Logger.With("destination", lane.Destination)
+	if !lane.IsCommon() {
+		d.raft.Logger = d.raft.Logger.With("lane", lane.String())
 	}
-	whole := e.currentDelivery(backlog.Cursor{Destination: c.Destination})
-	if c.Apart && whole != nil {
-		others = whole.health
-	}
-	if whole != nil {
-		d.raft.Drops = whole.raft.Drops
-	}
-	d.health = flow.NewHealth(d.raft.Logger, e.options.Now, others)
+	d.health = flow.NewHealth(d.raft.Logger, e.options.Now, m.evidence)
 	if old != nil {
-		d.health, d.idle = old.health, old.idle
+		d.health = old.health
+		d.idle = old.idle
 	}
 	if t == nil {
 		return d
@@ -89,25 +74,15 @@ func (e *Egress) newDelivery(c backlog.Cursor, t *target, m *send.Metrics, old *
 	if old != nil && old.target != nil && old.target.URL != t.URL {
 		d.health.NoteNewURL()
 	}
-	q := t.Queue
-	d.limits = flow.Limits{
-		Samples: q.MaxSamplesPerSend, Bytes: q.MaxBytesPerSend, Shards: q.MaxShards, HasBandwidth: q.MaxBytesPerSecond > 0,
-		Timeout: t.RemoteTimeout, MinBackoff: q.MinBackoff, MaxBackoff: q.MaxBackoff, HasDeadline: q.deadline() > 0,
-	}
-	dest, _ := e.options.State.Destination(c.Destination)
+	d.queue = m.gate.NewQueue(lane, d.health)
 	d.filter = &payload.Filter{
-		Protocol: t.Protocol, Relabel: t.Relabel, AgeLimit: q.SampleAgeLimit, Clock: e.clock,
+		Protocol: t.Protocol, Relabel: t.Relabel, AgeLimit: t.Queue.SampleAgeLimit, Clock: e.clock,
 		WithoutExemplars: t.WithoutExemplars, WithoutHistograms: t.WithoutHistograms, WithoutMetadata: t.WithoutMetadata,
-		HoldsAged: c.IsReplay() && slices.ContainsFunc(dest.Holds, func(h fsm.Hold) bool { return h.Replaying }),
 	}
-	if c.Apart { // a lane leaves most of a busy destination to the others
-		q.MaxShards = max(q.MaxShards/4, 1)
+	if lane.Purpose == backlog.Replay {
+		dest, _ := e.options.State.Destination(lane.Destination)
+		d.filter.HoldsAged = slices.ContainsFunc(dest.Holds, func(h fsm.Hold) bool { return h.Replaying })
 	}
-	d.pace, d.repeats = flow.NewPace(d.limits), t.newRepeats()
-	if c.IsOvertaken() && whole != nil && whole.target == t { // it has the same samples, link and storage
-		d.pace, d.repeats = whole.pace, whole.repeats
-	}
-	d.gate = flow.NewGate(q.MaxShards, d.pace, d.health)
 	return d
 }
 
@@ -119,7 +94,7 @@ func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 		d.idle = true
 		return
 	}
-	if d.cursor.IsOvertaken() && dest.Overtaken()[0].Lane != d.cursor.Lane {
+	if d.lane.Purpose == backlog.Overtaken && dest.Overtaken()[0].Lane != d.lane.Key() {
 		return // the oldest part goes first
 	}
 	select {
@@ -129,7 +104,7 @@ func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 	}
 	if d.idle {
 		d.idle = false
-		d.gate.EndPauses()
+		d.queue.EndPauses()
 		d.health.Set(Up, "")
 	}
 	sendCtx, cancelSends := context.WithCancel(ctx)
@@ -152,7 +127,7 @@ func (d *delivery) whyIdle(dest *fsm.Destination) (state, why string) {
 		return Blocked, "not in the leader's configuration: put it back there, or forget it"
 	case d.target.Positional && dest.URL != d.target.public:
 		return Blocked, fmt.Sprintf("the backlog is for %s, but the leader's flag says %s: to send it there, replace the flag by a destination "+
-			"with the name %[3]s in the file; to drop it, run `highlander destination forget %[3]s`", dest.URL, d.target.public, d.cursor.Destination)
+			"with the name %[3]s in the file; to drop it, run `highlander destination forget %[3]s`", dest.URL, d.target.public, d.lane.Destination)
 	}
 	return "", ""
 }
@@ -174,7 +149,7 @@ func (d *delivery) stop(within time.Duration) {
 func (d *delivery) run(ctx, sendCtx context.Context) {
 	pauses := flow.Limits{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second}
 	for failures := 1; ctx.Err() == nil; failures++ {
-		at, _, exists := d.cursor.Position(d.raft.State)
+		at, _, exists := d.lane.Position(d.raft.State)
 		if !exists {
 			return // the destination was forgotten, or the tenant has caught up
 		}
@@ -197,28 +172,34 @@ func (d *delivery) run(ctx, sendCtx context.Context) {
 // runSession delivers from the committed cursor on, until a part fails or ctx ends. After the end of ctx no new request
 // begins. The end of sendCtx cancels the requests in flight.
 func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
-	if err := d.raft.DiscardUncounted(sendCtx, d.cursor, at); err != nil {
+	if err := d.raft.DiscardUncounted(sendCtx, d.lane, at); err != nil {
 		return err
 	}
 	log, sharesDatabase := d.egress.log, d.target.client.HasOwnTenant()
 	var lanes *cursor.Lanes
 	var deadline time.Duration // the batches of a lane have waited already
-	if !d.cursor.Apart {
+	if d.lane.IsCommon() {
 		deadline = d.target.Queue.deadline()
-		lanes = &cursor.Lanes{Log: log, Destination: d.cursor.Destination, Delivers: d.delivers, SharesDatabase: sharesDatabase}
+		lanes = &cursor.Lanes{Log: log, Destination: d.lane.Destination, Delivers: d.delivers, SharesDatabase: sharesDatabase}
+	}
+	m := d.memory
+	var share *plan.Share
+	if d.lane.IsIsolated() {
+		share = m.share
 	}
 	sendCtx, cancelSends := context.WithCancel(sendCtx)
 	defer cancelSends()
 	sender := send.New(sendCtx, send.Deps{
-		Client: d.target.client, Limits: d.limits, Filter: d.filter, Pace: d.pace, Gate: d.gate, Health: d.health,
-		Refused: d.refused, Repeats: d.repeats, Lanes: lanes, Raft: d.raft, Metrics: d.metrics, Logger: d.raft.Logger,
-		Lookout: &probe.Lookout{Log: log, Cursor: d.cursor, Filter: d.filter, SharesDatabase: sharesDatabase},
+		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
+		Repeats: m.repeats, Metrics: m.metrics,
+		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
+		Lookout: &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: sharesDatabase},
 	})
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	committing, stopCommitting := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopCommitting()
-	committer, committed := cursor.NewCommitter(d.raft, d.cursor, at, lanes), make(chan error, 1)
+	committer, committed := cursor.NewCommitter(d.raft, d.lane, at, lanes), make(chan error, 1)
 	go func() {
 		err := committer.Run(committing)
 		fail(err)
@@ -227,13 +208,13 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
 		return plan.Run(ctx, plan.Deps{
-			Log: log, Cursor: d.cursor, Filter: d.filter, Pace: d.pace, Health: d.health, Repeats: d.repeats, Lanes: lanes,
+			Log: log, Lane: d.lane, Filter: d.filter, Pace: m.pace, Health: d.health, Repeats: m.repeats, Lanes: lanes, Share: share,
 			Committer: committer, Now: d.raft.Now, OutOfOrderWindow: d.target.OutOfOrderWindow, Offer: sender.Offer, Tasks: running,
 			Deadline: deadline, MayOvertake: func() bool { return d.reach() > 0 }, AwaitOvertaken: d.awaitOvertaken,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })
-	if d.target.NewestFirst && !d.cursor.Apart {
+	if d.target.NewestFirst && d.lane.IsCommon() {
 		running.Go(func() error {
 			err := d.watchBacklog(ctx)
 			if errors.Is(err, errOvertake) {
@@ -249,7 +230,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 }
 
 // delivers says whether a lane of the destination has its samples accepted.
-func (d *delivery) delivers(lane string) bool {
-	own := d.egress.currentDelivery(backlog.LaneCursor(d.cursor.Destination, lane))
+func (d *delivery) delivers(lane backlog.Lane) bool {
+	own := d.egress.currentDelivery(lane)
 	return own != nil && own.health.IsAccepting()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/sigv4"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/probe"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
@@ -83,6 +84,15 @@ func (q Queue) deadline() time.Duration {
 		longest = min(longest, q.SampleAgeLimit/2)
 	}
 	return min(q.BatchSendDeadline, longest)
+}
+
+func (d *Destination) limits() flow.Limits {
+	q := d.Queue
+	return flow.Limits{
+		Samples: q.MaxSamplesPerSend, Bytes: q.MaxBytesPerSend, Shards: q.MaxShards,
+		HasBandwidth: q.MaxBytesPerSecond > 0, HasDeadline: q.deadline() > 0,
+		Timeout: d.RemoteTimeout, MinBackoff: q.MinBackoff, MaxBackoff: q.MaxBackoff,
+	}
 }
 
 // target is a destination with its client.

@@ -65,13 +65,14 @@ type Egress struct {
 	// startStop is locked while deliveries are started or stopped.
 	startStop longLock
 	quiesced  bool                     // Quiesce was called: no more deliveries are started
+	memories  map[string]*memory       // by the name of the destination; empty while this node does not lead
 	metrics   map[string]*send.Metrics // metrics of each destination, by its name
 	ledSince  time.Time
 
 	mu         sync.Mutex
 	targets    map[string]*target
-	deliveries map[backlog.Cursor]*delivery // empty while this node does not lead
-	problems   map[string]string            // destinations that could not be registered, and why
+	deliveries map[backlog.Lane]*delivery // empty while this node does not lead
+	problems   map[string]string          // destinations that could not be registered, and why
 	leading    bool
 }
 
@@ -86,8 +87,9 @@ func New(o Options) *Egress {
 		raft: cursor.Raft{
 			State: o.State, Node: o.Node, Now: o.Now, HasLittleRoom: o.HasLittleRoom, DeadLetterMaxBytes: o.DeadLetterMaxBytes,
 		},
-		options: o, startStop: make(longLock, 1), changed: make(chan struct{}, 1), metrics: map[string]*send.Metrics{},
-		targets: map[string]*target{}, deliveries: map[backlog.Cursor]*delivery{}, problems: map[string]string{},
+		options: o, startStop: make(longLock, 1), changed: make(chan struct{}, 1),
+		memories: map[string]*memory{}, metrics: map[string]*send.Metrics{},
+		targets: map[string]*target{}, deliveries: map[backlog.Lane]*delivery{}, problems: map[string]string{},
 	}
 }
 
@@ -174,22 +176,23 @@ func (e *Egress) endLeading() {
 	defer e.startStop.Unlock()
 	for _, d := range e.currentDeliveries() {
 		d.stop(0)
-		d.metrics.Set(0, 0)
+		d.memory.metrics.Set(0, 0)
 	}
+	clear(e.memories)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	clear(e.deliveries)
 	e.leading = false
 }
 
-func (e *Egress) currentDeliveries() map[backlog.Cursor]*delivery {
+func (e *Egress) currentDeliveries() map[backlog.Lane]*delivery {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return maps.Clone(e.deliveries)
 }
 
 // currentDelivery returns the delivery for a cursor, or nil.
-func (e *Egress) currentDelivery(c backlog.Cursor) *delivery {
+func (e *Egress) currentDelivery(c backlog.Lane) *delivery {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.deliveries[c]
@@ -209,7 +212,7 @@ func (e *Egress) Quiesce(ctx context.Context) error {
 		select {
 		case <-d.done:
 		case <-ctx.Done():
-			return fmt.Errorf("destination %q still has a request in flight: %w", d.cursor.Destination, ctx.Err())
+			return fmt.Errorf("destination %q still has a request in flight: %w", d.lane.Destination, ctx.Err())
 		}
 	}
 	return nil
@@ -228,30 +231,38 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 	e.registerDestinations(ctx, targets)
 	gone := e.currentDeliveries()
 	for _, dest := range e.options.State.Destinations() {
-		refused := 0
-		for _, c := range backlog.Cursors(&dest) {
-			delete(gone, c)
-			d := e.deliveryFor(c, targets[dest.Name])
-			d.startOrStop(ctx, &dest)
-			for _, job := range d.refused.Jobs() {
-				refused += job.Series
-			}
+		m := e.memoryFor(dest.Name, targets[dest.Name])
+		lanes := backlog.Lanes(&dest)
+		m.share.SetLanes(countIsolated(lanes))
+		for _, lane := range lanes {
+			delete(gone, lane)
+			e.deliveryFor(lane, m).startOrStop(ctx, &dest)
 		}
-		if d := e.deliveryFor(backlog.Cursor{Destination: dest.Name}, targets[dest.Name]); d.target != nil {
-			d.metrics.Set(max(d.gate.TakePeak(), 1), refused)
-			d.filter.OldestAllowed() // the clock of the samples runs from when it has seen them
+		if m.target != nil {
+			m.updateMetrics()
+			e.deliveryFor(lanes[0], m).filter.OldestAllowed() // the clock of the samples runs from when it has seen them
 		}
 	}
-	for c, d := range gone {
+	for lane, d := range gone {
 		d.stop(0)
 		e.mu.Lock()
-		delete(e.deliveries, c)
-		if !c.Apart {
-			d.metrics.Unregister()
-			delete(e.metrics, c.Destination)
-		}
+		delete(e.deliveries, lane)
 		e.mu.Unlock()
+		if lane.IsCommon() {
+			d.memory.metrics.Unregister()
+			delete(e.metrics, lane.Destination)
+			delete(e.memories, lane.Destination)
+		}
 	}
+}
+
+func countIsolated(lanes []backlog.Lane) (n int) {
+	for _, lane := range lanes {
+		if lane.IsIsolated() {
+			n++
+		}
+	}
+	return n
 }
 
 // registerDestinations writes new destinations and new URLs into the log. A destination that is named by its position on the command line
@@ -308,7 +319,7 @@ func (e *Egress) waitsForFormerURL(ctx context.Context, dest *fsm.Destination, t
 func (e *Egress) EndPauses(name string) {
 	for c, d := range e.currentDeliveries() {
 		if c.Destination == name && d.target != nil {
-			d.gate.EndPauses()
+			d.queue.EndPauses()
 		}
 	}
 }
@@ -325,25 +336,19 @@ func (e *Egress) Registering() bool {
 	return false
 }
 
-// deliveryFor returns the delivery for a cursor, with the destination's present settings. It makes a new delivery if there is none, or if
-// the settings have changed.
-func (e *Egress) deliveryFor(c backlog.Cursor, t *target) *delivery {
-	old := e.currentDelivery(c)
-	if old != nil && old.target == t {
+// deliveryFor returns the delivery for a lane. It makes a new one if there is none, or if the settings have changed.
+func (e *Egress) deliveryFor(lane backlog.Lane, m *memory) *delivery {
+	old := e.currentDelivery(lane)
+	if old != nil && old.memory == m {
 		return old
 	}
 	if old != nil {
 		old.stop(0)
 	}
-	m := e.metrics[c.Destination]
-	if m == nil {
-		m = send.NewMetrics(e.options.Registerer, c.Destination)
-		e.metrics[c.Destination] = m
-	}
-	d := e.newDelivery(c, t, m, old)
+	d := e.newDelivery(lane, m, old)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.deliveries[c] = d
+	e.deliveries[lane] = d
 	return d
 }
 

@@ -38,7 +38,7 @@ type Overtaken struct {
 // It is zero if no sample may overtake another.
 func (d *delivery) reach() time.Duration {
 	window := d.target.OutOfOrderWindow
-	if window == 0 && d.repeats.IsVictoriaMetrics() {
+	if window == 0 && d.memory.repeats.IsVictoriaMetrics() {
 		window = victoriaWindow
 	}
 	if !d.target.NewestFirst {
@@ -61,7 +61,7 @@ func (d *delivery) watchBacklog(ctx context.Context) error {
 // mayOvertake says whether the cursor should jump now. whyNot is empty unless something forbids that.
 func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) {
 	state, now, reach := d.raft.State, d.raft.Now().UnixMilli(), d.reach()
-	dest, _ := state.Destination(d.cursor.Destination)
+	dest, _ := state.Destination(d.lane.Destination)
 	switch {
 	case state.FeatureLevel() < fsm.Level3:
 		return false, "the cluster has not agreed on feature level 3 yet"
@@ -83,9 +83,9 @@ func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) 
 	for _, part := range parts {
 		own -= part.Backlog.Samples
 	}
-	_, lowest := lowestCursor(&dest)
+	_, lowest := backlog.Lowest(&dest)
 	waiting, err := d.survey.Extent(ctx, lowest, state.Applied()) // during the outage, so that little is left to read
-	_, measured, _ := d.pace.Measured()
+	_, measured, _ := d.memory.pace.Measured()
 	speed := float64(measured)
 	if err != nil || !d.health.IsAccepting() || float64(own) <= speed*overtakeGain.Seconds() {
 		return false, ""
@@ -94,9 +94,9 @@ func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) 
 	spare := speed - float64(own)/(float64(now)-float64(min(first.Time, first.BelievedTime())))*1000
 	seconds := overtakeMargin * float64(dest.Backlog.Samples) / spare
 	switch {
-	case slices.ContainsFunc(waiting.Groups, d.health.HasFailed): // it would hold up the overtaken samples of all others
+	case slices.ContainsFunc(waiting.Groups, d.memory.evidence.HasFailed): // it would hold up the overtaken samples of all others
 		return false, "the last request of a group has failed"
-	case d.gate.HasGroupInDoubt():
+	case d.queue.HasGroupInDoubt():
 		return false, ""
 	case spare <= 0:
 		return false, "samples arrive faster than they are delivered"
@@ -111,8 +111,8 @@ func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) 
 func (d *delivery) overtake(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, overtakeWithin)
 	defer cancel()
-	at, _, _ := d.cursor.Position(d.raft.State)
-	err := d.raft.Commit(ctx, &fsm.Overtake{Destination: d.cursor.Destination, From: at, Time: d.raft.Now().UnixMilli()})
+	at, _, _ := d.lane.Position(d.raft.State)
+	err := d.raft.Commit(ctx, &fsm.Overtake{Destination: d.lane.Destination, From: at, Time: d.raft.Now().UnixMilli()})
 	if err != nil {
 		d.raft.Logger.Debug("cannot let new samples go first", "err", err)
 		return
@@ -125,7 +125,7 @@ func (d *delivery) overtake(ctx context.Context) {
 // That gives the overtaken parts the whole link, and keeps them safe however wrong the estimate of their speed was.
 func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	for {
-		dest, _ := d.raft.State.Destination(d.cursor.Destination)
+		dest, _ := d.raft.State.Destination(d.lane.Destination)
 		parts := dest.Overtaken()
 		if len(parts) == 0 {
 			return nil
@@ -144,7 +144,7 @@ func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 
 // firstBehind returns the first batch with samples behind an index, or nil.
 func (e *Egress) firstBehind(ctx context.Context, index uint64) (*backlog.Batch, error) {
-	return e.log.First(ctx, backlog.Cursor{}, index, min(e.options.State.Applied(), index+ageSearchMax), true)
+	return e.log.First(ctx, backlog.Lane{}, index, min(e.options.State.Applied(), index+ageSearchMax), true)
 }
 
 // describeOvertaken returns nil if no part of the backlog is overtaken. It works on followers as well.

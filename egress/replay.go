@@ -73,7 +73,7 @@ func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (
 		plan.replay.Except[key] = lane.Cursor
 	}
 	if from <= dest.Cursor {
-		for next, err := range e.log.Read(ctx, backlog.Cursor{Destination: name}, from-1, dest.Cursor) {
+		for next, err := range e.log.Read(ctx, backlog.CommonLane(name), from-1, dest.Cursor) {
 			if err != nil {
 				return nil, err
 			}
@@ -159,12 +159,12 @@ func (p *ReplayPlan) command(retainedFrom uint64, now time.Time) (*fsm.ReplayOp,
 func (e *Egress) StartReplay(ctx context.Context, plan *ReplayPlan) (err error) {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()
-	if e.currentDelivery(backlog.Cursor{Destination: plan.destination}) == nil || e.quiesced {
+	if e.currentDelivery(backlog.CommonLane(plan.destination)) == nil || e.quiesced {
 		return errNotDelivering
 	}
 	defer notify(e.changed)
 	// The delivery of a replay that has just ended must not move the cursor of this one.
-	if last := e.currentDelivery(replayCursor(plan.destination)); last != nil {
+	if last := e.currentDelivery(backlog.ReplayLane(plan.destination)); last != nil {
 		last.stop(0)
 	}
 	for range startAttempts {
@@ -187,7 +187,7 @@ func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
 		return time.Time{}
 	}
 	last := min(held.To, held.From+ageSearchMax)
-	first, err := e.log.First(context.Background(), backlog.Cursor{Destination: dest.Name}, held.From, last, true)
+	first, err := e.log.First(context.Background(), backlog.CommonLane(dest.Name), held.From, last, true)
 	if err != nil || first == nil { // the hold has just ended
 		return time.Time{}
 	}
@@ -196,13 +196,9 @@ func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
 
 // ReplayError says why the replay to a destination makes no progress. Only the leader knows that.
 func (e *Egress) ReplayError(name string) string {
-	d := e.currentDelivery(replayCursor(name))
+	d := e.currentDelivery(backlog.ReplayLane(name))
 	if d == nil {
 		return ""
 	}
 	return d.health.Report().Why
-}
-
-func replayCursor(destination string) backlog.Cursor {
-	return backlog.LaneCursor(destination, fsm.ReplayLane)
 }

@@ -34,11 +34,11 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 	if to < dest.Cursor && len(dest.Tenants) == 0 {
 		return fmt.Errorf("cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
 	}
-	if err := e.dropBacklog(ctx, backlog.Cursor{Destination: name}, to, 0, DroppedSkipped); err != nil {
+	if err := e.dropBacklog(ctx, backlog.CommonLane(name), to, 0, DroppedSkipped); err != nil {
 		return err
 	}
 	dest, _ = e.options.State.Destination(name) // a tenant may have got a cursor meanwhile
-	for _, c := range backlog.Cursors(&dest)[1:] {
+	for _, c := range backlog.Lanes(&dest)[1:] {
 		if err := e.dropBacklog(ctx, c, to, 0, DroppedSkipped); err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) erro
 		return err
 	}
 	dest = dest.WithoutReplay() // the state itself ends a replay that has no room
-	oldest, _ := lowestCursor(&dest)
+	oldest, _ := backlog.Lowest(&dest)
 	return e.dropBacklog(ctx, oldest, e.options.State.Applied(), max(bytes, 1), DroppedFull)
 }
 
@@ -70,22 +70,16 @@ func (e *Egress) findDestination(name string) (fsm.Destination, error) {
 	return dest, fmt.Errorf("no destination %q; there are: %s", name, strings.Join(names, ", "))
 }
 
-// lowestCursor returns the lowest cursor of a destination.
-func lowestCursor(d *fsm.Destination) (c backlog.Cursor, at uint64) {
-	lowest, tenant, ofTenant := d.LowestCursor()
-	return backlog.Cursor{Destination: d.Name, Apart: ofTenant, Lane: tenant}, lowest.Cursor
-}
-
 // dropBacklog stops a delivery, moves its cursor, and lets the delivery start again. Samples are counted from the headers of their batches.
 // It drops batches up to the index to, or until so many bytes have left the backlog. Zero bytes mean no bound.
-func (e *Egress) dropBacklog(ctx context.Context, c backlog.Cursor, to, bytes uint64, reason string) error {
+func (e *Egress) dropBacklog(ctx context.Context, c backlog.Lane, to, bytes uint64, reason string) error {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()
-	whole := e.currentDelivery(backlog.Cursor{Destination: c.Destination})
+	whole := e.currentDelivery(backlog.CommonLane(c.Destination))
 	if whole == nil || e.quiesced {
 		return errNotDelivering
 	}
-	d := e.deliveryFor(c, whole.target) // a tenant's new cursor may have no delivery yet
+	d := e.deliveryFor(c, whole.memory) // a tenant's new cursor may have no delivery yet
 	d.stop(stopWithin)
 	defer notify(e.changed)
 	at, limit, exists := c.Position(e.options.State)
@@ -113,8 +107,11 @@ func (e *Egress) dropBacklog(ctx context.Context, c backlog.Cursor, to, bytes ui
 			st := &cursor.Step{After: after, To: next.Index}
 			if next.Kind == backlog.Accepted {
 				a := payload.NewAccount(next)
-				if a.Lane, a.IsLeft = dest.LaneOf(a.Group); c.Apart || !a.IsLeft {
-					a.IsLeft, all = false, all.Plus(a.Backlog)
+				if c.IsCommon() {
+					a.LeftTo = backlog.LaneOf(&dest, a.Group)
+				}
+				if !a.IsLeft() {
+					all = all.Plus(a.Backlog)
 					a.Tally.Drop(reason, a.Backlog.Samples)
 				}
 				st.Accounts = []*payload.Account{a}

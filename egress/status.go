@@ -106,7 +106,7 @@ func (e *Egress) Status() []Status {
 			s.Deadline = targets[dest.Name].Queue.deadline()
 		}
 		delete(targets, dest.Name)
-		switch d := deliveries[backlog.Cursor{Destination: dest.Name}]; {
+		switch d := deliveries[backlog.CommonLane(dest.Name)]; {
 		case d != nil:
 			s.describeDeliveries(d, &dest, deliveries)
 		case dest.Paused:
@@ -131,48 +131,57 @@ func (e *Egress) Status() []Status {
 }
 
 // describeDeliveries adds to a status what only the leader's deliveries to the destination know.
-func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveries map[backlog.Cursor]*delivery) {
+func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveries map[backlog.Lane]*delivery) {
 	own := d.health.Report()
 	s.State, s.Error, s.Since = own.State, own.Why, own.Since
-	for _, drop := range d.raft.Drops.List() {
+	for _, drop := range d.memory.drops.List() {
 		s.Drops = append(s.Drops, Drop(drop))
 	}
 	if why := d.inOrder.Load(); why != nil {
 		s.WhyInOrder = *why
 	}
 	if d.target != nil {
-		s.Speed, s.SamplesPerSecond, s.Cuts = d.pace.Measured()
-		s.IsLinkFull = d.pace.IsLinkFull()
-		if isAccepted, isKnown := d.repeats.Summary(); isAccepted {
+		s.Speed, s.SamplesPerSecond, s.Cuts = d.memory.pace.Measured()
+		s.IsLinkFull = d.memory.pace.IsLinkFull()
+		if isAccepted, isKnown := d.memory.repeats.Summary(); isAccepted {
 			s.Repeats = RepeatsAccepted
 		} else if isKnown {
 			s.Repeats = RepeatsRefused
 		}
 	}
-	for _, c := range backlog.Cursors(dest) {
-		one := deliveries[c]
-		if one == nil {
-			continue
-		}
-		if one.health.Report().IsTried {
-			s.IsUntried = false
-		}
-		for _, job := range one.refused.Jobs() {
-			s.Refused = append(s.Refused, RefusedJob(job))
-		}
-		lane, _ := fsm.ParseLane(c.Lane)
-		switch r := one.health.Report(); {
-		case !c.Apart && s.State == Up && len(s.Refused) > 0:
-			s.Error = s.Refused[0].String()
-		case !c.Apart, r.State != Retrying && r.State != Blocked:
-		case !c.IsOvertaken() && (r.IsAboutTenant || r.FailedAlone > 1):
-			s.Tenants = append(s.Tenants, RefusedTenant{lane.Tenant, lane.Name, r.Why, r.FailedAlone >= stuckAfter})
-		case s.State == Up: // the destination is down, and the other tenants have sent nothing that would show it
-			s.State, s.Error, s.Since = r.State, r.Why, r.Since
+	for _, job := range d.memory.refused.Jobs() {
+		s.Refused = append(s.Refused, RefusedJob(job))
+	}
+	if s.State == Up && len(s.Refused) > 0 {
+		s.Error = s.Refused[0].String()
+	}
+	for _, lane := range backlog.Lanes(dest) {
+		if one := deliveries[lane]; one != nil {
+			s.addLane(lane, one.health.Report())
 		}
 	}
 	if s.State == Up && len(s.Tenants) > 0 {
 		s.Error = s.Tenants[0].String()
+	}
+}
+
+// addLane adds the health of a lane to a status that has that of the common one.
+func (s *Status) addLane(lane backlog.Lane, r flow.Report) {
+	if r.IsTried {
+		s.IsUntried = false
+	}
+	isFailing := r.State == Retrying || r.State == Blocked
+	if lane.IsCommon() || !isFailing {
+		return
+	}
+	if lane.IsIsolated() && (r.IsAboutTenant || r.FailedAlone > 1) {
+		s.Tenants = append(s.Tenants, RefusedTenant{lane.Group.Tenant, lane.Group.Name, r.Why, r.FailedAlone >= stuckAfter})
+		return
+	}
+	if s.State == Up { // the destination is down, and the other lanes have sent nothing that would show it
+		s.State = r.State
+		s.Error = r.Why
+		s.Since = r.Since
 	}
 }
 
@@ -184,7 +193,7 @@ func (e *Egress) oldestBatch(ctx context.Context, dest *fsm.Destination) (*backl
 	if dest.Backlog.Entries == 0 {
 		return nil, nil
 	}
-	c, cursor := lowestCursor(dest)
+	c, cursor := backlog.Lowest(dest)
 	return e.log.First(ctx, c, cursor, min(e.options.State.Applied(), cursor+ageSearchMax), false)
 }
 

@@ -62,7 +62,7 @@ type Log struct {
 
 // Reader reads the log for a cursor.
 type Reader struct {
-	cursor   Cursor
+	lane     Lane
 	entries  fsm.LogReader
 	state    *fsm.FSM
 	replay   fsm.Replay // for the cursor of a replay
@@ -72,8 +72,8 @@ type Reader struct {
 }
 
 // Open returns a reader that begins behind an index. The caller must close it.
-func (l Log) Open(c Cursor, after uint64) *Reader {
-	return &Reader{cursor: c, entries: l.Entries.Reader(after + 1), state: l.State, at: after, replay: c.Replay(l.State)}
+func (l Log) Open(lane Lane, after uint64) *Reader {
+	return &Reader{lane: lane, entries: l.Entries.Reader(after + 1), state: l.State, at: after, replay: lane.Replay(l.State)}
 }
 
 // Close releases the reader's files.
@@ -111,7 +111,7 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 		r.last.Kind = NotAccepted
 	default:
 		r.last.Batch, err = fsm.DecodeBatch(entry)
-		if r.cursor.carries(r.last.Group) && r.replay.Carries(r.last.Group, index) {
+		if r.lane.Carries(r.last.Group) && r.replay.Carries(r.last.Group, index) {
 			r.last.Kind = Accepted
 		}
 	}
@@ -122,9 +122,9 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 }
 
 // Read lists the log's entries as a cursor sees them, from the one behind the index after up to limit.
-func (l Log) Read(ctx context.Context, c Cursor, after, limit uint64) iter.Seq2[*Batch, error] {
+func (l Log) Read(ctx context.Context, lane Lane, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
-		log := l.Open(c, after)
+		log := l.Open(lane, after)
 		defer log.Close()
 		for {
 			next, err := log.Next(limit)
@@ -139,8 +139,8 @@ func (l Log) Read(ctx context.Context, c Cursor, after, limit uint64) iter.Seq2[
 }
 
 // First returns the first accepted batch behind an index, or nil. Its body is not valid.
-func (l Log) First(ctx context.Context, c Cursor, after, limit uint64, needsSamples bool) (*Batch, error) {
-	for b, err := range l.Read(ctx, c, after, limit) {
+func (l Log) First(ctx context.Context, lane Lane, after, limit uint64, needsSamples bool) (*Batch, error) {
+	for b, err := range l.Read(ctx, lane, after, limit) {
 		if err != nil || b.Kind == Accepted && (!needsSamples || b.Counts.Samples() > 0) {
 			return b, err
 		}

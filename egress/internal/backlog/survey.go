@@ -43,7 +43,7 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	s.periods = slices.DeleteFunc(s.periods, func(p period) bool { return p.last <= after })
 	maps.DeleteFunc(s.groups, func(_ fsm.GroupID, last uint64) bool { return last <= after })
 	if s.readTo = max(s.readTo, after); s.readTo < to {
-		for b, err := range s.Log.Read(ctx, Cursor{}, s.readTo, to) {
+		for b, err := range s.Log.Read(ctx, Lane{}, s.readTo, to) {
 			if err != nil {
 				return Extent{}, err
 			}

@@ -34,7 +34,7 @@ const (
 // Committer moves the cursor behind the steps whose tasks have ended, with few commands.
 type Committer struct {
 	raft        Raft
-	cursor      backlog.Cursor
+	lane        backlog.Lane
 	lanes       *Lanes
 	planned     chan []*Step
 	uncommitted *semaphore.Weighted
@@ -52,9 +52,9 @@ type Committer struct {
 }
 
 // NewCommitter returns a committer for a cursor that is at an index. lanes may be nil.
-func NewCommitter(r Raft, c backlog.Cursor, at uint64, lanes *Lanes) *Committer {
+func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer {
 	return &Committer{
-		raft: r, cursor: c, lanes: lanes, from: at, to: at, deferred: map[string]fsm.Backlog{},
+		raft: r, lane: lane, lanes: lanes, from: at, to: at, deferred: map[string]fsm.Backlog{},
 		planned: make(chan []*Step, stretchesMax), uncommitted: semaphore.NewWeighted(UncommittedMax),
 		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst),
 	}
@@ -158,7 +158,7 @@ func (c *Committer) recordWindows(ctx context.Context) {
 			continue
 		}
 		err := c.raft.Commit(ctx, &fsm.WindowProgress{
-			Destination: c.cursor.Destination, Apart: c.cursor.Apart, Lane: c.cursor.Lane,
+			Destination: c.lane.Destination, Apart: !c.lane.IsCommon(), Lane: c.lane.Key(),
 			Window: st.Progress.Record, Time: c.raft.Now().UnixMilli(),
 		})
 		if err != nil {
@@ -193,10 +193,10 @@ func (c *Committer) addStep(ctx context.Context, st *Step) error {
 }
 
 func (c *Committer) beginsLane(a *payload.Account) bool {
-	if _, isInCommand := c.deferred[a.Lane]; !a.IsLeft || isInCommand {
+	if _, isInCommand := c.deferred[a.LeftTo.Key()]; !a.IsLeft() || isInCommand {
 		return false
 	}
-	_, _, exists := backlog.LaneCursor(c.cursor.Destination, a.Lane).Position(c.raft.State)
+	_, _, exists := a.LeftTo.Position(c.raft.State)
 	return !exists
 }
 
@@ -207,14 +207,15 @@ func (c *Committer) addAccounts(st *Step) error {
 		return fmt.Errorf("BUG: a step begins after %d, delivered up to %d", st.After, c.to)
 	}
 	for _, a := range st.Accounts {
-		if n := a.Outcomes(); !a.IsLeft && n != a.Backlog.Samples {
+		if n := a.Outcomes(); !a.IsLeft() && n != a.Backlog.Samples {
 			return fmt.Errorf("BUG: entries %d to %d: %d samples left the backlog, %d are accounted for",
 				st.After+1, st.To, a.Backlog.Samples, n)
 		}
 	}
 	for _, a := range st.Accounts {
-		if a.IsLeft {
-			c.deferred[a.Lane] = c.deferred[a.Lane].Plus(a.Backlog)
+		if a.IsLeft() {
+			key := a.LeftTo.Key()
+			c.deferred[key] = c.deferred[key].Plus(a.Backlog)
 			continue
 		}
 		if a.Damage != nil { // this cannot happen to batches that this version of highlander has accepted
@@ -239,13 +240,13 @@ func (c *Committer) commit(ctx context.Context) error {
 		return err
 	}
 	err = c.raft.Commit(ctx, &fsm.CursorMove{
-		Destination: c.cursor.Destination, Apart: c.cursor.Apart, Tenant: c.cursor.Lane, From: c.from, To: c.to,
+		Destination: c.lane.Destination, Apart: !c.lane.IsCommon(), Tenant: c.lane.Key(), From: c.from, To: c.to,
 		Entries: c.passed.Entries, Samples: c.passed.Samples, Bytes: c.passed.Bytes, Deferred: c.deferred,
 		Delivered: c.tally.Delivered, DeadLetter: stored, Dropped: c.tally.Dropped, Time: c.raft.Now().UnixMilli(),
 	})
-	at, _, exists := c.cursor.Position(c.raft.State)
-	if isApplied := exists && at == c.to || !exists && c.cursor.Apart; err != nil && !isApplied {
-		return fmt.Errorf("move cursor of %q from %d to %d: %w", c.cursor.Destination, c.from, c.to, err)
+	at, _, exists := c.lane.Position(c.raft.State)
+	if isApplied := exists && at == c.to || !exists && !c.lane.IsCommon(); err != nil && !isApplied {
+		return fmt.Errorf("move cursor of %q from %d to %d: %w", c.lane.Destination, c.from, c.to, err)
 	}
 	c.uncommitted.Release(c.weight)
 	c.from, c.passed, c.tally, c.weight, c.due = c.to, fsm.Backlog{}, payload.Tally{}, 0, nil

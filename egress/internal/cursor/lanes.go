@@ -23,60 +23,66 @@ const (
 	rejoinAgain  = 30 * time.Second
 	// floodPart says how much of a stretch one tenant may fill while a destination is behind: 4 means a quarter.
 	floodPart = 4
-	// overtakeMax is how far the destination's cursor gets ahead of a lane with which it shares a database. After an outage
+	// leadMax is how far the destination's cursor gets ahead of a lane with which it shares a database. After an outage
 	// it could run through its backlog first, and a storage without an out-of-order window would then find the lane's too
 	// old. Beyond twice as much, nothing is left to save.
-	overtakeMax = 30 * time.Minute
-	// overtakeAfter is how long the others wait for a lane that gets nothing accepted. An ingester restarts in that time.
-	overtakeAfter = 5 * time.Minute
-	overtakeCheck = 100 * time.Millisecond
+	leadMax   = 30 * time.Minute
+	leadCheck = 100 * time.Millisecond
+	// Patience is how long other groups wait for one that gets nothing accepted. An ingester restarts in that time.
+	Patience = 5 * time.Minute
 )
 
-// Lanes has the tenants and groups that the destination's cursor leaves to cursors of their own. The delivery of such a
-// lane has none: the pointer is nil.
+// Lanes has the tenants and groups that the common lane leaves to isolated lanes. The other lanes isolate nothing:
+// their pointer is nil.
 type Lanes struct {
 	Log         backlog.Log
 	Destination string
-	Delivers    func(lane string) bool // the lane has its samples accepted
+	Delivers    func(backlog.Lane) bool // the lane has its samples accepted
 	// SharesDatabase says that the destination puts all tenants into one.
 	SharesDatabase bool
 
 	waited time.Time // when the others last waited in vain for a lane to catch up
 
 	mu       sync.Mutex
-	left     map[string]*leftLane // by the key of the lane
-	lastRead uint64               // index of the last batch that the planner has read
+	isolated map[backlog.Lane]*isolation
+	lastRead uint64 // index of the last batch that the planner has read
 }
 
-type leftLane struct {
+// isolation is what the common lane knows about an isolated one, which may not have a cursor in the state yet.
+type isolation struct {
 	upTo     uint64 // no planned batch of the lane is behind this index
 	hasBegun bool   // the cursor has left out one of its batches, so it must leave out all that follow
 
-	awaitedSince time.Time // since when the planner has waited for it in vain; see AwaitOvertaken
+	awaitedSince time.Time // since when the planner has waited for it in vain; see AwaitLaggards
 }
 
-// find returns the lane of a group. The caller holds the lock.
-func (l *Lanes) find(id fsm.GroupID) (key string, lane *leftLane) {
-	if lane = l.left[id.Tenant]; lane != nil || len(l.left) == 0 {
-		return id.Tenant, lane
+// find returns the isolated lane of a group; the pointer is nil if there is none. The caller holds the lock.
+func (l *Lanes) find(id fsm.GroupID) (backlog.Lane, *isolation) {
+	if len(l.isolated) == 0 {
+		return backlog.Lane{}, nil
 	}
-	key, _ = fsm.GroupLane(id)
-	return key, l.left[key]
+	lane := backlog.TenantLane(l.Destination, id.Tenant)
+	if l.isolated[lane] == nil {
+		lane, _ = backlog.GroupLane(l.Destination, id)
+	}
+	return lane, l.isolated[lane]
 }
 
-// Takes leaves an account to the cursor of its lane, if it has one.
+// Takes leaves an account to its isolated lane, if it has one.
 func (l *Lanes) Takes(a *payload.Account) bool {
 	if l == nil {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	key, lane := l.find(a.Group)
 	l.lastRead = max(l.lastRead, a.Index)
-	if lane != nil {
-		a.Lane, a.IsLeft, lane.upTo = key, true, max(lane.upTo, a.Index)
+	lane, found := l.find(a.Group)
+	if found == nil {
+		return false
 	}
-	return lane != nil
+	a.LeftTo = lane
+	found.upTo = max(found.upTo, a.Index)
+	return true
 }
 
 // leaveOutFollowers leaves all accounts of a finished step to their lane if an earlier one was left to it, even if they
@@ -88,41 +94,44 @@ func (l *Lanes) leaveOutFollowers(st *Step) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range st.Accounts {
-		if _, lane := l.find(a.Group); lane != nil && a.IsLeft {
-			lane.hasBegun = true
+		if _, found := l.find(a.Group); found != nil && a.IsLeft() {
+			found.hasBegun = true
 		}
 	}
 	for _, a := range st.Accounts {
-		if key, lane := l.find(a.Group); lane != nil && lane.hasBegun {
-			a.Lane, a.IsLeft = key, true
+		if lane, found := l.find(a.Group); found != nil && found.hasBegun {
+			a.LeftTo = lane
 		}
 	}
 }
 
-// Separate gives a group, or its whole tenant, a cursor of its own, if there is room for one. A tenant that has a group
-// with a cursor gets none itself.
+// Separate gives a group, or its whole tenant, a lane. It returns false if it has one, or cannot get one. A tenant that
+// has a group with a lane gets none itself.
 func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
-	hasGroupLanes := l.Log.State.FeatureLevel() >= fsm.Level2
+	level := l.Log.State.FeatureLevel()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, lane := l.find(id); lane != nil {
+	if _, found := l.find(id); found != nil {
 		return false
 	}
-	for key := range l.left {
-		if other, _ := fsm.ParseLane(key); other.Tenant == id.Tenant {
+	if len(l.isolated) >= fsm.TenantsMax {
+		return false
+	}
+	for other := range l.isolated {
+		if other.Group.Tenant == id.Tenant {
 			wholeTenant = false
 		}
 	}
-	key, isPossible := id.Tenant, len(l.left) < fsm.TenantsMax
+	lane := backlog.TenantLane(l.Destination, id.Tenant)
 	if !wholeTenant {
 		var fits bool
-		key, fits = fsm.GroupLane(id)
-		isPossible = isPossible && fits && hasGroupLanes
+		lane, fits = backlog.GroupLane(l.Destination, id)
+		if !fits || level < fsm.Level2 {
+			return false
+		}
 	}
-	if isPossible {
-		l.left[key] = &leftLane{upTo: l.lastRead}
-	}
-	return isPossible
+	l.isolated[lane] = &isolation{upTo: l.lastRead}
+	return true
 }
 
 // Refresh compares the lanes with the cursors in the state, between two stretches. If a lane has nearly caught up, the
@@ -134,7 +143,8 @@ func (l *Lanes) Refresh(ctx context.Context) {
 	var timeout <-chan time.Time
 	for {
 		changed := l.Log.State.Changed()
-		if !l.compareWithState() || time.Since(l.waited) < rejoinAgain {
+		isOneNear := l.compareWithState()
+		if !isOneNear || time.Since(l.waited) < rejoinAgain {
 			return
 		}
 		if timeout == nil {
@@ -155,84 +165,114 @@ func (l *Lanes) compareWithState() (isOneNear bool) {
 	d, _ := l.Log.State.Destination(l.Destination)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.left == nil {
-		l.left = map[string]*leftLane{}
+	if l.isolated == nil {
+		l.isolated = map[backlog.Lane]*isolation{}
 	}
-	for key := range d.Tenants {
-		if l.left[key] == nil && !fsm.CarriesAllGroups(key) {
-			l.left[key] = &leftLane{}
+	for _, lane := range backlog.Lanes(&d) {
+		if lane.IsIsolated() && l.isolated[lane] == nil {
+			l.isolated[lane] = &isolation{}
 		}
 	}
-	for key, lane := range l.left {
-		own, hasCursor := d.Tenants[key]
-		if !hasCursor && d.Cursor >= lane.upTo {
-			delete(l.left, key)
-		} else if l.Delivers(key) {
-			lane.awaitedSince, isOneNear = time.Time{}, isOneNear || own.Backlog.Entries <= rejoinEntries
+	for lane, known := range l.isolated {
+		own, hasCursor := d.Tenants[lane.Key()]
+		if !hasCursor && d.Cursor >= known.upTo {
+			delete(l.isolated, lane)
+		} else if l.Delivers(lane) {
+			known.awaitedSince = time.Time{}
+			isOneNear = isOneNear || own.Backlog.Entries <= rejoinEntries
 		}
 	}
 	return isOneNear
 }
 
-// Flood returns a group whose tenant fills so much of a stretch that other tenants without a cursor wait for it.
+// Flood returns a group whose tenant fills so much of a stretch that other tenants without a lane wait for it. Size
+// alone is no reason for more lanes than can be afforded.
 func (l *Lanes) Flood(accounts []*payload.Account) (id fsm.GroupID, isFound bool) {
 	if l == nil {
 		return id, false
 	}
-	all, byTenant, tenants := uint64(0), map[string]uint64{}, l.Log.State.Tenants()
+	all := uint64(0)
+	byTenant := map[string]uint64{}
 	for _, a := range accounts {
 		all += a.Backlog.Samples
 		byTenant[a.Group.Tenant] += a.Backlog.Samples
 	}
+	tenants := l.Log.State.Tenants()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	tenants = slices.DeleteFunc(tenants, func(tenant string) bool { return l.left[tenant] != nil })
+	tenants = slices.DeleteFunc(tenants, func(tenant string) bool {
+		return l.isolated[backlog.TenantLane(l.Destination, tenant)] != nil
+	})
+	if len(tenants) < 2 || len(l.isolated) >= fsm.TenantsMax {
+		return id, false
+	}
 	for _, a := range accounts {
-		if _, lane := l.find(a.Group); lane == nil && floodPart*byTenant[a.Group.Tenant] > all {
-			return a.Group, len(tenants) > 1 && len(l.left) < fsm.TenantsMax
+		if _, found := l.find(a.Group); found == nil && floodPart*byTenant[a.Group.Tenant] > all {
+			return a.Group, true
 		}
 	}
 	return id, false
 }
 
-// AwaitOvertaken waits while a stretch would make the backlog of a lane too old. The stretch has some accounts, begins
-// behind an index, and moves the newest sample time from begin to newest.
-func (l *Lanes) AwaitOvertaken(ctx context.Context, accounts []*payload.Account, after uint64, begin, newest int64) error {
+// Advance is a stretch that the common lane is about to send.
+type Advance struct {
+	Accounts []*payload.Account
+	After    uint64 // the stretch begins behind this index
+	// The stretch moves the newest sample time from Begin to Newest.
+	Begin, Newest int64
+}
+
+// AwaitLaggards waits while a stretch would make the backlog of an isolated lane too old, but not for a lane that has
+// had nothing accepted for Patience.
+func (l *Lanes) AwaitLaggards(ctx context.Context, next Advance) error {
 	if l == nil {
 		return nil
 	}
 	l.mu.Lock()
-	left := maps.Clone(l.left)
+	isolated := maps.Clone(l.isolated)
 	l.mu.Unlock()
-	for key, lane := range left {
-		id, isGroup := fsm.ParseLane(key)
-		// A sibling with a cursor of its own counts too: it goes as far as this cursor does.
-		isSibling := func(a *payload.Account) bool { return isGroup && a.Group.Tenant == id.Tenant && a.Group != id }
-		for l.SharesDatabase || slices.ContainsFunc(accounts, isSibling) {
-			cursor, own, _, hasCursor := l.Log.State.Cursors(l.Destination, key)
-			if hasCursor {
-				cursor = own
-			}
-			first, err := l.Log.First(ctx, backlog.LaneCursor(l.Destination, key), cursor, after, true)
+	for lane, known := range isolated {
+		// A sibling with a lane of its own counts too: it goes as far as this cursor does.
+		waits := func(a *payload.Account) bool { return lane.IsAwaitedBy(a.Group, l.SharesDatabase) }
+		if !slices.ContainsFunc(next.Accounts, waits) {
+			continue
+		}
+		for known.awaitedSince.IsZero() || time.Since(known.awaitedSince) < Patience || l.Delivers(lane) {
+			isAtRisk, err := l.isAtRisk(ctx, lane, next)
 			if err != nil {
 				return err
 			}
-			if first == nil || !backlog.IsLater(newest, first.BelievedTime(), overtakeMax) ||
-				backlog.IsLater(begin, first.BelievedTime(), 2*overtakeMax) {
+			if !isAtRisk {
 				break
 			}
-			for key, lane := range left { // one wait counts for all, or the waits would add up
-				if lane.awaitedSince.IsZero() || l.Delivers(key) {
-					lane.awaitedSince = time.Now()
-				}
-			}
-			if time.Since(lane.awaitedSince) >= overtakeAfter {
-				break
-			}
-			if err := flow.Sleep(ctx, overtakeCheck); err != nil {
+			l.noteWait(isolated)
+			if err := flow.Sleep(ctx, leadCheck); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// noteWait lets one wait count for all lanes, or the waits would add up.
+func (l *Lanes) noteWait(isolated map[backlog.Lane]*isolation) {
+	for lane, known := range isolated {
+		if known.awaitedSince.IsZero() || l.Delivers(lane) {
+			known.awaitedSince = time.Now()
+		}
+	}
+}
+
+// isAtRisk says whether a stretch gets too far ahead of a lane's first sample, while that can still be saved.
+func (l *Lanes) isAtRisk(ctx context.Context, lane backlog.Lane, next Advance) (bool, error) {
+	at, common, hasCursor := lane.Position(l.Log.State)
+	if !hasCursor { // it will begin there
+		at = common
+	}
+	first, err := l.Log.First(ctx, lane, at, next.After, true)
+	if err != nil || first == nil {
+		return false, err
+	}
+	oldest := first.BelievedTime()
+	return backlog.IsLater(next.Newest, oldest, leadMax) && !backlog.IsLater(next.Begin, oldest, 2*leadMax), nil
 }

@@ -89,7 +89,7 @@ func (c *Committer) storeLetter(ctx context.Context, first payload.Letter, index
 		}
 	}
 	err := r.Commit(ctx, &fsm.DeadLetter{
-		ID: c.letterID(index, part.Body), Destination: c.cursor.Destination, Group: first.Account.Group,
+		ID: c.letterID(index, part.Body), Destination: c.lane.Destination, Group: first.Account.Group,
 		Source: first.Account.Source, Index: index, Protocol: first.Protocol, Samples: part.Counts.Samples(),
 		Status: first.Answer.Status, Answer: first.Answer.Text, Time: r.Now().UnixMilli(), Body: part.Body,
 	})
@@ -102,9 +102,9 @@ func (c *Committer) storeLetter(ctx context.Context, first payload.Letter, index
 // letterID returns the id of a dead letter. Two leaders that store the same refused samples give them the same id. A
 // replay has ids of its own, because the same samples may be a dead letter already, and are counted again.
 func (c *Committer) letterID(index uint64, body []byte) string {
-	scope := []byte(c.cursor.Destination)
-	if c.cursor.IsReplay() {
-		scope = fmt.Appendf(scope, "\x00%d", c.cursor.Replay(c.raft.State).Index)
+	scope := []byte(c.lane.Destination)
+	if c.lane.Purpose == backlog.Replay {
+		scope = fmt.Appendf(scope, "\x00%d", c.lane.Replay(c.raft.State).Index)
 	}
 	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(append(scope, 0), index), body...))
 	return hex.EncodeToString(sum[:12])
@@ -112,11 +112,20 @@ func (c *Committer) letterID(index uint64, body []byte) string {
 
 // DiscardUncounted removes the dead letters that an earlier session stored, but whose batches no cursor has passed.
 // Those batches are sent again or dropped, and their samples are counted then.
-func (r Raft) DiscardUncounted(ctx context.Context, c backlog.Cursor, at uint64) error {
-	end, _ := fsm.ParseOvertakenLane(c.Lane)
+func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64) error {
+	_, end, _ := lane.Position(r.State)
+	isUncounted := func(l *fsm.StoredLetter) bool {
+		switch lane.Purpose {
+		case backlog.Replay:
+			return l.AheadOfReplay
+		case backlog.Overtaken:
+			return at < l.Index && l.Index <= end
+		default:
+			return at < l.Index && r.Handles(lane, l.Group)
+		}
+	}
 	for _, l := range r.State.DeadLetters() {
-		isOwn := l.AheadOfReplay && c.IsReplay() || l.Index > at && (l.Index <= end || r.Handles(c, l.Group))
-		if l.Destination != c.Destination || !isOwn {
+		if l.Destination != lane.Destination || !isUncounted(&l) {
 			continue
 		}
 		if err := r.ChangeLetter(ctx, &fsm.DeadLetterOp{Op: fsm.OpDiscard, ID: l.ID}); err != nil {
@@ -126,9 +135,8 @@ func (r Raft) DiscardUncounted(ctx context.Context, c backlog.Cursor, at uint64)
 	return nil
 }
 
-// Handles says whether a cursor's delivery is the one that stores and sends the dead letters of a group.
-func (r Raft) Handles(c backlog.Cursor, id fsm.GroupID) bool {
-	dest, _ := r.State.Destination(c.Destination)
-	lane, apart := dest.LaneOf(id)
-	return apart == c.Apart && (!apart || lane == c.Lane)
+// Handles says whether a lane is the one that sends the dead letters of a group again.
+func (r Raft) Handles(lane backlog.Lane, id fsm.GroupID) bool {
+	dest, _ := r.State.Destination(lane.Destination)
+	return backlog.LaneOf(&dest, id) == lane
 }

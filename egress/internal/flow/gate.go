@@ -1,96 +1,71 @@
 // Package flow decides when a request may be sent, and how large it may be. It learns that from the responses.
+//
+// A destination has one Gate, Pace, Evidence and Drops. Each of its lanes has a Queue at the gate, and a Health.
 package flow
 
 import (
-	"context"
-	"math/rand/v2"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
-	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// overdueAfter is how much longer than usual requests may take until another group gets a request beside them.
+// overdueAfter is how much longer than usual a request may take until it counts as hanging.
 const overdueAfter = time.Second
 
-// Limits are what the operator has set for a destination.
-type Limits struct {
-	Samples, Shards        int
-	Bytes                  int64 // of one request, decoded
-	HasBandwidth           bool  // the bytes per second are limited
-	HasDeadline            bool  // samples wait, to save bytes
-	Timeout                time.Duration
-	MinBackoff, MaxBackoff time.Duration
-}
-
-// Gate decides when a request may be sent: the oldest first, and as many side by side as the pace allows. While the
-// destination fails there is one at a time, and tenants and groups take turns. Requests that hang hold up only their
-// own groups.
+// Gate shares a destination among its lanes. The live samples have all the room that the pace allows. The other lanes
+// take turns at what is left, and always have one request between them. A request that hangs takes no room from
+// another lane.
 type Gate struct {
-	most   int // requests in flight
-	pace   *Pace
-	health *Health
+	pace *Pace
 
-	mu       sync.Mutex
-	waiting  []*Ticket // sorted by index
-	inFlight []*Ticket // sorted by since
-	bytes    int
-	peak     int // most requests in flight since TakePeak
-	all      pause
-	tenants  map[string]*pause
+	mu       sync.Mutex // also guards the queues
+	busy     []*Queue   // those with a waiting request
+	inFlight []*Ticket  // of all lanes, sorted by since
+	bytes    int        // of these
+	peak     int        // most requests in flight since TakePeak
 	turn     uint64
 	turns    map[fsm.GroupID]uint64 // the last turn of each group; without a name, of each tenant
-	timer    *time.Timer            // calls admit when the next wait ends
+	timer    *time.Timer            // lets requests in when the next wait ends
 }
 
-// pause is a series of failures, and the time before which nothing is sent. Requests that fail side by side count once.
-type pause struct {
-	failures int
-	until    time.Time
+// NewGate returns the gate of a destination.
+func NewGate(p *Pace) *Gate { return &Gate{pace: p, turns: map[fsm.GroupID]uint64{}} }
+
+// TakePeak returns the most requests that were in flight since the last call.
+func (g *Gate) TakePeak() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	peak := g.peak
+	g.peak = len(g.inFlight)
+	return peak
 }
 
-// Ticket is a request at the gate.
-type Ticket struct {
-	index     uint64
-	group     fsm.GroupID
-	size      payload.Size
-	admitted  chan struct{}
-	since     time.Time
-	departure departure
+// look is one look at the waiting requests. It collects the earliest time at which another look may find more.
+type look struct {
+	now     time.Time
+	room    int           // bytes that may be in flight
+	overdue time.Duration // after this time a request hangs
+	again   time.Duration // zero: only a change of the gate can let more in
 }
 
-// NewGate returns a gate for so many requests side by side.
-func NewGate(most int, p *Pace, h *Health) *Gate {
-	return &Gate{most: most, pace: p, health: h, tenants: map[string]*pause{}, turns: map[fsm.GroupID]uint64{}}
-}
-
-// Enter waits until a request may be sent. The caller must call Leave, also after an error.
-func (g *Gate) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) {
-	t := &Ticket{index: r.Pieces[0].Account.Index, group: r.Group(), size: r.Size(), admitted: make(chan struct{})}
-	g.change(func() {
-		at := sort.Search(len(g.waiting), func(i int) bool { return g.waiting[i].index > t.index })
-		g.waiting = slices.Insert(g.waiting, at, t)
-	})
-	select {
-	case <-t.admitted:
-	case <-ctx.Done():
+// awaits says whether a time has still to come, and if so asks for another look then.
+func (l *look) awaits(at time.Time) bool {
+	left := at.Sub(l.now)
+	if left <= 0 {
+		return false
 	}
-	return t, context.Cause(ctx)
+	if l.again == 0 || left < l.again {
+		l.again = left
+	}
+	return true
 }
 
-// Leave makes room for the next request.
-func (g *Gate) Leave(t *Ticket) {
-	g.change(func() {
-		if i := slices.Index(g.inFlight, t); i >= 0 {
-			g.inFlight, g.bytes = slices.Delete(g.inFlight, i, i+1), g.bytes-t.size.Stored
-		} else {
-			g.waiting = slices.DeleteFunc(g.waiting, func(w *Ticket) bool { return w == t })
-		}
-	})
+// fits says whether a request has room beside some bytes in flight. One that was planned for more room counts as an
+// ordinary one, or it would go alone.
+func (l *look) fits(t *Ticket, bytes int) bool {
+	return bytes+min(t.size.Stored, l.room/flightParts) <= l.room
 }
 
 // change runs do under the lock, and then lets in as many waiting requests as may be sent.
@@ -101,166 +76,100 @@ func (g *Gate) change(do func()) {
 	if g.timer != nil {
 		g.timer.Stop()
 	}
-	i, wait := g.choose()
-	for ; i >= 0; i, wait = g.choose() {
-		t := g.waiting[i]
-		g.waiting, g.inFlight, g.bytes = slices.Delete(g.waiting, i, i+1), append(g.inFlight, t), g.bytes+t.size.Stored
-		if len(g.turns) > 2*fsm.GroupsMax {
-			clear(g.turns)
-		}
-		g.turn, g.peak = g.turn+1, max(g.peak, len(g.inFlight))
-		g.turns[t.group], g.turns[fsm.GroupID{Tenant: t.group.Tenant}] = g.turn, g.turn
-		t.since, t.departure = time.Now(), g.pace.depart(t.size, g.bytes)
-		close(t.admitted)
+	l := &look{now: time.Now(), room: g.pace.BytesInFlight(), overdue: overdueAfter + 2*g.pace.Slowest()}
+	for t := g.choose(l); t != nil; t = g.choose(l) {
+		g.admit(t)
 	}
-	if wait > 0 {
-		g.timer = time.AfterFunc(wait, func() { g.change(func() {}) })
+	if l.again > 0 {
+		g.timer = time.AfterFunc(l.again, func() { g.change(func() {}) })
 	}
 }
 
-// choose returns the position of the next request to be sent. Otherwise it returns -1, and when that may change.
-func (g *Gate) choose() (best int, wait time.Duration) {
-	now, isFailing, room, isFull := time.Now(), g.health.IsFailing(), g.pace.BytesInFlight(), false
-	mustWait := func(until time.Time) bool {
-		left := until.Sub(now)
-		if left > 0 && (wait == 0 || left < wait) {
-			wait = left
+// choose returns the next request to be sent, or nil.
+func (g *Gate) choose(l *look) (best *Ticket) {
+	g.busy = slices.DeleteFunc(g.busy, func(q *Queue) bool { return len(q.waiting) == 0 })
+	for _, q := range g.busy {
+		t := q.choose(l)
+		switch {
+		case t == nil:
+		case q.isLive:
+			return t
+		case best == nil || q.lastTurn < best.queue.lastTurn:
+			best = t
 		}
-		return left > 0
 	}
-	best = -1
-	for i, t := range g.waiting {
-		if own := g.tenants[t.group.Tenant]; mustWait(g.all.until) || own != nil && mustWait(own.until) {
+	if best == nil || !g.hasRoomLeftFor(best, l) {
+		return nil
+	}
+	return best
+}
+
+// hasRoomLeftFor says whether a request without live samples may go.
+func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
+	requests, bytes := 0, 0
+	isOnlyLive := true
+	for _, t := range g.inFlight {
+		isHanging := !l.awaits(t.since.Add(l.overdue))
+		if isHanging {
 			continue
 		}
-		n := len(g.inFlight) // a request that was planned for more room counts as an ordinary one, or it would go alone
-		isFull = isFull || n > 0 && (isFailing || n >= g.most || g.bytes+min(t.size.Stored, room/flightParts) > room)
-		switch {
-		case !isFull && !isFailing:
-			return i, 0
-		case isFull && mustWait(g.inFlight[n-1].since.Add(overdueAfter+2*g.pace.Slowest())):
-			return -1, wait
-		case slices.ContainsFunc(g.inFlight, func(o *Ticket) bool { return o.group == t.group }):
-		case best < 0 || g.hasWaitedLonger(t.group, g.waiting[best].group):
-			best = i
-		}
+		requests++
+		bytes += t.size.Stored
+		isOnlyLive = isOnlyLive && t.queue.isLive
 	}
-	return best, wait
+	if isOnlyLive { // otherwise live samples that fill the link would stop the other lanes for good
+		return true
+	}
+	return requests < g.pace.limits.Shards && l.fits(next, bytes)
 }
 
+func (g *Gate) admit(t *Ticket) {
+	q := t.queue
+	q.waiting = without(q.waiting, t)
+	q.inFlight = append(q.inFlight, t)
+	q.bytes += t.size.Stored
+	g.inFlight = append(g.inFlight, t)
+	g.bytes += t.size.Stored
+	g.peak = max(g.peak, len(g.inFlight))
+
+	if len(g.turns) > 2*fsm.GroupsMax {
+		clear(g.turns)
+	}
+	g.turn++
+	q.lastTurn = g.turn
+	g.turns[t.group] = g.turn
+	g.turns[fsm.GroupID{Tenant: t.group.Tenant}] = g.turn
+
+	t.since = time.Now()
+	t.departure = g.pace.depart(t.group.Tenant, t.size, g.bytes)
+	close(t.admitted)
+}
+
+// release forgets a request, whether it was admitted or not.
+func (g *Gate) release(t *Ticket) {
+	q := t.queue
+	if !slices.Contains(q.inFlight, t) {
+		q.waiting = without(q.waiting, t)
+		return
+	}
+	q.inFlight = without(q.inFlight, t)
+	q.bytes -= t.size.Stored
+	g.inFlight = without(g.inFlight, t)
+	g.bytes -= t.size.Stored
+}
+
+// hasWaitedLonger compares the last turns of two groups, or of their tenants if these differ.
 func (g *Gate) hasWaitedLonger(a, b fsm.GroupID) bool {
 	if a.Tenant != b.Tenant {
-		a.Name, b.Name = "", ""
+		a.Name = ""
+		b.Name = ""
 	}
 	return g.turns[a] < g.turns[b]
 }
 
-// NoteAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
-func (g *Gate) NoteAnswer(t *Ticket, a client.Answer) {
-	if a.Outcome == client.Delivered {
-		g.pace.noteDelivered(t.departure, a)
-		return
+func without(list []*Ticket, t *Ticket) []*Ticket {
+	if i := slices.Index(list, t); i >= 0 {
+		return slices.Delete(list, i, i+1)
 	}
-	g.pace.noteFailure(t.departure, a)
-	if a.RetryAfter > 0 && a.Outcome != client.Refused {
-		g.change(func() { g.pauseOf(t.group.Tenant).extend(a.RetryAfter) })
-	}
-}
-
-func (g *Gate) pauseOf(tenant string) *pause {
-	if g.tenants[tenant] == nil {
-		g.tenants[tenant] = &pause{}
-	}
-	return g.tenants[tenant]
-}
-
-func (p *pause) extend(d time.Duration) {
-	if until := time.Now().Add(d); until.After(p.until) {
-		p.until = until
-	}
-}
-
-// BackOff begins a pause after a failure, for one tenant or for all. It returns the number of failures in a row.
-func (g *Gate) BackOff(tenant string, isTenants bool) (inRow int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := &g.all
-	if isTenants {
-		p = g.pauseOf(tenant)
-	}
-	if !time.Now().Before(p.until) {
-		p.failures++
-		p.extend(g.pace.limits.Backoff(p.failures))
-	}
-	return p.failures
-}
-
-// NoteAccepted ends a series of failures.
-func (g *Gate) NoteAccepted(tenant string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.all.failures = 0
-	if p := g.tenants[tenant]; p != nil && !p.until.After(time.Now()) {
-		delete(g.tenants, tenant)
-	} else if p != nil {
-		p.failures = 0
-	}
-}
-
-// EndPauses lets requests go at once, whatever the destination has asked for.
-func (g *Gate) EndPauses() {
-	g.change(func() {
-		g.all.until = time.Time{}
-		clear(g.tenants)
-	})
-}
-
-// EndPauseOf ends the pause of one tenant.
-func (g *Gate) EndPauseOf(tenant string) { g.change(func() { delete(g.tenants, tenant) }) }
-
-// PauseOf returns what is left of a tenant's own pause.
-func (g *Gate) PauseOf(tenant string) time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if p := g.tenants[tenant]; p != nil {
-		return max(time.Until(p.until), 0)
-	}
-	return 0
-}
-
-// HasGroupInDoubt says whether a request waits or is in flight whose group has had none accepted since the last failure.
-func (g *Gate) HasGroupInDoubt() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	isInDoubt := func(t *Ticket) bool { return g.health.isInDoubt(t.group) }
-	return slices.ContainsFunc(g.inFlight, isInDoubt) || slices.ContainsFunc(g.waiting, isInDoubt)
-}
-
-// TakePeak returns the most requests that were in flight since the last call.
-func (g *Gate) TakePeak() (peak int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	peak, g.peak = g.peak, len(g.inFlight)
-	return peak
-}
-
-// Backoff returns the pause after so many failures in a row. It doubles from MinBackoff to MaxBackoff, and is shortened
-// at random by at most a tenth, so that several nodes or destinations do not retry at the same moment.
-func (l Limits) Backoff(failures int) time.Duration {
-	d := l.MinBackoff
-	for ; failures > 1 && d < l.MaxBackoff; failures-- {
-		d *= 2
-	}
-	d = min(d, l.MaxBackoff)
-	return d - time.Duration(rand.Int64N(int64(d)/10+1))
-}
-
-// Sleep waits for d unless ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return list
 }

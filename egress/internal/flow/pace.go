@@ -46,8 +46,8 @@ type Pace struct {
 	slowest   time.Duration // time of the slowest of the last requests
 	delivered progress
 	decoded   learnedLimit
-	samples   learnedLimit
-	suspect   learnedLimit // decoded size of a request that has failed, while its parts were accepted
+	bursts    map[string]*burst // by tenant
+	suspect   learnedLimit      // decoded size of a request that has failed, while its parts were accepted
 
 	bytesPerSecond, samplesPerSecond float64
 	linkWasFull                      time.Time
@@ -74,7 +74,9 @@ func (l *learnedLimit) get(configured int) int {
 func (l *learnedLimit) lower(to int) { *l = learnedLimit{min(l.get(math.MaxInt), to), time.Now()} }
 
 // NewPace returns a pace that has measured nothing yet.
-func NewPace(l Limits) *Pace { return &Pace{limits: l, flight: flightFirst} }
+func NewPace(l Limits) *Pace {
+	return &Pace{limits: l, flight: flightFirst, bursts: map[string]*burst{}}
+}
 
 // BytesInFlight returns how many bytes may be in flight.
 func (p *Pace) BytesInFlight() int {
@@ -83,12 +85,12 @@ func (p *Pace) BytesInFlight() int {
 	return p.flight
 }
 
-// Limit returns the largest size of the next requests.
+// Limit returns the largest size of the next requests. A tenant may have a lower one, see PartsFor.
 func (p *Pace) Limit() payload.Size {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return payload.Size{
-		Samples: uint64(p.samples.get(p.limits.Samples)),
+		Samples: uint64(p.limits.Samples),
 		Decoded: p.decoded.get(int(p.limits.Bytes)),
 		Stored:  p.flight / min(flightParts, p.limits.Shards),
 	}
@@ -98,7 +100,7 @@ func (p *Pace) Limit() payload.Size {
 // its parts would have more bytes.
 func (p *Pace) PartsFor(r *payload.Request) int {
 	s, limit := r.Size(), p.Limit()
-	n := max(ceilDivide(int(s.Samples), int(limit.Samples)), ceilDivide(s.Decoded, limit.Decoded))
+	n := max(ceilDivide(int(s.Samples), p.samplesFor(r.Tenant)), ceilDivide(s.Decoded, limit.Decoded))
 	if len(r.Pieces) > 1 || r.Pieces[0].IsRegrouped {
 		n = max(n, s.Stored/(2*limit.Stored))
 	}
@@ -109,15 +111,16 @@ func ceilDivide(a, b int) int { return (a + b - 1) / b }
 
 // departure is the situation in which an attempt began.
 type departure struct {
+	tenant    string
 	size      payload.Size
 	delivered progress
 	wasAlone  bool // no more was in flight than is always allowed
 }
 
-func (p *Pace) depart(s payload.Size, bytesInFlight int) departure {
+func (p *Pace) depart(tenant string, s payload.Size, bytesInFlight int) departure {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return departure{s, p.delivered, p.flight == flightMin && bytesInFlight <= max(flightMin, s.Stored)}
+	return departure{tenant, s, p.delivered, p.flight == flightMin && bytesInFlight <= max(flightMin, s.Stored)}
 }
 
 // noteDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
@@ -129,6 +132,7 @@ func (p *Pace) noteDelivered(d departure, a client.Answer) {
 	p.delivered.stored += int64(d.size.Stored)
 	p.delivered.sent += int64(a.Bytes)
 	p.delivered.samples += int64(d.size.Samples)
+	p.burstOf(d.tenant).notePassed(int(d.size.Samples))
 	took := max(a.Took, time.Microsecond)
 	if p.base == 0 || took < p.base || d.wasAlone { // wasAlone: the destination has become slow, whatever the size
 		p.base = took
@@ -163,16 +167,13 @@ func average(of *float64, next float64) {
 }
 
 // noteFailure makes the next requests smaller after an attempt that may have been too much at once.
-func (p *Pace) noteFailure(d departure, a client.Answer) {
+func (p *Pace) noteFailure(a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case a.Cut:
 		p.forgetOldCuts()
 		p.cuts = append(p.cuts, time.Now())
-	case a.Outcome == client.Limited:
-		p.samples.lower(max(int(d.size.Samples/2), SamplesSmall)) // a limit on bursts looks like one on the rate
-		fallthrough
 	case a.Outcome == client.TimedOut, a.Status/100 == 5 && a.Took >= queueTime, // a storage or a proxy has given up
 		a.Outcome == client.Cancelled: // drop_oldest may cancel each large request
 		p.flight = max(p.flight/2, flightMin)

@@ -62,9 +62,8 @@ type Account struct {
 	Backlog     fsm.Backlog
 	MayBeRepeat bool // an earlier leader may have delivered it
 
-	// Package cursor owns these two.
-	IsLeft bool // it is left to the cursor of a lane, whatever was delivered of it
-	Lane   string
+	// LeftTo is the isolated lane that has to deliver it, whatever was delivered of it. Package cursor sets it.
+	LeftTo backlog.Lane
 
 	mu      sync.Mutex // guards the fields below while requests with its samples are under way
 	Tally   Tally
@@ -84,6 +83,9 @@ type Letter struct {
 func NewAccount(b *backlog.Batch) *Account {
 	return &Account{Group: b.Group, Source: b.Source, Index: b.Index, Backlog: b.Backlog()}
 }
+
+// IsLeft says whether the account is left to an isolated lane.
+func (a *Account) IsLeft() bool { return a.LeftTo.IsIsolated() }
 
 // Outcomes returns how many of the account's samples have an outcome.
 func (a *Account) Outcomes() uint64 {

@@ -42,12 +42,13 @@ var ErrCursorMoved = errors.New("the cursor has moved")
 // Deps are the parts that the planner uses.
 type Deps struct {
 	Log              backlog.Log
-	Cursor           backlog.Cursor
+	Lane             backlog.Lane
 	Filter           *payload.Filter
 	Pace             *flow.Pace
 	Health           *flow.Health
 	Repeats          *probe.Repeats
 	Lanes            *cursor.Lanes
+	Share            *Share
 	Committer        *cursor.Committer
 	Now              func() time.Time
 	OutOfOrderWindow time.Duration // zero: not known
@@ -109,7 +110,7 @@ func (z *repeatZone) covers(b *backlog.Batch) bool {
 // Run plans one stretch of the log after the other, from behind an index on, until an error or the end of ctx.
 func Run(ctx context.Context, d Deps, at uint64) error {
 	p := &planner{
-		Deps: d, reader: d.Log.Open(d.Cursor, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
+		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
 		order:  &order{open: map[uint32]*task{}, series: map[uint64]uint32{}, groups: map[fsm.GroupID]*groupOrder{}},
 		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
 		disjointFor: map[fsm.GroupID]time.Duration{},
@@ -119,7 +120,7 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 		next := &stretch{
 			after: at, to: at, begin: math.MinInt64, until: math.MaxInt64, lead: 2 * stretchTimeMax, groups: map[fsm.GroupID]*groupPart{},
 		}
-		err := p.waitUntil(ctx, func(bytes int) bool { return bytes <= lookahead*p.Pace.BytesInFlight() })
+		err := p.waitUntil(ctx, p.mayPlanMore)
 		if err == nil {
 			err = p.readStretch(ctx, next)
 		}
@@ -131,6 +132,14 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 		}
 		at = next.to
 	}
+}
+
+// mayPlanMore says whether another stretch may be read while tasks of so many bytes have not ended.
+func (p *planner) mayPlanMore(bytes int) bool {
+	if p.Share.isShort() && !p.Health.IsAccepting() {
+		return bytes == 0
+	}
+	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
 }
 
 // waitUntil waits until a condition holds for the bytes of the tasks that have not ended.
@@ -177,29 +186,53 @@ func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 
 // fillStretch adds entries of the log to a stretch, until the stretch is full or the cursor may go no further.
 func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
-	at, limit, exists := p.Cursor.Position(p.Log.State)
+	at, limit, exists := p.Lane.Position(p.Log.State)
 	if !exists || at > next.to {
 		return ErrCursorMoved
 	}
 	end := p.endAtRecordedWindow(next)
 	_, present := p.Filter.Clock.Present()
 	p.newest = min(p.newest, present+fsm.FutureMax.Milliseconds())
+	if len(next.accounts) == 0 {
+		// beginStretch may wait, so the turn at reading ends before it.
+		first, err := p.readBatches(ctx, next, limit, end, present, true)
+		if err != nil || first == nil {
+			return err
+		}
+		if err := p.beginStretch(ctx, next, first, limit); err != nil {
+			return err
+		}
+	}
+	_, err := p.readBatches(ctx, next, limit, end, present, false)
+	return err
+}
+
+// readBatches reads the log up to the index limit, or until the stretch is full. That is so at the index end at the
+// latest. With onlyFindsFirst, it returns the first accepted batch instead of adding it, and leaves it unread.
+func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uint64, present int64, onlyFindsFirst bool,
+) (first *backlog.Batch, err error) {
+	done, err := p.Share.awaitTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	for !next.isFull && ctx.Err() == nil {
 		entry, err := p.reader.Next(limit)
 		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil && entry.Kind == backlog.Accepted && len(next.accounts) == 0 {
-			err = p.beginStretch(ctx, next, entry, limit)
+			return nil, nil
 		}
 		if err != nil {
-			return err
+			return nil, err
+		}
+		if onlyFindsFirst && entry.Kind == backlog.Accepted {
+			p.reader.Unread()
+			return entry, nil
 		}
 		entry.Time = min(entry.Time, present) // a clock that was ahead then makes no sample believed now
 		next.isFull = entry.Kind == backlog.Accepted && !p.takes(next, entry)
 		if next.isFull {
 			p.reader.Unread()
-			return nil
+			return nil, nil
 		}
 		next.to, next.bookkeeping = entry.Index, next.bookkeeping+entry.Bookkeeping
 		if entry.Kind != backlog.Other {
@@ -207,7 +240,7 @@ func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 		}
 		next.isFull = next.to == end || next.bookkeeping >= bookkeepingMax || next.entries >= stretchEntriesMax
 	}
-	return context.Cause(ctx)
+	return nil, context.Cause(ctx)
 }
 
 // beginStretch decides at the first batch whether the destination is behind. If so, little is planned while it accepts
@@ -232,7 +265,8 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 			return bytes == 0 || p.Health.IsAccepting() && (bytes <= p.Pace.BytesInFlight()/2 || !isLearning())
 		})
 	}
-	next.bytesMax, next.isQuick = min(int64(p.Pace.BytesInFlight()), stretchBytesMax), p.Pace.IsQuick()
+	next.bytesMax = int64(p.Share.partOf(min(p.Pace.BytesInFlight(), stretchBytesMax)))
+	next.isQuick = p.Pace.IsQuick()
 	if isLearning() {
 		next.bytesMax, next.lead = next.bytesMax/4, learningLead
 	}
@@ -284,7 +318,7 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 			return err
 		}
 	}
-	if !p.Cursor.Apart {
+	if p.Lane.IsCommon() {
 		if err := p.AwaitOvertaken(ctx, p.newest); err != nil {
 			return err
 		}
@@ -292,7 +326,7 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	if !backlog.IsLater(p.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait for a lane
 		return nil
 	}
-	return p.Lanes.AwaitOvertaken(ctx, next.accounts, next.after, next.begin, p.newest)
+	return p.Lanes.AwaitLaggards(ctx, cursor.Advance{Accounts: next.accounts, After: next.after, Begin: next.begin, Newest: p.newest})
 }
 
 func (p *planner) runTask(ctx context.Context, t *task) error {

@@ -154,7 +154,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 		} else if next.isBehind || next.due != nil {
 			span, isOpen := p.Repeats.Span(b.Group.Tenant)
 			savesBytes := !next.isQuick || next.due != nil
-			if savesBytes && time.Now().After(p.regroupAgain) {
+			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isShort() {
 				part.span = span
 			}
 			if isOpen && (savesBytes || p.disjointFor[b.Group] <= 0) { // a quick link has no need to join what shares nothing

@@ -42,7 +42,7 @@ func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
 	if p.Repeats.IsTold && p.Repeats.Told == 0 {
 		return math.MaxUint64
 	}
-	for _, record := range p.Log.State.Windows(p.Cursor.Destination, p.Cursor.Apart, p.Cursor.Lane) {
+	for _, record := range p.Log.State.Windows(p.Lane.Destination, !p.Lane.IsCommon(), p.Lane.Key()) {
 		switch {
 		case record.After > next.after:
 			return record.After

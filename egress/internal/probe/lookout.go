@@ -37,7 +37,7 @@ const (
 // Lookout finds probes in the part of the log that a cursor still has to deliver.
 type Lookout struct {
 	Log    backlog.Log
-	Cursor backlog.Cursor
+	Lane   backlog.Lane
 	Filter *payload.Filter
 	// SharesDatabase says that the destination puts all tenants into one.
 	SharesDatabase bool
@@ -51,7 +51,7 @@ type Lookout struct {
 // look visits the batches with samples between two indexes, until visit returns false. It is the only function that
 // reads ahead of the planner.
 func (l *Lookout) look(ctx context.Context, after, limit uint64, visit func(*backlog.Batch) bool) error {
-	for b, err := range l.Log.Read(ctx, l.Cursor, after, limit) {
+	for b, err := range l.Log.Read(ctx, l.Lane, after, limit) {
 		if err != nil || b.Kind == backlog.Accepted && b.Counts.Samples() > 0 && !visit(b) {
 			return err
 		}
@@ -62,18 +62,17 @@ func (l *Lookout) look(ctx context.Context, after, limit uint64, visit func(*bac
 // waiting returns the part of the log that waits, and which groups have earlier samples waiting at another cursor.
 // Those that are only about to get one, or have caught up, do not count: they wait for this cursor.
 func (l *Lookout) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool) {
-	cursor, limit, _ = l.Cursor.Position(l.Log.State) // first, because the command that moves it may make a lane
-	dest, _ := l.Log.State.Destination(l.Cursor.Destination)
+	cursor, limit, _ = l.Lane.Position(l.Log.State) // first, because the command that moves it may make a lane
+	dest, _ := l.Log.State.Destination(l.Lane.Destination)
 	return cursor, limit, func(id fsm.GroupID) bool {
-		_, apart := dest.LaneOf(id)
-		return apart && !l.Cursor.Apart
+		return l.Lane.IsCommon() && backlog.LaneOf(&dest, id).IsIsolated()
 	}
 }
 
 // HasOtherTenants says whether other tenants may wait for the cursor.
 func (l *Lookout) HasOtherTenants(tenant string) bool {
 	_, _, isLeft := l.waiting()
-	return !l.Cursor.Apart && slices.ContainsFunc(l.Log.State.Tenants(), func(other string) bool {
+	return l.Lane.IsCommon() && slices.ContainsFunc(l.Log.State.Tenants(), func(other string) bool {
 		return other != tenant && !isLeft(fsm.GroupID{Tenant: other})
 	})
 }

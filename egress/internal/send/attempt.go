@@ -22,8 +22,8 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	if len(r.Pieces) == 0 {
 		return unsent, nil
 	}
-	ticket, err := s.Gate.Enter(ctx, r)
-	defer s.Gate.Leave(ticket)
+	ticket, err := s.Queue.Enter(ctx, r)
+	defer s.Queue.Leave(ticket)
 	if err != nil {
 		return unsent, err
 	}
@@ -41,7 +41,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	if err != nil {
 		return unsent, fmt.Errorf("join the batches from entry %d on: %w", r.Pieces[0].Account.Index, err)
 	}
-	began, samples := s.Health.Now(), r.Counts().Samples()
+	began, samples := s.Evidence.Now(), r.Counts().Samples()
 	s.Metrics.inFlight.Inc()
 	a := s.Client.Send(s.inFlight, client.Request{ // Send checks the lease immediately before
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: samples, Patience: s.patienceFor(p),
@@ -60,7 +60,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	case verdict.IsFailure(a) && inRow != nil:
 		*inRow = s.noteFailure(p, a, began)
 	}
-	s.Gate.NoteAnswer(ticket, a)
+	s.Queue.NoteAnswer(ticket, a)
 	return a, nil
 }
 
@@ -94,11 +94,9 @@ func (s *Sender) noteVerdict(p *part, a client.Answer, began flow.Moment) {
 		return
 	}
 	s.Health.NoteAccepted(p.request, began, a.Outcome == client.Delivered)
-	s.Gate.NoteAccepted(p.request.Tenant)
+	s.Queue.NoteAccepted(p.request.Tenant)
 	if a.Outcome == client.Delivered && !s.isFuture(p.request) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.deliveredAt = time.Now()
+		s.Evidence.NoteDelivered()
 	}
 }
 
@@ -120,7 +118,7 @@ func (s *Sender) noteFailure(p *part, a client.Answer, began flow.Moment) (inRow
 		return 0
 	}
 	s.Metrics.retries.Inc()
-	inRow = s.Gate.BackOff(r.Tenant, verdict.IsAboutTenant(a))
+	inRow = s.Queue.BackOff(r.Tenant, verdict.IsAboutTenant(a))
 	// What has silenced one connection, such as a firewall that forgot it, has probably silenced the idle ones too.
 	if a.Cut || a.Outcome == client.NotAllowed || max(inRow, p.state.Failures) > verdict.FailuresUntilChange {
 		s.Client.Close()

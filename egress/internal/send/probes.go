@@ -97,11 +97,11 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 	isAboutSize := failures <= verdict.FailuresUntilChange && !verdict.IsSlow(a) || a.Outcome == client.Limited
 	onlyTenants := isAboutSize || !f.Request.IsOneGroup || !f.HasGroupLanes
 	q.OfOtherTenant = onlyTenants || hasOtherTenants && failures%2 == 1
-	defer func() { p.compared = s.Health.Now() }()
+	defer func() { p.compared = s.Evidence.Now() }()
 	mayProbe := (hasOtherTenants || !onlyTenants) && (failures > 1 || a.RetryAfter > 0 || verdict.IsSlow(a))
 	var refused *payload.Request // a probe that was refused, perhaps as a repeat in words that are not known
 	for round := 1; ; round++ {
-		o := s.Health.Others(id, since)
+		o := s.Evidence.Others(id, since)
 		// Any verdict shows that the storage works for that group, unless the part itself has got one.
 		hasVerdict := refused != nil && a.Outcome != client.Refused
 		isOfSibling := hasVerdict && refused.Tenant == id.Tenant
@@ -110,12 +110,12 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 			if mayBeSize := o.OwnAccepted && f.Request.Samples > verdict.SamplesTiny; !mayBeSize && (!onlyTenants || !f.HasGroupLanes) {
 				p.state.Alone++
 			}
-			all := s.Health.Others(id, p.firstFailed)
+			all := s.Evidence.Others(id, p.firstFailed)
 			o.SiblingAccepted, o.SiblingFailed, o.SiblingInDoubt = all.SiblingAccepted || isOfSibling, all.SiblingFailed, all.SiblingInDoubt
 			return verdict.Mixed, o, nil
 		}
 		var err error
-		switch pause := s.Gate.PauseOf(id.Tenant); {
+		switch pause := s.Queue.PauseOf(id.Tenant); {
 		case mayProbe:
 			// The part may be of a site that catches up, while the storage has much newer samples of other groups.
 			q.NearTo, mayProbe = max(p.request.Counts().MaxTime, o.Reached), false
@@ -139,7 +139,7 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question) (refused *p
 	}
 	defer s.comparing.Unlock()
 	other, err := s.Lookout.Neighbour(ctx, q)
-	if err != nil || other == nil || s.Gate.PauseOf(other.Tenant) > 0 {
+	if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
 		return nil, err
 	}
 	a, err := s.try(ctx, other)
@@ -156,7 +156,7 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 		if isNew := s.Lanes.Separate(id, wholeTenant); isNew {
 			s.Logger.Warn("destination does not take the samples of a tenant or group; they wait, and the others are delivered",
 				"tenant", id.Tenant, "group", id.Name, "err", a.String())
-			s.Gate.EndPauseOf(id.Tenant) // its waiting requests end without being sent
+			s.Queue.EndPauseOf(id.Tenant) // its waiting requests end without being sent
 		}
 	}
 }
@@ -164,11 +164,11 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 // prove looks for proof that the destination accepts something, while it refuses a part: it may refuse everything for a
 // while, for a quota or a missing tenant. If there is none, it pauses. One part at a time looks, and the others wait.
 func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
-	since := s.Health.Now()
+	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
-	// All that waits may be from the future. For such samples it is enough that others were accepted lately, or are at another cursor.
-	isPlausible := s.isFuture(p.request) && (s.hasLatelyDelivered() || s.Health.Report().FailedAlone > 0)
-	if isRefusedAgain := p.refusedAt < since; isRefusedAgain && (s.Health.HasProofAfter(p.refusedAt) || isPlausible) {
+	// All that waits may be from the future. For such samples it is enough that others were accepted lately.
+	isPlausible := s.isFuture(p.request) && s.Evidence.SinceDelivery() < deliveryMemory
+	if isRefusedAgain := p.refusedAt < since; isRefusedAgain && (s.Evidence.HasProofAfter(p.refusedAt) || isPlausible) {
 		p.effort.isProven.Store(true)
 		return nil
 	}
@@ -180,7 +180,7 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 	}
 	s.rounds++
 	isMore, err := s.seekProof(ctx, p, candidates(in, a), since)
-	if err != nil || s.Health.HasProofAfter(since) {
+	if err != nil || s.Evidence.HasProofAfter(since) {
 		p.effort.isProven.Store(true)
 		s.rounds = 0
 		return err
@@ -197,12 +197,6 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 
 func (s *Sender) isFuture(r *payload.Request) bool {
 	return backlog.IsLater(r.Counts().MinTime, s.Raft.Now().UnixMilli(), fsm.FutureMax)
-}
-
-func (s *Sender) hasLatelyDelivered() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return time.Since(s.deliveredAt) < deliveryMemory
 }
 
 // candidates lists the series of a refused request whose oldest samples might be accepted alone.
@@ -233,10 +227,10 @@ func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.
 	var c *payload.Contents
 	var of payload.Series
 	for c, of = range own {
-		if p.request.Counts().Samples() > 1 && !s.Health.HasProofAfter(since) {
+		if p.request.Counts().Samples() > 1 && !s.Evidence.HasProofAfter(since) {
 			_, err = s.try(ctx, c.Single(of, of.Oldest))
 		}
-		if err != nil || s.Health.HasProofAfter(since) {
+		if err != nil || s.Evidence.HasProofAfter(since) {
 			return false, err
 		}
 	}
@@ -246,7 +240,7 @@ func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.
 	isMore, err = s.lookAhead(ctx, c, of, probe.InTurn, since)
 	isRare := s.rounds == 1 || s.rounds%aheadEvery == 0 || s.rounds >= aheadFrom && bits.OnesCount(uint(s.rounds)) == 1
 	switch {
-	case err != nil || !isRare || s.Health.HasProofAfter(since):
+	case err != nil || !isRare || s.Evidence.HasProofAfter(since):
 	case c.Account.MayBeRepeat || p.state.IsUncertain:
 		_, err = s.lookAhead(ctx, c, of, probe.Stepping, since)
 	default:
@@ -265,7 +259,7 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 	if reach != probe.InTurn {
 		q.NearTo = math.MaxInt64
 	}
-	isRefused := func(a client.Answer) bool { return !verdict.IsFailure(a) && !s.Health.HasProofAfter(since) }
+	isRefused := func(a client.Answer) bool { return !verdict.IsFailure(a) && !s.Evidence.HasProofAfter(since) }
 	try := func(ahead *payload.Request) (a client.Answer, err error) {
 		a.Outcome = client.Cancelled
 		for i := 0; i < aheadAttempts && err == nil && verdict.IsFailure(a) && !(ahead.Group() != id && verdict.IsSlow(a)); i++ {
@@ -280,10 +274,10 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 		return a, err
 	}
 	other, err := s.Lookout.Neighbour(ctx, q)
-	if err == nil && other != nil && s.Gate.PauseOf(other.Tenant) == 0 {
+	if err == nil && other != nil && s.Queue.PauseOf(other.Tenant) == 0 {
 		_, err = try(other)
 	}
-	if err != nil || s.Health.HasProofAfter(since) {
+	if err != nil || s.Evidence.HasProofAfter(since) {
 		return false, err
 	}
 	isMore, errLog := s.Lookout.Ahead(ctx, c, of, reach, func(ahead *payload.Request, isSameSeries bool) bool {

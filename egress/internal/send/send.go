@@ -32,19 +32,20 @@ var ErrOnlyV1 = errors.New("the waiting batches must be read again")
 
 // Deps are the parts that a Sender uses.
 type Deps struct {
-	Client  *client.Client
-	Limits  flow.Limits
-	Filter  *payload.Filter
-	Pace    *flow.Pace
-	Gate    *flow.Gate
-	Health  *flow.Health
-	Refused *probe.Refused
-	Repeats *probe.Repeats
-	Lookout *probe.Lookout
-	Lanes   *cursor.Lanes
-	Raft    cursor.Raft
-	Metrics *Metrics
-	Logger  *slog.Logger
+	Client   *client.Client
+	Limits   flow.Limits
+	Filter   *payload.Filter
+	Pace     *flow.Pace
+	Queue    *flow.Queue
+	Evidence *flow.Evidence
+	Health   *flow.Health
+	Refused  *probe.Refused
+	Repeats  *probe.Repeats
+	Lookout  *probe.Lookout
+	Lanes    *cursor.Lanes
+	Raft     cursor.Raft
+	Metrics  *Metrics
+	Logger   *slog.Logger
 }
 
 // Sender sends the requests of one session.
@@ -57,9 +58,8 @@ type Sender struct {
 	proving   chan struct{} // has a value while a request looks for proof
 	rounds    int           // how often that has failed in a row
 
-	mu          sync.Mutex
-	deliveredAt time.Time              // when samples were last delivered that are not from the future
-	provenUpTo  map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
+	mu         sync.Mutex
+	provenUpTo map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
 }
 
 // New returns a sender. The end of ctx cancels its requests in flight.
@@ -185,6 +185,7 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 		p.effort.answer = a
 	}
 	f.Request = r.Shape()
+	f.HasPassed = a.Outcome == client.Limited && s.Pace.HasPassed(r.Tenant, f.Request.Samples)
 	var in *payload.Inspection
 	if a.Outcome != client.Delivered && !verdict.IsFailure(a) && !p.state.IsProbe {
 		pieces := len(r.Pieces)

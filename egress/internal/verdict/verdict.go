@@ -15,6 +15,8 @@ const (
 	// FailuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new
 	// connection. A proxy may fail because of the size, or the destination's name may have another address by now.
 	FailuresUntilChange = 3
+	// limitedUntilHalved is after how many 429s a request is halved although one of its size has been accepted.
+	limitedUntilHalved = 10
 	// SamplesTiny is down to how many samples a request that keeps failing is divided.
 	SamplesTiny = 500
 	// aloneAfter is how often a group's request must fail, with others accepted in between, until the group gets a
@@ -93,6 +95,7 @@ type Facts struct {
 	HasGroupLanes bool // so can a group
 	IsProven      bool // the destination accepts other samples, so a refusal is a verdict on these
 	MaySplit      bool // the budget of the search allows one more step
+	HasPassed     bool // the destination has lately accepted a request of the tenant that was as large
 	IsCrowded     bool // so many series are refused that each request about them counts against the budget
 }
 
@@ -190,7 +193,9 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 func mustShrink(s State, f Facts, a client.Answer) bool {
 	switch samples := f.Request.Samples; {
 	case a.Outcome == client.Limited:
-		return samples > flow.SamplesSmall
+		// At a limit on requests, smaller ones would only be more. Still, size may matter for some series alone.
+		maySizeMatter := !f.HasPassed || s.Failures%limitedUntilHalved == 0
+		return samples > flow.SamplesSmall && maySizeMatter
 	case (a.Outcome == client.TimedOut || a.Status/100 == 5 && IsSlow(a)) && samples > flow.SamplesSmall:
 		return true
 	case s.Failures <= FailuresUntilChange && (f.InRow <= FailuresUntilChange || a.Cut):

@@ -1,0 +1,163 @@
+package backlog
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Purpose says why a lane exists.
+type Purpose uint8
+
+// The purposes of a lane.
+const (
+	Common    Purpose = iota // the destination's own cursor, which has the live samples
+	OfTenant                 // a tenant that fails, or has a large backlog
+	OfGroup                  // a group that fails
+	Replay                   // batches that the destination gets again
+	Overtaken                // a part of the backlog that newer samples have overtaken
+)
+
+// Lane is a cursor of a destination with its purpose. It says which batches the cursor delivers, where it ends, and
+// who waits for it. Only this file knows the keys under which the state stores lanes.
+//
+// Lanes can be compared. The zero value carries every batch, and serves to read the whole log.
+type Lane struct {
+	Destination string
+	Purpose     Purpose
+	Group       fsm.GroupID // of OfGroup; for OfTenant, only the tenant is set
+	key         string
+}
+
+// CommonLane returns the lane of a destination's own cursor.
+func CommonLane(destination string) Lane { return Lane{Destination: destination} }
+
+// TenantLane returns the lane of a tenant, which need not have a cursor.
+func TenantLane(destination, tenant string) Lane {
+	return Lane{Destination: destination, Purpose: OfTenant, Group: fsm.GroupID{Tenant: tenant}, key: tenant}
+}
+
+// GroupLane returns the lane of a group, which need not have a cursor. fits is false if the state cannot store it.
+func GroupLane(destination string, id fsm.GroupID) (lane Lane, fits bool) {
+	key, fits := fsm.GroupLane(id)
+	return Lane{Destination: destination, Purpose: OfGroup, Group: id, key: key}, fits
+}
+
+// ReplayLane returns the lane of a destination's replay, which need not be running.
+func ReplayLane(destination string) Lane {
+	return Lane{Destination: destination, Purpose: Replay, key: fsm.ReplayLane}
+}
+
+// StoredLane returns the lane that has a key of fsm.Destination.Tenants.
+func StoredLane(destination, key string) Lane {
+	if key == fsm.ReplayLane {
+		return ReplayLane(destination)
+	}
+	if _, isOvertaken := fsm.ParseOvertakenLane(key); isOvertaken {
+		return Lane{Destination: destination, Purpose: Overtaken, key: key}
+	}
+	id, isGroup := fsm.ParseLane(key)
+	if !isGroup {
+		return TenantLane(destination, id.Tenant)
+	}
+	return Lane{Destination: destination, Purpose: OfGroup, Group: id, key: key}
+}
+
+// Lanes lists the lanes of a destination: the common one first, and overtaken parts in the order of the log.
+func Lanes(d *fsm.Destination) []Lane {
+	list := []Lane{CommonLane(d.Name)}
+	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
+		list = append(list, StoredLane(d.Name, key))
+	}
+	return list
+}
+
+// LaneOf returns the lane that delivers the new batches of a group.
+func LaneOf(d *fsm.Destination, id fsm.GroupID) Lane {
+	if key, isApart := d.LaneOf(id); isApart {
+		return StoredLane(d.Name, key)
+	}
+	return CommonLane(d.Name)
+}
+
+// Lowest returns the lane that is furthest behind, and its cursor.
+func Lowest(d *fsm.Destination) (lane Lane, at uint64) {
+	lowest, key, isApart := d.LowestCursor()
+	if isApart {
+		return StoredLane(d.Name, key), lowest.Cursor
+	}
+	return CommonLane(d.Name), lowest.Cursor
+}
+
+// Key returns the name of the lane in commands and in the state. The common lane has none.
+func (l Lane) Key() string { return l.key }
+
+// IsCommon says whether the lane is the destination's own cursor.
+func (l Lane) IsCommon() bool { return l.Purpose == Common }
+
+// IsIsolated says whether the lane keeps a tenant or a group apart from the others.
+func (l Lane) IsIsolated() bool { return l.Purpose == OfTenant || l.Purpose == OfGroup }
+
+// Carries says whether the batches of a group belong to the lane. The common lane passes those of all others.
+func (l Lane) Carries(id fsm.GroupID) bool {
+	switch l.Purpose {
+	case OfTenant:
+		return id.Tenant == l.Group.Tenant
+	case OfGroup:
+		return id == l.Group
+	default:
+		return true
+	}
+}
+
+// Position returns the lane's cursor and where it ends at present, if the lane exists. The common lane ends with the
+// log, an isolated one at the common cursor, and the others at a fixed index.
+func (l Lane) Position(state *fsm.FSM) (at, end uint64, exists bool) {
+	limit, own, isKnown, hasOwn := state.Cursors(l.Destination, l.key)
+	if l.IsCommon() {
+		return limit, state.Applied(), isKnown
+	}
+	return own, limit, hasOwn
+}
+
+// IsAwaitedBy says whether much newer samples of a group must wait for the lane, because they would make its backlog
+// too old for the database that they share. isOneDatabase says that the destination does not separate tenants.
+func (l Lane) IsAwaitedBy(id fsm.GroupID, isOneDatabase bool) bool {
+	switch l.Purpose {
+	case Overtaken:
+		return true
+	case OfTenant:
+		return isOneDatabase
+	case OfGroup:
+		isSibling := id.Tenant == l.Group.Tenant && id != l.Group
+		return isOneDatabase || isSibling
+	default: // a replay is older than what the storage has anyway
+		return false
+	}
+}
+
+// Replay returns the lane's replay. For any other lane it returns the zero value, which carries every batch.
+func (l Lane) Replay(state *fsm.FSM) fsm.Replay {
+	if l.Purpose != Replay {
+		return fsm.Replay{}
+	}
+	dest, _ := state.Destination(l.Destination)
+	return dest.Replay
+}
+
+// String describes the lane for logs.
+func (l Lane) String() string {
+	switch l.Purpose {
+	case OfTenant:
+		return "tenant " + l.Group.Tenant
+	case OfGroup:
+		return "group " + l.Group.Tenant + "/" + l.Group.Name
+	case Replay:
+		return "replay"
+	case Overtaken:
+		return "overtaken"
+	default:
+		return "common"
+	}
+}

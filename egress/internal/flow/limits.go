@@ -1,0 +1,38 @@
+package flow
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Limits are what the operator has set for a destination.
+type Limits struct {
+	Samples, Shards        int
+	Bytes                  int64 // of one request, decoded
+	HasBandwidth           bool  // the bytes per second are limited
+	HasDeadline            bool  // samples wait, to save bytes
+	Timeout                time.Duration
+	MinBackoff, MaxBackoff time.Duration
+}
+
+// Backoff returns the pause after so many failures in a row. It doubles from MinBackoff to MaxBackoff, and is shortened
+// at random by at most a tenth, so that several nodes or destinations do not retry at the same moment.
+func (l Limits) Backoff(failures int) time.Duration {
+	d := l.MinBackoff
+	for ; failures > 1 && d < l.MaxBackoff; failures-- {
+		d *= 2
+	}
+	d = min(d, l.MaxBackoff)
+	return d - time.Duration(rand.Int64N(int64(d)/10+1))
+}
+
+// Sleep waits for d unless ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

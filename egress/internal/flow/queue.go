@@ -1,0 +1,204 @@
+package flow
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// laneShare says how much of max_shards a lane without live samples may use: 4 means a quarter.
+const laneShare = 4
+
+// Queue has the requests of one lane at the gate, and the lane's pauses. The oldest request goes first. While the lane
+// fails there is one at a time, and tenants and groups take turns. Requests that hang hold up only their own groups.
+type Queue struct {
+	gate       *Gate
+	health     *Health
+	isLive     bool
+	isIsolated bool
+	most       int // requests in flight
+
+	waiting  []*Ticket // sorted by index
+	inFlight []*Ticket // sorted by since
+	bytes    int
+	lastTurn uint64
+	all      pause
+	tenants  map[string]*pause
+}
+
+// pause is a series of failures, and the time before which nothing is sent. Requests that fail side by side count once.
+type pause struct {
+	failures int
+	until    time.Time
+}
+
+func (p *pause) extend(d time.Duration) {
+	if until := time.Now().Add(d); until.After(p.until) {
+		p.until = until
+	}
+}
+
+// Ticket is a request at the gate.
+type Ticket struct {
+	queue     *Queue
+	index     uint64
+	group     fsm.GroupID
+	size      payload.Size
+	admitted  chan struct{}
+	since     time.Time
+	departure departure
+}
+
+// NewQueue returns the queue for a lane.
+func (g *Gate) NewQueue(lane backlog.Lane, h *Health) *Queue {
+	q := &Queue{
+		gate: g, health: h, isLive: lane.IsCommon(), isIsolated: lane.IsIsolated(),
+		most: g.pace.limits.Shards, tenants: map[string]*pause{},
+	}
+	if !q.isLive {
+		q.most = max(q.most/laneShare, 1)
+	}
+	return q
+}
+
+// Enter waits until a request may be sent. The caller must call Leave, also after an error.
+func (q *Queue) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) {
+	t := &Ticket{queue: q, index: r.Pieces[0].Account.Index, group: r.Group(), size: r.Size(), admitted: make(chan struct{})}
+	q.gate.change(func() {
+		at := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].index > t.index })
+		q.waiting = slices.Insert(q.waiting, at, t)
+		if !slices.Contains(q.gate.busy, q) {
+			q.gate.busy = append(q.gate.busy, q)
+		}
+	})
+	select {
+	case <-t.admitted:
+	case <-ctx.Done():
+	}
+	return t, context.Cause(ctx)
+}
+
+// Leave makes room for the next request.
+func (q *Queue) Leave(t *Ticket) { q.gate.change(func() { q.gate.release(t) }) }
+
+// choose returns the request that the lane wants to send next, or nil.
+func (q *Queue) choose(l *look) (best *Ticket) {
+	if l.awaits(q.all.until) {
+		return nil
+	}
+	isFailing := q.health.IsFailing()
+	isFull := false
+	for _, t := range q.waiting {
+		if own := q.tenants[t.group.Tenant]; own != nil && l.awaits(own.until) {
+			continue
+		}
+		if len(q.inFlight) > 0 && !isFull {
+			isFull = isFailing || len(q.inFlight) >= q.most || !l.fits(t, q.bytes)
+		}
+		if !isFull && !isFailing {
+			return t
+		}
+		// A full lane gets another request only if all that are in flight hang, and only for another group.
+		if isFull && l.awaits(q.inFlight[len(q.inFlight)-1].since.Add(l.overdue)) {
+			return nil
+		}
+		if slices.ContainsFunc(q.inFlight, func(other *Ticket) bool { return other.group == t.group }) {
+			continue
+		}
+		if best == nil || q.gate.hasWaitedLonger(t.group, best.group) {
+			best = t
+		}
+	}
+	return best
+}
+
+// NoteAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
+func (q *Queue) NoteAnswer(t *Ticket, a client.Answer) {
+	pace := q.gate.pace
+	switch {
+	case a.Outcome == client.Delivered:
+		pace.noteDelivered(t.departure, a)
+		return
+	case a.Outcome == client.Limited:
+		pace.noteLimited(t.departure)
+	case q.isIsolated && q.health.Report().FailedAlone > 0:
+		// The lane fails while others are accepted, which says nothing about the link.
+	default:
+		pace.noteFailure(a)
+	}
+	if a.RetryAfter > 0 && a.Outcome != client.Refused {
+		q.gate.change(func() { q.pauseOf(t.group.Tenant).extend(a.RetryAfter) })
+	}
+}
+
+func (q *Queue) pauseOf(tenant string) *pause {
+	if q.tenants[tenant] == nil {
+		q.tenants[tenant] = &pause{}
+	}
+	return q.tenants[tenant]
+}
+
+// BackOff begins a pause after a failure, for one tenant or for the whole lane. It returns the number of failures in
+// a row.
+func (q *Queue) BackOff(tenant string, isAboutTenant bool) (inRow int) {
+	q.gate.mu.Lock()
+	defer q.gate.mu.Unlock()
+	p := &q.all
+	if isAboutTenant {
+		p = q.pauseOf(tenant)
+	}
+	if !time.Now().Before(p.until) {
+		p.failures++
+		p.extend(q.gate.pace.limits.Backoff(p.failures))
+	}
+	return p.failures
+}
+
+// NoteAccepted ends a series of failures.
+func (q *Queue) NoteAccepted(tenant string) {
+	q.gate.mu.Lock()
+	defer q.gate.mu.Unlock()
+	q.all.failures = 0
+	switch p := q.tenants[tenant]; {
+	case p == nil:
+	case p.until.After(time.Now()):
+		p.failures = 0
+	default:
+		delete(q.tenants, tenant)
+	}
+}
+
+// EndPauses lets requests go at once, whatever the destination has asked for.
+func (q *Queue) EndPauses() {
+	q.gate.change(func() {
+		q.all.until = time.Time{}
+		clear(q.tenants)
+	})
+}
+
+// EndPauseOf ends the pause of one tenant.
+func (q *Queue) EndPauseOf(tenant string) { q.gate.change(func() { delete(q.tenants, tenant) }) }
+
+// PauseOf returns what is left of a tenant's own pause.
+func (q *Queue) PauseOf(tenant string) time.Duration {
+	q.gate.mu.Lock()
+	defer q.gate.mu.Unlock()
+	if p := q.tenants[tenant]; p != nil {
+		return max(time.Until(p.until), 0)
+	}
+	return 0
+}
+
+// HasGroupInDoubt says whether a request waits or is in flight whose group has had none accepted since the last failure.
+func (q *Queue) HasGroupInDoubt() bool {
+	q.gate.mu.Lock()
+	defer q.gate.mu.Unlock()
+	isInDoubt := func(t *Ticket) bool { return q.health.evidence.isInDoubt(t.group) }
+	return slices.ContainsFunc(q.inFlight, isInDoubt) || slices.ContainsFunc(q.waiting, isInDoubt)
+}

@@ -1,0 +1,64 @@
+package egress
+
+import (
+	"github.com/highlander-io/highlander/egress/internal/flow"
+	"github.com/highlander-io/highlander/egress/internal/plan"
+	"github.com/highlander-io/highlander/egress/internal/probe"
+	"github.com/highlander-io/highlander/egress/internal/send"
+)
+
+// memory is what a destination has shown to this leader. All its lanes share it.
+type memory struct {
+	target *target // nil: the leader'm configuration file does not name the destination
+
+	// These outlast a change of the settings.
+	metrics  *send.Metrics
+	evidence *flow.Evidence
+	drops    *flow.Drops
+	share    *plan.Share
+
+	// These are learned again with new settings. Only refused exists without a target.
+	refused *probe.Refused
+	limits  flow.Limits
+	pace    *flow.Pace
+	gate    *flow.Gate
+	repeats *probe.Repeats
+}
+
+// memoryFor returns the memory of a destination with its present settings. The caller holds startStop.
+func (e *Egress) memoryFor(name string, t *target) *memory {
+	old := e.memories[name]
+	if old != nil && old.target == t {
+		return old
+	}
+	if e.metrics[name] == nil {
+		e.metrics[name] = send.NewMetrics(e.options.Registerer, name)
+	}
+	m := &memory{target: t, metrics: e.metrics[name], refused: probe.NewRefused(e.options.Now)}
+	if old != nil {
+		m.evidence = old.evidence
+		m.drops = old.drops
+		m.share = old.share
+	} else {
+		m.evidence = flow.NewEvidence()
+		m.drops = flow.NewDrops(e.options.Logger.With("destination", name), e.options.Now)
+		m.share = plan.NewShare()
+	}
+	if t != nil {
+		m.limits = t.limits()
+		m.pace = flow.NewPace(m.limits)
+		m.gate = flow.NewGate(m.pace)
+		m.repeats = t.newRepeats()
+	}
+	e.memories[name] = m
+	return m
+}
+
+// updateMetrics sets the gauges of a destination that has a target.
+func (m *memory) updateMetrics() {
+	refused := 0
+	for _, job := range m.refused.Jobs() {
+		refused += job.Series
+	}
+	m.metrics.Set(max(m.gate.TakePeak(), 1), refused)
+}
