@@ -34,6 +34,8 @@ type Destination struct {
 	OutOfOrderWindow time.Duration
 	// NewestFirst lets new samples overtake a backlog, where the window allows that.
 	NewestFirst bool
+	// RoundRobinDNS spreads connections over all addresses of the URL's host.
+	RoundRobinDNS bool
 	// These say what the destination does not get.
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 }
@@ -113,5 +115,6 @@ func (d *Destination) newClient(
 		Name: "remote_write_" + d.Name, URL: d.URL, HTTP: d.HTTP, SigV4: d.SigV4, Headers: d.Headers, UserAgent: userAgent,
 		Timeout: d.RemoteTimeout, BytesPerSecond: d.Queue.MaxBytesPerSecond, MaySend: maySend, Dial: dial,
 		AwaitsTLSFiles: true, TenantHeader: d.TenantHeader, SendersHeaders: sendersHeaders,
+		RoundRobinDNS: d.RoundRobinDNS,
 	})
 }

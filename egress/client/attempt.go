@@ -80,13 +80,18 @@ func (t *attempt) followRedirects() Answer {
 
 // exchange sends the request to one URL. If the answer is a redirect, it returns its target as well.
 func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url.URL) {
-	resp, err := way.http.Do(t.newRequest(way.header, target))
+	req := t.newRequest(way.header, target)
+	req.Close = way.closesNext.Swap(false)
+	resp, err := way.http.Do(req)
 	if err != nil {
 		return t.classifyError(err, t.watch.endExchange(true), target), nil
 	}
 	text, err := readAnswer(resp.Body)
 	_ = resp.Body.Close()
 	state := t.watch.endExchange(err != nil)
+	if t.request.MayRenew {
+		way.renewIfOld(state.conn, resp.ProtoMajor == 2)
+	}
 	a = classify(t.request, resp.StatusCode, resp.Header, t.seen.maskSecrets(text), time.Now())
 	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || saysHTML(resp.Header))) {
 		return t.classifyError(err, state, target), nil // the missing text could have another meaning

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -45,6 +46,9 @@ type Options struct {
 	MaySend func() error
 	// Dial opens connections; nil means TCP.
 	Dial config.DialContextFunc
+	// RoundRobinDNS spreads new connections over all addresses of the host. LookUp finds them; nil means DNS.
+	RoundRobinDNS bool
+	LookUp        func(ctx context.Context, host string) ([]string, error)
 	// AwaitsTLSFiles lets New succeed while a certificate file cannot be used. Attempts fail until it can.
 	AwaitsTLSFiles bool
 }
@@ -75,6 +79,8 @@ type Request struct {
 	// After that the attempt ends as Cut. A proxy that swallows a request looks like a slow storage, so only a caller
 	// that has seen quick responses on other connections should set it. Zero: Options.Timeout applies to the response.
 	Patience time.Duration
+	// MayRenew says that a new connection costs little, so an old one is closed after the response.
+	MayRenew bool
 }
 
 // Answer is the classified result of one attempt.
@@ -123,6 +129,12 @@ func New(o Options) (*Client, error) {
 	}
 	if o.Dial == nil {
 		o.Dial = newDialer(o.Timeout).DialContext
+	}
+	if o.LookUp == nil {
+		o.LookUp = net.DefaultResolver.LookupHost
+	}
+	if o.RoundRobinDNS {
+		o.Dial = roundRobin(o.Dial, o.LookUp)
 	}
 	var bandwidth *rate.Limiter
 	if o.BytesPerSecond > 0 { // the burst of one second makes up for the pauses between requests

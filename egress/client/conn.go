@@ -30,7 +30,7 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 	if o.HTTP.OAuth2 != nil && httptrace.ContextClientTrace(ctx) == nil {
 		_ = raw.SetDeadline(time.Now().Add(o.Timeout)) // if the connection is closed, its first use reports that
 	}
-	c := &conn{Conn: raw}
+	c := &conn{Conn: raw, opened: time.Now()}
 	c.setLinger(0)
 	if w := watchOf(ctx); w != nil {
 		w.noteDialed(c)
@@ -42,6 +42,7 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 // is reset. After an orderly close the kernel would go on sending, and the request could arrive behind its successors.
 type conn struct {
 	net.Conn
+	opened        time.Time
 	written, read atomic.Uint64
 	writing       atomic.Int32 // calls of Write that have not returned
 	unfinished    atomic.Int32 // attempts that have used the connection and have no response

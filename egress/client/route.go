@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/config"
@@ -18,6 +19,8 @@ import (
 type route struct {
 	http   *http.Client
 	header http.Header
+	// closesNext says that the next request is the last one on its connection.
+	closesNext *atomic.Bool
 }
 
 // newRoute returns a route with the options' credentials. bandwidth may be nil.
@@ -47,7 +50,7 @@ func newRoute(o Options, bandwidth *rate.Limiter) (route, error) {
 	for name, value := range o.Headers {
 		header.Set(name, value)
 	}
-	return route{c, header}, nil
+	return route{c, header, &atomic.Bool{}}, nil
 }
 
 // renewEvery is how often a token that gets 401 is replaced at most. The fault may lie with one tenant.

@@ -22,6 +22,8 @@ const (
 	queueTime = time.Second
 	// slowLink is the speed, in bytes per second, below which better compression is worth its CPU time.
 	slowLink = 4 << 20
+	// nearRoundTrip is the time of the quickest request below which a storage counts as near.
+	nearRoundTrip = 50 * time.Millisecond
 	// SamplesSmall is a number of samples that every destination accepts in a request: Prometheus' default for max_samples_per_send.
 	SamplesSmall = 2000
 	// limitDoubles is the time after which a learned limit is twice as high: the destination's may have been raised.
@@ -213,6 +215,17 @@ func (p *Pace) IsQuick() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.quickFor > 0
+}
+
+// IsConnectingCheap says whether a new connection costs little. On a long or thin link it would cost round trips for
+// its handshakes, and more until TCP has found the speed again.
+func (p *Pace) IsConnectingCheap() bool {
+	if p.limits.HasBandwidth || p.IsLinkFull() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.base > 0 && p.base < nearRoundTrip
 }
 
 // Measured returns the recent speed, and how many connections have lately broken.

@@ -45,7 +45,8 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Metrics.inFlight.Inc()
 	a := s.Client.Send(s.inFlight, client.Request{ // Send checks the lease immediately before
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: samples, Patience: s.patienceFor(p),
-		Zstd: s.Limits.HasBandwidth || (s.Limits.HasDeadline || s.Pace.IsLinkFull()) && s.Repeats.IsVictoriaMetrics(),
+		MayRenew: s.Pace.IsConnectingCheap(),
+		Zstd:     s.Limits.HasBandwidth || (s.Limits.HasDeadline || s.Pace.IsLinkFull()) && s.Repeats.IsVictoriaMetrics(),
 	})
 	s.Metrics.inFlight.Dec()
 	s.Metrics.observeAnswer(a, p.state.IsProbe || p.effort.splits.Load() > 0)
@@ -78,7 +79,8 @@ func newProbe(r *payload.Request) *part {
 // other requests show that a silent connection is not a slow storage.
 func (s *Sender) patienceFor(p *part) time.Duration {
 	slowest := s.Pace.Slowest()
-	if slowest == 0 || p.cuts >= verdict.FailuresUntilChange || p.cuts > 0 && !s.Health.IsAccepting() {
+	hasOthersGoneOn := s.Health.IsAccepting() || s.Evidence.HasProofAfter(p.firstFailed)
+	if slowest == 0 || p.cuts >= verdict.FailuresUntilChange || p.cuts > 0 && !hasOthersGoneOn {
 		return 0
 	}
 	return max(patienceMin, 2*slowest)
