@@ -78,7 +78,7 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 	if s.featureLevel >= Level2 {
 		dropped = foldAgeLimit(dropped)
 	}
-	err := moved.moveCursor(c, index-1)
+	err := moved.moveCursor(c, index-1, lanesMax(s.featureLevel))
 	if err == nil {
 		err = moved.countOutcomes(c, dropped)
 	}
@@ -96,7 +96,7 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 
 // moveCursor moves the cursor of the destination, or of the tenant in the command, to c.To. It takes the passed batches out of the backlog.
 // The destination's cursor may go up to limit.
-func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
+func (d *Destination) moveCursor(c *CursorMove, limit uint64, mostLanes int) error {
 	own, _ := d.ownBacklog()
 	cursor := TenantCursor{d.Cursor, own}
 	if c.Apart {
@@ -129,7 +129,7 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64) error {
 		return fmt.Errorf("%w: the command takes %+v and %+v out of a backlog of %+v", ErrUnbalanced, passed, c.Deferred, cursor.Backlog)
 	case c.Apart && c.To == limit && left != Backlog{}:
 		return fmt.Errorf("%w: %+v is left of the backlog, and no more batches follow", ErrUnbalanced, left)
-	case d.countLanes() > TenantsMax:
+	case d.countLanes() > mostLanes:
 		return fmt.Errorf("%w: %d tenants with a cursor of their own", ErrLimit, d.countLanes())
 	case !c.Apart:
 		d.Cursor = c.To

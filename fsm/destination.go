@@ -67,7 +67,7 @@ func (d *Destination) encodeOrDecode(c *codec) {
 		c.uints(&d.Replayed, &d.Unheld)
 		codeList(c, &d.Holds, (*Hold).encodeOrDecode)
 	}
-	c.require(d.Balanced() && d.countLanes() <= TenantsMax && d.Replay.To <= d.Cursor, "destination contradicts itself")
+	c.require(d.Balanced() && d.countLanes() <= lanesMax(c.level) && d.Replay.To <= d.Cursor, "destination contradicts itself")
 	for key, t := range d.Tenants {
 		c.require(t.Backlog.Entries > 0 && t.Cursor < d.limitOfLane(key) && d.limitOfLane(key) <= d.Cursor,
 			"tenant's cursor contradicts its destination")

@@ -10,6 +10,22 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
+func TestMoreThanSixteenLanesNeedLevel4(t *testing.T) {
+	m := ready(t)
+	many := map[string]fsm.Backlog{}
+	for i := range fsm.TenantsMax + 1 {
+		m.send()
+		many[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
+	}
+	move := &fsm.CursorMove{Destination: "lts", From: 1, To: m.index, Deferred: many}
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
+	m.refuses(fsm.ErrLimit, "17 tenants", move)
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level4})
+	m.must(move)
+	expect.Equal(t, "lanes", len(m.destination().Tenants), len(many))
+	expect.Equal(t, "restored state", hashOf(restored(t, snapshotBytes(t, m.FSM))), hashOf(m.FSM))
+}
+
 func TestDestinationStartsAtItsRegistration(t *testing.T) {
 	m := ready(t)
 	m.send()

@@ -10,8 +10,9 @@ const Level2 = 2
 // the state are in a snapshot only if codec.level3 says so.
 const Level3 = 3
 
-// Level4 is the feature level of everything that release 1.2.0 cannot read: the headers of tenants, and batches with
-// FlagPostponed. Fields of the state are in a snapshot only if codec.level4 says so.
+// Level4 is the feature level of everything that release 1.2.0 cannot read: the headers of tenants, batches with
+// FlagPostponed, and more than TenantsMax lanes of tenants and groups at a destination. Fields of the state are in a
+// snapshot only if codec.level4 says so.
 const Level4 = 4
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only

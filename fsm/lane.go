@@ -24,6 +24,14 @@ func (d *Destination) limitOfLane(key string) uint64 {
 	return d.Cursor
 }
 
+// lanesMax returns how many tenants and groups may have a cursor of their own at one destination.
+func lanesMax(featureLevel uint64) int {
+	if featureLevel < Level4 {
+		return TenantsMax
+	}
+	return GroupsMax
+}
+
 // countLanes returns how many tenants and groups have a cursor of their own.
 func (d *Destination) countLanes() (n int) {
 	for key := range d.Tenants {

@@ -44,7 +44,7 @@ func (o *ReplayOp) encodeOrDecode(c *codec) {
 	c.require(o.Destination != "", "no destination")
 	c.uints(&o.From, &o.To)
 	c.countsByName(&o.Except)
-	c.require(len(o.Except) <= TenantsMax, "too many lanes")
+	c.require(len(o.Except) <= GroupsMax, "too many lanes")
 	o.Backlog.encodeOrDecode(c)
 	c.ints(&o.Time)
 }
@@ -114,6 +114,8 @@ func (o *ReplayOp) applyTo(s *state, index uint64) error {
 		s.dropReplay(d, DroppedReplayCancelled)
 	case o.Op == OpGiveUp:
 		d.removeHolds(func(h Hold) bool { return !h.Replaying })
+	case len(o.Except) > lanesMax(s.featureLevel):
+		return fmt.Errorf("replay for %q: %w: %d lanes", o.Destination, ErrLimit, len(o.Except))
 	case d.Replay.Index > 0 && d.Replay.Started == o.Time && d.Replay.To == o.To:
 		return nil // the same command was proposed again
 	default:

@@ -27,7 +27,7 @@ const (
 	SourcesAllMax   = 2 * GroupsMax // sources of all groups together, see forgetSources
 	HistoryMax      = 64            // past switchovers of one group
 	DestinationsMax = 256
-	TenantsMax      = 16    // tenants with a cursor of their own at one destination; the leader reads the log separately for each
+	TenantsMax      = 16    // tenants and groups with a cursor of their own at one destination, below Level4
 	RequestsMax     = 16384 // accepted batches that are remembered, to recognise a request that comes twice
 	OriginsMax      = 64    // leaderships whose last Counters.Seq is remembered
 )

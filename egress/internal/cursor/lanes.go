@@ -114,7 +114,7 @@ func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	if _, found := l.find(id); found != nil {
 		return false
 	}
-	if len(l.isolated) >= fsm.TenantsMax {
+	if level < fsm.Level4 && len(l.isolated) >= fsm.TenantsMax {
 		return false
 	}
 	for other := range l.isolated {
