@@ -187,13 +187,18 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	if d.lane.IsIsolated() {
 		share = m.share
 	}
+	var live *probe.Lookout
+	if d.lane.Purpose == backlog.Overtaken {
+		live = &probe.Lookout{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
+	}
 	sendCtx, cancelSends := context.WithCancel(sendCtx)
 	defer cancelSends()
 	sender := send.New(sendCtx, send.Deps{
 		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
 		Repeats: m.repeats, Metrics: m.metrics,
 		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
-		Lookout: &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: sharesDatabase},
+		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: sharesDatabase},
+		LiveLookout: live,
 	})
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)

@@ -99,6 +99,9 @@ func (l Lane) IsCommon() bool { return l.Purpose == Common }
 // IsIsolated says whether the lane keeps a tenant or a group apart from the others.
 func (l Lane) IsIsolated() bool { return l.Purpose == OfTenant || l.Purpose == OfGroup }
 
+// IsBehindLive says whether the storage gets newer samples of the same series while the lane is delivered.
+func (l Lane) IsBehindLive() bool { return l.Purpose == Replay || l.Purpose == Overtaken }
+
 // Carries says whether the batches of a group belong to the lane. The common lane passes those of all others.
 func (l Lane) Carries(id fsm.GroupID) bool {
 	switch l.Purpose {

@@ -1,7 +1,6 @@
 package flow
 
 import (
-	"math"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -10,20 +9,21 @@ import (
 const (
 	// passedMemory is for how long an accepted request shows that its size is allowed.
 	passedMemory = time.Minute
-	// growEvery is how often a tenant's requests may double while smaller ones get 429 too.
-	growEvery = 2 * time.Second
+	// limitedPart is for how much of max_backoff a request gets 429 until its size is suspected: a second by default.
+	limitedPart = 5
 )
 
 // burst is what a tenant's responses have shown about the samples that one request may have.
 //
 // A 429 may mean too many samples at once, too many a second, or too many requests. Only in the first case do smaller
-// requests help, and in the last they harm. So a size is lowered only to what has passed before, and grows again when
-// that is limited too.
+// requests help, and in the last they harm. So waiting is tried first, and a size is never lowered below one that passes.
 type burst struct {
 	limit    learnedLimit
 	passed   int // samples of the largest request that was accepted lately
 	passedAt time.Time
-	grewAt   time.Time
+	// waited is how long the tenant last got 429 before a request passed without having been halved.
+	waited       time.Duration
+	limitedSince time.Time // the first 429 since a request was accepted or halved
 }
 
 // burstOf returns the burst of a tenant. The caller holds the lock.
@@ -47,32 +47,37 @@ func (b *burst) notePassed(samples int) {
 		b.passed = samples
 		b.passedAt = time.Now()
 	}
-	if samples > b.limit.get(math.MaxInt) {
-		b.limit = learnedLimit{samples, time.Now()}
+	if !b.limitedSince.IsZero() {
+		b.waited = min(time.Since(b.limitedSince), passedMemory)
+		b.limitedSince = time.Time{}
 	}
 }
 
-// noteLimited learns from a 429.
-func (p *Pace) noteLimited(d departure) {
+func (p *Pace) noteLimited(tenant string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := p.burstOf(d.tenant)
-	samples := int(d.size.Samples)
-	if samples > b.passed {
-		b.limit.lower(max(samples/2, b.passed, SamplesSmall))
-		return
-	}
-	if b.limit.value > 0 && time.Since(b.grewAt) >= growEvery {
-		b.grewAt = time.Now()
-		b.limit = learnedLimit{2 * b.limit.get(p.limits.Samples), b.grewAt}
+	if b := p.burstOf(tenant); b.limitedSince.IsZero() {
+		b.limitedSince = time.Now()
 	}
 }
 
-// HasPassed says whether the destination has lately accepted a request of a tenant with so many samples.
-func (p *Pace) HasPassed(tenant string, samples uint64) bool {
+// MayPassLater says whether a request that has got 429 for some time may still be accepted as it is.
+func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return int(samples) <= p.burstOf(tenant).passed
+	b := p.burstOf(tenant)
+	return int(samples) <= b.passed || limitedFor < max(p.limits.MaxBackoff/limitedPart, b.waited)
+}
+
+// NoteTooMany limits the requests of a tenant to half of one for which waiting has not helped.
+func (p *Pace) NoteTooMany(tenant string, samples uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b := p.burstOf(tenant)
+	b.limitedSince = time.Time{}
+	if int(samples) > b.passed {
+		b.limit.lower(max(int(samples/2), b.passed, SamplesSmall))
+	}
 }
 
 // samplesFor returns how many samples a request of a tenant may have.

@@ -111,11 +111,21 @@ func (q *Queue) choose(l *look) (best *Ticket) {
 		if slices.ContainsFunc(q.inFlight, func(other *Ticket) bool { return other.group == t.group }) {
 			continue
 		}
-		if best == nil || q.gate.hasWaitedLonger(t.group, best.group) {
+		if best == nil || q.goesBefore(t.group, best.group) {
 			best = t
 		}
 	}
 	return best
+}
+
+// goesBefore says which of two groups gets the one place of a lane that fails or hangs. With many failing groups, mere
+// turns would let a healthy one wait for all of them.
+func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
+	evidence := q.health.evidence
+	if hasFailed := evidence.HasFailed(a); hasFailed != evidence.HasFailed(b) {
+		return !hasFailed
+	}
+	return q.gate.hasWaitedLonger(a, b)
 }
 
 // NoteAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
@@ -126,7 +136,7 @@ func (q *Queue) NoteAnswer(t *Ticket, a client.Answer) {
 		pace.noteDelivered(t.departure, a)
 		return
 	case a.Outcome == client.Limited:
-		pace.noteLimited(t.departure)
+		pace.noteLimited(t.group.Tenant)
 	case q.isIsolated && q.health.Report().FailedAlone > 0:
 		// The lane fails while others are accepted, which says nothing about the link.
 	default:

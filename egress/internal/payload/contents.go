@@ -3,6 +3,7 @@ package payload
 import (
 	"fmt"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -119,8 +120,11 @@ func (c *Contents) Jobs() [][]Series {
 
 // Spread returns up to n series with samples: the one with the newest sample, and others from the first to the last at
 // equal distances.
-func (c *Contents) Spread(n int) []Series {
-	list := slices.DeleteFunc(slices.Clone(c.Series), func(s Series) bool { return s.Samples == 0 })
+func (c *Contents) Spread(n int) []Series { return c.SpreadUpTo(n, math.MaxInt64) }
+
+// SpreadUpTo is Spread for the series that have a sample up to a time.
+func (c *Contents) SpreadUpTo(n int, at int64) []Series {
+	list := slices.DeleteFunc(slices.Clone(c.Series), func(s Series) bool { return s.Samples == 0 || s.Oldest > at })
 	if len(list) <= n {
 		return list
 	}

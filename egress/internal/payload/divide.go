@@ -152,6 +152,19 @@ func (in *Inspection) KeepNewest(reason string) Division {
 	return in.Request.With(newest).Whole()
 }
 
+// DropUpTo counts the samples up to a time as dropped, and leaves the others.
+func (in *Inspection) DropUpTo(at int64, reason string) Division {
+	r := in.Request
+	if at >= in.counts.MaxTime {
+		r.Count(0, reason)
+		return Division{}
+	}
+	newer := wire.Everything()
+	newer.From = at + 1
+	r.reduce(func(c *wire.Counts) bool { return c.MinTime <= at }, newer, reason)
+	return r.Whole()
+}
+
 // Partition divides a request into n, some of which may be empty. sort puts the series of each piece into n lists.
 func (r *Request) Partition(n int, sort func(*Contents) [][]Series) (parts []*Request) {
 	for range n {

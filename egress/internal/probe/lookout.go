@@ -81,7 +81,16 @@ func (l *Lookout) HasOtherTenants(tenant string) bool {
 type Question struct {
 	Group         fsm.GroupID
 	OfOtherTenant bool  // not one of the same tenant
+	OfAnyGroup    bool  // Group itself will do too
+	IsFar         bool  // only one that is not near will do, see NearTo
 	NearTo        int64 // a sample for the same database must be near to this time
+}
+
+func (q Question) allows(id fsm.GroupID) bool {
+	if q.OfAnyGroup || id.Tenant != q.Group.Tenant {
+		return true
+	}
+	return id != q.Group && !q.OfOtherTenant
 }
 
 // Neighbour returns the first waiting sample of a random other group, or nil. It returns nil while another call looks.
@@ -91,9 +100,7 @@ func (l *Lookout) Neighbour(ctx context.Context, q Question) (probe *payload.Req
 	}
 	defer l.mu.Unlock()
 	cursor, limit, isLeft := l.waiting()
-	matches := func(id fsm.GroupID) bool {
-		return !isLeft(id) && (id.Tenant != q.Group.Tenant || id != q.Group && !q.OfOtherTenant)
-	}
+	matches := func(id fsm.GroupID) bool { return !isLeft(id) && q.allows(id) }
 	if l.newest == nil {
 		l.newest = map[fsm.GroupID]uint64{}
 	}
@@ -106,21 +113,28 @@ func (l *Lookout) Neighbour(ctx context.Context, q Question) (probe *payload.Req
 	}
 	hasOtherTenants := l.HasOtherTenants(q.Group.Tenant)
 	decoder, seen, stored := l.Filter.NewDecoder(), map[fsm.GroupID]bool{}, 0
+	candidates := 0
+	// Behind far batches, only another tenant can still have a near one.
+	endsAtFar := l.SharesDatabase || !hasOtherTenants || q.IsFar
 	err = l.look(ctx, after, limit, func(b *backlog.Batch) bool {
 		isFar := backlog.IsLater(min(b.Counts.MinTime, b.BelievedTime()), q.NearTo, nearTime) &&
 			(l.SharesDatabase || b.Group.Tenant == q.Group.Tenant)
 		l.readTo, l.newest[b.Group] = max(l.readTo, b.Index), max(l.newest[b.Group], b.Index)
 		isFuture := backlog.IsLater(b.Counts.MinTime, b.Time, fsm.FutureMax) // its refusal would say nothing
-		if matches(b.Group) && !seen[b.Group] && !isFuture && !isFar {
+		isFirst := !seen[b.Group] && !isFuture && matches(b.Group)
+		if isFirst && (q.IsFar || !isFar) { // a near group's later samples would overtake its first ones
 			seen[b.Group] = true
-			if rand.IntN(len(seen)) == 0 { // each group has the same chance
+		}
+		if isFirst && isFar == q.IsFar {
+			candidates++
+			if rand.IntN(candidates) == 0 { // each group has the same chance
 				c := decoder.Contents(b)
 				for _, s := range c.Random(1) {
 					probe = c.Single(s, s.Oldest)
 				}
 			}
 		}
-		if probe != nil || isFar && !isLeft(b.Group) && (l.SharesDatabase || !hasOtherTenants) {
+		if probe != nil || isFar && !isLeft(b.Group) && endsAtFar {
 			stored += len(b.Body)
 		}
 		return stored < nearBytes

@@ -17,6 +17,10 @@ const (
 	refusedMax = 400_000
 	// crowdedFrom is from how many series on a job is too large for a search in each request.
 	crowdedFrom = 1000
+	// A job churns when the searches for its new refused series have taken churnSteps steps in several batches, each
+	// within churnMemory of the last.
+	churnSteps  = 24
+	churnMemory = 90 * time.Second
 	// searchAgain is after how long refused series are searched again, for those that are accepted by now.
 	searchAgain = time.Minute
 	// GoneAfter is how long the log must have no samples of a refused series until the series is forgotten.
@@ -57,6 +61,34 @@ type entry struct {
 type job struct {
 	series, bad, costly int
 	answer              string
+	churn               churn
+}
+
+// churn follows a job that keeps getting new series, which a storage refuses while it keeps the good samples. An
+// example is a label with request ids at a limit on series. To search each batch would flood the storage, gain no
+// sample, and say nothing about the next batch.
+type churn struct {
+	earlier, last int           // steps of the searches in the batches of the row: before the last one, and in it
+	index         uint64        // of the last batch
+	until         time.Duration // since Refused.begin: the end of the row, unless another batch follows
+}
+
+func (c *churn) note(index uint64, steps int, now time.Duration) {
+	if now >= c.until {
+		*c = churn{}
+	}
+	if index > c.index {
+		*c = churn{earlier: c.earlier + c.last, index: index}
+	}
+	c.last = max(c.last, steps)
+	c.until = now + churnMemory
+}
+
+func (j *job) churns(now time.Duration) bool {
+	if j == nil || now >= j.churn.until {
+		return false
+	}
+	return j.churn.earlier > 0 && j.churn.earlier+j.churn.last >= churnSteps
 }
 
 // Job says how many series of a job become dead letters, with the destination's answer.
@@ -94,8 +126,9 @@ func (r *Refused) findOrAdd(key jobKey) *job {
 
 func (r *Refused) tenant(name string) *job { return r.jobs[jobKey{tenant: name, isTenant: true}] }
 
-// Remember notes that all series of a piece are refused. It returns true if none was before.
-func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.Answer) (isFirst bool) {
+// Remember notes that all series of a piece are refused, after a search of so many steps. It returns true if none
+// was before.
+func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.Answer, steps int) (isFirst bool) {
 	jobs, name := c.Jobs(), c.Account.Group.Tenant
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,6 +138,14 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 		j := r.findOrAdd(jobKey{tenant: name, name: list[0].Job})
 		if j.bad == 0 {
 			j.answer = a.Text
+		}
+		hasNew := slices.ContainsFunc(list, func(s payload.Series) bool { return r.series[seriesKey{tenant, s.Hash}].job == nil })
+		isToBlame := len(jobs) == 1 || j.churns(now)
+		if hasNew && isToBlame && a.Partial && !a.Reason.AboutTime() {
+			j.churn.note(c.Account.Index, steps, now)
+		}
+		if j.churns(now) {
+			tenant.churn = j.churn
 		}
 		for _, s := range list {
 			e, known := r.series[seriesKey{tenant, s.Hash}]
@@ -116,10 +157,16 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 			default:
 				r.version++
 			}
-			if !known || now >= e.searchAt {
+			if !known || now >= e.searchAt && !j.churns(now) {
 				e.searchAt = now + searchAgain
 			}
-			e.job, e.came, e.class, e.costsOthers = j, now, class, !a.Partial
+			// A job that churns is not searched, so its refusal says nothing new about a known series.
+			if !known || !j.churns(now) {
+				e.class = class
+			}
+			e.job = j
+			e.came = now
+			e.costsOthers = !a.Partial
 			e.count(tenant, 1)
 			r.series[seriesKey{tenant, s.Hash}] = e
 		}
@@ -142,25 +189,46 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request, isDue [verdict.Classes]bool) {
 	fixed := map[uint64]verdict.Class{} // a series keeps its class for all pieces, whatever is found meanwhile
 	_, isCrowded := r.Of(request.Tenant)
+	goesByJob := isCrowded || r.hasChurn(request.Tenant)
 	parts = request.Partition(int(verdict.Classes), func(c *payload.Contents) [][]payload.Series {
-		if isCrowded {
+		if goesByJob {
 			c.Jobs()
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		by, now, tenant := make([][]payload.Series, verdict.Classes), r.now().Sub(r.begin), r.tenant(request.Tenant)
+		by := make([][]payload.Series, verdict.Classes)
+		now := r.now().Sub(r.begin)
+		tenant := r.tenant(request.Tenant)
 		for _, s := range c.Series {
+			var j *job
+			if goesByJob {
+				j = r.jobs[jobKey{tenant: request.Tenant, name: s.Job}]
+			}
 			class, isFixed := fixed[s.Hash]
-			if e, known := r.series[seriesKey{tenant, s.Hash}]; known && !isFixed {
-				class, isDue[e.class] = e.class, isDue[e.class] || now >= e.searchAt
-			} else if isCrowded && !isFixed && r.jobs[jobKey{tenant: request.Tenant, name: s.Job}].isCrowded() {
+			e, isKnown := r.series[seriesKey{tenant, s.Hash}]
+			switch {
+			case isFixed:
+			case j.churns(now): // all of the job goes in one request, which is not searched
+				class = verdict.Suspect
+			case isKnown:
+				class = e.class
+				isDue[class] = isDue[class] || now >= e.searchAt
+			case j.isCrowded():
 				class = verdict.Crowded
 			}
-			by[class], fixed[s.Hash] = append(by[class], s), class
+			by[class] = append(by[class], s)
+			fixed[s.Hash] = class
 		}
 		return by
 	})
 	return parts, isDue
+}
+
+// hasChurn says whether a tenant has a job that keeps getting new refused series.
+func (r *Refused) hasChurn(tenant string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.tenant(tenant).churns(r.now().Sub(r.begin))
 }
 
 func (j *job) isCrowded() bool { return j != nil && j.costly >= crowdedFrom }

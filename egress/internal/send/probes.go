@@ -15,6 +15,7 @@ import (
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/cursor"
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/egress/internal/probe"
@@ -76,6 +77,11 @@ func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int
 	default:
 		probes = singles(c, c.Spread(n), whole.Partial)
 	}
+	return s.tryAll(ctx, probes, whole)
+}
+
+// tryAll says whether all probes are refused as a request was. It sends the others only if the first two are.
+func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole client.Answer) (verdict.Finding, error) {
 	few := min(verdict.SinglesFew, len(probes))
 	for _, some := range [][]*payload.Request{probes[:few], probes[few:]} {
 		answers, err := s.sendUntilVerdict(ctx, some...)
@@ -119,7 +125,8 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 		case mayProbe:
 			// The part may be of a site that catches up, while the storage has much newer samples of other groups.
 			q.NearTo, mayProbe = max(p.request.Counts().MaxTime, o.Reached), false
-			refused, err = s.tryNeighbour(ctx, q)
+			isOverdue := time.Since(p.failingFrom) >= cursor.Patience
+			refused, err = s.tryNeighbour(ctx, q, isOverdue)
 		case a.RetryAfter > 0 && pause > 0:
 			err = flow.Sleep(ctx, min(pause, compareEvery))
 			q.OfOtherTenant, mayProbe = true, round%probeEvery == 0 && s.Lookout.HasOtherTenants(id.Tenant)
@@ -133,11 +140,18 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 }
 
 // tryNeighbour tries a sample of another group, unless another part does that already. It returns the probe if it is refused.
-func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question) (refused *payload.Request, err error) {
+func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question, isOverdue bool) (refused *payload.Request, err error) {
 	if !s.comparing.TryLock() {
 		return nil, nil
 	}
 	defer s.comparing.Unlock()
+	// A sample far ahead would make the failing ones too old if the storage recovered just now. But without it, the
+	// failure of one group looks like an outage for ever. So it is tried rarely, and only after a long failure.
+	isOfSameDatabase := !q.OfOtherTenant || s.Lookout.SharesDatabase
+	q.IsFar = isOverdue && isOfSameDatabase && time.Since(s.lookedFar) >= cursor.Patience
+	if q.IsFar {
+		s.lookedFar = time.Now()
+	}
 	other, err := s.Lookout.Neighbour(ctx, q)
 	if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
 		return nil, err
@@ -166,9 +180,13 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
-	// All that waits may be from the future. For such samples it is enough that others were accepted lately.
-	isPlausible := s.isFuture(p.request) && s.Evidence.SinceDelivery() < deliveryMemory
-	if isRefusedAgain := p.refusedAt < since; isRefusedAgain && (s.Evidence.HasProofAfter(p.refusedAt) || isPlausible) {
+	isRefusedAgain := p.refusedAt < since
+	meanwhile := verdict.Since{
+		WasOtherAccepted: s.Evidence.HasProofAfter(p.refusedAt),
+		IsFuture:         s.isFuture(p.request),
+		HasDelivered:     s.Evidence.SinceDelivery() < deliveryMemory,
+	}
+	if isRefusedAgain && meanwhile.IsProof() {
 		p.effort.isProven.Store(true)
 		return nil
 	}
@@ -179,10 +197,12 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 		return context.Cause(ctx)
 	}
 	s.rounds++
+	accepted := s.countAccepted()
 	isMore, err := s.seekProof(ctx, p, candidates(in, a), since)
 	if err != nil || s.Evidence.HasProofAfter(since) {
 		p.effort.isProven.Store(true)
 		s.rounds = 0
+		s.hasLookedAhead = false
 		return err
 	}
 	state := flow.Retrying
@@ -192,7 +212,34 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 	s.Metrics.retries.Inc()
 	s.Health.NoteFailure(p.request, state, "refuses all samples of a request: "+a.String(), true)
 	s.Client.Close()
-	return flow.Sleep(ctx, s.Limits.Backoff(s.rounds))
+	if isMore || !s.Lookout.Lane.IsCommon() {
+		return flow.Sleep(ctx, s.Limits.Backoff(s.rounds))
+	}
+	return s.awaitSamples(ctx, accepted, s.Limits.Backoff(s.rounds))
+}
+
+// countAccepted returns how many samples the log has ever had for the destination.
+func (s *Sender) countAccepted() uint64 {
+	dest, _ := s.Raft.State.Destination(s.Lookout.Lane.Destination)
+	return dest.Accepted
+}
+
+// awaitSamples pauses until the log has more samples than a number, which may give the proof, or until a time is over.
+func (s *Sender) awaitSamples(ctx context.Context, accepted uint64, longest time.Duration) error {
+	over := time.After(longest)
+	for {
+		changed := s.Raft.State.Changed()
+		if s.countAccepted() != accepted {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-over:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 func (s *Sender) isFuture(r *payload.Request) bool {
@@ -238,15 +285,36 @@ func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.
 		return false, nil
 	}
 	isMore, err = s.lookAhead(ctx, c, of, probe.InTurn, since)
-	isRare := s.rounds == 1 || s.rounds%aheadEvery == 0 || s.rounds >= aheadFrom && bits.OnesCount(uint(s.rounds)) == 1
+	if err == nil && !s.Evidence.HasProofAfter(since) {
+		err = s.tryLive(ctx)
+	}
+	// The first look ahead is due as soon as there are later samples, however many rounds have passed without them.
+	isFirstChance := s.rounds == 1 || isMore && !s.hasLookedAhead
+	s.hasLookedAhead = s.hasLookedAhead || isMore
+	isRare := s.rounds%aheadEvery == 0 || s.rounds >= aheadFrom && bits.OnesCount(uint(s.rounds)) == 1
 	switch {
-	case err != nil || !isRare || s.Evidence.HasProofAfter(since):
+	case err != nil || s.Evidence.HasProofAfter(since):
+	case !isFirstChance && !isRare:
 	case c.Account.MayBeRepeat || p.state.IsUncertain:
 		_, err = s.lookAhead(ctx, c, of, probe.Stepping, since)
 	default:
 		_, err = s.lookAhead(ctx, c, of, probe.Doubling, since)
 	}
 	return isMore, err
+}
+
+// tryLive tries a live sample for an overtaken part. The live samples may be waiting for that part, and then no request
+// of their own would ever give it proof.
+func (s *Sender) tryLive(ctx context.Context) error {
+	if s.LiveLookout == nil {
+		return nil
+	}
+	live, err := s.LiveLookout.Neighbour(ctx, probe.Question{OfAnyGroup: true, NearTo: math.MaxInt64})
+	if err != nil || live == nil {
+		return err
+	}
+	_, err = s.try(ctx, live)
+	return err
 }
 
 // lookAhead tries samples that a refused piece does not have. A storage that recovers just when it gets one ahead of its

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,20 +33,21 @@ var ErrOnlyV1 = errors.New("the waiting batches must be read again")
 
 // Deps are the parts that a Sender uses.
 type Deps struct {
-	Client   *client.Client
-	Limits   flow.Limits
-	Filter   *payload.Filter
-	Pace     *flow.Pace
-	Queue    *flow.Queue
-	Evidence *flow.Evidence
-	Health   *flow.Health
-	Refused  *probe.Refused
-	Repeats  *probe.Repeats
-	Lookout  *probe.Lookout
-	Lanes    *cursor.Lanes
-	Raft     cursor.Raft
-	Metrics  *Metrics
-	Logger   *slog.Logger
+	Client      *client.Client
+	Limits      flow.Limits
+	Filter      *payload.Filter
+	Pace        *flow.Pace
+	Queue       *flow.Queue
+	Evidence    *flow.Evidence
+	Health      *flow.Health
+	Refused     *probe.Refused
+	Repeats     *probe.Repeats
+	Lookout     *probe.Lookout
+	LiveLookout *probe.Lookout // of an overtaken part: that of the common lane
+	Lanes       *cursor.Lanes
+	Raft        cursor.Raft
+	Metrics     *Metrics
+	Logger      *slog.Logger
 }
 
 // Sender sends the requests of one session.
@@ -54,9 +56,11 @@ type Sender struct {
 	inFlight context.Context // its end cancels the requests in flight
 	splits   *rate.Limiter
 
-	comparing sync.Mutex    // held while a neighbour is tried
-	proving   chan struct{} // has a value while a request looks for proof
-	rounds    int           // how often that has failed in a row
+	comparing      sync.Mutex    // held while a neighbour is tried
+	lookedFar      time.Time     // when a neighbour far ahead was last wanted
+	proving        chan struct{} // has a value while a request looks for proof
+	rounds         int           // how often that has failed in a row
+	hasLookedAhead bool          // one of these rounds has had later samples to try
 
 	mu         sync.Mutex
 	provenUpTo map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
@@ -79,6 +83,7 @@ type part struct {
 	isScout, hadScout bool         // see makeRepeatable
 	classified        int          // version of the refused series by which its class was found
 	cuts              int          // attempts whose connection broke or fell silent
+	refusedUpTo       int64        // what FindBoundary has found
 	failingFrom       time.Time    // its first failure
 	shrunkFrom        payload.Size // of the request that it was a part of, while that kept failing
 	firstFailed       flow.Moment  // the beginning of its first failed attempt
@@ -185,7 +190,9 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 		p.effort.answer = a
 	}
 	f.Request = r.Shape()
-	f.HasPassed = a.Outcome == client.Limited && s.Pace.HasPassed(r.Tenant, f.Request.Samples)
+	if a.Outcome == client.Limited {
+		f.MayPassLater = s.Pace.MayPassLater(r.Tenant, f.Request.Samples, time.Since(p.failingFrom))
+	}
 	var in *payload.Inspection
 	if a.Outcome != client.Delivered && !verdict.IsFailure(a) && !p.state.IsProbe {
 		pieces := len(r.Pieces)
@@ -204,6 +211,8 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 		switch v.Action {
 		case verdict.Ask:
 			f.Finding, err = s.ask(ctx, p, in, v.N, a)
+		case verdict.FindBoundary:
+			f.Finding, p.refusedUpTo, err = boundary{s, in.Newest, a}.find(ctx, v.N)
 		case verdict.Compare:
 			f.Finding, f.Others, err = s.compare(ctx, p, a, f)
 		case verdict.IsolateTenant, verdict.IsolateGroup:
@@ -240,10 +249,12 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.IsProven = p.effort.isProven.Load() || p.state.Class == verdict.Crowded && p.effort.delivered.Load() > 0
-	for _, piece := range p.request.Pieces {
-		f.IsProven = f.IsProven || piece.Account.Index < s.provenUpTo[piece.Account.Group]
-	}
+	proof := verdict.Proof{WasFound: p.effort.isProven.Load(), HasDeliveredPart: p.effort.delivered.Load() > 0}
+	proof.HasLaterSample = slices.ContainsFunc(p.request.Pieces, func(piece payload.Piece) bool {
+		return piece.Account.Index < s.provenUpTo[piece.Account.Group]
+	})
+	f.IsProven = proof.Holds(p.state)
+	f.IsBehindLive = s.Lookout.Lane.IsBehindLive()
 }
 
 func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
@@ -274,20 +285,22 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 	if in == nil {
 		in = r.Inspect()
 	}
-	switch size := r.Size(); {
+	switch {
 	case len(r.Pieces) == 0:
 		return r.Whole()
 	case v.Action == verdict.Shrink:
-		if a.Outcome == client.TooLarge && (len(r.Pieces) > 1 || size.Samples > verdict.SamplesTiny) {
-			s.Pace.NoteTooLarge(size)
-		} else if a.Status != 0 && a.Outcome != client.Limited && size.Samples > verdict.SamplesTiny {
-			p.shrunkFrom = size
-		}
+		s.learnSize(p, a)
 		return in.BySize(v.N)
 	case v.Action == verdict.SplitByPiece:
+		if verdict.IsFailure(a) && !verdict.IsSlow(a) {
+			s.learnSize(p, a)
+		}
 		return in.ByPiece(v.N)
 	case v.Action == verdict.SplitByTime:
 		return in.ByTime()
+	case v.Action == verdict.DropOlder:
+		s.Raft.Drops.Note(v.Reason, a)
+		return in.DropUpTo(p.refusedUpTo, v.Reason)
 	case v.Action == verdict.KeepNewest:
 		s.Raft.Drops.Note(v.Reason, a)
 		return in.KeepNewest(v.Reason)
@@ -297,6 +310,21 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 	}
 	p.state.Phase, p.state.IsSearchDue = verdict.Narrowed, true
 	return in.BySeries(v.N)
+}
+
+// learnSize lets later requests be smaller if a part is divided after a response that may be about its size.
+func (s *Sender) learnSize(p *part, a client.Answer) {
+	r := p.request
+	size := r.Size()
+	isLarge := size.Samples > verdict.SamplesTiny
+	switch {
+	case a.Outcome == client.Limited:
+		s.Pace.NoteTooMany(r.Tenant, size.Samples)
+	case a.Outcome == client.TooLarge && (isLarge || len(r.Pieces) > 1):
+		s.Pace.NoteTooLarge(size)
+	case a.Status != 0 && isLarge: // it counts only if the parts are accepted
+		p.shrunkFrom = size
+	}
 }
 
 // settle gives all samples of a part their outcome.
@@ -320,7 +348,7 @@ func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 			s.Refused.Forget(c)
 			continue
 		}
-		isFirst := s.Refused.Remember(c, v.Class, a)
+		isFirst := s.Refused.Remember(c, v.Class, a, int(p.effort.splits.Load()))
 		if isFirst && !a.Reason.AboutTime() {
 			s.Logger.Warn("destination refuses series; they are sent apart from the others, and become dead letters",
 				"job", c.Series[0].Job, "err", a.String())

@@ -15,7 +15,7 @@ const (
 	// FailuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new
 	// connection. A proxy may fail because of the size, or the destination's name may have another address by now.
 	FailuresUntilChange = 3
-	// limitedUntilHalved is after how many 429s a request is halved although one of its size has been accepted.
+	// limitedUntilHalved is after how many 429s a request is halved in any case.
 	limitedUntilHalved = 10
 	// SamplesTiny is down to how many samples a request that keeps failing is divided.
 	SamplesTiny = 500
@@ -93,16 +93,17 @@ type Facts struct {
 	InRow         int  // failures in a row of all requests
 	HasLanes      bool // a tenant can get a cursor of its own
 	HasGroupLanes bool // so can a group
-	IsProven      bool // the destination accepts other samples, so a refusal is a verdict on these
+	IsBehindLive  bool // the lane sends samples that are older than those which the storage has
+	IsProven      bool // Proof holds, so a refusal is a verdict on the samples
 	MaySplit      bool // the budget of the search allows one more step
-	HasPassed     bool // the destination has lately accepted a request of the tenant that was as large
+	MayPassLater  bool // after a 429: waiting may still be enough
 	IsCrowded     bool // so many series are refused that each request about them counts against the budget
 }
 
 // Action is what is done next.
 type Action uint8
 
-// The actions. Only Count, KeepNewest and GiveUp drop samples.
+// The actions. Only Count, DropOlder, KeepNewest and GiveUp drop samples.
 const (
 	Count         Action = iota // Delivered samples count as delivered, the others as dropped for Reason
 	Retry                       // pause, and send it again
@@ -113,6 +114,8 @@ const (
 	Prove         // look for proof that the destination accepts anything, and send it again
 	Ask           // send N single samples, and decide again
 	Recheck       // send N single samples until each has a verdict, and send it again
+	FindBoundary  // find the time up to which samples are refused, with N series as witnesses, and decide again
+	DropOlder     // drop the samples up to that time for Reason, and send the others
 	Shrink        // divide it into N for its size
 	SplitByPiece  // into N, between groups or batches
 	SplitByTime   // into an older and a newer part
@@ -182,7 +185,8 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Retry}
 	case keepsFailing && r.HasExtras && a.Status == http.StatusInternalServerError:
 		return Verdict{Action: Strip}
-	case !r.IsOneGroup && a.Outcome != client.Limited && IsSlow(a):
+	case !r.IsOneGroup && a.Outcome != client.Limited && (IsSlow(a) || keepsFailing):
+		// Any of its groups may be the cause. Halves would let the healthy ones wait through ever longer pauses.
 		return Verdict{Action: SplitByPiece, N: r.Pieces}
 	case mustShrink(s, f, a):
 		return Verdict{Action: Shrink, N: 2}
@@ -194,7 +198,7 @@ func mustShrink(s State, f Facts, a client.Answer) bool {
 	switch samples := f.Request.Samples; {
 	case a.Outcome == client.Limited:
 		// At a limit on requests, smaller ones would only be more. Still, size may matter for some series alone.
-		maySizeMatter := !f.HasPassed || s.Failures%limitedUntilHalved == 0
+		maySizeMatter := !f.MayPassLater || s.Failures%limitedUntilHalved == 0
 		return samples > flow.SamplesSmall && maySizeMatter
 	case (a.Outcome == client.TimedOut || a.Status/100 == 5 && IsSlow(a)) && samples > flow.SamplesSmall:
 		return true
@@ -248,12 +252,51 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: SplitByPiece, N: fanOut}
 	case isInDoubt:
 		return Verdict{Action: Recheck, N: singlesAll}
+	case mayHaveBoundary(s, f, a) && f.Finding == NotAsked:
+		return Verdict{Action: FindBoundary, N: witnessesFor(s, r)}
+	case mayHaveBoundary(s, f, a) && f.Finding == Alike:
+		return Verdict{Action: DropOlder, Reason: reasonBelowBoundary(s, a)}
 	case r.HasRepeats && isLate && a.Partial && f.Finding != Alike: // all but the newest would be refused as repeats
 		return Verdict{Action: KeepNewest, Reason: payload.DroppedUnconfirmed}
 	case r.HasRepeats && !a.Partial && (isLate || !isKnown(s, a) || r.MayBeRepeat): // an earlier leader may have sent only the older part
 		return Verdict{Action: SplitByTime}
 	}
 	return searchSeries(s, f, a)
+}
+
+// mayHaveBoundary says whether a single piece is probably refused for all its samples up to some time.
+func mayHaveBoundary(s State, f Facts, a client.Answer) bool {
+	r := f.Request
+	if a.Outcome != client.Refused || r.Samples <= SinglesMany || s.Phase == Narrowed {
+		return false
+	}
+	switch a.Reason {
+	case client.TooOld, client.OutOfOrder:
+		// A storage that keeps the good samples has them already, and a batch is settled by a few singles.
+		return r.IsRegrouped && !a.Partial
+	case client.Other:
+		// The storage takes newer samples, and these series are not known as bad. So its words may mean "too old".
+		return f.IsBehindLive && !a.IsFuture && s.Class != Bad && s.Class != Suspect
+	default:
+		return false
+	}
+}
+
+// witnessesFor asks more series where the storage may have some already: only a repeat may be refused.
+func witnessesFor(s State, r payload.Shape) int {
+	if r.IsRegrouped && (r.MayBeRepeat || s.IsUncertain) {
+		return singlesAll
+	}
+	return SinglesMany
+}
+
+// reasonBelowBoundary counts a refusal in unknown words as too old, so that the log holds the samples for a replay.
+func reasonBelowBoundary(s State, a client.Answer) string {
+	if !a.Reason.AboutTime() {
+		return string(client.TooOld)
+	}
+	s.HadRepeats = true // it is regrouped
+	return reasonFor(s, a)
 }
 
 // searchSeries goes on with a single piece. Single samples end the search early where a wrong guess costs nothing that
