@@ -35,7 +35,7 @@ var layers = [][]string{
 }
 
 // rooms orders the packages below egress/internal. Each imports only earlier ones.
-var rooms = []string{"backlog", "payload", "flow", "verdict", "probe", "cursor", "plan", "send"}
+var rooms = []string{"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"}
 
 // isAgainstRooms says whether an import within egress goes against the order of the rooms.
 func isAgainstRooms(from, to string) bool {
