@@ -73,6 +73,7 @@ remote_write: []
 #    # basic_auth, authorization, oauth2, tls_config, proxy_url and the rest of Prometheus' HTTP client keys
 #    sigv4:                         # signs for AWS: {region: …}; access_key, secret_key, profile, role_arn, … as in Prometheus
 #    follow_redirects: true         # 307 and 308 only; another host gets no credentials
+#    round_robin_dns: false         # new connections go to each address of the host in turn
 #    write_relabel_configs: []
 #    send_exemplars: true
 #    send_native_histograms: true
@@ -82,6 +83,7 @@ remote_write: []
 #    tenant_header: ""              # the header for the tenant, such as THANOS-TENANT; by default the one that the sender used
 #    newest_first: false            # after an outage, new samples overtake the backlog; needs that window, or VictoriaMetrics
 #    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes
+#    when_full:                     # reject or drop_oldest, for this destination alone; by default storage.when_full
 #    queue_config:
 #      max_samples_per_send: 150000  # upper limit; the size of requests follows the speed of the link
 #      max_bytes_per_send: 32MiB

@@ -105,14 +105,15 @@ func (r RemoteWrite) clusterWideText() string {
 	for i, q := 0, reflect.ValueOf(r.QueueConfig); i < q.NumField(); i++ { // fields must keep their order in the struct: another order gives another hash
 		add("queue."+q.Type().Field(i).Tag.Get("yaml"), q.Field(i).Interface(), reflect.ValueOf(d.QueueConfig).Field(i).Interface())
 	}
-	// send_exemplars, send_native_histograms, metadata_config and follow_redirects stay out: earlier releases accept
-	// and ignore them, and must compute the same hash from the same file.
+	// send_exemplars, send_native_histograms, metadata_config, follow_redirects and round_robin_dns stay out: earlier
+	// releases accept and ignore them, and must compute the same hash from the same file.
 	add("accepts_repeats", cmp.Or(r.AcceptsRepeats, RepeatsAuto), d.AcceptsRepeats)
 	if r.OutOfOrderTimeWindow != nil {
 		add("out_of_order_time_window", *r.OutOfOrderTimeWindow, nil)
 	}
 	add("newest_first", r.NewestFirst, false)
 	add("tenant_header", http.CanonicalHeaderKey(r.TenantHeader), "")
+	add("when_full", r.WhenFull, "")
 	add("auth", r.authKind(), "")
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		parts = append(parts, "header", name, m.Headers[name])

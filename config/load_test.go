@@ -224,13 +224,13 @@ remote_write:
     url: http://x
     send_exemplars: true
     send_native_histograms: true
-    round_robin_dns: true
+    failed_request_logging: true
     follow_redirects: true
     metadata_config: {send: true, send_interval: 1m}
     queue_config: {capacity: 1, min_shards: 1, batch_send_deadline: 5s, retry_on_http_429: true, max_shards: 200}
   - name: b
     url: http://y
-    round_robin_dns: true
+    failed_request_logging: true
 `))
 	expect.NoError(t, err)
 	expect.NoError(t, c.Validate())
@@ -243,7 +243,7 @@ remote_write:
 	text := warnings[0].String()
 	for _, want := range []string{
 		"line 7: these keys", "remote_write[0].metadata_config.send_interval (line 9)",
-		"remote_write[0].queue_config.retry_on_http_429 (line 10)", "remote_write[1].round_robin_dns (line 13)",
+		"remote_write[0].queue_config.retry_on_http_429 (line 10)", "remote_write[1].failed_request_logging (line 13)",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q lacks %q", text, want)

@@ -36,6 +36,11 @@ type RemoteWrite struct {
 	MaxBacklogBytes     Bytes             `yaml:"max_backlog_bytes"` // 0: only storage.max_bytes bounds it
 	QueueConfig         QueueConfig       `yaml:"queue_config"`
 
+	// WhenFull replaces Storage.WhenFull for this destination, unless it is empty. Read it with Config.DropsOldest.
+	WhenFull string `yaml:"when_full,omitempty"`
+	// RoundRobinDNS spreads connections over all addresses of the URL's host.
+	RoundRobinDNS bool `yaml:"round_robin_dns"`
+
 	// These say what is sent besides float samples; nil means true. Read them with SendsExemplars and its siblings.
 	SendExemplars        *bool          `yaml:"send_exemplars"`
 	SendNativeHistograms *bool          `yaml:"send_native_histograms"`
@@ -80,6 +85,17 @@ func (r *RemoteWrite) SendsNativeHistograms() bool { return isTrueOrUnset(r.Send
 
 // SendsMetadata says whether the destination gets metadata.
 func (r *RemoteWrite) SendsMetadata() bool { return isTrueOrUnset(r.MetadataConfig.Send) }
+
+// DropsOldest says whether a destination loses its oldest samples when its backlog has no more room. Otherwise writes
+// are rejected then. A destination that is not in the configuration follows storage.when_full.
+func (c *Config) DropsOldest(destination string) bool {
+	for i := range c.RemoteWrite {
+		if r := &c.RemoteWrite[i]; r.Name == destination && r.WhenFull != "" {
+			return r.WhenFull == DropOldest
+		}
+	}
+	return c.Storage.WhenFull == DropOldest
+}
 
 func isTrueOrUnset(b *bool) bool { return b == nil || *b }
 
@@ -131,7 +147,6 @@ var prometheusKeys = map[string]string{
 	"remote_write.google_iam":                           noGoogleLogin,
 	"remote_write.metadata_config.send_interval":        "",
 	"remote_write.metadata_config.max_samples_per_send": "",
-	"remote_write.round_robin_dns":                      "",
 	"remote_write.queue_config.capacity":                "",
 	"remote_write.queue_config.min_shards":              "",
 	"remote_write.queue_config.retry_on_http_429":       "",
@@ -209,6 +224,7 @@ func validateDestinations(c *checker) {
 		c.requirePositive(key("remote_timeout"), r.RemoteTimeout)
 		c.requireOneOf(key("accepts_repeats"), cmp.Or(r.AcceptsRepeats, RepeatsAuto),
 			RepeatsAuto, RepeatsAccepted, RepeatsRefused)
+		c.requireOneOf(key("when_full"), cmp.Or(r.WhenFull, Reject), Reject, DropOldest)
 		for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 			c.validateHeader(key("headers"), name, r.Headers[name])
 		}

@@ -35,6 +35,30 @@ func TestKeysThatTurnSomethingOff(t *testing.T) {
 	}
 }
 
+func TestWhenFullOfADestinationReplacesThatOfTheStorage(t *testing.T) {
+	for _, storage := range []string{config.Reject, config.DropOldest} {
+		c := validConfig(t, "storage: {when_full: "+storage+"}\nremote_write:\n"+
+			"- {name: keeps, url: http://a, when_full: reject}\n"+
+			"- {name: drops, url: http://b, when_full: Drop-Oldest}\n"+
+			"- {name: follows, url: http://c}\n")
+		expect.Equal(t, "keeps", c.DropsOldest("keeps"), false)
+		expect.Equal(t, "drops", c.DropsOldest("drops"), true)
+		expect.Equal(t, "follows", c.DropsOldest("follows"), storage == config.DropOldest)
+	}
+	c := mustParse(t, destinationWith("when_full: maybe"))
+	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "when_full: expected reject or drop_oldest") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestRoundRobinDNSIsNotIgnored(t *testing.T) {
+	c, warnings, err := config.Parse([]byte(destinationWith("round_robin_dns: true")))
+	expect.NoError(t, err)
+	if len(warnings) > 0 || !c.RemoteWrite[0].RoundRobinDNS {
+		t.Errorf("warnings %v, %+v", warnings, c.RemoteWrite[0])
+	}
+}
+
 func TestAcceptsRepeats(t *testing.T) {
 	plain := validConfig(t, destinationWith(""))
 	for _, value := range []string{config.RepeatsAuto, config.RepeatsAccepted, config.RepeatsRefused} {

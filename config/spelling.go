@@ -137,6 +137,7 @@ func (c *Config) respellChoices() {
 	respellChoice(&c.Sources.RequestWeight, WeightAccept, WeightIgnore)
 	for i := range c.RemoteWrite {
 		respellChoice(&c.RemoteWrite[i].ProtobufMessage, MessageV1, MessageV2)
+		respellChoice(&c.RemoteWrite[i].WhenFull, Reject, DropOldest)
 	}
 }
 

@@ -189,11 +189,11 @@ func TestRunFailures(t *testing.T) {
 }
 
 func TestWarningsAreLogged(t *testing.T) {
-	file := write(t, filepath.Join(t.TempDir(), "h.yml"), "remote_write: [{name: a, url: http://a, round_robin_dns: true}]\n")
+	file := write(t, filepath.Join(t.TempDir(), "h.yml"), "remote_write: [{name: a, url: http://a, failed_request_logging: true}]\n")
 	p := newTestProgram()
 	p.open = func(context.Context, server.Options) (node, error) { return nil, context.Canceled }
 	p.check(t, "run --log.format json --config.file "+file, exitDone)
-	if n := strings.Count(p.errOut.String(), `"level":"WARN"`); n != 1 || !strings.Contains(p.errOut.String(), "round_robin_dns (line 1)") {
+	if n := strings.Count(p.errOut.String(), `"level":"WARN"`); n != 1 || !strings.Contains(p.errOut.String(), "failed_request_logging (line 1)") {
 		t.Errorf("%d warnings: %s", n, p.errOut.String())
 	}
 }

@@ -142,6 +142,7 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 
 		OutOfOrderWindow:  window,
 		NewestFirst:       r.NewestFirst,
+		RoundRobinDNS:     r.RoundRobinDNS,
 		WithoutExemplars:  !r.SendsExemplars(),
 		WithoutHistograms: !r.SendsNativeHistograms(),
 		WithoutMetadata:   !r.SendsMetadata(),

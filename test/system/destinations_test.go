@@ -57,6 +57,27 @@ func TestMaxBacklogRejectsWrites(t *testing.T) {
 	r.Check(second)
 }
 
+// A storage on trial is down, and may lose samples. The other destination keeps the default, reject, and gets everything.
+func TestWhenFullOfOneDestinationStopsNoWrites(t *testing.T) {
+	r, trial := harness.NewRig(t, 1), harness.NewStorage(t, "trial", &history.Log{})
+	to := trial.Destination()
+	to["max_backlog_bytes"] = "16KiB"
+	to["when_full"] = "drop_oldest"
+	r.SetDestinations(r.Storage.Destination(), to)
+	a := r.Start().Source("a")
+	trial.Down()
+	a.Series = 200
+	a.Start()
+	r.WaitDestination("trial", "to drop samples", func(d harness.Destination) bool { return d.Samples.Dropped["full"] > 0 })
+	a.WaitAccepted(10)
+	trial.Up()
+	r.Finish()
+	if text := a.Summary(); strings.Contains(text, "max_backlog_bytes") {
+		t.Errorf("writes were rejected for the sake of the trial: %s", text)
+	}
+	expect.Equal(t, "reasons for drops at the other destination", len(r.Destination(r.Storage.Name).Samples.Dropped), 0)
+}
+
 // A destination that is down, hangs or is paused reaches its max_backlog_bytes, and when_full is drop_oldest. Its oldest samples are
 // dropped and counted, also under another leader. The other destination gets everything.
 func TestMaxBacklogDropsOldestSamples(t *testing.T) {

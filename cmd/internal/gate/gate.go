@@ -130,8 +130,10 @@ func (g *Gate) findRejection() error {
 	if full := g.describeFullStorage(); full != "" {
 		return fmt.Errorf("storage is full: %s", full)
 	}
-	if over := g.ListOversizedBacklogs(); len(over) > 0 && g.deps.Config().Storage.WhenFull != config.DropOldest {
-		return errors.New(over[0].String())
+	for _, over := range g.ListOversizedBacklogs() {
+		if !g.deps.Config().DropsOldest(over.Destination) {
+			return errors.New(over.String())
+		}
 	}
 	return nil
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Limiter makes room in the log while this node leads. With `when_full: drop_oldest` it drops the oldest batches. With `when_full:
-// reject` it finds the tenants and groups that hold more than their share of the log. Their writes are rejected.
+// Limiter makes room in the log while this node leads. It drops the oldest batches of destinations with `when_full: drop_oldest`. If one
+// with `when_full: reject` fills the log, it finds the tenants and groups that hold more than their share. Their writes are rejected.
 type Limiter struct {
 	deps Deps
 	gate *Gate
@@ -36,8 +36,9 @@ func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	var tenantsDropped time.Time
 	for now := range loop.Ticks(ctx, disk.CheckInterval) { // a flood of samples may fill the rest of a small log within a second
 		room, found := l.deps.Storage.State(), Shares{}
-		if l.deps.Config().Storage.WhenFull == config.DropOldest {
-			l.dropOldest(ctx, &last, now)
+		l.trimBacklogs(ctx)
+		if oldest := FindOldestBacklog(l.deps.Config(), l.deps.State.Destinations()); oldest.MayDrop {
+			l.dropOldest(ctx, oldest, &last, now)
 		} else if room.NearlyFull || isAnyNearlyFull(l.deps.Node.Nodes()) {
 			found = findShares(l.logUsage(now), float64(room.WALBytes), float64(l.deps.Config().Storage.MaxShare)/100)
 			if now.Sub(tenantsDropped) >= compactionInterval { // a compaction has freed the space of the last drop
@@ -94,24 +95,49 @@ func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
 	}
 }
 
-// dropOldest drops the oldest batches of each backlog that is above its max_backlog_bytes. If the log is full, it drops the oldest batches
-// of the destination that is furthest behind.
-func (l *Limiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
+// trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes, and may lose them.
+func (l *Limiter) trimBacklogs(ctx context.Context) {
 	for _, over := range l.gate.ListOversizedBacklogs() {
-		l.dropBytes(ctx, over.Destination, over.bytes+over.bound/dropShare)
-	}
-	if l.gate.describeFullStorage() == "" || !last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
-		return
-	}
-	name, oldest := "", fsm.TenantCursor{Cursor: math.MaxUint64}
-	for _, d := range l.deps.State.Destinations() {
-		d = d.WithoutReplay() // the state itself ends a replay that has no room
-		if lowest, _, _ := d.LowestCursor(); lowest.Backlog.Bytes > 0 && lowest.Cursor < oldest.Cursor {
-			name, oldest = d.Name, lowest
+		if l.deps.Config().DropsOldest(over.Destination) {
+			l.dropBytes(ctx, over.Destination, over.bytes+over.bound/dropShare)
 		}
 	}
-	if name != "" {
-		l.dropBytes(ctx, name, oldest.Backlog.Bytes/dropShare)
+}
+
+// OldestBacklog is the backlog that keeps the beginning of the log. The log is cut only there, so the when_full of its
+// destination decides what a full log means.
+type OldestBacklog struct {
+	MayDrop     bool
+	destination string // empty if there is no backlog
+	bytes       uint64
+}
+
+// FindOldestBacklog returns the backlog of the destination that is furthest behind.
+func FindOldestBacklog(c *config.Config, destinations []fsm.Destination) OldestBacklog {
+	oldest := OldestBacklog{MayDrop: c.Storage.WhenFull == config.DropOldest}
+	at := uint64(math.MaxUint64)
+	for _, d := range destinations {
+		d = d.WithoutReplay() // the state itself ends a replay that has no room
+		lowest, _, _ := d.LowestCursor()
+		if lowest.Backlog.Bytes == 0 || lowest.Cursor > at {
+			continue
+		}
+		// Of two that are equally far behind, one would lose samples in vain if the other keeps them.
+		if mayDrop := c.DropsOldest(d.Name); lowest.Cursor < at || !mayDrop {
+			oldest = OldestBacklog{mayDrop, d.Name, lowest.Backlog.Bytes}
+			at = lowest.Cursor
+		}
+	}
+	return oldest
+}
+
+// dropOldest drops a part of the oldest backlog if the log is full.
+func (l *Limiter) dropOldest(ctx context.Context, oldest OldestBacklog, last *lastDrop, now time.Time) {
+	if oldest.destination == "" || l.gate.describeFullStorage() == "" {
+		return
+	}
+	if last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
+		l.dropBytes(ctx, oldest.destination, oldest.bytes/dropShare)
 	}
 }
 

@@ -93,13 +93,14 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 	full := map[string]bool{}
 	for _, over := range l.OversizedBacklogs {
 		full[over.Destination] = true
-		if l.Config.Storage.WhenFull == config.DropOldest {
+		if l.Config.DropsOldest(over.Destination) {
 			continue
 		}
 		report(api.Problem{
 			Effect: api.WritesRejected, Subject: over.Destination, Detail: l.backlogText(over.Destination),
-			Text:   "Writes are rejected: " + over.String(),
-			Action: "Fix the destination, or raise its max_backlog_bytes and reload.",
+			Text: "Writes are rejected: " + over.String(),
+			Action: "Fix the destination, or raise its max_backlog_bytes and reload. " +
+				"If it may lose samples, give it `when_full: drop_oldest` instead.",
 		})
 	}
 	for _, d := range l.Destinations {
@@ -211,6 +212,10 @@ func findTenantRefused(l *Observation, report func(api.Problem)) {
 				p.Subject = path.Join(p.Subject, refused.Group)
 				p.Detail = "Its samples wait, and the log keeps all that follows them. Other groups are still delivered."
 				p.Action = "Check the storage's log for the series that fail. Fix the storage, or drop them with write_relabel_configs."
+			}
+			if len(d.Tenants) >= fsm.TenantsMax && l.FeatureLevel < fsm.Level4 {
+				p.Detail = fmt.Sprintf("Its samples wait in the log. Below feature level %d only %d tenants and groups can wait alone; "+
+					"any further one that fails delays all others.", fsm.Level4, fsm.TenantsMax)
 			}
 			report(p)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/gate"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/config"
@@ -120,7 +122,7 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 	switch {
 	case l.Disk.Full != "":
 		p.Effect = api.WritesRejected
-		if l.Config.Storage.WhenFull == config.DropOldest {
+		if gate.FindOldestBacklog(l.Config, slices.Collect(maps.Values(l.Registered))).MayDrop {
 			p.Effect = api.DataLost
 		}
 		p.Detail = text.Capitalize(l.Disk.Full) + "."
