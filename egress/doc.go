@@ -1,15 +1,20 @@
 // Package egress brings the log to the destinations. It runs on the leader only: Lead starts one delivery for each
-// cursor that the FSM knows. A delivery works in sessions, and each begins at the committed cursor.
+// lane that the FSM knows. A delivery works in sessions, and each begins at the committed cursor.
+//
+// A lane is a cursor with a purpose: the common one, a tenant's, a group's, a replay, or an overtaken part. backlog.Lane
+// says which batches it carries, where it ends and who waits for it. A lane keeps only its cursor, its pauses and whether
+// it fails at present. What the storage has shown is in the destination's one memory, and all lanes pass its one gate.
 //
 // This package has the life cycle, the status, skip, replay and newest_first. delivery.go wires the packages below
 // internal, each of which imports only those above it:
 //
-//	backlog  reads the log as one cursor sees it
+//	backlog  the lanes, and the log as one of them sees it
 //	payload  decodes, filters and divides requests, and counts their samples
-//	flow     when a request may go and how large it is, and the one value for a destination's health
-//	verdict  what follows a response: a pure function, whose table test lists the rules
+//	fixture  a log in memory, for the tests of the packages that follow
+//	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
+//	verdict  what follows a response, and what proves a refusal: pure functions, whose table tests list the rules
 //	probe    what the destination has shown, the five kinds of probe, and the one function that looks ahead
-//	cursor   cursor commands, dead letters, and the tenants and groups with a cursor of their own
+//	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //	plan     turns stretches of the log into tasks, and regroups a backlog by series
 //	send     carries out verdicts; it alone calls package client, which makes single attempts
 //
@@ -27,7 +32,7 @@
 //   - EGR-5: what was sent and is not yet committed is at most cursor.UncommittedMax stored bytes, or two regrouped windows.
 //   - EGR-6: a cursor command applies only if its From is the cursor. One with an uncertain outcome is proposed again unchanged. A few
 //     entries that are no batches cause no cursor command. Otherwise each cursor command would cause the next one.
-//   - EGR-7: while a destination fails it gets one request at a time; beside requests that hang, one of each other group.
+//   - EGR-7: while a lane fails it sends one request at a time; beside requests that hang, one of each other group.
 //   - EGR-8: while a destination accepts nothing at all, its samples wait, and no further series counts as refused. The same holds for a
 //     tenant, unless it gets 400, 409 or 422 while other tenants are accepted.
 //   - EGR-9: Lead returns within about a second of its context's end, however a destination behaves, and leaves no goroutine. Only a
@@ -36,9 +41,11 @@
 //     series. So a request can be sent twice.
 //   - EGR-11: a sample counts as delivered only after a 2xx for a request that had it, or by a number in the response.
 //   - EGR-12: no request is more than 30 minutes of sample time ahead of one that has not ended, or so far ahead that a Prometheus head
-//     would refuse that one. The exception is a probe to a destination that refuses everything.
+//     would refuse that one. The exceptions are probes: to a destination that refuses everything, and one in five minutes
+//     while a group has failed for that long.
 //   - EGR-13: no sample is planned that is more than nine tenths of the storage's window ahead of an overtaken one. Overtaken parts
 //     are delivered one after the other, the oldest first.
+//   - EGR-14: a live request never waits at the gate for one of another lane, and the other lanes always have one between them.
 //
 // DECISIONS.md has the reasons.
 package egress

@@ -24,6 +24,7 @@ var (
 	batches   = payload.Shape{Samples: 20_000, Pieces: 10, IsOneGroup: true, Series: 2000, Jobs: 1}
 	groups    = payload.Shape{Samples: 60, Pieces: 6, Series: 10, Jobs: 1}
 	scrapes   = payload.Shape{Samples: 2000, Pieces: 1, IsOneGroup: true, Series: 500, Jobs: 1, HasRepeats: true, SpansTime: true}
+	regrouped = payload.Shape{Samples: 2000, Pieces: 1, IsOneGroup: true, Series: 80, Jobs: 1, HasRepeats: true, IsRegrouped: true}
 	oneSample = payload.Shape{Samples: 1, Pieces: 1, IsOneGroup: true, Series: 1, Jobs: 1}
 	metadata  = payload.Shape{Pieces: 1, IsOneGroup: true, HasExtras: true}
 )
@@ -96,6 +97,9 @@ func TestDecide(t *testing.T) {
 		{"timeout for several groups", timeout, state{Failures: 1}, of(groups), result{Action: verdict.SplitByPiece, N: 6}},
 		{"429", status429, state{Failures: 1}, of(batches), halve},
 		{"429 for a small request", status429, failing, of(batch), retry},
+		{"429 while waiting may help", status429, failing, facts{Request: batches, MayPassLater: true}, retry},
+		{"429, ten times", status429, state{Failures: 10}, facts{Request: batches, MayPassLater: true}, halve},
+		{"5xx for several groups, four times", status500, failing, of(groups), result{Action: verdict.SplitByPiece, N: 6}},
 		{"413", status413, first, of(batches), halve},
 		{"413 for one sample", status413, first, of(oneSample), result{Action: verdict.Prove}},
 
@@ -146,6 +150,18 @@ func TestDecide(t *testing.T) {
 		{"too old, the newest too", tooOld, first, searched(batches, verdict.Alike), result{Reason: "too_old"}},
 		{"too old, but not the newest", tooOld, first, searched(batches, verdict.Mixed), result{Action: verdict.SplitByPiece, N: 4}},
 		{"too old, several scrapes", tooOld, first, of(scrapes), result{Action: verdict.SplitByTime}},
+		{"too old, regrouped", tooOld, first, of(regrouped), result{Action: verdict.FindBoundary, N: 8}},
+		{
+			"too old, regrouped, up to a time", tooOld, first, searched(regrouped, verdict.Alike),
+			result{Action: verdict.DropOlder, Reason: "too_old"},
+		},
+		{"too old, regrouped, some series", tooOld, first, searched(regrouped, verdict.Mixed), result{Action: verdict.SplitByTime}},
+		{"refusal behind live samples, unproven", refused, first, facts{Request: batch, IsBehindLive: true}, result{Action: verdict.Prove}},
+		{
+			"refusal behind live samples, all singles too", refused, first,
+			facts{Request: batch, IsBehindLive: true, IsProven: true, Finding: verdict.Alike},
+			result{Action: verdict.DropOlder, Reason: "too_old"},
+		},
 		{"out of order", outOfOrder, first, of(batch), result{Action: verdict.Ask, N: 8}},
 		{"out of order, all singles too", outOfOrder, first, searched(batch, verdict.Alike), result{Reason: "out_of_order"}},
 		{
@@ -167,6 +183,25 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+func TestProof(t *testing.T) {
+	crowded := state{Class: verdict.Crowded}
+	for name, tt := range map[string]struct{ got, want bool }{
+		"nothing":                             {verdict.Proof{}.Holds(crowded), false},
+		"another request":                     {verdict.Proof{WasFound: true}.Holds(state{}), true},
+		"a later sample":                      {verdict.Proof{HasLaterSample: true}.Holds(state{}), true},
+		"another part, at some time":          {verdict.Proof{HasDeliveredPart: true}.Holds(state{}), false},
+		"the other jobs before a crowded one": {verdict.Proof{HasDeliveredPart: true}.Holds(crowded), true},
+		"an acceptance since the refusal":     {verdict.Since{WasOtherAccepted: true}.IsProof(), true},
+		"an earlier delivery":                 {verdict.Since{HasDelivered: true}.IsProof(), false},
+		"future samples":                      {verdict.Since{IsFuture: true}.IsProof(), false},
+		"future samples after a delivery":     {verdict.Since{IsFuture: true, HasDelivered: true}.IsProof(), true},
+	} {
+		if tt.got != tt.want {
+			t.Errorf("%s: proof is %t, want %t", name, tt.got, tt.want)
+		}
+	}
+}
+
 // No history and no fact lets a failure drop a sample, or an unproven refusal that is not about time.
 func TestNoSampleIsDroppedWithoutAVerdict(t *testing.T) {
 	for _, a := range []client.Answer{noConnection, status500, timeout, reset, status401, status429, status413, refused, keepsGood(refused), future} {
@@ -175,11 +210,12 @@ func TestNoSampleIsDroppedWithoutAVerdict(t *testing.T) {
 				bit := func(n int) bool { return bits>>n&1 == 1 }
 				s := state{Phase: verdict.Phase(bits % 3), IsSearchDue: bit(2), IsUncertain: bit(3), Failures: bits % 7, Alone: bits % 5}
 				f := facts{Request: r, HasLanes: bit(4), MaySplit: bit(5), IsCrowded: bit(6), IsProven: bit(7) && verdict.IsFailure(a)}
+				f.IsBehindLive = bit(1)
 				if bit(8) {
 					s.Class = verdict.Crowded
 				}
 				switch got := verdict.Decide(s, f, a); got.Action {
-				case verdict.Count, verdict.KeepNewest, verdict.GiveUp:
+				case verdict.Count, verdict.DropOlder, verdict.KeepNewest, verdict.GiveUp:
 					t.Fatalf("%+v after %+v, with %+v and %+v", got, a, s, f)
 				}
 			}
