@@ -213,9 +213,11 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
 		return plan.Run(ctx, plan.Deps{
-			Log: log, Lane: d.lane, Filter: d.filter, Pace: m.pace, Health: d.health, Repeats: m.repeats, Lanes: lanes, Share: share,
-			Committer: committer, Now: d.raft.Now, OutOfOrderWindow: d.target.OutOfOrderWindow, Offer: sender.Offer, Tasks: running,
-			Deadline: deadline, MayOvertake: func() bool { return d.reach() > 0 }, AwaitOvertaken: d.awaitOvertaken,
+			Log: log, Lane: d.lane, Filter: d.filter, Health: d.health, Lanes: lanes, Share: share,
+			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
+			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
+			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline,
+			MayOvertake: func() bool { return d.reach() > 0 }, AwaitOvertaken: d.awaitOvertaken,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })

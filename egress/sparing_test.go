@@ -54,8 +54,9 @@ func seriesOfJob(job string, at int64, names ...string) (list []prompb.TimeSerie
 
 // A tenant is at its limit on series, and each request of its source has new series of one job, among good ones.
 func TestRequestIDsAtALimitOnSeriesCostFewRequests(t *testing.T) {
-	// Batches that come apart are not joined. Each then takes two requests, so the search of the first ones is extra.
-	for pause, search := range map[time.Duration]int{50 * time.Millisecond: 0, 400 * time.Millisecond: 120} {
+	// Batches that come seconds apart are not joined. Each then takes two requests, so the search of the first ones is extra.
+	searches := map[time.Duration]int{50 * time.Millisecond: 0, 400 * time.Millisecond: 0, 3 * time.Second: 120}
+	for pause, search := range searches {
 		run(t, fmt.Sprint("a request each ", pause), func(t *testing.T) {
 			const requests, shards, good = 755, 4, 60
 			var late time.Duration

@@ -16,8 +16,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Limiter makes room in the log while this node leads. It drops the oldest batches of destinations with `when_full: drop_oldest`. If one
-// with `when_full: reject` fills the log, it finds the tenants and groups that hold more than their share. Their writes are rejected.
+// Limiter makes room in the log while this node leads. It drops the oldest batches of destinations with
+// `when_full: drop_oldest`. If one with `when_full: reject` fills the log, it finds the tenants and groups that hold
+// more than their share. Their writes are rejected.
 type Limiter struct {
 	deps Deps
 	gate *Gate

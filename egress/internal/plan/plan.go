@@ -53,6 +53,8 @@ type Deps struct {
 	Now              func() time.Time
 	OutOfOrderWindow time.Duration // zero: not known
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
+	// IsSparing says that each planned request costs the storage two, so fewer are worth a longer wait.
+	IsSparing func() bool
 	// MayOvertake says that new samples can overtake a backlog. Then no tenant needs a cursor to get ahead of it.
 	MayOvertake func() bool
 	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
@@ -169,7 +171,10 @@ func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 		case hasLingered && p.unfinished.Load() == 0:
 			return nil
 		case overdue == nil && next.isWorthSending():
-			lingered, overdue = time.After(Linger), time.After(lingerBusy)
+			overdue = time.After(lingerBusy)
+			if !p.IsSparing() {
+				lingered = time.After(Linger)
+			}
 		}
 		select {
 		case <-changed:
@@ -326,7 +331,9 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	if !backlog.IsLater(p.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait for a lane
 		return nil
 	}
-	return p.Lanes.AwaitLaggards(ctx, cursor.Advance{Accounts: next.accounts, After: next.after, Begin: next.begin, Newest: p.newest})
+	return p.Lanes.AwaitLaggards(ctx, cursor.Advance{
+		Accounts: next.accounts, After: next.after, Begin: next.begin, Newest: p.newest,
+	})
 }
 
 func (p *planner) runTask(ctx context.Context, t *task) error {

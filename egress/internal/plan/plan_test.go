@@ -40,6 +40,7 @@ func newSession(t *testing.T) *session {
 		Pace:           flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
 		Health:         flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
 		Repeats:        &probe.Repeats{IsTold: true},
+		IsSparing:      func() bool { return false },
 		MayOvertake:    func() bool { return false },
 		AwaitOvertaken: func(context.Context, int64) error { return nil },
 		Offer:          s.offer,

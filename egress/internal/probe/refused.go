@@ -38,6 +38,8 @@ type Refused struct {
 	jobs    map[jobKey]*job
 	version int // grows with each new series
 	forgot  time.Time
+	// churnUntil is the time since begin at which the last job stops to churn.
+	churnUntil time.Duration
 }
 
 type (
@@ -145,7 +147,7 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 			j.churn.note(c.Account.Index, steps, now)
 		}
 		if j.churns(now) {
-			tenant.churn = j.churn
+			r.churnUntil = j.churn.until
 		}
 		for _, s := range list {
 			e, known := r.series[seriesKey{tenant, s.Hash}]
@@ -189,7 +191,7 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request, isDue [verdict.Classes]bool) {
 	fixed := map[uint64]verdict.Class{} // a series keeps its class for all pieces, whatever is found meanwhile
 	_, isCrowded := r.Of(request.Tenant)
-	goesByJob := isCrowded || r.hasChurn(request.Tenant)
+	goesByJob := isCrowded || r.HasChurn()
 	parts = request.Partition(int(verdict.Classes), func(c *payload.Contents) [][]payload.Series {
 		if goesByJob {
 			c.Jobs()
@@ -224,11 +226,11 @@ func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request,
 	return parts, isDue
 }
 
-// hasChurn says whether a tenant has a job that keeps getting new refused series.
-func (r *Refused) hasChurn(tenant string) bool {
+// HasChurn says whether a job of any tenant keeps getting new refused series.
+func (r *Refused) HasChurn() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.tenant(tenant).churns(r.now().Sub(r.begin))
+	return r.now().Sub(r.begin) < r.churnUntil
 }
 
 func (j *job) isCrowded() bool { return j != nil && j.costly >= crowdedFrom }
