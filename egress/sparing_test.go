@@ -116,6 +116,26 @@ func TestLimitOnRequestsDoesNotShrinkThem(t *testing.T) {
 	}
 }
 
+// After each success, all requests that wait side by side get a 429. That says nothing about any one of them.
+func TestLimitOnRequestsIsNotHeldAgainstThoseThatWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const batches, series = 40, 2500
+		limit := rate.NewLimiter(5, 1)
+		c, s := newRig(t, func(*write) answer {
+			if !limit.Allow() {
+				return answer{status: 429}
+			}
+			return ok
+		})
+		c.scrapesInParts(1, batches, names("m", batches*series))
+		d := withDefaults()
+		d.Queue.MaxSamplesPerSend = series
+		c.lead(c.egress(d))
+		time.Sleep(12 * time.Second)
+		s.check(t, batches*series)
+	})
+}
+
 // The storage stores nothing of a request with a sample that is too old. Each target is scraped at a time of its own.
 func TestRegroupedRequestThatIsTooOldCostsAFewDozenRequests(t *testing.T) {
 	const scrapes, targets, series = 24, 50, 10

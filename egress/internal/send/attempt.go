@@ -121,6 +121,14 @@ func (s *Sender) noteFailure(p *part, a client.Answer, began flow.Moment) (inRow
 	}
 	s.Metrics.retries.Inc()
 	inRow = s.Queue.BackOff(r.Tenant, verdict.IsAboutTenant(a))
+	// The first 429 after a success hits all requests that go side by side, so it says nothing about this one. Counted,
+	// it would give the last of them long pauses, and halve them.
+	if a.Outcome == client.Limited && inRow == 1 {
+		p.state.Failures = max(p.state.Failures-1, 1)
+		if p.state.Failures == 1 {
+			p.failingFrom = time.Now()
+		}
+	}
 	// What has silenced one connection, such as a firewall that forgot it, has probably silenced the idle ones too.
 	if a.Cut || a.Outcome == client.NotAllowed || max(inRow, p.state.Failures) > verdict.FailuresUntilChange {
 		s.Client.Close()
