@@ -224,6 +224,10 @@ func TestEveryLaneAgainstEveryLastingFault(t *testing.T) {
 	}
 	for lane, start := range lanes {
 		for name, fault := range lastingFaults {
+			// With many lanes, one fault is enough for the race detector, which is slow.
+			if testing.Short() && strings.HasPrefix(lane, "many") && name != "500" {
+				continue
+			}
 			run(t, lane+", "+name, func(t *testing.T) {
 				s := start(t, &fault)
 				first := s.runFor(2 * time.Minute)
@@ -298,4 +302,23 @@ func TestOldFailingGroupHoldsUpLiveSamplesForABoundedTime(t *testing.T) {
 			s.finish(t)
 		})
 	}
+}
+
+// A neighbour that is chosen at random is nearly always one that fails too.
+func TestFewHealthyTenantsAmongManyFailingOnesGoOnAfterAnOutage(t *testing.T) {
+	run(t, "500", func(t *testing.T) {
+		groups := numberedGroups(20, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "c" + n, Name: "bad"} })
+		s := newScene(t, append(groups, fsm.GroupID{Tenant: "a", Name: "good"})...)
+		s.isDown.Store(true)
+		s.runFor(2 * time.Minute)
+		s.elect()
+		s.runFor(3 * time.Minute)
+		s.setFault(&answer{status: 500}, isOfBadGroup)
+		s.isDown.Store(false)
+		s.runFor(3 * time.Minute)
+		if behind := s.runFor(time.Minute); behind > 10*time.Second {
+			t.Errorf("the healthy tenant is %v behind", behind)
+		}
+		s.finish(t)
+	})
 }

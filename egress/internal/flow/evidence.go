@@ -100,6 +100,13 @@ func (e *Evidence) HasFailed(id fsm.GroupID) bool {
 	return e.groups[id].failed > e.groups[id].accepted
 }
 
+// IsAccepted says whether a group has had a request accepted, and has not failed since.
+func (e *Evidence) IsAccepted(id fsm.GroupID) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.groups[id].accepted > e.groups[id].failed
+}
+
 // isInDoubt says whether nothing of a group was accepted since the last failure of any.
 func (e *Evidence) isInDoubt(id fsm.GroupID) bool {
 	e.mu.Lock()

@@ -80,10 +80,12 @@ func (l *Lookout) HasOtherTenants(tenant string) bool {
 // Question says which neighbours of a group will do.
 type Question struct {
 	Group         fsm.GroupID
-	OfOtherTenant bool  // not one of the same tenant
-	OfAnyGroup    bool  // Group itself will do too
-	IsFar         bool  // only one that is not near will do, see NearTo
-	NearTo        int64 // a sample for the same database must be near to this time
+	OfOtherTenant bool // not one of the same tenant
+	OfAnyGroup    bool // Group itself will do too
+	IsFar         bool // only one that is not near will do, see NearTo
+	// Rank may say which groups are chosen before others: those with the highest number.
+	Rank   func(fsm.GroupID) int
+	NearTo int64 // a sample for the same database must be near to this time
 }
 
 func (q Question) allows(id fsm.GroupID) bool {
@@ -91,6 +93,30 @@ func (q Question) allows(id fsm.GroupID) bool {
 		return true
 	}
 	return id != q.Group && !q.OfOtherTenant
+}
+
+func (q Question) rankOf(id fsm.GroupID) int {
+	if q.Rank == nil {
+		return 0
+	}
+	return q.Rank(id)
+}
+
+// lottery chooses one of the candidates that come one after the other. Those of the highest rank have the same chance.
+type lottery struct {
+	rank, candidates int
+}
+
+// draw says whether the next candidate replaces the choice so far.
+func (l *lottery) draw(rank int) bool {
+	if rank < l.rank {
+		return false
+	}
+	if rank > l.rank {
+		*l = lottery{rank: rank}
+	}
+	l.candidates++
+	return rand.IntN(l.candidates) == 0
 }
 
 // Neighbour returns the first waiting sample of a random other group, or nil. It returns nil while another call looks.
@@ -113,7 +139,7 @@ func (l *Lookout) Neighbour(ctx context.Context, q Question) (probe *payload.Req
 	}
 	hasOtherTenants := l.HasOtherTenants(q.Group.Tenant)
 	decoder, seen, stored := l.Filter.NewDecoder(), map[fsm.GroupID]bool{}, 0
-	candidates := 0
+	var choice lottery
 	// Behind far batches, only another tenant can still have a near one.
 	endsAtFar := l.SharesDatabase || !hasOtherTenants || q.IsFar
 	err = l.look(ctx, after, limit, func(b *backlog.Batch) bool {
@@ -126,8 +152,7 @@ func (l *Lookout) Neighbour(ctx context.Context, q Question) (probe *payload.Req
 			seen[b.Group] = true
 		}
 		if isFirst && isFar == q.IsFar {
-			candidates++
-			if rand.IntN(candidates) == 0 { // each group has the same chance
+			if choice.draw(q.rankOf(b.Group)) {
 				c := decoder.Contents(b)
 				for _, s := range c.Random(1) {
 					probe = c.Single(s, s.Oldest)

@@ -152,6 +152,8 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question, isOverdue b
 	if q.IsFar {
 		s.lookedFar = time.Now()
 	}
+	s.neighbours++
+	q.Rank = s.rankNeighbour
 	other, err := s.Lookout.Neighbour(ctx, q)
 	if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
 		return nil, err
@@ -161,6 +163,18 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question, isOverdue b
 		return nil, err
 	}
 	return other, err
+}
+
+// rankNeighbour says how likely a probe of a group is to show that the storage works.
+func (s *Sender) rankNeighbour(id fsm.GroupID) int {
+	if s.Evidence.HasFailed(id) { // its own request waits at the gate, and would show the same
+		return 0
+	}
+	// The failure of a probe is not noted, so a group that was accepted may fail by now. Others need a chance too.
+	if s.Evidence.IsAccepted(id) && s.neighbours%2 == 0 {
+		return 2
+	}
+	return 1
 }
 
 // isolate gives the tenant or the groups of a request a cursor of their own.

@@ -58,6 +58,7 @@ type Sender struct {
 
 	comparing      sync.Mutex    // held while a neighbour is tried
 	lookedFar      time.Time     // when a neighbour far ahead was last wanted
+	neighbours     int           // how many were wanted
 	proving        chan struct{} // has a value while a request looks for proof
 	rounds         int           // how often that has failed in a row
 	hasLookedAhead bool          // one of these rounds has had later samples to try

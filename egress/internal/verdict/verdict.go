@@ -166,7 +166,9 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 	r, keepsFailing := f.Request, s.Failures > FailuresUntilChange
 	hadConnection := a.Status != 0 || a.Cut || a.Outcome == client.TimedOut
 	isTenantSuspect := IsAboutTenant(a) || a.RetryAfter > 0
-	isGroupSuspect := r.IsOneGroup && a.Outcome != client.Limited && (keepsFailing || IsSlow(a))
+	// Many failing requests take turns, so it would be minutes until one of them has failed often enough by itself.
+	laneKeepsFailing := f.InRow > FailuresUntilChange
+	isGroupSuspect := r.IsOneGroup && a.Outcome != client.Limited && (keepsFailing || laneKeepsFailing || IsSlow(a))
 	awaitsSibling := f.Others.SiblingInDoubt && !f.Others.SiblingFailed && !f.Others.SiblingAccepted && s.Alone < 2*aloneAfter
 	isAlone := isGroupSuspect && !awaitsSibling && (s.Alone >= aloneAfter || s.Alone >= aloneAfterSlow && IsSlow(a))
 	isWholeTenant := isTenantSuspect || isAlone && (!f.HasGroupLanes || f.Others.SiblingFailed && !f.Others.SiblingAccepted)
