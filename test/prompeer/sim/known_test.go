@@ -78,10 +78,4 @@ var known = []knownFault{
 			return f.is(kindUndelivered) && hasLarge && v.storage.ownWords && v.counters.DeadLetter > 0
 		},
 	},
-	{
-		// The failing tenants that get no lane hold up the healthy ones.
-		name: "more-tenants-than-lanes", issue: 44,
-		seed:     1014,
-		explains: func(v *view, f failure) bool { return f.is(kindBehind) && v.lasting == lastsManyTenants },
-	},
 }
