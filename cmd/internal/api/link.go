@@ -19,7 +19,7 @@ type Link struct {
 const WindowAdvice = "With an out-of-order window of an hour or more, the storage would get a backlog regrouped by " +
 	"series: about a tenth of the bytes, and many scrapes in each round trip."
 
-// LinkText describes the way to a destination, for example "240KiB/s, 12 requests cut in 5 min". It names a speed only
+// LinkText describes the way to a destination, for example "240KiB/s, 12 requests interrupted in 5 min". It names a speed only
 // while the destination is up, and is empty if there is nothing to say.
 func (d DestinationStatus) LinkText() string {
 	var facts []string
@@ -27,7 +27,7 @@ func (d DestinationStatus) LinkText() string {
 		facts = append(facts, text.Size(d.BytesPerSecond)+"/s")
 	}
 	if d.RequestsCut > 0 {
-		facts = append(facts, text.Count(d.RequestsCut, "request")+" cut in 5 min")
+		facts = append(facts, text.Count(d.RequestsCut, "request")+" interrupted in 5 min")
 	}
 	return strings.Join(facts, ", ")
 }

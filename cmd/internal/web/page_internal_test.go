@@ -111,7 +111,7 @@ func TestPageShowsRatesWithTheLargestGroupFirst(t *testing.T) {
 		Destinations: []api.DestinationStatus{link},
 	}
 	page := renderPage(t, document, false)
-	for _, want := range []string{">0.25 <", ">1,200 <", "1,250 samples/s", "240KiB/s, 2 requests cut", `"scale">3MiB<`, "10m ago"} {
+	for _, want := range []string{">0.25 <", ">1,200 <", "1,250 samples/s", "240KiB/s, 2 requests interrupted", `"scale">3MiB<`, "10m ago"} {
 		expect.Equal(t, want, strings.Contains(page, want), true)
 	}
 	expect.Equal(t, "the large group comes first", strings.Index(page, "z-large") < strings.Index(page, "a-small"), true)
@@ -119,7 +119,7 @@ func TestPageShowsRatesWithTheLargestGroupFirst(t *testing.T) {
 	document.Destinations[0].State = "retrying"
 	page = renderPage(t, document, false)
 	expect.Equal(t, "a dead link has a speed", strings.Contains(page, "KiB/s") || strings.Contains(page, "1,250"), false)
-	expect.Equal(t, "a dead link", document.Destinations[0].LinkText(), "2 requests cut in 5 min")
+	expect.Equal(t, "a dead link", document.Destinations[0].LinkText(), "2 requests interrupted in 5 min")
 }
 
 func TestManySilentGroupsDoNotHideTheLargeOne(t *testing.T) {
