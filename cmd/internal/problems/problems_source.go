@@ -145,7 +145,7 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 			allowed, action := limit, fmt.Sprintf("If it does not catch up, raise max_shards in the queue_config of Prometheus %s.", text.Name(source.Name))
 			if source.Name != g.Current {
 				allowed += time.Duration(l.Config.Sources.PreemptAfter)
-				action += " If its log says that the standby buffer is full, raise standby.buffer_bytes."
+				action += " If it logs that the standby buffer is full, raise standby.buffer_bytes."
 			}
 			isKnown := l.Rejection == nil && !source.IsSilent(l.Now) && !isAhead(source) && !source.NewestSampleAt.IsZero()
 			if lag := l.sourcesNow().Sub(source.NewestSampleAt); isKnown && lag > allowed {
