@@ -8,7 +8,11 @@
 //
 // The log is written anew, not patched. Its commands depend on each other: after a lost batch no later cursor would add
 // up, and after a lost switchover the state would reject every later batch of the group. So the counters begin again,
-// with the batches that the new log has.
+// with the batches that the new log has. So does the history of switchovers; a running replay ends, and buffered
+// requests of standbys are discarded.
+//
+// If the entries that name the destinations are lost, the command asks for the node's --config.file or
+// --remote-write.url. If only one of several is lost, the next start writes the log once more, with a backlog for it.
 //
 // # Invariants
 //

@@ -69,7 +69,7 @@ func compared(r payload.Shape, o flow.Others) facts {
 	return facts{Request: r, HasLanes: true, HasGroupLanes: true, Finding: verdict.Mixed, Others: o}
 }
 
-// The rows follow "What follows a response" in docs/storages.md.
+// The rows follow "What follows a response" in egress/STORAGES.md.
 func TestDecide(t *testing.T) {
 	var first state
 	failing, narrowed, bad := state{Failures: 4}, state{Phase: verdict.Narrowed}, state{Class: verdict.Bad}
