@@ -138,7 +138,7 @@ func TestQueriesGoToTheCurrentServer(t *testing.T) {
 	current("a")
 }
 
-// With the load balancer of docs/scaling.md, all requests of a group go to the same one of two clusters.
+// With the load balancer of docs/sizing.md, all requests of a group go to the same one of two clusters.
 func TestEachGroupStaysAtOneCluster(t *testing.T) {
 	var env []string
 	for i := range 2 {
@@ -146,7 +146,7 @@ func TestEachGroupStaysAtOneCluster(t *testing.T) {
 		t.Cleanup(cluster.Close)
 		env = append(env, fmt.Sprintf("CLUSTER_%d=%s", i+1, cluster.Listener.Addr()))
 	}
-	file := writeTempFile(t, "haproxy.cfg", "defaults\n\tmode http\n\ttimeout connect 5s\n\ttimeout client 60s\n\ttimeout server 60s\n"+blockAfterMark(t, "docs/scaling.md", "haproxy"))
+	file := writeTempFile(t, "haproxy.cfg", "defaults\n\tmode http\n\ttimeout connect 5s\n\ttimeout client 60s\n\ttimeout server 60s\n"+blockAfterMark(t, "docs/sizing.md", "haproxy"))
 	address := harness.StartHAProxy(t, file, env...)
 	ask := func(group int) (cluster string) {
 		expect.Eventually(t, "an answer", func() (err error) {

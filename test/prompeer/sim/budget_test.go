@@ -25,11 +25,11 @@ var budget = map[excuse]int{
 const budgetSlack = 2
 
 func TestManualNamesEachExcuse(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guarantees.md")
+	page, err := os.ReadFile("../../README.md")
 	expect.NoError(t, err)
 	for _, why := range slices.Concat(exceptions, bounds) {
 		if !strings.Contains(string(page), "| `"+string(why)+"` |") {
-			t.Errorf("docs/guarantees.md has no row for the excuse %s", why)
+			t.Errorf("test/README.md has no row for the excuse %s", why)
 		}
 	}
 }

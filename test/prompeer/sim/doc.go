@@ -18,7 +18,7 @@
 //	alarms_test.go     records what the status would report
 //	outcome_test.go    finds out which server has sent each stored sample
 //	check_*_test.go    the checks: true, complete, never worse, healthy, switchovers, live, counted
-//	excuses_test.go    all that the checks let pass; docs/guarantees.md has the same names
+//	excuses_test.go    all that the checks let pass; test/README.md has the same names
 //	known_test.go      the faults of the product that are known and not fixed yet
 //	budget_test.go     counts the worlds that need each excuse, and bounds them
 //	controls_test.go   plants violations that the checks must find

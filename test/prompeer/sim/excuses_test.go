@@ -8,7 +8,7 @@ import (
 )
 
 // This file has all that the checks let pass. A check reports each violation together with the excuse that a function of
-// this file finds for it, and outcome.record counts that. docs/guarantees.md explains each name.
+// this file finds for it, and outcome.record counts that. test/README.md explains each name.
 //
 // Nothing excuses a lost sample of the current source, or an outage that all servers saw and that is not stored.
 
