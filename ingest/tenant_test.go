@@ -132,7 +132,7 @@ func TestLabelThatTellsServersApart(t *testing.T) {
 					all = append(all, []string{"__name__", "up", "env", "prod", "instance", fmt.Sprint(i%2, target), "site", []string{"east", "west"}[i%2]})
 				}
 				c.expect(204, labelled(t, wire.V1, c.now(), all...), by("g", "a"), from(tt.hosts[i%2]+":1"))
-				pass(2 * time.Second)
+				pass(time.Duration(i%2) * 5 * time.Second) // the two servers send at the same moment
 			}
 			found := c.leading().DifferingLabels()[groupG]
 			expect.Equal(c, "label", fmt.Sprint(found.Name, " ", found.Values), tt.want)

@@ -14,13 +14,15 @@ import (
 // it tells servers apart that the group's name does not. That explains several problems, and decides nothing.
 
 const (
-	labelsEvery    = 100 * time.Millisecond // how often a request of a group is looked at, at most
-	labelsPeriod   = 15 * time.Minute       // after which a survey begins anew, because labels change
-	labelsRequests = 12                     // how many requests a survey needs
-	labelsMixed    = 4                      // how many of them must have several targets, to show that a label is not that of a target
-	labelsMax      = 32
-	labelValuesMax = 4
-	labelBytesMax  = 64
+	// labelsPerSecond bounds the requests of a group that are looked at. They may come in one burst, because servers that
+	// were started together also send together.
+	labelsPerSecond = 12
+	labelsPeriod    = 15 * time.Minute // after which a survey begins anew, because labels change
+	labelsRequests  = 12               // how many requests a survey needs
+	labelsMixed     = 4                // how many of them must have several targets, to show that a label is not that of a target
+	labelsMax       = 32
+	labelValuesMax  = 4
+	labelBytesMax   = 64
 )
 
 // DifferingLabel is a label that tells servers of one group apart.
@@ -31,11 +33,13 @@ type DifferingLabel struct {
 
 // labelSurvey finds a group's DifferingLabel.
 type labelSurvey struct {
-	began, last time.Time
-	requests    int
-	mixed       int                   // requests with series of several targets
-	candidates  map[string]*candidate // the labels that had one value in each request
-	before      DifferingLabel        // the result of the last period
+	began      time.Time
+	second     time.Time // when the count of inSecond began
+	inSecond   int
+	requests   int
+	mixed      int                   // requests with series of several targets
+	candidates map[string]*candidate // the labels that had one value in each request
+	before     DifferingLabel        // the result of the last period
 }
 
 type candidate struct {
@@ -55,7 +59,11 @@ func (s *Source) NeedsLabels() bool {
 	if now.Sub(survey.began) >= labelsPeriod {
 		*survey = labelSurvey{began: now, before: survey.result()}
 	}
-	return (survey.requests == 0 || len(survey.candidates) > 0) && now.Sub(survey.last) >= labelsEvery
+	if now.Sub(survey.second) >= time.Second {
+		survey.second, survey.inSecond = now, 0
+	}
+	survey.inSecond++
+	return (survey.requests == 0 || len(survey.candidates) > 0) && survey.inSecond <= labelsPerSecond
 }
 
 // NoteLabels notes the labels that all series of a request have in common, without those that name the source.
@@ -63,10 +71,10 @@ func (s *Source) NoteLabels(common []wire.Label, host string) {
 	g := s.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.labels.note(common, s.Name+" "+host, g.deps.Now())
+	g.labels.note(common, s.Name+" "+host)
 }
 
-func (s *labelSurvey) note(common []wire.Label, sender string, now time.Time) {
+func (s *labelSurvey) note(common []wire.Label, sender string) {
 	find := func(name string) int {
 		return slices.IndexFunc(common, func(l wire.Label) bool { return l.Name == name })
 	}
@@ -79,7 +87,6 @@ func (s *labelSurvey) note(common []wire.Label, sender string, now time.Time) {
 		}
 	}
 	s.requests++
-	s.last = now
 	if find("instance") < 0 {
 		s.mixed++
 	}

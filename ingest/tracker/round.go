@@ -31,7 +31,7 @@ func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	g := s.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), s.sendsUp
+	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), g.hasUp
 }
 
 // NoteSeries notes samples of any series, as if each were a scrape of a target.
@@ -48,7 +48,13 @@ func (s *Source) NoteSeries(samples []Scrape) {
 
 // noteSendsUp notes that a request has the metric `up`. Other series, such as rules, may come more often than scrapes.
 func (s *Source) noteSendsUp() {
-	if !s.sendsUp {
-		s.sendsUp, s.sampled, s.group.seriesRound = true, servers{}, 0
+	s.sendsUp = true
+	g := s.group
+	if g.hasUp {
+		return
+	}
+	g.hasUp, g.seriesRound = true, 0
+	for _, other := range g.sources {
+		other.sampled = servers{}
 	}
 }

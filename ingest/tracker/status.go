@@ -70,6 +70,8 @@ const (
 	// partialRateMin is how many samples per second it must lack for that. A standby's rate is estimated from the sizes of
 	// its requests, which is rough for a handful of series.
 	partialRateMin = 0.5
+	// Below clearRatio, that does not explain it.
+	clearRatio = 0.8
 	// smallRatio is the same for a current source that is replaced. It leaves a margin below fsm.EnoughShare.
 	smallRatio = 0.4
 	// swingRatio is how far the ratio may rise in between.
@@ -107,7 +109,7 @@ func (g *group) compareRates(current string) {
 	for name, s := range g.sources {
 		isStandby := name != current && !s.neverCurrent
 		rate := s.samplesPerSecond() // each comparison is false if a rate is not known (NaN)
-		isFuller := reference < partialRatio*rate && rate-reference >= partialRateMin
+		isFuller := reference < partialRatio*rate && rate-reference >= partialRateMin || reference < clearRatio*rate
 		keepSince(&s.fullerSince, isStandby && !s.freshSince.IsZero() && !s.isSilent(now) && isFuller, now)
 		// With few targets and long intervals, rates swing, and a standby is behind for a part of each round. So is one
 		// whose clock is.

@@ -75,7 +75,8 @@ type group struct {
 	// knownRound is the shortest scrape interval of the current source, by the metric `up`. seriesRound is the shortest
 	// distance between two samples of any series. Both are 0 until one has come twice.
 	knownRound, seriesRound time.Duration
-	watchedTargets          int // how many targets the current source has, up to the constant of that name
+	hasUp                   bool // some source has sent the metric `up`
+	watchedTargets          int  // how many targets the current source has, up to the constant of that name
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool

@@ -73,7 +73,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		}
 		if len(f.Strangers) > 0 {
 			p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later",
-				GroupText(f.Group), text.List(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
+				GroupText(f.Group), text.List(slices.Sorted(slices.Values(f.Strangers))), text.VerbForm(len(f.Strangers), "sends", "send"))
 			p.Action = "Give each server, shard or site a group of its own: highlander_group in the URL. If they are a pair, name " +
 				"the label that tells them apart as replica in sources.labels."
 		} else if len(f.Lacks) == 0 {
@@ -86,7 +86,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
 			details = append(details, fmt.Sprintf("%s lacks %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
 		}
-		p.Detail = strings.Join(details, "; ")
+		p.Detail = strings.Join(slices.Compact(details), "; ")
 		report(l.explainByLabel(p, f.Group))
 	}
 }

@@ -1,13 +1,11 @@
 package problems
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 )
@@ -54,13 +52,11 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 		values[i] = strings.Map(replaceUnprintable, values[i])
 	}
 	p.Text += fmt.Sprintf(". Its servers differ in the label %s (%s)", name, strings.Join(values, ", "))
-	entry := fmt.Sprintf("{group: %s, replica: LABEL}", name)
+	ofSites := "give each a group of its own: ?highlander_group=NAME in its remote_write url"
 	if strings.Contains(group.Name, "/") { // the Prometheus Operator's NAMESPACE/NAME
-		entry = fmt.Sprintf("{group: [%s, prometheus], replica: prometheus_replica}", name)
+		ofSites += fmt.Sprintf(", or {group: [%s, prometheus], replica: prometheus_replica} in sources.labels", name)
 	}
-	ofSites := fmt.Sprintf("give each a group of its own: ?highlander_group=%s in its remote_write url, or %s in sources.labels.",
-		text.Name(cmp.Or(values[0], "NAME")), entry)
-	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s If it tells the servers of a pair apart, name it as replica in "+
+	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, name it as replica in "+
 		"sources.labels.", name, ofSites)
 	return p
 }

@@ -200,16 +200,17 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		if !c.Unnamed {
 			continue
 		}
-		effect := "they are treated as one source, and each sample is stored twice or more"
+		effect, action := "they are treated as one source, and each sample is stored twice or more", namingAdvice
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
 			effect = fmt.Sprintf("they are treated as sources of %s, and only %s is let through", GroupText(c.Group), l.Groups[i].Current)
 			if slices.ContainsFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == c.Group && len(f.Strangers) > 0 }) {
 				effect = fmt.Sprintf("they are treated as sources of %s, though they are no replicas. All are stored, some later",
 					GroupText(c.Group))
+				action = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url."
 			}
 		}
 		report(l.explainByLabel(api.Problem{
-			Subject: SubjectOf(c.Group, c.Source), Action: namingAdvice,
+			Subject: SubjectOf(c.Group, c.Source), Action: action,
 			Text: fmt.Sprintf("Several servers without a name send from %s: %s", text.List(c.Hosts), effect),
 		}, c.Group))
 	}

@@ -56,6 +56,9 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 			}
 			if t.noteScrape(r, t.current, s); r.has(isCounter) && s.Kind == wire.Scraped {
 				t.compareValues(r, t.current, s)
+				if r.has(mayBeGauge) && r.hasValueOf(t.current) && s.Time > r.last && s.Value < r.value {
+					r.noteSeenFall(r.value, s.Value) // before the hole that this sample ends is judged
+				}
 			}
 			isNext := s.Kind == wire.Scraped && r.isLive() && r.lastBy == t.current && !isHole(s.Time-r.last, t.intervalOf(r)) &&
 				r.last >= t.targets.list[r.target].newestForeign
