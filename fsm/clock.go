@@ -28,7 +28,7 @@ func (o *ClockOp) encodeOrDecode(c *codec) {
 func (o *ClockOp) applyTo(s *state, _ uint64) error {
 	switch {
 	case s.featureLevel < Level3:
-		return fmt.Errorf("set a clock back: %w", ErrFeatureLevel)
+		return needsLevel("the command to set a clock back", Level3)
 	case o.Group == nil:
 		s.setLogClockBack(o.Time)
 	case s.groups.byID[*o.Group] == nil:

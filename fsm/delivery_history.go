@@ -92,7 +92,7 @@ func (o *HistoryOp) encodeOrDecode(c *codec) {
 func (o *HistoryOp) applyTo(s *state, _ uint64) error {
 	switch {
 	case s.featureLevel < Level3:
-		return fmt.Errorf("history: %w", ErrFeatureLevel)
+		return needsLevel("history", Level3)
 	case s.destinations[o.Destination] == nil:
 		return fmt.Errorf("history: %w", s.unknownDestination(o.Destination))
 	case s.histories == nil:

@@ -45,7 +45,7 @@ func (o *Overtake) encodeOrDecode(c *codec) {
 func (o *Overtake) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Destination]
 	if s.featureLevel < Level3 {
-		return fmt.Errorf("overtake: %w", ErrFeatureLevel)
+		return needsLevel("overtake", Level3)
 	} else if d == nil {
 		return fmt.Errorf("overtake: %w", s.unknownDestination(o.Destination))
 	}

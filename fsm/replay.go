@@ -8,7 +8,12 @@ import (
 )
 
 // ErrFeatureLevel is the error of a command that the cluster's feature level does not allow.
-var ErrFeatureLevel = errors.New("the cluster has not agreed on the feature level for that yet")
+var ErrFeatureLevel = errors.New("the cluster has not agreed on that level yet")
+
+// needsLevel returns ErrFeatureLevel for a command, with the level that would allow it.
+func needsLevel(command string, level int) error {
+	return fmt.Errorf("%s needs feature level %d: %w", command, level, ErrFeatureLevel)
+}
 
 // Operations of ReplayOp.
 const (
@@ -107,7 +112,7 @@ func (o *ReplayOp) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Destination]
 	switch {
 	case s.featureLevel < Level2:
-		return fmt.Errorf("replay: %w", ErrFeatureLevel)
+		return needsLevel("replay", Level2)
 	case d == nil:
 		return fmt.Errorf("replay: %w", s.unknownDestination(o.Destination))
 	case o.Op == OpCancel:

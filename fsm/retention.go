@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"sort"
@@ -35,7 +34,7 @@ func (r *Retention) encodeOrDecode(c *codec) {
 
 func (r *Retention) applyTo(s *state, index uint64) error {
 	if s.featureLevel < Level2 {
-		return fmt.Errorf("retention: %w", ErrFeatureLevel)
+		return needsLevel("retention", Level2)
 	}
 	if s.retained.from == 0 {
 		s.startRetention(index)

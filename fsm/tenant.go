@@ -28,7 +28,7 @@ func (o *TenantOp) encodeOrDecode(c *codec) {
 
 func (o *TenantOp) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level4 {
-		return fmt.Errorf("header of a tenant: %w", ErrFeatureLevel)
+		return needsLevel("the header of a tenant", Level4)
 	}
 	headers, isKnown := s.tenantHeaders[o.Tenant]
 	if !isKnown {

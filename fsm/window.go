@@ -70,7 +70,7 @@ func (p *WindowProgress) isAhead(s *state) bool {
 func (p *WindowProgress) applyTo(s *state, index uint64) error {
 	switch {
 	case s.featureLevel < Level2:
-		return fmt.Errorf("window: %w", ErrFeatureLevel)
+		return needsLevel("window", Level2)
 	case !p.isAhead(s) || p.To >= index:
 		return fmt.Errorf("window of %q from %d to %d: %w", p.Destination, p.After, p.To, ErrCursor)
 	}
