@@ -31,8 +31,8 @@ func TestPageBehindReverseProxy(t *testing.T) {
 		expect.Equal(t, web+": write", n.write("?highlander_source=a", time.Now().UnixMilli()), http.StatusNoContent)
 
 		_, page := n.get("/")
-		links := regexp.MustCompile(`href="([^"]*)"`).FindAllStringSubmatch(page, -1)
-		expect.Equal(t, web+": links", len(links), 2)
+		links := regexp.MustCompile(`<a [^>]*href="([^"]*)"`).FindAllStringSubmatch(page, -1)
+		expect.Equal(t, web+": links", len(links), 3)
 		for _, link := range links {
 			target := expect.Value(expect.Value(url.Parse(n.url + "/")).Parse(link[1]))
 			response := expect.Value(n.client.Get(target.String()))
