@@ -78,3 +78,20 @@ func TestDeadline(t *testing.T) {
 		expect.Equal(t, "samples", len(last.samples), 8*50)
 	})
 }
+
+func TestOnlyVictoriaMetricsGetsZstdAtABandwidthLimit(t *testing.T) {
+	for want, header := range map[string]map[string]string{"snappy": nil, "zstd": {"X-Server-Hostname": "vm"}} {
+		run(t, want, func(t *testing.T) {
+			c, s := newRig(t, func(*write) answer { return answer{status: 204, header: header} })
+			s.readsZstd = true
+			d := to("lts")
+			d.Queue.MaxBytesPerSecond = 100_000
+			c.lead(c.egress(d))
+			s.check(t, c.scrapeFor(time.Minute, names("a", 50)))
+			expect.Equal(t, "first encoding", s.writes[0].header.Get("Content-Encoding"), "snappy")
+			for _, w := range s.writes[1:] {
+				expect.Equal(t, "encoding", w.header.Get("Content-Encoding"), want)
+			}
+		})
+	}
+}

@@ -46,7 +46,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	a := s.Client.Send(s.inFlight, client.Request{ // Send checks the lease immediately before
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: samples, Patience: s.patienceFor(p),
 		MayRenew: s.Pace.IsConnectingCheap(),
-		Zstd:     s.Limits.HasBandwidth || (s.Limits.HasDeadline || s.Pace.IsLinkFull()) && s.Repeats.IsVictoriaMetrics(),
+		Zstd:     s.wantsZstd(),
 	})
 	s.Metrics.inFlight.Dec()
 	s.Metrics.observeAnswer(a, p.state.IsProbe || p.effort.splits.Load() > 0)
@@ -63,6 +63,14 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	}
 	s.Queue.NoteAnswer(ticket, a)
 	return a, nil
+}
+
+// wantsZstd says whether zstd is worth its CPU time, and may be sent. The specification knows only Snappy.
+func (s *Sender) wantsZstd() bool {
+	if !s.Repeats.IsVictoriaMetrics() {
+		return false
+	}
+	return s.Limits.HasBandwidth || s.Limits.HasDeadline || s.Pace.IsLinkFull()
 }
 
 // try sends a probe once.
