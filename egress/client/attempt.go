@@ -96,6 +96,7 @@ func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url
 	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || saysHTML(resp.Header))) {
 		return t.classifyError(err, state, target), nil // the missing text could have another meaning
 	}
+	a.HasLostPackets = state.conn != nil && state.conn.hasLostPackets()
 	if a.Status/100 == 3 {
 		redirect, _ = resp.Location() // without one, the status says it all
 	}
@@ -145,10 +146,16 @@ func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 		a.Outcome = Cancelled
 	case errors.Is(cause, errTimeout) && e.hasBegun:
 		a.Outcome, a.Text = TimedOut, fmt.Sprintf("no response within %s", timeout)
+		if t.client.segments.noteStall(e) { // the timeout may be shorter than stallMax
+			a.addNote(mtuHint)
+		}
 	case errors.Is(cause, errTimeout):
 		a.Text = fmt.Sprintf("no connection within %s", timeout)
 	case errors.Is(cause, errStalled):
 		a.Text, a.Cut = cause.Error(), e.hasBegun
+		if t.client.segments.noteStall(e) {
+			a.addNote(mtuHint)
+		}
 	case e.hasBegun:
 		// In TLS 1.3 a server refuses a client's certificate only after the handshake. That is no fault of the link.
 		a.Cut = !isNetwork || network.Op != "remote error"

@@ -185,6 +185,9 @@ var cortexRefusals = []string{
 
 const tooNew = "too far in the future"
 
+// histogramsOutOfOrder is the answer of Prometheus 3.0 to 3.3, whose window covers histograms only with a feature flag.
+const histogramsOutOfOrder = "out-of-order native histogram ingestion is disabled"
+
 // refusals are the texts with which receivers explain a refusal. The first match counts. Samples in the future are "out of bounds" as well,
 // but must not count as old ones.
 var refusals = []struct {
@@ -203,6 +206,7 @@ var refusals = []struct {
 	{"err-mimir-sample-duplicate-timestamp", Refused, Duplicate},
 	{"out of bounds", Refused, TooOld},
 	{"too old sample", Refused, TooOld},
+	{histogramsOutOfOrder, Refused, TooOld},
 	{"timestamp too old", Refused, TooOld},
 	{"err-mimir-sample-timestamp-too-old", Refused, TooOld},
 	{"timestamp is older than the out-of-order time window", Refused, TooOld},
@@ -216,6 +220,7 @@ var refusals = []struct {
 var refusedWith500 = []string{
 	"native histograms are disabled", "histogram has an invalid schema", "histogram has an unknown schema",
 	"too old sample", // Prometheus until 2.49; for histograms of remote write 2.0 until 3.10
+	histogramsOutOfOrder,
 }
 
 // beforeLabels returns a text up to the first labels that it quotes. Labels can have any words in them.

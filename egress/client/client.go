@@ -64,6 +64,7 @@ type Client struct {
 	secrets  secrets
 	tenanted bool // the options name a tenant, which replaces that of each request
 	zstd     zstdSupport
+	segments *segments // nil with Options.Dial
 }
 
 // Request is one remote-write request.
@@ -102,6 +103,8 @@ type Answer struct {
 	Throttled time.Duration // the part of Took in which the body waited for Options.BytesPerSecond
 	// IsVictoriaMetrics: the response has the header X-Server-Hostname, which VictoriaMetrics and vmagent send.
 	IsVictoriaMetrics bool
+	// HasLostPackets: the kernel has had to send packets of the request again.
+	HasLostPackets bool
 	// Cut: the connection broke, or was given up because nothing moved, after the request had begun. Outcome is Retry.
 	// The destination may have stored the request.
 	Cut bool
@@ -127,8 +130,10 @@ func New(o Options) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("url: %s", errorText(err))
 	}
+	var ofDialer *segments
 	if o.Dial == nil {
-		o.Dial = newDialer(o.Timeout).DialContext
+		ofDialer = &segments{}
+		o.Dial = newDialer(o.Timeout, ofDialer).DialContext
 	}
 	if o.LookUp == nil {
 		o.LookUp = net.DefaultResolver.LookupHost
@@ -140,7 +145,7 @@ func New(o Options) (*Client, error) {
 	if o.BytesPerSecond > 0 { // the burst of one second makes up for the pauses between requests
 		bandwidth = rate.NewLimiter(rate.Limit(o.BytesPerSecond), int(o.BytesPerSecond))
 	}
-	c := &Client{options: o, url: parsed.URL, proxy: o.HTTP.Proxy()}
+	c := &Client{options: o, url: parsed.URL, proxy: o.HTTP.Proxy(), segments: ofDialer}
 	c.secrets, c.tenanted = newSecrets(o)
 	if c.own, err = newRoute(o, bandwidth); err != nil {
 		return nil, err

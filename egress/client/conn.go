@@ -13,10 +13,10 @@ const stallMax = 8 * time.Second
 
 // newDialer returns the dialer for TCP. While a response is awaited nothing is sent, so only keep-alive probes show
 // that the path is dead. They give up after stallMax as well. The look-up of a name may take the whole timeout.
-func newDialer(timeout time.Duration) *net.Dialer {
+func newDialer(timeout time.Duration, s *segments) *net.Dialer {
 	const idle = 3 * time.Second
 	probes := net.KeepAliveConfig{Enable: true, Idle: idle, Interval: time.Second, Count: int((stallMax - idle).Seconds())}
-	return &net.Dialer{Timeout: timeout, Control: limitHandshake, KeepAliveConfig: probes}
+	return &net.Dialer{Timeout: timeout, Control: s.prepare, KeepAliveConfig: probes}
 }
 
 // dial opens a connection, and tells the attempt that has asked for it.
@@ -44,8 +44,9 @@ type conn struct {
 	net.Conn
 	opened        time.Time
 	written, read atomic.Uint64
-	writing       atomic.Int32 // calls of Write that have not returned
-	unfinished    atomic.Int32 // attempts that have used the connection and have no response
+	retransmitted atomic.Uint32 // segments, when hasLostPackets last looked
+	writing       atomic.Int32  // calls of Write that have not returned
+	unfinished    atomic.Int32  // attempts that have used the connection and have no response
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -86,6 +87,12 @@ func (c *conn) progress() (moved uint64, isSending bool) {
 		acknowledged, isSending = c.written.Load(), c.writing.Load() > 0
 	}
 	return acknowledged + c.read.Load(), isSending
+}
+
+// hasLostPackets says whether segments were sent again since the last call.
+func (c *conn) hasLostPackets() bool {
+	n := readRetransmitted(c.Conn)
+	return c.retransmitted.Swap(n) < n
 }
 
 // LocalAddr returns an address that leads back to c. The libraries wrap a connection in types that cannot be unwrapped,

@@ -7,28 +7,41 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitHandshake lets the kernel give up an address that does not respond after about stallMax.
-func limitHandshake(_, _ string, c syscall.RawConn) error {
+// prepareSocket lets the kernel give up an address that does not respond after about stallMax. A size above zero limits
+// the segments of both directions.
+func prepareSocket(c syscall.RawConn, segmentMax int) error {
 	return c.Control(func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_SYNCNT, 2) // otherwise the dialer's timeout applies
+		if segmentMax > 0 {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG, segmentMax) // otherwise the error names the MTU again
+		}
 	})
 }
 
 // readAcknowledged asks the kernel how many bytes the peer has acknowledged, and whether more are waiting.
 func readAcknowledged(c net.Conn) (bytes uint64, isSending, ok bool) {
+	info := readInfo(c)
+	// The SYN counts as one byte, so zero comes from a kernel or sandbox that does not count.
+	return info.Bytes_acked, info.Unacked > 0 || info.Notsent_bytes > 0, info.Bytes_acked > 0
+}
+
+// readRetransmitted asks the kernel how many segments it has sent again.
+func readRetransmitted(c net.Conn) uint32 { return readInfo(c).Total_retrans }
+
+// readInfo returns the kernel's counters of a connection. They are zero if it is closed, or is no TCP.
+func readInfo(c net.Conn) (info unix.TCPInfo) {
 	tcp, isTCP := c.(*net.TCPConn)
 	if !isTCP {
-		return 0, false, false
+		return info
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return 0, false, false
+		return info
 	}
-	_ = raw.Control(func(fd uintptr) { // ok stays false if the connection is closed
-		// The SYN counts as one byte, so zero comes from a kernel or sandbox that does not count.
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			bytes, isSending, ok = info.Bytes_acked, info.Unacked > 0 || info.Notsent_bytes > 0, info.Bytes_acked > 0
+	_ = raw.Control(func(fd uintptr) {
+		if read, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			info = *read
 		}
 	})
-	return bytes, isSending, ok
+	return info
 }

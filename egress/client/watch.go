@@ -34,12 +34,13 @@ type watch struct {
 
 // exchange is the state of one request and its response. An attempt has another for each redirect.
 type exchange struct {
-	conn        *conn // nil until one is open
-	hasBegun    bool  // conn carries the request; before that it is shaking hands with a proxy or for TLS
-	isWritten   bool  // the whole request is with the kernel
-	hasTLSError bool
-	moved       uint64 // conn.progress when it last changed
-	movedAt     time.Time
+	conn           *conn // nil until one is open
+	hasBegun       bool  // conn carries the request; before that it is shaking hands with a proxy or for TLS
+	isWritten      bool  // the whole request is with the kernel
+	hasTLSError    bool
+	awaitsResponse bool   // the peer has acknowledged the whole request
+	moved          uint64 // conn.progress when it last changed
+	movedAt        time.Time
 }
 
 type watchKey struct{}
@@ -160,8 +161,9 @@ func (w *watch) findStall(now time.Time) error {
 		w.moved, w.movedAt = moved, now
 	}
 	limit, missing := stallMax, "no progress"
+	w.awaitsResponse = w.isWritten && !isSending
 	switch {
-	case w.isWritten && !isSending:
+	case w.awaitsResponse:
 		limit, missing = w.patience, "no response"
 	case w.patience > 0:
 		limit = min(limit, w.patience)
