@@ -42,6 +42,8 @@ type delivery struct {
 
 	survey  *backlog.Survey
 	inOrder atomic.Pointer[string] // why newest_first has no effect at present
+	// jumpedAt is when the cursor has jumped; zero once that backlog is through, or another outage has begun.
+	jumpedAt time.Time
 
 	// startOrStop and stop use these fields for the goroutine that delivers, or for the last one that did.
 	done        chan struct{}
@@ -104,6 +106,7 @@ func (d *delivery) startOrStop(ctx context.Context, dest *fsm.Destination) {
 	}
 	if d.idle {
 		d.idle = false
+		d.jumpedAt = time.Time{}
 		d.queue.EndPauses()
 		d.health.Set(Up, "")
 	}
@@ -195,7 +198,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	defer cancelSends()
 	sender := send.New(sendCtx, send.Deps{
 		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
-		Repeats: m.repeats, Metrics: m.metrics,
+		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
 		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
 		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: sharesDatabase},
 		LiveLookout: live,
@@ -210,20 +213,24 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 		fail(err)
 		committed <- err
 	}()
+	hurryUntil := d.jumpedAt.Add(hurryFor)
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
 		return plan.Run(ctx, plan.Deps{
 			Log: log, Lane: d.lane, Filter: d.filter, Health: d.health, Lanes: lanes, Share: share,
 			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
 			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
-			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline,
+			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline, HurryUntil: hurryUntil,
 			MayOvertake: func() bool { return d.reach() > 0 }, AwaitOvertaken: d.awaitOvertaken,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })
+	if m.claim != nil && d.lane.IsCommon() {
+		running.Go(func() error { return sender.WatchClaim(ctx) })
+	}
 	if d.target.NewestFirst && d.lane.IsCommon() {
 		running.Go(func() error {
-			err := d.watchBacklog(ctx)
+			err := d.watchBacklog(ctx, sender)
 			if errors.Is(err, errOvertake) {
 				time.AfterFunc(stopWithin, cancelSends)
 			}

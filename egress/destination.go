@@ -51,14 +51,13 @@ const (
 	RepeatsRefused
 )
 
-// newRepeats returns what the configuration tells about repeats. Two requests may be in flight one after the other, so
-// each spans half of the window.
-func (d *Destination) newRepeats() *probe.Repeats {
+// newRepeats returns what the configuration tells about repeats.
+func (d *Destination) newRepeats(claim *probe.Claim) *probe.Repeats {
 	r := &probe.Repeats{IsTold: true}
 	switch {
 	case d.Repeats == RepeatsRefused:
-	case d.OutOfOrderWindow > 0:
-		r.Told = d.OutOfOrderWindow / 2
+	case claim != nil:
+		return &probe.Repeats{Claim: claim}
 	case d.Repeats == RepeatsAccepted:
 		r.Told = probe.SpanMax
 	default:
@@ -92,7 +91,7 @@ func (d *Destination) limits() flow.Limits {
 	q := d.Queue
 	return flow.Limits{
 		Samples: q.MaxSamplesPerSend, Bytes: q.MaxBytesPerSend, Shards: q.MaxShards,
-		HasBandwidth: q.MaxBytesPerSecond > 0, HasDeadline: q.deadline() > 0,
+		HasBandwidth: q.MaxBytesPerSecond > 0, HasDeadline: q.deadline() > 0, IsNewestFirst: d.NewestFirst,
 		Timeout: d.RemoteTimeout, MinBackoff: q.MinBackoff, MaxBackoff: q.MaxBackoff,
 	}
 }
@@ -103,6 +102,14 @@ type target struct {
 	public string // the URL without credentials
 	client *client.Client
 	since  time.Time // when this node got these settings
+}
+
+// newClaim returns nil unless the configuration names the storage's window.
+func (t *target) newClaim(now func() time.Time) *probe.Claim {
+	if t.OutOfOrderWindow <= 0 {
+		return nil
+	}
+	return &probe.Claim{Window: t.OutOfOrderWindow, IsOneDatabase: t.client.HasOwnTenant(), IsEager: t.NewestFirst, Now: now}
 }
 
 func (d *Destination) newClient(

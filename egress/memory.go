@@ -9,7 +9,7 @@ import (
 
 // memory is what a destination has shown to this leader. All its lanes share it.
 type memory struct {
-	target *target // nil: the leader'm configuration file does not name the destination
+	target *target // nil: the leader's configuration file does not name the destination
 
 	// These outlast a change of the settings.
 	metrics  *send.Metrics
@@ -23,6 +23,7 @@ type memory struct {
 	pace    *flow.Pace
 	gate    *flow.Gate
 	repeats *probe.Repeats
+	claim   *probe.Claim
 }
 
 // memoryFor returns the memory of a destination with its present settings. The caller holds startStop.
@@ -48,7 +49,8 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 		m.limits = t.limits()
 		m.pace = flow.NewPace(m.limits)
 		m.gate = flow.NewGate(m.pace)
-		m.repeats = t.newRepeats()
+		m.claim = t.newClaim(e.options.Now)
+		m.repeats = t.newRepeats(m.claim)
 	}
 	e.memories[name] = m
 	return m

@@ -9,6 +9,8 @@ import (
 
 	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/flow"
+	"github.com/highlander-io/highlander/egress/internal/probe"
+	"github.com/highlander-io/highlander/egress/internal/send"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -17,6 +19,10 @@ const (
 	overtakeAge, overtakeGain = 30 * time.Second, 3 * time.Second
 	// overtakeMargin is how many times as long as at the measured speed an overtaken backlog may take.
 	overtakeMargin = 2
+	// liveLate is how long beyond the deadline a live batch may wait until overtaken parts yield the link to it.
+	liveLate = 3 * time.Second
+	// hurryFor is for how long after a jump no batch waits for the deadline: about until each series has a fresh sample.
+	hurryFor = 30 * time.Second
 	// overtakeWithin is how long delivery waits for the command.
 	overtakeWithin = 5 * time.Second
 	// victoriaWindow is the default retention of VictoriaMetrics, within which it takes samples in any order.
@@ -30,55 +36,100 @@ var errOvertake = errors.New("new samples go first")
 type Overtaken struct {
 	Samples  uint64
 	From, To time.Time // the period that the storage lacks, or has only parts of
-	// FreshTo is the time up to which the storage has the samples that came after that period.
+	// FreshTo is the time up to which the storage has the samples that came after that period. Until it has the first of
+	// them, FreshTo lies within the period.
 	FreshTo time.Time
 }
 
-// reach returns by how much the newest sample may be ahead of an overtaken one: nine tenths of the storage's window.
-// It is zero if no sample may overtake another.
+// reach returns by how much the newest sample may be ahead of an overtaken one. It is zero if no sample may overtake another.
 func (d *delivery) reach() time.Duration {
-	window := d.target.OutOfOrderWindow
-	if window == 0 && d.memory.repeats.IsVictoriaMetrics() {
-		window = victoriaWindow
-	}
-	if !d.target.NewestFirst {
+	_, isContradicted := d.memory.claim.Contradiction()
+	switch {
+	case !d.target.NewestFirst, isContradicted:
 		return 0
+	case d.target.OutOfOrderWindow == 0 && d.memory.repeats.IsVictoriaMetrics():
+		return probe.Reliable(victoriaWindow)
 	}
-	return window - window/10
+	return probe.Reliable(d.target.OutOfOrderWindow)
 }
 
-// watchBacklog returns errOvertake as soon as new samples may go first.
-func (d *delivery) watchBacklog(ctx context.Context) error {
+// jump is a step of the cursor to the end of the log, with what it demands of the storage.
+type jump struct {
+	groups []fsm.GroupID // those with waiting samples
+	window time.Duration // how far behind the newest sample the oldest one will be when it is delivered
+}
+
+// watchBacklog returns errOvertake as soon as new samples may go first. Meanwhile it tells the gate whether they are late.
+func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error {
+	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
-		isDue, whyNot := d.mayOvertake(ctx)
-		if d.inOrder.Store(&whyNot); isDue {
+		d.noteLag(ctx)
+		next, whyNot := d.planJump(ctx)
+		if next != nil {
+			isConfirmed, err := sender.ConfirmWindow(ctx, next.groups, next.window)
+			if err != nil {
+				return err
+			}
+			next, whyNot = nil, "the storage has not confirmed its window yet"
+			if isConfirmed { // that has taken a while, in which a group may have failed
+				next, whyNot = d.planJump(ctx)
+			}
+		}
+		d.inOrder.Store(&whyNot)
+		if next != nil {
 			return errOvertake
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// mayOvertake says whether the cursor should jump now. whyNot is empty unless something forbids that.
-func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) {
+// lag returns for how long beyond the deadline the first batch behind the destination's cursor has waited, and that batch.
+func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duration, *backlog.Batch) {
+	first, err := d.egress.firstBehind(ctx, dest.Cursor)
+	if err != nil || first == nil {
+		return 0, nil
+	}
+	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
+}
+
+// noteLag lets overtaken parts yield to live samples that are late, and allows the next jump after a new outage.
+func (d *delivery) noteLag(ctx context.Context) {
+	dest, _ := d.raft.State.Destination(d.lane.Destination)
+	lag, _ := d.lag(ctx, &dest)
+	d.memory.gate.SetLiveLate(lag > liveLate && d.health.IsAccepting())
+	isThrough := lag <= liveLate && len(dest.Overtaken()) == 0
+	isOutage := !d.health.IsAccepting() && d.memory.evidence.SinceDelivery() > overtakeAge/2
+	if isThrough || isOutage {
+		d.jumpedAt = time.Time{}
+	}
+}
+
+// planJump returns nil unless the cursor should jump now. whyNot is empty unless something forbids that.
+func (d *delivery) planJump(ctx context.Context) (next *jump, whyNot string) {
 	state, now, reach := d.raft.State, d.raft.Now().UnixMilli(), d.reach()
 	dest, _ := state.Destination(d.lane.Destination)
 	switch {
 	case state.FeatureLevel() < fsm.Level3:
-		return false, "the cluster has not agreed on feature level 3 yet"
+		return nil, "the cluster has not agreed on feature level 3 yet"
+	case reach == 0 && d.target.OutOfOrderWindow > 0:
+		return nil, "the storage does not have the window that out_of_order_time_window names"
 	case reach == 0:
-		return false, "the storage's window is not known; set out_of_order_time_window"
+		return nil, "the storage's window is not known; set out_of_order_time_window"
 	case d.raft.HasLittleRoom(): // the command may not use the log's reserve
-		return false, "the disk is full"
+		return nil, "the disk is full"
 	}
-	first, err := d.egress.firstBehind(ctx, dest.Cursor)
-	if err != nil || first == nil || !backlog.IsLater(now, first.Time, overtakeAge+d.target.Queue.deadline()) {
-		return false, ""
+	lag, first := d.lag(ctx, &dest)
+	if lag <= overtakeAge {
+		return nil, ""
 	}
 	parts, own := dest.Overtaken(), dest.Backlog.Samples
-	if len(parts) < len(dest.Tenants) {
-		return false, "a tenant, a group or a replay has a cursor of its own"
-	} else if len(parts) >= fsm.OvertakenMax {
-		return false, "the backlogs of too many outages wait already"
+	switch {
+	case !d.jumpedAt.IsZero(): // on a link that is up, another jump would only leave another gap
+		return nil, ""
+	case len(parts) < len(dest.Tenants):
+		return nil, "a tenant, a group or a replay has a cursor of its own"
+	case len(parts) >= fsm.OvertakenMax:
+		return nil, "the backlogs of too many outages wait already"
 	}
 	for _, part := range parts {
 		own -= part.Backlog.Samples
@@ -88,23 +139,23 @@ func (d *delivery) mayOvertake(ctx context.Context) (isDue bool, whyNot string) 
 	_, measured, _ := d.memory.pace.Measured()
 	speed := float64(measured)
 	if err != nil || !d.health.IsAccepting() || float64(own) <= speed*overtakeGain.Seconds() {
-		return false, ""
+		return nil, ""
 	}
 	// New samples take their share of the speed. A source that catches up sends hours in minutes, so their times count.
 	spare := speed - float64(own)/(float64(now)-float64(min(first.Time, first.BelievedTime())))*1000
 	seconds := overtakeMargin * float64(dest.Backlog.Samples) / spare
+	seconds += (float64(max(now, waiting.Newest)) - float64(waiting.Oldest)) / 1000
 	switch {
 	case slices.ContainsFunc(waiting.Groups, d.memory.evidence.HasFailed): // it would hold up the overtaken samples of all others
-		return false, "the last request of a group has failed"
+		return nil, "the last request of a group has failed"
 	case d.queue.HasGroupInDoubt():
-		return false, ""
+		return nil, ""
 	case spare <= 0:
-		return false, "samples arrive faster than they are delivered"
-	case seconds >= reach.Seconds(),
-		backlog.IsLater(max(now, waiting.Newest), waiting.Oldest, reach-time.Duration(seconds*float64(time.Second))):
-		return false, "the oldest samples might leave the storage's window before they are delivered"
+		return nil, "samples arrive faster than they are delivered"
+	case seconds >= reach.Seconds():
+		return nil, "the oldest samples might leave the storage's window before they are delivered"
 	}
-	return true, ""
+	return &jump{groups: waiting.Groups, window: time.Duration(seconds * float64(time.Second))}, ""
 }
 
 // overtake moves the cursor to the end of the log, between two sessions. After a failure the next session goes on in order.
@@ -117,6 +168,7 @@ func (d *delivery) overtake(ctx context.Context) {
 		d.raft.Logger.Debug("cannot let new samples go first", "err", err)
 		return
 	}
+	d.jumpedAt = time.Now()
 	d.raft.Logger.Info("new samples go first, and the backlog follows")
 	notify(d.egress.changed)
 }
@@ -161,6 +213,10 @@ func (e *Egress) describeOvertaken(dest *fsm.Destination) *Overtaken {
 		return time.UnixMilli(min(at, e.options.Now().UnixMilli()))
 	}
 	o := &Overtaken{From: timeBehind(parts[0].Cursor), To: timeBehind(parts[len(parts)-1].To), FreshTo: timeBehind(dest.Cursor)}
+	last := parts[len(parts)-1]
+	if live, err := e.firstBehind(context.Background(), last.To); err == nil && (live == nil || live.Index > dest.Cursor) {
+		o.FreshTo = timeBehind(last.Cursor) // nothing was delivered since the jump
+	}
 	for _, part := range parts {
 		o.Samples += part.Backlog.Samples
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/common/model"
+
 	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/fsm"
@@ -44,6 +46,8 @@ type Status struct {
 	Deadline         time.Duration // how long samples wait on purpose; that much of Oldest is no lag
 	Overtaken        *Overtaken    // nil unless new samples have overtaken a part of the backlog
 	WhyInOrder       string        // why NewestFirst has no effect at present
+	// WindowRefusal says how the storage has contradicted Destination.OutOfOrderWindow; empty if it has not.
+	WindowRefusal string
 	// IsUntried says that this node leads, and has not had the outcome of any request to the destination's URL yet.
 	// Then the State Up means only that nothing has failed.
 	IsUntried bool
@@ -140,6 +144,7 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 	if why := d.inOrder.Load(); why != nil {
 		s.WhyInOrder = *why
 	}
+	s.WindowRefusal = d.describeContradiction()
 	if d.target != nil {
 		s.Speed, s.SamplesPerSecond, s.Cuts = d.memory.pace.Measured()
 		s.IsLinkFull = d.memory.pace.IsLinkFull()
@@ -163,6 +168,20 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 	if s.State == Up && len(s.Tenants) > 0 {
 		s.Error = s.Tenants[0].String()
 	}
+}
+
+// describeContradiction returns Status.WindowRefusal.
+func (d *delivery) describeContradiction() string {
+	r, isFound := d.memory.claim.Contradiction()
+	if !isFound {
+		return ""
+	}
+	sample := "a sample"
+	if r.Tenant != "" {
+		sample += fmt.Sprintf(" of tenant %q", r.Tenant)
+	}
+	return fmt.Sprintf("the window should be %s, but the storage refuses %s that is %s old: %s",
+		model.Duration(d.target.OutOfOrderWindow), sample, model.Duration(r.Age.Round(time.Second)), r.Answer)
 }
 
 // addLane adds the health of a lane to a status that has that of the common one.

@@ -228,7 +228,7 @@ var ofDelivery = []mutation{
 	{
 		name:     "a repeat that fails counts as accepted",
 		file:     "egress/internal/probe/repeats.go",
-		old:      "case a.Outcome == client.Delivered && (!a.Confirmed || a.Written > 0):",
+		old:      "case isAccepted(a):",
 		new:      "case a.Outcome != client.Refused:",
 		caughtBy: in("egress", "FailingRepeatMeansNo"),
 	},

@@ -66,6 +66,7 @@ var (
 		{api.KindSourceUnnamed, findSourceUnnamed, ""},
 		{"sources_differ", findSourcesDiffer, ""},
 		{"tenant_refused", findTenantRefused, ""},
+		{"window_differs", findWindowDiffers, ""},
 	}
 	// leaderlessProblems are the kinds that a node without a leader finds.
 	leaderlessProblems = []kind{

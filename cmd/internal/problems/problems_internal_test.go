@@ -136,6 +136,9 @@ func TestKindsOfProblems(t *testing.T) {
 			l.Destinations[0].Configured = false
 			clear(l.Reports["n1"].Hashes)
 		}},
+		{"a window that the storage lacks", "window_differs", api.Warning, "and lts disagree about out_of_order_time_window: refused", "Give the storage that window", func(l *Observation) {
+			l.Destinations[0].WindowRefusal = "refused"
+		}},
 		{"refused series", "series_refused", api.Warning, `lts refuses 3 series of job "node": label value too long; and series of 1 more job`, "out-of-order window: `highlander dead-letter retry --destination lts`", func(l *Observation) {
 			l.Destinations[0].Refused = []egress.RefusedJob{{Job: "node", Series: 3, Answer: "label value too long"}, {Job: "x", Series: 1}}
 		}},

@@ -205,3 +205,18 @@ func TestTimeoutsOfAnIsolatedLaneDoNotSlowTheOthers(t *testing.T) {
 	live.exchange("good", 1, timeout)
 	expect.Equal(t, "bytes in flight after one of live samples", d.pace.BytesInFlight(), before/2)
 }
+
+func TestLongLinkThatLosesPacketsGetsMoreRequests(t *testing.T) {
+	for roundTrip, wantParts := range map[time.Duration]int{time.Millisecond: 4, 300 * time.Millisecond: 16} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDestination(t, 16)
+			q := d.lane(backlog.CommonLane("lts")).queue
+			ticket := expect.Value(q.Enter(t.Context(), d.request("", 1)))
+			q.NoteAnswer(ticket, client.Answer{Outcome: client.Delivered, Took: roundTrip, HasLostPackets: true})
+			q.Leave(ticket)
+			expect.Equal(t, "requests", d.pace.BytesInFlight()/d.pace.Limit().Stored, wantParts)
+			time.Sleep(time.Minute)
+			expect.Equal(t, "requests a minute later", d.pace.BytesInFlight()/d.pace.Limit().Stored, 4)
+		})
+	}
+}

@@ -11,27 +11,46 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// overdueAfter is how much longer than usual a request may take until it counts as hanging.
-const overdueAfter = time.Second
+const (
+	// overdueAfter is how much longer than usual a request may take until it counts as hanging.
+	overdueAfter = time.Second
+	// yieldMax is how long an overtaken part leaves the link to late live samples, until it sends one request again.
+	yieldMax = 10 * time.Second
+)
 
 // Gate shares a destination among its lanes. The live samples have all the room that the pace allows. The other lanes
 // take turns at what is left, and always have one request between them. A request that hangs takes no room from
-// another lane.
+// another lane. While the live samples are late, an overtaken part sends only a request now and then.
 type Gate struct {
 	pace *Pace
 
 	mu       sync.Mutex // also guards the queues
 	busy     []*Queue   // those with a waiting request
 	inFlight []*Ticket  // of all lanes, sorted by since
-	bytes    int        // of these
+	load     load       // of these
 	peak     int        // most requests in flight since TakePeak
 	turn     uint64
 	turns    map[fsm.GroupID]uint64 // the last turn of each group; without a name, of each tenant
 	timer    *time.Timer            // lets requests in when the next wait ends
+
+	isLiveLate bool
+	liveSeen   time.Time // when a live request last began or ended
+}
+
+// load is an amount of requests.
+type load struct{ bytes, samples int }
+
+// add adds a request, or with the sign -1 takes it out.
+func (l *load) add(t *Ticket, sign int) {
+	l.bytes += sign * t.size.Stored
+	l.samples += sign * int(t.size.Samples)
 }
 
 // NewGate returns the gate of a destination.
 func NewGate(p *Pace) *Gate { return &Gate{pace: p, turns: map[fsm.GroupID]uint64{}} }
+
+// SetLiveLate says whether the live samples are behind although the destination accepts them.
+func (g *Gate) SetLiveLate(isLate bool) { g.change(func() { g.isLiveLate = isLate }) }
 
 // TakePeak returns the most requests that were in flight since the last call.
 func (g *Gate) TakePeak() int {
@@ -45,7 +64,7 @@ func (g *Gate) TakePeak() int {
 // look is one look at the waiting requests. It collects the earliest time at which another look may find more.
 type look struct {
 	now     time.Time
-	room    int           // bytes that may be in flight
+	room    load          // what may be in flight
 	overdue time.Duration // after this time a request hangs
 	again   time.Duration // zero: only a change of the gate can let more in
 }
@@ -62,10 +81,12 @@ func (l *look) awaits(at time.Time) bool {
 	return true
 }
 
-// fits says whether a request has room beside some bytes in flight. One that was planned for more room counts as an
+// fits says whether a request has room beside those in flight. One that was planned for more room counts as an
 // ordinary one, or it would go alone.
-func (l *look) fits(t *Ticket, bytes int) bool {
-	return bytes+min(t.size.Stored, l.room/flightParts) <= l.room
+func (l *look) fits(t *Ticket, beside load) bool {
+	hasBytes := beside.bytes+min(t.size.Stored, l.room.bytes/flightParts) <= l.room.bytes
+	hasSamples := beside.samples+min(int(t.size.Samples), l.room.samples/flightParts) <= l.room.samples
+	return hasBytes && hasSamples
 }
 
 // change runs do under the lock, and then lets in as many waiting requests as may be sent.
@@ -76,7 +97,7 @@ func (g *Gate) change(do func()) {
 	if g.timer != nil {
 		g.timer.Stop()
 	}
-	l := &look{now: time.Now(), room: g.pace.BytesInFlight(), overdue: overdueAfter + 2*g.pace.Slowest()}
+	l := &look{now: time.Now(), room: g.pace.room(), overdue: overdueAfter + 2*g.pace.Slowest()}
 	for t := g.choose(l); t != nil; t = g.choose(l) {
 		g.admit(t)
 	}
@@ -94,6 +115,7 @@ func (g *Gate) choose(l *look) (best *Ticket) {
 		case t == nil:
 		case q.isLive:
 			return t
+		case g.mustYield(q, l):
 		case best == nil || q.lastTurn < best.queue.lastTurn:
 			best = t
 		}
@@ -104,9 +126,22 @@ func (g *Gate) choose(l *look) (best *Ticket) {
 	return best
 }
 
+// mustYield says whether a lane leaves the link to the live samples. Connections share a link equally, and live requests
+// go one after the other, so beside even one other request they would get only half of it.
+func (g *Gate) mustYield(q *Queue, l *look) bool {
+	if !q.isOvertaken || !g.isLiveLate {
+		return false
+	}
+	if !l.awaits(g.liveSeen.Add(l.overdue)) { // the live samples hang, or wait for this lane
+		return false
+	}
+	return len(q.inFlight) > 0 || l.awaits(q.lastEnd.Add(yieldMax))
+}
+
 // hasRoomLeftFor says whether a request without live samples may go.
 func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
-	requests, bytes := 0, 0
+	var others load
+	requests := 0
 	isOnlyLive := true
 	for _, t := range g.inFlight {
 		isHanging := !l.awaits(t.since.Add(l.overdue))
@@ -114,22 +149,22 @@ func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
 			continue
 		}
 		requests++
-		bytes += t.size.Stored
+		others.add(t, 1)
 		isOnlyLive = isOnlyLive && t.queue.isLive
 	}
 	if isOnlyLive { // otherwise live samples that fill the link would stop the other lanes for good
 		return true
 	}
-	return requests < g.pace.limits.Shards && l.fits(next, bytes)
+	return requests < g.pace.limits.Shards && l.fits(next, others)
 }
 
 func (g *Gate) admit(t *Ticket) {
 	q := t.queue
 	q.waiting = without(q.waiting, t)
 	q.inFlight = append(q.inFlight, t)
-	q.bytes += t.size.Stored
+	q.load.add(t, 1)
 	g.inFlight = append(g.inFlight, t)
-	g.bytes += t.size.Stored
+	g.load.add(t, 1)
 	g.peak = max(g.peak, len(g.inFlight))
 
 	if len(g.turns) > 2*fsm.GroupsMax {
@@ -141,7 +176,10 @@ func (g *Gate) admit(t *Ticket) {
 	g.turns[fsm.GroupID{Tenant: t.group.Tenant}] = g.turn
 
 	t.since = time.Now()
-	t.departure = g.pace.depart(t.group.Tenant, t.size, g.bytes)
+	if q.isLive {
+		g.liveSeen = t.since
+	}
+	t.departure = g.pace.depart(t.group.Tenant, t.size, g.load)
 	close(t.admitted)
 }
 
@@ -153,9 +191,13 @@ func (g *Gate) release(t *Ticket) {
 		return
 	}
 	q.inFlight = without(q.inFlight, t)
-	q.bytes -= t.size.Stored
+	q.load.add(t, -1)
 	g.inFlight = without(g.inFlight, t)
-	g.bytes -= t.size.Stored
+	g.load.add(t, -1)
+	q.lastEnd = time.Now()
+	if q.isLive {
+		g.liveSeen = q.lastEnd
+	}
 }
 
 // hasWaitedLonger compares the last turns of two groups, or of their tenants if these differ.

@@ -12,6 +12,7 @@ type Limits struct {
 	Bytes                  int64 // of one request, decoded
 	HasBandwidth           bool  // the bytes per second are limited
 	HasDeadline            bool  // samples wait, to save bytes
+	IsNewestFirst          bool  // live samples must not wait behind a backlog that is on its way
 	Timeout                time.Duration
 	MinBackoff, MaxBackoff time.Duration
 }

@@ -15,8 +15,13 @@ const (
 	flightFirst = 256 << 10
 	flightMin   = 64 << 10
 	flightMax   = 8 << 20
+	// samplesMin is the lowest bound on the samples in flight.
+	samplesMin = 500
 	// flightParts is among how many requests the bytes in flight are divided.
 	flightParts = 4
+	// lossyParts is used instead for lossMemory after a long link has lost a packet. Each loss slows its connection for
+	// many round trips, so a few connections cannot fill such a link.
+	lossyParts, lossMemory = 16, time.Minute
 	// queueTime is how much longer than two round trips a request should take. So a request has about a second of a slow
 	// link, and a broken connection costs no more than that.
 	queueTime = time.Second
@@ -44,6 +49,7 @@ type Pace struct {
 
 	mu        sync.Mutex
 	flight    int
+	samples   int           // in flight; they count only with newest_first
 	base      time.Duration // time of the quickest request: a round trip
 	slowest   time.Duration // time of the slowest of the last requests
 	delivered progress
@@ -54,6 +60,7 @@ type Pace struct {
 	bytesPerSecond, samplesPerSecond float64
 	linkWasFull                      time.Time
 	cuts                             []time.Time
+	lostPacket                       time.Time
 	quickFor                         int // for how many more requests the link counts as quick
 }
 
@@ -77,7 +84,7 @@ func (l *learnedLimit) lower(to int) { *l = learnedLimit{min(l.get(math.MaxInt),
 
 // NewPace returns a pace that has measured nothing yet.
 func NewPace(l Limits) *Pace {
-	return &Pace{limits: l, flight: flightFirst, bursts: map[string]*burst{}}
+	return &Pace{limits: l, flight: flightFirst, samples: SamplesSmall, bursts: map[string]*burst{}}
 }
 
 // BytesInFlight returns how many bytes may be in flight.
@@ -87,14 +94,29 @@ func (p *Pace) BytesInFlight() int {
 	return p.flight
 }
 
+// room returns what may be in flight. With newest_first that is bounded in samples too: at a slow storage, the fewest
+// bytes in flight can be half a minute of work, and a live request would wait behind them.
+func (p *Pace) room() load {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.limits.IsNewestFirst {
+		return load{bytes: p.flight, samples: math.MaxInt}
+	}
+	return load{bytes: p.flight, samples: p.samples}
+}
+
 // Limit returns the largest size of the next requests. A tenant may have a lower one, see PartsFor.
 func (p *Pace) Limit() payload.Size {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	parts := flightParts
+	if p.base >= nearRoundTrip && time.Since(p.lostPacket) < lossMemory {
+		parts = lossyParts
+	}
 	return payload.Size{
 		Samples: uint64(p.limits.Samples),
 		Decoded: p.decoded.get(int(p.limits.Bytes)),
-		Stored:  p.flight / min(flightParts, p.limits.Shards),
+		Stored:  p.flight / min(parts, p.limits.Shards),
 	}
 }
 
@@ -105,6 +127,9 @@ func (p *Pace) PartsFor(r *payload.Request) int {
 	n := max(ceilDivide(int(s.Samples), p.samplesFor(r.Tenant)), ceilDivide(s.Decoded, limit.Decoded))
 	if len(r.Pieces) > 1 || r.Pieces[0].IsRegrouped {
 		n = max(n, s.Stored/(2*limit.Stored))
+		if p.limits.IsNewestFirst {
+			n = max(n, ceilDivide(int(s.Samples), max(p.room().samples/2, samplesMin)))
+		}
 	}
 	return n
 }
@@ -119,10 +144,15 @@ type departure struct {
 	wasAlone  bool // no more was in flight than is always allowed
 }
 
-func (p *Pace) depart(tenant string, s payload.Size, bytesInFlight int) departure {
+func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return departure{tenant, s, p.delivered, p.flight == flightMin && bytesInFlight <= max(flightMin, s.Stored)}
+	wasAlone := p.flight == flightMin && inFlight.bytes <= max(flightMin, s.Stored)
+	if p.limits.IsNewestFirst { // few bytes may still be a long queue, whose time must not count as a round trip
+		isLeast := wasAlone || p.samples == samplesMin
+		wasAlone = isLeast && inFlight.samples <= max(samplesMin, int(s.Samples))
+	}
+	return departure{tenant, s, p.delivered, wasAlone}
 }
 
 // noteDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
@@ -139,18 +169,24 @@ func (p *Pace) noteDelivered(d departure, a client.Answer) {
 	if p.base == 0 || took < p.base || d.wasAlone { // wasAlone: the destination has become slow, whatever the size
 		p.base = took
 	}
+	if a.HasLostPackets {
+		p.lostPacket = time.Now()
+	}
 	p.quickFor = max(p.quickFor-1, 0)
 	if a.Bytes >= quickBytes && float64(a.Bytes) >= quickLink*took.Seconds() && !p.limits.HasBandwidth {
 		p.quickFor = quickMemory
 	}
 	p.slowest = max(took, p.slowest-p.slowest/speedMemory)
 	target := min(2*p.base+queueTime, max(p.limits.Timeout/3, p.base+p.base/2))
-	carried := int(min(float64(p.delivered.stored-d.delivered.stored)*target.Seconds()/took.Seconds(), flightMax))
-	if took <= target {
-		p.flight = max(p.flight, carried)
-	} else {
-		p.flight = max(min(p.flight, carried), p.flight/2, flightMin)
+	follow := func(inFlight int, delivered int64, least int) int {
+		carried := int(min(float64(delivered)*target.Seconds()/took.Seconds(), flightMax))
+		if took <= target {
+			return max(inFlight, carried)
+		}
+		return max(min(inFlight, carried), inFlight/2, least)
 	}
+	p.flight = follow(p.flight, p.delivered.stored-d.delivered.stored, flightMin)
+	p.samples = follow(p.samples, p.delivered.samples-d.delivered.samples, samplesMin)
 	average(&p.bytesPerSecond, float64(p.delivered.sent-d.delivered.sent)/took.Seconds())
 	average(&p.samplesPerSecond, float64(p.delivered.samples-d.delivered.samples)/took.Seconds())
 	if took > target/2 && p.bytesPerSecond < slowLink {

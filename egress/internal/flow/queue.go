@@ -18,15 +18,17 @@ const laneShare = 4
 // Queue has the requests of one lane at the gate, and the lane's pauses. The oldest request goes first. While the lane
 // fails there is one at a time, and tenants and groups take turns. Requests that hang hold up only their own groups.
 type Queue struct {
-	gate       *Gate
-	health     *Health
-	isLive     bool
-	isIsolated bool
-	most       int // requests in flight
+	gate        *Gate
+	health      *Health
+	isLive      bool
+	isIsolated  bool
+	isOvertaken bool
+	most        int // requests in flight
 
 	waiting  []*Ticket // sorted by index
 	inFlight []*Ticket // sorted by since
-	bytes    int
+	load     load
+	lastEnd  time.Time // of a request
 	lastTurn uint64
 	all      pause
 	tenants  map[string]*pause
@@ -59,7 +61,7 @@ type Ticket struct {
 func (g *Gate) NewQueue(lane backlog.Lane, h *Health) *Queue {
 	q := &Queue{
 		gate: g, health: h, isLive: lane.IsCommon(), isIsolated: lane.IsIsolated(),
-		most: g.pace.limits.Shards, tenants: map[string]*pause{},
+		isOvertaken: lane.Purpose == backlog.Overtaken, most: g.pace.limits.Shards, tenants: map[string]*pause{},
 	}
 	if !q.isLive {
 		q.most = max(q.most/laneShare, 1)
@@ -99,7 +101,7 @@ func (q *Queue) choose(l *look) (best *Ticket) {
 			continue
 		}
 		if len(q.inFlight) > 0 && !isFull {
-			isFull = isFailing || len(q.inFlight) >= q.most || !l.fits(t, q.bytes)
+			isFull = isFailing || len(q.inFlight) >= q.most || !l.fits(t, q.load)
 		}
 		if !isFull && !isFailing {
 			return t

@@ -14,12 +14,13 @@ type Inspection struct {
 	Longest Series    // the float series with the most samples
 
 	counts       wire.Counts
-	sharesSeries bool // two pieces have the same series
+	sharesSeries bool            // two pieces have the same series
+	histograms   map[uint64]bool // the series that have a histogram
 }
 
 // Inspect decodes the pieces, and removes damaged ones: pieces are joined unread, so damage may show only now.
 func (r *Request) Inspect() *Inspection {
-	in, hasRepeats := &Inspection{Request: r}, false
+	in, hasRepeats := &Inspection{Request: r, histograms: map[uint64]bool{}}, false
 	var good []Piece
 	samples := map[uint64]uint64{}
 	for c := range r.Decode() {
@@ -31,6 +32,9 @@ func (r *Request) Inspect() *Inspection {
 		for _, s := range c.Series {
 			before, isKnown := samples[s.Hash]
 			isFloat := s.IsFloat()
+			if !isFloat && s.Samples > 0 {
+				in.histograms[s.Hash] = true
+			}
 			s.Samples, in.sharesSeries = s.Samples+before, in.sharesSeries || isKnown
 			if len(r.Pieces) > 1 {
 				samples[s.Hash] = s.Samples
@@ -46,10 +50,24 @@ func (r *Request) Inspect() *Inspection {
 		in.Shape.HasRepeats, in.Shape.Series = hasRepeats || in.sharesSeries, len(in.Newest.Series)
 		in.Shape.SpansTime = in.counts.MinTime < in.counts.MaxTime
 	}
+	in.Shape.IsMixed = in.isMixed()
 	if len(good) == 1 {
 		in.Shape.Jobs = len(in.Newest.Jobs())
 	}
 	return in
+}
+
+// isMixed says whether there is a series without histograms beside one with them.
+func (in *Inspection) isMixed() bool {
+	if len(in.histograms) == 0 || in.counts.Floats == 0 {
+		return false
+	}
+	for c := range in.Request.Decode() {
+		if slices.ContainsFunc(c.Series, func(s Series) bool { return s.Samples > 0 && !in.histograms[s.Hash] }) {
+			return true
+		}
+	}
+	return false
 }
 
 // Oldest returns the series with the oldest sample of a request that has any.
@@ -123,6 +141,21 @@ func (in *Inspection) ByTime() Division {
 		}
 	}
 	return d
+}
+
+// ByKind divides a mixed request into the series that have only floats, and those that have histograms.
+func (in *Inspection) ByKind() Division {
+	return Division{Parts: in.Request.Partition(2, func(c *Contents) [][]Series {
+		var floats, histograms []Series
+		for _, s := range c.Series {
+			if in.histograms[s.Hash] {
+				histograms = append(histograms, s)
+			} else {
+				floats = append(floats, s)
+			}
+		}
+		return [][]Series{floats, histograms}
+	})}
 }
 
 // ByJob divides a single piece between its jobs, into at most n.

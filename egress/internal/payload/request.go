@@ -94,6 +94,7 @@ type Shape struct {
 	// Only Inspect finds these.
 	SpansTime    bool // its samples have several times
 	HasRepeats   bool // a series has samples at several times
+	IsMixed      bool // some series have histograms, and others only floats
 	Series, Jobs int  // of a single piece
 }
 
@@ -135,6 +136,13 @@ func (r *Request) Count(delivered uint64, reason string) {
 // RemoveExtras takes exemplars and metadata out of the request.
 func (r *Request) RemoveExtras() {
 	r.reduce(func(c *wire.Counts) bool { return c.Exemplars+c.Metadata > 0 }, withoutExtras(), DroppedInvalid)
+}
+
+// RemoveExemplars takes the exemplars out of the request.
+func (r *Request) RemoveExemplars() {
+	sel := wire.Everything()
+	sel.WithoutExemplars = true
+	r.reduce(func(c *wire.Counts) bool { return c.Exemplars > 0 }, sel, DroppedInvalid)
 }
 
 // reduce replaces each piece for which needs is true by a selection of it. Samples that go count as dropped.

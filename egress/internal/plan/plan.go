@@ -53,6 +53,8 @@ type Deps struct {
 	Now              func() time.Time
 	OutOfOrderWindow time.Duration // zero: not known
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
+	// HurryUntil is the time up to which no batch waits for the deadline.
+	HurryUntil time.Time
 	// IsSparing says that each planned request costs the storage two, so fewer are worth a longer wait.
 	IsSparing func() bool
 	// MayOvertake says that new samples can overtake a backlog. Then no tenant needs a cursor to get ahead of it.
@@ -253,7 +255,7 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
 	p.Lanes.Refresh(ctx)
 	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
-	if left := p.Deadline - max(age, 0); left > 0 {
+	if left := p.Deadline - max(age, 0); left > 0 && time.Now().After(p.HurryUntil) {
 		next.due = time.After(left)
 	}
 	following, hasWaited := limit-first.Index, age.Abs() > behindTime

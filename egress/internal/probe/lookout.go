@@ -5,7 +5,7 @@
 //	recheck    the same after an unknown outcome: does an ingester still fail?
 //	neighbour  the first waiting sample of another tenant or group: is the failure theirs too?
 //	ahead      a later sample of the same group, while the destination refuses everything
-//	repeat     a sample that is delivered already: does the destination accept repeats?
+//	repeat     a sample that is delivered already: does the destination accept repeats, and is its window as claimed?
 package probe
 
 import (

@@ -2,7 +2,6 @@ package probe
 
 import (
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,8 +16,6 @@ const (
 	SpanMax = 15 * time.Minute
 	// How long a destination counts as accepting repeats, as refusing them, and as refusing them after no response at all.
 	yesMemory, noMemory, silenceMemory = time.Hour, 5 * time.Minute, 30 * time.Second
-	// successorWithin is after how much sample time another sample is chosen, if the series of one has had no newer one.
-	successorWithin = 5 * time.Minute
 )
 
 // Repeats knows for each tenant over how much time a request may have samples of a series, and still be sent twice.
@@ -26,6 +23,9 @@ const (
 type Repeats struct {
 	IsTold bool          // the configuration says it, so nothing is learned
 	Told   time.Duration // the span that it allows
+	// Claim is the window of the configuration. It saves the scout for samples that are within it at present. Older
+	// ones may be accepted in order, and refused as repeats, because another site has moved the storage's clock.
+	Claim *Claim
 
 	mu                sync.Mutex
 	isVictoriaMetrics bool // it takes samples in any order, and would store the repeat
@@ -42,10 +42,7 @@ type lesson struct {
 	dueAt    int64
 	scouting chan struct{}
 
-	sample       *payload.Request // a plain float: a storage may drop others with a 2xx
-	hash         uint64
-	at, newest   int64 // the times of the sample, and of the newest delivered one
-	hasSuccessor bool
+	witness
 }
 
 // lesson locks r, and returns a tenant's lesson without what has expired.
@@ -66,6 +63,15 @@ func (r *Repeats) lesson(tenant string) *lesson {
 
 func (r *Repeats) mayLearn(l *lesson) bool { return !r.IsTold && !r.isVictoriaMetrics && !l.isNo }
 
+// longest returns the most time that a request may span. Two may be in flight one after the other, so each gets half of
+// the window.
+func (r *Repeats) longest() time.Duration {
+	if r.Claim == nil {
+		return SpanMax
+	}
+	return min(r.Claim.Window/2, SpanMax)
+}
+
 // Span returns over how much time the samples of a series may be planned into one request. Zero means one sample. Once
 // any repeat was accepted it is the longest: Check holds back what has not been shown to be safe.
 func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
@@ -74,22 +80,27 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	switch {
 	case r.IsTold:
 		return min(r.Told, SpanMax), false
-	case !l.isNo && (r.isVictoriaMetrics || l.accepted > 0):
-		return SpanMax, false
+	case !l.isNo && (r.isVictoriaMetrics || l.accepted > 0 || r.Claim.isBelieved(tenant)):
+		return r.longest(), false
 	}
 	return 0, !l.isNo
 }
 
-// Check says whether a request may be sent that spans a time, up to its newest sample. Two such requests can be in
-// flight, so a repeat of about twice that age is wanted. If that could show more, Check returns a lock for the scout.
-func (r *Repeats) Check(tenant string, span time.Duration, newest int64) (isSafe bool, scouting chan struct{}) {
+// Check says whether a request may be sent that spans a time, from its oldest sample to its newest. Two such
+// requests can be in flight, so a repeat of about twice that age is wanted. If that could show more, Check returns a lock
+// for the scout.
+func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe bool, scouting chan struct{}) {
 	l := r.lesson(tenant)
 	defer r.mu.Unlock()
+	isClaimed := !l.isNo && r.Claim.isBelieved(tenant)
+	if isClaimed && r.Claim.isWithin(oldest) {
+		return true, nil
+	}
 	isSafe = r.IsTold || r.isVictoriaMetrics && !l.isNo || span <= l.accepted*5/4
 	if r.mayLearn(l) && l.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, l.newest, span/2)) {
 		scouting = l.scouting
 	}
-	return isSafe, scouting
+	return isSafe || isClaimed, scouting
 }
 
 // Want asks for a repeat as soon as there is a sample for it.
@@ -125,39 +136,10 @@ func (r *Repeats) NoteDelivered(request *payload.Request, a client.Answer) (repe
 		l.notePiece(p, request)
 		if l.sample != nil && l.hasSuccessor && l.newest >= l.dueAt {
 			l.isWanted = false
-			return l.sample.With(l.sample.Pieces...), time.Duration(min(uint64(l.newest-l.at), math.MaxInt32)) * time.Millisecond
+			return l.repeat(), time.Duration(min(uint64(l.newest-l.at), math.MaxInt32)) * time.Millisecond
 		}
 	}
 	return nil, 0
-}
-
-// notePiece chooses the sample from a delivered piece, or looks for its successor there.
-func (l *lesson) notePiece(p payload.Piece, of *payload.Request) {
-	if l.sample != nil && !l.hasSuccessor && backlog.IsLater(p.Counts.MinTime, l.at, successorWithin) {
-		l.sample = nil
-	}
-	switch {
-	case p.Counts.Floats == 0, l.sample != nil && (p.Account.Group != l.sample.Group() || p.Counts.MaxTime <= l.at):
-		return
-	case l.sample != nil && l.hasSuccessor:
-		l.newest = max(l.newest, p.Counts.MaxTime)
-		return
-	case l.sample != nil && p.Hashes != nil && !slices.Contains(p.Hashes, l.hash):
-		return
-	}
-	c, err := p.Decode(of.Protocol)
-	if err != nil {
-		return
-	}
-	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.IsFloat() && (l.sample == nil || s.Hash == l.hash) })
-	if i < 0 {
-		return
-	}
-	s := c.Series[i]
-	if l.sample == nil {
-		l.sample, l.hash, l.at = c.Single(s, s.Oldest), s.Hash, s.Oldest
-	}
-	l.newest, l.hasSuccessor = s.Newest, s.Newest > l.at
 }
 
 // NoteRepeat learns from the response to a repeated sample. Only a 2xx that confirms it means yes.
@@ -165,7 +147,7 @@ func (r *Repeats) NoteRepeat(tenant string, age time.Duration, a client.Answer) 
 	l := r.lesson(tenant)
 	defer r.mu.Unlock()
 	switch {
-	case a.Outcome == client.Delivered && (!a.Confirmed || a.Written > 0):
+	case isAccepted(a):
 		l.accepted, l.until = max(l.accepted, age), time.Now().Add(yesMemory)
 	case a.Status == 0:
 		l.accepted, l.isNo, l.until = 0, true, time.Now().Add(silenceMemory)
@@ -175,13 +157,14 @@ func (r *Repeats) NoteRepeat(tenant string, age time.Duration, a client.Answer) 
 }
 
 // Summary says whether all tenants of which it is known accept repeats.
-func (r *Repeats) Summary() (isAccepted, isKnown bool) {
+func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.IsTold {
 		return r.Told > 0, true
 	}
-	isKnown = r.isVictoriaMetrics
+	_, isContradicted := r.Claim.Contradiction()
+	isKnown = r.isVictoriaMetrics || r.Claim != nil && !isContradicted
 	for _, l := range r.tenants {
 		if l.isNo && time.Since(l.until) < noMemory {
 			return false, true

@@ -31,6 +31,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 		r.Remove(s.Lanes.Takes)
 	}
 	s.Filter.DropAged(r)
+	s.leaveOutExemplars(r)
 	body, err := r.Body()
 	if err != nil {
 		body, err = r.Inspect().Request.Body()

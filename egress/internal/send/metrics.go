@@ -14,6 +14,7 @@ type Metrics struct {
 	retries    prometheus.Counter
 	probes     prometheus.Counter
 	bytes      prometheus.Counter
+	exemplars  prometheus.Counter
 	inFlight   prometheus.Gauge
 	shards     prometheus.Gauge
 	series     prometheus.Gauge
@@ -38,6 +39,8 @@ func NewMetrics(reg prometheus.Registerer, destination string) *Metrics {
 		retries:  prometheus.NewCounter(counter("retries_total", "Failed attempts that are made again after a pause.")),
 		probes:   prometheus.NewCounter(counter("probes_total", "Requests spent on finding the series that a destination refuses.")),
 		bytes:    prometheus.NewCounter(counter("sent_bytes_total", "Bytes of delivered request bodies, compressed.")),
+		exemplars: prometheus.NewCounter(counter("exemplars_dropped_total",
+			"Exemplars that were left out because the destination does not accept requests with them.")),
 		inFlight: prometheus.NewGauge(gauge("requests_in_flight", "Requests that wait for their response.")),
 		shards:   prometheus.NewGauge(gauge("shards", "Most requests that were lately in flight side by side: more than one while the destination is behind.")),
 		series: prometheus.NewGauge(prometheus.GaugeOpts{
@@ -53,7 +56,7 @@ func NewMetrics(reg prometheus.Registerer, destination string) *Metrics {
 }
 
 func (m *Metrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.duration, m.requests, m.retries, m.probes, m.bytes, m.inFlight, m.shards, m.series}
+	return []prometheus.Collector{m.duration, m.requests, m.retries, m.probes, m.bytes, m.exemplars, m.inFlight, m.shards, m.series}
 }
 
 // Unregister removes the metrics of a destination that is gone.

@@ -18,7 +18,10 @@ func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division,
 	if span == 0 || p.isScout {
 		return r.Whole(), nil
 	}
-	check := func() (bool, chan struct{}) { return s.Repeats.Check(r.Tenant, span, r.Counts().MaxTime) }
+	check := func() (bool, chan struct{}) {
+		c := r.Counts()
+		return s.Repeats.Check(r.Tenant, span, c.MinTime, c.MaxTime)
+	}
 	isSafe, lock := check()
 	if lock != nil && !p.hadScout {
 		select {
@@ -49,6 +52,9 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 	if best.Samples < 2 {
 		return nil
 	}
+	if isTooOld, err := s.isScoutTooOld(ctx, r, best); isTooOld || err != nil {
+		return err
+	}
 	parts := r.Partition(2, func(c *payload.Contents) [][]payload.Series {
 		i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.Hash == best.Hash })
 		if i < 0 {
@@ -62,8 +68,24 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 	return s.deliver(ctx, &scout)
 }
 
+// isScoutTooOld offers the first sample of a scout that lies before the configured window. Such samples are often
+// refused. Then the scout would show nothing, and cost a search beside that of its request.
+func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout payload.Series) (bool, error) {
+	if s.Claim == nil {
+		return false, nil
+	}
+	for c := range r.Decode() {
+		if i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.Hash == scout.Hash }); i >= 0 {
+			a, err := s.try(ctx, c.Single(c.Series[i], c.Series[i].Oldest))
+			return a.Outcome == client.Refused && a.Reason == client.TooOld, err
+		}
+	}
+	return false, nil
+}
+
 // repeatIfDue follows the delivery of a request. A repeat that keeps failing means no.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *payload.Request, a client.Answer) (err error) {
+	s.Claim.NoteDelivered(delivered)
 	sample, age := s.Repeats.NoteDelivered(delivered, a)
 	for n := 1; sample != nil && err == nil; n++ {
 		a, err = s.try(ctx, sample)

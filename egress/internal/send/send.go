@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/cursor"
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/payload"
@@ -42,6 +43,7 @@ type Deps struct {
 	Health      *flow.Health
 	Refused     *probe.Refused
 	Repeats     *probe.Repeats
+	Claim       *probe.Claim
 	Lookout     *probe.Lookout
 	LiveLookout *probe.Lookout // of an overtaken part: that of the common lane
 	Lanes       *cursor.Lanes
@@ -53,8 +55,9 @@ type Deps struct {
 // Sender sends the requests of one session.
 type Sender struct {
 	Deps
-	inFlight context.Context // its end cancels the requests in flight
-	splits   *rate.Limiter
+	inFlight  context.Context // its end cancels the requests in flight
+	splits    *rate.Limiter
+	uncovered uncovered
 
 	comparing      sync.Mutex    // held while a neighbour is tried
 	lookedFar      time.Time     // when a neighbour far ahead was last wanted
@@ -143,6 +146,9 @@ func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder
 	}
 	isWhole := func() bool { return err == nil && len(d.Parts) == 1 && d.Parts[0] == p.request }
 	if isWhole() {
+		d = s.separateHistograms(p.request)
+	}
+	if isWhole() {
 		d, err = s.makeRepeatable(ctx, p)
 	}
 	if isWhole() {
@@ -201,6 +207,9 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 			return r.Whole(), nil
 		}
 		f.Request = in.Shape
+		if a.Reason == client.TooOld || a.Reason == client.OutOfOrder {
+			s.Claim.Doubt(r.Tenant, r.Counts().MinTime)
+		}
 		if in.Shape.HasRepeats && r.Span() > 0 && p.state.IsUncertain && a.Reason.AboutTime() {
 			s.Repeats.NoteRepeat(r.Tenant, 0, a)
 		}
@@ -256,6 +265,7 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	})
 	f.IsProven = proof.Holds(p.state)
 	f.IsBehindLive = s.Lookout.Lane.IsBehindLive()
+	f.IsOwed = s.Lookout.Lane.Purpose == backlog.Overtaken || s.Filter.HoldsAged
 }
 
 func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
@@ -280,7 +290,7 @@ func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time
 func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a client.Answer) payload.Division {
 	r := p.request
 	if v.Action == verdict.Strip {
-		r.RemoveExtras()
+		s.strip(r, a)
 		return r.Whole()
 	}
 	if in == nil {
@@ -299,6 +309,9 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 		return in.ByPiece(v.N)
 	case v.Action == verdict.SplitByTime:
 		return in.ByTime()
+	case v.Action == verdict.SplitByKind:
+		s.uncovered.histograms.Store(s.Lookout.Lane.IsBehindLive())
+		return in.ByKind()
 	case v.Action == verdict.DropOlder:
 		s.Raft.Drops.Note(v.Reason, a)
 		return in.DropUpTo(p.refusedUpTo, v.Reason)

@@ -94,6 +94,7 @@ type Facts struct {
 	HasLanes      bool // a tenant can get a cursor of its own
 	HasGroupLanes bool // so can a group
 	IsBehindLive  bool // the lane sends samples that are older than those which the storage has
+	IsOwed        bool // the storage lacks these older samples: they were overtaken, or are held
 	IsProven      bool // Proof holds, so a refusal is a verdict on the samples
 	MaySplit      bool // the budget of the search allows one more step
 	MayPassLater  bool // after a 429: waiting may still be enough
@@ -119,6 +120,7 @@ const (
 	Shrink        // divide it into N for its size
 	SplitByPiece  // into N, between groups or batches
 	SplitByTime   // into an older and a newer part
+	SplitByKind   // into floats and histograms
 	SplitByJob    // into N
 	SplitBySeries // into N
 	KeepNewest    // drop all but the newest sample of each series for Reason, and send these
@@ -145,7 +147,16 @@ func Decide(s State, f Facts, a client.Answer) Verdict {
 	case a.Outcome == client.Delivered, s.IsProbe, f.Request.Samples == 0:
 		return Verdict{Action: Count, Delivered: a.Written, Reason: payload.DroppedRefused}
 	}
-	return afterRefusal(s, f, a)
+	v := afterRefusal(s, f, a)
+	if v.Reason != "" && f.IsOwed && isForWindow(a) {
+		v.Reason = string(client.TooOld) // so the log holds them for a replay
+	}
+	return v
+}
+
+// isForWindow says whether a larger out-of-order window would end a refusal.
+func isForWindow(a client.Answer) bool {
+	return a.Reason == client.TooOld || a.Reason == client.OutOfOrder
 }
 
 // IsFailure says whether an attempt has ended without a verdict on its samples.
@@ -232,6 +243,8 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Count, Delivered: a.Written, Reason: reasonFor(s, a)}
 	case !isLate && r.HasExtras:
 		return Verdict{Action: Strip}
+	case isForWindow(a) && r.IsMixed && (f.IsBehindLive || !a.Partial): // a window may cover only the floats
+		return Verdict{Action: SplitByKind}
 	case needsProof && (r.Pieces == 1 || !r.HasRepeats):
 		return Verdict{Action: Prove}
 	case isKnown(s, a) && !s.IsSearchDue && a.Partial: // it has stored the good samples, so a search gains none

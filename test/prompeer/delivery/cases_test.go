@@ -304,3 +304,18 @@ func TestLanesDoNotOvertakeEachOther(t *testing.T) {
 		r.finish()
 	})
 }
+
+// The head takes a backlog in order, but the window has moved on with another site, so it refuses repeats.
+func TestToldWindowThatAnotherSiteHasMoved(t *testing.T) {
+	const window = 10 * time.Minute
+	for name, keepsGood := range map[string]bool{"Prometheus": false, "Cortex": true} {
+		k := kind{heads: 1, window: window, latency: 50 * time.Millisecond, keepsGood: keepsGood, scrapesItself: true}
+		runWith(t, name, k, func(_ *testing.T, r *rig) {
+			r.destination.OutOfOrderWindow = window
+			r.backlog(160, source{group: "a", series: 100, shards: 1})
+			r.onRequest(func(n int, _ *prompb.WriteRequest) fault { return fault{losesResponse: n%4 == 0} })
+			r.lead()
+			r.finishWithAllDelivered()
+		})
+	}
+}

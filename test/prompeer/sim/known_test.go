@@ -67,15 +67,4 @@ var known = []knownFault{
 			})
 		},
 	},
-	{
-		// The storage refuses a repeat of a thousand series, and good samples become dead letters with it, those of
-		// other groups too.
-		name: "large-repeat-in-own-words", issue: 44,
-		seed: 5,
-		explains: func(v *view, f failure) bool {
-			isLarge := func(t *target) bool { return t.width > 0 }
-			hasLarge := slices.ContainsFunc(v.groups, func(g *group) bool { return slices.ContainsFunc(g.targets, isLarge) })
-			return f.is(kindUndelivered) && hasLarge && v.storage.ownWords && v.counters.DeadLetter > 0
-		},
-	},
 }

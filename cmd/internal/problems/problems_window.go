@@ -1,0 +1,23 @@
+package problems
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+)
+
+// findWindowDiffers finds destinations that refuse a sample which the out_of_order_time_window of the configuration allows.
+func findWindowDiffers(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if d.WindowRefusal == "" {
+			continue
+		}
+		report(api.Problem{
+			Subject: d.Name,
+			Text:    fmt.Sprintf("The configuration and %s disagree about out_of_order_time_window: %s", d.Name, d.WindowRefusal),
+			Detail:  "Samples are delivered in order, so newest_first has no effect.",
+			Action: "Give the storage that window; highlander notices within five minutes. " +
+				"Or write the storage's own value under remote_write, and reload. `highlander doctor` finds out what it accepts.",
+		})
+	}
+}
