@@ -410,6 +410,10 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 		d.reportFailedProbe(r, err)
 	default:
 		d.addFinding(fine, r.Name+" accepts a sample as old as those that are still to come; newer ones are not tested meanwhile", "")
+		if window := configuredWindow(r); window > 0 {
+			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
+				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again when that is delivered.")
+		}
 	}
 }
 
@@ -417,6 +421,10 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	if _, err := d.sendSample(r, tenant, 0); err != nil {
 		d.reportFailedProbe(r, err)
+		return
+	}
+	if window := configuredWindow(r); window > 0 {
+		d.probeWindow(r, tenant, window)
 		return
 	}
 	switch tooOld, err := d.sendSample(r, tenant, oldSample); {

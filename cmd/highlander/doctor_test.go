@@ -165,3 +165,30 @@ func TestDoctorSendsNothingNewerThanBacklog(t *testing.T) {
 		t.Errorf("status %d, %s", status, out)
 	}
 }
+
+func TestDoctorTestsTheConfiguredWindow(t *testing.T) {
+	storage := fakeStorage(t, func(w http.ResponseWriter, age time.Duration) {
+		if age > 3*time.Hour {
+			http.Error(w, "too old sample", http.StatusBadRequest)
+		}
+	})
+	for _, tt := range []struct {
+		keys    string
+		backlog float64
+		status  int
+		want    string
+	}{
+		{"out_of_order_time_window: 5h", 0, exitDone, "! lts accepts samples that are 2h15m old, but none that are 4h30m old"},
+		{"out_of_order_time_window: 100m", 0, exitDone, "✓ lts accepts samples, including one that is 1h30m old"},
+		{"out_of_order_time_window: 7d, newest_first: true", 0, exitFailed, "✗ lts accepts samples that are 2h2"},
+		{"out_of_order_time_window: 7d", 3600, exitDone, "! the out_of_order_time_window of 7d is not confirmed"},
+	} {
+		a := newFakeAdmin(t)
+		a.answers["GET /v1/config"] = api.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w, " + tt.keys + "}]"}
+		a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{{Backlog: api.Backlog{OldestSeconds: tt.backlog}}}}
+		status, out, _ := a.do("doctor")
+		if status != tt.status || !strings.Contains(strings.Join(strings.Fields(out), " "), tt.want) {
+			t.Errorf("%s: status %d, want %q in\n%s", tt.keys, status, tt.want, out)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/prometheus/common/model"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/config"
+)
+
+// youngestSample is the age at which the search for a storage's window ends.
+const youngestSample = time.Minute
+
+// configuredWindow returns the out_of_order_time_window of a destination, or zero.
+func configuredWindow(r *config.RemoteWrite) time.Duration {
+	if r.OutOfOrderTimeWindow == nil {
+		return 0
+	}
+	return time.Duration(*r.OutOfOrderTimeWindow)
+}
+
+// exactly writes a duration to the minute, as in the configuration. Rounded to hours, an age would claim more than was tested.
+func exactly(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d > 10*time.Minute {
+		d = d.Round(time.Minute)
+	}
+	if d >= day && d%day == 0 { // the library would write 7d as 1w
+		return fmt.Sprintf("%dd", d/day)
+	}
+	return model.Duration(d.Round(time.Second)).String()
+}
+
+// probeWindow tests the part of the configured window that delivery relies on: nine tenths. The series has a sample of
+// now already, so an older one is out of order, and does not move the storage's clock. After a refusal it halves the age,
+// and so at most one old sample is stored.
+func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.Duration) {
+	age := window - window/10
+	tooOld, refusal := d.sendSample(r, tenant, age)
+	if refusal == nil {
+		d.addFinding(fine, fmt.Sprintf("%s accepts samples, including one that is %s old, as its out_of_order_time_window of %s says",
+			r.Name, exactly(age), exactly(window)), "")
+		return
+	}
+	if !tooOld {
+		d.addFinding(api.Warning, fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s",
+			r.Name, exactly(window), refusal), "")
+		return
+	}
+	accepted := "new samples"
+	for age/2 >= youngestSample {
+		tooOld, err := d.sendSample(r, tenant, age/2)
+		if err == nil {
+			accepted = fmt.Sprintf("samples that are %s old", exactly(age/2))
+		}
+		if !tooOld {
+			break
+		}
+		age /= 2
+	}
+	severity := api.Warning
+	if r.NewestFirst { // a backlog may be overtaken, and then refused
+		severity = api.Critical
+	}
+	d.addFinding(severity, fmt.Sprintf("%s accepts %s, but none that are %s old, although out_of_order_time_window is %s: %s",
+		r.Name, accepted, exactly(age), exactly(window), refusal),
+		"Give the storage that window, or write the storage's own value under remote_write.")
+}
