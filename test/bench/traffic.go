@@ -149,16 +149,23 @@ func runAtPace(connections, n, pace int, request func(i int)) {
 
 // sendUntilTaken sends one request again and again, until it is accepted or a minute has passed.
 func sendUntilTaken(s *harness.Stage, address string, body []byte) {
+	sendUntilTakenBy(s, client, address, body)
+}
+
+// sendUntilTakenBy is sendUntilTaken with another client, such as that of a network namespace.
+func sendUntilTakenBy(s *harness.Stage, from *http.Client, address string, body []byte) {
 	var last error
 	for deadline := time.Now().Add(expect.Patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if last = sendOnce(address, body); last == nil {
+		if last = sendOnceBy(from, address, body); last == nil {
 			return
 		}
 	}
 	s.Errorf("no acknowledgement: %v", last)
 }
 
-func sendOnce(address string, body []byte) error {
+func sendOnce(address string, body []byte) error { return sendOnceBy(client, address, body) }
+
+func sendOnceBy(from *http.Client, address string, body []byte) error {
 	req, err := http.NewRequest(http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -166,7 +173,7 @@ func sendOnce(address string, body []byte) error {
 	req.Header.Set("Content-Type", harness.ContentV1)
 	req.Header.Set("Content-Encoding", "snappy")
 	req.Header.Set("X-Prometheus-Remote-Write-Version", "0.1.0")
-	resp, err := client.Do(req)
+	resp, err := from.Do(req)
 	if err != nil {
 		return err
 	}

@@ -55,6 +55,20 @@ func newSpace(name string, addr netip.Addr, index int) (*Space, error) {
 	return s, nil
 }
 
+// CheckSpaces returns an error if this process may not make spaces.
+func CheckSpaces() error {
+	s, err := newSpace("a trial", netip.AddrFrom4([4]byte{10, 77, 0, 1}), 0)
+	if err == nil {
+		s.close()
+	}
+	return err
+}
+
+// Run runs a program in the namespace.
+func (s *Space) Run(program string, args ...string) error {
+	return s.runInside(func() error { return runProgram(program, args...) })
+}
+
 func (s *Space) close() {
 	for _, f := range []*os.File{s.tun, s.net} {
 		if f != nil {

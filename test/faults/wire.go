@@ -18,7 +18,13 @@ type Link struct {
 	Loss   float64 // share of packets that get lost, 0 to 1
 	Delay  time.Duration
 	Jitter time.Duration // longest random addition to Delay; packets stay in order
+	// BytesPerSecond is the speed of the link; zero: no limit. Its buffer holds the packets of bufferTime.
+	BytesPerSecond int
+	PacketMax      int // larger packets vanish without an ICMP message; zero: no limit
 }
+
+// bufferTime is how long a packet may wait for a link with a speed. Further packets are dropped.
+const bufferTime = 300 * time.Millisecond
 
 // queuePackets is the number of packets that can be on their way over a link. Further packets are dropped, as in any network.
 const queuePackets = 4096
@@ -39,6 +45,7 @@ type Wire struct {
 type linkQueue struct {
 	link  atomic.Pointer[Link]
 	queue chan packet
+	free  time.Time // when the link has sent the packets so far; only the reader of the sending space uses it
 }
 
 type packet struct {
@@ -128,7 +135,19 @@ func (w *Wire) queuePacket(l *linkQueue, data []byte) {
 	if link.Cut || link.Loss > 0 && w.randomFloat() < link.Loss {
 		return
 	}
-	due := time.Now().Add(link.Delay)
+	if link.PacketMax > 0 && len(data) > link.PacketMax {
+		return
+	}
+	due := time.Now()
+	if link.BytesPerSecond > 0 {
+		wait := max(l.free.Sub(due), 0)
+		if wait > bufferTime {
+			return
+		}
+		due = due.Add(wait + time.Duration(len(data))*time.Second/time.Duration(link.BytesPerSecond))
+		l.free = due
+	}
+	due = due.Add(link.Delay)
 	if link.Jitter > 0 {
 		due = due.Add(time.Duration(w.randomFloat() * float64(link.Jitter)))
 	}
