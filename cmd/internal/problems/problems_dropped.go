@@ -110,7 +110,7 @@ var dropProblems = []dropProblem{
 		action: "Correct the write_relabel_configs of this destination, and reload.",
 	}, {
 		reason: egress.DroppedRefused, text: "Samples that %s refused were dropped: they could not be kept as dead letters",
-		action: refusedAdvice + " If that list is empty, the storage has not named the series: see its log.",
+		action: refusedAdvice + " If that list is empty, the storage has not named the series; the storage's own log may.",
 	}, {
 		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
 		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",

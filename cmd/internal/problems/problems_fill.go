@@ -74,7 +74,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		if len(f.Strangers) > 0 {
 			p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later",
 				GroupText(f.Group), text.List(slices.Sorted(slices.Values(f.Strangers))), text.VerbForm(len(f.Strangers), "sends", "send"))
-			p.Action = "Give each server, shard or site a group of its own: highlander_group in the URL. If they are a pair, name " +
+			p.Action = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, name " +
 				"the label that tells them apart as replica in sources.labels."
 		} else if len(f.Lacks) == 0 {
 			p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored",
