@@ -270,24 +270,39 @@ func TestLateGroupIsNotMadeTooOld(t *testing.T) {
 	}
 }
 
-// A storage whose window is told gets no probe, and can take each request twice.
+// A storage whose window is told can take each request twice. It gets no probe for samples within the window. For older
+// ones it gets a few, because another site may have moved its clock.
 func TestToldWindowBoundsRequests(t *testing.T) {
-	const window = 5 * time.Minute
-	runWith(t, window.String(), kind{heads: 1, window: window, latency: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
-		r.destination.OutOfOrderWindow = window
-		r.backlog(200, source{group: "a", series: 100, shards: 1})
-		longest, fewest := time.Duration(0), 100
-		r.onRequest(func(n int, req *prompb.WriteRequest) fault {
-			samples := req.Timeseries[0].Samples
-			span := time.Duration(samples[len(samples)-1].Timestamp-samples[0].Timestamp) * time.Millisecond
-			longest, fewest = max(longest, span), min(fewest, len(req.Timeseries))
-			return fault{losesResponse: n%3 == 0}
+	const series = 100
+	for name, tt := range map[string]struct {
+		window, span time.Duration
+		probesMax    int
+	}{
+		"within the window": {window: 2 * time.Hour, span: 15 * time.Minute},
+		"before the window": {window: 5 * time.Minute, span: 150 * time.Second, probesMax: 10},
+	} {
+		runWith(t, name, kind{heads: 1, window: tt.window, latency: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
+			r.destination.OutOfOrderWindow = tt.window
+			r.backlog(200, source{group: "a", series: series, shards: 1})
+			longest, fewest, probes := time.Duration(0), series, 0
+			r.onRequest(func(n int, req *prompb.WriteRequest) fault {
+				samples := req.Timeseries[0].Samples
+				longest = max(longest, time.Duration(samples[len(samples)-1].Timestamp-samples[0].Timestamp)*time.Millisecond)
+				if len(req.Timeseries) == 1 {
+					probes++
+				} else {
+					fewest = min(fewest, len(req.Timeseries))
+				}
+				return fault{losesResponse: n%3 == 0}
+			})
+			r.lead()
+			r.finishWithAllDelivered()
+			expect.Equal(t, "longest span of a request", longest, tt.span)
+			if probes > tt.probesMax || fewest < series-min(probes, 1) { // a scout is one series of its request
+				t.Errorf("%d requests of one series; the smallest other has %d", probes, fewest)
+			}
 		})
-		r.lead()
-		r.finishWithAllDelivered()
-		expect.Equal(t, "longest span of a request", longest, window/2)
-		expect.Equal(t, "fewest series of a request", fewest, 100)
-	})
+	}
 }
 
 // Both groups get a cursor of their own at the beginning of a long backlog. The one that recovers first waits.
