@@ -40,7 +40,8 @@ func (t *Table) Compare(horizon int64) (list []Comparison) {
 				c.IsSmaller = true
 			}
 			if g.step.interval() > 0 {
-				c.StandbyLacks.add(g, t.sinceResumed(ofStandby), ofCurrent, horizon, t.clock)
+				// A lack lasts only as far as the standby has sent. Beyond that it is silent, as during a restart.
+				c.StandbyLacks.add(g, t.sinceResumed(ofStandby), ofCurrent, horizon, min(t.clock, t.sources[i].buffered))
 				// The log does not show what the current source scraped while it was a standby, nor a scrape that another
 				// source's has stood for.
 				ofCurrent.good = max(ofCurrent.good, t.since-g.interval()/2)

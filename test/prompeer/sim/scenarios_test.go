@@ -247,6 +247,11 @@ var ofSites = map[string]scenario{
 		g := w.addPair(1, apps(6, 30*time.Second)...)
 		w.script = func() { w.restartServer(w.standbyOf(g), 3*time.Minute) }
 	},
+	"the standby restarts beside a target with a long interval": func(w *world, _ *setup) {
+		slow := apps(7, 4*usual)[6]
+		g := w.addPair(1, append(apps(6, usual), slow)...)
+		w.script = func() { repeat(3, 207*time.Second, func() { w.restartServer(w.standbyOf(g), 29*time.Second) }) }
+	},
 	"a healthy pair federates a server that scrapes less often": func(w *world, _ *setup) {
 		federation := newFederation(usual)
 		federation.upstream.interval = 2 * usual
