@@ -79,7 +79,7 @@ remote_write: []
 #    send_native_histograms: true
 #    metadata_config: {send: true}
 #    accepts_repeats: auto          # true or false: whether the storage accepts old samples twice; auto: test it
-#    out_of_order_time_window:      # the storage's own, such as 12h or 0s; saves a test of repeats
+#    out_of_order_time_window:      # the storage's own, such as 12h or 0s; it is checked
 #    tenant_header: ""              # the header for the tenant, such as THANOS-TENANT; by default the one that the sender used
 #    newest_first: false            # after an outage, new samples overtake the backlog; needs that window, or VictoriaMetrics
 #    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes

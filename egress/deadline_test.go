@@ -34,8 +34,9 @@ func TestDeadline(t *testing.T) {
 		expect.Equal(t, "deadline in the status", statusOf(e, "lts").Deadline, 110*time.Second)
 		c.scrapeFor(15*time.Second, series)
 		s.check(t, 8*50)
-		expect.Equal(t, "requests", s.requests(), 1)
+		expect.Equal(t, "requests", s.requests(), 2)
 		expect.Equal(t, "series in the request", s.writes[0].counts.Series, 50)
+		expect.Equal(t, "samples in the check of the window", s.writes[1].counts.Samples(), 1)
 	})
 	run(t, "a new leader keeps the deadline of the first batch", func(t *testing.T) {
 		c, s := newRig(t, nil)

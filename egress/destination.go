@@ -109,7 +109,7 @@ func (t *target) newClaim(now func() time.Time) *probe.Claim {
 	if t.OutOfOrderWindow <= 0 {
 		return nil
 	}
-	return &probe.Claim{Window: t.OutOfOrderWindow, IsOneDatabase: t.client.HasOwnTenant(), IsEager: t.NewestFirst, Now: now}
+	return &probe.Claim{Window: t.OutOfOrderWindow, IsOneDatabase: t.client.HasOwnTenant(), Now: now}
 }
 
 func (d *Destination) newClient(

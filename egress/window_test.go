@@ -186,6 +186,16 @@ func TestClaimedWindowIsChecked(t *testing.T) {
 		expect.Equal(t, "jumps", r.jumps(), 0)
 		r.finishWithAll(t)
 	})
+	run(t, "also without newest_first, because regrouping rests on it", func(t *testing.T) {
+		r := newRemote(t, 0, func(r *remote) { r.to.NewestFirst = false })
+		r.runFor(time.Minute)
+		r.expectRefusal(t, "out of order sample")
+		r.outage(20 * time.Minute)
+		r.finishWithAll(t)
+		for _, w := range r.storage.writes {
+			expect.Equal(t, "samples of a request, one for each series", w.counts.Samples(), uint64(w.counts.Series))
+		}
+	})
 	run(t, "a storage that is set right is believed again", func(t *testing.T) {
 		r := newRemote(t, 0, nil)
 		r.runFor(time.Minute)

@@ -27,7 +27,6 @@ const (
 type Claim struct {
 	Window        time.Duration
 	IsOneDatabase bool // the destination does not separate tenants
-	IsEager       bool // each database is checked once as soon as that is possible
 	Now           func() time.Time
 
 	mu        sync.Mutex
@@ -98,7 +97,7 @@ func (c *Claim) NoteDelivered(r *payload.Request) {
 	}
 	d := c.databases[c.keyOf(r.Tenant)]
 	if d == nil {
-		d = &database{newest: math.MinInt64, isDue: c.IsEager}
+		d = &database{newest: math.MinInt64, isDue: true} // the first check goes as soon as there is a witness
 		c.databases[c.keyOf(r.Tenant)] = d
 	}
 	now := c.Now().UnixMilli()
