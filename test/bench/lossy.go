@@ -19,11 +19,13 @@ type lossyRow struct {
 	title, aim string
 	loss       float64
 	packetMax  int
+	isVictoria bool // the storage takes zstd from highlander too
 }
 
 var lossyRows = []lossyRow{
 	{title: "1 % packet loss", loss: 0.01, aim: "3 times vmagent; 0"},
 	{title: "5 % packet loss", loss: 0.05, aim: "3 times vmagent; 0"},
+	{title: "1 % packet loss, to VictoriaMetrics", loss: 0.01, isVictoria: true, aim: "3 times vmagent; 0"},
 	{title: "packets over 1,300 bytes vanish", packetMax: 1300, aim: "delivery"},
 }
 
@@ -43,13 +45,14 @@ func measureLossyLink(s *harness.Stage, o options) {
 			isFilled := sync.OnceFunc(filled.Done)
 			defer isFilled()
 			harness.OnStage(func(s *harness.Stage) {
-				run := startLossyRun(s, programs[i%len(programs)], o.congestion)
+				row := lossyRows[i/len(programs)]
+				run := startLossyRun(s, row, programs[i%len(programs)], o.congestion)
 				for _, body := range load.backlog {
 					sendUntilTakenBy(s, run.client, run.write, body)
 				}
 				isFilled()
 				filled.Wait() // filling takes all of the CPU
-				cells[i] = run.catchUp(lossyRows[i/len(programs)], load, o.link)
+				cells[i] = run.catchUp(row, load, o.link)
 			})
 		})
 	}
@@ -78,9 +81,10 @@ type lossyRun struct {
 	node   *harness.Node // nil for vmagent
 }
 
-// startLossyRun starts a program with its defaults, behind a link that is down. Only vmagent may send zstd.
-func startLossyRun(s *harness.Stage, program, congestion string) *lossyRun {
-	r := &lossyRun{s: s, wire: newNetwork(s, congestion, "site", "storage"), sink: newWindowSink(program == "vmagent")}
+// startLossyRun starts a program with its defaults, behind a link that is down. vmagent may always send zstd.
+func startLossyRun(s *harness.Stage, row lossyRow, program, congestion string) *lossyRun {
+	r := &lossyRun{s: s, wire: newNetwork(s, congestion, "site", "storage"), sink: newWindowSink(row.isVictoria || program == "vmagent")}
+	r.sink.isVictoria = row.isVictoria
 	site := r.wire.Space("site")
 	r.wire.Split("site")
 	r.client = site.Client()
