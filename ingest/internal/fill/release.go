@@ -62,7 +62,9 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 		return false
 	}
 	mayWait := overdue < horizon.Usual-horizon.Retried+interval
-	if mayWait && !t.isReplica(from) && !t.isStranger(from) { // it is too early to tell
+	isTooEarlyToTell := mayWait && !t.isReplica(from) && !t.isStranger(from)
+	// Without `up` that takes a minute, whatever the interval. A target that only this source has is filled either way.
+	if isTooEarlyToTell && (t.HasTargets() || !t.isLooseTargetLacked(r, h)) {
 		return false
 	}
 	if !r.has(isScraped) { // its `up` may have come since
