@@ -355,9 +355,18 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 		}
 		return a, err
 	}
-	other, err := s.Lookout.Neighbour(ctx, q)
-	if err == nil && other != nil && s.Queue.PauseOf(other.Tenant) == 0 {
-		_, err = try(other)
+	tryOtherGroup := func() error {
+		other, err := s.Lookout.Neighbour(ctx, q)
+		if err == nil && other != nil && s.Queue.PauseOf(other.Tenant) == 0 {
+			_, err = try(other)
+		}
+		return err
+	}
+	// Refused repeats end within the same series. Another group's sample may be hours ahead, and make the backlog too old.
+	isOwnFirst := reach == probe.Stepping
+	var err error
+	if !isOwnFirst {
+		err = tryOtherGroup()
 	}
 	if err != nil || s.Evidence.HasProofAfter(since) {
 		return false, err
@@ -373,5 +382,8 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 		}
 		return err == nil && isRefused(a)
 	})
+	if isOwnFirst && err == nil && errLog == nil && !s.Evidence.HasProofAfter(since) {
+		err = tryOtherGroup()
+	}
 	return isMore, errors.Join(err, errLog)
 }
