@@ -59,6 +59,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 		return a, ErrOnlyV1
 	case !verdict.IsFailure(a) && samples > 0:
 		s.noteVerdict(p, a, began)
+		s.noteExemplars(r, a)
 	case verdict.IsFailure(a) && inRow != nil:
 		*inRow = s.noteFailure(p, a, began)
 	}

@@ -290,7 +290,7 @@ func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time
 func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a client.Answer) payload.Division {
 	r := p.request
 	if v.Action == verdict.Strip {
-		s.strip(r, a)
+		s.strip(r)
 		return r.Whole()
 	}
 	if in == nil {

@@ -15,11 +15,15 @@ type uncovered struct {
 }
 
 // strip takes exemplars and metadata out of a request that was not accepted with them.
-func (s *Sender) strip(r *payload.Request, a client.Answer) {
-	exemplars := r.Counts().Exemplars
+func (s *Sender) strip(r *payload.Request) {
+	s.Metrics.exemplars.Add(float64(r.Counts().Exemplars))
 	r.RemoveExtras()
-	s.Metrics.exemplars.Add(float64(exemplars))
-	isAboutExemplars := exemplars > 0 && a.Outcome == client.Refused && strings.Contains(a.Text, "exemplar")
+}
+
+// noteExemplars learns from a response whether the storage refuses the lane's exemplars. That must be known before the
+// request makes room for the next one.
+func (s *Sender) noteExemplars(r *payload.Request, a client.Answer) {
+	isAboutExemplars := a.Outcome == client.Refused && strings.Contains(a.Text, "exemplar") && r.Counts().Exemplars > 0
 	if !isAboutExemplars || !s.Lookout.Lane.IsBehindLive() {
 		return
 	}
