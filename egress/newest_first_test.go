@@ -173,7 +173,7 @@ func TestNewestFirst(t *testing.T) {
 		s.runFor(20 * time.Minute)
 		expect.Equal(t, "parts", s.parts(), 1)
 		expect.Equal(t, "fresh", s.isFresh(), true)
-		s.runFor(30 * time.Minute)
+		s.runFor(35 * time.Minute) // until even the last sample of the outage is nine tenths of the window old
 		expect.Equal(t, "fresh at the edge of the window", s.isFresh(), false)
 		s.failure.Store(nil)
 		s.finish(t, 0)
