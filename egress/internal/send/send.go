@@ -207,7 +207,7 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 			return r.Whole(), nil
 		}
 		f.Request = in.Shape
-		if a.Reason == client.TooOld || a.Reason == client.OutOfOrder {
+		if verdict.IsForWindow(a) {
 			s.Claim.Doubt(r.Tenant, r.Counts().MinTime)
 		}
 		if in.Shape.HasRepeats && r.Span() > 0 && p.state.IsUncertain && a.Reason.AboutTime() {

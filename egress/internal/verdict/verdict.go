@@ -148,14 +148,14 @@ func Decide(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Count, Delivered: a.Written, Reason: payload.DroppedRefused}
 	}
 	v := afterRefusal(s, f, a)
-	if v.Reason != "" && f.IsOwed && isForWindow(a) {
+	if v.Reason != "" && f.IsOwed && IsForWindow(a) {
 		v.Reason = string(client.TooOld) // so the log holds them for a replay
 	}
 	return v
 }
 
-// isForWindow says whether a larger out-of-order window would end a refusal.
-func isForWindow(a client.Answer) bool {
+// IsForWindow says whether a larger out-of-order window would end a refusal.
+func IsForWindow(a client.Answer) bool {
 	return a.Reason == client.TooOld || a.Reason == client.OutOfOrder
 }
 
@@ -243,7 +243,7 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Count, Delivered: a.Written, Reason: reasonFor(s, a)}
 	case !isLate && r.HasExtras:
 		return Verdict{Action: Strip}
-	case isForWindow(a) && r.IsMixed && (f.IsBehindLive || !a.Partial): // a window may cover only the floats
+	case IsForWindow(a) && r.IsMixed && (f.IsBehindLive || !a.Partial): // a window may cover only the floats
 		return Verdict{Action: SplitByKind}
 	case needsProof && (r.Pieces == 1 || !r.HasRepeats):
 		return Verdict{Action: Prove}
