@@ -35,7 +35,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 		return trueEnd
 	case next != nil || sc == nil:
 	case isOwn && (t.isGone(r) || t.held.samples[r.held].time == h.time), // neither a fill nor the source itself goes on
-		!isOwn && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from)):
+		!isOwn && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from) && !t.hasTakenEnd(r, h, nil)):
 		return endAtLast
 	}
 	return falseEnd

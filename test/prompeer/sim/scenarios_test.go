@@ -291,6 +291,20 @@ var ofSites = map[string]scenario{
 		}
 		w.addPair(1, targets...)
 	},
+	"pods are deleted while the current one of three servers restarts": func(w *world, _ *setup) {
+		targets := apps(3, time.Minute)
+		for i := range 8 {
+			pod := newPod(fmt.Sprint("p", i), "old", time.Minute)
+			pod.deleted = 200*time.Second + time.Duration(i)*3*time.Second
+			targets = append(targets, pod)
+		}
+		g := w.addPair(4, targets...)
+		w.addServer(g, "c", false)
+		w.script = func() {
+			time.Sleep(100 * time.Second)
+			w.restartServer(w.currentOf(g), 12*time.Second)
+		}
+	},
 	"a gauge is named like a counter": func(w *world, _ *setup) {
 		w.addPair(1, &target{job: "db", instance: "db", interval: usual, hasCountGauge: true})
 	},
