@@ -60,8 +60,13 @@ func (f *fills) load(g *groupFills, next *unreadRequest) bool {
 	rq, err := f.decode(g.id, next.source, next.item)
 	if err == nil { // an unreadable request has no fills; a backfill would report it
 		next.rq, next.body = rq, f.bodyOf(rq)
+		f.l.tracker.NoteBuffered(g.id, next.source, rq.scan.Counts.Samples(), next.item.Size(), f.ageOf(next.item))
 	}
 	return !errors.Is(err, errOverloaded)
+}
+
+func (f *fills) ageOf(it *standby.Item) time.Duration {
+	return f.l.tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived))
 }
 
 func (r *unreadRequest) release() {
@@ -74,7 +79,7 @@ func (r *unreadRequest) release() {
 func (f *fills) hold(g *groupFills, next *unreadRequest) {
 	at := readPosition{arrived: next.item.Arrived}
 	if next.rq != nil {
-		g.table.Hold(next.body, next.source, next.item, f.l.tracker.ArrivalTime().Sub(time.UnixMicro(at.arrived)))
+		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
 		if newest, isBelieved := next.body.Counts.BelievedTime(next.body.Believed); isBelieved {
 			at.newest = newest
 		}

@@ -143,15 +143,25 @@ func (m *metadataStreak) isTooLong(now time.Time) bool {
 	return m.requests == 0 && !m.since.IsZero() && now.Sub(m.since) >= metadataOnlyMax
 }
 
-// rateEstimate estimates how many samples a source sends per second. It knows the size of all bodies of about the last minute. Only some
-// bodies are decoded, and show how many samples a byte holds.
+// rateEstimate estimates how many samples a source sends per second. It knows the size of all bodies of about the last minute. The
+// bodies that are decoded show how many samples a byte holds. If all are, the result is exact.
 type rateEstimate struct {
 	sum     float64 // size of the received bodies in bytes; older bodies count less
 	at      time.Time
 	since   time.Time
-	density float64 // samples per byte; 0: not known yet
-	// isDensityStale says that density is from before since, when the bodies were probably fuller.
-	isDensityStale bool
+	decoded decodedSums
+}
+
+// decodedSums adds up the bodies that were decoded. A mean of their ratios would give a small body, which compresses
+// badly, as much weight as a full one.
+type decodedSums struct {
+	samples, bytes float64
+	at             time.Time // the arrival of the newest body; older ones count less
+}
+
+// weightAfter returns how much a body still counts some time after its arrival.
+func weightAfter(age time.Duration) float64 {
+	return math.Exp(-max(0, age.Seconds()) / paceHorizon.Seconds())
 }
 
 func (f *rateEstimate) addBytes(now time.Time, bytes int) {
@@ -169,7 +179,7 @@ func (f *rateEstimate) addBytes(now time.Time, bytes int) {
 
 // decayedSum returns the value of sum at a later time, when its bytes count less.
 func (f *rateEstimate) decayedSum(now time.Time) float64 {
-	return f.sum * math.Exp(-max(0, now.Sub(f.at).Seconds())/paceHorizon.Seconds())
+	return f.sum * weightAfter(now.Sub(f.at))
 }
 
 // skipUntil leaves the time before until out of the estimate, because no request could arrive in that time.
@@ -182,21 +192,28 @@ func (f *rateEstimate) skipUntil(until time.Time) {
 // restart counts bytes from a time on, unless it waits for a later one. It keeps the samples per byte until then.
 func (f *rateEstimate) restart(from time.Time) {
 	if from.After(f.since) {
-		f.sum, f.since, f.at, f.isDensityStale = 0, from, from, true
+		f.sum, f.since, f.at = 0, from, from
 	}
 }
 
-// noteSamplesPerByte updates the samples per byte from a decoded body. It ignores bodies without samples.
-func (f *rateEstimate) noteSamplesPerByte(samples uint64, bytes int, now time.Time) {
+// noteSamplesPerByte notes a decoded body. It ignores bodies without samples.
+func (f *rateEstimate) noteSamplesPerByte(samples uint64, bytes int, arrived time.Time) {
 	if bytes == 0 || samples == 0 {
 		return
 	}
-	seen := float64(samples) / float64(bytes)
-	if f.density == 0 || f.isDensityStale && now.After(f.since) {
-		f.density, f.isDensityStale = seen, false
+	d := &f.decoded
+	// The bodies from before a restart were probably fuller. They count only until there is a later one.
+	switch wasRestarted := d.at.Before(f.since); {
+	case wasRestarted && !arrived.Before(f.since):
+		*d = decodedSums{}
+	case !wasRestarted && arrived.Before(f.since):
 		return
 	}
-	f.density += 0.2 * (seen - f.density)
+	kept := weightAfter(arrived.Sub(d.at))
+	added := weightAfter(d.at.Sub(arrived))
+	d.samples = kept*d.samples + added*float64(samples)
+	d.bytes = kept*d.bytes + added*float64(bytes)
+	d.at = latestTime(d.at, arrived)
 }
 
 // samplesPerSecond returns the estimated samples per second, or NaN until the source has sent for paceKnown.
@@ -206,7 +223,7 @@ func (f *rateEstimate) samplesPerSecond(now time.Time) float64 {
 	}
 	// Old bytes count less and less. So after a time t, sum has reached only the part 1-e^(-t/horizon) of its final value.
 	open := paceHorizon.Seconds() * (1 - math.Exp(-now.Sub(f.since).Seconds()/paceHorizon.Seconds()))
-	return f.decayedSum(now) * f.density / open
+	return f.decayedSum(now) * f.decoded.samples / max(f.decoded.bytes, 1) / open
 }
 
 // gainSlack is how much a source's lag must decrease to show that the source catches up, in milliseconds. Smaller changes are normal.

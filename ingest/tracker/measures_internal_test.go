@@ -80,6 +80,38 @@ func TestRateEstimate(t *testing.T) {
 	}
 }
 
+func TestRateIsRightForBodiesOfDifferentSizes(t *testing.T) {
+	var f rateEstimate
+	now := begin
+	for range 60 { // 1010 samples a second, of which ten are in a body that compresses badly
+		for _, body := range []struct{ samples, bytes int }{{1000, 10_000}, {10, 1000}} {
+			f.addBytes(now, body.bytes)
+			f.noteSamplesPerByte(uint64(body.samples), body.bytes, now)
+			now = now.Add(time.Second / 2)
+		}
+	}
+	if rate := f.samplesPerSecond(now); !(rate >= 990 && rate <= 1030) {
+		t.Errorf("rate %v, want about 1010", rate)
+	}
+}
+
+func TestRateForgetsTheBodiesOfCatchingUp(t *testing.T) {
+	var f rateEstimate
+	f.addBytes(begin, 100_000)
+	f.noteSamplesPerByte(50_000, 100_000, begin)
+	now := begin.Add(time.Second)
+	f.restart(now)
+	for range 30 {
+		f.addBytes(now, 1000)
+		f.noteSamplesPerByte(200, 1000, now)
+		f.noteSamplesPerByte(50_000, 100_000, begin) // a table of fills reads the old body again
+		now = now.Add(time.Second)
+	}
+	if rate := f.samplesPerSecond(now); !(rate >= 190 && rate <= 210) {
+		t.Errorf("rate %v, want about 200", rate)
+	}
+}
+
 // A source that catches up is told apart from one that stays behind.
 func TestCatchingUpDiffersFromLagging(t *testing.T) {
 	for name, tt := range map[string]struct {

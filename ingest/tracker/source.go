@@ -70,10 +70,13 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 // NeedsBodyCheck says whether the next body of a standby must be decoded, to see how new its samples are. That is so about twice in the
 // shorter one of preempt_after and failover_timeout: a standby without newer samples does not take over. Only a body with newer samples
 // counts as a check. Otherwise metadata, old samples or unreadable bodies could hide the new samples of the source.
+//
+// Each body is decoded while the source seems to send more than the current one, because a few bodies give only a rough rate.
 func (s *Source) NeedsBodyCheck() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
-	return !s.wrongSince.IsZero() || !s.group.deps.Now().Before(s.nextBodyCheck)
+	isInDoubt := !s.wrongSince.IsZero() || !s.fullerSince.IsZero()
+	return isInDoubt || !s.group.deps.Now().Before(s.nextBodyCheck)
 }
 
 // SetReadable notes that the source has sent a valid body. From then on it may become current.
@@ -236,4 +239,13 @@ func (s *Source) believedLag(current *Source) time.Duration {
 		least += min(current.lag, 0)
 	}
 	return max(s.lag, least)
+}
+
+// NoteBuffered notes the size of a standby's request that was decoded some time after its arrival.
+func (t *Tracker) NoteBuffered(id fsm.GroupID, source string, samples uint64, bytes int, age time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.findSource(id, source); s != nil {
+		s.flow.noteSamplesPerByte(samples, bytes, t.deps.Now().Add(-age))
+	}
 }

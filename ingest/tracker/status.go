@@ -67,11 +67,6 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 const (
 	// A current source is partial if its samples per second are below partialRatio times those of a standby.
 	partialRatio = 0.9
-	// partialRateMin is how many samples per second it must lack for that. A standby's rate is estimated from the sizes of
-	// its requests, which is rough for a handful of series.
-	partialRateMin = 0.5
-	// Below clearRatio, that does not explain it.
-	clearRatio = 0.8
 	// smallRatio is the same for a current source that is replaced. It leaves a margin below fsm.EnoughShare.
 	smallRatio = 0.4
 	// swingRatio is how far the ratio may rise in between.
@@ -109,7 +104,7 @@ func (g *group) compareRates(current string) {
 	for name, s := range g.sources {
 		isStandby := name != current && !s.neverCurrent
 		rate := s.samplesPerSecond() // each comparison is false if a rate is not known (NaN)
-		isFuller := reference < partialRatio*rate && rate-reference >= partialRateMin || reference < clearRatio*rate
+		isFuller := reference < partialRatio*rate
 		keepSince(&s.fullerSince, isStandby && !s.freshSince.IsZero() && !s.isSilent(now) && isFuller, now)
 		// With few targets and long intervals, rates swing, and a standby is behind for a part of each round. So is one
 		// whose clock is.
