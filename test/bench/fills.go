@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -201,29 +200,5 @@ func measureSingleSource(s *harness.Stage, o options) {
 			})
 		}
 		fmt.Printf("a single source at 100,000 samples/s: CPU against %s (%.3f cores): %.2f, aim 1.0\n", name, cpu[0], cpu[1]/cpu[0])
-	}
-}
-
-// measurePairAgainstRelease compares the CPU time for a healthy pair with that of release 1.1.0.
-func measurePairAgainstRelease(s *harness.Stage, o options) {
-	release := harness.ReleaseBinary(s, harness.Release110)
-	for _, byLabels := range []bool{false, true} {
-		var ratios []float64
-		for range o.rounds {
-			var cpu [2]float64
-			for i, program := range []string{release, ""} {
-				onOwnStage(s, func(s *harness.Stage) {
-					_, sys := startOneNode(s, func(n *harness.Node) {
-						withFills(true)(n)
-						n.Program = cmp.Or(program, n.Program)
-					})
-					cpu[i] = sendNamedFleets(s, sys, 100_000, 5*time.Second, byLabels, []string{"a", "b"}).cpu
-				})
-			}
-			ratios = append(ratios, cpu[1]/cpu[0])
-		}
-		slices.Sort(ratios)
-		fmt.Printf("a pair at 2 × 100,000 samples/s, named by labels: %t: CPU against 1.1.0: %.2f of %.2f, aim 0.9\n",
-			byLabels, ratios[len(ratios)/2], ratios)
 	}
 }

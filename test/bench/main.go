@@ -71,7 +71,7 @@ func main() {
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
-				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstRelease, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
+				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstReleases, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
 				"lossy": measureLossyLink, "apart": measureNodesApart}[scenario]
 			if !ok {
 				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy or apart", scenario)
