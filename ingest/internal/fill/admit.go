@@ -251,7 +251,10 @@ func (t *Table) endOfStandIns(g *target, own *scrape) int64 {
 func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 	g := &t.targets.list[r.target]
 	last := g.before(own.time, isTaken)
-	if last == nil || last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
+	if last == nil {
+		return t.hasSeriesAheadOfUp(g, own)
+	}
+	if last.state != good || r.isLive() && r.last <= last.time || t.isSuperseded(g, own) {
 		return false
 	}
 	began := own.time
@@ -269,6 +272,13 @@ func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 		at = next.time
 	}
 	return false
+}
+
+// hasSeriesAheadOfUp says whether the current source has sent samples of a new target from before a scrape, but no `up`
+// yet. The shard of `up` will show to which scrapes they belong.
+func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
+	isUnplaced := func(sc scrape) bool { return sc.source == t.current && !sc.has(isReal) }
+	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
 }
 
 // judgeWithoutStandbys is judgeOwn for a group that gets no fills at the moment.

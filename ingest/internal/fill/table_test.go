@@ -28,6 +28,58 @@ func scrape(t *testing.T, n int, at int64) fill.Body {
 	return fill.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{}), Believed: at}
 }
 
+// shard returns a request with a sample of one metric of a pod, for each time.
+func shard(t *testing.T, metric string, value float64, times ...int64) fill.Body {
+	var req prompb.WriteRequest
+	for _, at := range times {
+		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
+			Labels:  []prompb.Label{{Name: "__name__", Value: metric}, {Name: "instance", Value: "pod"}, {Name: "job", Value: "app"}},
+			Samples: []prompb.Sample{{Timestamp: at, Value: value}},
+		})
+	}
+	scan := &wire.Request{MaxStored: wire.Unbounded}
+	expect.NoError(t, scan.Scan(expect.Value(req.Marshal()), wire.V1, wire.Labels{}))
+	return fill.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{}), Believed: 1000 * interval}
+}
+
+// rounds returns the times of a server's scrapes, from one round to another.
+func rounds(first, last, offset int64) (times []int64) {
+	for round := first; round <= last; round++ {
+		times = append(times, round*interval+offset)
+	}
+	return times
+}
+
+// Both servers catch up after an outage, during which the pod began. It was not ready at first, and one of its series began
+// later than the others.
+func TestNewTargetKeepsItsSamplesIfTheShardOfUpComesLast(t *testing.T) {
+	const standbyOffset = 8000
+	var memory fill.Memory
+	memory.SetMax(64 << 20)
+	table := fill.New(&memory, "a", 0)
+	defer table.Close()
+	admit := func(metric string, first int64) {
+		body := shard(t, metric, 1, rounds(first, 20, 0)...)
+		table.Inspect(body)
+		result := expect.Value(table.Admit(body, true))
+		expect.Equal(t, "samples that are left out of "+metric, result.LeftOut, 0)
+	}
+	hold := func(metric string, first int64) {
+		table.Hold(shard(t, metric, 1, rounds(first, 20, standbyOffset)...), "b", &standby.Item{}, 0)
+	}
+
+	admit("early", 10)
+	table.Hold(shard(t, "up", 0, rounds(7, 8, standbyOffset)...), "b", &standby.Item{}, 0)
+	hold("up", 10)
+	hold("early", 10)
+	hold("usual", 10)
+	table.Hold(shard(t, "gone", 1, rounds(10, 15, standbyOffset)...), "b", &standby.Item{}, 0)
+	hold("late", 16)
+	admit("late", 16)
+	admit("up", 10)
+	admit("usual", 10)
+}
+
 // The lists of so many series lie outside the heap. They keep their contents when they grow and when they are compacted.
 func TestLargeTableGrowsAndShrinks(t *testing.T) {
 	const all, staying = 80_000, 40_000
