@@ -50,7 +50,7 @@ func TestHealthyPairWithUnevenRequestsIsNotPartial(t *testing.T) {
 	runFills(t, "with fills", 1, test)
 }
 
-func TestCoverageIsExactWithFills(t *testing.T) {
+func TestCoverageCountsEveryRequestWithFills(t *testing.T) {
 	for name, arrange := range map[string]func([][]byte){
 		"the full request comes first": func([][]byte) {},
 		"the full request comes last":  slices.Reverse[[][]byte],

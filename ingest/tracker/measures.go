@@ -144,7 +144,7 @@ func (m *metadataStreak) isTooLong(now time.Time) bool {
 }
 
 // rateEstimate estimates how many samples a source sends per second. It knows the size of all bodies of about the last minute. The
-// bodies that are decoded show how many samples a byte holds. If all are, the result is exact.
+// bodies that are decoded show how many samples a byte holds. The more of them, the better the estimate.
 type rateEstimate struct {
 	sum     float64 // size of the received bodies in bytes; older bodies count less
 	at      time.Time
