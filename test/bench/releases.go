@@ -30,7 +30,7 @@ func measurePairAgainstReleases(s *harness.Stage, o options) {
 		cores := make([][]float64, len(programs))
 		for round := range o.rounds {
 			for turn := range programs {
-				i := (round + turn) % len(programs) // no program always follows the same one
+				i := (round + turn) % len(programs) // no program is always the first of its round
 				cores[i] = append(cores[i], coresForPair(s, programs[i], byLabels))
 			}
 		}

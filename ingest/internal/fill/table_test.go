@@ -14,6 +14,13 @@ import (
 
 const interval = 15_000
 
+// bodyOf scans a request. Sample times up to believed count.
+func bodyOf(t *testing.T, req *prompb.WriteRequest, believed int64) fill.Body {
+	scan := &wire.Request{MaxStored: wire.Unbounded}
+	expect.NoError(t, scan.Scan(expect.Value(req.Marshal()), wire.V1, wire.Labels{}))
+	return fill.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{}), Believed: believed}
+}
+
 // scrape returns a request with one sample of each series from 0 to n.
 func scrape(t *testing.T, n int, at int64) fill.Body {
 	var req prompb.WriteRequest
@@ -23,9 +30,7 @@ func scrape(t *testing.T, n int, at int64) fill.Body {
 			Samples: []prompb.Sample{{Timestamp: at, Value: 1}},
 		})
 	}
-	scan := &wire.Request{MaxStored: wire.Unbounded}
-	expect.NoError(t, scan.Scan(expect.Value(req.Marshal()), wire.V1, wire.Labels{}))
-	return fill.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{}), Believed: at}
+	return bodyOf(t, &req, at)
 }
 
 // shard returns a request with a sample of one metric of a pod, for each time.
@@ -37,9 +42,7 @@ func shard(t *testing.T, metric string, value float64, times ...int64) fill.Body
 			Samples: []prompb.Sample{{Timestamp: at, Value: value}},
 		})
 	}
-	scan := &wire.Request{MaxStored: wire.Unbounded}
-	expect.NoError(t, scan.Scan(expect.Value(req.Marshal()), wire.V1, wire.Labels{}))
-	return fill.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{}), Believed: 1000 * interval}
+	return bodyOf(t, &req, 1000*interval)
 }
 
 // rounds returns the times of a server's scrapes, from one round to another.
