@@ -146,7 +146,6 @@ func (d *Dialer) Dial(ctx context.Context, t Peer, stream Stream) (net.Conn, err
 	var failures []error
 	for range addresses {
 		a := <-attempts
-		startOthers()
 		var refused *RefusedError
 		switch {
 		case answer != nil && a.err == nil:
@@ -155,6 +154,7 @@ func (d *Dialer) Dial(ctx context.Context, t Peer, stream Stream) (net.Conn, err
 			answer = &a
 			end()
 		}
+		startOthers() // after end, so that no other address is dialled once the node has answered
 		if a.address == t.Address || a.address == addresses[0] { // other nodes answer at the other addresses, which explains nothing
 			failures = append(failures, a.err)
 		}
