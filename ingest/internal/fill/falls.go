@@ -77,3 +77,9 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 	}
 	return g.judgeFall(h.reading(), *next, usedReset) > fallByReset
 }
+
+// mayProveGauge says whether a held sample of a taken scrape would fall, in a series that may be a gauge. The sample
+// before it may have been a spike, which the current source's next one will show.
+func (t *Table) mayProveGauge(r *row, h *held, sc *scrape) bool {
+	return r.has(mayBeGauge) && sc.verdict == taken && r.hasValueOf(t.current) && t.fallFromLog(r, h.reading()) > fallByReset
+}

@@ -87,7 +87,7 @@ func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
 		t.judgeBefore(g, h.time+1)
 	}
 	mayWait = mayWait && !t.isGone(r)
-	if mayWait && from != t.current && t.isLate(r, sc) {
+	if mayWait && from != t.current && (t.isLate(r, sc) || t.mayProveGauge(r, h, sc)) {
 		return false
 	}
 	isNeeded := t.isNeeded(r, h, nil)

@@ -67,4 +67,16 @@ var known = []knownFault{
 			})
 		},
 	},
+	{
+		// A gauge named like a counter has not fallen yet, and the last scrape of a hole has its spike. That looks like a
+		// wrong clock, so the spike is not filled.
+		name: "first-spike-ends-a-hole", issue: 43,
+		scenario: "a gauge that is named like a counter has its first spike as a hole ends",
+		explains: func(_ *view, f failure) bool {
+			if !f.is(kindHole) || f.target.onlySpike == 0 {
+				return false
+			}
+			return f.sample.series.kind == gauge && f.sample.value == spikeValue && f.target.isSpiking(f.at)
+		},
+	},
 }

@@ -308,6 +308,32 @@ var ofSites = map[string]scenario{
 	"a gauge is named like a counter": func(w *world, _ *setup) {
 		w.addPair(1, &target{job: "db", instance: "db", interval: usual, hasCountGauge: true})
 	},
+	"a gauge that is named like a counter has its first spike just before a hole": func(w *world, _ *setup) {
+		const holeBegins = 3 * time.Minute
+		targets := apps(12, usual)
+		for _, t := range targets {
+			t.hasCountGauge = true
+			t.onlySpike = holeBegins - spikeLength
+		}
+		g := w.addPair(1, targets...)
+		w.script = func() {
+			time.Sleep(holeBegins - w.now())
+			w.cannotReach(w.currentOf(g), 3*usual, targets...)
+		}
+	},
+	"a gauge that is named like a counter has its first spike as a hole ends": func(w *world, _ *setup) {
+		const holeBegins = 3 * time.Minute
+		targets := apps(12, usual)
+		for _, t := range targets {
+			t.hasCountGauge = true
+			t.onlySpike = holeBegins + 3*usual - spikeLength
+		}
+		g := w.addPair(1, targets...)
+		w.script = func() {
+			time.Sleep(holeBegins - w.now())
+			w.cannotReach(w.currentOf(g), 3*usual, targets...)
+		}
+	},
 	"both servers fail one scrape of 5 s, with default queues": func(w *world, _ *setup) {
 		g := w.addPair(4, apps(6, 5*time.Second)...)
 		w.script = func() {

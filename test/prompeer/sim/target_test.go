@@ -85,6 +85,8 @@ type target struct {
 	isGateway     bool
 	hasCountGauge bool // it has a gauge with the name of a counter
 	width         int  // number of further gauges
+	// onlySpike is when that gauge has its one spike; 0: it has many.
+	onlySpike time.Duration
 	// A pod exists from born until deleted; 0 stands for always. It still responds for grace after that.
 	born, deleted, grace time.Duration
 
@@ -141,6 +143,12 @@ func (t *target) eventsAt(at time.Duration) float64 {
 	return float64((at - since) / (10 * time.Millisecond))
 }
 
+// The spikes of a gauge that is named like a counter.
+const (
+	spikeLength = 6 * time.Second
+	spikeValue  = 12
+)
+
 // read returns the target's response at a moment, or false if the target is down.
 func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 	t.mu.Lock()
@@ -169,8 +177,8 @@ func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 	if t.hasCountGauge {
 		// It is steady but for short spikes, which only one server may see.
 		connections := 10.0
-		if at%(37*time.Second) < 6*time.Second {
-			connections = 12
+		if t.isSpiking(at) {
+			connections = spikeValue
 		}
 		lines = append(lines, exposed{name: "connections_count", kind: gauge, value: connections, target: t})
 	}
@@ -183,6 +191,13 @@ func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 		lines = append(lines, exposed{name: "cpu_total", kind: ownTime, value: t.eventsAt(measured), target: t, time: unixMilli(measured)})
 	}
 	return lines, true
+}
+
+func (t *target) isSpiking(at time.Duration) bool {
+	if t.onlySpike > 0 {
+		return at >= t.onlySpike && at < t.onlySpike+spikeLength
+	}
+	return at%(37*time.Second) < spikeLength
 }
 
 func (t *target) counters(at time.Duration) []exposed {
