@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -77,6 +78,29 @@ func TestDeadline(t *testing.T) {
 		last := s.writes[s.requests()-1]
 		expect.Equal(t, "encoding", last.header.Get("Content-Encoding"), "zstd")
 		expect.Equal(t, "samples", len(last.samples), 8*50)
+	})
+}
+
+// The failing group's lane retries its scout without end. The other group needs a scout too, for its regrouped samples.
+func TestFailingGroupDoesNotHoldUpASiblingThatWaitsForTheDeadline(t *testing.T) {
+	run(t, "one tenant", func(t *testing.T) {
+		c, s := newRig(t, func(w *write) answer {
+			return map[bool]answer{true: {status: 500}, false: ok}[w.series["bad"]]
+		})
+		c.operate(&fsm.ClusterOp{FeatureLevel: fsm.Level2})
+		d := withDefaults()
+		d.Queue.BatchSendDeadline = 110 * time.Second
+		c.lead(c.egress(d))
+		const scrapes = 40
+		for range scrapes {
+			for _, group := range []string{"bad", "good"} {
+				c.group = group
+				c.batch("", time.Now().UnixMilli(), group)
+			}
+			time.Sleep(15 * time.Second)
+		}
+		time.Sleep(d.Queue.BatchSendDeadline)
+		expect.Equal(t, "samples of the good group", s.count(), scrapes)
 	})
 }
 

@@ -40,7 +40,6 @@ type lesson struct {
 
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
-	scouting chan struct{}
 
 	witness
 }
@@ -52,7 +51,7 @@ func (r *Repeats) lesson(tenant string) *lesson {
 		r.tenants = map[string]*lesson{}
 	}
 	if r.tenants[tenant] == nil {
-		r.tenants[tenant] = &lesson{scouting: make(chan struct{}, 1)}
+		r.tenants[tenant] = &lesson{}
 	}
 	l := r.tenants[tenant]
 	if time.Now().After(l.until) {
@@ -87,20 +86,17 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 }
 
 // Check says whether a request may be sent that spans a time, from its oldest sample to its newest. Two such
-// requests can be in flight, so a repeat of about twice that age is wanted. If that could show more, Check returns a lock
-// for the scout.
-func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe bool, scouting chan struct{}) {
+// requests can be in flight, so a repeat of about twice that age is wanted. If that could show more, a scout is due.
+func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe, isScoutDue bool) {
 	l := r.lesson(tenant)
 	defer r.mu.Unlock()
 	isClaimed := !l.isNo && r.Claim.isBelieved(tenant)
 	if isClaimed && r.Claim.isWithin(oldest) {
-		return true, nil
+		return true, false
 	}
 	isSafe = r.IsTold || r.isVictoriaMetrics && !l.isNo || span <= l.accepted*5/4
-	if r.mayLearn(l) && l.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, l.newest, span/2)) {
-		scouting = l.scouting
-	}
-	return isSafe || isClaimed, scouting
+	isScoutDue = r.mayLearn(l) && l.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, l.newest, span/2))
+	return isSafe || isClaimed, isScoutDue
 }
 
 // Want asks for a repeat as soon as there is a sample for it.

@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/egress/internal/probe"
 	"github.com/highlander-io/highlander/egress/internal/verdict"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // makeRepeatable divides a part by time unless it can be sent twice. If that is not known, one of its series goes first,
@@ -18,19 +19,20 @@ func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division,
 	if span == 0 || p.isScout {
 		return r.Whole(), nil
 	}
-	check := func() (bool, chan struct{}) {
+	check := func() (isSafe, isScoutDue bool) {
 		c := r.Counts()
 		return s.Repeats.Check(r.Tenant, span, c.MinTime, c.MaxTime)
 	}
-	isSafe, lock := check()
-	if lock != nil && !p.hadScout {
+	isSafe, isScoutDue := check()
+	if isScoutDue && !p.hadScout {
+		lock := s.scoutLock(r.Tenant)
 		select {
 		case lock <- struct{}{}:
 			defer func() { <-lock }()
 		case <-ctx.Done():
 			return payload.Division{}, context.Cause(ctx)
 		}
-		if _, isStillDue := check(); isStillDue != nil {
+		if _, isStillDue := check(); isStillDue {
 			if err := s.sendScout(ctx, p); err != nil {
 				return payload.Division{}, err
 			}
@@ -43,6 +45,20 @@ func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division,
 		}
 	}
 	return r.Whole(), nil
+}
+
+// scoutLock returns the lock that lets a tenant have one scout at a time. Lanes do not share it: the scout of a group that
+// fails is retried for ever.
+func (s *Sender) scoutLock(tenant string) chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.scouting) > fsm.GroupsMax {
+		clear(s.scouting)
+	}
+	if s.scouting[tenant] == nil {
+		s.scouting[tenant] = make(chan struct{}, 1)
+	}
+	return s.scouting[tenant]
 }
 
 // sendScout takes the float series with the most samples out of a part, and delivers it.

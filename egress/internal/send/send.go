@@ -67,14 +67,15 @@ type Sender struct {
 	hasLookedAhead bool          // one of these rounds has had later samples to try
 
 	mu         sync.Mutex
-	provenUpTo map[fsm.GroupID]uint64 // the destination has accepted a sample of this batch while it refused earlier ones
+	provenUpTo map[fsm.GroupID]uint64   // the destination has accepted a sample of this batch while it refused earlier ones
+	scouting   map[string]chan struct{} // see scoutLock
 }
 
 // New returns a sender. The end of ctx cancels its requests in flight.
 func New(ctx context.Context, d Deps) *Sender {
 	return &Sender{
 		Deps: d, inFlight: ctx, splits: rate.NewLimiter(splitsPerSecond, splitsBurst), proving: make(chan struct{}, 1),
-		provenUpTo: map[fsm.GroupID]uint64{},
+		provenUpTo: map[fsm.GroupID]uint64{}, scouting: map[string]chan struct{}{},
 	}
 }
 
