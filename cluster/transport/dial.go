@@ -154,7 +154,8 @@ func (d *Dialer) Dial(ctx context.Context, t Peer, stream Stream) (net.Conn, err
 			answer = &a
 			end()
 		}
-		startOthers() // after end, so that no other address is dialled once the node has answered
+		// This follows end, so that no other address is dialled once the node has answered.
+		startOthers()
 		if a.address == t.Address || a.address == addresses[0] { // other nodes answer at the other addresses, which explains nothing
 			failures = append(failures, a.err)
 		}
