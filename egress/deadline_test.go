@@ -2,6 +2,7 @@ package egress_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/highlander-io/highlander/egress"
@@ -83,7 +84,7 @@ func TestDeadline(t *testing.T) {
 
 // The failing group's lane retries its scout without end. The other group needs a scout too, for its regrouped samples.
 func TestFailingGroupDoesNotHoldUpASiblingThatWaitsForTheDeadline(t *testing.T) {
-	run(t, "one tenant", func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, func(w *write) answer {
 			return map[bool]answer{true: {status: 500}, false: ok}[w.series["bad"]]
 		})

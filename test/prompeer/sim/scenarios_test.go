@@ -308,32 +308,8 @@ var ofSites = map[string]scenario{
 	"a gauge is named like a counter": func(w *world, _ *setup) {
 		w.addPair(1, &target{job: "db", instance: "db", interval: usual, hasCountGauge: true})
 	},
-	"a gauge that is named like a counter has its first spike just before a hole": func(w *world, _ *setup) {
-		const holeBegins = 3 * time.Minute
-		targets := apps(12, usual)
-		for _, t := range targets {
-			t.hasCountGauge = true
-			t.onlySpike = holeBegins - spikeLength
-		}
-		g := w.addPair(1, targets...)
-		w.script = func() {
-			time.Sleep(holeBegins - w.now())
-			w.cannotReach(w.currentOf(g), 3*usual, targets...)
-		}
-	},
-	"a gauge that is named like a counter has its first spike as a hole ends": func(w *world, _ *setup) {
-		const holeBegins = 3 * time.Minute
-		targets := apps(12, usual)
-		for _, t := range targets {
-			t.hasCountGauge = true
-			t.onlySpike = holeBegins + 3*usual - spikeLength
-		}
-		g := w.addPair(1, targets...)
-		w.script = func() {
-			time.Sleep(holeBegins - w.now())
-			w.cannotReach(w.currentOf(g), 3*usual, targets...)
-		}
-	},
+	"a gauge that is named like a counter has its first spike just before a hole": firstSpikeUntil(0),
+	"a gauge that is named like a counter has its first spike as a hole ends":     firstSpikeUntil(3 * usual),
 	"both servers fail one scrape of 5 s, with default queues": func(w *world, _ *setup) {
 		g := w.addPair(4, apps(6, 5*time.Second)...)
 		w.script = func() {
@@ -386,4 +362,22 @@ var ofSites = map[string]scenario{
 			})
 		}
 	},
+}
+
+// firstSpikeUntil is a hole of three scrapes in gauges with the name of a counter. Their only spike ends so long after
+// the hole has begun.
+func firstSpikeUntil(spikeEnds time.Duration) scenario {
+	return func(w *world, _ *setup) {
+		const holeBegins = 3 * time.Minute
+		targets := apps(12, usual)
+		for _, t := range targets {
+			t.hasCountGauge = true
+			t.onlySpike = holeBegins + spikeEnds - spikeLength
+		}
+		g := w.addPair(1, targets...)
+		w.script = func() {
+			time.Sleep(holeBegins - w.now())
+			w.cannotReach(w.currentOf(g), 3*usual, targets...)
+		}
+	}
 }
