@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"testing"
 
@@ -24,12 +25,7 @@ func stateOfLevel2(t *testing.T) *machine {
 
 // Release 1.1.0 has written these bytes. A cluster that is held at level 2 must still write them.
 func TestGoldenSnapshotOfLevel2(t *testing.T) {
-	want := expect.Value(os.ReadFile("testdata/v2.snapshot"))
-	for name, f := range map[string]*fsm.FSM{"built": stateOfLevel2(t).FSM, "restored": restored(t, want)} {
-		if got := snapshotBytes(t, f); !bytes.Equal(got, want) {
-			t.Errorf("%s: got\n%q\nwant\n%q", name, got, want)
-		}
-	}
+	checkGoldenSnapshot(t, fsm.Level2, stateOfLevel2(t))
 }
 
 // stateOfLevel3 adds the history of a destination and an overtaken part.
@@ -51,9 +47,40 @@ func stateOfLevel3(t *testing.T) *machine {
 
 // Release 1.2.0 has written these bytes. A cluster that is held at level 3 must still write them.
 func TestGoldenSnapshotOfLevel3(t *testing.T) {
-	want := expect.Value(os.ReadFile("testdata/v3.snapshot"))
-	expect.Equal(t, "beginning", string(want[:5]), "HLFS\x03")
-	for name, f := range map[string]*fsm.FSM{"built": stateOfLevel3(t).FSM, "restored": restored(t, want)} {
+	checkGoldenSnapshot(t, fsm.Level3, stateOfLevel3(t))
+}
+
+// stateOfLevel4 adds the headers of two tenants, a postponed batch, and more lanes than level 3 allows.
+func stateOfLevel4(t *testing.T) *machine {
+	m := stateOfLevel3(t)
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level4})
+	m.must(&fsm.TenantOp{Tenant: "one", Header: "Thanos-Tenant", Time: 29})
+	m.must(&fsm.TenantOp{Tenant: "two", Header: "Thanos-Tenant", Time: 31})
+	m.must(&fsm.TenantOp{Tenant: "two", Header: "X-Team", Time: 37})
+	postponed := func(b *fsm.Batch) { b.Flags = fsm.FlagPostponed }
+	expect.Equal(t, "verdict of the postponed batch", m.send(postponed), fsm.Noted)
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "shared", URL: "http://shared"})
+	from := m.index
+	lanes := map[string]fsm.Backlog{}
+	for i := range fsm.TenantsMax + 1 {
+		m.send()
+		lanes[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
+	}
+	m.must(&fsm.CursorMove{Destination: "shared", From: from, To: m.index, Deferred: lanes})
+	return m
+}
+
+// Release 1.3.0 has written these bytes. A cluster that is held at level 4 must still write them.
+func TestGoldenSnapshotOfLevel4(t *testing.T) {
+	checkGoldenSnapshot(t, fsm.Level4, stateOfLevel4(t))
+}
+
+// checkGoldenSnapshot compares the golden snapshot of a level with that of a machine, and with its own after a restore.
+func checkGoldenSnapshot(t *testing.T, level byte, built *machine) {
+	t.Helper()
+	want := expect.Value(os.ReadFile(fmt.Sprintf("testdata/v%d.snapshot", level)))
+	expect.Equal(t, "beginning", string(want[:5]), "HLFS"+string(rune(level)))
+	for name, f := range map[string]*fsm.FSM{"built": built.FSM, "restored": restored(t, want)} {
 		if got := snapshotBytes(t, f); !bytes.Equal(got, want) {
 			t.Errorf("%s: got\n%q\nwant\n%q", name, got, want)
 		}

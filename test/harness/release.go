@@ -18,10 +18,11 @@ const (
 	Release100 = "cb4a8d1"
 	Release110 = "2d81368"
 	Release120 = "bdb8e87"
+	Release130 = "4c4bd35"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110, Release120}
+var Releases = []string{Release010, Release100, Release110, Release120, Release130}
 
 var releaseBuilds sync.Mutex
 

@@ -120,7 +120,12 @@ func TestPeerOf010IsRecognized(t *testing.T) {
 }
 
 // rollingReleases has the feature level of each release that is upgraded one node at a time.
-var rollingReleases = map[string]uint64{harness.Release100: 1, harness.Release110: 2, harness.Release120: 3}
+var rollingReleases = map[string]uint64{
+	harness.Release100: 1,
+	harness.Release110: 2,
+	harness.Release120: 3,
+	harness.Release130: 4,
+}
 
 func forRollingReleases(t *testing.T, test func(t *testing.T, commit string, level uint64)) {
 	t.Parallel()
