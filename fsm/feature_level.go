@@ -15,9 +15,12 @@ const Level3 = 3
 // snapshot only if codec.level4 says so.
 const Level4 = 4
 
+// Level5 is the feature level of everything that release 1.3.0 cannot read, or would misread.
+const Level5 = 5
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level4
+var FeatureLevel uint64 = Level5
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.
