@@ -15,7 +15,8 @@ const Level3 = 3
 // snapshot only if codec.level4 says so.
 const Level4 = 4
 
-// Level5 is the feature level of everything that release 1.3.0 cannot read, or would misread.
+// Level5 is the feature level of everything that release 1.3.0 cannot read, or would misread: two headers of a
+// tenant that are joined by a colon.
 const Level5 = 5
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only

@@ -61,7 +61,7 @@ func (rq *request) forwardedHeader(r *http.Request) http.Header {
 	header := make(http.Header, 8)
 	for name, values := range r.Header {
 		isOwn := name == headerGroup || name == headerSource || name == headerWeight
-		if isOwn || slices.Contains(rq.options.TenantHeaders, name) || rq.options.whyHeaderIsIgnored(name) != "" {
+		if isOwn || rq.options.namesTenant(name) || rq.options.whyHeaderIsIgnored(name) != "" {
 			header[name] = values
 		}
 	}

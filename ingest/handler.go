@@ -126,7 +126,7 @@ func (h *Handler) StandbyHandler() http.Handler { return h.standbys.Handler() }
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request, forwarded bool) {
 	start := time.Now()
 	rq := &request{options: h.options.Load()}
-	err := rq.identify(r, forwarded, h.keepsTenantHeaders())
+	err := rq.identify(r, forwarded, h.tenantState())
 	var a answer
 	if err == nil {
 		a, err = h.admitOrForward(w, r, rq, forwarded)

@@ -68,7 +68,7 @@ const (
 
 // identify finds out who has sent a request, and reads its URL and headers: tenant, group and source, and the format of its body. An error
 // names the wrong header or parameter.
-func (rq *request) identify(r *http.Request, forwarded, keepsTenantHeaders bool) (err error) {
+func (rq *request) identify(r *http.Request, forwarded bool, tenants tenantState) (err error) {
 	o, from := rq.options, &rq.from
 	if r.Method != http.MethodPost {
 		return newAnswerError(badMethod, "writes are POST requests")
@@ -80,7 +80,7 @@ func (rq *request) identify(r *http.Request, forwarded, keepsTenantHeaders bool)
 		return bodyTooLargeError(o)
 	}
 	if !o.IgnoreTenant {
-		err = rq.readTenant(r, keepsTenantHeaders)
+		err = rq.readTenant(r, tenants)
 	}
 	if err == nil {
 		from.Group.Name, err = readParameterOrHeader(r, paramGroup, headerGroup)

@@ -32,7 +32,7 @@ const (
 	IgnoredUnknown     = "unknown"      // it looks like one of highlander's own, but is none
 	IgnoredNotListed   = "not_listed"   // it names a tenant, and is not among Options.TenantHeaders
 	IgnoredOtherTenant = "other_tenant" // an earlier one of Options.TenantHeaders names another tenant
-	IgnoredBelowLevel  = "below_level"  // it names a tenant, which needs feature level 4
+	IgnoredBelowLevel  = "below_level"  // it names a tenant, which needs a higher feature level
 )
 
 const (
@@ -49,9 +49,9 @@ func (o *Options) whyHeaderIsIgnored(name string) string {
 	}
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 	switch {
-	case slices.Contains(o.TenantHeaders, name):
+	case o.namesTenant(name):
 		return ""
-	case name == headerTenant, name == "Thanos-Tenant", name == "Accountid", name == "Projectid":
+	case name == headerTenant, name == "Thanos-Tenant", isHalfOfPair(name):
 		if o.IgnoreTenant {
 			return ""
 		}

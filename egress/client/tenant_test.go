@@ -35,3 +35,18 @@ func TestHeaderOfTheTenant(t *testing.T) {
 		expect.Equal(t, tt.name, got, tt.want)
 	}
 }
+
+func TestTenantThatTwoHeadersNameTogether(t *testing.T) {
+	var got string
+	url := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		got = r.Header.Get("AccountID") + "|" + r.Header.Get("ProjectID") + "|" + r.Header.Get("X-Scope-OrgID")
+	})
+	for tenantHeader, want := range map[string]string{"": "1|2|", "AccountID": "1|2|", "X-Scope-OrgID": "||1:2"} {
+		pair := func(string) []string { return []string{"Accountid:Projectid"} }
+		c := open(t, client.Options{URL: url, SendersHeaders: pair, TenantHeader: tenantHeader})
+		r := request()
+		r.Tenant = "1:2"
+		expect.Equal(t, "outcome", c.Send(t.Context(), r).Outcome, client.Delivered)
+		expect.Equal(t, "headers with tenant_header: "+tenantHeader, got, want)
+	}
+}

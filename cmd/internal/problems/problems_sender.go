@@ -13,6 +13,10 @@ import (
 // findSenderOptionIgnored finds headers and URL parameters that a storage would have obeyed.
 func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 	for _, item := range l.Ignored {
+		if item.Reason == ingest.IgnoredBelowLevel && strings.Contains(item.Name, ":") { // a pair of headers
+			reportRejectedPair(l, item, report)
+			continue
+		}
 		name := strings.Map(replaceUnprintable, item.Name)
 		what, advice := "header", "Set it under headers of the destination, and remove it from the sender."
 		if item.IsParameter {
@@ -37,6 +41,19 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 			Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)), Action: advice,
 		})
 	}
+}
+
+// reportRejectedPair reports tenants whose writes must wait for the feature level that can tell them apart.
+func reportRejectedPair(l *Observation, item ingest.Ignored, report func(api.Problem)) {
+	if l.FeatureLevel >= fsm.Level5 {
+		return
+	}
+	report(api.Problem{
+		Subject: item.Name, Effect: api.WritesRejected,
+		Text:   "Writes of tenants that AccountID and ProjectID name together are rejected: they need feature level 5",
+		Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)),
+		Action: "Upgrade all nodes, and remove cluster.max_feature_level.",
+	})
 }
 
 // explainByLabel adds to a problem of a group that some label tells its servers apart, if one does. That is the likely

@@ -1,0 +1,29 @@
+package problems
+
+import (
+	"testing"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// problemsOfKind returns the problems of one kind that a leader finds.
+func problemsOfKind(l *Observation, kind string) (found []api.Problem) {
+	for _, p := range l.FindAsLeader(l.FindOwn()) {
+		if p.Kind == kind {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+func TestTenantThatWaitsForTheFeatureLevelIsCritical(t *testing.T) {
+	l := healthy()
+	l.Ignored = []ingest.Ignored{{Name: "Accountid:Projectid", Reason: ingest.IgnoredBelowLevel}}
+	l.FeatureLevel = fsm.Level4
+	expect.Equal(t, "effect", problemsOfKind(l, "sender_option_ignored")[0].Effect, api.WritesRejected)
+	l.FeatureLevel = fsm.Level5
+	expect.Equal(t, "problems once the level has risen", len(problemsOfKind(l, "sender_option_ignored")), 0)
+}
