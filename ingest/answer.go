@@ -49,7 +49,7 @@ type answer struct {
 	outcome outcome
 	reason  string // reason for the outcome, for a person; only if the status is 400 or above
 	written writtenCounts
-	hangUp  bool // close the connection after the answer, because the rest of the body was not read
+	hangUp  bool // close the connection after the answer, because the body was not read, or another node may do better
 }
 
 // answerError is an error that contains the answer to the request. Every other error is answered 503.

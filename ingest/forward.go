@@ -31,7 +31,7 @@ const (
 func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (a answer, err error) {
 	transport := h.node.Leader()
 	if transport == nil {
-		return a, errNoLeader
+		return a, cutOffError(errNoLeader)
 	}
 	if err = h.readBody(w, r, rq); err != nil {
 		return a, err
@@ -51,10 +51,16 @@ func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (
 	resp, err := transport.RoundTrip(out)
 	if err != nil {
 		body.abandon()
-		return a, fmt.Errorf("the leader cannot be reached: %w", err)
+		return a, cutOffError(fmt.Errorf("the leader cannot be reached: %w", err))
 	}
 	defer resp.Body.Close()
 	return readLeaderAnswer(resp)
+}
+
+// cutOffError is the 503 of a node that has no leader to forward to. It closes the connection: other nodes may have a
+// leader, and a sender chooses among their addresses only when it connects.
+func cutOffError(cause error) error {
+	return &answerError{answer{outcome: unavailable, reason: cause.Error(), hangUp: true}}
 }
 
 func (rq *request) forwardedHeader(r *http.Request) http.Header {

@@ -212,10 +212,12 @@ func (c *invocation) printNextSteps(plan *clusterPlan) {
 			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
 		return
 	}
-	fmt.Fprintf(out, "\nLet each Prometheus write to any node, or to a load balancer in front of all, under its own name:\n")
-	for _, source := range []string{"a", "b"} {
-		fmt.Fprintf(out, "  http://%s/api/v1/write?highlander_group=prod&highlander_source=%s\n", first.web, source)
+	fmt.Fprintf(out, "\nLet each Prometheus of a pair write to another node, under its own name:\n")
+	for i, source := range []string{"a", "b"} {
+		node := plan.added[i%len(plan.added)]
+		fmt.Fprintf(out, "  http://%s/api/v1/write?highlander_group=prod&highlander_source=%s\n", node.web, source)
 	}
+	fmt.Fprintln(out, "With a load balancer that checks /-/ready in front of all nodes, a lost node causes no switchover.")
 }
 
 func quoteAll(texts []string) []string {

@@ -140,3 +140,11 @@ func TestLimitsOfNodesAndDestinationsAreChecked(t *testing.T) {
 	write(t, "h.yml", "cluster: {join: ["+join+"]}\nremote_write: ["+destinations+"]")
 	p.check(t, "config check h.yml", exitFailed, "at most 9 nodes, got 10", "at most 256 destinations, got 257")
 }
+
+// If both wrote to one node, its loss would stop the pair.
+func TestClusterInitSendsAPairToDifferentNodes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const path = ":6745/api/v1/write?highlander_group=prod&highlander_source="
+	line := "cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts/w"
+	newTestProgram().check(t, line, exitDone, "10.0.0.1"+path+"a", "10.0.0.2"+path+"b")
+}

@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -26,4 +27,18 @@ func TestTenantThatWaitsForTheFeatureLevelIsCritical(t *testing.T) {
 	expect.Equal(t, "effect", problemsOfKind(l, "sender_option_ignored")[0].Effect, api.WritesRejected)
 	l.FeatureLevel = fsm.Level5
 	expect.Equal(t, "problems once the level has risen", len(problemsOfKind(l, "sender_option_ignored")), 0)
+}
+
+func TestSourcesThatWriteToACutOffNodeAreNotCalledStopped(t *testing.T) {
+	for name, sources := range map[string][]api.SourceStatus{
+		"both servers": {heard("a", 120), heard("b", 120)},
+		"one server":   {heard("a", 0), heard("b", 120)},
+	} {
+		l := healthy()
+		l.Groups[0].Sources = sources
+		advice := func() string { return problemsOfKind(l, api.KindWithoutStandby)[0].Action }
+		expect.Equal(t, name+", all nodes respond: "+advice(), strings.HasPrefix(advice(), "Start Prometheus"), true)
+		l.Members[2].Reachable = false
+		expect.Equal(t, name+": "+advice(), strings.HasPrefix(advice(), "n1 cannot reach n3."), true)
+	}
 }

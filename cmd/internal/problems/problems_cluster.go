@@ -35,6 +35,11 @@ func CountMembers(members []cluster.NodeStatus) MemberCount {
 	return c
 }
 
+// missing returns the sorted names of the nodes that do not respond.
+func (c *MemberCount) missing() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Answers)), func(name string) bool { return c.Answers[name] })
+}
+
 // FailuresTolerated returns how many voters may still fail. If it is below zero, there is no majority.
 func (c *MemberCount) FailuresTolerated() int { return c.reachable - (c.voters/2 + 1) }
 
@@ -57,7 +62,7 @@ func findNodeDown(l *Observation, report func(api.Problem)) {
 	} else if n > 1 {
 		spare = fmt.Sprintf("The cluster tolerates %d more failures.", n)
 	}
-	down := slices.DeleteFunc(slices.Sorted(maps.Keys(answers)), func(name string) bool { return answers[name] })
+	down := c.missing()
 	for _, name := range down {
 		if slices.Contains(l.Split, name) {
 			continue

@@ -43,6 +43,7 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
 		return
 	}
+	report = l.blamingMissingNodes(report)
 	var silent, alone []api.Problem
 	for i := range l.Groups {
 		reportWithoutStandby(&l.Groups[i], l.Now, l.Started, func(p api.Problem) {
@@ -58,6 +59,21 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	}
 	reportTogether(silent, subjectSilent, report)
 	reportTogether(alone, subjectAlone, report)
+}
+
+// blamingMissingNodes returns report for problems of silent sources. A source that writes to a node which the leader
+// cannot reach looks just like one that has stopped, so the advice begins with these nodes.
+func (l *Observation) blamingMissingNodes(report func(api.Problem)) func(api.Problem) {
+	members := CountMembers(l.Members)
+	missing := members.missing()
+	if len(missing) == 0 {
+		return report
+	}
+	return func(p api.Problem) {
+		p.Action = fmt.Sprintf("%s cannot reach %s. If the silent sources write there, fix that first, or send them to another node. "+
+			"Otherwise: %s", l.Self, text.List(missing), p.Action)
+		report(p)
+	}
 }
 
 func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report func(api.Problem)) {
