@@ -2,6 +2,8 @@ package egress_test
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -206,6 +208,17 @@ func withFailingOvertakenPart(t *testing.T, fault *answer) *scene {
 	return s
 }
 
+// usualFaults has the part of the table that every run tests: each lane, and each fault. `make test-release` tests all
+// pairs.
+var usualFaults = map[string][]string{
+	"tenant":       {"401", "429 with a pause"},
+	"group":        {"timeout", "400"},
+	"replay":       {"reset", "429"},
+	"overtaken":    {"500", "400"},
+	"many tenants": {"429"},
+	"many groups":  {"500"},
+}
+
 // Whichever lane a fault hits, and however long it lasts, the other samples are on time, also under a new leader. Once
 // it ends, nothing is lost.
 func TestEveryLaneAgainstEveryLastingFault(t *testing.T) {
@@ -224,8 +237,7 @@ func TestEveryLaneAgainstEveryLastingFault(t *testing.T) {
 	}
 	for lane, start := range lanes {
 		for name, fault := range lastingFaults {
-			// With many lanes, one fault is enough for the race detector, which is slow.
-			if testing.Short() && strings.HasPrefix(lane, "many") && name != "500" {
+			if os.Getenv("HIGHLANDER_RELEASE") == "" && !slices.Contains(usualFaults[lane], name) {
 				continue
 			}
 			run(t, lane+", "+name, func(t *testing.T) {
