@@ -135,14 +135,18 @@ func (d *delivery) whyIdle(dest *fsm.Destination) (state, why string) {
 	return "", ""
 }
 
-// stop ends the delivery, waits for it, and closes the connections that are kept for the next request. A request that is in flight may go
-// on for the given time.
-func (d *delivery) stop(within time.Duration) {
+// halt ends the delivery, and waits for it. A request that is in flight may go on for the given time.
+func (d *delivery) halt(within time.Duration) {
 	d.end(errSessionOver)
 	timer := time.AfterFunc(within, d.cancelSends)
 	<-d.done
 	timer.Stop()
 	d.cancelSends()
+}
+
+// stop is halt for the time when the whole destination gets no more requests: it also closes the idle connections.
+func (d *delivery) stop(within time.Duration) {
+	d.halt(within)
 	if d.target != nil {
 		d.target.client.Close()
 	}

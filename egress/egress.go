@@ -243,12 +243,15 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 			e.deliveryFor(lanes[0], m).filter.OldestAllowed() // the clock of the samples runs from when it has seen them
 		}
 	}
+	for _, d := range gone {
+		d.halt(0)
+	}
 	for lane, d := range gone {
-		d.stop(0)
 		e.mu.Lock()
 		delete(e.deliveries, lane)
 		e.mu.Unlock()
 		if lane.IsCommon() {
+			d.stop(0)
 			d.memory.metrics.Unregister()
 			delete(e.metrics, lane.Destination)
 			delete(e.memories, lane.Destination)

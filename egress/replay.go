@@ -165,7 +165,7 @@ func (e *Egress) StartReplay(ctx context.Context, plan *ReplayPlan) (err error) 
 	defer notify(e.changed)
 	// The delivery of a replay that has just ended must not move the cursor of this one.
 	if last := e.currentDelivery(backlog.ReplayLane(plan.destination)); last != nil {
-		last.stop(0)
+		last.halt(0)
 	}
 	for range startAttempts {
 		var start *fsm.ReplayOp

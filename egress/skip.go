@@ -80,7 +80,7 @@ func (e *Egress) dropBacklog(ctx context.Context, c backlog.Lane, to, bytes uint
 		return errNotDelivering
 	}
 	d := e.deliveryFor(c, whole.memory) // a tenant's new cursor may have no delivery yet
-	d.stop(stopWithin)
+	d.halt(stopWithin)
 	defer notify(e.changed)
 	at, limit, exists := c.Position(e.options.State)
 	if !exists {

@@ -46,7 +46,7 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	t.ctx, t.watch = startWatch(httptrace.WithClientTrace(ctx, t.seen.newHTTPTrace()), c.options.Timeout, r.Patience)
 	a := t.followRedirects()
 	if errors.Is(context.Cause(t.ctx), errStalled) {
-		c.Close() // what has silenced this connection has probably silenced the idle ones too
+		c.Renew() // what has silenced this connection has probably silenced the idle ones too
 	}
 	a.Text = t.seen.maskSecrets(a.Text)
 	a.Bytes, a.Throttled, a.Took = len(body), t.watch.stop(), time.Since(began)
@@ -81,7 +81,6 @@ func (t *attempt) followRedirects() Answer {
 // exchange sends the request to one URL. If the answer is a redirect, it returns its target as well.
 func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url.URL) {
 	req := t.newRequest(way.header, target)
-	req.Close = way.closesNext.Swap(false)
 	resp, err := way.http.Do(req)
 	if err != nil {
 		return t.classifyError(err, t.watch.endExchange(true), target), nil
@@ -89,9 +88,6 @@ func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url
 	text, err := readAnswer(resp.Body)
 	_ = resp.Body.Close()
 	state := t.watch.endExchange(err != nil)
-	if t.request.MayRenew {
-		way.renewIfOld(state.conn, resp.ProtoMajor == 2)
-	}
 	a = classify(t.request, resp.StatusCode, resp.Header, t.seen.maskSecrets(text), time.Now())
 	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || saysHTML(resp.Header))) {
 		return t.classifyError(err, state, target), nil // the missing text could have another meaning

@@ -80,8 +80,6 @@ type Request struct {
 	// After that the attempt ends as Cut. A proxy that swallows a request looks like a slow storage, so only a caller
 	// that has seen quick responses on other connections should set it. Zero: Options.Timeout applies to the response.
 	Patience time.Duration
-	// MayRenew says that a new connection costs little, so an old one is closed after the response.
-	MayRenew bool
 }
 
 // Answer is the classified result of one attempt.
@@ -158,8 +156,14 @@ func New(o Options) (*Client, error) {
 
 // Close closes the connections that no request uses.
 func (c *Client) Close() {
-	c.own.http.CloseIdleConnections()
-	c.foreign.http.CloseIdleConnections()
+	c.own.close()
+	c.foreign.close()
+}
+
+// Renew lets the next requests use new connections. The present ones stay for as long as no new one can be opened.
+func (c *Client) Renew() {
+	c.own.pool.retire()
+	c.foreign.pool.retire()
 }
 
 // Send makes one attempt. If the destination may have refused only the compression with zstd, it makes a second attempt with Snappy.

@@ -21,7 +21,10 @@ func newDialer(timeout time.Duration, s *segments) *net.Dialer {
 
 // dial opens a connection, and tells the attempt that has asked for it.
 func (o Options) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	raw, err := o.Dial(ctx, network, address)
+	var began atomic.Pointer[time.Time] // without the look-up of the name, which says nothing about the distance
+	begin := func(_, _ string) { began.Store(new(time.Now())) }
+	begin(network, address)
+	raw, err := o.Dial(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: begin}), network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +33,7 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 	if o.HTTP.OAuth2 != nil && httptrace.ContextClientTrace(ctx) == nil {
 		_ = raw.SetDeadline(time.Now().Add(o.Timeout)) // if the connection is closed, its first use reports that
 	}
-	c := &conn{Conn: raw, opened: time.Now()}
+	c := &conn{Conn: raw, began: *began.Load()}
 	c.setLinger(0)
 	if w := watchOf(ctx); w != nil {
 		w.noteDialed(c)
@@ -42,7 +45,8 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 // is reset. After an orderly close the kernel would go on sending, and the request could arrive behind its successors.
 type conn struct {
 	net.Conn
-	opened        time.Time
+	began         time.Time // to connect
+	isClosed      atomic.Bool
 	written, read atomic.Uint64
 	retransmitted atomic.Uint32 // segments, when hasLostPackets last looked
 	writing       atomic.Int32  // calls of Write that have not returned
@@ -67,11 +71,15 @@ func (c *conn) Close() error {
 	if c.unfinished.Load() == 0 {
 		c.setLinger(-1)
 	}
+	c.isClosed.Store(true)
 	return c.Conn.Close()
 }
 
 // reset closes the connection and discards what has not been sent.
-func (c *conn) reset() { _ = c.Conn.Close() }
+func (c *conn) reset() {
+	c.isClosed.Store(true)
+	_ = c.Conn.Close()
+}
 
 func (c *conn) setLinger(seconds int) {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {

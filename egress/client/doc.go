@@ -3,8 +3,9 @@
 //
 //	Request ─▶ zstd ─▶ MaySend ─▶ signature ─▶ bandwidth limit ─▶ HTTP: credentials, proxy ─▶ classify ─▶ Answer
 //
-// attempt.go sends a request and follows its redirects, by one of the two routes of route.go. watch.go ends an attempt
-// that takes too long or makes no progress, which conn.go measures. classify.go has the one table from an answer to an
+// attempt.go sends a request and follows its redirects, by one of the two routes of route.go. pool.go chooses its
+// connection. watch.go ends an attempt that takes too long or makes no progress, which conn.go measures.
+// classify.go has the one table from an answer to an
 // outcome, and the texts with which storages refuse samples.
 //
 // # What storages do with a request that has some bad samples
@@ -40,7 +41,7 @@
 //   - A connection is given up if the peer acknowledges no byte for 8 s, or no keep-alive probe while the response is
 //     awaited. A storage that has the whole request may take until the timeout, or until Request.Patience is over.
 //     The pings of HTTP/2 do not help: the library fixes their interval at a minute.
-//   - A connection whose request has failed is reset, also under HTTP/2, where that cuts the other requests on it.
+//   - A connection whose request has failed is reset. It carries no other request, also under HTTP/2.
 //   - A wait for bandwidth counts neither for the timeout nor as a lack of progress.
 //   - The first request looks up the credentials for AWS, and New does not. If their server does not answer, the request is sent again
 //     later.

@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -13,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/common/config"
 
@@ -49,7 +52,6 @@ func TestRoundRobinDNSUsesEachAddressThatWorks(t *testing.T) {
 	})
 }
 
-// With HTTP/2 a connection is never idle while requests overlap. A request that hangs stands for these here.
 func TestOldHTTP2ConnectionIsRenewedWithoutCuttingARequest(t *testing.T) {
 	var isFirst atomic.Bool
 	isFirst.Store(true)
@@ -71,7 +73,6 @@ func TestOldHTTP2ConnectionIsRenewedWithoutCuttingARequest(t *testing.T) {
 		URL: server.URL, HTTP: config.HTTPClientConfig{EnableHTTP2: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}},
 	})
 	r := request()
-	r.MayRenew = true
 	var hanging sync.WaitGroup
 	hanging.Go(func() {
 		if a := c.Send(t.Context(), r); a.Outcome != client.Delivered {
@@ -87,4 +88,69 @@ func TestOldHTTP2ConnectionIsRenewedWithoutCuttingARequest(t *testing.T) {
 	}
 	close(release)
 	hanging.Wait()
+}
+
+func overHTTP2() config.HTTPClientConfig {
+	return config.HTTPClientConfig{EnableHTTP2: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}}
+}
+
+func TestRoundRobinDNSSpreadsConcurrentRequestsOverHTTP2(t *testing.T) {
+	var isHolding atomic.Bool
+	release, arrived := make(chan struct{}), make(chan string, 3)
+	pods := map[string]string{}
+	for _, pod := range []string{"pod-a", "pod-b", "pod-c"} {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			discard(w, r)
+			if isHolding.Load() {
+				arrived <- pod + " " + r.Proto
+				<-release
+			}
+		}))
+		server.EnableHTTP2 = true
+		server.StartTLS()
+		t.Cleanup(server.Close)
+		pods[pod+":9090"] = server.Listener.Addr().String()
+	}
+	defer client.SetConnAgeMax(time.Hour)()
+	c := open(t, client.Options{
+		URL: "https://storage.example:9090/write", RoundRobinDNS: true, HTTP: overHTTP2(),
+		LookUp: func(context.Context, string) ([]string, error) { return []string{"pod-a", "pod-b", "pod-c"}, nil },
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, pods[address])
+		},
+	})
+	expect.Equal(t, "outcome", c.Send(t.Context(), request()).Outcome, client.Delivered)
+	isHolding.Store(true)
+	var all sync.WaitGroup
+	var got []string
+	for range pods {
+		all.Go(func() { c.Send(t.Context(), request()) })
+		got = append(got, <-arrived)
+	}
+	close(release)
+	all.Wait()
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"pod-a HTTP/2.0", "pod-b HTTP/2.0", "pod-c HTTP/2.0"}) {
+		t.Errorf("the requests went to %q", got)
+	}
+}
+
+func TestOldConnectionStaysWhileHandshakesFail(t *testing.T) {
+	var handshakes atomic.Int64
+	server := httptest.NewUnstartedServer(http.HandlerFunc(discard))
+	server.EnableHTTP2 = true
+	server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		if handshakes.Add(1) > 1 {
+			return nil, errors.New("the certificate cannot be read")
+		}
+		return nil, nil
+	}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	c := open(t, client.Options{URL: server.URL, HTTP: overHTTP2()})
+	for range 3 {
+		expect.Equal(t, "outcome", c.Send(t.Context(), request()).Outcome, client.Delivered)
+		c.Renew()
+	}
+	expect.EventuallyTrue(t, "a second handshake", func() bool { return handshakes.Load() > 1 })
 }

@@ -6,27 +6,9 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/common/config"
 )
-
-// connAgeMax is how long a connection is used where a new one is cheap. A balancer of connections, such as a
-// Kubernetes Service, gives a new server requests only on new connections. Only tests change it.
-var connAgeMax = 10 * time.Second
-
-// renewIfOld ends a connection that has just carried a response, if it is too old. It never cuts a request.
-func (r *route) renewIfOld(c *conn, isHTTP2 bool) {
-	if c == nil || time.Since(c.opened) < connAgeMax {
-		return
-	}
-	// The library cannot close one idle connection alone.
-	r.http.CloseIdleConnections()
-	// With HTTP/2, requests overlap on one connection, so that may never be idle.
-	if isHTTP2 {
-		r.closesNext.Store(true)
-	}
-}
 
 // roundRobin returns a dialer that connects to each address of a name in turn. If one fails, it tries the others.
 func roundRobin(dial config.DialContextFunc, lookUp func(context.Context, string) ([]string, error)) config.DialContextFunc {

@@ -3,13 +3,9 @@ package client
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/common/config"
 	"golang.org/x/time/rate"
@@ -19,26 +15,32 @@ import (
 type route struct {
 	http   *http.Client
 	header http.Header
-	// closesNext says that the next request is the last one on its connection.
-	closesNext *atomic.Bool
+	pool   *pool
+	tokens *tokens // nil without OAuth 2.0
 }
 
 // newRoute returns a route with the options' credentials. bandwidth may be nil.
 func newRoute(o Options, bandwidth *rate.Limiter) (route, error) {
-	o.HTTP.FollowRedirects = false // the library would turn a POST into a GET, and give headers to other hosts
+	ofLine := o.HTTP
+	ofLine.FollowRedirects = false // the library would turn a POST into a GET, and give headers to other hosts
+	ofLine.OAuth2 = nil            // all lines share one token
 	open := func() (http.RoundTripper, error) {
-		return config.NewRoundTripperFromConfig(o.HTTP, o.Name,
+		return config.NewRoundTripperFromConfig(ofLine, o.Name,
 			config.WithDialContextFunc(o.dial),
 			config.WithIdleConnTimeout(idleConnLifetime))
 	}
-	transport := &lateTransport{open: open, renews: o.HTTP.OAuth2 != nil}
-	_, err := transport.openOnce()
+	_, err := open()
 	if t := o.HTTP.TLSConfig; err != nil && !(o.AwaitsTLSFiles && t.CAFile+t.CertFile+t.KeyFile != "") {
 		return route{}, err
 	}
+	r := route{pool: &pool{open: open, isMetered: bandwidth != nil}}
 	c := &http.Client{
-		Transport:     transport,
+		Transport:     r.pool,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	if o.HTTP.OAuth2 != nil {
+		r.tokens = newTokens(o, r.pool)
+		c.Transport = r.tokens
 	}
 	if bandwidth != nil {
 		c.Transport = &throttle{limiter: bandwidth, maySend: o.MaySend, next: c.Transport}
@@ -46,73 +48,23 @@ func newRoute(o Options, bandwidth *rate.Limiter) (route, error) {
 	if o.SigV4 != nil {
 		c.Transport = &signer{config: o.SigV4, next: c.Transport}
 	}
-	header := http.Header{"User-Agent": {o.UserAgent}}
+	r.http = c
+	r.header = http.Header{"User-Agent": {o.UserAgent}}
 	for name, value := range o.Headers {
-		header.Set(name, value)
+		r.header.Set(name, value)
 	}
-	return route{c, header, &atomic.Bool{}}, nil
+	return r, nil
 }
 
-// renewEvery is how often a token that gets 401 is replaced at most. The fault may lie with one tenant.
-const renewEvery = 10 * time.Second
-
-// lateTransport is opened by the first request, and by each further one until that succeeds.
-type lateTransport struct {
-	open   func() (http.RoundTripper, error)
-	renews bool // it is opened again after a 401: the library keeps an OAuth 2.0 token until that expires
-
-	mu      sync.Mutex
-	next    http.RoundTripper
-	renewed time.Time
-}
-
-func (l *lateTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	next, err := l.openOnce()
-	if err != nil {
-		_ = req.Body.Close()
-		return nil, err
+// close closes the connections that no request uses.
+func (r *route) close() {
+	r.pool.close()
+	if r.tokens != nil {
+		closeIdle(r.tokens.current())
 	}
-	resp, err := next.RoundTrip(req)
-	if err == nil && l.renews && resp.StatusCode == http.StatusUnauthorized {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.next == next && time.Since(l.renewed) >= renewEvery {
-			l.next, l.renewed, resp.Body = nil, time.Now(), lastBody{resp.Body, next}
-		}
-	}
-	return resp, err
-}
-
-func (l *lateTransport) openOnce() (next http.RoundTripper, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.next == nil {
-		l.next, err = l.open()
-	}
-	return l.next, err
-}
-
-// lastBody closes the connections of a replaced transport when its last response was read.
-type lastBody struct {
-	io.ReadCloser
-	transport http.RoundTripper
-}
-
-func (b lastBody) Close() error {
-	defer closeIdle(b.transport)
-	return b.ReadCloser.Close()
 }
 
 func closeIdle(t http.RoundTripper) { (&http.Client{Transport: t}).CloseIdleConnections() }
-
-// CloseIdleConnections closes the connections that no request uses. http.Client calls this method of its transport.
-func (l *lateTransport) CloseIdleConnections() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.next != nil {
-		closeIdle(l.next)
-	}
-}
 
 // withoutCredentials returns the options for another host that a redirect names. Any header may be a secret, so only
 // the tenant stays.

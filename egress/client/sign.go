@@ -46,10 +46,3 @@ func (s *signer) openSigner(req *http.Request) (http.RoundTripper, error) {
 	s.open = rt
 	return rt, nil
 }
-
-// CloseIdleConnections closes the connections that no request uses. http.Client calls this method of its transport.
-func (s *signer) CloseIdleConnections() {
-	if c, ok := s.next.(interface{ CloseIdleConnections() }); ok {
-		c.CloseIdleConnections()
-	}
-}

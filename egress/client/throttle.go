@@ -30,9 +30,6 @@ func (t *throttle) RoundTrip(req *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(&limited)
 }
 
-// CloseIdleConnections closes the connections that no request uses. http.Client calls this method of its transport.
-func (t *throttle) CloseIdleConnections() { (&http.Client{Transport: t.next}).CloseIdleConnections() }
-
 // wait waits until n more bytes are within the limit.
 func (t *throttle) wait(ctx context.Context, n int) error {
 	reservation := t.limiter.ReserveN(time.Now(), n)

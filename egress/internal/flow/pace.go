@@ -253,17 +253,6 @@ func (p *Pace) IsQuick() bool {
 	return p.quickFor > 0
 }
 
-// IsConnectingCheap says whether a new connection costs little. On a long or thin link it would cost round trips for
-// its handshakes, and more until TCP has found the speed again.
-func (p *Pace) IsConnectingCheap() bool {
-	if p.limits.HasBandwidth || p.IsLinkFull() {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.base > 0 && p.base < nearRoundTrip
-}
-
 // Measured returns the recent speed, and how many connections have lately broken.
 func (p *Pace) Measured() (bytesPerSecond, samplesPerSecond int64, cuts int) {
 	p.mu.Lock()

@@ -46,8 +46,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Metrics.inFlight.Inc()
 	a := s.Client.Send(s.inFlight, client.Request{ // Send checks the lease immediately before
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: samples, Patience: s.patienceFor(p),
-		MayRenew: s.Pace.IsConnectingCheap(),
-		Zstd:     s.wantsZstd(),
+		Zstd: s.wantsZstd(),
 	})
 	s.Metrics.inFlight.Dec()
 	s.Metrics.observeAnswer(a, p.state.IsProbe || p.effort.splits.Load() > 0)
@@ -141,7 +140,7 @@ func (s *Sender) noteFailure(p *part, a client.Answer, began flow.Moment) (inRow
 	}
 	// What has silenced one connection, such as a firewall that forgot it, has probably silenced the idle ones too.
 	if a.Cut || a.Outcome == client.NotAllowed || max(inRow, p.state.Failures) > verdict.FailuresUntilChange {
-		s.Client.Close()
+		s.Client.Renew()
 	}
 	state, why := flow.Retrying, a.String()
 	if a.Outcome == client.NotAllowed {

@@ -1,0 +1,164 @@
+package client
+
+import (
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// nearConnect is the time to connect, with all handshakes, below which a destination counts as near.
+	nearConnect = 50 * time.Millisecond
+	// farAgeMax is how long a connection to a far destination is used: a new one costs round trips, and TCP's slow start.
+	farAgeMax = 5 * time.Minute
+	// connectPatience is how much longer than usual a request waits for a new connection while a working one is free.
+	connectPatience = 250 * time.Millisecond
+	// renewAgainAfter is for how long old connections stay after a new one has failed.
+	renewAgainAfter = 10 * time.Second
+)
+
+// connAgeMax is how long a connection to a near destination is used. A balancer of connections, such as a Kubernetes
+// Service, gives a new server requests only on new connections. Only tests change it.
+var connAgeMax = 10 * time.Second
+
+// line is a transport that carries one request at a time, and so has one connection. A transport that all requests
+// share could not be told which connection to use or to close, and with HTTP/2 it would have only one.
+type line struct {
+	transport http.RoundTripper
+	conn      *conn // that of its last request; nil before the first
+}
+
+func (l *line) isOpen() bool { return l.conn != nil && !l.conn.isClosed.Load() }
+
+// pool decides which connection a request takes. It gives up a working one only when a newer one has carried a response.
+type pool struct {
+	open      func() (http.RoundTripper, error)
+	isMetered bool // the bandwidth is limited, so age alone is no reason for a handshake
+
+	mu          sync.Mutex
+	free        []*line // they have carried a response; the one that has been free the longest comes first
+	spare       []*line // their connection is closed, or was not open in time
+	retired     time.Time
+	failed      time.Time     // when a new connection last failed beside a working one
+	near        time.Time     // when a connection last opened within nearConnect
+	connectTook time.Duration // that of the last connection
+}
+
+// isNear says whether new connections cost little. A quick response would be no measure: a storage gets more servers
+// when it is slow. The caller holds the lock.
+func (p *pool) isNear() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
+
+// isOld says whether a line should be replaced now. The caller holds the lock.
+func (p *pool) isOld(l *line) bool {
+	switch age := time.Since(l.conn.began); {
+	case time.Since(p.failed) < renewAgainAfter:
+		return false
+	case !l.conn.began.After(p.retired):
+		return true
+	case p.isNear():
+		return age >= connAgeMax
+	default:
+		return !p.isMetered && age >= farAgeMax
+	}
+}
+
+// takeFree returns a line with a working connection, or nil. To a near destination the lines take turns, which spreads
+// the requests. To a far one the last is best, because TCP still knows the speed.
+func (p *pool) takeFree() (l *line, isOld bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for len(p.free) > 0 {
+		i := len(p.free) - 1
+		if p.isNear() {
+			i = 0
+		}
+		l = p.free[i]
+		p.free = slices.Delete(p.free, i, i+1)
+		if l.isOpen() {
+			return l, p.isOld(l)
+		}
+		p.spare = append(p.spare, l)
+	}
+	return nil, false
+}
+
+// takeSuccessor returns the line that takes a request for which no line is free, or only an old one. A young line that
+// is free is preferred to a new one, so the pool shrinks to the number of requests in flight.
+func (p *pool) takeSuccessor() (*line, error) {
+	if l := p.takeYoungOrSpare(); l != nil {
+		return l, nil
+	}
+	transport, err := p.open()
+	return &line{transport: transport}, err
+}
+
+func (p *pool) takeYoungOrSpare() (l *line) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.IndexFunc(p.free, func(l *line) bool { return l.isOpen() && !p.isOld(l) }); i >= 0 {
+		l = p.free[i]
+		p.free = slices.Delete(p.free, i, i+1)
+	} else if last := len(p.spare) - 1; last >= 0 {
+		l = p.spare[last]
+		p.spare = p.spare[:last]
+	}
+	return l
+}
+
+// putFree takes back a line that works. It may be nil.
+func (p *pool) putFree(l *line) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l != nil {
+		p.free = append(p.free, l)
+	}
+}
+
+// putSpare takes back a line that has failed, or is replaced. The library may still be connecting it.
+func (p *pool) putSpare(l *line) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.spare = append(p.spare, l)
+}
+
+// patience returns how long a request waits for a new connection while a working one is free.
+func (p *pool) patience() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return connectPatience + 2*p.connectTook
+}
+
+func (p *pool) noteConnected(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.connectTook = took
+	if took < nearConnect {
+		p.near = time.Now()
+	}
+}
+
+func (p *pool) noteFailedSuccessor() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failed = time.Now()
+}
+
+// retire lets all present connections count as old.
+func (p *pool) retire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retired = time.Now()
+}
+
+// close closes the connections that no request uses.
+func (p *pool) close() {
+	p.mu.Lock()
+	idle := slices.Concat(p.free, p.spare)
+	p.free = nil
+	p.spare = nil
+	p.mu.Unlock()
+	for _, l := range idle {
+		closeIdle(l.transport)
+	}
+}

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"sync"
+	"time"
+)
+
+// RoundTrip sends a request on a free line, or on a new one if that is too old or there is none.
+func (p *pool) RoundTrip(req *http.Request) (*http.Response, error) {
+	old, isOld := p.takeFree()
+	if old != nil && !isOld {
+		return p.send(old, req, func() {})
+	}
+	next, err := p.takeSuccessor()
+	if err != nil {
+		p.putFree(old)
+		_ = req.Body.Close()
+		return nil, err
+	}
+	return p.sendOnSuccessor(next, old, req)
+}
+
+// sendOnSuccessor sends a request on a line that may have to connect, and then closes the old line, which may be nil.
+// If the new one does not connect in time, a working one takes the request: a nameserver that fails, or a full
+// listener, must not stop what can go on.
+func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Response, error) {
+	connecting, stopConnecting := context.WithCancel(context.Background())
+	defer stopConnecting()
+	ctx, giveUp := context.WithCancel(req.Context())
+	found := make(chan *line, 1)
+	go func() { found <- p.awaitWorking(connecting, old, giveUp) }()
+	resp, err := p.send(next, req.WithContext(ctx), stopConnecting)
+	hasBegun := connecting.Err() != nil
+	stopConnecting()
+	working := <-found
+	if err == nil && old != nil {
+		closeIdle(old.transport)
+		p.putSpare(old)
+		return resp, nil
+	}
+	if err == nil || req.Context().Err() != nil {
+		p.putFree(working)
+		return resp, err
+	}
+	if working == nil {
+		working, _ = p.takeFree()
+	}
+	if working == nil {
+		return nil, err
+	}
+	p.noteFailedSuccessor()
+	if hasBegun { // the destination may have the request, so the caller decides about a repeat
+		p.putFree(working)
+		return nil, err
+	}
+	again := req.Clone(req.Context())
+	again.Body, _ = req.GetBody() // it is in memory
+	return p.send(working, again, func() {})
+}
+
+// awaitWorking calls giveUp once connecting has taken too long and a working line is at hand: old, or one that has
+// become free. It returns that line, or old.
+func (p *pool) awaitWorking(connecting context.Context, old *line, giveUp func()) *line {
+	for working := old; ; {
+		select {
+		case <-connecting.Done():
+			return working
+		case <-time.After(p.patience()):
+		}
+		if working == nil {
+			working, _ = p.takeFree()
+		}
+		if working != nil {
+			giveUp()
+			return working
+		}
+	}
+}
+
+// send sends a request on a line, and calls connected before it writes anything. The line is free again when the body of
+// the response is closed.
+func (p *pool) send(l *line, req *http.Request, connected func()) (*http.Response, error) {
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		connected()
+		address, isOwn := info.Conn.LocalAddr().(connAddress)
+		if !isOwn {
+			return
+		}
+		l.conn = address.conn
+		if !info.Reused {
+			p.noteConnected(time.Since(l.conn.began))
+		}
+	}}
+	resp, err := l.transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	if err != nil {
+		p.putSpare(l)
+		return nil, err
+	}
+	resp.Body = lineBody{resp.Body, sync.OnceFunc(func() { p.putFree(l) })}
+	return resp, nil
+}
+
+// lineBody is a response that frees its line.
+type lineBody struct {
+	io.ReadCloser
+	free func()
+}
+
+func (b lineBody) Close() error {
+	defer b.free()
+	return b.ReadCloser.Close()
+}
