@@ -159,6 +159,7 @@ type node interface {
 }
 
 func runNode(c *invocation) error {
+	signal.Ignore(syscall.SIGPIPE) // or the next log line would end the process, once the reader of standard error has exited
 	output := logqueue.New(c.errOut)
 	defer output.Flush()
 	queued := *c.program // a copy: the error of this command is printed after the flush, without the queue

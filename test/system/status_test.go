@@ -38,6 +38,24 @@ func TestStalledReaderOfLogLinesStopsNothing(t *testing.T) {
 	r.Finish()
 }
 
+// The node writes its log lines into a pipe, whose only reader exits.
+func TestReaderOfLogLinesThatExitsStopsNothing(t *testing.T) {
+	r := harness.NewRig(t, 1)
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	expect.NoError(t, syscall.Mkfifo(pipe, 0o600))
+	reader := expect.Value(os.OpenFile(pipe, os.O_RDWR, 0))
+	r.Nodes[0].Prefix = []string{"sh", "-c", `exec "$0" "$@" 2>` + pipe}
+	a := r.Start().Source("a")
+	expect.NoError(t, reader.Close())
+
+	expect.NoError(t, r.Nodes[0].Process.Signal(syscall.SIGHUP)) // a reload is logged
+	r.Storage.Down()
+	a.Burst(3)
+	waitProblem(r, "destination_down", true)
+	r.Storage.Up()
+	r.Finish()
+}
+
 func TestDestinationIsNotUpBeforeItWasTried(t *testing.T) {
 	r := harness.NewRig(t, 1)
 	r.Storage.Down() // as if its URL were mistyped

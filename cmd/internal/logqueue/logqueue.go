@@ -76,16 +76,20 @@ func (q *Queue) add(line []byte) chan struct{} {
 	return q.drained
 }
 
-// drain writes lines until none waits.
+// drain writes lines until none waits. A line that cannot be written counts as dropped.
 func (q *Queue) drain() {
+	var err error
 	q.mu.Lock()
 	for len(q.lines) > 0 {
 		line := q.lines[0]
 		q.lines = q.lines[1:]
 		q.bytes -= len(line)
 		q.mu.Unlock()
-		_, _ = q.out.Write(line)
+		_, err = q.out.Write(line)
 		q.mu.Lock()
+		if err != nil {
+			q.dropped++
+		}
 	}
 	close(q.drained)
 	dropped := q.dropped
@@ -93,6 +97,10 @@ func (q *Queue) drain() {
 	q.lines = nil
 	q.drained = nil
 	q.isStalled = false
+	if err != nil { // the report would be lost too, so it waits for the next reader
+		q.mu.Unlock()
+		return
+	}
 	q.dropped = 0
 	q.mu.Unlock()
 	if dropped > 0 && logger != nil {

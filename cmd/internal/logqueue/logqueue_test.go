@@ -2,6 +2,7 @@ package logqueue_test
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"regexp"
 	"strconv"
@@ -73,5 +74,33 @@ func TestStalledOutputHoldsNobodyUpAndLosesNothingInSilence(t *testing.T) {
 				t.Fatalf("line %d is %.100s", i, line)
 			}
 		}
+	})
+}
+
+// pipe fails while it has no reader.
+type pipe struct {
+	strings.Builder
+	isBroken bool
+}
+
+func (p *pipe) Write(line []byte) (int, error) {
+	if p.isBroken {
+		return 0, io.ErrClosedPipe
+	}
+	return p.Builder.Write(line)
+}
+
+func TestNextReaderLearnsHowManyLinesAreMissing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		out := &pipe{isBroken: true}
+		q := logqueue.New(out)
+		q.ReportDrops(slog.New(slog.NewTextHandler(q, nil)))
+		for range 3 {
+			fmt.Fprintln(q, "lost")
+		}
+		out.isBroken = false
+		fmt.Fprintln(q, "read")
+		synctest.Wait()
+		expect.Equal(t, out.String(), strings.HasSuffix(out.String(), " lines=3\n"), true)
 	})
 }
