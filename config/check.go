@@ -61,7 +61,11 @@ func (c *Config) Check(now time.Time) ([]Warning, error) {
 
 // CheckReload validates the configuration, and looks at the files and URLs of its destinations. Unlike Check, it does not look at the
 // certificates of the cluster: trouble there must not keep an operator from fixing a destination.
+// It refuses an empty file, which is what a reader finds while the file is being rewritten.
 func (c *Config) CheckReload() error {
+	if c.emptyFile != "" {
+		return &Error{Origin: c.emptyFile, Text: "the file is empty: expected a configuration, or {} if flags set everything"}
+	}
 	if err := c.Validate(); err != nil {
 		return err
 	}

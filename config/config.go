@@ -23,6 +23,8 @@ type Config struct {
 	// origins says where each value came from, for errors. Copies of a Config share this map. So a change replaces the map, and never
 	// changes it.
 	origins origins
+	// emptyFile is the path of the file, if that has nothing but white space and comments.
+	emptyFile string
 }
 
 // Node names this node.

@@ -94,6 +94,9 @@ func (d *decoder) decodeFile(data []byte) (Config, []Warning, error) {
 		return Config{}, nil, joinErrors(d.errs)
 	}
 	c.origins = d.origins
+	if root == nil || root.Tag == "!!null" {
+		c.emptyFile = d.file
+	}
 	return c, d.warnings(), nil
 }
 

@@ -64,6 +64,9 @@ func checkConfigFile(c *invocation) error {
 	}
 	more, err := cfg.Check(c.now())
 	warnings = append(warnings, more...)
+	if err == nil {
+		err = cfg.CheckReload()
+	}
 	if err == nil && len(cfg.RemoteWrite) == 0 { // a running node reports this as the problem destination_unconfigured
 		warnings = append(warnings, config.Warning{Origin: file,
 			Text: "there is no destination, so writes are rejected; add one under remote_write, or run the node with --remote-write.url"})

@@ -125,3 +125,15 @@ func TestConfigShow(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 }
+
+func TestEmptyFileFailsTheCheckAndStartsWithFlags(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "h.yml")
+	for _, text := range []string{"", " \r\n\n", "# only a comment", "\ufeff", "\xff\xfe", "---\n", "---\n...\n", "null\n"} {
+		write(t, file, text)
+		newTestProgram().check(t, "config check "+file, exitFailed, file+": the file is empty")
+		o := configured(t, nil, "--config.file", file, "--remote-write.url", "http://lts/w")
+		expect.Equal(t, "destinations at the start", len(o.Config.RemoteWrite), 1)
+	}
+	write(t, file, "{}")
+	newTestProgram().check(t, "config check "+file, exitDone, "is valid")
+}

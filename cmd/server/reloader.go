@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -75,6 +76,10 @@ func (r *reloader) reload() error {
 	}
 	if err := next.CheckReload(); err != nil {
 		return err
+	}
+	if next.RemoteWrite == nil && len(r.config.Load().RemoteWrite) > 0 { // writes would be accepted, and none delivered
+		return fmt.Errorf("%s: remote_write is missing, as if the file were cut short: to remove all destinations, write remote_write: []",
+			r.options.ConfigFile)
 	}
 	wanted, limit, err := r.chooseLimit(next.Storage)
 	if err != nil {
