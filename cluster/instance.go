@@ -151,6 +151,7 @@ func (i *instance) startRaft() (err error) {
 	i.store, err = raftstore.Open(raftstore.Options{
 		Dir: n.dir.Path(), Log: opts.Log, Cluster: i.own.Cluster, HasEntries: i.own.HasEntries, Floor: opts.Floor, Trailing: opts.seams.trailing,
 		CheckLeaderRoom: i.checkLeaderRoom, Fatal: i.failNode, Logger: n.logger, Stock: opts.seams.stockStores,
+		MayWaitForDisk: n.IsIrreplaceable,
 	})
 	if err != nil {
 		return err

@@ -221,3 +221,20 @@ func (n *Node) Ready() error {
 	}
 	return nil
 }
+
+// IsIrreplaceable reports whether the cluster would stop without this node: the other voters that respond are no
+// majority. It is false once the node is ending. It takes no lock that is held while the disk is written.
+func (n *Node) IsIrreplaceable() bool {
+	if n.ctx.Err() != nil {
+		return false
+	}
+	i := n.current.Load()
+	voters, statuses := votersOf(i.members()), n.poller.last.Load().statuses
+	others := 0
+	for _, voter := range voters {
+		if voter.UUID != i.own.UUID && statuses[voter.UUID].Reachable {
+			others++
+		}
+	}
+	return others <= len(voters)/2
+}

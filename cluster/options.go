@@ -46,7 +46,7 @@ type Options struct {
 	Insecure         bool     // without TLS, everybody who can connect may speak as a node
 
 	// Log holds the entries. It refuses entries that leave a gap. If a write of Log or CheckFollowerRoom hangs, they must end the process
-	// themselves.
+	// themselves, unless Node.IsIrreplaceable.
 	Log raft.LogStore
 	FSM StateMachine
 	// Floor returns the retention floor: the lowest index that is still needed.

@@ -29,7 +29,7 @@
 //	WAL-5   An entry that is read from disk is returned only after its checksum, index and segment were verified.
 //	WAL-6   Old entries in a reused file never pass for entries of the new segment.
 //	WAL-7   After the first write or sync that fails or hangs, or the first damaged entry, nothing is stored any more. Fatal was
-//	        called once. A full disk is no such failure while the log only makes room.
+//	        called once. A full disk is no such failure while the log only makes room, nor is a hang while MayWaitForDisk holds.
 //	WAL-8   Readers see only durable entries, and never wait for the writer.
 //	WAL-9   Memory does not grow with the backlog, but for 8 bytes per 64 KiB of it.
 //	WAL-10  While there is a spare file, an append of up to a segment needs no free disk space. After Room has returned true, the

@@ -147,6 +147,29 @@ func TestHangingDiskIsFatal(t *testing.T) {
 	}
 }
 
+// A write that has merely taken long leaves nothing in doubt, so the log goes on.
+func TestHangingDiskIsFatalOnlyOnceTheLogMayNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hang := time.Minute
+		o := inPlace(slowFS(wal.OpAppendSync, &hang))
+		began := time.Now()
+		o.MayWaitForDisk = func() bool { return time.Since(began) < 90*time.Second }
+		fatal := make(chan time.Duration, 2)
+		o.Fatal = func(error) { fatal <- time.Since(began) }
+		w := mustOpen(t, o)
+		stalled := make(chan time.Duration)
+		time.AfterFunc(7500*time.Millisecond, func() { stalled <- w.Stalled() })
+		expect.NoError(t, w.StoreLog(&raft.Log{Index: 1}))
+		expect.Equal(t, "stalled during the write", <-stalled, 7*time.Second)
+		expect.Equal(t, "stalled after it", w.Stalled(), 0)
+
+		expect.Error(t, w.StoreLog(&raft.Log{Index: 2}), nil, "the disk hangs")
+		expect.Equal(t, "time of Fatal", <-fatal, 90*time.Second)
+		expect.Equal(t, "more calls of Fatal", len(fatal), 0)
+		mustClose(t, w)
+	})
+}
+
 // Any number of slow writes does not call Fatal, as long as none of them hangs.
 func TestSlowDiskIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

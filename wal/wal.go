@@ -27,6 +27,9 @@ type Options struct {
 	// Fatal is called once, with the first error after which the log must not be written any more. It must end the process, or at least its
 	// part in the cluster. It must not call the log, which may be locked. The default is to panic.
 	Fatal func(error)
+	// MayWaitForDisk is asked once a second while a write has hung for five seconds or more. As soon as it returns false,
+	// the write counts as failed. The default is false. It must not call the log.
+	MayWaitForDisk func() bool
 
 	// spawn starts a job in the background. Tests run the job at once.
 	spawn func(func())
@@ -101,6 +104,7 @@ func Open(options Options) (*WAL, error) {
 func newWAL(o Options, first *boundsFile) *WAL {
 	w := &WAL{metrics: newMetrics(), failure: newFailure(o.Fatal), cache: newEntryCache(o.CacheBytes)}
 	w.watchdog = newWatchdog(stallTimeout, w.failure)
+	w.watchdog.mayWait = o.MayWaitForDisk
 	w.files = &segmentFiles{
 		fs: o.FS, dir: o.Dir, logger: o.Logger.With("component", "wal"), recycled: w.metrics.recycled, first: first,
 		spares:     &sparePool{fs: o.FS, dir: o.Dir, size: o.SegmentBytes, most: sparesMax},

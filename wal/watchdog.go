@@ -18,6 +18,7 @@ const watchdogTicks = 5
 type watchdog struct {
 	after   time.Duration
 	failure *failure
+	mayWait func() bool // see Options.MayWaitForDisk; may be nil
 
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -51,11 +52,24 @@ func (w *watchdog) checkWrite() {
 	w.mu.Lock()
 	w.ticks++
 	hangs := w.writing && w.ticks >= watchdogTicks && time.Since(w.began) >= w.after
-	if w.writing && !hangs {
-		w.timer.Reset(w.after / watchdogTicks)
+	if w.writing {
+		w.timer.Reset(w.after / watchdogTicks) // the answer of mayWait can change while the write hangs
 	}
 	w.mu.Unlock()
-	if hangs {
+	if hangs && (w.mayWait == nil || !w.mayWait()) {
 		_ = w.failure.recordError(fmt.Errorf("wal: a write did not finish within %s: the disk hangs", w.after))
 	}
+}
+
+// Stalled returns how long the write that is under way has been waiting for the disk, in whole seconds. The time in
+// which the process was suspended does not count.
+func (w *WAL) Stalled() time.Duration { return w.watchdog.stalled() }
+
+func (w *watchdog) stalled() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.writing {
+		return 0
+	}
+	return time.Duration(w.ticks) * w.after / watchdogTicks
 }

@@ -37,6 +37,8 @@ type Options struct {
 	Trailing   uint64        // how many old entries stay in the log for followers that are a little behind
 	// CheckLeaderRoom returns an error if this node leads and has no room for the entries.
 	CheckLeaderRoom func(entries []*raft.Log) error
+	// MayWaitForDisk says whether a write of term or vote that hangs is still no reason to call Fatal. It may be nil.
+	MayWaitForDisk func() bool
 	// Fatal ends the node. First it must make sure that the node sends nothing more to other nodes.
 	Fatal  func(error)
 	Logger *slog.Logger
@@ -70,6 +72,7 @@ func Open(opts Options) (*Store, error) {
 		return nil, err
 	}
 	s.Term.fatal = opts.Fatal
+	s.Term.mayWait = opts.MayWaitForDisk
 	return s, nil
 }
 

@@ -46,6 +46,8 @@ type TermStore struct {
 	bolt  *raftboltdb.BoltStore
 	fatal func(error) // ends the node; called when a write fails or hangs
 
+	mayWait func() bool // see Options.MayWaitForDisk; may be nil
+
 	mu      sync.Mutex
 	failure error // why bolt must not be called any more: it has panicked and may still hold its locks
 }
@@ -202,7 +204,7 @@ func (s *TermStore) callBolt(call func() error) (err error) {
 // Set implements raft.StableStore. After an error, the file may have the old or the new value, so the node must stop.
 func (s *TermStore) Set(key, value []byte) error {
 	written := make(chan struct{})
-	go failIfWriteHangs(written, s.fatal)
+	go failIfWriteHangs(written, s.mayWait, s.fatal)
 	err := s.callBolt(func() error { return s.bolt.Set(key, appendChecksum(key, value)) })
 	close(written)
 	if err != nil {
@@ -214,9 +216,9 @@ func (s *TermStore) Set(key, value []byte) error {
 
 // failIfWriteHangs ends the node if a write hangs, because Raft would wait for ever. It waits in several steps: one long timer would also
 // end a process that was suspended for a while.
-func failIfWriteHangs(written <-chan struct{}, fatal func(error)) {
+func failIfWriteHangs(written <-chan struct{}, mayWait func() bool, fatal func(error)) {
 	const steps, limit = 5, 5 * time.Second
-	for range steps {
+	for step := 0; step < steps || mayWait != nil && mayWait(); step++ {
 		select {
 		case <-written:
 			return

@@ -11,7 +11,7 @@ func TestHangingWriteOfTermAndVoteIsFatal(t *testing.T) {
 	for takes, want := range map[time.Duration]int{4 * time.Second: 0, 6 * time.Second: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			written, fatal := make(chan struct{}), make(chan error, 2)
-			go failIfWriteHangs(written, func(err error) { fatal <- err })
+			go failIfWriteHangs(written, nil, func(err error) { fatal <- err })
 			time.Sleep(takes)
 			close(written)
 			synctest.Wait()
@@ -20,4 +20,14 @@ func TestHangingWriteOfTermAndVoteIsFatal(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHangingWriteOfTermAndVoteIsWaitedForWhileNobodyCanTakeOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		failIfWriteHangs(nil, func() bool { return time.Since(began) < time.Minute }, func(error) {})
+		if waited := time.Since(began); waited != time.Minute {
+			t.Errorf("it has waited for %s, want a minute", waited)
+		}
+	})
 }

@@ -33,6 +33,8 @@ func (l *late) checkGate() error { return l.gate.Check() }
 
 func (l *late) checkGroupGate(id fsm.GroupID) error { return l.gate.CheckGroup(id) }
 
+func (l *late) isIrreplaceable() bool { return l.node.IsIrreplaceable() }
+
 func (l *late) nodeInfo() cluster.Info { return l.reporter.NodeInfo() }
 
 func (l *late) servePeer(w http.ResponseWriter, r *http.Request) { l.peerRoutes.ServeHTTP(w, r) }

@@ -207,6 +207,8 @@ func (s *Server) openLog(ctx context.Context) error {
 		Logger:       s.options.Logger,
 		Registerer:   s.registry,
 		Fatal:        s.fatal,
+
+		MayWaitForDisk: s.late.isIrreplaceable,
 	})
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -95,6 +96,44 @@ func TestHangingDiskEndsTheNode(t *testing.T) {
 	})
 	r.checkAllRun()
 	r.Finish()
+}
+
+// Nobody can take over from a single node, or from the leader of the last two. So it waits for its disk, as during a
+// snapshot of the volume.
+func TestNodeThatNobodyCanReplaceWaitsForItsDisk(t *testing.T) {
+	for _, names := range [][]string{{"n1"}, {"n1", "n2", "n3"}} {
+		t.Run(fmt.Sprint(len(names), " nodes"), func(t *testing.T) {
+			r := newRig(t, names...).startOnDisks()
+			n := r.Nodes[0]
+			for _, gone := range r.Nodes[min(2, len(names)):] {
+				gone.Stop()
+				r.waitProblemText(n, "n3 is down")
+			}
+			c := r.startSourceOf(n)
+			thaw := r.freezeDiskOfLeader(n)
+			r.checkNothingAcknowledged(c, c.Accepted.Load(), c.Failed.Load())
+			expect.Eventually(t, "a write that hangs for longer than a node of a healthy cluster waits", func() error {
+				said, err := n.OwnCommand("status")
+				isLong := regexp.MustCompile(`The disk of n1 hangs(?s:.*)for ([7-9]|\d\d)s`).MatchString(said)
+				return errors.Join(err, expect.ErrorUnless(isLong, "%s", said))
+			})
+			thaw()
+			c.WaitAccepted(10)
+			for _, gone := range r.Nodes[min(2, len(names)):] {
+				gone.Start().WaitReady()
+			}
+			r.checkAllRun()
+			r.Finish()
+		})
+	}
+}
+
+// waitProblemText waits until a node's status has a text.
+func (r *rig) waitProblemText(n *harness.Node, text string) {
+	expect.Eventually(r.T, "the status to say: "+text, func() error {
+		said, err := n.OwnCommand("status")
+		return errors.Join(err, expect.ErrorUnless(strings.Contains(said, text), "%s", said))
+	})
 }
 
 // hangMax is a little less than the time for which a node waits for a disk that hangs.

@@ -439,8 +439,8 @@ func TestStandaloneNodeWithoutRoomWaits(t *testing.T) {
 
 	thaw := r.freezeDisk(n)
 	r.checkNothingAcknowledged(a, a.Accepted.Load(), a.Failed.Load())
-	r.waitEndOfHangingNode(n, thaw)
-	n.Start().WaitReady()
+	r.waitProblemText(n, "The disk of n1 hangs")
+	thaw()
 	r.WaitAnswered(10, a)
 	r.Finish()
 }

@@ -99,6 +99,7 @@ type Observation struct {
 	Version         string
 	FeatureLevel    uint64
 	SyncTime        time.Duration // usual duration of a sync of this node's log
+	Stalled         time.Duration // how long the present write of that log has been waiting for the disk
 	AwaitingRestart []string      // keys whose new values take effect only with a restart
 
 	Contacts          []cluster.Contact

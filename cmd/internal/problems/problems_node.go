@@ -46,7 +46,32 @@ const bundleAdvice = "While the CA is being replaced, the CA file of every node 
 // syncSlow is the usual duration of a sync from which a disk is a problem. A spinning disk needs a tenth of it.
 const syncSlow = 500 * time.Millisecond
 
+// stalledAfter is how long a single write must wait for its disk to be a problem.
+const stalledAfter = 2 * time.Second
+
+func (l *Observation) leads() bool {
+	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Leader && m.Name == l.Self })
+}
+
+// describeHangingDisk returns the problem of a write that does not return.
+func (l *Observation) describeHangingDisk() api.Problem {
+	p := api.Problem{
+		Subject: l.Self, Since: l.Now.Add(-l.Stalled), Text: fmt.Sprintf("The disk of %s hangs", l.Self),
+		Detail: fmt.Sprintf("A write in %s has not returned for %s.", l.Config.Storage.Path, text.Duration(l.Stalled)),
+		Action: "Check the disk's health, and whether a snapshot of its volume is being taken.",
+	}
+	if members := CountMembers(l.Members); l.leads() || members.FailuresTolerated() < 1 {
+		p.Effect = api.WritesRejected
+		p.Text += ": writes wait, or get 503"
+	}
+	return p
+}
+
 func findDiskSlow(l *Observation, report func(api.Problem)) {
+	if l.Stalled >= stalledAfter {
+		report(l.describeHangingDisk())
+		return
+	}
 	if l.SyncTime < syncSlow {
 		return
 	}
@@ -55,7 +80,7 @@ func findDiskSlow(l *Observation, report func(api.Problem)) {
 		Detail: fmt.Sprintf("A sync of its log usually takes %s.", text.Duration(l.SyncTime)),
 		Action: "Check the disk's health, and what else uses it.",
 	}
-	if slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Leader && m.Name == l.Self }) {
+	if l.leads() {
 		p.Text += ", and every write waits for it"
 		if len(l.Members) > 1 {
 			p.Action += " Meanwhile, let a node with a healthy disk lead: `highlander cluster transfer-leadership NAME`"

@@ -58,6 +58,7 @@ type Log interface {
 	traffic.Log
 	Info() wal.Info
 	SyncTime() time.Duration
+	Stalled() time.Duration
 	Reader(from uint64) *wal.Reader
 }
 
