@@ -165,7 +165,7 @@ type GroupStatus struct {
 	Samples        GroupSamples    `json:"samples"`
 	Standby        StandbyRequests `json:"standby"`
 	Switchovers    []Switchover    `json:"switchovers"`
-	// MissedScrapes counts the scrapes of targets that no source had, since this leader fills the group's holes.
+	// MissedScrapes counts the scrapes of targets that no source had, since the last restart of all nodes.
 	MissedScrapes uint64    `json:"missed_scrapes,omitzero"`
 	LastMissedAt  time.Time `json:"last_missed_at,omitzero"`
 	// AcceptedPerSecond is the rate of accepted samples over about five minutes.
@@ -281,6 +281,8 @@ func (d *Document) StateText(to DestinationStatus) string {
 		return to.State
 	case d.Stale:
 		return "unknown"
+	case to.NotTried && to.Samples.Delivered > 0: // after a change of leader, or of the URL
+		return "not tried again yet"
 	case to.NotTried:
 		return "not tried yet"
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/loop"
-	"github.com/highlander-io/highlander/ingest"
 )
 
 const (
@@ -48,6 +47,8 @@ type knownProblem struct {
 	last   time.Time // when the problem was last found
 	began  bool      // the problem has lasted for problemLasts
 	logged bool      // this node or an earlier leader has logged the problem
+
+	inherited time.Time // when this node took it over from an earlier leader; zero once this node has found it itself
 }
 
 // Shown returns the problems, critical ones first, then by age.
@@ -100,7 +101,7 @@ func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(sub
 	for id, k := range p.known {
 		away := now.Sub(k.last)
 		switch {
-		case away >= absenceUntilOver(k.Kind):
+		case away >= problemEnds:
 			delete(p.known, id)
 			if !k.began {
 				continue
@@ -142,12 +143,4 @@ func endText(p *api.Problem) string {
 		}
 	}
 	return ""
-}
-
-// absenceUntilOver returns how long a problem of this kind must be absent before it counts as over.
-func absenceUntilOver(kind string) time.Duration {
-	if kind == api.KindSourceTwice || kind == api.KindSourceUnnamed {
-		return ingest.NameConflictsAfter
-	}
-	return problemEnds
 }

@@ -156,3 +156,29 @@ func TestSilentSinceIsWhenTheSourceFellSilent(t *testing.T) {
 		leader.logged(t, "silent")
 	}
 }
+
+func TestNewLeaderResolvesNoProblemThatItCannotHaveFoundYet(t *testing.T) {
+	lacksUp := func(group string) api.Problem {
+		return api.Problem{Kind: "group_lacks_up", Subject: group, Text: group}
+	}
+	m := newLoggedList()
+	for i := range 5 {
+		m.Update([]api.Problem{lacksUp("fixed"), lacksUp("lasting"), {Kind: "node_down", Subject: "n3", Text: "n3"}}, after(i), true)
+		m.write(after(i), IsNoMajority)
+	}
+	lead := func(second int, found ...api.Problem) {
+		m.Update(m.WithInherited(found, after(second)), after(second), false)
+		m.write(after(second), func(api.Problem) bool { return true })
+	}
+	m.Inherit(after(5))
+	lead(5)
+	lead(60)
+	m.since(t, after(0), after(0))
+	m.logged(t, "n3 is back")
+	expect.Equal(t, "detail", m.Shown()[0].Detail, inheritedNote)
+	lead(130, lacksUp("lasting"))
+	expect.Equal(t, "detail once this leader has found it", m.Shown()[1].Detail, "")
+	lead(200, lacksUp("lasting"))
+	m.since(t, after(0))
+	m.logged(t, "resolved after 2m10s: fixed")
+}

@@ -33,6 +33,7 @@ type Finder struct {
 	faultsAt       time.Time
 	drops          problems.DropCounts
 	flow           flowMeter
+	term           uint64       // in which this node has last led
 	level          *uint64      // the feature level when this node was last ready; nil if it never was
 	loss           datadir.Loss // of the last repair, until it is acknowledged
 	unconfigured   loop.Latest[map[string]time.Time]
@@ -90,7 +91,11 @@ func (f *Finder) Update() {
 	switch leader, known := f.deps.Node.Leader(); {
 	case f.deps.Node.IsLeader():
 		f.reporter.view.Store(f.observeCluster(l))
-		p.Update(l.FindAsLeader(own), now, false)
+		if term := f.deps.Node.Stats().Term; term != f.term {
+			f.term = term
+			p.Inherit(now)
+		}
+		p.Update(p.WithInherited(l.FindAsLeader(own), now), now, false)
 		logs = func(api.Problem) bool { return true }
 	case !known || leader.UUID == f.deps.Identity().UUID:
 		p.Update(l.FindWithoutLeader(own), now, false)
@@ -163,8 +168,10 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 // observeCluster adds the facts that only the leader knows. It returns them as the view for followers too.
 func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
-	l.Groups, l.Reports = f.reporter.groupStatus(groups), problems.ReadReports(l.Members)
+	l.Fills = f.deps.Ingest.Fills()
+	l.Groups, l.Reports = f.reporter.groupStatus(groups, l.Fills), problems.ReadReports(l.Members)
 	view := newView(l.Groups, f.reporter.destinationStatus(), nil)
+	view.noteCounted(l.Fills)
 	l.Deliveries = view.destinations
 	l.Split = f.deps.Node.Leadership().SplitNodes()
 	l.Registered = map[string]fsm.Destination{}
@@ -172,10 +179,10 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 		l.Registered[d.Name] = d
 	}
 	l.HoldsRefused = f.deps.State.FeatureLevel() >= fsm.Level2
-	l.Registering, l.Destinations, l.Drops = f.deps.Egress.Registering(), f.deps.Egress.Status(), f.drops
+	l.Registering, l.Destinations, l.Drops = f.deps.Egress.Registering(), f.reporter.deliveryStatus(), f.drops
 	l.Rejection, l.OversizedBacklogs, l.Shares = f.deps.Gate.Rejection(), f.deps.Gate.ListOversizedBacklogs(), f.deps.Gate.Shares()
 	l.DifferingLabels, l.Ignored = f.deps.Ingest.DifferingLabels(), f.deps.Ingest.RecentlyIgnored()
-	l.Fills, l.NodeClockAhead = f.deps.Ingest.Fills(), f.deps.Ingest.NodeClockAhead()
+	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view
 }

@@ -142,7 +142,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 			ID: r.deps.Identity().Name, UUID: r.deps.Identity().UUID, Role: stats.Role, Version: r.deps.Version, ConfigHash: r.configHash(),
 		},
 		Cluster:      api.ClusterStatus{UUID: stats.Cluster, Term: stats.Term, FeatureLevel: r.deps.State.FeatureLevel(), Nodes: describeMembers(r.deps.Node.Nodes())},
-		Groups:       r.groupStatus(groups),
+		Groups:       r.groupStatus(groups, r.deps.Ingest.Fills()),
 		Destinations: r.destinationStatus(),
 		Storage: api.StorageStatus{
 			FirstIndex: log.FirstIndex, LastIndex: log.LastIndex, WALBytes: log.Bytes, MaxBytes: int64(r.deps.Config().Storage.MaxBytes),
@@ -222,6 +222,7 @@ type leaderView struct {
 	problems     []api.Problem // the leader's list of problems; nil if this node itself has made the view, as the leader
 	sources      map[sourceID]api.SourceStatus
 	destinations map[string]api.DestinationStatus
+	missed       map[fsm.GroupID]missedScrapes
 }
 
 type sourceID struct {
@@ -231,7 +232,11 @@ type sourceID struct {
 
 func newView(groups []api.GroupStatus, destinations []api.DestinationStatus, problems []api.Problem) leaderView {
 	v := leaderView{problems: problems, sources: map[sourceID]api.SourceStatus{}, destinations: map[string]api.DestinationStatus{}}
+	v.missed = map[fsm.GroupID]missedScrapes{}
 	for i := range groups {
+		if g := &groups[i]; g.MissedScrapes > 0 {
+			v.missed[g.ID()] = missedScrapes{total: g.MissedScrapes, last: g.LastMissedAt}
+		}
 		for _, source := range groups[i].Sources {
 			v.sources[sourceID{groups[i].ID(), source.Name}] = source
 		}
@@ -256,14 +261,15 @@ func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
 }
 
 // groupStatus describes the groups. It leaves out groups without samples: metadata that names no group makes the default group exist.
-func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
+func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) []api.GroupStatus {
 	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
 	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
-	for _, f := range r.deps.Ingest.Fills() {
+	for _, f := range tables {
 		fills[f.Group] = f
 	}
-	rates := r.flow.Load().accepted
+	rates, view := r.flow.Load().accepted, r.view.Load()
 	for i, group := range groups {
+		missed := view.missed[group.ID].with(new(fills[group.ID]))
 		list[i] = api.GroupStatus{
 			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
 			Since: timeOf(group.Since), Pinned: group.Pinned, Promoted: group.Promoted,
@@ -273,7 +279,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group) []api.GroupStatus {
 				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,
 			},
 			Switchovers:   make([]api.Switchover, len(group.History)),
-			MissedScrapes: fills[group.ID].MissedScrapes, LastMissedAt: fills[group.ID].LastMissed.UTC(),
+			MissedScrapes: missed.total, LastMissedAt: missed.last,
 			AcceptedPerSecond: rates[group.ID],
 		}
 		for _, lack := range fills[group.ID].Lacks {
@@ -319,7 +325,8 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		}
 		status := &list[i]
 		status.Weight, status.Coverage, status.State = seen.Weight, seen.Coverage, seen.State
-		status.NewestSampleAt, status.IntervalSeconds = timeOf(seen.Newest), seen.Interval.Seconds()
+		status.NewestSampleAt = timeOf(seen.Newest)
+		status.IntervalSeconds = cmp.Or(seen.Interval.Seconds(), status.IntervalSeconds) // a new leader needs several requests
 		status.ClockAheadSeconds = seen.ClockAhead.Seconds()
 		if !seen.LastSeen.IsZero() {
 			status.LastRequestAt = seen.LastSeen.UTC()
@@ -343,7 +350,7 @@ func timeOf(ms int64) time.Time {
 // destinationStatus joins the replicated state of the destinations with the leader's observations.
 func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	list, view := []api.DestinationStatus{}, r.view.Load()
-	for _, own := range r.deps.Egress.Status() {
+	for _, own := range r.deliveryStatus() {
 		d, registered := r.deps.State.Destination(own.Name)
 		if !registered {
 			continue

@@ -2,10 +2,13 @@ package status
 
 import (
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/test/expect"
 )
 
 // A new leader has not heard every source yet. For such a source it shows the weight that an operator has set, and not an older one from
@@ -17,5 +20,37 @@ func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
 	sources := r.SourceStatus(fsm.Group{ID: id, Sources: []fsm.Source{{Name: "b", AdminWeight: &weight}}})
 	if len(sources) != 1 || sources[0].Weight != weight || sources[0].State != "standby" {
 		t.Errorf("%+v, want a standby of weight %d", sources, weight)
+	}
+}
+
+func TestMissedScrapesAddUpAcrossLeaders(t *testing.T) {
+	r := Reporter{deps: Deps{Ingest: new(ingest.Handler)}}
+	id := fsm.GroupID{Name: "prod"}
+	r.view.Store(newView([]api.GroupStatus{{Name: "prod", MissedScrapes: 40}}, nil, nil))
+	for _, step := range []struct{ ofTable, want uint64 }{{0, 40}, {3, 43}, {3, 43}, {5, 45}, {1, 46}} { // the last table is new
+		tables := []ingest.FillStatus{{Group: id, MissedScrapes: step.ofTable}}
+		groups := r.groupStatus([]fsm.Group{{ID: id, Current: "a"}}, tables)
+		expect.Equal(t, "missed scrapes", groups[0].MissedScrapes, step.want)
+		view := newView(groups, nil, nil)
+		view.noteCounted(tables)
+		r.view.Store(view)
+	}
+}
+
+func TestPauseDoesNotDateFromARestart(t *testing.T) {
+	now := time.Now()
+	for _, tt := range []struct {
+		name string
+		last api.DestinationStatus
+		want time.Time
+	}{
+		{"just paused", api.DestinationStatus{State: egress.Up, Since: now.Add(-time.Hour)}, now},
+		{"paused under the last leader", api.DestinationStatus{State: egress.Paused, Since: now.Add(-time.Hour)}, now.Add(-time.Hour)},
+		{"all nodes have restarted", api.DestinationStatus{}, time.Time{}},
+		{"a second later", api.DestinationStatus{State: egress.Paused}, time.Time{}},
+	} {
+		s := egress.Status{State: egress.Paused, Since: now}
+		continueState(&s, &tt.last)
+		expect.Equal(t, tt.name, s.Since, tt.want)
 	}
 }

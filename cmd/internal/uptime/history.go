@@ -35,7 +35,7 @@ func (o observation) change(h fsm.DeliveryHistory) (change fsm.DeliveryHistory) 
 		do(&d)
 		change = change.With(fsm.DeliveryHistory{Days: []fsm.DeliveryDay{d}})
 	}
-	switch outage, isOpen := openOutage(h); {
+	switch outage, isOpen := OpenOutage(h); {
 	case !isOpen && o.failure != nil:
 		outage = *o.failure
 		if n := len(h.Outages); n > 0 { // the clock of an earlier leader may differ, and no time counts twice
@@ -69,7 +69,8 @@ func findDay(h fsm.DeliveryHistory, start int64) fsm.DeliveryDay {
 	return fsm.DeliveryDay{Start: start}
 }
 
-func openOutage(h fsm.DeliveryHistory) (outage fsm.Outage, isOpen bool) {
+// OpenOutage returns the outage that has not ended, if there is one.
+func OpenOutage(h fsm.DeliveryHistory) (outage fsm.Outage, isOpen bool) {
 	if i := slices.IndexFunc(h.Outages, func(o fsm.Outage) bool { return o.To == 0 }); i >= 0 {
 		return h.Outages[i], true
 	}
@@ -88,7 +89,7 @@ func Describe(name string, h fsm.DeliveryHistory, at time.Time) api.DestinationH
 	if !isEmpty {
 		since = min(now, max(h.Since, startOfDay(now)-daysBefore*day))
 	}
-	open, isOpen := openOutage(h)
+	open, isOpen := OpenOutage(h)
 	h = h.With(observation{now: at, isOver: true}.change(h)) // an outage that lasts counts up to now
 	describe := func(o fsm.Outage) api.Outage {
 		return api.Outage{
