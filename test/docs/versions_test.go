@@ -12,7 +12,9 @@ import (
 
 // An older release lacks what the manual describes, and what the chart and the manifests configure.
 func TestInstallCommandsNameTheNewestRelease(t *testing.T) {
-	textOf := func(file string) string { return string(expect.Value(os.ReadFile(filepath.Join(harness.Root(), file)))) }
+	textOf := func(file string) string {
+		return string(expect.Value(os.ReadFile(filepath.Join(harness.Root(), file))))
+	}
 	newest := regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+) / `).FindStringSubmatch(textOf("CHANGELOG.md"))[1]
 	version := regexp.MustCompile(`(?m)(?:highlander[-_:]|newTag: |^version: |^appVersion: )(\d+\.\d+\.\d+)`)
 	for _, file := range []string{

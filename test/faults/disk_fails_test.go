@@ -128,6 +128,18 @@ func TestNodeThatNobodyCanReplaceWaitsForItsDisk(t *testing.T) {
 	}
 }
 
+func TestAnotherFileFillsTheDiskOfAnEmptyLog(t *testing.T) {
+	r := newRig(t, "n1").startOnDisks()
+	n := r.Nodes[0]
+	expect.NoError(t, r.disks[n].Fill(0))
+	r.waitFull(n, true)
+	p := r.WaitStatus("disk_short", func(s harness.Status) error {
+		return expect.ErrorUnless(s.Problem("disk_short").Severity == "critical", "%+v", s.Problems)
+	}).Problem("disk_short")
+	expect.Equal(t, "text", p.Text, "The disk of n1 is full: writes are rejected")
+	expect.Equal(t, p.Action, strings.HasPrefix(p.Action, "Remove other files"), true)
+}
+
 // waitProblemText waits until a node's status has a text.
 func (r *rig) waitProblemText(n *harness.Node, text string) {
 	expect.Eventually(r.T, "the status to say: "+text, func() error {

@@ -48,6 +48,8 @@ type State struct {
 	TimeToFull float64   // seconds until a limit is reached at the present growth; +Inf if the backlog does not grow
 	FillsSince time.Time // since when TimeToFull is below fullSoon; zero if it is not
 	NearlyFull bool
+	// TakenByOthers says that the disk would be short without any backlog too: other files have the room.
+	TakenByOthers bool
 	// RetainedBytes is the part of WALBytes that is kept only for replays. It counts as free.
 	RetainedBytes int64
 }
@@ -144,6 +146,7 @@ func (s *Storage) Check(now time.Time) error {
 	// The log is nearly full when less than a fifth of its room is left. It stays nearly full until a quarter is left again.
 	all := room + usedBytes
 	next.NearlyFull = room < all/5 || previous.NearlyFull && room < all/4
+	next.TakenByOthers = s.isTakenByOthers(next, usedBytes)
 	// The size of the log does not show whether it will be full: it changes by whole segments while nothing is wrong.
 	if s.options.AwaitsDeadline != nil && s.options.AwaitsDeadline() {
 		s.growth = backlogGrowth{}
@@ -173,6 +176,20 @@ func (s *Storage) Check(now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// isTakenByOthers says whether the disk limits the log, and delivering every backlog would not free enough of it.
+func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
+	room := now.FreeBytes + now.RetainedBytes - s.options.MinFreeBytes
+	if now.Scarce {
+		room = min(room, 0)
+	}
+	if room >= s.MaxBytes()-usedBytes && !now.Scarce {
+		return false // storage.max_bytes is the nearer limit
+	}
+	backlog := int64(min(s.options.NeededBytes(), uint64(max(usedBytes, 0))))
+	// Below the first, standbys are rejected. Below the second, the log is nearly full.
+	return room+backlog < max(s.options.MinFreeBytes/4, (usedBytes-backlog)/3)
 }
 
 // countUsedBytes returns how much of storage.max_bytes the log uses. Entries that all destinations have use at most half. The log deletes

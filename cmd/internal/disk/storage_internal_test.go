@@ -190,3 +190,28 @@ func TestErrorNamesMissingStorageDirectory(t *testing.T) {
 		t.Fatalf("got %v, want an error that names %s", err, s.options.Dir)
 	}
 }
+
+func TestWhetherABacklogOrOtherFilesTakeTheRoom(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	for _, tt := range []struct {
+		name       string
+		state      State
+		used       int64
+		backlog    uint64
+		wantOthers bool
+	}{
+		{"an empty log on a full disk", State{FreeBytes: 5 * mib}, 64 * mib, 100, true},
+		{"an empty log, and no room for standbys", State{FreeBytes: gib + mib}, 64 * mib, 100, true},
+		{"a backlog that is too small to help", State{FreeBytes: 5 * mib}, 200 * mib, 150 * mib, true},
+		{"an empty log at a quota", State{FreeBytes: 500 * gib, Scarce: true}, 64 * mib, 100, true},
+		{"a backlog that has filled the disk", State{FreeBytes: gib - mib}, 20 * gib, 20 * gib, false},
+		{"a backlog at a quota", State{FreeBytes: 500 * gib, Scarce: true}, 20 * gib, 20 * gib, false},
+		{"one tenant holds the whole log", State{FreeBytes: gib - mib}, 20 * gib, math.MaxUint64, false},
+		{"a log at storage.max_bytes", State{FreeBytes: gib + mib}, 100 * gib, 100, false},
+		{"a healthy node", State{FreeBytes: 50 * gib}, 64 * mib, 100, false},
+	} {
+		s := &Storage{options: Options{MinFreeBytes: gib, NeededBytes: func() uint64 { return tt.backlog }}}
+		s.SetMaxBytes(100 * gib)
+		expect.Equal(t, tt.name, s.isTakenByOthers(tt.state, tt.used), tt.wantOthers)
+	}
+}

@@ -42,3 +42,15 @@ func TestSourcesThatWriteToACutOffNodeAreNotCalledStopped(t *testing.T) {
 		expect.Equal(t, name+": "+advice(), strings.HasPrefix(advice(), "n1 cannot reach n3."), true)
 	}
 }
+
+func TestDiskThatOtherFilesFillIsNotBlamedOnADestination(t *testing.T) {
+	l := healthy()
+	l.Disk.Full, l.Disk.TakenByOthers = "5MiB are free", true
+	l.Reports["n2"] = NodeReport{Problems: []api.Problem{{
+		Kind: api.KindDiskShort, Subject: "n2", Effect: api.WritesRejected, Text: diskShortText(api.WritesRejected, "n2"),
+	}}}
+	found := problemsOfKind(l, api.KindDiskShort)
+	expect.Equal(t, "problems for two causes", len(found), 2)
+	expect.Equal(t, "text", found[0].Text, "The disk of n1 is full: writes are rejected")
+	expect.Equal(t, found[0].Action, strings.HasPrefix(found[0].Action, "Remove other files"), true)
+}

@@ -163,7 +163,23 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 		return
 	}
 	p.Text = diskShortText(p.Effect, l.Self)
+	if l.Disk.TakenByOthers {
+		p = l.blameOtherFiles(p)
+	}
 	report(p)
+}
+
+// blameOtherFiles rewrites the problem disk_short for a disk that no destination can relieve.
+func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
+	p.Text = fmt.Sprintf("The disk of %s is running out of space", l.Self)
+	if l.Disk.Full != "" {
+		p.Effect = api.WritesRejected // also with drop_oldest: there is too little to drop
+		p.Text = fmt.Sprintf("The disk of %s is full: writes are rejected", l.Self)
+	}
+	p.Detail += fmt.Sprintf(" No backlog causes that: the log takes %s.", text.Size(l.Disk.WALBytes))
+	p.Action = fmt.Sprintf("Remove other files from the volume of %s, enlarge it, or lower storage.min_free_bytes and restart.",
+		l.Config.Storage.Path)
+	return p
 }
 
 // diskShortText returns the text of the problem disk_short with this effect on these nodes.
@@ -182,16 +198,20 @@ func diskShortText(effect string, nodes ...string) string {
 
 // mergeDiskShort makes one problem of the problems disk_short of several nodes, because all nodes hold the same log.
 func mergeDiskShort(found []api.Problem) []api.Problem {
+	// Other files on a disk are the matter of one node.
+	isAboutLog := func(p api.Problem) bool {
+		return p.Kind == api.KindDiskShort && p.Text == diskShortText(p.Effect, p.Subject)
+	}
 	nodes := map[string][]string{} // names of nodes, by the effect of their problem
 	for _, p := range found {
-		if p.Kind == api.KindDiskShort {
+		if isAboutLog(p) {
 			nodes[p.Effect] = append(nodes[p.Effect], p.Subject)
 			slices.Sort(nodes[p.Effect])
 		}
 	}
 	joined := []api.Problem{}
 	for _, p := range found {
-		if p.Kind == api.KindDiskShort {
+		if isAboutLog(p) {
 			names := nodes[p.Effect]
 			if p.Subject != names[0] {
 				continue
