@@ -2,7 +2,7 @@
 # make test    everything that must pass with every change: unit, system and peer tests (installs Debian packages as root)
 # make test-release  the same, and the tests that need not run with every change: test/README.md lists them
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
-# .ci/run      what CI runs: make test, macos, lint and race, with CI=true
+# .ci/run      what CI runs: make fmt, test, macos, lint and race, with CI=true
 # make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
 #              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
 # make mutations  breaks rules of ingest, fsm and egress one at a time, and fails if the tests miss one
@@ -55,18 +55,19 @@ deps:
 # Their results are never taken from the cache, which does not notice a new binary.
 CLUSTERS := -p 1 -parallel 4 -count=1
 
+# The timeouts only end a package that hangs: on a busy machine one takes several times as long as usual.
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
 test: export CGO_ENABLED := 0
 test: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
 test: deps build vet
-	go test -p 4 $$(go list ./... | grep -Ev '$(ON_BINARY)')
-	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 25m $$(go list ./test/... | grep -E '$(ON_BINARY)')
-	cd test/prompeer && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 15m ./...
+	go test -p 4 -timeout 45m $$(go list ./... | grep -Ev '$(ON_BINARY)')
+	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m $$(go list ./test/... | grep -E '$(ON_BINARY)')
+	cd test/prompeer && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m ./...
 
 test-release: export HIGHLANDER_RELEASE := 1
 test-release: exporters test
 	scripts/deps podman runc ip man systemctl
-	cd test/packages && go test -count=1 -timeout 15m ./...
+	cd test/packages && go test -count=1 -timeout 45m ./...
 
 exporters:
 	scripts/deps prometheus-node-exporter prometheus-blackbox-exporter prometheus-pushgateway

@@ -23,7 +23,7 @@ jobs:
         # and on request.
         target: >-
           ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
-          && '["test", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
+          && '["fmt", "test", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
       image: golang:1.26-bookworm
