@@ -46,3 +46,9 @@ func peakRSS(s *harness.Stage, processes []*harness.Process) int64 {
 	}
 	return peak
 }
+
+// resetPeakRSS makes peakRSS begin anew for a process, and returns its resident memory now.
+func resetPeakRSS(s *harness.Stage, p *harness.Process) int64 {
+	expect.NoError(s, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID()), []byte("5"), 0))
+	return peakRSS(s, []*harness.Process{p})
+}
