@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"os"
 	"time"
+
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 )
 
 // readBody reads the body of a request, within limits of size, memory and time.
@@ -14,17 +17,17 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, rq *request) 
 	// SetReadDeadline fails for the ResponseWriters of tests, which have no connection.
 	conn := http.NewResponseController(w)
 	bounded := conn.SetReadDeadline(time.Now().Add(rq.options.BodyTimeout)) == nil
-	buf, endArrival := newBuffer(&h.budget), h.budget.addArrivingBody(conn)
-	err := buf.readFrom(r, rq.options)
+	buf, endArrival := h.budget.NewBuffer(), h.budget.AddArrivingBody(conn)
+	err := readInto(buf, r, rq.options)
 	endArrival()
 	if err != nil { // keep the read deadline: net/http reads the rest of the body before it releases the connection
-		buf.release()
+		buf.Release()
 		return err
 	}
 	if bounded { // remove the read deadline: when it passes, net/http cancels the request
 		_ = conn.SetReadDeadline(time.Time{})
 	}
-	rq.received, rq.body = buf, buf.b
+	rq.received, rq.Body = buf, buf.Bytes
 	return nil
 }
 
@@ -36,40 +39,40 @@ const (
 	readGrowth = 8
 )
 
-// readFrom reads the body of a request into the buffer. The buffer grows while the body arrives.
-func (buf *buffer) readFrom(r *http.Request, o *Options) error {
+// readInto reads the body of a request into a buffer. The buffer grows while the body arrives.
+func readInto(buf *decode.Buffer, r *http.Request, o *Options) error {
 	whole := r.ContentLength
 	if whole < 0 {
 		whole = o.MaxBodyBytes + 1 // room for one byte above the limit, to notice a body that is too large
 	}
 	for room := 0; ; {
-		if len(buf.b) == room {
+		if len(buf.Bytes) == room {
 			if int64(room) == r.ContentLength {
 				return nil
 			}
 			size := min(max(firstRead, readGrowth*int64(room)), whole)
-			if !buf.reserveMemory(size) {
-				return errOverloaded
+			if !buf.Reserve(size) {
+				return decode.ErrOverloaded
 			}
-			if room = int(size); cap(buf.b) < room {
-				buf.b = append(make([]byte, 0, room), buf.b...)
+			if room = int(size); cap(buf.Bytes) < room {
+				buf.Bytes = append(make([]byte, 0, room), buf.Bytes...)
 			}
 		}
-		n, err := r.Body.Read(buf.b[len(buf.b):room])
-		buf.b = buf.b[:len(buf.b)+n]
+		n, err := r.Body.Read(buf.Bytes[len(buf.Bytes):room])
+		buf.Bytes = buf.Bytes[:len(buf.Bytes)+n]
 		switch {
-		case int64(len(buf.b)) > o.MaxBodyBytes:
+		case int64(len(buf.Bytes)) > o.MaxBodyBytes:
 			return bodyTooLargeError(o)
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return &answerError{answer{outcome: unavailable, reason: fmt.Sprintf("the body did not arrive within %v, or others needed its memory", o.BodyTimeout), hangUp: true}}
+			return route.Answer{Outcome: route.Unavailable, Reason: fmt.Sprintf("the body did not arrive within %v, or others needed its memory", o.BodyTimeout), HangUp: true}.AsError()
 		case err != nil: // after a 503 the sender keeps the request, and sends it again
-			return &answerError{answer{outcome: unavailable, reason: "the body ended early: " + err.Error(), hangUp: true}}
+			return route.Answer{Outcome: route.Unavailable, Reason: "the body ended early: " + err.Error(), HangUp: true}.AsError()
 		}
 	}
 }
 
 func bodyTooLargeError(o *Options) error {
-	return &answerError{answer{outcome: tooLarge, reason: fmt.Sprintf("the body is larger than %d bytes", o.MaxBodyBytes), hangUp: true}}
+	return route.Answer{Outcome: route.TooLarge, Reason: fmt.Sprintf("the body is larger than %d bytes", o.MaxBodyBytes), HangUp: true}.AsError()
 }

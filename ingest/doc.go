@@ -1,52 +1,40 @@
 // Package ingest handles write requests. It finds the source of each request. Requests of current sources go into the log, requests of
 // standbys into the standby buffer.
 //
+// This package has HTTP, forwarding and the wiring. On the leader, a request then goes one way through the packages below
+// internal. Each imports only later ones:
+//
+//	ingest ─▶ route ─▶ merge ─▶ commit ─▶ the log
+//	            └▶ elect ┘
+//
+//	route    whose series, permissions, current or standby; the answer
+//	elect    the first source, switchovers and clocks: the facts for fsm.Decide
+//	merge    cutoffs, the table of fills, backfills; it alone takes requests out of the standby buffer
+//	commit   batches, compression, counters
+//
+// They share decode (scanning, the memory budget), recent (passes over the last minutes of the log), standby (the buffer)
+// and tracker (what the leader has seen of the sources). The rules of merge are in cutoff and fill.
+//
 // # The way of a request
 //
-// Read these functions one after another, and you know what happens between POST and the answer:
-//
 //	handler.go    serve, admitOrForward: all steps at a glance
-//	identify.go   identify: reads client, tenant, group, source and format from URL and headers
-//	body.go       readBody: reads the body, within limits of time and memory
-//	admit.go      admitRequest, bufferOrWrite: may the client write, and is the source current in its group?
-//	                bufferRequest, for a standby: into the standby buffer, on two nodes ─▶ 202
-//	                writeToLog, for the current source: the next three files ─▶ 204
-//	scan.go         scanBody: decodes and checks the series
-//	batches.go      buildBatchBodies ─▶ proposeBatches ─▶ awaitBatches: on a majority of disks
-//	admit.go        answerWrittenRequest: 204, or 400 if some series were rejected
-//	answer.go     write: sends the answer. Its table maps each outcome to a status
+//	identify.go   reads client, tenant, group, source and format from URL and headers; also permissions.go, tenant.go, ignored.go
+//	forward.go    on a follower: the leader handles the request and answers
+//	body.go       reads the body, within limits of time and memory
+//	route         Admit: a standby's request goes into the standby buffer, on two nodes ─▶ 202
+//	              that of the current source through merge.Write onto a majority of disks ─▶ 204, or 400 for bad series
+//	answer.go     sends the answer. Its table maps each outcome to a status
 //
-// The steps that only a leader takes are mostly methods of leadership (lead.go), which exists while this node leads and embeds the Handler.
+// lead.go connects the parts when a node is elected, and has the leader's ticks. operator.go serves an operator's commands,
+// and observations.go the status. Package egress reads the batches from the log and sends them to the destinations.
+// cmd/server/adapters.go connects both packages with the log.
 //
-// Two kinds of requests take a longer way:
+// # The way of a switchover
 //
-//	forward.go    On a follower, admitOrForward calls forward. The leader handles the request and answers.
-//	divide.go     If neither URL nor headers name the source, admitRequest calls admitByLabels. If the body has series of several
-//	              sources, it is divided into one request for each source. All of them go through admitRequest.
-//
-// Package egress reads the batches from the log and sends them to the destinations. cmd/server/adapters.go connects both packages with the
-// log.
-//
-// # The way of a switchover, on the leader
-//
-// The current source has sent nothing for failover_timeout, and a standby has newer samples. The switchover begins the group's next epoch.
-// The cutoff of a series is the time of its newest sample from the old source. Only newer samples of the new source go into the log.
-//
-//	lead.go         checkGroups asks about all groups, twice a second
-//	switchovers.go  proposeSwitchover: tracker/decide.go collects what the leader has seen, and the rule in fsm.Decide chooses a source
-//	                awaitSwitchover: the switchover is in the log, and starts
-//	switchover/     Run builds its cutoffs, then backfillSource calls the next file
-//	backfill.go     backfill: buffered requests of the new source go through the cutoffs into the log
-//	switchover/     then its live requests go on, which have waited in AwaitBackfill; the cutoffs end later
-//
-// # The way of a fill, on the leader
-//
-// In a group with a standby, proposeBatches is called through proposeWithFills. fills.go lists the files that feed the group's table of
-// series, and package internal/fill has the rules.
-//
-// clocks.go sets back the times that a wrong clock has left in the state. counters.go counts samples that are in no batch.
-// memory_budget.go limits the memory of requests. Package tracker records what the leader
-// knows about the sources. DECISIONS.md has the reasons.
+// The current source has sent nothing for failover_timeout, and a standby has newer samples. Package elect proposes the
+// switchover, which begins the group's next epoch. Package merge finds the cutoff of each series, which is the time of its
+// newest sample from the old source. It writes the new source's buffered requests through the cutoffs into the log. Then the
+// live requests go on, and the cutoffs end later. DECISIONS.md has the reasons.
 //
 // # Invariants
 //

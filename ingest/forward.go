@@ -15,29 +15,32 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 )
 
 // ForwardPath is the path on the leader's cluster port to which followers forward write requests.
 const ForwardPath = "/v1/write"
 
 const (
-	// forwardTimeout is how long a follower waits for the leader's answer. It is longer than commitTimeout, so that an error of the leader
+	// forwardTimeout is how long a follower waits for the leader's answer. It is longer than commit.Timeout, so that an error of the leader
 	// reaches the sender.
-	forwardTimeout = commitTimeout + 2*time.Second
+	forwardTimeout = commit.Timeout + 2*time.Second
 	reasonBytesMax = 16 << 10
 )
 
 // forward sends a write request to the leader, with an unchanged body, and returns the leader's answer.
-func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (a answer, err error) {
+func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (a route.Answer, err error) {
 	transport := h.node.Leader()
 	if transport == nil {
-		return a, cutOffError(errNoLeader)
+		return a, cutOffError(commit.ErrNoLeader)
 	}
 	if err = h.readBody(w, r, rq); err != nil {
 		return a, err
 	}
 	body := &forwardedBody{buffer: rq.received}
-	body.Reset(rq.body)
+	body.Reset(rq.Body)
 	ctx, cancel := context.WithTimeout(r.Context(), forwardTimeout)
 	defer cancel()
 	out := (&http.Request{
@@ -45,7 +48,7 @@ func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (
 		URL:           &url.URL{Scheme: "http", Host: "leader", Path: ForwardPath, RawQuery: r.URL.RawQuery},
 		Header:        rq.forwardedHeader(r),
 		Body:          body,
-		ContentLength: int64(len(rq.body)),
+		ContentLength: int64(len(rq.Body)),
 	}).WithContext(ctx)
 	h.metrics.forwarded.Inc()
 	resp, err := transport.RoundTrip(out)
@@ -60,7 +63,7 @@ func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (
 // cutOffError is the 503 of a node that has no leader to forward to. It closes the connection: other nodes may have a
 // leader, and a sender chooses among their addresses only when it connects.
 func cutOffError(cause error) error {
-	return &answerError{answer{outcome: unavailable, reason: cause.Error(), hangUp: true}}
+	return route.Answer{Outcome: route.Unavailable, Reason: cause.Error(), HangUp: true}.AsError()
 }
 
 func (rq *request) forwardedHeader(r *http.Request) http.Header {
@@ -72,25 +75,25 @@ func (rq *request) forwardedHeader(r *http.Request) http.Header {
 		}
 	}
 	contentType := mediaType
-	if rq.protocol == wire.V2 {
+	if rq.Protocol == wire.V2 {
 		contentType = mediaTypeV2
 	}
 	header["Content-Type"] = []string{contentType}
 	header["Content-Encoding"] = []string{"snappy"}
-	header[headerClient] = []string{rq.client.encodeHeader()}
+	header[headerClient] = []string{encodeClient(rq.Client, rq.Host)}
 	return header
 }
 
 // forwardedBody is the body of a forwarded request. The HTTP transport may still use the body after the handler has returned.
 type forwardedBody struct {
 	bytes.Reader
-	buffer *buffer
+	buffer *decode.Buffer
 	once   sync.Once
 }
 
 // Close releases the memory of the body. A second call does nothing.
 func (b *forwardedBody) Close() error {
-	b.once.Do(b.buffer.release)
+	b.once.Do(b.buffer.Release)
 	return nil
 }
 
@@ -98,14 +101,14 @@ func (b *forwardedBody) Close() error {
 // memory.
 func (b *forwardedBody) abandon() {
 	b.once.Do(func() {
-		b.buffer.b = nil
-		b.buffer.release()
+		b.buffer.Bytes = nil
+		b.buffer.Release()
 	})
 }
 
 // readLeaderAnswer reads the leader's answer to a forwarded request. A status that highlander never sends, such as 404 from a wrong port,
 // is an error of the cluster and not of the sender.
-func readLeaderAnswer(resp *http.Response) (a answer, err error) {
+func readLeaderAnswer(resp *http.Response) (a route.Answer, err error) {
 	reason, err := io.ReadAll(io.LimitReader(resp.Body, reasonBytesMax))
 	if err != nil {
 		return a, fmt.Errorf("the leader's answer ended early: %w", err)
@@ -114,9 +117,9 @@ func readLeaderAnswer(resp *http.Response) (a answer, err error) {
 	if known < 0 {
 		return a, errors.New("the leader answered " + resp.Status)
 	}
-	a = answer{outcome: outcome(known), reason: strings.TrimSpace(string(reason))}
+	a = route.Answer{Outcome: route.Outcome(known), Reason: strings.TrimSpace(string(reason))}
 	for i, name := range writtenHeaders {
-		a.written[i], _ = strconv.ParseUint(resp.Header.Get(name), 10, 64) // the count is 0 if its header is missing, as in a 503
+		a.Written[i], _ = strconv.ParseUint(resp.Header.Get(name), 10, 64) // the count is 0 if its header is missing, as in a 503
 	}
 	return a, nil
 }

@@ -13,21 +13,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-const (
-	// commitTimeout limits the time from the last byte of a request to its answer. Prometheus waits 30 s for an answer, so it gets a 503
-	// before it gives up.
-	commitTimeout = 10 * time.Second
-	// proposeTimeout is how long a proposed entry may wait until the log takes it.
-	proposeTimeout = 5 * time.Second
-)
-
-var (
-	errNoLeader = errors.New("no leader is known, or it is changing; try again")
-	errStopping = errors.New("shutting down; try again")
-)
+var errStopping = errors.New("shutting down; try again")
 
 // Deps are the parts of the node that a Handler uses.
 type Deps struct {
@@ -57,7 +49,7 @@ type Handler struct {
 	metrics   *metrics
 
 	leadership atomic.Pointer[leadership] // state that exists only while this node leads; nil unless Lead runs
-	budget     budget
+	budget     decode.Budget
 	standbys   *standby.Buffer
 
 	mu       sync.Mutex
@@ -83,7 +75,8 @@ func New(o Options, d Deps) *Handler {
 // Reload replaces the options. Requests in flight keep the old options, except the limits of memory and of sources.
 func (h *Handler) Reload(o Options) {
 	o = o.withDefaults()
-	h.budget.max.Store(o.MaxInflightBytes)
+	o.derive(&h.budget)
+	h.budget.SetMax(o.MaxInflightBytes)
 	h.options.Store(&o)
 }
 
@@ -125,24 +118,24 @@ func (h *Handler) StandbyHandler() http.Handler { return h.standbys.Handler() }
 
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request, forwarded bool) {
 	start := time.Now()
-	rq := &request{options: h.options.Load()}
-	err := rq.identify(r, forwarded, h.tenantState())
-	var a answer
+	rq := newRequest(h.options.Load())
+	err := rq.identify(r, forwarded, route.TenantStateOf(h.state))
+	var a route.Answer
 	if err == nil {
 		a, err = h.admitOrForward(w, r, rq, forwarded)
 	}
 	if err != nil {
-		a = answerForError(err)
+		a = route.AnswerFor(err)
 	}
-	a.write(w, rq.protocol)
+	writeAnswer(w, a, rq.Protocol)
 	if !forwarded { // the follower counts a forwarded request
-		h.metrics.durations[a.outcome].Observe(time.Since(start).Seconds())
+		h.metrics.durations[a.Outcome].Observe(time.Since(start).Seconds())
 	}
 }
 
 // admitOrForward reads and admits a request if this node leads. Otherwise it forwards the request to the leader. A forwarded request is not
 // forwarded again: nodes that disagree about the leader would send it in circles.
-func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *request, forwarded bool) (a answer, err error) {
+func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *request, forwarded bool) (a route.Answer, err error) {
 	if !h.countRequestInFlight() {
 		return a, errStopping
 	}
@@ -150,7 +143,7 @@ func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *req
 	l := h.currentLeadership() // l is nil on a follower
 	switch {
 	case l == nil && forwarded:
-		return a, errNoLeader
+		return a, commit.ErrNoLeader
 	case l == nil:
 		return h.forward(w, r, rq)
 	}
@@ -160,15 +153,13 @@ func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *req
 		err = h.readBody(w, r, rq)
 	}
 	if err != nil {
-		if rq.from.Source != "" {
-			_ = l.authorizeAndTrack(rq) // the source is alive, even if its request failed; an error of authorizeAndTrack changes nothing here
-		}
+		l.router.NoteAlive(&rq.Request)
 		return a, err
 	}
-	defer rq.received.release()
-	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
+	defer rq.received.Release()
+	ctx, cancel := context.WithTimeout(r.Context(), commit.Timeout)
 	defer cancel()
-	return l.admitRequest(ctx, rq)
+	return l.router.Admit(ctx, &rq.Request)
 }
 
 // countRequestInFlight counts a request as in flight until serving.Done is called. It returns false if the node is stopping.

@@ -8,50 +8,25 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/standby"
-	"github.com/highlander-io/highlander/ingest/switchover"
-	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 )
 
-// request is a write request of one source, on its way through this node. A body that mixes sources becomes several requests.
+// request is a write request on its way through this node.
 type request struct {
-	options       *Options
-	protocol      wire.Protocol
-	client        Client
-	from          tracker.Request // the source that URL, headers or labels name
-	tenantHeaders []string        // the headers that name its tenant
-	ignored       []Ignored
-	received      *buffer // memory of the whole body as received
-	body          []byte  // compressed body, or the part of it that belongs to the source
-
-	// Only the leader uses the fields below.
-	id         fsm.RequestID          // set by requestID; the log has batchID instead
-	seen       *tracker.Source        // the tracker's observations of the source; nil during a backfill
-	epoch      uint64                 // the epoch in which the source is current
-	switchover *switchover.Switchover // the switchover that made the source current; nil if it has no cutoffs, or no longer
-	backfill   bool                   // the request comes from the standby buffer
-	scan       *scan                  // the decoded body; nil before scanBody and after releaseScan
-
-	fills        *groupFills // the table through which the batches have gone; nil: none
-	parts        []wire.Part // bodies of the request's batches
-	futures      []Future    // results of the proposed batches
-	copies       []Future    // results of the batches with fsm.FlagPostponed
-	duplicate    bool        // the log already has the request
-	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
-	moved        uint64      // number of samples that were written before the request, among its fills
+	route.Request
+	options  *Options
+	received *decode.Buffer // memory of the body
 }
 
-// sourceLabels returns the names of the labels that name a series' group and source.
-func (rq *request) sourceLabels() wire.Labels { return wire.Labels{Pairs: rq.options.Pairs} }
-
-// source returns the group and name of the request's source.
-func (rq *request) source() standby.Source {
-	return standby.Source{Group: rq.from.Group, Name: rq.from.Source}
+func newRequest(o *Options) *request {
+	rq := &request{options: o}
+	rq.Options = o.merging.Decode
+	rq.Routing = &o.routing
+	return rq
 }
 
 // URL parameters and headers in which a request names its source. If both are there, the parameter counts.
@@ -68,13 +43,13 @@ const (
 
 // identify finds out who has sent a request, and reads its URL and headers: tenant, group and source, and the format of its body. An error
 // names the wrong header or parameter.
-func (rq *request) identify(r *http.Request, forwarded bool, tenants tenantState) (err error) {
-	o, from := rq.options, &rq.from
+func (rq *request) identify(r *http.Request, forwarded bool, tenants route.TenantState) (err error) {
+	o, from := rq.options, &rq.From
 	if r.Method != http.MethodPost {
-		return newAnswerError(badMethod, "writes are POST requests")
+		return route.Refuse(route.BadMethod, "writes are POST requests")
 	}
-	if rq.protocol, err = parseProtocol(r.Header); err != nil {
-		return newAnswerError(unsupported, err.Error())
+	if rq.Protocol, err = parseProtocol(r.Header); err != nil {
+		return route.Refuse(route.Unsupported, err.Error())
 	}
 	if r.ContentLength > o.MaxBodyBytes {
 		return bodyTooLargeError(o)
@@ -92,13 +67,13 @@ func (rq *request) identify(r *http.Request, forwarded bool, tenants tenantState
 		from.Weight, err = readWeight(r)
 	}
 	if err != nil {
-		return newAnswerError(rejected, err.Error())
+		return route.Refuse(route.Rejected, err.Error())
 	}
 	if from.Source != "" && from.Group.Name == "" {
 		from.Group.Name = o.DefaultGroup
 	}
 	rq.findIgnored(r)
-	rq.client = identifyClient(r, forwarded)
+	rq.Client, rq.Host = identifyClient(r, forwarded)
 	return nil
 }
 
@@ -172,7 +147,7 @@ func readParameterOrHeader(r *http.Request, param, header string) (value string,
 		}
 	}
 	if err == nil {
-		err = checkName(value)
+		err = route.CheckName(value)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", from, err)
@@ -206,25 +181,4 @@ func findURLParameter(query, param string) (value string, err error) {
 	return value, nil
 }
 
-var (
-	errGivenTwice  = errors.New("given twice with different values")
-	errNameUTF8    = errors.New("not valid UTF-8")
-	errNameControl = errors.New("holds a control character or an invisible one")
-)
-
-// checkName returns an error if a text cannot be the name of a tenant, group or source. Names become metric labels, log fields, table cells
-// and, for tenants, headers.
-func checkName(s string) error {
-	if len(s) > nameBytesMax {
-		return fmt.Errorf("longer than %d bytes", nameBytesMax)
-	}
-	if !utf8.ValidString(s) {
-		return errNameUTF8
-	}
-	for _, c := range s {
-		if unicode.IsControl(c) || unicode.In(c, unicode.Cf, unicode.Zl, unicode.Zp) { // invisible characters are not allowed: two names must not look alike
-			return errNameControl
-		}
-	}
-	return nil
-}
+var errGivenTwice = errors.New("given twice with different values")

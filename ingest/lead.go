@@ -1,19 +1,21 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/elect"
+	"github.com/highlander-io/highlander/ingest/internal/merge"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 	"github.com/highlander-io/highlander/ingest/standby"
-	"github.com/highlander-io/highlander/ingest/switchover"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
@@ -26,46 +28,49 @@ const (
 	linesPerSecond, linesBurst = 1, 100 // limits for log lines about events that a client can cause very often
 )
 
-// leadership is what a leader knows besides the replicated state. It exists while this node leads.
+// leadership has the parts that exist only while this node leads.
 type leadership struct {
-	*Handler
-	tracker     *tracker.Tracker
-	switchovers *switchover.Switchovers
-	fills       *fills
-	counters    *counters
-	ready       chan struct{} // closed when this node has copied the standby buffers of the other nodes that answer
-	lines       *rate.Limiter // limits log lines about events that a client can cause very often; see linesPerSecond
-	compression *compression
-	since       time.Time
-	ignored     recentlyIgnored
-
-	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
-	hasLearned bool
+	tracker  *tracker.Tracker
+	counters *commit.Counters
+	merger   *merge.Merger
+	elector  *elect.Elector
+	router   *route.Router
 }
 
-func (h *Handler) newLeadership() *leadership {
-	l := &leadership{
-		Handler: h, counters: newCounters(h), ready: make(chan struct{}), lines: rate.NewLimiter(linesPerSecond, linesBurst),
-		compression: newCompression(h.state), since: h.now(), learning: make(chan struct{}, 1),
-		ignored: recentlyIgnored{byName: map[string]Ignored{}},
-	}
+// newLeadership connects the parts. Each knows only those before it. ready is closed when this node has copied the standby
+// buffers of the other nodes that answer.
+func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
+	l := new(leadership)
 	l.tracker = tracker.New(h.standbys.LatestArrival(), tracker.Deps{
-		State: h.state, Now: h.now, Options: func() *tracker.Options { return &h.options.Load().tracked }, AnswerTime: commitTimeout,
-		Forget: l.dropRequestsOfSilentSource,
+		State: h.state, Now: h.now, Options: func() *tracker.Options { return &h.options.Load().tracked }, AnswerTime: commit.Timeout,
 	})
 	for _, s := range h.standbys.Sources() {
 		l.tracker.LearnInterval(s.Group, s.Name, h.standbys.Arrivals(s))
 	}
-	l.switchovers = switchover.New(switchover.Deps{
-		State: h.state, Log: h.entries, Buffer: h.standbys, Logger: h.log, Now: h.now, Backfill: l.backfill, Commit: l.commitCommand,
-		Present: l.tracker.BatchTime,
-		Options: func() switchover.Options {
-			o := h.options.Load()
-			return switchover.Options{Labels: wire.Labels{Pairs: o.Pairs}, Margin: o.Margin, ClockSkewGuard: o.ClockSkewGuard}
-		},
-		CutoffSeconds: h.metrics.cutoffs, TotalSeconds: h.metrics.switchovers,
+	reader := recent.New(h.entries, h.state)
+	log := commit.NewLog(h.node, h.state, l.tracker, h.now)
+	lines := rate.NewLimiter(linesPerSecond, linesBurst)
+	l.counters = commit.NewCounters(commit.CounterDeps{
+		Log: log, StandbyCounts: h.standbys.TakeCounts, ExemplarsRejected: h.metrics.exemplarsRejected, Logger: h.log,
 	})
-	l.fills = newFills(l)
+	l.merger = merge.New(merge.Deps{
+		State: h.state, Tracker: l.tracker, Standbys: h.standbys, Ready: ready, Recent: reader, Log: log, Counters: l.counters,
+		Gate:    func(id fsm.GroupID) error { return cmp.Or(h.gate(), h.groupGate(id)) },
+		Options: func() *merge.Options { return &h.options.Load().merging },
+		Metrics: merge.Metrics{
+			CutoffSeconds: h.metrics.cutoffs, SwitchoverSeconds: h.metrics.switchovers,
+			TableBuilds: h.metrics.fillBuilds, MissedScrapes: h.metrics.missedScrapes,
+		},
+		Now: h.now, Logger: h.log, Lines: lines,
+	})
+	l.elector = elect.New(elect.Deps{
+		State: h.state, Tracker: l.tracker, Standbys: h.standbys, Ready: ready, Recent: reader, Log: log, Merger: l.merger,
+		Now: h.now, Logger: h.log, Lines: lines,
+	})
+	l.router = route.New(route.Deps{
+		State: h.state, Tracker: l.tracker, Elector: l.elector, Merger: l.merger, Log: log, Counters: l.counters,
+		Confirm: h.node.Confirm, GroupGate: h.groupGate, Now: h.now, StandbysDecoded: h.metrics.standbysDecoded,
+	})
 	return l
 }
 
@@ -75,18 +80,19 @@ func (h *Handler) Lead(ctx context.Context) error {
 	if requests, err := h.standbys.Load(); err != nil {
 		h.log.Warn("the saved standby buffer is incomplete; a switchover may leave a gap", "requests", requests, "err", err)
 	}
-	l := h.newLeadership()
+	ready := make(chan struct{})
+	l := h.newLeadership(ready)
 	h.leadership.Store(l)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	defer l.metrics.groups.Set(0)
-	defer l.counters.over.Store(true)
+	defer h.metrics.groups.Set(0)
+	defer l.counters.Close()
+	defer l.tracker.Close()
 	defer h.leadership.CompareAndSwap(l, nil)
 	buffering, endBuffering := context.WithCancel(context.WithoutCancel(ctx)) // the standby buffer keeps working until the last counters are committed
 	defer endBuffering()
-	tasks.Go(func() { h.standbys.Lead(buffering, l.replicatedStandbyCounts(), func() { close(l.ready) }) })
-	tasks.Go(func() { l.switchovers.Run(ctx, l.ready) })
-	tasks.Go(func() { l.fills.run(ctx) })
+	tasks.Go(func() { h.standbys.Lead(buffering, h.replicatedStandbyCounts(), func() { close(ready) }) })
+	tasks.Go(func() { l.merger.Run(ctx) })
 
 	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()
@@ -94,76 +100,32 @@ func (h *Handler) Lead(ctx context.Context) error {
 	for n := 1; ; n++ {
 		select {
 		case <-ctx.Done():
-			l.commitLastCounters(ctx)
+			h.commitLastCounters(ctx, l)
 			return nil
 		case <-ticks.C:
 		}
-		if l.gate() == nil {
+		if h.gate() == nil {
 			l.tracker.NoteAccepting(tickInterval)
 		}
-		l.checkGroups(ctx)
+		l.merger.TidyBuffer()
+		l.elector.CheckGroups(ctx)
 		if n%ticksToForget == 0 {
 			l.tracker.ForgetSilent()
-			for _, s := range l.standbys.Sources() {
-				l.tracker.ForgetUnknown(s.Group, s.Name)
-			}
-			l.metrics.groups.Set(float64(len(l.tracker.Groups())))
+			h.metrics.groups.Set(float64(len(l.tracker.Groups())))
 		}
 		if n%ticksToCommit != 0 {
 			continue
 		}
-		l.setClocksBack(ctx)
-		switch err := l.commitAllCounters(ctx); {
+		l.elector.SetClocksBack(ctx)
+		switch err := l.counters.Commit(ctx); {
 		case err != nil && failing.IsZero():
 			failing = time.Now()
-			l.log.Warn("cannot write the counters to the raft log; the leader tries again", "err", err)
+			h.log.Warn("cannot write the counters to the raft log; the leader tries again", "err", err)
 		case err == nil && !failing.IsZero():
-			l.log.Info("the counters are written to the raft log again", "duration", time.Since(failing))
+			h.log.Info("the counters are written to the raft log again", "duration", time.Since(failing))
 			failing = time.Time{}
 		}
 	}
-}
-
-// checkGroups asks the switchover rule for every group, and so finds silent sources. First it drops buffered requests that are no longer
-// needed. It proposes all switchovers before it waits for one. So many groups that lose their source at the same time share a few fsyncs.
-func (l *leadership) checkGroups(ctx context.Context) {
-	buffered := l.standbys.Sources()
-	l.fills.noteStandbys(buffered)
-	for _, s := range buffered {
-		if before, ok := l.tracker.DeliveredBefore(s.Group, s.Name); ok {
-			l.standbys.DropBefore(s, l.fills.dropLimit(s.Group, before))
-		}
-	}
-	var proposed []*proposedSwitchover
-	for _, id := range l.tracker.Groups() {
-		l.switchovers.FindOrStart(id) // a switchover may be committed although its proposal has timed out
-		if e := l.proposeSwitchover(ctx, id); e != nil {
-			proposed = append(proposed, e)
-		}
-	}
-	for _, e := range proposed {
-		if err := l.awaitSwitchover(ctx, e); err != nil && ctx.Err() == nil {
-			l.log.Warn("a switchover may have failed; the leader tries again if it is still needed", "tenant", e.Group.Tenant, "group", e.Group.Name, "source", e.To, "err", err)
-		}
-	}
-}
-
-// dropRequestsOfSilentSource drops the buffered requests of a silent source, before the tracker forgets the source. It returns false, and
-// drops nothing, while a switchover may need the requests, or if the leadership has ended. A slow request may outlive its leadership, whose
-// tracker has not heard the sources since.
-func (l *leadership) dropRequestsOfSilentSource(id fsm.GroupID, source string) bool {
-	if l.leadership.Load() != l {
-		return false
-	}
-	if s := l.switchovers.FindOrStart(id); s != nil && !s.IsBackfilled() {
-		return false
-	}
-	requests := l.standbys.DropBefore(standby.Source{Group: id, Name: source}, math.MaxInt64)
-	if l.lines.Allow() {
-		l.log.Warn("a silent source is forgotten, and its buffered requests are dropped",
-			"tenant", id.Tenant, "group", id.Name, "source", source, "requests", requests)
-	}
-	return true
 }
 
 // needsBufferedRequests says whether the buffered requests of a source may still be needed. That is so for a standby, and while a
@@ -182,123 +144,35 @@ func (h *Handler) arrivalTime() time.Time {
 	return h.now()
 }
 
+// commitCounters commits all counters of this node, if it leads.
+func (h *Handler) commitCounters(ctx context.Context) error {
+	if l := h.leadership.Load(); l != nil {
+		return l.counters.Commit(ctx)
+	}
+	return commit.ErrNoLeader
+}
+
 // commitLastCounters commits the counters when this node stops leading. It does nothing if this node can no longer commit.
-func (l *leadership) commitLastCounters(ctx context.Context) {
-	if !l.node.IsLeader() {
+func (h *Handler) commitLastCounters(ctx context.Context, l *leadership) {
+	if !h.node.IsLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	if err := l.commitAllCounters(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		l.log.Warn("this node stopped leading before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
+	if err := l.counters.Commit(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		h.log.Warn("this node stopped leading before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
 	}
 }
 
-// commitCommand proposes a command to the log, and waits until it is applied.
-func (l *leadership) commitCommand(ctx context.Context, command any) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	return awaitApplied(ctx, l.node.Propose(encodeCommand(command), proposeTimeout))
-}
-
-// awaitApplied waits until an entry is applied. It returns an error if the entry was not committed, or if the replicated state did not
-// accept it.
-func awaitApplied(ctx context.Context, f Future) error {
-	response, _, err := f.Wait(ctx)
-	if rejected, _ := response.(error); err == nil {
-		err = rejected
+// replicatedStandbyCounts returns the counts of buffered requests in the replicated state, for each source that has some.
+func (h *Handler) replicatedStandbyCounts() map[standby.Source]fsm.StandbyCounters {
+	counts := make(map[standby.Source]fsm.StandbyCounters)
+	for _, g := range h.state.Groups() {
+		for i := range g.Sources {
+			if s := &g.Sources[i]; s.Standby.Buffered > 0 {
+				counts[standby.Source{Group: g.ID, Name: s.Name}] = s.Standby
+			}
+		}
 	}
-	return err
-}
-
-// encodeCommand encodes a command for the log. The names in the command were checked before, so encoding does not fail.
-func encodeCommand(command any) []byte {
-	entry, err := fsm.Encode(command)
-	if err != nil {
-		panic(fmt.Sprintf("BUG: %T cannot be encoded: %v", command, err))
-	}
-	return entry
-}
-
-// AddSourceToState adds a standby to the replicated state, so that an operator's command can name the standby. Otherwise the state would
-// learn the name only with the next counters. It does not add a source that this leader has never seen.
-func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source string) error {
-	l := h.leadership.Load()
-	if l == nil {
-		return nil
-	}
-	if l.tracker.Knows(id, source) {
-		l.counters.updateSourceCounts(standby.Source{Group: id, Name: source}, func(*sourceCounts) {})
-	}
-	return l.commitAllCounters(ctx)
-}
-
-// ForgetSource forgets a source and drops its buffered requests. An operator's command calls it before it removes the source from the
-// replicated state. A source that is current or has buffered requests must be silent, because its next request would bring it
-// back. Requests that arrive during the call stay in the buffer.
-func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
-	l, until := h.leadership.Load(), h.standbys.LatestArrival().UnixMicro()+1
-	state, _ := h.state.Group(id)
-	if l == nil || state.Pinned == source || state.Current == source && state.HasOtherSources(source) {
-		return nil // the operator's command will fail later, and its error says why
-	}
-	key := standby.Source{Group: id, Name: source}
-	_, buffered := h.standbys.OldestArrival(key)
-	switch left := l.tracker.SilenceUntilForgotten(id, source); {
-	case left > 0 && (buffered || state.Current == source):
-		return fmt.Errorf("%w: the source may still send; stop the source, and try again in %v", fsm.ErrInUse, left.Round(time.Second)+time.Second)
-	case buffered && state.Current == source:
-		return fmt.Errorf("%w: the source is being backfilled; try again", fsm.ErrInUse)
-	}
-	l.tracker.Forget(id, source)
-	if buffered {
-		h.log.Info("an operator's command forgets a source: its buffered requests are dropped",
-			"tenant", id.Tenant, "group", id.Name, "source", source, "requests", h.standbys.DropBefore(key, until))
-	}
-	return l.commitAllCounters(ctx)
-}
-
-// Sources returns the leader's observations of a group's sources, sorted by name. It returns nil if this node does not lead.
-func (h *Handler) Sources(id fsm.GroupID) []tracker.SourceStatus {
-	if l := h.leadership.Load(); l != nil {
-		return l.tracker.Sources(id)
-	}
-	return nil
-}
-
-// PartialSource is a current source that delivers fewer samples than a standby of its group.
-type PartialSource = tracker.Partial
-
-// PartialSources lists the current sources that send clearly fewer samples than a standby. Only the leader knows them.
-func (h *Handler) PartialSources() []PartialSource {
-	if l := h.leadership.Load(); l != nil {
-		return l.tracker.PartialSources()
-	}
-	return nil
-}
-
-// NameConflict describes several servers of a group that send under one name, or without a name.
-type NameConflict = tracker.NameConflict
-
-// DifferingLabel is a label that tells servers of one group apart.
-type DifferingLabel = tracker.DifferingLabel
-
-// DifferingLabels returns such a label for each group in which this node has found one as the leader. That is a hint for
-// the explanation of a problem, and proves nothing.
-func (h *Handler) DifferingLabels() map[fsm.GroupID]DifferingLabel {
-	if l := h.leadership.Load(); l != nil {
-		return l.tracker.DifferingLabels()
-	}
-	return nil
-}
-
-// NameConflictsAfter is how long a new leader needs to find every name conflict.
-const NameConflictsAfter = tracker.NameConflictsAfter
-
-// NameConflicts lists the name conflicts that this node has found since it leads.
-func (h *Handler) NameConflicts() []NameConflict {
-	if l := h.leadership.Load(); l != nil {
-		return l.tracker.NameConflicts()
-	}
-	return nil
+	return counts
 }

@@ -5,6 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/highlander-io/highlander/ingest/internal/decode"
 )
 
 // metrics are the metrics of this node alone. Package server exports the replicated counters.
@@ -18,7 +20,7 @@ type metrics struct {
 	cutoffs, switchovers      prometheus.Histogram
 }
 
-func newMetrics(reg prometheus.Registerer, b *budget, fillBytes func() float64) *metrics {
+func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes func() float64) *metrics {
 	f := promauto.With(reg)
 	m := &metrics{
 		forwarded: f.NewCounter(prometheus.CounterOpts{
@@ -63,7 +65,7 @@ func newMetrics(reg prometheus.Registerer, b *budget, fillBytes func() float64) 
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highlander_ingest_in_flight_bytes",
 		Help: "Memory held by write requests in flight, as received and as decoded.",
-	}, func() float64 { return float64(b.used.Load()) })
+	}, func() float64 { return float64(b.Used()) })
 	durations := f.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_request_duration_seconds",
 		Help:    "Time from the first byte of a write request to its response, by status.",

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/standby"
-	"github.com/highlander-io/highlander/ingest/switchover"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
@@ -26,15 +26,15 @@ type Node interface {
 }
 
 // Future is the result of a proposed entry, which may not be known yet.
-type Future interface {
-	// Wait returns the answer of fsm.Apply to the entry, and the entry's index. After an error the entry may or may not be committed.
-	Wait(ctx context.Context) (response any, index uint64, err error)
-}
+type Future = commit.Future
 
 // State is the part of the replicated state that ingest reads. *fsm.FSM implements it.
 type State interface {
 	tracker.State
-	switchover.State
+	OpenSwitchover(id fsm.GroupID) (fsm.OpenSwitchover, bool)
+	Groups() []fsm.Group
+	Applied() uint64
+	NotAccepted(index uint64) bool
 	PredictVerdict(b fsm.Batch) fsm.Verdict
 	MarginStart() uint64
 }

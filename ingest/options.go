@@ -7,6 +7,9 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/merge"
+	"github.com/highlander-io/highlander/ingest/internal/route"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
@@ -42,14 +45,13 @@ type Options struct {
 	MaxSources       int           // largest number of sources in one group; at most fsm.SourcesMax
 	BodyTimeout      time.Duration // longest time for a body to arrive
 
-	tracked    tracker.Options
-	sameTarget []wire.Pair // labels in which the same series of two servers may differ: Pairs, and Thanos' label `replica`
+	tracked tracker.Options
+	routing route.Options
+	merging merge.Options
 }
 
-const (
-	nameBytesMax     = 256   // longest name of a tenant, group or source
-	tenantSourcesMax = 20000 // largest number of sources of one tenant; all tenants together may have twice as many
-)
+// tenantSourcesMax is the largest number of sources of one tenant. All tenants together may have twice as many.
+const tenantSourcesMax = 20000
 
 // withDefaults replaces zero values by defaults, and raises limits that would reject every request.
 func (o Options) withDefaults() Options {
@@ -66,16 +68,28 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.FillBytes, 256<<20)
 	o.TenantHeaders = canonicalHeaders(o.TenantHeaders)
 	o.Policy.RequestWeight = o.RequestWeight
-	// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
-	// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
-	o.sameTarget = append(slices.Clone(o.Pairs), wire.Pair{Replica: "replica"})
 	// When the buffer of a body grows, the old and the new buffer exist for a moment.
 	o.MaxInflightBytes = max(o.MaxInflightBytes, 2*o.MaxBodyBytes+o.MaxDecodedBytes)
+	return o
+}
+
+// derive sets the options of the parts.
+func (o *Options) derive(budget *decode.Budget) {
 	o.tracked = tracker.Options{
 		Policy: o.Policy, Override: o.Override, ForgetAfter: o.ForgetAfter, Margin: o.Margin,
 		MaxSources: o.MaxSources, MaxTenantSources: tenantSourcesMax,
 	}
-	return o
+	o.routing = route.Options{
+		DefaultGroup: o.DefaultGroup, Permissions: o.Permissions,
+		RejectsUnidentified: o.Unidentified == Reject, PassesUnidentified: o.Unidentified == Pass,
+	}
+	o.merging = merge.Options{Margin: o.Margin, ClockSkewGuard: o.ClockSkewGuard, FillBytes: o.FillBytes}
+	o.merging.Decode = &decode.Options{
+		Budget: budget, Labels: wire.Labels{Pairs: o.Pairs}, MaxDecodedBytes: o.MaxDecodedBytes, MaxInflightBytes: o.MaxInflightBytes,
+		// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
+		// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
+		SameTarget: append(slices.Clone(o.Pairs), wire.Pair{Replica: "replica"}),
+	}
 }
 
 // canonicalHeaders returns the tenant headers as net/http writes them, each once.

@@ -36,6 +36,8 @@ type Request struct {
 	Source   Source        // group and name of the source; the buffer keeps these strings in memory
 	Protocol wire.Protocol
 	Body     []byte // compressed body, with series of one source only; Add makes a copy
+	// JoinsBackfill says that the source is current already, and that its backfill will write the request.
+	JoinsBackfill bool
 }
 
 // Node is another node of the cluster.
@@ -136,7 +138,7 @@ func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, err
 		}
 		if arrived == 0 {
 			it.Arrived = max(b.latest+1, b.deps.Now().UnixMicro())
-			b.lead.countArrival(r.Source)
+			b.lead.countArrival(r)
 		}
 		b.latest = max(b.latest, it.Arrived)
 		b.index.add(r.Source, it)
@@ -186,6 +188,16 @@ func (b *Buffer) List(s Source) []*Item {
 		b.lead.listed[s] = q.items[len(q.items)-1].Arrived
 	}
 	return slices.Clone(q.items)
+}
+
+// Bytes returns the size of a source's buffered requests.
+func (b *Buffer) Bytes(s Source) int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.index.queues[s]; q != nil {
+		return q.bytes
+	}
+	return 0
 }
 
 // errGone means that a request is no longer in the buffer.

@@ -20,7 +20,7 @@
 //     returned younger ones, the leader does not take this request: the order would be wrong.
 //   - SBY-3: a voter drops a request only if the leader has dropped the request and committed its counts. The leader must have an open
 //     session with the voter. When a session opens, the leader gets the requests that it lacks. An old leader has no session.
-//   - SBY-4: Add checks that a source is a standby under the same lock as CallIfEmpty. So no request stays in the buffer when the backfill
+//   - SBY-4: Add checks that a source is a standby, or is being backfilled, under the same lock as CallIfEmpty. So no request stays in the buffer when the backfill
 //     of its source ends.
 //   - SBY-5: the leader takes requests up to a limit of disk space. While less than a quarter of that is free, no source may have more than
 //     an equal share. A buffered request is never dropped to free disk space.

@@ -153,11 +153,14 @@ func (it *Item) endWaitForCopy() {
 }
 
 // countArrival counts a new request of a standby.
-func (l *leadership) countArrival(s Source) {
-	if l != nil {
-		delete(l.listed, s) // the source is a standby again, so its last backfill is over
-		l.requestCountsOf(s).arrived++
+func (l *leadership) countArrival(r Request) {
+	if l == nil {
+		return
 	}
+	if !r.JoinsBackfill {
+		delete(l.listed, r.Source) // the source is a standby again, so its last backfill is over
+	}
+	l.requestCountsOf(r.Source).arrived++
 }
 
 // queueForVoters queues a request, to be copied to every voter.

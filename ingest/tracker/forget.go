@@ -77,8 +77,8 @@ func (t *Tracker) forgetLongestSilent(groups iter.Seq[*group], n int, searched *
 	})
 	forgotten := 0
 	for _, s := range silent {
-		if forgotten < n && t.deps.Forget(s.Group, s.Name) {
-			s.removeFromTracker()
+		if forgotten < n && s.mayBeForgotten() {
+			s.forgetSilent()
 			forgotten++
 		}
 	}
@@ -91,6 +91,36 @@ func (t *Tracker) forgetLongestSilent(groups iter.Seq[*group], n int, searched *
 // silenceUntilForgotten returns how much longer a source must be silent until it may be forgotten.
 func (s *Source) silenceUntilForgotten() time.Duration {
 	return max(s.silenceTimeout(), s.group.deps.AnswerTime) - s.group.deps.Now().Sub(s.lastHeard())
+}
+
+// mayBeForgotten is false for a source whose switchover may need its buffered requests. The caller holds mu.
+func (s *Source) mayBeForgotten() bool {
+	state := s.group.state()
+	isNew := state.Current == s.Name && state.OpenSwitchover != nil && state.OpenSwitchover.HoldsLog()
+	return !isNew && !s.group.isOver
+}
+
+// Close ends the tracker with its leadership. A slow request may outlive that, and must not find silent sources here that
+// a later leader has heard.
+func (t *Tracker) Close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isOver = true
+}
+
+type sourceName struct {
+	group fsm.GroupID
+	name  string
+}
+
+// forgetSilent forgets a source, and notes that for TakeForgotten. The caller holds mu.
+func (s *Source) forgetSilent() {
+	t := s.group.Tracker
+	if t.forgotten == nil {
+		t.forgotten = make(map[sourceName]bool)
+	}
+	t.forgotten[sourceName{s.Group, s.Name}] = true
+	s.removeFromTracker()
 }
 
 // removeFromTracker forgets a source. If this was the last source of its group, it also forgets the group. The caller holds mu.
@@ -112,21 +142,36 @@ func (s *Source) removeFromTracker() {
 func (t *Tracker) ForgetSilent() {
 	t.forEachGroup(func(g *group) {
 		for _, s := range g.sources {
-			if t.deps.Now().Sub(s.lastHeard()) >= t.deps.Options().ForgetAfter && t.deps.Forget(g.id, s.Name) {
-				s.removeFromTracker()
+			if t.deps.Now().Sub(s.lastHeard()) >= t.deps.Options().ForgetAfter && s.mayBeForgotten() {
+				s.forgetSilent()
 			}
 		}
 	})
 }
 
-// ForgetUnknown drops the buffered requests of a source that this leader does not know, once it has led for Options.ForgetAfter. Another
-// node may have sent them back after the source was forgotten.
-func (t *Tracker) ForgetUnknown(id fsm.GroupID, source string) {
+// Forgotten says which sources need their buffered requests no longer.
+type Forgotten struct {
+	t      *Tracker
+	lately map[sourceName]bool
+}
+
+// TakeForgotten returns the sources that were forgotten since its last call.
+func (t *Tracker) TakeForgotten() Forgotten {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.findSource(id, source) == nil && t.deps.Now().Sub(t.since) >= t.deps.Options().ForgetAfter {
-		t.deps.Forget(id, source)
-	}
+	f := Forgotten{t, t.forgotten}
+	t.forgotten = nil
+	return f
+}
+
+// Has says whether a source was forgotten, and has not sent since. Once this leader has led for Options.ForgetAfter, that
+// holds for each source that it does not know: another node may have sent back the requests of one that was forgotten earlier.
+func (f Forgotten) Has(id fsm.GroupID, source string) bool {
+	t := f.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	hasHeardAll := t.deps.Now().Sub(t.since) >= t.deps.Options().ForgetAfter
+	return t.findSource(id, source) == nil && (hasHeardAll || f.lately[sourceName{id, source}])
 }
 
 // Forget forgets a source at an operator's command. If the source sends again, it counts as a new source.

@@ -35,9 +35,6 @@ type Deps struct {
 	Now        func() time.Time
 	Options    func() *Options // returns the options, which may change at any time
 	AnswerTime time.Duration   // longest time until a request is answered; a source that waits for an answer is not silent
-	// Forget is called before the tracker forgets a silent source. It drops the buffered requests of the source. If it returns false, the
-	// source is not forgotten. No request can arrive during the call.
-	Forget func(fsm.GroupID, string) bool
 }
 
 // Tracker has the observations of one leader since its election.
@@ -51,8 +48,10 @@ type Tracker struct {
 	accepting   time.Duration // for how long this leader has accepted requests, all such times together
 	groups      map[fsm.GroupID]*group
 	tenants     map[string]*tenant
-	sources     int       // number of sources in all groups
-	searched    time.Time // when a search for silent sources of all tenants last found none
+	sources     int                 // number of sources in all groups
+	searched    time.Time           // when a search for silent sources of all tenants last found none
+	forgotten   map[sourceName]bool // since the last call of TakeForgotten
+	isOver      bool                // the leadership has ended
 }
 
 // tenant has the counts of one tenant that has sources.

@@ -1,6 +1,7 @@
 package tracker_test
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"strings"
@@ -19,19 +20,25 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 var start = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 
 // state is a replicated state in which source a is current.
-type state struct{}
+type state struct {
+	needed string // instead of a, this source has just become current, and must not be forgotten
+}
 
-func (state) Current(fsm.GroupID) (string, uint64, bool) { return "a", 1, true }
-func (state) NewestAccepted(fsm.GroupID) int64           { return 0 }
-func (state) Group(id fsm.GroupID) (fsm.Group, bool)     { return fsm.Group{ID: id, Current: "a"}, true }
+func (s *state) Current(fsm.GroupID) (string, uint64, bool) { return cmp.Or(s.needed, "a"), 1, true }
+func (s *state) NewestAccepted(fsm.GroupID) int64           { return 0 }
+func (s *state) Group(id fsm.GroupID) (fsm.Group, bool) {
+	if s.needed != "" {
+		return fsm.Group{ID: id, Current: s.needed, OpenSwitchover: &fsm.OpenSwitchover{From: 1, Index: 1}}, true
+	}
+	return fsm.Group{ID: id, Current: "a"}, true
+}
 
 // rig is a tracker whose clock the test sets.
 type rig struct {
 	*tracker.Tracker
-	clock     time.Time
-	options   tracker.Options
-	needed    string   // a source that must not be forgotten
-	forgotten []string // sources as tenant/group/source
+	clock   time.Time
+	options tracker.Options
+	state
 }
 
 func newRig() *rig {
@@ -40,14 +47,8 @@ func newRig() *rig {
 		ForgetAfter: time.Hour, Margin: 90 * time.Second, MaxSources: 8, MaxTenantSources: 20,
 	}}
 	r.Tracker = tracker.New(time.Time{}, tracker.Deps{
-		State: state{}, Now: func() time.Time { return r.clock },
+		State: &r.state, Now: func() time.Time { return r.clock },
 		Options: func() *tracker.Options { return &r.options }, AnswerTime: time.Second,
-		Forget: func(id fsm.GroupID, source string) bool {
-			if source != r.needed {
-				r.forgotten = append(r.forgotten, id.Tenant+"/"+id.Name+"/"+source)
-			}
-			return source != r.needed
-		},
 	})
 	return r
 }
@@ -87,20 +88,29 @@ func TestSilentSourcesMakeRoom(t *testing.T) {
 			_, err := r.arrive(tenant, group, fmt.Sprint(i))
 			return err
 		}
+		forgotten := func() (list []string) {
+			taken := r.TakeForgotten()
+			for i := range tt.most {
+				if tenant, group := tt.place(i); taken.Has(fsm.GroupID{Tenant: tenant, Name: group}, fmt.Sprint(i)) {
+					list = append(list, fmt.Sprint(tenant, "/", group, "/", i))
+				}
+			}
+			return list
+		}
 		for i := range tt.most {
 			if err := arrive(i); err != nil {
 				t.Fatal(name, err)
 			}
 		}
-		if err := arrive(tt.most); err == nil || !strings.Contains(err.Error(), "try again") || len(r.forgotten) > 0 {
-			t.Errorf("%s: %v, and %v made room: none is silent", name, err, r.forgotten)
+		if err, gone := arrive(tt.most), forgotten(); err == nil || !strings.Contains(err.Error(), "try again") || len(gone) > 0 {
+			t.Errorf("%s: %v, and %v made room: none is silent", name, err, gone)
 		}
 		if _, err := r.arrive(tt.free, "free", "s"); (err == nil) != (tt.free != "") {
 			t.Errorf("%s: another one is as free as before: %v", name, err)
 		}
 		r.clock = r.clock.Add(2 * time.Minute)
-		if err := arrive(tt.most); err != nil || fmt.Sprint(r.forgotten) != tt.makeRoomForSource {
-			t.Errorf("%s: %v, and %v made room, want %s", name, err, r.forgotten, tt.makeRoomForSource)
+		if err, gone := arrive(tt.most), forgotten(); err != nil || fmt.Sprint(gone) != tt.makeRoomForSource {
+			t.Errorf("%s: %v, and %v made room, want %s", name, err, gone, tt.makeRoomForSource)
 		}
 		r.needed = ""
 		r.clock = r.clock.Add(time.Hour)
@@ -127,7 +137,7 @@ func TestForgottenTenantsTakeNoMemory(t *testing.T) {
 	}
 	r.clock = r.clock.Add(time.Hour)
 	r.ForgetSilent()
-	r.forgotten = nil
+	r.TakeForgotten()
 	if left := heapBytes() - before; left > nameBytes/2 {
 		t.Errorf("%d bytes are left", left)
 	}

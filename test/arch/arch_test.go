@@ -34,18 +34,22 @@ var layers = [][]string{
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 
-// rooms orders the packages below egress/internal. Each imports only earlier ones.
-var rooms = []string{"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"}
+// roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
+var roomsOf = map[string][]string{
+	"egress": {"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
+	"ingest": {"offheap", "decode", "commit", "recent", "fill", "cutoff", "merge", "elect", "route", "fixture"},
+}
 
-// isAgainstRooms says whether an import within egress goes against the order of the rooms.
-func isAgainstRooms(from, to string) bool {
-	importer, isRoom := strings.CutPrefix(from, module+"egress/internal/")
-	imported, toRoom := strings.CutPrefix(to, module+"egress/internal/")
+// isAgainstRooms says whether an import within an area goes against the order of the rooms.
+func isAgainstRooms(area, from, to string) bool {
+	rooms := roomsOf[area]
+	importer, isRoom := strings.CutPrefix(from, module+area+"/internal/")
+	imported, toRoom := strings.CutPrefix(to, module+area+"/internal/")
 	if !toRoom {
-		return isRoom && to == module+"egress"
+		return isRoom && to == module+area
 	}
 	at := slices.Index(rooms, imported)
-	return at < 0 || from != module+"egress" && slices.Index(rooms, importer) <= at
+	return at < 0 || from != module+area && slices.Index(rooms, importer) <= at
 }
 
 // layerOf returns the index of a part in layers, or -1 for any other package.
@@ -95,7 +99,7 @@ func violation(from, to string) string {
 	if a == "cmd/internal" && to == module+"cmd/server/port" {
 		return ""
 	}
-	if a == "egress" && isAgainstRooms(from, to) {
+	if roomsOf[a] != nil && isAgainstRooms(a, from, to) {
 		return from + " imports " + to + ", against the order of the rooms"
 	}
 	if a == b { // an internal folder hides packages from other programs, and is no level of its own
@@ -118,7 +122,9 @@ func violation(from, to string) string {
 }
 
 // forAllTests lists the packages that the tests of every package may import.
-var forAllTests = []string{module + "test/badlink", module + "test/expect", module + "test/leaks", module + "test/pipes"}
+var forAllTests = []string{
+	module + "test/badlink", module + "test/expect", module + "test/leaks", module + "test/pipes", module + "ingest/internal/fixture",
+}
 
 // All imports between packages follow the drawing of the package comment.
 func TestImportsFollowTheDrawing(t *testing.T) {
@@ -170,6 +176,12 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"egress/internal/plan", "egress", true},
 		{"egress/client", "egress/internal/flow", true},
 		{"ingest", "fsm/wire", false},
+		{"ingest/internal/route", "ingest/internal/merge", false},
+		{"ingest/internal/merge", "ingest/tracker", false},
+		{"ingest/internal/merge", "ingest/internal/route", true},
+		{"ingest/internal/commit", "ingest/internal/merge", true},
+		{"ingest/internal/merge", "ingest", true},
+		{"ingest/tracker", "ingest/internal/merge", true},
 		{"ingest", "egress", true},
 		{"ingest", "wal", true},
 		{"fsm", "fsm/wire", false},

@@ -360,6 +360,7 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 	}
 	r.set(hasOthersValue, s.Kind == wire.StaleMarker && !r.hasValueOf(from))
 	r.last, r.lastBy = s.Time, from
+	r.set(isFilled, false)
 	r.set(isEnded, s.Kind == wire.StaleMarker)
 }
 

@@ -4,89 +4,66 @@ import "github.com/highlander-io/highlander/fsm/wire"
 
 // This file applies the verdicts on scrapes to the held samples of one series.
 
-func (t *Table) beginFills() {
-	t.fills = t.fills[:0]
-	clear(t.rounds)
-}
-
-func (t *Table) addFill(r *row, request, series uint32, at int64) {
-	rq := &t.held.requests[request]
-	from := rq.source
-	if rq.own != nil {
-		from = t.current // the log takes nothing but fills from another source
-	}
-	t.fills = append(t.fills, Fill{
-		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: t.rounds[r],
-	})
-	t.rounds[r]++
-}
-
-// applyHeld removes the held samples of a series before a time, and makes fills of those that are needed. next is the
-// current source's next sample, which a admits; both may be nil.
+// applyHeld settles the held samples of a series before a time. next is the current source's next sample, which a admits;
+// both may be nil.
 func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) {
 	if !r.has(isScraped) && r.lastBy != t.current {
 		next = nil // the hole of a loose series must begin with a sample of the current source too
 	}
 	for r.held != 0 && t.held.oldest(r).time < upTo {
-		if t.isNeeded(r, t.held.oldest(r), next) {
-			if a != nil {
-				a.moveEarlierSamples(r)
-			}
-			t.fillOldest(r)
-		}
-		t.held.removeOldest(r)
+		t.settle(r, t.judgeHeld(r, t.held.oldest(r), next), a)
 	}
 }
 
-func (t *Table) fillOldest(r *row) {
-	h := t.held.oldest(r)
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
-	if h.kind == wire.StaleMarker && r.has(isBucket) && g.leavesOpen(r, from) {
-		if sc := g.find(from, h.time); sc != nil && sc.state == failed {
-			sc.flags |= endsTarget
-		}
-	}
-	t.addFill(r, h.request, h.series, h.time)
-	r.noteLogged(g, from, h.reading())
-}
-
-// mayFollow says whether a held sample can be the next one of its series in the log.
-func (t *Table) mayFollow(r *row, h *held) bool {
+// judgeOrder says why a held sample cannot be the next one of its series in the log, or is undecided.
+func (t *Table) judgeOrder(r *row, h *held) outcome {
 	from := t.held.sourceOf(h)
 	switch {
 	case h.time <= r.last:
-		return false
+		return drop(logIsAhead)
+	case h.kind == wire.StaleMarker && !r.isLive():
+		return drop(hasEndedAlready)
 	case h.kind == wire.StaleMarker:
-		return r.isLive()
 	case r.last == never && from != t.current:
-		return h.time > t.unknownUpTo+t.Guard.Milliseconds()
+		if h.time <= t.unknownUpTo+t.Guard.Milliseconds() {
+			return drop(olderThanTable)
+		}
+	case t.wouldFall(r, from, h.reading()):
+		return drop(counterWouldFall)
 	}
-	return !t.wouldFall(r, from, h.reading())
+	return outcome{}
 }
 
-// isNeeded is the rule for a held sample.
-func (t *Table) isNeeded(r *row, h *held, next *wire.Reading) bool {
+// judgeHeld is the rule for a held sample. It never waits.
+func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
-	isUsual := next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r))
-	if isUsual || r.has(isAlert) || !t.mayFollow(r, h) {
-		return false
+	if next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r)) {
+		return drop(noHole)
+	}
+	if r.has(isAlert) {
+		return drop(alertOfStandby)
+	}
+	if o := t.judgeOrder(r, h); o.isDecided() {
+		return o
 	}
 	if !r.has(isScraped) {
-		return next != nil && t.liesBetween(r, h, *next)
+		return either(next != nil && t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 	}
 	sc := g.find(from, h.time)
 	switch {
 	case h.kind == wire.StaleMarker:
-		return t.judgeEnd(r, h, sc, next) == trueEnd
+		return either(t.judgeEnd(r, h, sc, next) == trueEnd, endsSeries, seriesGoesOn)
 	case from == t.current:
-		return t.isOwnNeeded(r, sc)
-	case sc == nil, t.risksFall(r, h, sc, next):
-		return false
+		return either(t.isOwnNeeded(r, sc), failureIsTrue, failureIsContradicted)
+	case sc == nil:
+		return drop(scrapeIsUnknown)
+	case t.risksFall(r, h, sc, next):
+		return drop(counterWouldFall)
 	case sc.verdict == taken:
-		// Reports of failed scrapes stay those of the current source.
-		return !r.has(isReport) || r.lastBy == from || !isSameRound(h.time-r.last, g.interval())
+		isSecondReport := r.has(isReport) && r.lastBy != from && isSameRound(h.time-r.last, g.interval())
+		return either(!isSecondReport, scrapeIsTaken, reportOfFailureStays)
 	}
-	return h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next)
+	return either(h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next), replacesLost, scrapeIsPassed)
 }
 
 // isOwnNeeded says whether a postponed sample of the current source is written after all.

@@ -10,10 +10,44 @@ import (
 // A scrape of another source is of no use after the current source's next one. In some cases the inspected request is
 // worth a short wait for it.
 
-// AwaitsStandbys says whether most scrapes of the inspected request resume after a hole, and no standby has sent the end
-// of that hole for one of them yet. That happens if the current source has restarted while the standbys could not send,
-// and after all targets were down.
-func (t *Table) AwaitsStandbys() bool {
+// Wait is a reason for a request to wait.
+type Wait uint8
+
+// The reasons to wait, from the strongest to the weakest.
+const (
+	NoWait Wait = iota
+	// ForFormer means that the source that was current before a switchover has sent only a part of a scrape, and the
+	// request would keep the rest out.
+	ForFormer
+	// ForCatchUp means that most scrapes of the request resume after a hole, and no standby has sent the end of that hole
+	// for one of them yet. That happens if the current source has restarted while the standbys could not send, and after
+	// all targets were down.
+	ForCatchUp
+	// ForScrape means that the request ends a hole in some target, and a standby that is up to date is about to send the
+	// scrape for it.
+	ForScrape
+)
+
+// Patience says for what a request may still wait.
+type Patience struct {
+	Former                string // the source that was current before; empty: no request waits for it any more
+	ForCatchUp, ForScrape bool
+}
+
+// JudgeWait returns the strongest reason for the inspected request to wait, among those that the patience allows.
+func (t *Table) JudgeWait(p Patience) Wait {
+	switch {
+	case p.Former != "" && t.awaitsFormer(p.Former):
+		return ForFormer
+	case p.ForCatchUp && t.awaitsCatchUp():
+		return ForCatchUp
+	case p.ForScrape && t.expectsScrape():
+		return ForScrape
+	}
+	return NoWait
+}
+
+func (t *Table) awaitsCatchUp() bool {
 	resumed, all, isOwed := 0, 0, false
 	counted := make(map[*target]bool)
 	for next := range t.nextScrapes() {
@@ -30,9 +64,7 @@ func (t *Table) AwaitsStandbys() bool {
 	return isOwed && 2*resumed > all
 }
 
-// ExpectsStandby says whether the inspected request ends a hole in some target, and a standby that is up to date is about
-// to send the scrape for it.
-func (t *Table) ExpectsStandby() bool {
+func (t *Table) expectsScrape() bool {
 	for next := range t.nextScrapes() {
 		g, own := next.target, next.own
 		if own.verdict != open || !isHole(own.time-next.last.time, g.interval()) {
@@ -107,9 +139,7 @@ func (t *Table) isOwed(g *target, from, until int64) (isOwed bool) {
 	return isOwed || !isHeard
 }
 
-// AwaitsFormer says whether a source that was current before a switchover has sent only a part of a scrape, and the
-// inspected request would keep the rest out.
-func (t *Table) AwaitsFormer(name string) bool {
+func (t *Table) awaitsFormer(name string) bool {
 	former := t.sourceID(name)
 	for i := range t.inspected {
 		r := &t.rows[t.inspected[i].row]

@@ -97,10 +97,10 @@ func (t *Table) Disordered(horizon int64) (l Lack) {
 }
 
 // SharesFewSeries says whether the current source and the standbys both send series, and less than a tenth of them are
-// the same.
+// the same. Of a large table it looks at evenly spaced rows.
 func (t *Table) SharesFewSeries() bool {
 	var ofCurrent, ofStandbys, shared int
-	for i := range t.rows {
+	for i := 0; i < len(t.rows); i += len(t.rows)/rowsPerStep + 1 {
 		r := &t.rows[i]
 		if r.idle > 1 || r.has(isAlert) {
 			continue

@@ -1,5 +1,5 @@
 // Package fill decides which samples of standbys fill the holes of a group's current source. A Table knows each series
-// of one group. It reads scanned bodies and returns decisions; package ingest reads the standby buffer and the log for
+// of one group. It reads scanned bodies and returns decisions; package merge reads the standby buffer and the log for
 // it, and writes the fills. A Table has no lock, no clock and no I/O.
 //
 //	request of a standby ─▶ Hold ─▶ held samples ─┬▶ Admit: the current source's next scrape shows a hole before it
@@ -8,7 +8,7 @@
 // There are two levels. Each scrape of a target gets one verdict. Each series follows the verdicts when its own turn comes,
 // because the series of a scrape arrive in several shards.
 //
-//	table.go     Table, and the rows of its series
+//	table.go     Table, and the rows of its series; index.go finds them
 //	sources.go   the sources as wholes: which of them are replicas
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
 //	place.go     to which target a series belongs
@@ -16,13 +16,14 @@
 //	values.go    counters check the timestamps
 //	judge.go     the rules for scrapes
 //	apply.go     the rules for one held sample; falls.go has that for counters, and ends.go that for stale markers
+//	outcome.go   what becomes of a held sample, and why; settle is the one place that acts on it
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
 //	await.go     when a request waits for another source
 //	release.go   Release
 //	compare.go   Compare: which source lacks targets
-//	memory.go    the limit of memory, and Expire; mapped.go keeps large lists outside the Go heap
+//	memory.go    the limit of memory; expire.go forgets old series
 //
 // # Invariants
 //

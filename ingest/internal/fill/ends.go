@@ -20,7 +20,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
 	isTrue, isOwn := false, from == t.current
 	switch {
-	case !t.mayFollow(r, h):
+	case t.judgeOrder(r, h).isDecided():
 		return falseEnd
 	case r.has(isAlert):
 	case g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from:

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -71,6 +72,7 @@ func (t *Table) holdRequest(b Body, of request) {
 	if from == 0 || from == t.current || b.Counts.Samples() == 0 || !isBelieved {
 		return
 	}
+	t.hasSeen = true
 	sender := t.source(from)
 	sender.buffered = max(sender.buffered, newest)
 	t.noteRequest(from, newest)
@@ -245,7 +247,7 @@ func (t *Table) ForgetHeld() { t.forgetHeld(t.current) }
 
 // forgetHeld keeps the counts of one source's scrapes, whose requests are in the log and will not be shown again.
 func (t *Table) forgetHeld(logged sourceID) {
-	for i := range t.rows {
+	for i := 0; t.hasSeen && i < len(t.rows); i++ {
 		r := &t.rows[i]
 		if r.seenBy != t.current {
 			r.seen, r.seenBy = never, 0
@@ -268,7 +270,7 @@ func (t *Table) forgetHeld(logged sourceID) {
 	}
 	if t.freeOwn(); t.held.count == 0 {
 		t.charge(-int64(cap(t.held.samples)) * heldBytes)
-		freeList(t.mapped, t.held.samples)
+		offheap.Free(t.mapped, t.held.samples)
 		t.held = heldSamples{}
 	}
 }

@@ -1,10 +1,10 @@
 package fill
 
 import (
-	"slices"
 	"sync/atomic"
-	"time"
 	"unsafe"
+
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
 )
 
 // Memory limits the memory of all tables of a node together. It is safe for concurrent use.
@@ -37,13 +37,13 @@ func (t *Table) charge(bytes int64) bool {
 
 // grow makes room for more items in a full list, if there is memory. Large lists grow by an eighth, because append
 // would leave too much of them unused.
-func grow[T listItem](t *Table, list *[]T, itemBytes int64) bool {
+func grow[T row | held](t *Table, list *[]T, itemBytes int64) bool {
 	size := cap(*list)
 	more := max(16, min(size, 4096), size/8)
 	if !t.charge(int64(more) * itemBytes) {
 		return false
 	}
-	*list = enlargeList(t.mapped, *list, size+more)
+	*list = offheap.Resize(t.mapped, *list, size+more)
 	return true
 }
 
@@ -53,89 +53,6 @@ func (t *Table) IsFull() bool { return t.full || t.wasFull }
 // Close gives the table's memory back. The table must not be used afterwards.
 func (t *Table) Close() {
 	t.charge(-t.charged)
-	t.rows, t.index, t.held = nil, nil, heldSamples{}
-	t.mapped.freeAll()
-}
-
-const (
-	// ExpireInterval is how often Expire should be called.
-	ExpireInterval = time.Minute
-	// A series is forgotten after so many calls of Expire without a sample.
-	idleMax, idleMaxEnded = 15, 3
-)
-
-func (r *row) isExpired() bool {
-	return r.held == 0 && (r.idle > idleMax || r.idle > idleMaxEnded && r.has(isEnded))
-}
-
-// Expire forgets the series that no source has sent for a while. It leaves them until they are worth a copy of the table.
-func (t *Table) Expire() {
-	t.wasFull, t.full, t.periods = t.full, false, t.periods+1
-	t.ageOwn()
-	expired, oldestHeld := 0, slices.Repeat([]int64{forever}, len(t.targets.list))
-	for i := range t.rows {
-		r := &t.rows[i]
-		if r.idle = min(r.idle, idleMax) + 1; r.isExpired() {
-			expired++
-		}
-		if r.falls > 0 && t.periods%fallMemory == 0 {
-			r.falls--
-		}
-		if r.held != 0 {
-			oldestHeld[r.target] = min(oldestHeld[r.target], t.held.oldest(r).time)
-		}
-	}
-	for i := range t.targets.list {
-		t.forgetOldScrapes(&t.targets.list[i], oldestHeld[i])
-	}
-	hasSpareHeld := len(t.held.samples) > 2*t.held.count+len(t.rows)
-	if expired > len(t.rows)/16 || expired > 0 && t.wasFull || hasSpareHeld {
-		t.compact(len(t.rows) - expired)
-	}
-	t.targets.indexMoments()
-}
-
-// compact copies the rows that have not expired, with their targets and held samples.
-func (t *Table) compact(remaining int) {
-	rows, samples := newList[row](t.mapped, 0, remaining), newList[held](t.mapped, 1, t.held.count+1)
-	var kept targets
-	positions := make([]uint32, len(t.targets.list)) // in kept, plus one
-	for _, r := range t.rows {
-		if r.isExpired() {
-			t.unknownUpTo = max(t.unknownUpTo, r.last)
-			continue
-		}
-		if positions[r.target] == 0 {
-			positions[r.target] = kept.add(t.targets.list[r.target]) + 1
-		}
-		r.target = positions[r.target] - 1
-		if r.held != 0 {
-			samples = t.held.appendRing(samples, r.held)
-			r.held = uint32(len(samples) - 1)
-		}
-		rows = append(rows, r)
-	}
-	freeList(t.mapped, t.rows)
-	freeList(t.mapped, t.held.samples)
-	t.rows, t.targets, t.held.samples, t.held.free, t.sweepAt = rows, kept, samples, 0, 0
-	t.buildIndex()
-	bytes := int64(cap(rows))*rowBytes + int64(cap(samples))*heldBytes + t.own.bytes
-	for i := range kept.list {
-		bytes += targetBytes + int64(cap(kept.list[i].scrapes))*scrapeBytes + int64(len(kept.list[i].labels))*labelBytes
-	}
-	t.memory.used.Add(bytes - t.charged)
-	t.charged = bytes
-}
-
-// appendRing appends the held samples of one series to dst, as a ring whose newest sample is the last one.
-func (h *heldSamples) appendRing(dst []held, newest uint32) []held {
-	first := uint32(len(dst))
-	for at, isLast := newest, false; !isLast; isLast = at == newest {
-		at = h.samples[at].next
-		s := h.samples[at]
-		s.next = uint32(len(dst) + 1)
-		dst = append(dst, s)
-	}
-	dst[len(dst)-1].next = first
-	return dst
+	t.rows, t.index, t.held = nil, index{}, heldSamples{}
+	t.mapped.FreeAll()
 }

@@ -228,6 +228,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 	from := &t.targets.list[r.target]
 	to := &t.targets.list[position]
 	r.target = position
+	to.isUsed = true
 	r.siblings = to.siblings
 	r.step = 0
 	r.flags &^= isScraped | isLoose

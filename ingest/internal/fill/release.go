@@ -22,7 +22,7 @@ type Horizon struct {
 }
 
 // Release decides about the held samples for which the current source is overdue. If isDone is false, the caller should
-// write the fills and call again. The list is valid until the next call of the table.
+// write the fills, if there are any, and call again. The list is valid until the next call of the table.
 func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
@@ -33,87 +33,123 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
 	}
-	for ; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
-		if len(t.fills) >= releaseMax {
+	for until := t.sweepAt + rowsPerStep; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
+		if len(t.fills) >= releaseMax || t.sweepAt == until {
 			return t.fills, false
 		}
-		for r := &t.rows[t.sweepAt]; r.held != 0 && t.releaseOldest(r, horizon); {
+		for r := &t.rows[t.sweepAt]; r.held != 0 && t.settle(r, t.judgeOldest(r, horizon), nil); {
 		}
 	}
 	t.sweepAt = 0
 	return t.fills, true
 }
 
-// releaseOldest removes the oldest held sample of a series if it is due, and makes a fill of it if it is needed.
-func (t *Table) releaseOldest(r *row, horizon Horizon) (isRemoved bool) {
-	g, h := &t.targets.list[r.target], t.held.oldest(r)
-	from, interval := t.held.sourceOf(h), g.interval()
-	if t.isUnrivalled(from) && !r.has(isOfCurrent) {
-		t.releaseUnrivalled(r)
-		return true
-	}
+// delay says how late the current source is with the scrape for a held sample.
+type delay struct {
+	due      int64 // the current source should have sent the scrapes for samples up to this time
+	overdue  int64 // by how much the sample's request is past that; negative if it is not
+	interval int64
+	mayWait  bool // a shard may still retry
+}
+
+func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
+	g := &t.targets.list[r.target]
+	d := delay{interval: g.interval()}
 	if !g.hasScrapes() {
-		interval = cmp.Or(t.intervalOf(r), interval)
+		d.interval = cmp.Or(t.intervalOf(r), d.interval)
 	}
 	// The current source's scrape for a held one begins at most half an interval later, and takes a part of an interval.
-	due := horizon.Usual - min(interval, interval/2+presumedStep/2)
-	overdue, sc := due-t.held.requests[h.request].scraped, g.find(from, h.time)
-	if isDecided := sc != nil && sc.verdict != open && (h.time <= due || t.isOvertakenEnd(g, sc, h)); overdue < 0 && !isDecided { // the shards follow together
-		return false
+	d.due = horizon.Usual - min(d.interval, d.interval/2+presumedStep/2)
+	d.overdue = d.due - t.held.requests[h.request].scraped
+	d.mayWait = d.overdue < horizon.Usual-horizon.Retried+d.interval
+	return d
+}
+
+// judgeOldest returns the outcome for the oldest held sample of a series. On the way, a sample that is due finds its
+// target, and its scrape gets a verdict.
+func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
+	h := t.held.oldest(r)
+	if t.isUnrivalled(t.held.sourceOf(h)) && !r.has(isOfCurrent) {
+		return either(h.time > r.last, hasNoRival, logIsAhead)
 	}
-	mayWait := overdue < horizon.Usual-horizon.Retried+interval
-	isTooEarlyToTell := mayWait && !t.isReplica(from) && !t.isStranger(from)
+	d := t.delayOf(r, h, horizon)
+	if o := t.judgeDelay(r, h, d); o.isDecided() {
+		return o
+	}
+	sc := t.placeHeld(r, h)
+	if sc == nil {
+		return t.judgeLoose(r, h, d)
+	}
+	if sc.verdict == open {
+		if d.mayWait && t.lacksEvidence(r, sc, d) {
+			return wait(evidenceMayCome)
+		}
+		t.judgeBefore(&t.targets.list[r.target], h.time+1)
+	}
+	return t.judgeOverdue(r, h, sc, d)
+}
+
+// judgeDelay says why it is too early for a held sample, or is undecided.
+func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
+	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	sc := g.find(from, h.time)
+	followsOtherShards := sc != nil && sc.verdict != open && (h.time <= d.due || t.isOvertakenEnd(g, sc, h))
+	if d.overdue < 0 && !followsOtherShards {
+		return wait(notDue)
+	}
+	isTooEarlyToTell := d.mayWait && !t.isReplica(from) && !t.isStranger(from)
 	// Without `up` that takes a minute, whatever the interval. A target that only this source has is filled either way.
 	if isTooEarlyToTell && (t.HasTargets() || !t.isLooseTargetLacked(r, h)) {
-		return false
+		return wait(mayBeReplica)
 	}
-	if !r.has(isScraped) { // its `up` may have come since
+	return outcome{}
+}
+
+// placeHeld returns the scrape of a held sample, or nil if its series is loose. The `up` of a series that seemed loose may
+// have come since.
+func (t *Table) placeHeld(r *row, h *held) *scrape {
+	from := t.held.sourceOf(h)
+	if !r.has(isScraped) {
 		t.placeByTime(r, moment{h.time, from})
-		g = &t.targets.list[r.target]
-		sc = g.find(from, h.time)
 	}
+	g := &t.targets.list[r.target]
+	sc := g.find(from, h.time)
 	if !r.has(isScraped) && sc != nil {
 		g.classify(r, from, sc, h.time)
 	}
-	if !r.has(isScraped) || sc == nil {
-		return t.releaseLoose(r, mayWait)
+	if !r.has(isScraped) {
+		return nil
 	}
-	if sc.verdict == open {
-		lacksEvidence := from == t.current && (overdue < interval || sc.state == unknown) ||
-			from != t.current && (g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc))
-		if lacksEvidence && mayWait {
-			return false
-		}
-		t.judgeBefore(g, h.time+1)
-	}
-	mayWait = mayWait && !t.isGone(r)
-	if mayWait && from != t.current && (t.isLate(r, sc) || t.mayProveGauge(r, h, sc)) {
-		return false
-	}
-	isNeeded := t.isNeeded(r, h, nil)
-	if !isNeeded && h.kind == wire.StaleMarker && t.judgeEnd(r, h, sc, nil) == endAtLast {
-		if mayWait && from == t.current {
-			return false
-		}
-		isNeeded = true
-	}
-	if isNeeded {
-		t.fillOldest(r)
-	}
-	t.held.removeOldest(r)
-	return true
+	return sc
 }
 
-// releaseUnrivalled fills the oldest held sample of a series that only one source can have.
-func (t *Table) releaseUnrivalled(r *row) {
-	g, h := &t.targets.list[r.target], t.held.oldest(r)
-	if h.time > r.last {
-		if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(isReal) {
-			t.take(g, sc, true)
-		}
-		t.fillOldest(r)
+// lacksEvidence says whether something may still come that bears on the verdict on a scrape.
+func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
+	if sc.source == t.current {
+		return d.overdue < d.interval || sc.state == unknown
 	}
-	t.held.removeOldest(r)
+	g := &t.targets.list[r.target]
+	return g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc)
+}
+
+// judgeOverdue is the rule for a held sample that is due, and whose scrape has had its turn for a verdict.
+func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
+	mayWait, isOwn := d.mayWait && !t.isGone(r), sc.source == t.current
+	switch {
+	case !mayWait || isOwn:
+	case t.isLate(r, sc):
+		return wait(shardIsLate)
+	case t.mayProveGauge(r, h, sc):
+		return wait(mayBeGaugeSpike)
+	}
+	o := t.judgeHeld(r, h, nil)
+	switch {
+	case o.action == isWritten || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != endAtLast:
+		return o
+	case mayWait && isOwn:
+		return wait(seriesMayGoOn)
+	}
+	return write(endsSeries)
 }
 
 // awaitsFirstUp says whether the current source has sent series of a target around a scrape, but no `up` yet.
@@ -143,20 +179,26 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 	return lacked != nil && lacked.time < until
 }
 
-// releaseLoose is releaseOldest for a loose series. It is filled while the current source lacks its whole target.
-// Otherwise its sample waits for the current source's next one.
-func (t *Table) releaseLoose(r *row, mayWait bool) (isRemoved bool) {
-	h := t.held.oldest(r)
+// judgeLoose is judgeOverdue for a loose series. It is filled while the current source lacks its whole target. Otherwise
+// its sample waits for the current source's next one.
+func (t *Table) judgeLoose(r *row, h *held, d delay) outcome {
 	from := t.held.sourceOf(h)
-	endsFills := h.kind == wire.StaleMarker && r.lastBy == from
+	o := drop(looseOfSharedTarget)
 	switch {
-	case (endsFills || from == t.current || t.isLooseTargetLacked(r, h)) && t.mayFollow(r, h):
-		t.fillOldest(r)
-	case mayWait && r.isLive() && r.lastBy == t.current:
-		return false
+	case h.kind == wire.StaleMarker && r.lastBy == from:
+		o = write(endsSeries)
+	case from == t.current:
+		o = write(failureIsTrue)
+	case t.isLooseTargetLacked(r, h):
+		o = write(targetIsLacked)
 	}
-	t.held.removeOldest(r)
-	return true
+	if o.action == isWritten {
+		o = cmp.Or(t.judgeOrder(r, h), o)
+	}
+	if o.action == isDropped && d.mayWait && r.isLive() && r.lastBy == t.current {
+		return wait(seriesMayGoOn)
+	}
+	return o
 }
 
 func (t *Table) isLooseTargetLacked(r *row, h *held) bool {

@@ -15,7 +15,8 @@ const (
 // Replay shows the table a batch that is in the log already.
 func (t *Table) Replay(b Body, source string, origin Origin) {
 	from := t.sourceID(source)
-	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && len(t.rows) == 0 && b.Counts.Samples() > 0 {
+	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && !t.hasReplayed && b.Counts.Samples() > 0 {
+		t.hasReplayed = true
 		t.unknownUpTo = min(t.unknownUpTo, newest) // the clock of a node may have been ahead
 	}
 	t.findTargets(b)
@@ -50,6 +51,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			if r.noteLogged(g, from, s); origin == FromCurrent {
 				r.flags |= isOfCurrent
 			}
+			r.set(isFilled, origin == FromFill)
 		}
 	}
 	if origin == FromCurrent {

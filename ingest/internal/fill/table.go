@@ -1,13 +1,14 @@
 package fill
 
 import (
+	"iter"
 	"math"
-	"math/bits"
 	"runtime"
 	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -47,19 +48,21 @@ type Table struct {
 	Delay time.Duration
 
 	memory  *Memory
-	mapped  *mappings
+	mapped  *offheap.Lists
 	charged int64 // the table's part of memory
 	full    bool  // something was not tracked for lack of memory since the last call of Expire
 	wasFull bool  // the same for the period before
 	periods int   // calls of Expire
 
 	rows    []row
-	index   []uint32 // open addressing by the hash of a series; each value is a position in rows plus one, or 0
-	lastRow int      // position of the row that was found last
-	sweepAt int      // position in rows at which Release goes on
+	index   index
+	lastRow int // position of the row that was found last
+	sweepAt int // position in rows at which Release goes on
 	targets targets
 	held    heldSamples
 	own     ownSamples
+	expiry  expiry
+	hasSeen bool // some row knows a sample of a standby
 
 	sources  []source // a sourceID is a position in this list plus one
 	families int      // see source.family
@@ -68,6 +71,7 @@ type Table struct {
 	clock    int64 // newest sample time of the current source
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
 	unknownUpTo int64
+	hasReplayed bool
 	skewSeenAt  int64  // time of the last scrape that was read later than any duration explains
 	missed      uint64 // see MissedScrapes
 
@@ -120,6 +124,7 @@ const (
 	isSeenEnded                         // the same for the sample at seen
 	isPostponed                         // it is in ownSamples.series
 	hasOthersValue                      // the series has ended with a marker of another source than that of its value
+	isFilled                            // the sample at last was a held one
 )
 
 func (r *row) has(f rowFlags) bool { return r.flags&f != 0 }
@@ -164,8 +169,8 @@ func flagsOf(metric string, isHistogram bool) rowFlags {
 // New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
-	t := &Table{memory: memory, mapped: new(mappings), clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
-	runtime.AddCleanup(t, (*mappings).freeAll, t.mapped) // a node that stops leading just drops its tables
+	t := &Table{memory: memory, mapped: new(offheap.Lists), clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
+	runtime.AddCleanup(t, (*offheap.Lists).FreeAll, t.mapped) // a node that stops leading just drops its tables
 	t.current = t.sourceID(current)
 	return t
 }
@@ -189,6 +194,37 @@ func (t *Table) Clock() (ms int64, ok bool) { return t.clock, t.clock != never }
 
 // Series returns the number of series in the table.
 func (t *Table) Series() int { return len(t.rows) }
+
+// LoggedSeries is the newest sample that the log has of a series.
+type LoggedSeries struct {
+	Hash    uint64
+	Time    int64
+	Source  string
+	IsEnded bool // it is a stale marker
+	IsFill  bool
+}
+
+// Logged yields each series that has a row, and a sample in the log.
+func (t *Table) Logged() iter.Seq[LoggedSeries] {
+	return func(yield func(LoggedSeries) bool) {
+		for i := range t.rows {
+			r := &t.rows[i]
+			if r.last == never {
+				continue
+			}
+			s := LoggedSeries{Hash: r.hash, Time: r.last, IsEnded: r.has(isEnded), IsFill: r.has(isFilled)}
+			if r.lastBy != 0 {
+				s.Source = t.source(r.lastBy).name
+			}
+			if !yield(s) {
+				return
+			}
+		}
+	}
+}
+
+// UnknownUpTo returns the newest time that the log may have of a series that Logged leaves out.
+func (t *Table) UnknownUpTo() int64 { return t.unknownUpTo }
 
 // MissedScrapes returns how many scrapes of targets the log lacks, because no source had them in time. It counts the
 // holes in the metric `up` that Admit has seen since the last call.
@@ -232,48 +268,12 @@ func (t *Table) findTargets(b Body) {
 	}
 }
 
-func (t *Table) firstProbe(hash uint64) int {
-	at, _ := bits.Mul64(hash, uint64(len(t.index)))
-	return int(at)
-}
-
-func (t *Table) lookUp(hash uint64) int {
-	if len(t.index) == 0 {
-		return -1
-	}
-	for p := t.firstProbe(hash); t.index[p] != 0; p = (p + 1) % len(t.index) {
-		if at := int(t.index[p] - 1); t.rows[at].hash == hash {
-			return at
-		}
-	}
-	return -1
-}
-
-func (t *Table) addToIndex(at int) {
-	p := t.firstProbe(t.rows[at].hash)
-	for t.index[p] != 0 {
-		p = (p + 1) % len(t.index)
-	}
-	t.index[p] = uint32(at + 1)
-}
-
-// buildIndex makes an index that is at most half full when rows is full.
-func (t *Table) buildIndex() {
-	freeList(t.mapped, t.index)
-	t.index = newList[uint32](t.mapped, indexPerRow*cap(t.rows), indexPerRow*cap(t.rows))
-	for at := range t.rows {
-		t.addToIndex(at)
-	}
-}
-
-const indexPerRow = 2
-
 func (t *Table) addRow(b Body, i int, hash uint64) int {
 	if len(t.rows) == cap(t.rows) {
 		if !grow(t, &t.rows, rowBytes) {
 			return -1
 		}
-		t.buildIndex()
+		t.beginIndex()
 	}
 	target, ok := t.placeNew(b, i)
 	if !ok {
@@ -283,5 +283,6 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 	r.flags = flagsOf(b.MetricName(i), b.Series[i].Counts.Histograms > 0)
 	t.rows = append(t.rows, r)
 	t.addToIndex(len(t.rows) - 1)
+	t.continueIndex(indexedPerNewRow)
 	return len(t.rows) - 1
 }

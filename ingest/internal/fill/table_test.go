@@ -83,6 +83,14 @@ func TestNewTargetKeepsItsSamplesIfTheShardOfUpComesLast(t *testing.T) {
 	admit("usual", 10)
 }
 
+// expire lets one period of Expire pass, and returns the number of its steps.
+func expire(table *fill.Table) (steps int) {
+	for steps = 1; !table.Expire() && steps < 1000; {
+		steps++
+	}
+	return steps
+}
+
 // The lists of so many series lie outside the heap. They keep their contents when they grow and when they are compacted.
 func TestLargeTableGrowsAndShrinks(t *testing.T) {
 	const all, staying = 80_000, 40_000
@@ -96,7 +104,7 @@ func TestLargeTableGrowsAndShrinks(t *testing.T) {
 	table.Hold(scrape(t, staying, 4*interval), "b", &standby.Item{}, 0)
 	before := memory.Used()
 	for range 20 {
-		table.Expire()
+		expire(table)
 	}
 	expect.Equal(t, "series with a held sample stay", table.Series(), staying)
 	if memory.Used() >= before {

@@ -14,6 +14,7 @@ type targets struct {
 	// The maps have positions in list.
 	byAddress map[uint64][]uint32 // by the hash of `job` and `instance`
 	byMoment  map[moment]scrapedAt
+	unused    []uint32 // positions in list that can be used again
 }
 
 // target has the recent scrapes of one target by all sources. It is known by the labels of its `up`. The series of a
@@ -22,13 +23,15 @@ type target struct {
 	address uint64   // hash of `job` and `instance`
 	labels  []uint64 // see Table.labelHashes; nil until its `up` has come
 	// siblings counts the other targets that its address has had. A series is placed again when that changes.
-	siblings  uint16
-	job       string
-	isLocal   bool // the instance is localhost
-	isNamed   bool // it has a job and an instance
-	hasLeft   bool // some source has ended its `up`
-	step      step
-	longUntil int64 // end of the last distance of more than a minute that step has learned from
+	siblings   uint16
+	job        string
+	isLocal    bool  // the instance is localhost
+	isNamed    bool  // it has a job and an instance
+	hasLeft    bool  // some source has ended its `up`
+	isUsed     bool  // a series has belonged to it since Expire began
+	oldestHeld int64 // time of the oldest held sample that Expire has found
+	step       step
+	longUntil  int64 // end of the last distance of more than a minute that step has learned from
 	// newestOwn is the time of the newest sample in the log that a source has sent while it was current.
 	newestOwn int64
 	sources   []presence
@@ -68,11 +71,18 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 	isLocal := slices.ContainsFunc([]string{"localhost:", "127.0.0.1:", "[::1]:"}, func(host string) bool {
 		return strings.HasPrefix(at.instance, host)
 	})
-	return t.targets.add(target{
-		address: at.hash, job: strings.Clone(strings.ToValidUTF8(at.job[:min(len(at.job), jobBytesMax)], "")),
-		isLocal: isLocal, isNamed: at.job != "" && at.instance != "",
-		longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never,
-	}), true
+	g := blankTarget
+	g.address = at.hash
+	g.job = strings.Clone(strings.ToValidUTF8(at.job[:min(len(at.job), jobBytesMax)], ""))
+	g.isLocal = isLocal
+	g.isNamed = at.job != "" && at.instance != ""
+	g.isUsed = true
+	return t.targets.add(g), true
+}
+
+// blankTarget knows nothing. It also stands at the unused positions of the list, where no rule finds anything.
+var blankTarget = target{
+	longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
 }
 
 func (ts *targets) add(g target) uint32 {
@@ -80,9 +90,35 @@ func (ts *targets) add(g target) uint32 {
 		ts.byAddress = make(map[uint64][]uint32)
 	}
 	at := uint32(len(ts.list))
-	ts.list = append(ts.list, g)
+	if last := len(ts.unused) - 1; last >= 0 {
+		at, ts.unused = ts.unused[last], ts.unused[:last]
+		ts.list[at] = g
+	} else {
+		ts.list = append(ts.list, g)
+	}
 	ts.byAddress[g.address] = append(ts.byAddress[g.address], at)
 	return at
+}
+
+// removeUnusedTargets removes the targets to which no series belongs any more.
+func (t *Table) removeUnusedTargets() {
+	ts := &t.targets
+	for address, positions := range ts.byAddress {
+		positions = slices.DeleteFunc(positions, func(at uint32) bool {
+			g := &ts.list[at]
+			if g.isUsed {
+				return false
+			}
+			t.charge(-targetBytes - int64(cap(g.scrapes))*scrapeBytes - int64(len(g.labels))*labelBytes)
+			*g = blankTarget
+			ts.unused = append(ts.unused, at)
+			return true
+		})
+		if ts.byAddress[address] = positions; len(positions) == 0 {
+			delete(ts.byAddress, address)
+		}
+	}
+	slices.Sort(ts.unused) // not in the order of the map
 }
 
 // interval returns the scrape interval, or Prometheus' default while it is not known.

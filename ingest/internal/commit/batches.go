@@ -1,0 +1,120 @@
+package commit
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// Cut builds the bodies of a decoded request's batches. Usually the received body becomes the only batch. It is rewritten
+// unless isWhole says that no sample is left out, or if wire.Request.Rewrite demands it. It is divided if it is too large
+// for one entry, or for a conversion to 1.0. If all samples are left out, there may be no batch.
+func Cut(rq *decode.Request, isWhole bool) ([]wire.Part, error) {
+	scan := rq.Scan
+	fitsOneEntry := len(rq.Body) <= fsm.MaxBodyBytes && scan.Counts.Texts <= wire.WrittenOutMax
+	if isWhole && fitsOneEntry && !scan.Rewrite {
+		return []wire.Part{{Body: rq.Body, Counts: scan.Counts}}, nil
+	}
+	parts, err := scan.Parts(nil, true, fsm.MaxBodyBytes)
+	if _, tooMany := errors.AsType[*wire.LimitError](err); tooMany {
+		return nil, &decode.BodyError{Reason: err.Error(), IsTooLarge: true}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("divide a request into batches: %w", err)
+	}
+	if !isWhole {
+		parts = slices.DeleteFunc(parts, isEmpty)
+	}
+	return parts, nil
+}
+
+func isEmpty(p wire.Part) bool {
+	return p.Counts.Samples() == 0 && p.Counts.Metadata+p.Counts.Exemplars == 0
+}
+
+// Origin says whose samples a batch has, and how they come into the log.
+type Origin struct {
+	Source   standby.Source
+	Protocol wire.Protocol
+	Epoch    uint64
+	Flags    fsm.BatchFlags
+}
+
+func (o Origin) batch() fsm.Batch {
+	return fsm.Batch{Group: o.Source.Group, Source: o.Source.Name, Epoch: o.Epoch, Protocol: o.Protocol, Flags: o.Flags}
+}
+
+// ProposeRequest proposes the batches into which a decoded request was cut, unless the log has them already.
+func (l *Log) ProposeRequest(
+	ctx context.Context, rq *decode.Request, o Origin, parts []wire.Part,
+) (proposed Batches, isDuplicate bool, err error) {
+	if len(parts) == 0 {
+		return nil, false, nil
+	}
+	b := o.batch()
+	b.RequestID = batchID(rq, parts, l.now())
+	b.Parts = uint32(len(parts))
+	switch l.state.PredictVerdict(b) { // the predicted verdict NotCurrent has no effect: fsm.Apply decides whether the source is current
+	case fsm.Duplicate:
+		return nil, true, nil
+	case fsm.NoDestination:
+		return nil, false, errNoDestination
+	}
+	if ctx.Err() != nil { // the request has waited too long, and the sender will send it again
+		return nil, false, ErrLate
+	}
+	b.Time = l.clock.BatchTime(b.Group).UnixMilli()
+	for i, part := range parts {
+		b.Part, b.Counts, b.Body = uint32(i+1), part.Counts, part.Body
+		proposed = append(proposed, l.node.Propose(l.compression.newEntry(&b), proposeTimeout))
+	}
+	return proposed, false, nil
+}
+
+// ProposeExcerpt proposes samples that were cut out of a request. The batches have no request id: with that of a buffered
+// request, its later backfill would count as a duplicate.
+func (l *Log) ProposeExcerpt(o Origin, parts []wire.Part) (proposed Batches) {
+	for _, part := range parts {
+		b := o.batch()
+		b.Part, b.Parts = 1, 1
+		b.Counts, b.Body = part.Counts, part.Body
+		b.Time = l.clock.BatchTime(b.Group).UnixMilli()
+		proposed = append(proposed, l.node.Propose(b.Append(nil), proposeTimeout))
+	}
+	return proposed
+}
+
+// metadataPause is how long metadata that comes again unchanged is not written. Cortex forgets metadata after ten minutes. Prometheus sends
+// metadata once a minute, so highlander writes it at least every five minutes.
+const metadataPause = 4 * time.Minute
+
+// batchID returns the id that the batches of a request have in the log. If there are several batches, the id also depends on their sizes.
+// After a change of options or version, a copy of the request may be cut at other places. Then part 2 of the copy differs from part 2 of
+// the original. The id of a request with metadata alone changes every four minutes (metadataPause), because senders repeat their metadata
+// unchanged.
+func batchID(rq *decode.Request, parts []wire.Part, now time.Time) fsm.RequestID {
+	id := rq.ID()
+	text := id[:]
+	if len(parts) > 1 {
+		for _, part := range parts {
+			text = binary.LittleEndian.AppendUint32(text, uint32(len(part.Body)))
+		}
+	}
+	if rq.Scan.Counts.Series == 0 {
+		text = binary.LittleEndian.AppendUint64(text, uint64(now.Truncate(metadataPause).Unix()))
+	}
+	if len(text) > len(id) {
+		id = xxh3.Hash128(text).Bytes()
+	}
+	return id
+}

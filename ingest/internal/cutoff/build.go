@@ -1,0 +1,128 @@
+package cutoff
+
+import (
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+)
+
+// Switchover describes the switchover whose cutoffs are built.
+type Switchover struct {
+	fsm.OpenSwitchover
+	Former  string        // the source that is replaced
+	Guard   time.Duration // how far the clocks of two sources may differ
+	Present int64         // batches with later times come from a clock that has been set back since
+}
+
+// Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
+type Builder struct {
+	of      Switchover
+	cutoffs *Cutoffs
+	// A table has supplied all that the log has from this index on, and after this sample time.
+	tableFrom  uint64
+	tableAfter int64
+}
+
+// NewBuilder returns a Builder that knows no series yet.
+func NewBuilder(of Switchover) *Builder {
+	c := &Cutoffs{
+		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
+		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(),
+	}
+	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
+}
+
+// believed returns the latest sample time that sets a cutoff. One far in the future would remove all samples of the new
+// source.
+func (b *Builder) believed(batchTime int64) int64 {
+	return min(batchTime, b.of.Present) + fsm.FutureMax.Milliseconds()
+}
+
+// TakeTable takes the series of a table that has seen the log from an index up to the switchover, and nothing else. It
+// takes none if the table has believed a clock that has been set back since.
+func (b *Builder) TakeTable(t *fill.Table, from uint64) {
+	series, highest := newSeriesSet(), int64(none)
+	series.reserve(t.Series())
+	for s := range t.Logged() {
+		n := newestAt(s.Time)
+		if s.IsEnded {
+			n |= isEnded
+		}
+		if !s.IsFill && s.Source != b.of.Former {
+			n |= isOfOther
+		}
+		series.raise(s.Hash, n)
+		highest = max(highest, s.Time)
+	}
+	if highest <= b.believed(b.of.Present) {
+		b.cutoffs.series, b.cutoffs.highest = series, highest
+		b.tableFrom, b.tableAfter = from, t.UnknownUpTo()
+	}
+}
+
+// Begin notes the first entry of the switchover's part of the log. A series that this part lacks has ended before it.
+func (b *Builder) Begin(e *recent.Entry) { b.cutoffs.others = min(b.cutoffs.others, e.Time) }
+
+// Wants says whether an entry of the group may set a cutoff that is not known yet.
+func (b *Builder) Wants(e *recent.Entry) bool {
+	if e.Flags&(fsm.FlagWithoutSource|fsm.FlagPostponed) != 0 || e.Counts.Samples() == 0 {
+		return false
+	}
+	return e.Index < b.tableFrom || e.Counts.MinTime <= b.tableAfter
+}
+
+// Use notes the newest time of each series in a batch.
+func (b *Builder) Use(d *recent.Decoded) {
+	c, believed := b.cutoffs, b.believed(d.Time)
+	isOfOtherSource := d.Source != b.of.Former && d.Flags&fsm.FlagFill == 0
+	for i := range d.Scan.Series {
+		s := &d.Scan.Series[i]
+		at := newestTimeUpTo(d.Scan, i, believed)
+		if at == none || s.Reason != "" {
+			continue
+		}
+		n := newestAt(at)
+		if d.Index > b.of.Index {
+			c.backfilled.raise(d.Hashes[i], n)
+			continue
+		}
+		if s.HasStaleMarker() && s.Counts.Samples() == 1 {
+			n |= isEnded
+		}
+		if isOfOtherSource {
+			n |= isOfOther
+		}
+		c.series.raise(d.Hashes[i], n)
+		c.highest = max(c.highest, at)
+	}
+}
+
+// newestTimeUpTo returns the newest sample time of a series that is not above bound. If there is no such time, it returns none.
+func newestTimeUpTo(scan *wire.Request, i int, bound int64) int64 {
+	c := &scan.Series[i].Counts
+	switch {
+	case c.Samples() == 0:
+		return none
+	case c.MaxTime <= bound:
+		return c.MaxTime
+	}
+	latest := int64(none)
+	scan.Times(i, func(ms int64) {
+		if ms <= bound {
+			latest = max(latest, ms)
+		}
+	})
+	return latest
+}
+
+// Cutoffs returns the result. The Builder must not be used afterwards.
+func (b *Builder) Cutoffs() *Cutoffs {
+	c := b.cutoffs
+	c.highest = max(c.highest, c.others) + c.guard
+	c.others += c.guard
+	return c
+}

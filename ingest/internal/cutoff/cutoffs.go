@@ -1,0 +1,50 @@
+package cutoff
+
+import (
+	"math"
+	"sync/atomic"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const none = math.MinInt64 // a time before every sample time
+
+// Cutoffs has, for each series, the newest sample time in the log before one switchover, plus the clock skew guard. They
+// are safe for concurrent use.
+type Cutoffs struct {
+	state      fsm.OpenSwitchover
+	series     *seriesSet
+	backfilled *seriesSet // what an earlier leader has written of the new source
+	others     int64      // cutoff of all series that the log does not contain
+	highest    int64
+	guard      int64
+
+	passedOthers atomic.Bool // the new source has sent a sample well above others
+	begun        atomic.Int64
+	largestGap   atomic.Int64
+}
+
+// Series returns the number of series that have a cutoff of their own.
+func (c *Cutoffs) Series() int { return c.series.count }
+
+// Highest returns the highest cutoff.
+func (c *Cutoffs) Highest() int64 { return c.highest }
+
+// Newest returns the sample time from which the highest cutoff is made.
+func (c *Cutoffs) Newest() int64 { return c.highest - c.guard }
+
+// cutoffOf returns the cutoff of a series, given its newest sample.
+func (c *Cutoffs) cutoffOf(n newest) int64 {
+	if n.has(isLogged) {
+		return n.time() + c.guard
+	}
+	return c.others
+}
+
+// backfilledUpTo returns the newest time of a series that an earlier leader has backfilled, or none.
+func (c *Cutoffs) backfilledUpTo(hash uint64) int64 {
+	if n := c.backfilled.get(hash); n.has(isLogged) {
+		return n.time()
+	}
+	return none
+}

@@ -1,0 +1,108 @@
+package cutoff
+
+import (
+	"math/bits"
+	"runtime"
+	"sync/atomic"
+
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
+)
+
+// newest is the newest sample of a series in the log: its time in the upper bits, and flags in the lowest eight. It is
+// zero for a series that the log lacks.
+type newest int64
+
+const (
+	isLogged  newest = 1 << iota
+	isEnded          // the sample is a stale marker
+	isOfOther        // it is from a source that was current before the one that is replaced
+	hasBegun         // the new source has sent a later sample
+
+	flagBits = 8
+	timeMin  = -1 << (63 - flagBits)
+)
+
+func newestAt(ms int64) newest { return newest(max(ms, timeMin)<<flagBits) | isLogged }
+
+func (n newest) time() int64 { return int64(n) >> flagBits }
+
+func (n newest) has(flag newest) bool { return n&flag != 0 }
+
+// seriesSet has the newest sample of each series by its hash, in 20 to 30 bytes for each. Once no more series are added, it
+// is safe for concurrent use. Requests use it for an unknown time, so the garbage collector says when it is freed.
+type seriesSet struct {
+	lists *offheap.Lists
+	slots []slot // open addressing
+	count int
+}
+
+type slot struct {
+	hash   uint64
+	newest int64
+}
+
+func newSeriesSet() *seriesSet {
+	s := &seriesSet{lists: new(offheap.Lists), slots: make([]slot, 1)}
+	runtime.AddCleanup(s, (*offheap.Lists).FreeAll, s.lists)
+	return s
+}
+
+// find returns the slot of a series, or the empty one that it would get.
+func (s *seriesSet) find(hash uint64) *slot {
+	first, _ := bits.Mul64(hash, uint64(len(s.slots)))
+	for at := int(first); ; at++ {
+		if at == len(s.slots) {
+			at = 0
+		}
+		if found := &s.slots[at]; found.hash == hash || atomic.LoadInt64(&found.newest) == 0 {
+			return found
+		}
+	}
+}
+
+func (s *seriesSet) get(hash uint64) newest {
+	n := atomic.LoadInt64(&s.find(hash).newest)
+	runtime.KeepAlive(s)
+	return newest(n)
+}
+
+// reserve makes room for so many series in all.
+func (s *seriesSet) reserve(series int) {
+	size := series + series/4 + 1
+	if size <= len(s.slots) {
+		return
+	}
+	old := s.slots
+	size = max(size, len(old)+len(old)/2)
+	s.slots = offheap.Make[slot](s.lists, size, size)
+	for _, moved := range old {
+		if moved.newest != 0 {
+			*s.find(moved.hash) = moved
+		}
+	}
+	offheap.Free(s.lists, old)
+	runtime.KeepAlive(s)
+}
+
+// raise notes a sample of a series, unless one is known that is not older.
+func (s *seriesSet) raise(hash uint64, n newest) {
+	found := s.find(hash)
+	if found.newest == 0 {
+		s.count++
+		s.reserve(s.count)
+		*s.find(hash) = slot{hash, int64(n)}
+	} else if n.time() > newest(found.newest).time() {
+		found.newest = int64(n)
+	}
+	runtime.KeepAlive(s)
+}
+
+// setFlag sets a flag of a known series, and returns the series as it was before.
+func (s *seriesSet) setFlag(hash uint64, flag newest) (before newest) {
+	found := s.find(hash)
+	if before = newest(atomic.LoadInt64(&found.newest)); before.has(isLogged) && !before.has(flag) {
+		before = newest(atomic.OrInt64(&found.newest, int64(flag)))
+	}
+	runtime.KeepAlive(s)
+	return before
+}

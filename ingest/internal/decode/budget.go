@@ -1,0 +1,117 @@
+package decode
+
+import (
+	"container/list"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// ErrOverloaded means that the budget has no room now.
+var ErrOverloaded = errors.New("too many bytes in flight; try again")
+
+// Budget limits the memory of all requests in flight: received bodies, decoded bodies and the results of scanning them.
+type Budget struct {
+	used  atomic.Int64
+	max   atomic.Int64
+	large atomic.Int32 // number of scans that take more than largeScanBytes
+
+	mu       sync.Mutex
+	arriving list.List // bodies that are being read (type arrivingBody), in the order in which they began
+}
+
+// SetMax sets the limit in bytes.
+func (b *Budget) SetMax(bytes int64) { b.max.Store(bytes) }
+
+// Used returns the bytes that are reserved.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
+// IsHalfFree says whether there is memory for work that could also be done later.
+func (b *Budget) IsHalfFree() bool { return b.used.Load() < b.max.Load()/2 }
+
+// arrivalMin is the time that every body gets to arrive. If memory is short after that, highlander stops reading the body.
+const arrivalMin = time.Second
+
+// arrivingBody is a body that is being read.
+type arrivingBody struct {
+	began time.Time
+	conn  *http.ResponseController
+}
+
+// AddArrivingBody notes that a body is being read from a connection, until end is called. If memory is short, the
+// connection of a slow body gets a deadline that has passed.
+func (b *Budget) AddArrivingBody(conn *http.ResponseController) (end func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := b.arriving.PushBack(arrivingBody{time.Now(), conn})
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.arriving.Remove(e)
+	}
+}
+
+// stopSlowBodies stops the reading of bodies that have been arriving for longer than arrivalMin. Otherwise a few clients could use up the
+// memory with bodies that they never complete.
+func (b *Budget) stopSlowBodies() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	for e := b.arriving.Front(); e != nil && now.Sub(e.Value.(arrivingBody).began) >= arrivalMin; e = b.arriving.Front() {
+		_ = e.Value.(arrivingBody).conn.SetReadDeadline(now) // an error means that the connection is closed
+		b.arriving.Remove(e)
+	}
+}
+
+// bufferPooledMax is the size of the largest buffer that is kept for another request. Larger buffers are freed.
+const bufferPooledMax = 4 << 20
+
+var buffers = sync.Pool{New: func() any { return new(Buffer) }}
+
+// Buffer is memory for a body, and counts against a budget. It has one owner at a time, who must release it.
+type Buffer struct {
+	Bytes   []byte
+	budget  *Budget
+	charged int64
+	wanted  int64 // number of bytes that the buffer last needed, when the budget had no room
+}
+
+// NewBuffer returns an empty buffer that has reserved nothing.
+func (b *Budget) NewBuffer() *Buffer {
+	buf := buffers.Get().(*Buffer)
+	*buf = Buffer{Bytes: buf.Bytes[:0], budget: b}
+	return buf
+}
+
+// A usual request takes less than 1/usualShare of the budget. Only if such a request finds no memory, stopSlowBodies is called.
+const usualShare = 8
+
+// Reserve reserves memory in the budget before the memory is allocated. Afterwards the buffer has reserved at least n bytes in total.
+// It returns false if the budget has no room.
+func (buf *Buffer) Reserve(n int64) bool {
+	more := n - buf.charged
+	if more <= 0 {
+		return true
+	}
+	if most := buf.budget.max.Load(); buf.budget.used.Add(more) > most {
+		buf.budget.used.Add(-more)
+		buf.wanted = n
+		if n <= most/usualShare {
+			buf.budget.stopSlowBodies()
+		}
+		return false
+	}
+	buf.charged = n
+	return true
+}
+
+// Release gives the memory back. The buffer must not be used afterwards.
+func (buf *Buffer) Release() {
+	buf.budget.used.Add(-buf.charged)
+	if cap(buf.Bytes) > bufferPooledMax {
+		buf.Bytes = nil
+	}
+	buffers.Put(buf)
+}

@@ -1,0 +1,73 @@
+package decode
+
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// Options say how bodies are read. They do not change; a reload makes new ones.
+type Options struct {
+	Budget *Budget
+	Labels wire.Labels // they name the group and source of a series
+	// SameTarget has the labels in which the same series of two servers may differ.
+	SameTarget []wire.Pair
+
+	MaxDecodedBytes  int64
+	MaxInflightBytes int64
+}
+
+// Request is a write request of one source. It is for one goroutine at a time.
+type Request struct {
+	*Options
+	Source   standby.Source
+	Protocol wire.Protocol
+	Body     []byte // compressed
+	// Scan is the decoded body. It is nil before Decode and after Release.
+	Scan *Scan
+
+	id fsm.RequestID
+}
+
+// ID returns the id of a request. A source that sends the same body again gets the same id.
+func (r *Request) ID() fsm.RequestID {
+	if r.id == (fsm.RequestID{}) {
+		r.id = IDOf(xxh3.Hash128(r.Body), r.Source)
+	}
+	return r.id
+}
+
+// SetID sets the id of a request that is not known by its own body, such as a part of a larger one.
+func (r *Request) SetID(id fsm.RequestID) { r.id = id }
+
+// IDOf returns the id of a request, given the hash of its body.
+func IDOf(hash xxh3.Uint128, from standby.Source) fsm.RequestID {
+	body := hash.Bytes()
+	text := append(make([]byte, 0, 256), body[:]...)
+	for _, s := range [...]string{from.Group.Tenant, from.Group.Name, from.Name} {
+		text = binary.LittleEndian.AppendUint32(text, uint32(len(s)))
+		text = append(text, s...)
+	}
+	return xxh3.Hash128(text).Bytes()
+}
+
+// Hashes returns the hash of each series of a decoded request, as wire.Request.AppendHashes does. The list is valid
+// until Release.
+func (r *Request) Hashes() []uint64 {
+	if s := r.Scan; len(s.hashes) != len(s.Series) {
+		s.hashes = s.AppendHashes(s.hashes[:0], r.Labels)
+	}
+	return r.Scan.hashes
+}
+
+// BodyError means that a body can never be accepted as it is.
+type BodyError struct {
+	Reason     string
+	IsTooLarge bool
+}
+
+func (e *BodyError) Error() string { return e.Reason }

@@ -1,0 +1,70 @@
+package elect
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+)
+
+// logClockAfter is how long a leader hears the groups before it sets the clock of the log back.
+const logClockAfter = 30 * time.Second
+
+// clockState is the part of the replicated state whose times can be set back. In a State without these methods they stay.
+type clockState interface {
+	FeatureLevel() uint64
+	NewestFilled(id fsm.GroupID) int64
+	LogClock() int64
+}
+
+// SetClocksBack takes times out of the state that lie ahead of all who still send. The tracker has heard the witnesses. A
+// command that fails is proposed again at the next call.
+func (e *Elector) SetClocksBack(ctx context.Context) {
+	state, canSetBack := e.deps.State.(clockState)
+	if !canSetBack || state.FeatureLevel() < fsm.Level3 {
+		return
+	}
+	var latest time.Time
+	for _, id := range e.deps.Tracker.Groups() {
+		clock := e.deps.Tracker.Clock(id)
+		if !clock.IsHeard {
+			continue
+		}
+		if clock.Present.After(latest) {
+			latest = clock.Present.Round(0)
+		}
+		if isAhead(max(e.deps.State.NewestAccepted(id), state.NewestFilled(id)), clock.Present) {
+			e.setBack(ctx, &fsm.ClockOp{Group: &id, Time: clock.Reached.UnixMilli()}, e.deps.Logger.With("tenant", id.Tenant, "group", id.Name))
+		}
+	}
+	if !latest.IsZero() && isAhead(state.LogClock(), latest) && e.deps.Now().Sub(e.since) >= logClockAfter {
+		e.setBack(ctx, &fsm.ClockOp{Time: latest.UnixMilli()}, e.deps.Logger)
+	}
+}
+
+// isAhead says whether a time is later than any that the present could have let into the state.
+func isAhead(ms int64, present time.Time) bool {
+	return ms > present.Add(fsm.FutureMax+fsm.FutureMax/2).UnixMilli()
+}
+
+func (e *Elector) setBack(ctx context.Context, op *fsm.ClockOp, logger *slog.Logger) {
+	if err := commit.Command(ctx, e.deps.Log, op); err == nil {
+		logger.Info("timestamps that a wrong clock has left in the state are set back", "to", time.UnixMilli(op.Time).UTC())
+	}
+}
+
+// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is zero
+// unless the sources of all groups that send contradict it.
+func (e *Elector) NodeClockAhead() (ahead time.Duration) {
+	for _, id := range e.deps.Tracker.Groups() {
+		switch clock := e.deps.Tracker.Clock(id); {
+		case clock.ConfirmsNode:
+			return 0
+		case clock.NodeAhead != 0:
+			ahead = clock.NodeAhead
+		}
+	}
+	return ahead
+}

@@ -1,0 +1,60 @@
+// Package elect chooses the current source of each group. It collects the facts from the tracker and the standby buffer,
+// asks the rules of package fsm, and proposes the switchover, which package merge then carries out.
+//
+//	switchovers.go   the first source, switchovers that are due, and those at a gap
+//	intervals.go     what a new leader learns about the sources from the log
+//	clocks.go        sets back the times that a wrong clock has left in the state
+package elect
+
+import (
+	"log/slog"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// State is the part of the replicated state that an Elector reads.
+type State interface {
+	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
+	NewestAccepted(id fsm.GroupID) int64
+	MarginStart() uint64
+}
+
+// Merger carries out switchovers.
+type Merger interface {
+	// StartSwitchover says whether a group has an unfinished switchover, and starts it if it is new.
+	StartSwitchover(id fsm.GroupID) bool
+}
+
+// Deps are the parts of the node that an Elector uses.
+type Deps struct {
+	State    State
+	Tracker  *tracker.Tracker
+	Standbys *standby.Buffer
+	// Ready is closed when the standby buffer also has the requests that were only on other nodes.
+	Ready  <-chan struct{}
+	Recent *recent.Reader
+	Log    *commit.Log
+	Merger Merger
+	Now    func() time.Time
+	Logger *slog.Logger
+	Lines  *rate.Limiter // limits log lines about events that a client can cause very often
+}
+
+// Elector does the work of this package for all groups, during one leadership.
+type Elector struct {
+	deps  Deps
+	since time.Time
+
+	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
+	hasLearned bool
+}
+
+// New returns the Elector for a node that was just elected.
+func New(d Deps) *Elector { return &Elector{deps: d, since: d.Now(), learning: make(chan struct{}, 1)} }

@@ -1,0 +1,43 @@
+package elect_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/fixture"
+	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// hear lets the tracker hear a present sample of a source.
+func hear(t *testing.T, l *fixture.Leader, source string) {
+	seen := expect.Value(l.Tracker.NoteArrival(tracker.Request{Group: fixture.Group, Source: source, Bytes: 100}))
+	seen.NoteCounts(fixture.Scan(t, fixture.Series("m", time.Now().UnixMilli())).Counts, tracker.Ups{}, 100)
+}
+
+func TestFirstSourceStaysUntilItIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := fixture.NewLeader(t)
+		hear(t, l, "a")
+		expect.Error(t, l.Elector.ChooseFirstSource(t.Context(), fixture.Group), commit.ErrCurrentChanged, "")
+		run := func(seconds int, sources ...string) fsm.PastSwitchover {
+			for range seconds {
+				time.Sleep(time.Second)
+				for _, source := range sources {
+					hear(t, l, source)
+				}
+				l.Elector.CheckGroups(t.Context())
+			}
+			g, _ := l.Group(fixture.Group)
+			return g.History[len(g.History)-1]
+		}
+		expect.Equal(t, "current while both send", run(180, "a", "b").To, "a")
+		expect.Equal(t, "current within the timeout", run(14, "b").To, "a")
+		if last := run(3, "b"); last.To != "b" || last.Reason != fsm.ReasonSilence {
+			t.Errorf("%+v, want b because a is silent", last)
+		}
+	})
+}

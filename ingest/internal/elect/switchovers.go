@@ -1,0 +1,131 @@
+package elect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/merge"
+	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// proposedSwitchover is a switchover that was proposed to the log. Several may be proposed for one group. The first one ends the epoch, and
+// the others are not applied.
+type proposedSwitchover struct {
+	fsm.Switchover
+	commit.Proposed
+}
+
+// ChooseFirstSource lets the switchover rule choose the first current source of a group. It always returns an error. After success this is
+// commit.ErrCurrentChanged, so that the request asks again which source is current.
+func (e *Elector) ChooseFirstSource(ctx context.Context, id fsm.GroupID) error {
+	if p := e.proposeSwitchover(ctx, id); p != nil {
+		if err := e.awaitSwitchover(ctx, p); err != nil {
+			return err
+		}
+	}
+	return commit.ErrCurrentChanged
+}
+
+// CheckGroups asks the switchover rule for every group, and so finds silent sources. It proposes all switchovers before it
+// waits for one. So many groups that lose their source at the same time share a few fsyncs.
+func (e *Elector) CheckGroups(ctx context.Context) {
+	var proposed []*proposedSwitchover
+	for _, id := range e.deps.Tracker.Groups() {
+		e.deps.Merger.StartSwitchover(id) // a switchover may be committed although its proposal has timed out
+		if p := e.proposeSwitchover(ctx, id); p != nil {
+			proposed = append(proposed, p)
+		}
+	}
+	for _, p := range proposed {
+		if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
+			e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",
+				"tenant", p.Group.Tenant, "group", p.Group.Name, "source", p.To, "err", err)
+		}
+	}
+}
+
+// proposeSwitchover asks the switchover rule which source of a group should be current. If that is another source, it proposes the
+// switchover to the log. Otherwise it returns nil.
+func (e *Elector) proposeSwitchover(ctx context.Context, id fsm.GroupID) *proposedSwitchover {
+	current, _, _ := e.deps.State.Current(id)
+	change, due := e.deps.Tracker.DecideSwitchover(id, e.oldestArrivalIn(id))
+	if due && change.Reason == fsm.ReasonSilence && e.deps.Now().Sub(e.since) < learningTime && e.learnIntervals(ctx) == nil {
+		change, due = e.deps.Tracker.DecideSwitchover(id, e.oldestArrivalIn(id))
+	}
+	if !due {
+		return nil
+	}
+	return e.proposeChange(change, current)
+}
+
+func (e *Elector) oldestArrivalIn(id fsm.GroupID) func(source string) (int64, bool) {
+	return func(source string) (int64, bool) {
+		return e.deps.Standbys.OldestArrival(standby.Source{Group: id, Name: source})
+	}
+}
+
+// CheckGap returns nil if a decoded live request may be written. If the request begins long after the group's newest
+// sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
+func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
+	id, counts := rq.Source.Group, rq.Scan.Counts
+	isAfterGap, isGuess := seen.BeginsAfterGap(counts)
+	if isGuess {
+		rq.Release() // while the log is read
+		if err := e.learnIntervals(ctx); err != nil {
+			return err
+		}
+		isAfterGap, _ = seen.BeginsAfterGap(counts)
+	}
+	if !isAfterGap {
+		return nil
+	}
+	change, due, mustWait := e.deps.Tracker.DecideAtGap(id, counts.MinTime, e.oldestArrivalIn(id))
+	switch {
+	case mustWait:
+		return merge.ErrAwaitsStandby
+	case !due:
+		return nil
+	case change.FromEpoch != epoch:
+		return commit.ErrCurrentChanged
+	}
+	p := e.proposeChange(change, rq.Source.Name)
+	if p == nil {
+		return merge.ErrAwaitsStandby
+	}
+	return cmp.Or(e.awaitSwitchover(ctx, p), commit.ErrCurrentChanged)
+}
+
+// proposeChange proposes a switchover away from the current source. It returns nil if that is not possible yet.
+func (e *Elector) proposeChange(change fsm.Switchover, current string) *proposedSwitchover {
+	if current != "" {
+		select {
+		case <-e.deps.Ready:
+		default:
+			return nil // other nodes may still have buffered requests of the new source
+		}
+		change.CutoffsFrom = e.deps.State.MarginStart()
+	}
+	return &proposedSwitchover{change, commit.Propose(e.deps.Log, &change)}
+}
+
+// awaitSwitchover waits until a proposed switchover is applied, or until another one is applied instead.
+func (e *Elector) awaitSwitchover(ctx context.Context, p *proposedSwitchover) error {
+	switch err := p.Wait(ctx); {
+	case errors.Is(err, fsm.ErrEpoch), errors.Is(err, fsm.ErrOverruled):
+		return nil // the group has another current source now, or an operator has forbidden the switchover
+	case err != nil:
+		return fmt.Errorf("make a source current: %w", err)
+	}
+	isOpen := e.deps.Merger.StartSwitchover(p.Group)
+	if !isOpen && e.deps.Lines.Allow() { // nothing follows the choice of a first source; another switchover is logged after its backfill
+		e.deps.Logger.Info("current source changed", "tenant", p.Group.Tenant, "group", p.Group.Name,
+			"source", p.To, "reason", p.Reason, "epoch", p.FromEpoch+1)
+	}
+	return nil
+}

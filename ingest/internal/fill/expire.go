@@ -1,0 +1,173 @@
+package fill
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
+)
+
+const (
+	// ExpireInterval is how often Expire should be called.
+	ExpireInterval = time.Minute
+	// A series is forgotten after so many calls of Expire without a sample.
+	idleMax, idleMaxEnded = 15, 3
+	// rowsPerStep is how many rows one call of the table walks over. Requests come in between two calls.
+	rowsPerStep = 32 << 10
+)
+
+// expiry says how far Expire has come.
+type expiry struct {
+	phase   expiryPhase
+	next    int // position in rows
+	expired int // number of rows
+	kept    int // the rows before this position are in their final place, and those from there up to next are vacant
+}
+
+type expiryPhase uint8
+
+const (
+	notBegun expiryPhase = iota
+	ageing
+	compacting
+	reindexing
+)
+
+// vacantRow stands where a row has moved away. It is in no index, and no walk finds anything in it.
+var vacantRow = row{last: never, seen: never, idle: idleMax + 2}
+
+func (r *row) isVacant() bool { return r.idle == vacantRow.idle }
+
+func (r *row) isExpired() bool {
+	return r.held == 0 && (r.idle > idleMax || r.idle > idleMaxEnded && r.has(isEnded))
+}
+
+// Expire forgets the series that no source has sent for a while. It leaves them until they are worth moving the other
+// rows. If isDone is false, the caller must call again. The table may be used in between.
+func (t *Table) Expire() (isDone bool) {
+	e := &t.expiry
+	if e.phase == notBegun {
+		t.beginPeriod()
+	}
+	if e.phase == ageing && t.ageRows() {
+		t.ageTargets()
+	}
+	if e.phase == compacting && t.continueIndex(rowsPerStep) && t.compactRows() {
+		t.endCompaction()
+	}
+	if e.phase == reindexing && t.continueIndex(rowsPerStep) {
+		e.phase = notBegun
+	}
+	return e.phase == notBegun
+}
+
+func (t *Table) beginPeriod() {
+	t.wasFull = t.full
+	t.full = false
+	t.periods++
+	t.ageOwn()
+	for i := range t.targets.list {
+		t.targets.list[i].oldestHeld = forever
+		t.targets.list[i].isUsed = false
+	}
+	t.expiry = expiry{phase: ageing}
+}
+
+func (t *Table) ageRows() (isDone bool) {
+	e := &t.expiry
+	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
+		r := &t.rows[e.next]
+		if r.idle = min(r.idle, idleMax) + 1; r.isExpired() {
+			e.expired++
+		}
+		if r.falls > 0 && t.periods%fallMemory == 0 {
+			r.falls--
+		}
+		if r.held != 0 {
+			g := &t.targets.list[r.target]
+			g.oldestHeld = min(g.oldestHeld, t.held.oldest(r).time)
+		}
+	}
+	return e.next == len(t.rows)
+}
+
+// ageTargets follows ageRows, and chooses the next phase.
+func (t *Table) ageTargets() {
+	for i := range t.targets.list {
+		t.forgetOldScrapes(&t.targets.list[i], t.targets.list[i].oldestHeld)
+	}
+	t.targets.indexMoments()
+	hasSpareHeld := len(t.held.samples) > 2*t.held.count+len(t.rows)
+	if hasSpareHeld {
+		t.compactHeld()
+	}
+	if expired := t.expiry.expired; expired > len(t.rows)/16 || expired > 0 && t.wasFull {
+		t.expiry = expiry{phase: compacting}
+	} else {
+		t.expiry = expiry{phase: reindexing} // the rows may have grown lately
+	}
+}
+
+// compactRows removes expired rows, and moves the others up, so that they keep their order.
+func (t *Table) compactRows() (isDone bool) {
+	e := &t.expiry
+	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
+		r := &t.rows[e.next]
+		if r.isExpired() {
+			t.unknownUpTo = max(t.unknownUpTo, r.last)
+			t.removeFromIndex(e.next)
+			*r = vacantRow
+			continue
+		}
+		t.targets.list[r.target].isUsed = true
+		if e.kept < e.next {
+			t.index.slots[t.slotOf(e.next)] = uint32(e.kept + 1)
+			t.rows[e.kept] = *r
+			*r = vacantRow
+		}
+		e.kept++
+	}
+	return e.next == len(t.rows)
+}
+
+func (t *Table) endCompaction() {
+	t.rows = t.rows[:t.expiry.kept]
+	t.sweepAt = 0
+	t.removeUnusedTargets()
+	t.targets.indexMoments()
+	if capacity := len(t.rows) + len(t.rows)/indexedPerNewRow; capacity < cap(t.rows) {
+		t.charge(int64(capacity-cap(t.rows)) * rowBytes)
+		t.rows = offheap.Resize(t.mapped, t.rows, capacity)
+		t.beginIndex()
+	}
+	t.expiry.phase = reindexing
+}
+
+// compactHeld gives back the memory that held samples have needed for a while, as after an outage. A ring cannot be
+// partly moved, so this is one walk over the rows. It reads only their pointers.
+func (t *Table) compactHeld() {
+	samples := offheap.Make[held](t.mapped, 1, t.held.count+1)
+	for i := 0; i < len(t.rows) && len(samples) <= t.held.count; i++ {
+		if r := &t.rows[i]; r.held != 0 {
+			samples = t.held.appendRing(samples, r.held)
+			r.held = uint32(len(samples) - 1)
+		}
+	}
+	bytes := int64(cap(samples)-cap(t.held.samples)) * heldBytes
+	t.memory.used.Add(bytes)
+	t.charged += bytes
+	offheap.Free(t.mapped, t.held.samples)
+	t.held.samples, t.held.free = samples, 0
+}
+
+// appendRing appends the held samples of one series to dst, as a ring whose newest sample is the last one.
+func (h *heldSamples) appendRing(dst []held, newest uint32) []held {
+	first := uint32(len(dst))
+	for at, isLast := newest, false; !isLast; isLast = at == newest {
+		at = h.samples[at].next
+		s := h.samples[at]
+		s.next = uint32(len(dst) + 1)
+		dst = append(dst, s)
+	}
+	dst[len(dst)-1].next = first
+	return dst
+}

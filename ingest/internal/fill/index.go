@@ -1,0 +1,114 @@
+package fill
+
+import (
+	"math/bits"
+
+	"github.com/highlander-io/highlander/ingest/internal/offheap"
+)
+
+// index finds the row of a series by its hash. When the rows get another capacity it gets another size, a few rows at a
+// time, so that no request waits until millions are entered again.
+type index struct {
+	// Both use open addressing. Each value is a position in rows plus one, or 0.
+	slots []uint32
+	old   []uint32 // nil, or the slots before, which have the rows from next up to until
+	next  int
+	until int
+}
+
+const (
+	indexPerRow = 2 // so the index is at most half full
+	// indexedPerNewRow is enough to replace the index before the rows are full again.
+	indexedPerNewRow = 16
+)
+
+func firstProbe(slots []uint32, hash uint64) int {
+	at, _ := bits.Mul64(hash, uint64(len(slots)))
+	return int(at)
+}
+
+func nextProbe(slots []uint32, p int) int {
+	if p+1 == len(slots) {
+		return 0
+	}
+	return p + 1
+}
+
+// lookUp returns the position of a series' row, or -1.
+func (t *Table) lookUp(hash uint64) int {
+	at := t.lookUpIn(t.index.slots, hash)
+	if at < 0 {
+		return t.lookUpIn(t.index.old, hash)
+	}
+	return at
+}
+
+func (t *Table) lookUpIn(slots []uint32, hash uint64) int {
+	if len(slots) == 0 {
+		return -1
+	}
+	for p := firstProbe(slots, hash); slots[p] != 0; p = nextProbe(slots, p) {
+		if at := int(slots[p] - 1); t.rows[at].hash == hash {
+			return at
+		}
+	}
+	return -1
+}
+
+func (t *Table) addToIndex(at int) {
+	slots := t.index.slots
+	p := firstProbe(slots, t.rows[at].hash)
+	for slots[p] != 0 {
+		p = nextProbe(slots, p)
+	}
+	slots[p] = uint32(at + 1)
+}
+
+// beginIndex begins an index for the capacity that the rows have now.
+func (t *Table) beginIndex() {
+	t.continueIndex(len(t.rows))
+	size := indexPerRow * cap(t.rows)
+	t.index = index{slots: offheap.Make[uint32](t.mapped, size, size), old: t.index.slots, until: len(t.rows)}
+}
+
+// continueIndex enters up to so many rows into a new index, and says whether it has all.
+func (t *Table) continueIndex(rows int) (isDone bool) {
+	x := &t.index
+	if x.old == nil {
+		return true
+	}
+	for end := min(x.until, x.next+rows); x.next < end; x.next++ {
+		if !t.rows[x.next].isVacant() {
+			t.addToIndex(x.next)
+		}
+	}
+	if x.next < x.until {
+		return false
+	}
+	offheap.Free(t.mapped, x.old)
+	x.old = nil
+	return true
+}
+
+// slotOf returns the slot that points to a row. The index must have all rows.
+func (t *Table) slotOf(at int) int {
+	slots := t.index.slots
+	p := firstProbe(slots, t.rows[at].hash)
+	for slots[p] != uint32(at+1) {
+		p = nextProbe(slots, p)
+	}
+	return p
+}
+
+// removeFromIndex empties the slot of a row. Later slots move up if a search would not reach them any more.
+func (t *Table) removeFromIndex(at int) {
+	slots, empty := t.index.slots, t.slotOf(at)
+	distance := func(from, to int) int { return (to - from + len(slots)) % len(slots) }
+	for p := nextProbe(slots, empty); slots[p] != 0; p = nextProbe(slots, p) {
+		if first := firstProbe(slots, t.rows[slots[p]-1].hash); distance(first, p) >= distance(empty, p) {
+			slots[empty] = slots[p]
+			empty = p
+		}
+	}
+	slots[empty] = 0
+}

@@ -1,0 +1,123 @@
+package fill
+
+import "github.com/highlander-io/highlander/fsm/wire"
+
+// outcome is what a rule says about a held sample. The zero value leaves the question to the next rule.
+type outcome struct {
+	action action
+	reason reason
+}
+
+type action uint8
+
+const (
+	isUndecided action = iota
+	waits
+	isWritten
+	isDropped
+)
+
+type reason uint8
+
+// Reasons to wait.
+const (
+	notDue          reason = iota + 1 // the current source may still send its scrape in time
+	mayBeReplica                      // its source has not been compared with the current one for long enough
+	evidenceMayCome                   // see lacksEvidence
+	shardIsLate                       // see isLate
+	mayBeGaugeSpike                   // see mayProveGauge
+	seriesMayGoOn                     // the current source's next sample of the series will decide
+	waitReasons
+)
+
+// Reasons to write a sample.
+const (
+	scrapeIsTaken     = iota + waitReasons // its scrape closes a hole
+	replacesLost                           // see replacesLostSample
+	betweenNeighbours                      // see liesBetween
+	targetIsLacked                         // its series is loose, and the current source lacks the whole target
+	hasNoRival                             // no other source can have its series
+	endsSeries                             // it is a true stale marker
+	failureIsTrue                          // it was postponed, and no standby has contradicted it
+	writeReasons
+)
+
+// Reasons to drop a sample.
+const (
+	noHole                = iota + writeReasons // the current source's samples around it are an interval apart
+	logIsAhead                                  // the log has a sample of its series that is not older
+	scrapeIsPassed                              // its scrape is not needed, or cannot be trusted
+	scrapeIsUnknown                             // the table had no room for its scrape, or has forgotten it
+	olderThanTable                              // the log may have the series at that time without the table knowing
+	counterWouldFall                            // see judgeFall
+	alertOfStandby                              // alerts are never filled
+	notBetweenNeighbours                        // see liesBetween
+	looseOfSharedTarget                         // its series is loose, and the current source has not gone on with it
+	reportOfFailureStays                        // the scrape_… series of a failed scrape stay those of the current source
+	hasEndedAlready                             // it is a stale marker of a series that is not live in the log
+	seriesGoesOn                                // it is a false stale marker
+	failureIsContradicted                       // it was postponed, and a standby has scraped well around it
+)
+
+func wait(why reason) outcome  { return outcome{waits, why} }
+func write(why reason) outcome { return outcome{isWritten, why} }
+func drop(why reason) outcome  { return outcome{isDropped, why} }
+
+// either writes a sample for one reason if it is needed, and drops it for the other one if not.
+func either(isNeeded bool, toWrite, toDrop reason) outcome {
+	if isNeeded {
+		return write(toWrite)
+	}
+	return drop(toDrop)
+}
+
+func (o outcome) isDecided() bool { return o.action != isUndecided }
+
+// settle carries out the outcome for the oldest held sample of a series, and says whether that has left the table. a is
+// the admission of the current source's next sample, or nil.
+func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
+	if o.action == waits {
+		return false
+	}
+	if o.action == isWritten {
+		if a != nil {
+			a.moveEarlierSamples(r)
+		}
+		t.fillOldest(r, o.reason)
+	}
+	t.held.removeOldest(r)
+	return true
+}
+
+func (t *Table) fillOldest(r *row, why reason) {
+	h := t.held.oldest(r)
+	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	if sc := g.find(from, h.time); sc != nil {
+		if why == hasNoRival && sc.has(isReal) { // no rule has judged its scrape
+			t.take(g, sc, true)
+		}
+		if h.kind == wire.StaleMarker && sc.state == failed && r.has(isBucket) && g.leavesOpen(r, from) {
+			sc.flags |= endsTarget
+		}
+	}
+	t.addFill(r, h.request, h.series, h.time)
+	r.noteLogged(g, from, h.reading())
+	r.flags |= isFilled
+}
+
+func (t *Table) beginFills() {
+	t.fills = t.fills[:0]
+	clear(t.rounds)
+}
+
+func (t *Table) addFill(r *row, request, series uint32, at int64) {
+	rq := &t.held.requests[request]
+	from := rq.source
+	if rq.own != nil {
+		from = t.current // the log takes nothing but fills from another source
+	}
+	t.fills = append(t.fills, Fill{
+		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: t.rounds[r],
+	})
+	t.rounds[r]++
+}

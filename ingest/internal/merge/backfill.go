@@ -1,0 +1,176 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+const (
+	// A backfill writes requests in rounds. roundMax is the largest number of requests in a round, roundBytesMax their
+	// largest size when decoded.
+	roundMax      = 64
+	roundBytesMax = 32 << 20
+	roundTimeout  = 10 * time.Second
+)
+
+// backfilled is a buffered request on its way into the log.
+type backfilled struct {
+	write
+	item      *standby.Item
+	err       error // why it cannot be read
+	isCovered bool  // all its samples are deduplicated
+
+	// These outlast the decoded body.
+	counts commit.Unwritten
+	stored uint64
+}
+
+// backfill writes the buffered requests of a new current source into the log. It works in rounds. The requests of one round have no series
+// in common, so each series keeps its order even if a request fails. After an error, requests that were not committed are still in the
+// buffer.
+//
+// Most of the buffer is older than the old source's last samples. All cores find those requests, which need no more work.
+func (m *Merger) backfill(ctx context.Context, s *switchover, items []*standby.Item) error {
+	slots := make([]*backfilled, decode.Slots())
+	if s.lackedMemory { // the later requests may have taken what the first one needs
+		slots = slots[:1]
+	}
+	next := func(slot int) bool {
+		if len(items) == 0 {
+			return false
+		}
+		slots[slot] = m.newBackfilled(s, items[0])
+		items = items[1:]
+		return true
+	}
+	round := backfillRound{m: m, s: s}
+	err := decode.InOrder(len(slots), next,
+		func(slot int) { m.readAhead(slots[slot]) },
+		func(slot int) error { return round.add(ctx, slots[slot]) },
+	)
+	for _, b := range slots {
+		if b != nil {
+			b.Release()
+		}
+	}
+	s.lackedMemory = errors.Is(err, decode.ErrOverloaded)
+	return errors.Join(err, round.finish(ctx))
+}
+
+func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
+	rq := &decode.Request{Options: m.deps.Options().Decode, Source: s.source, Protocol: it.Protocol}
+	rq.SetID(it.ID)
+	return &backfilled{item: it, write: write{Request: rq, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
+}
+
+// readAhead does the work for a request that does not depend on the requests before it.
+func (m *Merger) readAhead(b *backfilled) {
+	if b.Body, b.err = m.deps.Standbys.Read(b.item); b.err != nil {
+		b.err = &decode.BodyError{Reason: b.err.Error()}
+		return
+	}
+	if b.Budget.IsHalfFree() && b.Decode() == nil { // an error comes again in its turn
+		b.isCovered = b.switchover.cutoffs.Covers(&b.Scan.Request, b.Hashes())
+	}
+}
+
+// backfillRound holds buffered requests that are written to the log at the same time.
+type backfillRound struct {
+	m        *Merger
+	s        *switchover
+	requests []*backfilled
+	series   map[uint64]struct{} // hashes of all series in the requests of this backfill round
+	bytes    int64
+}
+
+// add proposes a request. If the round has no room for it, it finishes the round first.
+func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
+	defer b.Release()
+	switch {
+	case b.isCovered:
+		r.s.cutoffs.NoteRequest(b.Scan.Counts)
+		b.deduplicated = b.Scan.Counts.Samples()
+	case b.err == nil:
+		b.err = r.m.prepare(&b.write)
+	}
+	if _, isUnreadable := errors.AsType[*decode.BodyError](b.err); isUnreadable { // a live request would get 4xx
+		r.dropUnreadable(b)
+		return nil
+	}
+	if b.err != nil {
+		return b.err
+	}
+	if !r.hasRoomFor(b) {
+		if err := r.finish(ctx); err != nil {
+			return err
+		}
+	}
+	if !b.isCovered {
+		if err := r.m.propose(ctx, &b.write); err != nil { // the log writes this request to disk while the next one is read
+			return err
+		}
+		r.bytes += b.Scan.Reserved()
+	}
+	b.counts, b.stored = b.unwritten(), b.write.stored()
+	if r.series == nil {
+		r.series = make(map[uint64]struct{})
+	}
+	for _, hash := range b.passed {
+		r.series[hash] = struct{}{}
+	}
+	b.Body, b.parts, b.passed = nil, nil, nil
+	r.requests = append(r.requests, b)
+	return nil
+}
+
+func (r *backfillRound) dropUnreadable(b *backfilled) {
+	d := r.m.deps
+	d.Standbys.Remove(b.item, false)
+	if d.Lines.Allow() {
+		d.Logger.Error("a buffered request cannot be read, and is dropped",
+			"tenant", b.Source.Group.Tenant, "group", b.Source.Group.Name, "source", b.Source.Name, "err", b.err)
+	}
+}
+
+func (r *backfillRound) hasRoomFor(b *backfilled) bool {
+	if len(r.requests) > 0 && (len(r.requests) == roundMax || r.bytes+b.Scan.Reserved() > roundBytesMax) {
+		return false
+	}
+	for _, hash := range b.passed {
+		if _, taken := r.series[hash]; taken {
+			return false
+		}
+	}
+	return true
+}
+
+// finish waits until the requests of the round are in the log, and removes them from the standby buffer. Requests that failed stay in the
+// buffer.
+func (r *backfillRound) finish(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	for _, b := range r.requests {
+		if _, failed := r.m.await(ctx, &b.write); failed != nil {
+			err = errors.Join(err, failed)
+			continue
+		}
+		// If an earlier leader began this switchover, it has counted the requests whose good samples were all in the log, unless it
+		// died too early.
+		if !r.s.isContinued || len(b.batches) > 0 {
+			r.s.total.Backfilled += b.stored
+			r.s.total.Deduplicated += b.deduplicated
+			b.counts.Switchover = r.s.figures(b.stored, b.deduplicated)
+			r.m.deps.Counters.Add(b.counts)
+		}
+		r.m.deps.Standbys.Remove(b.item, true)
+	}
+	r.requests, r.bytes = nil, 0
+	clear(r.series)
+	return err
+}

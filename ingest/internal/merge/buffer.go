@@ -1,0 +1,53 @@
+package merge
+
+import (
+	"context"
+
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+func bufferedFrom(rq *decode.Request) standby.Request {
+	return standby.Request{ID: rq.ID(), Source: rq.Source, Protocol: rq.Protocol, Body: rq.Body}
+}
+
+// Buffer stores a standby's request on the disks of two nodes, or of the only node. It returns commit.ErrCurrentChanged
+// if the source is no standby any more. If the request is decoded, the group's table may read it at once.
+func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
+	err := m.deps.Standbys.Add(ctx, bufferedFrom(rq), func() error {
+		if current, _, elected := m.deps.State.Current(rq.Source.Group); !elected || current == rq.Source.Name {
+			return commit.ErrCurrentChanged
+		}
+		return nil
+	})
+	if err == nil {
+		m.tables.noteBuffered(ctx, rq)
+	}
+	return err
+}
+
+// caughtUpBytes is how much a backfill writes in a fraction of a second. Live requests can wait for that. They must do so
+// in the end, or the buffer would never be empty.
+const caughtUpBytes = 8 << 20
+
+// IsFarBehind says whether the backfill of a new current source has much to do yet. Then its live requests should go to
+// BufferBehindBackfill, and not wait in AwaitTurn.
+func (m *Merger) IsFarBehind(source standby.Source) bool {
+	s := m.switchovers.backfilling(source.Group)
+	return s != nil && s.source == source && m.deps.Standbys.Bytes(source) > caughtUpBytes
+}
+
+// BufferBehindBackfill is Buffer for a request of the current source, which its backfill then writes. It returns
+// commit.ErrCurrentChanged if that has ended.
+func (m *Merger) BufferBehindBackfill(ctx context.Context, rq *decode.Request) error {
+	s := m.switchovers.backfilling(rq.Source.Group)
+	r := bufferedFrom(rq)
+	r.JoinsBackfill = true
+	return m.deps.Standbys.Add(ctx, r, func() error {
+		if s == nil || s.source != rq.Source || isClosed(s.backfilled) || isClosed(s.replaced) {
+			return commit.ErrCurrentChanged
+		}
+		return nil
+	})
+}

@@ -1,0 +1,30 @@
+// Package merge makes one stream of a group's sources. It takes the current source's requests through the cutoffs of a
+// switchover and through the table of fills, backfills a new source, and alone takes requests out of the standby buffer.
+// Packages cutoff and fill have the rules, and package commit writes.
+//
+//	merge.go          Merger, and what it needs
+//	write.go          Write: a request through the cutoffs and the table into the log
+//	buffer.go         Buffer: a request into the standby buffer
+//	release.go        when a buffered request may go
+//	switchovers.go    the open switchovers, and AwaitTurn
+//	switchover_run.go the life of one: cutoffs, backfill, live requests, the end of the cutoffs
+//	backfill.go       buffered requests of a new source into the log
+//	tables.go         which groups have a table
+//	table_build.go    builds tables from the log
+//	table_read.go     shows a table the standbys' requests
+//	table_write.go    takes a request through a table, and writes fills
+//	table_wait.go     for how long a request may wait for another source
+//	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
+//	table_status.go   what the operator and the switchover rule learn from a table
+//
+// # Invariants
+//
+//   - SWO-1: the samples of each series of the new source go into the log in the order in which they were sent. Buffered requests come
+//     first, then live ones. Two buffered requests that share a series are never proposed at the same time.
+//   - SWO-2: no sample at or below the cutoff of its series is accepted until the cutoffs end. Each leader builds them anew from the log
+//     and its options, or from a table that is known to equal the log.
+//   - SWO-3: the cutoffs end when the newest sample of each live request has been above all of them for the margin.
+//   - SWO-4: a switchover holds the log for a limited time, whatever its source sends. After that, a new leader takes the old source's
+//     newest sample as the cutoff of all series.
+//   - SWO-5: a request that waits for a backfill, for a table or for a standby holds no decoded body.
+package merge

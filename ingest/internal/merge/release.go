@@ -1,0 +1,79 @@
+package merge
+
+import (
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// A request leaves the standby buffer when it is backfilled, when an operator forgets its source, or by releaseLimit.
+
+// fillHoldMax is how much longer than usual a buffered request is kept for the table.
+const fillHoldMax = 10 * time.Minute
+
+// bufferNeeds has what is known about the need for a source's buffered requests. Its times are arrival times in Unix
+// microseconds.
+type bufferNeeds struct {
+	isBackfilling bool  // the group has a switchover whose backfill has not ended
+	isForgotten   bool  // the source has been silent for too long, or has had to make room
+	latest        int64 // no request had arrived later when isForgotten was true
+	// The current source has delivered the same samples as the requests before this time; 0: not known.
+	delivered int64
+	tableFrom int64 // the oldest request that the group's table may need
+	ledFor    time.Duration
+}
+
+// releaseLimit returns the arrival time before which a source's buffered requests may go. ok is false if all must stay.
+func releaseLimit(n bufferNeeds) (before int64, ok bool) {
+	switch {
+	case n.isForgotten:
+		return n.latest + 1, !n.isBackfilling
+	case n.delivered == 0:
+		return 0, false
+	case n.ledFor < fillHoldMax: // arrival times jump with a leader whose clock is ahead
+		return min(n.delivered, n.tableFrom), true
+	}
+	return max(min(n.delivered, n.tableFrom), n.delivered-fillHoldMax.Microseconds()), true
+}
+
+// TidyBuffer gives a table to each group with a standby, and drops the buffered requests that are no longer needed. The
+// leader calls it twice a second.
+func (m *Merger) TidyBuffer() {
+	buffered, latest := m.deps.Standbys.Sources(), m.deps.Standbys.LatestArrival().UnixMicro()
+	m.tables.noteStandbys(buffered)
+	forgotten := m.deps.Tracker.TakeForgotten()
+	for _, s := range buffered {
+		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}
+		if n.isForgotten = forgotten.Has(s.Group, s.Name); n.isForgotten {
+			n.isBackfilling = m.switchovers.backfilling(s.Group) != nil
+		}
+		n.delivered, _ = m.deps.Tracker.DeliveredBefore(s.Group, s.Name)
+		before, ok := releaseLimit(n)
+		if !ok {
+			continue
+		}
+		requests := m.deps.Standbys.DropBefore(s, before)
+		if n.isForgotten && m.deps.Lines.Allow() {
+			m.deps.Logger.Warn("a silent source is forgotten, and its buffered requests are dropped",
+				"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", requests)
+		}
+	}
+}
+
+// Forget drops the requests of a source that have arrived up to a time, at an operator's command.
+func (m *Merger) Forget(s standby.Source, upTo time.Time) {
+	m.deps.Logger.Info("an operator's command forgets a source: its buffered requests are dropped",
+		"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", m.deps.Standbys.DropBefore(s, upTo.UnixMicro()+1))
+}
+
+// oldestNeeded returns the arrival time of the oldest buffered request that a group's table may need.
+func (f *tables) oldestNeeded(id fsm.GroupID) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if g := f.groups[id]; g != nil {
+		return g.oldestNeeded
+	}
+	return math.MaxInt64
+}

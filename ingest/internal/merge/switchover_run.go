@@ -1,0 +1,170 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/cutoff"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+)
+
+const (
+	backfillsMax = 4 // largest number of groups that are backfilled at the same time
+	// A backfill of at most smallBackfillBytes takes little memory, and mostly waits for the log. So more of them run at
+	// the same time, and share the log's syncs.
+	smallBackfillsMax  = 128
+	smallBackfillBytes = 256 << 10
+
+	checkInterval = time.Second // how often a switchover checks whether its cutoffs are still needed
+	holdMargins   = 5           // for how many margins after its backfill a switchover may hold the log
+
+	// setBackSlack is how far a batch may lie ahead of its group's newest sample time. A later one is from before that time
+	// was set back, and its sample times are not believed.
+	setBackSlack = 15 * time.Minute
+)
+
+// runSwitchover carries out a switchover, and returns when it is no longer open.
+func (m *Merger) runSwitchover(ctx context.Context, s *switchover) {
+	s.margin = m.deps.Options().Margin
+	if m.buildCutoffs(ctx, s) && m.backfillSource(ctx, s) {
+		m.endCutoffs(ctx, s)
+	}
+}
+
+// buildCutoffs tries until it has the cutoffs. It returns false if they are no longer needed.
+func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
+	for isFirst := true; !isClosed(s.replaced); isFirst = false {
+		start := time.Now()
+		cutoffs, err := m.readCutoffs(ctx, s)
+		if err == nil {
+			m.deps.Metrics.CutoffSeconds.Observe(time.Since(start).Seconds())
+			s.cutoffs = cutoffs
+			return true
+		}
+		if isFirst && ctx.Err() == nil {
+			m.deps.Logger.Error("the cutoffs of a switchover cannot be built; highlander tries again", "err", err)
+		}
+		if !sleep(ctx, retryPause) {
+			break
+		}
+	}
+	return false
+}
+
+// readCutoffs takes the cutoffs from the group's table, and from the log as far as no table has them.
+func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoffs, error) {
+	id, options := s.source.Group, m.deps.Options()
+	g, _ := m.deps.State.Group(id)
+	newest := max(g.NewestAccepted, g.NewestFilled)
+	b := cutoff.NewBuilder(cutoff.Switchover{
+		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard,
+		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+setBackSlack.Milliseconds()),
+	})
+	if !s.state.HoldsLog() {
+		return b.Cutoffs(), nil
+	}
+	if !s.isContinued { // otherwise the table has seen samples of the new source too
+		m.tables.lendIfEqualToLog(ctx, id, s.change.Epoch, b.TakeTable)
+	}
+	job := &recent.Job{Group: id, From: s.state.From, Labels: options.Decode.Labels, Begin: b.Begin, Wants: b.Wants}
+	job.Use = func(d *recent.Decoded) {
+		if d.Err != nil {
+			m.deps.Logger.Warn("a batch cannot be decoded, so it sets no cutoffs; the new current source may send its samples again",
+				"index", d.Index, "err", d.Err)
+			return
+		}
+		b.Use(d)
+	}
+	m.deps.Recent.Add(job)
+	if err := m.deps.Recent.Wait(ctx, job); err != nil {
+		return nil, err
+	}
+	return b.Cutoffs(), nil
+}
+
+// backfillSource writes the new source's buffered requests into the log, and then admits live requests. It returns false if the log takes
+// nothing of the source because another one is current, or if ctx has ended.
+func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
+	admitLiveRequests := func() {
+		s.liveAt = m.deps.Now()
+		s.needed.Store(&s.liveAt)
+		close(s.backfilled)
+	}
+	for warned := false; ; {
+		slots := m.switchovers.slots
+		if m.deps.Standbys.Bytes(s.source) <= smallBackfillBytes {
+			slots = m.switchovers.smallSlots
+		}
+		slots <- struct{}{} // one attempt only: a group whose backfill always fails must not block other groups
+		err := m.backfill(ctx, s, m.deps.Standbys.List(s.source))
+		<-slots
+		switch {
+		case err == nil && m.deps.Standbys.CallIfEmpty(s.source, admitLiveRequests):
+			m.deps.Metrics.SwitchoverSeconds.Observe(time.Since(s.found).Seconds())
+			m.logSwitchover(s)
+			return true
+		case err == nil:
+			continue // more requests of the source have arrived in the buffer
+		case errors.Is(err, commit.ErrCurrentChanged), ctx.Err() != nil:
+			return false
+		case !warned && !errors.Is(err, errAwaitsFormer):
+			m.deps.Logger.Warn("a backfill failed; highlander tries again",
+				"tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", s.source.Name, "err", err)
+			warned = true
+		}
+		if !sleep(ctx, retryPause) {
+			return false
+		}
+	}
+}
+
+// logSwitchover logs that a backfill is finished. If an earlier leader began the switchover, the line has only the figures of this leader.
+func (m *Merger) logSwitchover(s *switchover) {
+	logger := m.deps.Logger.With("tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", s.source.Name,
+		"epoch", s.change.Epoch, "backfilled", s.total.Backfilled)
+	if s.isContinued {
+		logger.Info("the backfill of a switchover that an earlier leader began is finished")
+		return
+	}
+	logger.Info("current source changed", "from", s.change.From, "reason", s.change.Reason, "newest_before_ms", s.state.Boundary,
+		"deduplicated", s.total.Deduplicated, "largest_gap_ms", s.cutoffs.LargestGap(), "series", s.cutoffs.Series())
+}
+
+// endCutoffs ends the cutoffs when they are no longer needed. A command that fails is proposed again at the next check.
+func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
+	for ticks := time.Tick(checkInterval); ; {
+		now := m.deps.Now()
+		end := &fsm.SwitchoverEnd{Group: s.source.Group, Epoch: s.change.Epoch, Time: now.UnixMilli()}
+		switch open, _ := m.deps.State.OpenSwitchover(s.source.Group); {
+		case open.Index != s.state.Index:
+			m.switchovers.remove(s)
+			return
+		case s.hasPassedCutoffs(now), m.areCutoffsAhead(s):
+			_ = commit.Command(ctx, m.deps.Log, end)
+		case open.HoldsLog() && now.Sub(s.liveAt) >= holdMargins*s.margin:
+			// The new source may never send again. The log would fill the disks if it were kept for the cutoffs.
+			end.LogOnly, end.Boundary = true, s.cutoffs.Newest()
+			_ = commit.Command(ctx, m.deps.Log, end)
+		}
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// hasPassedCutoffs says whether the newest sample of a live request has been above all cutoffs. For the margin, this must
+// have been so for each live request.
+func (s *switchover) hasPassedCutoffs(now time.Time) bool {
+	return s.passed.Load() && now.Sub(*s.needed.Load()) >= s.margin
+}
+
+// areCutoffsAhead says whether the cutoffs come from a clock that has been set back since. They would drop all samples.
+func (m *Merger) areCutoffsAhead(s *switchover) bool {
+	limit := m.deps.Tracker.BatchTime(s.source.Group).Add(2 * fsm.FutureMax).UnixMilli()
+	return max(s.cutoffs.Newest(), s.state.Boundary) > limit
+}

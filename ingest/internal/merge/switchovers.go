@@ -1,0 +1,189 @@
+package merge
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/cutoff"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// switchovers has the open switchovers of all groups. The replicated state says which there are.
+type switchovers struct {
+	state State
+	since uint64        // last applied index when this node began to lead
+	begun chan struct{} // signals that takeNew has something
+	// Each has one value for each group that is being backfilled now.
+	slots, smallSlots chan struct{}
+
+	mu     sync.RWMutex
+	groups map[fsm.GroupID]*switchover
+	fresh  []*switchover
+}
+
+// switchover is one change of a group's current source, from its entry in the log until its cutoffs have ended.
+type switchover struct {
+	source      standby.Source // the new current source of the group
+	state       fsm.OpenSwitchover
+	change      fsm.PastSwitchover
+	isContinued bool // an earlier leader began this switchover, and may have backfilled some requests
+	found       time.Time
+
+	backfilled chan struct{} // closed when live requests of the new source are accepted
+	replaced   chan struct{} // closed when the group has switched over again
+	// These are set before backfilled is closed. Until then only the backfill uses them.
+	cutoffs      *cutoff.Cutoffs
+	margin       time.Duration
+	liveAt       time.Time // when live requests were first accepted
+	total        fsm.SwitchoverCounters
+	lackedMemory bool // a buffered request could not be decoded for lack of memory
+
+	needed     atomic.Pointer[time.Time] // when the newest sample of a live request was last not above all cutoffs; at first, liveAt
+	passed     atomic.Bool               // true after a live request that had samples above all cutoffs
+	gapCounted atomic.Int64              // the largest gap that figures has returned
+}
+
+func newSwitchovers(state State) *switchovers {
+	m := &switchovers{
+		state: state, since: state.Applied(), begun: make(chan struct{}, 1), groups: make(map[fsm.GroupID]*switchover),
+		slots: make(chan struct{}, backfillsMax), smallSlots: make(chan struct{}, smallBackfillsMax),
+	}
+	for _, g := range state.Groups() {
+		m.findOrStart(g.ID)
+	}
+	return m
+}
+
+// StartSwitchover says whether a group has an unfinished switchover. It starts one that this leader has not seen before.
+func (m *Merger) StartSwitchover(id fsm.GroupID) bool { return m.switchovers.findOrStart(id) != nil }
+
+// findOrStart returns the unfinished switchover of a group, or nil if there is none.
+func (m *switchovers) findOrStart(id fsm.GroupID) *switchover {
+	state, open := m.state.OpenSwitchover(id)
+	if !open {
+		return nil
+	}
+	m.mu.RLock()
+	s := m.groups[id]
+	m.mu.RUnlock()
+	if s != nil && s.state.Index >= state.Index { // epochs begin anew if a group is forgotten, indexes do not
+		return s
+	}
+	return m.start(id)
+}
+
+func (m *switchovers) start(id fsm.GroupID) *switchover {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	g, _ := m.state.Group(id) // read the state again, now under the lock: the switchover may have ended
+	before := m.groups[id]
+	if g.OpenSwitchover == nil || before != nil && before.state.Index >= g.OpenSwitchover.Index {
+		return before
+	}
+	if before != nil {
+		close(before.replaced)
+	}
+	change := g.History[len(g.History)-1]
+	s := &switchover{
+		source: standby.Source{Group: g.ID, Name: change.To}, state: *g.OpenSwitchover, change: change,
+		isContinued: g.OpenSwitchover.Index <= m.since, found: time.Now(),
+		backfilled: make(chan struct{}), replaced: make(chan struct{}),
+	}
+	m.groups[g.ID] = s
+	m.fresh = append(m.fresh, s)
+	signal(m.begun)
+	return s
+}
+
+// takeNew returns the switchovers that have started since its last call.
+func (m *switchovers) takeNew() []*switchover {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	list := m.fresh
+	m.fresh = nil
+	return list
+}
+
+// remove frees a switchover that is no longer open.
+func (m *switchovers) remove(s *switchover) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.groups[s.source.Group] == s {
+		delete(m.groups, s.source.Group)
+	}
+}
+
+// backfilling returns the switchover of a group if its backfill has not ended, or else nil.
+func (m *switchovers) backfilling(id fsm.GroupID) *switchover {
+	if s := m.findOrStart(id); s != nil && !isClosed(s.backfilled) {
+		return s
+	}
+	return nil
+}
+
+// Turn is the right of a live request to be written. The zero value is for series that need no current source.
+type Turn struct {
+	epoch      uint64
+	switchover *switchover // the one that made the source current; nil if it has no cutoffs, or no longer
+	hasSource  bool
+}
+
+// Epoch returns the epoch in which the source is current.
+func (t Turn) Epoch() uint64 { return t.epoch }
+
+// AwaitTurn waits until the current source's buffered requests are in the log, because its live requests must follow
+// them. It returns commit.ErrCurrentChanged if the epoch is over.
+func (m *Merger) AwaitTurn(ctx context.Context, rq *decode.Request, epoch uint64) (Turn, error) {
+	s, err := m.switchovers.awaitBackfill(ctx, rq, epoch)
+	return Turn{epoch: epoch, switchover: s, hasSource: true}, err
+}
+
+func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epoch uint64) (*switchover, error) {
+	s := m.findOrStart(rq.Source.Group)
+	if s == nil {
+		return nil, nil
+	}
+	if s.change.Epoch != epoch {
+		return nil, commit.ErrCurrentChanged
+	}
+	if !isClosed(s.backfilled) {
+		rq.Release() // the backfill needs that memory
+	}
+	select {
+	case <-s.backfilled:
+		return s, nil
+	case <-s.replaced:
+		return nil, commit.ErrCurrentChanged
+	case <-ctx.Done():
+		return nil, fmt.Errorf("a switchover is under way; try again: %w", context.Cause(ctx))
+	}
+}
+
+// noteLiveRequest notes the newest sample of a live request, for the end of the cutoffs. It says whether the request must
+// go through them: because they may drop a sample, or because the first sample of each series shows its gap. After the
+// margin no more first samples are awaited, because some series may have ended.
+func (s *switchover) noteLiveRequest(c wire.Counts, now time.Time) (needsCutoffs bool) {
+	if c.MaxTime <= s.cutoffs.Highest() {
+		s.needed.Store(&now)
+	} else {
+		s.passed.Store(true)
+	}
+	awaitsFirstSamples := now.Sub(s.liveAt) <= s.margin && !s.cutoffs.HaveAllBegun()
+	return c.MinTime <= s.cutoffs.Highest() || awaitsFirstSamples
+}
+
+// figures returns what a request adds to the group's history: its counts, and the largest gap if that has grown.
+func (s *switchover) figures(backfilled, deduplicated uint64) fsm.SwitchoverCounters {
+	added := fsm.SwitchoverCounters{Epoch: s.change.Epoch, Backfilled: backfilled, Deduplicated: deduplicated}
+	if gap := s.cutoffs.LargestGap(); s.gapCounted.Swap(gap) != gap {
+		added.LargestGap = gap
+	}
+	return added
+}

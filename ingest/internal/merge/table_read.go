@@ -1,0 +1,170 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// The table reads all buffered requests while it holds few samples. With more than heldAhead, it reads only readAhead
+// beyond the current source's clock.
+const (
+	heldAhead = 128 << 10
+	readAhead = 2 * time.Second
+)
+
+// liveReadBytesMax bounds the buffered bytes that the table reads before one live request. Beyond them the request is
+// written with its holes.
+const liveReadBytesMax = 64 << 20
+
+// readPosition says how far the table has read the buffered requests of a standby.
+type readPosition struct {
+	arrived int64 // arrival time of the last request that was read, Unix microseconds
+	newest  int64 // its newest sample time
+}
+
+// unreadRequest is a buffered request on its way into the table.
+type unreadRequest struct {
+	source string
+	item   *standby.Item
+	rq     *decode.Request // nil until it is decoded, and if it cannot be read
+	body   fill.Body
+}
+
+func (f *tables) standbysOf(g *groupTable) []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return g.standbys
+}
+
+// findUnread returns the buffered request that arrived first of those that the table has not read, and may need for
+// samples up to a time. Its item is nil if there is none. The caller holds g.lock.
+func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
+	for _, name := range f.standbysOf(g) {
+		at := g.read[name]
+		if name == g.current || g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds() {
+			continue
+		}
+		it := f.deps.Standbys.After(standby.Source{Group: g.id, Name: name}, at.arrived)
+		if it != nil && (next.item == nil || it.Arrived < next.item.Arrived) {
+			next.item, next.source = it, name
+		}
+	}
+	return next
+}
+
+// load decodes the request. It needs no lock. It returns false if there is no request, or no memory for it now.
+func (f *tables) load(g *groupTable, next *unreadRequest) bool {
+	if next.item == nil {
+		return false
+	}
+	rq, err := f.decode(g.id, next.source, next.item)
+	if err == nil { // an unreadable request has no fills; a backfill would report it
+		next.rq, next.body = rq, f.bodyOf(rq)
+		f.deps.Tracker.NoteBuffered(g.id, next.source, rq.Scan.Counts.Samples(), next.item.Size(), f.ageOf(next.item))
+	}
+	return !errors.Is(err, decode.ErrOverloaded)
+}
+
+func (f *tables) ageOf(it *standby.Item) time.Duration {
+	return f.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived))
+}
+
+func (r *unreadRequest) release() {
+	if r.rq != nil {
+		r.rq.Release()
+	}
+}
+
+// hold shows the table a loaded request. The caller holds g.lock.
+func (f *tables) hold(g *groupTable, next *unreadRequest) {
+	at := readPosition{arrived: next.item.Arrived}
+	if next.rq != nil {
+		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
+		if newest, isBelieved := next.body.Counts.BelievedTime(next.body.Believed); isBelieved {
+			at.newest = newest
+		}
+	}
+	if g.read == nil {
+		g.read = make(map[string]readPosition)
+	}
+	g.read[next.source] = at
+}
+
+// readUpTo shows the table the buffered requests that a live request with samples up to a time may need. The caller
+// holds g.lock.
+func (f *tables) readUpTo(g *groupTable, upTo int64) {
+	for read := 0; read < liveReadBytesMax; {
+		next := f.findUnread(g, upTo)
+		if !f.load(g, &next) {
+			return
+		}
+		f.hold(g, &next)
+		next.release()
+		read += next.item.Size() + 1
+	}
+}
+
+// A standby's response waits so long for the table, and for so many earlier requests that it has not read.
+const scannedWait, scannedAfterMax = 10 * time.Millisecond, 8
+
+// readScanned shows the table a request that has just been buffered, which saves its second scan. If the table is busy or
+// behind, the request is left to readStandbys.
+func (f *tables) readScanned(ctx context.Context, g *groupTable, rq *decode.Request) {
+	body := f.bodyOf(rq)
+	ctx, cancel := context.WithTimeout(ctx, scannedWait)
+	defer cancel()
+	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
+		return
+	}
+	defer g.release()
+	for n := 0; n <= scannedAfterMax && !g.isClosed; n++ {
+		clock, _ := g.table.Clock()
+		next := f.findUnread(g, clock)
+		if next.item != nil && next.item.ID == rq.ID() && next.source == rq.Source.Name {
+			next.rq, next.body = rq, body
+			f.hold(g, &next)
+			return
+		}
+		if !f.load(g, &next) {
+			return
+		}
+		f.hold(g, &next)
+		next.release()
+	}
+}
+
+// readStandbys shows the table the buffered requests in the background. It decodes each one while the group is not
+// locked, so that live requests wait only for the table itself.
+func (u *upkeep) readStandbys(ctx context.Context) {
+	var next unreadRequest
+	for n := 0; n < stepsMax && ctx.Err() == nil && u.acquireTable(ctx, u.g) == nil; n++ {
+		// Meanwhile a live request may have read it, or the table may have started over.
+		if next.item != nil && u.findUnreadNow().item == next.item {
+			u.hold(u.g, &next)
+		}
+		next.release()
+		next = u.findUnreadNow()
+		u.g.release()
+		if !u.load(u.g, &next) {
+			break
+		}
+	}
+	next.release()
+}
+
+func (u *upkeep) findUnreadNow() unreadRequest {
+	if !u.wasReady && isClosed(u.deps.Ready) { // other nodes may have added older requests
+		u.wasReady = true
+		u.g.forgetHeld()
+	}
+	if !u.isFilling(u.g.id) {
+		return unreadRequest{}
+	}
+	clock, _ := u.g.table.Clock()
+	return u.findUnread(u.g, clock)
+}

@@ -1,0 +1,195 @@
+package merge
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+const (
+	upkeepInterval = 500 * time.Millisecond
+	patienceMax    = time.Minute
+	delayMax       = 10 * time.Second
+	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
+	// still send the samples for which the fills stand.
+	filledLinger = 15 * time.Minute
+)
+
+// clockReading is the newest sample time of the current source at some moment.
+type clockReading struct {
+	at    time.Time
+	clock int64
+}
+
+// patience is how long the current source may take to send a sample, until the sample counts as missing. It is 10 s by
+// default: twice the time for which Prometheus lets a request fill.
+func (f *tables) patience(id fsm.GroupID) time.Duration {
+	return min(f.deps.Tracker.SilenceTimeout(id)*2/3, patienceMax)
+}
+
+// delay is how long a source usually takes at most to send a sample: 5 s by default.
+func (f *tables) delay(id fsm.GroupID) time.Duration { return min(f.patience(id)/2, delayMax) }
+
+func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
+	t.Guard, t.Delay = f.deps.Options().ClockSkewGuard, f.delay(id)
+}
+
+// upkeep is the background work for one group.
+type upkeep struct {
+	*tables
+	g            *groupTable
+	wasReady     bool
+	expiredAt    time.Time
+	differsSince time.Time
+	sharesFew    bool
+	hadUpAt      time.Time // when the group last had the metric `up`, or no use for it
+}
+
+// runUpkeep keeps the table of a group up to date, until ctx ends or the group no longer needs it.
+func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
+	u := upkeep{tables: f, g: g, expiredAt: f.deps.Now(), hadUpAt: f.deps.Now()}
+	ticks := time.NewTicker(upkeepInterval)
+	defer ticks.Stop()
+	for n := 0; ; n++ {
+		// Each step locks the group anew, so that live requests come in between.
+		u.readStandbys(ctx)
+		u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
+		if f.deps.Now().Sub(u.expiredAt) >= fill.ExpireInterval {
+			u.expiredAt = f.deps.Now()
+			u.repeat(ctx, u.expire)
+		}
+		isOver := false
+		u.repeat(ctx, func() bool {
+			u.tidy()
+			if n%ticksToCompare == 0 {
+				u.compare(n%ticksToCountShared == 0)
+			}
+			isOver = u.closeIfUnneeded()
+			return false
+		})
+		if isOver {
+			return
+		}
+		select {
+		case <-ticks.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// stepsMax bounds the repeats of one step, so that a standby that catches up does not keep the other steps from running.
+const stepsMax = 2000
+
+// repeat calls step with the group locked, for as long as it returns true.
+func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
+	for n, again := 0, true; again && n < stepsMax && ctx.Err() == nil && u.acquireTable(ctx, u.g) == nil; n++ {
+		again = step()
+		u.g.release()
+	}
+}
+
+// horizon returns the sample time up to which the current source has sent all that it has. Its shards send at different
+// moments, so that is its clock less the patience, and no later than the clock was that long ago: a source that catches
+// up moves its clock on with the first shard.
+func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
+	g, now, patience := u.g, u.deps.Now(), u.patience(u.g.id)
+	clock, ok := g.table.Clock()
+	if !ok {
+		return h, false
+	}
+	if last := len(g.clocks) - 1; last < 0 || g.clocks[last].clock != clock {
+		g.clocks = append(g.clocks, clockReading{now, clock})
+	}
+	for len(g.clocks) > 1 && now.Sub(g.clocks[1].at) >= patienceMax+fill.RetryTime { // the patience may grow
+		g.clocks = g.clocks[1:]
+	}
+	before := func(wait time.Duration) (int64, bool) {
+		for _, then := range slices.Backward(g.clocks) {
+			if now.Sub(then.at) >= wait {
+				return min(then.clock, clock-wait.Milliseconds()), true
+			}
+		}
+		return 0, false
+	}
+	h.Retried, _ = before(patience + fill.RetryTime)
+	h.Usual, ok = before(patience)
+	return h, ok
+}
+
+// releaseDue writes fills for which the current source is overdue.
+func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
+	g := u.g
+	horizon, ok := u.horizon()
+	if !ok || !u.wasReady || u.deps.Gate(g.id) != nil {
+		return false
+	}
+	list, isDone := g.table.Release(horizon)
+	if len(list) == 0 {
+		return !isDone
+	}
+	ctx, cancel := context.WithTimeout(ctx, commit.Timeout)
+	defer cancel()
+	if err := u.write(ctx, g, list, 0); err != nil {
+		g.isBroken.Store(true)
+		if u.deps.Lines.Allow() {
+			u.deps.Logger.Debug("fills are tried again", "tenant", g.id.Tenant, "group", g.id.Name, "err", err)
+		}
+		return false
+	}
+	return !isDone
+}
+
+// expire is one step of forgetting old series.
+func (u *upkeep) expire() (again bool) {
+	isDone := u.g.table.Expire()
+	if isDone && !u.g.table.HasRoomForSources() {
+		u.g.isBroken.Store(true) // a new table knows only the sources of the last minutes
+	}
+	return !isDone
+}
+
+// tidy brings the table's settings up to date, and notes which buffered requests it still needs.
+func (u *upkeep) tidy() {
+	g := u.g
+	u.configure(g.id, g.table)
+	if u.deps.Tracker.Clock(g.id).Jumps != g.clockJumps {
+		g.isBroken.Store(true) // the table has believed other samples
+	}
+	oldestNeeded := int64(math.MaxInt64)
+	if u.isFilling(g.id) {
+		oldestNeeded, _ = g.table.OldestHeld()
+		for _, name := range u.standbysOf(g) {
+			unread := u.deps.Standbys.After(standby.Source{Group: g.id, Name: name}, g.read[name].arrived)
+			if unread != nil && name != g.current {
+				oldestNeeded = min(oldestNeeded, unread.Arrived)
+			}
+		}
+	} else if g.read != nil {
+		g.forgetHeld()
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	g.oldestNeeded = oldestNeeded
+}
+
+// closeIfUnneeded frees the table of a group that has had no standby for a while.
+func (u *upkeep) closeIfUnneeded() bool {
+	g, linger := u.g, u.deps.Options().Margin
+	if g.hasFilled || len(g.table.Postponed()) > 0 {
+		linger = filledLinger
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if g.isClosed = u.deps.Now().Sub(g.neededAt) >= linger; g.isClosed {
+		delete(u.groups, g.id)
+		g.dropTable()
+	}
+	return g.isClosed
+}

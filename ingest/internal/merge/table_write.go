@@ -1,0 +1,201 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+const (
+	// liveFillTimeMax bounds the time for the fills of one live request. Beyond it the request is written with its holes.
+	liveFillTimeMax = 4 * time.Second
+
+	// A buffered request that finds no memory to be decoded is tried so often, with this pause.
+	decodeAttempts = 100
+	decodePause    = 10 * time.Millisecond
+)
+
+// propose proposes the batches of a prepared request, unless it meets an obstacle. Before them it commits the samples of
+// standbys that fill holes before the request's samples.
+func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
+	if f.state == nil || w.flags&fsm.FlagWithoutSource != 0 || w.Scan.Counts.Samples() == 0 {
+		return nil, f.proposeBatches(ctx, w)
+	}
+	g := f.enter(w.Request)
+	if g == nil {
+		defer f.leave(w.Source.Group)
+		return nil, f.proposeBatches(ctx, w)
+	}
+	body := f.bodyOf(w.Request)
+	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
+		return o, err
+	}
+	defer g.release()
+	switch {
+	case g.isClosed: // it has left f.groups, so the next attempt finds another table or none
+		return &obstacle{}, nil
+	case g.epoch != w.epoch:
+		return nil, commit.ErrCurrentChanged
+	}
+	if needsStandbys := g.table.Inspect(body); needsStandbys && f.isFilling(g.id) {
+		newest, _ := body.Counts.BelievedTime(body.Believed)
+		f.readUpTo(g, newest)
+		if o, err := f.judgeWait(g, w); o != nil || err != nil {
+			return o, err
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, commit.ErrLate
+	}
+	if err := f.admit(ctx, g, w, body); err != nil {
+		g.isBroken.Store(true)
+		return nil, err
+	}
+	w.table = g
+	g.unconfirmed.Add(1)
+	return nil, nil
+}
+
+func (f *tables) proposeBatches(ctx context.Context, w *write) (err error) {
+	w.batches, w.isDuplicate, err = f.deps.Log.ProposeRequest(ctx, w.Request, w.origin(), w.parts)
+	return err
+}
+
+// bodyOf prepares a decoded request for the table. It needs no lock.
+func (f *tables) bodyOf(rq *decode.Request) fill.Body {
+	believed := f.deps.Tracker.BatchTime(rq.Source.Group).Add(fsm.FutureMax)
+	return fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Replicas: rq.SameTarget, Believed: believed.UnixMilli()}
+}
+
+// isFilling says whether a group gets fills now.
+func (f *tables) isFilling(id fsm.GroupID) bool { return f.isEnabled(id) && !f.state.IsPinned(id) }
+
+// admit takes a request through the table, commits the fills before it, and proposes it.
+func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.Body) error {
+	result, err := g.table.Admit(body, f.isFilling(g.id))
+	if err != nil {
+		return err
+	}
+	if err := f.write(ctx, g, result.Fills, liveFillTimeMax); err != nil {
+		return err
+	}
+	// A copy of postponed samples goes ahead of the request that no longer has them. So the 204 of that request does not
+	// rest on this leader's memory.
+	if len(result.Postponed) > 0 && f.state.FeatureLevel() >= fsm.Level4 {
+		origin := w.origin()
+		origin.Flags = fsm.FlagPostponed
+		w.copies = f.deps.Log.ProposeExcerpt(origin, result.Postponed)
+	}
+	if result.IsCut {
+		w.deduplicated += result.LeftOut
+		if w.parts, err = commit.Cut(w.Request, w.deduplicated+result.Moved == 0); err != nil {
+			return err
+		}
+	}
+	return f.proposeBatches(ctx, w)
+}
+
+// write commits fills, round by round. So each batch has one sample of each series, and a failed proposal is followed by
+// no later sample of its series. With a time limit, write is for the holes before a live request: it gives up the
+// standbys' samples that take longer, or cannot be read.
+func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, limit time.Duration) error {
+	type batchKey struct {
+		item *standby.Item
+		own  *fill.Own
+	}
+	slices.SortStableFunc(list, func(a, b fill.Fill) int { return cmp.Compare(a.Round, b.Round) })
+	for began := time.Now(); len(list) > 0; {
+		var order []batchKey
+		batches := make(map[batchKey][]fill.Fill)
+		for round := list[0].Round; len(list) > 0 && list[0].Round == round; list = list[1:] {
+			key := batchKey{list[0].Item, list[0].Own}
+			if batches[key] == nil {
+				order = append(order, key)
+			}
+			batches[key] = append(batches[key], list[0])
+		}
+		var futures commit.Batches
+		for _, key := range order {
+			isOptional := limit > 0 && key.own == nil
+			if isOptional && time.Since(began) >= limit {
+				continue
+			}
+			proposed, err := f.proposeFills(g, batches[key])
+			if err != nil && !isOptional {
+				return err
+			}
+			futures = append(futures, proposed...)
+		}
+		if _, err := futures.Wait(ctx); err != nil {
+			return fmt.Errorf("fills: %w", err)
+		}
+	}
+	return nil
+}
+
+// proposeFills proposes fills of one request.
+func (f *tables) proposeFills(g *groupTable, list []fill.Fill) (commit.Batches, error) {
+	rq, err := f.decodeFor(g.id, list[0])
+	for attempt := 1; errors.Is(err, decode.ErrOverloaded) && attempt < decodeAttempts; attempt++ {
+		time.Sleep(decodePause)
+		rq, err = f.decodeFor(g.id, list[0])
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read a buffered request for a fill: %w", err)
+	}
+	defer rq.Release()
+	slices.SortFunc(list, func(a, b fill.Fill) int { return cmp.Compare(a.Series, b.Series) })
+	pick := make([]int32, len(list))
+	for i, sample := range list {
+		if sample.Own != nil {
+			sample.Series = sample.Own.IndexOf(sample.Series)
+		}
+		pick[i] = int32(sample.Series)
+		rq.Scan.KeepOnly(sample.Series, []int64{sample.Time})
+	}
+	parts, err := rq.Scan.Parts(pick, false, fsm.MaxBodyBytes)
+	if err != nil {
+		return nil, fmt.Errorf("cut fills out of a buffered request: %w", err)
+	}
+	origin := commit.Origin{Source: rq.Source, Protocol: rq.Protocol, Epoch: g.epoch}
+	if list[0].Own == nil {
+		origin.Flags = fsm.FlagFill
+		g.hasFilled = true
+	}
+	return f.deps.Log.ProposeExcerpt(origin, parts), nil
+}
+
+// decodeFor decodes the request that has a fill. The caller releases it.
+func (f *tables) decodeFor(id fsm.GroupID, sample fill.Fill) (*decode.Request, error) {
+	if sample.Own == nil {
+		return f.decode(id, sample.Source, sample.Item)
+	}
+	rq := &decode.Request{
+		Options: f.deps.Options().Decode, Source: standby.Source{Group: id, Name: sample.Source},
+		Protocol: sample.Own.Protocol, Body: sample.Own.Body,
+	}
+	return rq, rq.Decode()
+}
+
+// decode reads and decodes a buffered request. The caller releases it.
+func (f *tables) decode(id fsm.GroupID, source string, it *standby.Item) (rq *decode.Request, err error) {
+	rq = &decode.Request{Options: f.deps.Options().Decode, Source: standby.Source{Group: id, Name: source}, Protocol: it.Protocol}
+	body := rq.Budget.NewBuffer()
+	defer body.Release()
+	if body.Bytes, err = f.deps.Standbys.AppendBody(body.Bytes, it); err != nil {
+		return nil, err
+	}
+	rq.Body = body.Bytes
+	err = rq.Decode()
+	rq.Body = nil
+	return rq, err
+}

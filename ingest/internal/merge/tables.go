@@ -1,0 +1,318 @@
+package merge
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// A group with a standby has a table of its series (package fill), through which all its batches go. This file says
+// which groups have one. The table is always the result of the log and the standby buffer, so it is simply built again
+// whenever it may be wrong: on a new leader, and after a failed proposal.
+
+// fillState is the part of the replicated state that fills read. A State without these methods gets no fills.
+type fillState interface {
+	FeatureLevel() uint64
+	NewestFilled(id fsm.GroupID) int64
+	IsPinned(id fsm.GroupID) bool
+}
+
+// tables has the tables of all groups while this node leads.
+type tables struct {
+	deps      *Deps
+	state     fillState // nil: no fills
+	memory    fill.Memory
+	changed   chan struct{} // signals that a table must be built
+	isFailing atomic.Bool   // the last attempt to build one has failed
+
+	mu        sync.Mutex
+	groups    map[fsm.GroupID]*groupTable
+	bypassing map[fsm.GroupID]int // number of requests that are on their way into the log without a table
+	unbuilt   []*groupTable
+}
+
+// groupTable is the table of one group, with all that the leader needs to feed it.
+type groupTable struct {
+	id       fsm.GroupID
+	isBroken atomic.Bool // a proposal has failed, so the table may know samples that the log lacks
+	// unconfirmed counts the requests that have gone through the table, and whose outcome is not known yet.
+	unconfirmed atomic.Int32
+	doubt       atomic.Pointer[doubt] // the last such request that gave up before its outcome was known
+
+	// lock guards the next fields. Batches of the group are proposed under it, so the log has the table's order.
+	lock       chan struct{}
+	table      *fill.Table   // nil until it is built
+	built      chan struct{} // not nil while the table is being built; closed afterwards
+	builtFrom  uint64        // the index from which it has seen the log
+	labels     wire.Labels   // with which it was built
+	isClosed   bool          // the group no longer has a table
+	hasUpkeep  bool
+	hasFilled  bool
+	current    string
+	epoch      uint64
+	former     string // the source that was current before, until switchedAt
+	switchedAt time.Time
+	read       map[string]readPosition // by standby
+	postponed  []*fill.Own             // see restorePostponed
+	clocks     []clockReading
+	clockJumps int // tracker.GroupClock.Jumps when the table was built
+	catchUps   catchUpBudget
+	pauses     pauseBudget
+
+	// tables.mu guards these fields.
+	standbys     []string  // the sources with buffered requests
+	neededAt     time.Time // when the group last needed a table
+	oldestNeeded int64     // arrival time of the oldest buffered request that the table may need, Unix microseconds
+	status       FillStatus
+}
+
+type doubt struct {
+	epoch uint64
+	at    time.Time
+}
+
+func newTables(d *Deps) *tables {
+	f := &tables{
+		deps: d, changed: make(chan struct{}, 1),
+		groups: make(map[fsm.GroupID]*groupTable), bypassing: make(map[fsm.GroupID]int),
+	}
+	f.state, _ = d.State.(fillState)
+	for _, g := range d.State.Groups() {
+		if g.Standby.Buffered > 0 && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests
+			f.openGroup(g.ID)
+		}
+	}
+	f.noteStandbys(d.Standbys.Sources())
+	return f
+}
+
+// isEnabled says whether the cluster and the configuration allow fills in a group.
+func (f *tables) isEnabled(id fsm.GroupID) bool {
+	return f.state != nil && f.state.FeatureLevel() >= fsm.Level2 && f.deps.Tracker.Policy(id).Fill
+}
+
+// noteStandbys gives a table to each group in which a standby has buffered requests.
+func (f *tables) noteStandbys(buffered []standby.Source) {
+	f.memory.SetMax(f.deps.Options().FillBytes)
+	byGroup := make(map[fsm.GroupID][]string)
+	for _, s := range buffered {
+		if f.isEnabled(s.Group) {
+			byGroup[s.Group] = append(byGroup[s.Group], s.Name)
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, names := range byGroup {
+		slices.Sort(names)
+		f.openGroup(id)
+	}
+	for id, g := range f.groups {
+		g.standbys = byGroup[id]
+	}
+}
+
+// noteBuffered lets a table read a standby's first request before noteStandbys has found it, and each one that is scanned
+// already while its scan is there.
+func (f *tables) noteBuffered(ctx context.Context, rq *decode.Request) {
+	f.mu.Lock()
+	g := f.groups[rq.Source.Group]
+	if g != nil && !slices.Contains(g.standbys, rq.Source.Name) {
+		g.standbys = append(slices.Clip(g.standbys), strings.Clone(rq.Source.Name))
+	}
+	f.mu.Unlock()
+	if g != nil && rq.Scan != nil && f.isFilling(g.id) {
+		f.readScanned(ctx, g, rq)
+	}
+}
+
+// openGroup returns the fills of a group, and notes that it needs them. The caller holds mu.
+func (f *tables) openGroup(id fsm.GroupID) *groupTable {
+	g := f.groups[id]
+	if g == nil {
+		g = &groupTable{id: id, lock: make(chan struct{}, 1)}
+		f.groups[id] = g
+		f.requestBuild(g)
+	}
+	g.neededAt = f.deps.Now()
+	return g
+}
+
+// requestBuild asks for a table for a group that has none. The caller holds mu, and g.lock unless g is new.
+func (f *tables) requestBuild(g *groupTable) {
+	g.built, g.oldestNeeded, f.unbuilt = make(chan struct{}), 0, append(f.unbuilt, g)
+	signal(f.changed)
+}
+
+// enter returns the fills of a request's group. If the group needs no table it returns nil, and the caller calls leave
+// when it has proposed the request.
+func (f *tables) enter(rq *decode.Request) *groupTable {
+	id, mayPrecedeFill := rq.Source.Group, false
+	if newest := f.state.NewestFilled(id); newest != 0 {
+		mayPrecedeFill = rq.Scan.Counts.MinTime <= newest+f.deps.Options().ClockSkewGuard.Milliseconds()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if mayPrecedeFill { // also without a standby, or if fills are off by now
+		return f.openGroup(id)
+	}
+	g := f.groups[id]
+	if g == nil {
+		f.bypassing[id]++
+	}
+	return g
+}
+
+func (f *tables) leave(id fsm.GroupID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.bypassing[id]--; f.bypassing[id] == 0 {
+		delete(f.bypassing, id)
+	}
+}
+
+func (g *groupTable) acquire(ctx context.Context) error {
+	select {
+	case g.lock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the group is busy with fills; try again: %w", context.Cause(ctx))
+	}
+}
+
+func (g *groupTable) release() { <-g.lock }
+
+// tryTable locks a group whose table is right for the log and for the current source, or which is closed. If the table is
+// being built, it locks nothing and returns that obstacle.
+func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error) {
+	if err := g.acquire(ctx); err != nil {
+		return nil, err
+	}
+	if isBroken := g.isBroken.Swap(false); g.table != nil && (isBroken || f.mayHaveLostBatch(g)) {
+		g.doubt.Store(nil)
+		g.postponed = g.table.Postponed()
+		g.dropTable()
+		f.mu.Lock()
+		f.requestBuild(g)
+		f.mu.Unlock()
+	}
+	if built := g.built; built != nil {
+		g.release()
+		return &obstacle{built: built}, nil
+	}
+	f.followSwitchover(g)
+	return nil, nil
+}
+
+// mayHaveLostBatch says whether the group has switched over while the outcome of a batch was not known. The caller holds
+// g.lock.
+func (f *tables) mayHaveLostBatch(g *groupTable) bool {
+	last := g.doubt.Load()
+	if last == nil {
+		return false
+	}
+	_, epoch, _ := f.deps.State.Current(g.id)
+	return epoch != last.epoch && f.deps.Now().Sub(last.at) < doubtMemory
+}
+
+// acquireTable is tryTable for callers that hold no decoded body of their own. It waits while the table is built.
+func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
+	for {
+		o, err := f.tryTable(ctx, g)
+		if o == nil {
+			return err
+		}
+		if err := o.await(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// followSwitchover tells the table if another source is current by now.
+func (f *tables) followSwitchover(g *groupTable) {
+	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
+		g.current, g.epoch, g.clocks, g.read = current, epoch, nil, nil
+		g.table.SetCurrent(current)
+		f.noteSwitchover(g)
+	}
+}
+
+// noteSwitchover notes the group's last switchover, if it is not over yet.
+func (f *tables) noteSwitchover(g *groupTable) {
+	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil {
+		g.former, g.switchedAt = state.History[len(state.History)-1].From, f.deps.Now()
+	}
+}
+
+// forgetHeld makes the table read the standby buffer again.
+func (g *groupTable) forgetHeld() {
+	g.read = nil
+	g.table.ForgetHeld()
+}
+
+// restorePostponed carries the postponed samples, which are in no accepted batch, over to a new table.
+func (f *tables) restorePostponed(g *groupTable) {
+	if len(g.postponed) > 0 && f.isFilling(g.id) { // their evidence comes first
+		clock, _ := g.table.Clock()
+		f.readUpTo(g, clock)
+	}
+	for _, own := range g.postponed {
+		if rq, err := f.decodeFor(g.id, fill.Fill{Own: own, Source: g.current}); err == nil {
+			if g.table.Postpone(f.bodyOf(rq), own) != nil {
+				g.isBroken.Store(true)
+			}
+			rq.Release()
+		}
+	}
+	g.postponed = nil
+}
+
+func (g *groupTable) dropTable() {
+	g.table.Close()
+	g.table, g.clocks, g.read = nil, nil, nil
+}
+
+const (
+	// confirmWait is how long a switchover waits for the outcome of the old source's last batches, in steps of confirmStep.
+	confirmWait, confirmStep = time.Second, 5 * time.Millisecond
+	// doubtMemory is how long a batch with an unknown outcome may show in a table.
+	doubtMemory = 20 * time.Minute
+)
+
+// lendIfEqualToLog calls use with the table of a group that has switched over to an epoch, and with the index from which it
+// has seen the log. It does not if there is no table, or if that may know a sample which the log lacks: a cutoff from it
+// would make a hole.
+func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uint64, use func(t *fill.Table, from uint64)) {
+	f.mu.Lock()
+	g := f.groups[id]
+	f.mu.Unlock()
+	for range confirmWait / confirmStep {
+		if g == nil || f.acquireTable(ctx, g) != nil {
+			return
+		}
+		isSettled := g.unconfirmed.Load() == 0 && !g.isBroken.Load() && !f.mayHaveLostBatch(g)
+		if isSettled && g.epoch == epoch && f.isTrusted(g) {
+			use(g.table, g.builtFrom)
+		}
+		g.release()
+		if isSettled || !sleep(ctx, confirmStep) {
+			return
+		}
+	}
+}
+
+// isTrusted says whether nothing has happened to a table that a new pass over the log would see differently. The caller
+// holds g.lock.
+func (f *tables) isTrusted(g *groupTable) bool {
+	hasSameHashes := slices.Equal(g.labels.Pairs, f.deps.Options().Decode.Labels.Pairs)
+	return !g.isClosed && hasSameHashes && g.clockJumps == f.deps.Tracker.Clock(g.id).Jumps
+}

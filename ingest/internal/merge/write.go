@@ -1,0 +1,173 @@
+package merge
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+)
+
+// write is a request of the current source on its way into the log.
+type write struct {
+	*decode.Request
+	epoch      uint64
+	flags      fsm.BatchFlags
+	switchover *switchover // whose cutoffs apply; nil: none
+
+	// prepare sets these.
+	parts        []wire.Part // bodies of the request's batches
+	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
+	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
+
+	pausesUntil time.Time   // see tables.judgeWait
+	table       *groupTable // through which the batches have gone; nil: none
+	copies      commit.Batches
+	batches     commit.Batches
+	isDuplicate bool // the log already has the request
+}
+
+func (w *write) isBackfill() bool { return w.flags&fsm.FlagBackfill != 0 }
+
+func (w *write) origin() commit.Origin {
+	return commit.Origin{Source: w.Source, Protocol: w.Protocol, Epoch: w.epoch, Flags: w.flags}
+}
+
+// Written is the result of Write.
+type Written struct {
+	IsNew     bool // the request has batches, and the log had none of them before
+	Unwritten commit.Unwritten
+}
+
+// Write writes a live request into the log, without what is deduplicated, and behind the fills that it needs. It returns
+// when that is committed, with the request decoded. It returns commit.ErrCurrentChanged if the turn's epoch is over.
+func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Written, error) {
+	w := &write{Request: rq, epoch: turn.epoch, switchover: turn.switchover}
+	if !turn.hasSource {
+		w.flags = fsm.FlagWithoutSource
+	}
+	if err := m.prepare(w); err != nil {
+		return Written{}, err
+	}
+	if err := m.propose(ctx, w); err != nil {
+		return Written{}, err
+	}
+	accepted, err := m.await(ctx, w)
+	if err != nil {
+		return Written{}, err
+	}
+	written := Written{IsNew: accepted > 0 && accepted == len(w.parts), Unwritten: w.unwritten()}
+	if w.isDuplicate {
+		written.Unwritten.Duplicate = w.stored()
+	}
+	if w.switchover != nil {
+		written.Unwritten.Switchover = w.switchover.figures(0, w.deduplicated)
+	}
+	return written, nil
+}
+
+// stored returns the number of a decoded request's samples that are in the log after it.
+func (w *write) stored() uint64 { return w.Scan.Counts.Samples() - w.deduplicated }
+
+func (w *write) unwritten() commit.Unwritten {
+	return commit.Unwritten{
+		Source: w.Source, Deduplicated: w.deduplicated, Rejections: w.Scan.Rejections(), Exemplars: w.Scan.Rejected.Exemplars,
+	}
+}
+
+// prepare decodes a request, takes it through the cutoffs, and builds the bodies of its batches.
+func (m *Merger) prepare(w *write) (err error) {
+	if err = w.Decode(); err != nil || !w.Scan.HasContent() {
+		return err
+	}
+	m.deduplicate(w)
+	w.parts, err = commit.Cut(w.Request, w.deduplicated == 0)
+	return err
+}
+
+// deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover.
+func (m *Merger) deduplicate(w *write) {
+	s, scan := w.switchover, w.Scan
+	needsCutoffs := s != nil && scan.Counts.Samples() > 0
+	if needsCutoffs && !w.isBackfill() {
+		needsCutoffs = s.noteLiveRequest(scan.Counts, m.deps.Now())
+	}
+	if !needsCutoffs {
+		w.deduplicated = scan.DropUpTo(w.Labels, nil, nil) // drops nothing, and forgets what an earlier attempt has dropped
+		return
+	}
+	w.passed = w.passed[:0]
+	cutoffs := s.cutoffs.ForRequest(&scan.Request, w.Hashes(), w.isBackfill())
+	w.deduplicated = scan.DropUpTo(w.Labels, cutoffs, func(hash uint64, first int64) {
+		if w.isBackfill() {
+			w.passed = append(w.passed, hash)
+		}
+		s.cutoffs.NoteFirstSample(hash, first)
+	})
+}
+
+// obstacle is why a request cannot go through its table now.
+type obstacle struct {
+	built <-chan struct{} // not nil: the table is being built
+	pause time.Duration   // otherwise the request tries again after this time
+}
+
+// propose proposes a prepared request. It is the one place where a request waits for its table, or for a standby.
+func (m *Merger) propose(ctx context.Context, w *write) error {
+	for {
+		o, err := m.tables.propose(ctx, w)
+		if o == nil {
+			return err
+		}
+		w.Release()
+		w.parts = nil
+		if err := o.await(ctx); err != nil {
+			return err
+		}
+		if err := m.prepare(w); err != nil {
+			return err
+		}
+	}
+}
+
+func (o *obstacle) await(ctx context.Context) error {
+	if o.built == nil {
+		if !sleep(ctx, o.pause) {
+			return commit.ErrLate
+		}
+		return nil
+	}
+	select {
+	case <-o.built:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the table of the group's series is being built; try again: %w", context.Cause(ctx))
+	}
+}
+
+// await waits until a proposed request is committed, and tells its table the outcome. It returns the number of batches
+// that the log has accepted as new.
+func (m *Merger) await(ctx context.Context, w *write) (accepted int, err error) {
+	if deadline, has := ctx.Deadline(); has && w.table != nil { // the table needs the outcome even if the sender has gone
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+		defer cancel()
+	}
+	if _, err = w.copies.Wait(ctx); err == nil {
+		accepted, err = w.batches.Wait(ctx)
+	}
+	switch {
+	case w.table == nil:
+		return accepted, err
+	case err == nil:
+	case ctx.Err() == nil:
+		w.table.isBroken.Store(true)
+	default: // the batches are still on their way, and will be accepted unless the group switches over
+		w.table.doubt.Store(&doubt{w.epoch, m.deps.Now()})
+	}
+	w.table.unconfirmed.Add(-1)
+	return accepted, err
+}

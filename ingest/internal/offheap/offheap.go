@@ -1,0 +1,75 @@
+// Package offheap keeps large lists outside the Go heap. The garbage collector lets the heap grow to twice its live size,
+// and frees a list that was replaced only later. On the heap, a table of millions of series would take three times its size.
+package offheap
+
+import (
+	"slices"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Item is a type without pointers, which the garbage collector would not see in a mapped list.
+type Item interface{ comparable }
+
+// Lists holds the lists of one owner. A pointer into a list is valid only until the list is resized or freed.
+type Lists struct{ mapped [][]byte }
+
+// mappedMin is the size of the smallest list that is mapped. It is a multiple of every page size.
+const mappedMin = 256 << 10
+
+func sizeOf[T Item](items int) int {
+	var item T
+	return items * int(unsafe.Sizeof(item))
+}
+
+func listIn[T Item](memory []byte, length, capacity int) []T {
+	return unsafe.Slice((*T)(unsafe.Pointer(&memory[0])), capacity)[:length]
+}
+
+// Make returns a list of zeros.
+func Make[T Item](l *Lists, length, capacity int) []T {
+	if size := sizeOf[T](capacity); size >= mappedMin {
+		if memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err == nil {
+			l.mapped = append(l.mapped, memory)
+			return listIn[T](memory, length, capacity)
+		}
+	}
+	return make([]T, length, capacity)
+}
+
+// find returns the position of a list's memory in l.mapped, or -1 if the list is on the heap.
+func find[T Item](l *Lists, list []T) int {
+	start := unsafe.Pointer(unsafe.SliceData(list))
+	return slices.IndexFunc(l.mapped, func(memory []byte) bool { return unsafe.Pointer(&memory[0]) == start })
+}
+
+// Free gives back the memory of a list.
+func Free[T Item](l *Lists, list []T) {
+	if at := find(l, list); at >= 0 {
+		_ = unix.Munmap(l.mapped[at]) // it fails only for memory that is not mapped
+		l.mapped = slices.Delete(l.mapped, at, at+1)
+	}
+}
+
+// Resize gives a list another capacity, which is at least its length. On Linux a mapped list is not copied for that.
+func Resize[T Item](l *Lists, list []T, capacity int) []T {
+	if at, size := find(l, list), sizeOf[T](capacity); at >= 0 && size >= mappedMin {
+		if memory, err := remap(l.mapped[at], size); err == nil {
+			l.mapped[at] = memory
+			return listIn[T](memory, len(list), capacity)
+		}
+	}
+	resized := Make[T](l, len(list), capacity)
+	copy(resized, list)
+	Free(l, list)
+	return resized
+}
+
+// FreeAll gives back the memory of all lists.
+func (l *Lists) FreeAll() {
+	for _, memory := range l.mapped {
+		_ = unix.Munmap(memory) // as in Free
+	}
+	l.mapped = nil
+}

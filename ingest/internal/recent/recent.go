@@ -1,0 +1,182 @@
+// Package recent reads the last minutes of the Raft log, from which a leader learns what the log has of each series.
+//
+// Many groups may ask at once, as after an election. They share a pass over the log, whose batches are decoded on all
+// cores. A group leaves its pass when it has had a quota of bytes, and goes on in a pass with a larger quota. So a small
+// group never waits until a large one is decoded.
+package recent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// State is the part of the replicated state that a Reader uses.
+type State interface {
+	Applied() uint64
+	NotAccepted(index uint64) bool
+}
+
+// quotas are the bytes of a group's batches that one pass decodes. The first takes about a twentieth of a second.
+var quotas = [...]int{8 << 20, 64 << 20, math.MaxInt}
+
+// Reader reads the log for all groups.
+type Reader struct {
+	log    fsm.Log
+	state  State
+	queues [len(quotas)]queue
+}
+
+// queue has the jobs that wait for the next pass with one of the quotas.
+type queue struct {
+	passing chan struct{} // a lock, held during a pass
+
+	mu   sync.Mutex
+	jobs []*Job
+}
+
+// New returns a Reader. It starts no goroutine: one of those that wait for a pass carries it out.
+func New(log fsm.Log, state State) *Reader {
+	r := &Reader{log: log, state: state}
+	for i := range r.queues {
+		r.queues[i].passing = make(chan struct{}, 1)
+	}
+	return r
+}
+
+// Entry is a batch in the log that is accepted, or has fsm.FlagPostponed.
+type Entry struct {
+	fsm.Batch
+	Index uint64
+}
+
+// Decoded is an Entry with its series.
+type Decoded struct {
+	Entry
+	Scan   *wire.Request
+	Hashes []uint64 // from wire.Request.AppendHashes
+	Err    error    // the body cannot be decoded, so no destination gets its samples either
+}
+
+// Job asks for the batches of one group, from an index up to the last applied entry. Its functions are called one at a
+// time, and each in the order of the log. Their arguments are valid during the call.
+type Job struct {
+	Group  fsm.GroupID
+	From   uint64 // if the log begins later, so does the job
+	Labels wire.Labels
+	// Begin gets the first entry of any group. The entries that the job does not see were proposed before its time.
+	Begin func(*Entry)
+	// Wants says whether an entry of the group must be decoded for Use. It may run some entries ahead of Use.
+	Wants func(*Entry) bool
+	Use   func(*Decoded)
+
+	level    int           // position in quotas
+	passed   chan struct{} // closed when the pass of this level has ended
+	hasBegun bool
+	bytes    int  // decoded in this pass
+	isCut    bool // it has had its quota, and goes on at From
+	err      error
+}
+
+// Add lets a job take part in the next pass. Wait must follow. Jobs that are all added first share their pass.
+func (r *Reader) Add(j *Job) {
+	j.passed = make(chan struct{})
+	j.bytes = 0
+	j.isCut = false
+	q := &r.queues[j.level]
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs = append(q.jobs, j)
+}
+
+// Wait returns when the job has had all its batches, or has failed. All callers pass contexts that end together.
+func (r *Reader) Wait(ctx context.Context, j *Job) error {
+	for {
+		q := &r.queues[j.level]
+		select {
+		case <-j.passed:
+		case q.passing <- struct{}{}:
+			r.passIfWaiting(ctx, q, j)
+		}
+		if j.err != nil || !j.isCut {
+			return j.err
+		}
+		j.level++
+		r.Add(j)
+	}
+}
+
+// passIfWaiting carries out a pass for all jobs of a queue, unless the caller's own has had one. It unlocks q.passing.
+func (r *Reader) passIfWaiting(ctx context.Context, q *queue, own *Job) {
+	defer func() { <-q.passing }()
+	select {
+	case <-own.passed:
+		return
+	default:
+	}
+	q.mu.Lock()
+	jobs := q.jobs
+	q.jobs = nil
+	q.mu.Unlock()
+	err := r.pass(ctx, jobs, quotas[own.level])
+	for _, j := range jobs {
+		j.err = err
+		close(j.passed)
+	}
+}
+
+// Each calls use for each entry from an index on, and decodes none.
+func (r *Reader) Each(ctx context.Context, from uint64, use func(*Entry)) error {
+	c := r.open(max(from, r.log.First()))
+	defer c.reader.Close()
+	for c.next(ctx) {
+		use(&c.entry)
+	}
+	return c.err
+}
+
+// cursor goes through the entries up to the one that was applied last when it was opened.
+type cursor struct {
+	reader      fsm.LogReader
+	state       State
+	from, limit uint64
+	entry       Entry
+	err         error
+}
+
+func (r *Reader) open(from uint64) *cursor {
+	return &cursor{reader: r.log.Reader(from), state: r.state, from: from, limit: r.state.Applied()}
+}
+
+// next returns false at the end, and after an error.
+func (c *cursor) next(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		index, data, err := c.reader.Next(c.limit)
+		if errors.Is(err, io.EOF) {
+			return false
+		}
+		if err != nil {
+			c.err = fmt.Errorf("read the log from index %d on: %w", c.from, err)
+			return false
+		}
+		if kind, err := fsm.PeekKind(data); err != nil || kind != fsm.KindBatch {
+			continue
+		}
+		c.entry.Index = index
+		if c.entry.Batch, err = fsm.DecodeBatch(data); err != nil {
+			c.err = fmt.Errorf("entry %d: %w", index, err)
+			return false
+		}
+		if c.entry.Flags&fsm.FlagPostponed != 0 || !c.state.NotAccepted(index) {
+			return true
+		}
+	}
+	c.err = context.Cause(ctx)
+	return false
+}

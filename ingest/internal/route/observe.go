@@ -1,0 +1,86 @@
+package route
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// This file reads what the tracker wants to know from the decoded body of a request.
+
+// scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
+const scrapesMax = 1024
+
+// noteDecoded tells the tracker what the decoded body of a request shows of its source.
+func (rq *Request) noteDecoded(counts wire.Counts) {
+	rq.seen.NoteCounts(counts, readUps(rq.Scan), len(rq.Body))
+	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
+		rq.seen.NoteSeries(rq.readScrapes(func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
+	}
+	if rq.seen.NeedsLabels() {
+		if common, hasSeries := rq.readCommonLabels(); hasSeries {
+			rq.seen.NoteLabels(common, rq.Host)
+		}
+	}
+}
+
+// readUps finds the samples of the metric `up`. Of very many it takes the first ones.
+func readUps(s *decode.Scan) tracker.Ups {
+	times := make([]int64, 0, 64)
+	for i := 0; i < len(s.Series) && len(times) < cap(times); i++ {
+		if series := &s.Series[i]; series.IsUp() && series.Reason == "" && series.Counts.Samples() > 0 {
+			times = append(times, series.Counts.MaxTime)
+		}
+	}
+	if len(times) == 0 {
+		return tracker.Ups{}
+	}
+	slices.Sort(times)
+	return tracker.Ups{Count: len(times), Median: times[len(times)/2]}
+}
+
+// readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
+// many, those of the series with the smallest hashes stay, which the tracker watches.
+func (rq *Request) readScrapes(isWanted func(*wire.Series) bool) (scrapes []tracker.Scrape) {
+	s := rq.Scan
+	for i := range s.Series {
+		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
+			continue
+		}
+		series := s.SeriesHash(i, wire.Labels{Pairs: rq.SameTarget})
+		s.Times(i, func(ms int64) {
+			if len(scrapes) == scrapesMax {
+				slices.SortStableFunc(scrapes, func(a, b tracker.Scrape) int { return cmp.Compare(a.Series, b.Series) })
+				scrapes = scrapes[:scrapesMax/2]
+			}
+			scrapes = append(scrapes, tracker.Scrape{Series: series, Time: ms})
+		})
+	}
+	return scrapes
+}
+
+// seriesForLabels is how many series stand for all of a request in readCommonLabels.
+const seriesForLabels = 8
+
+// readCommonLabels returns the labels that the series of a request share, without the replica labels. They are parts of the body.
+func (rq *Request) readCommonLabels() (common []wire.Label, hasSeries bool) {
+	s := rq.Scan
+	var labels []wire.Label
+	for i := 0; i < len(s.Series); i += len(s.Series)/seriesForLabels + 1 {
+		switch {
+		case s.Series[i].Reason != "":
+		case !hasSeries:
+			common, hasSeries = s.Labels(i, nil), true
+		default:
+			labels = s.Labels(i, labels[:0])
+			common = slices.DeleteFunc(common, func(l wire.Label) bool { return !slices.Contains(labels, l) })
+		}
+		common = common[:min(len(common), 64)] // the search above is quadratic
+	}
+	return slices.DeleteFunc(common, func(l wire.Label) bool {
+		return slices.ContainsFunc(rq.Labels.Pairs, func(p wire.Pair) bool { return p.Replica == l.Name })
+	}), hasSeries
+}

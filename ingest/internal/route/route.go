@@ -1,0 +1,55 @@
+// Package route finds out whose series a request has, whether the client may write them, and whether their source is
+// current. It hands the request to package merge, tells the tracker what it has shown, and makes the answer.
+//
+//	request.go       Request, and the Answer to it
+//	admit.go         Admit: into the standby buffer, or into the log
+//	divide.go        sources that only labels name; a body with several sources becomes several requests
+//	permissions.go   who may write to which group; names.go says what a name may be
+//	tenant.go        commits the headers in which a tenant is named
+//	ignored.go       remembers what senders have said in vain
+//	observe.go       reads what the tracker wants to know from a decoded body
+package route
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/elect"
+	"github.com/highlander-io/highlander/ingest/internal/merge"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// State is the part of the replicated state that a Router reads.
+type State interface {
+	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
+}
+
+// Deps are the parts of the node that a Router uses.
+type Deps struct {
+	State    State
+	Tracker  *tracker.Tracker
+	Elector  *elect.Elector
+	Merger   *merge.Merger
+	Log      *commit.Log
+	Counters *commit.Counters
+	// Confirm returns nil if a majority confirms that no other leader was elected before the call.
+	Confirm         func(context.Context) error
+	GroupGate       func(fsm.GroupID) error // returns an error while this group cannot write, but others can
+	Now             func() time.Time
+	StandbysDecoded prometheus.Counter
+}
+
+// Router does the work of this package, during one leadership.
+type Router struct {
+	deps    Deps
+	ignored recentlyIgnored
+}
+
+// New returns the Router for a node that was just elected.
+func New(d Deps) *Router {
+	return &Router{deps: d, ignored: recentlyIgnored{byName: map[string]Ignored{}}}
+}

@@ -1,0 +1,87 @@
+package ingest
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/merge"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// This file has what only the leader knows, for the status.
+
+// Sources returns the leader's observations of a group's sources, sorted by name. It returns nil if this node does not lead.
+func (h *Handler) Sources(id fsm.GroupID) []tracker.SourceStatus {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.Sources(id)
+	}
+	return nil
+}
+
+// PartialSource is a current source that delivers fewer samples than a standby of its group.
+type PartialSource = tracker.Partial
+
+// PartialSources lists the current sources that send clearly fewer samples than a standby. Only the leader knows them.
+func (h *Handler) PartialSources() []PartialSource {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.PartialSources()
+	}
+	return nil
+}
+
+// NameConflict describes several servers of a group that send under one name, or without a name.
+type NameConflict = tracker.NameConflict
+
+// DifferingLabel is a label that tells servers of one group apart.
+type DifferingLabel = tracker.DifferingLabel
+
+// DifferingLabels returns such a label for each group in which this node has found one as the leader. That is a hint for
+// the explanation of a problem, and proves nothing.
+func (h *Handler) DifferingLabels() map[fsm.GroupID]DifferingLabel {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.DifferingLabels()
+	}
+	return nil
+}
+
+// NameConflictsAfter is how long a new leader needs to find every name conflict.
+const NameConflictsAfter = tracker.NameConflictsAfter
+
+// NameConflicts lists the name conflicts that this node has found since it leads.
+func (h *Handler) NameConflicts() []NameConflict {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.NameConflicts()
+	}
+	return nil
+}
+
+// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is zero
+// unless this node leads, and the sources of all groups that send contradict it.
+func (h *Handler) NodeClockAhead() time.Duration {
+	if l := h.leadership.Load(); l != nil {
+		return l.elector.NodeClockAhead()
+	}
+	return 0
+}
+
+// FillStatus is what the leader's table of series says about a group with a standby.
+type FillStatus = merge.FillStatus
+
+// LackingSource is a source that does not scrape targets which another source of its group does.
+type LackingSource = merge.LackingSource
+
+// Fills returns the status of each group that has a table of series, in order. Only the leader has any.
+func (h *Handler) Fills() []FillStatus {
+	if l := h.leadership.Load(); l != nil {
+		return l.merger.Fills()
+	}
+	return nil
+}
+
+// fillBytes returns the memory that the tables of all groups take.
+func (h *Handler) fillBytes() float64 {
+	if l := h.leadership.Load(); l != nil {
+		return float64(l.merger.TableBytes())
+	}
+	return 0
+}

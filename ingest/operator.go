@@ -1,0 +1,47 @@
+package ingest
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// AddSourceToState adds a standby to the replicated state, so that an operator's command can name the standby. Otherwise the state would
+// learn the name only with the next counters. It does not add a source that this leader has never seen.
+func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source string) error {
+	l := h.leadership.Load()
+	if l == nil {
+		return nil
+	}
+	if l.tracker.Knows(id, source) {
+		l.counters.AddSource(standby.Source{Group: id, Name: source})
+	}
+	return l.counters.Commit(ctx)
+}
+
+// ForgetSource forgets a source and drops its buffered requests. An operator's command calls it before it removes the source from the
+// replicated state. A source that is current or has buffered requests must be silent, because its next request would bring it
+// back. Requests that arrive during the call stay in the buffer.
+func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
+	l, latest := h.leadership.Load(), h.standbys.LatestArrival()
+	state, _ := h.state.Group(id)
+	if l == nil || state.Pinned == source || state.Current == source && state.HasOtherSources(source) {
+		return nil // the operator's command will fail later, and its error says why
+	}
+	key := standby.Source{Group: id, Name: source}
+	_, buffered := h.standbys.OldestArrival(key)
+	switch left := l.tracker.SilenceUntilForgotten(id, source); {
+	case left > 0 && (buffered || state.Current == source):
+		return fmt.Errorf("%w: the source may still send; stop the source, and try again in %v", fsm.ErrInUse, left.Round(time.Second)+time.Second)
+	case buffered && state.Current == source:
+		return fmt.Errorf("%w: the source is being backfilled; try again", fsm.ErrInUse)
+	}
+	l.tracker.Forget(id, source)
+	if buffered {
+		l.merger.Forget(key, latest)
+	}
+	return l.counters.Commit(ctx)
+}
