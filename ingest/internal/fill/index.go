@@ -17,10 +17,14 @@ type index struct {
 }
 
 const (
-	indexPerRow = 2 // so the index is at most half full
+	indexPerRow = 2 // so a new index is at most half full
 	// indexedPerNewRow is enough to replace the index before the rows are full again.
 	indexedPerNewRow = 16
 )
+
+// isTooSmallFor says whether so many rows would fill more than two thirds of the slots. An index outlasts two steps of
+// growth, because to enter all rows again is most of the work for a new series.
+func (x *index) isTooSmallFor(rows int) bool { return 3*rows > 2*len(x.slots) }
 
 func firstProbe(slots []uint32, hash uint64) int {
 	at, _ := bits.Mul64(hash, uint64(len(slots)))

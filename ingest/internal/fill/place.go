@@ -20,9 +20,15 @@ type address struct {
 
 // readLabels returns the address of series i, and leaves the hashes of its labels in t.labelHashes, sorted. These lack
 // the metric name, and the labels in which two servers may differ.
-func (t *Table) readLabels(b Body, i int) (at address) {
+func (t *Table) readLabels(b Body, i int) address {
+	at := t.readAddress(b, i)
+	t.hashLabels(b)
+	return at
+}
+
+// readAddress is the first half of readLabels. It leaves the labels in t.labels.
+func (t *Table) readAddress(b Body, i int) (at address) {
 	t.labels = b.Labels(i, t.labels[:0])
-	t.labelHashes = t.labelHashes[:0]
 	for _, l := range t.labels {
 		switch l.Name {
 		case "job":
@@ -30,22 +36,32 @@ func (t *Table) readLabels(b Body, i int) (at address) {
 		case "instance":
 			at.instance = l.Value
 		}
+	}
+	at.hash = xxh3.HashStringSeed(at.instance, xxh3.HashString(at.job))
+	return at
+}
+
+func (t *Table) hashLabels(b Body) {
+	t.labelHashes = t.labelHashes[:0]
+	for _, l := range t.labels {
 		isReplica := slices.ContainsFunc(b.Replicas, func(p wire.Pair) bool { return p.Replica == l.Name })
 		if l.Name != "__name__" && l.Value != "" && !isReplica {
 			t.labelHashes = append(t.labelHashes, xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name)))
 		}
 	}
 	slices.Sort(t.labelHashes)
-	at.hash = xxh3.HashStringSeed(at.instance, xxh3.HashString(at.job))
-	return at
 }
 
 // placeNew returns the target of a series that is new to the table. ok is false if there is no memory for one.
 func (t *Table) placeNew(b Body, i int) (position uint32, ok bool) {
-	at := t.readLabels(b, i)
 	if b.Series[i].IsUp() {
-		return t.targetOfUp(at)
+		return t.targetOfUp(t.readLabels(b, i))
 	}
+	at := t.readAddress(b, i)
+	if only := t.targets.byAddress[at.hash]; len(only) == 1 { // the usual case, in which its other labels cannot matter
+		return only[0], true
+	}
+	t.hashLabels(b)
 	if position, _, ok = t.closestTarget(at); ok {
 		return position, true
 	}

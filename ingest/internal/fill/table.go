@@ -273,7 +273,9 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 		if !grow(t, &t.rows, rowBytes) {
 			return -1
 		}
-		t.beginIndex()
+		if t.index.isTooSmallFor(cap(t.rows)) {
+			t.beginIndex()
+		}
 	}
 	target, ok := t.placeNew(b, i)
 	if !ok {
