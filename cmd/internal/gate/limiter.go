@@ -38,8 +38,8 @@ func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	for now := range loop.Ticks(ctx, disk.CheckInterval) { // a flood of samples may fill the rest of a small log within a second
 		room, found := l.deps.Storage.State(), Shares{}
 		l.trimBacklogs(ctx)
-		if oldest := FindOldestBacklog(l.deps.Config(), l.deps.State.Destinations()); oldest.MayDrop {
-			l.dropOldest(ctx, oldest, &last, now)
+		if FindOldestBacklog(l.deps.Config(), l.deps.State.Destinations()).MayDrop {
+			l.dropOldest(ctx, &last, now)
 		} else if room.NearlyFull || isAnyNearlyFull(l.deps.Node.Nodes()) {
 			found = findShares(l.logUsage(now), float64(room.WALBytes), float64(l.deps.Config().Storage.MaxShare)/100)
 			if now.Sub(tenantsDropped) >= compactionInterval { // a compaction has freed the space of the last drop
@@ -85,22 +85,32 @@ func (l *Limiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
 // reject their writes: the log keeps everything after the cursor of such a tenant, so the samples of all tenants would fill it.
 // A tenant that is only behind loses nothing. An outage alone does not make a tenant count as stuck.
 func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
+	stuck := map[string]map[string]bool{} // by destination and tenant
 	for _, status := range l.deps.Egress.Status() {
-		d, _ := l.deps.State.Destination(status.Name)
-		d = d.WithoutReplay()
-		lowest, tenant, ofTenant := d.LowestCursor()
-		isStuck := slices.ContainsFunc(status.Tenants, func(t egress.RefusedTenant) bool { return t.Tenant == tenant && t.IsStuck })
-		if _, over := found.Tenants[tenant]; over && ofTenant && isStuck && status.State == egress.Up {
-			l.dropBytes(ctx, d.Name, lowest.Backlog.Bytes/dropShare)
+		stuck[status.Name] = map[string]bool{}
+		for _, t := range status.Tenants {
+			if _, isOver := found.Tenants[t.Tenant]; isOver && t.IsStuck && status.State == egress.Up {
+				stuck[status.Name][t.Tenant] = true
+			}
 		}
 	}
+	limit := uint64(math.MaxUint64) // the lowest cursor that must lose nothing
+	for _, d := range l.deps.State.Destinations() {
+		limit = min(limit, d.Cursor)
+		for tenant, own := range d.WithoutReplay().Tenants {
+			if !stuck[d.Name][tenant] {
+				limit = min(limit, own.Cursor)
+			}
+		}
+	}
+	l.makeRoom(ctx, limit)
 }
 
 // trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes, and may lose them.
 func (l *Limiter) trimBacklogs(ctx context.Context) {
 	for _, over := range l.gate.ListOversizedBacklogs() {
 		if l.deps.Config().DropsOldest(over.Destination) {
-			l.dropBytes(ctx, over.Destination, over.bytes+over.bound/dropShare)
+			l.reportDrop(ctx, l.deps.Egress.DropOldest(ctx, over.Destination, over.bytes+over.bound/dropShare))
 		}
 	}
 }
@@ -108,9 +118,7 @@ func (l *Limiter) trimBacklogs(ctx context.Context) {
 // OldestBacklog is the backlog that keeps the beginning of the log. The log is cut only there, so the when_full of its
 // destination decides what a full log means.
 type OldestBacklog struct {
-	MayDrop     bool
-	destination string // empty if there is no backlog
-	bytes       uint64
+	MayDrop bool
 }
 
 // FindOldestBacklog returns the backlog of the destination that is furthest behind.
@@ -125,21 +133,26 @@ func FindOldestBacklog(c *config.Config, destinations []fsm.Destination) OldestB
 		}
 		// Of two that are equally far behind, one would lose samples in vain if the other keeps them.
 		if mayDrop := c.DropsOldest(d.Name); lowest.Cursor < at || !mayDrop {
-			oldest = OldestBacklog{mayDrop, d.Name, lowest.Backlog.Bytes}
+			oldest = OldestBacklog{mayDrop}
 			at = lowest.Cursor
 		}
 	}
 	return oldest
 }
 
-// dropOldest drops a part of the oldest backlog if the log is full.
-func (l *Limiter) dropOldest(ctx context.Context, oldest OldestBacklog, last *lastDrop, now time.Time) {
-	if oldest.destination == "" || l.gate.describeFullStorage() == "" {
+// dropOldest drops the oldest part of the log if that is full, as far as no destination with `when_full: reject` needs it.
+func (l *Limiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
+	if l.gate.describeFullStorage() == "" || !last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
 		return
 	}
-	if last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
-		l.dropBytes(ctx, oldest.destination, oldest.bytes/dropShare)
+	limit := uint64(math.MaxUint64)
+	for _, d := range l.deps.State.Destinations() {
+		d = d.WithoutReplay()
+		if lowest, _, _ := d.LowestCursor(); !l.deps.Config().DropsOldest(d.Name) {
+			limit = min(limit, lowest.Cursor)
+		}
 	}
+	l.makeRoom(ctx, limit)
 }
 
 // dropPatience is how long dropOldest waits for a compaction to free the space of the last drop.
@@ -162,14 +175,24 @@ func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
 	return true
 }
 
-// dropShare says how much is dropped at once: a tenth of the backlog, or of its max_backlog_bytes. If it were less, batches would be
+// dropShare says how much is dropped at once: a tenth of what cursors hold, or of a max_backlog_bytes. If it were less, batches would be
 // dropped all the time. If it were more, more samples would be lost than needed.
 const dropShare = 10
 
-// dropBytes drops the oldest batches of a destination's backlog.
-func (l *Limiter) dropBytes(ctx context.Context, destination string, bytes uint64) {
-	if err := l.deps.Egress.DropOldest(ctx, destination, bytes); err != nil && ctx.Err() == nil {
-		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader tries again", "destination", destination, "err", err)
+// makeRoom frees the beginning of the log, up to the index limit at most. One cursor that stayed there would keep all of
+// it, so all of them move together.
+func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
+	held := uint64(0)
+	for _, bytes := range l.deps.State.LogUsage() {
+		held += bytes
+	}
+	held = min(held, uint64(l.deps.Storage.State().WALBytes)) // each tenant with a cursor is charged for the same bytes
+	l.reportDrop(ctx, l.deps.Egress.MakeRoom(ctx, held/dropShare, limit))
+}
+
+func (l *Limiter) reportDrop(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader tries again", "err", err)
 	}
 }
 

@@ -138,6 +138,25 @@ func (l Log) Read(ctx context.Context, lane Lane, after, limit uint64) iter.Seq2
 	}
 }
 
+// EndOfBytes returns the index at which the accepted batches behind an index that count reach so many bytes of bodies. It
+// passes one batch at least, and goes up to limit at most.
+func (l Log) EndOfBytes(ctx context.Context, after, limit, bytes uint64, counts func(*Batch) bool) (uint64, error) {
+	sum := uint64(0)
+	for b, err := range l.Read(ctx, Lane{}, after, limit) {
+		if err != nil {
+			return 0, err
+		}
+		if b.Kind != Accepted || !counts(b) {
+			continue
+		}
+		sum += b.Backlog().Bytes
+		if sum >= bytes {
+			return b.Index, nil
+		}
+	}
+	return limit, nil
+}
+
 // First returns the first accepted batch behind an index, or nil. Its body is not valid.
 func (l Log) First(ctx context.Context, lane Lane, after, limit uint64, needsSamples bool) (*Batch, error) {
 	for b, err := range l.Read(ctx, lane, after, limit) {

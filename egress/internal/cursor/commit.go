@@ -239,17 +239,30 @@ func (c *Committer) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = c.raft.Commit(ctx, &fsm.CursorMove{
-		Destination: c.lane.Destination, Apart: !c.lane.IsCommon(), Tenant: c.lane.Key(), From: c.from, To: c.to,
+	err = c.raft.moveCursor(ctx, c.lane, &fsm.CursorMove{
+		From: c.from, To: c.to,
 		Entries: c.passed.Entries, Samples: c.passed.Samples, Bytes: c.passed.Bytes, Deferred: c.deferred,
-		Delivered: c.tally.Delivered, DeadLetter: stored, Dropped: c.tally.Dropped, Time: c.raft.Now().UnixMilli(),
+		Delivered: c.tally.Delivered, DeadLetter: stored, Dropped: c.tally.Dropped,
 	})
-	at, _, exists := c.lane.Position(c.raft.State)
-	if isApplied := exists && at == c.to || !exists && !c.lane.IsCommon(); err != nil && !isApplied {
-		return fmt.Errorf("move cursor of %q from %d to %d: %w", c.lane.Destination, c.from, c.to, err)
+	if err != nil {
+		return err
 	}
 	c.uncommitted.Release(c.weight)
 	c.from, c.passed, c.tally, c.weight, c.due = c.to, fsm.Backlog{}, payload.Tally{}, 0, nil
 	clear(c.deferred)
+	return nil
+}
+
+// moveCursor commits a command for the cursor of a lane. An error does not count if the cursor has arrived all the same.
+func (r Raft) moveCursor(ctx context.Context, lane backlog.Lane, m *fsm.CursorMove) error {
+	m.Destination = lane.Destination
+	m.Apart = !lane.IsCommon()
+	m.Tenant = lane.Key()
+	m.Time = r.Now().UnixMilli()
+	err := r.Commit(ctx, m)
+	at, _, exists := lane.Position(r.State)
+	if isApplied := exists && at == m.To || !exists && !lane.IsCommon(); err != nil && !isApplied {
+		return fmt.Errorf("move cursor of %q from %d to %d: %w", lane.Destination, m.From, m.To, err)
+	}
 	return nil
 }

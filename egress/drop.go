@@ -1,0 +1,130 @@
+package egress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/cursor"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// errNotDelivering is the error of commands on a node that does not lead.
+var errNotDelivering = errors.New("this node does not deliver to the destination: ask the leader")
+
+// Skip drops a destination's backlog up to an index, and counts its samples as dropped{skipped}. Index zero means the whole backlog. It
+// works on the leader only.
+func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
+	dest, err := e.findDestination(name)
+	if err != nil {
+		return err
+	}
+	applied := e.options.State.Applied()
+	if to == 0 {
+		to = applied
+	}
+	if to > applied {
+		return fmt.Errorf("cannot skip to %d: the log ends at %d", to, applied)
+	}
+	if to < dest.Cursor && len(dest.Tenants) == 0 {
+		return fmt.Errorf("cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
+	}
+	return e.drop(ctx, DroppedSkipped, to, name)
+}
+
+// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or empty. It counts
+// them as dropped{full}. It works on the leader only.
+func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) error {
+	dest, err := e.findDestination(name)
+	if err != nil {
+		return err
+	}
+	dest = dest.WithoutReplay()
+	_, lowest := backlog.Lowest(&dest)
+	debts := backlog.NewDebts(&dest)
+	isOwed := func(b *backlog.Batch) bool { return len(debts.LanesOwing(b)) > 0 }
+	to, err := e.log.EndOfBytes(ctx, lowest, e.options.State.Applied(), bytes, isOwed)
+	if err != nil {
+		return err
+	}
+	return e.drop(ctx, DroppedFull, to, name)
+}
+
+// MakeRoom frees about so many bytes of bodies at the beginning of the log. It moves all cursors that hold them, and
+// counts what they pass as dropped{full}. No cursor moves beyond the index limit. It works on the leader only.
+func (e *Egress) MakeRoom(ctx context.Context, bytes, limit uint64) error {
+	limit = min(limit, e.options.State.Applied())
+	lowest := limit
+	var names []string
+	for _, dest := range e.options.State.Destinations() {
+		dest = dest.WithoutReplay()
+		if _, at := backlog.Lowest(&dest); at < limit {
+			names = append(names, dest.Name)
+			lowest = min(lowest, at)
+		}
+	}
+	to, err := e.log.EndOfBytes(ctx, lowest, limit, bytes, func(*backlog.Batch) bool { return true })
+	if err != nil {
+		return err
+	}
+	return e.drop(ctx, DroppedFull, to, names...)
+}
+
+func (e *Egress) findDestination(name string) (fsm.Destination, error) {
+	dest, ok := e.options.State.Destination(name)
+	if ok {
+		return dest, nil
+	}
+	var names []string
+	for _, d := range e.options.State.Destinations() {
+		names = append(names, d.Name)
+	}
+	return dest, fmt.Errorf("no destination %q; there are: %s", name, strings.Join(names, ", "))
+}
+
+// drop moves all cursors of some destinations up to an index, and counts the samples that they pass as dropped. Their
+// deliveries start again afterwards.
+func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...string) error {
+	e.startStop.Lock()
+	defer e.startStop.Unlock()
+	defer notify(e.changed)
+	var all errgroup.Group
+	for _, name := range names {
+		all.Go(func() error {
+			common := e.currentDelivery(backlog.CommonLane(name))
+			if common == nil || e.quiesced {
+				return errNotDelivering
+			}
+			// The state itself ends a replay that has no room.
+			what := cursor.Drop{Log: e.log, Destination: name, To: to, Reason: reason, WithReplay: reason != DroppedFull}
+			e.haltLanes(what)
+			samples, err := common.raft.Drop(ctx, what)
+			if samples > 0 {
+				common.raft.Logger.Warn("samples of the backlog are dropped; this destination never gets them",
+					"reason", reason, "samples", samples)
+			}
+			if err != nil {
+				return fmt.Errorf("destination %q: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+// haltLanes halts the deliveries whose cursors a drop moves, all at once: each may wait for a request in flight. A
+// lane that arises meanwhile gets no delivery, because the caller holds startStop.
+func (e *Egress) haltLanes(what cursor.Drop) {
+	var all sync.WaitGroup
+	for _, lane := range what.Lanes() {
+		if d := e.currentDelivery(lane); d != nil {
+			all.Go(func() { d.halt(stopWithin) })
+		}
+	}
+	all.Wait()
+}

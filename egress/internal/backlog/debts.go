@@ -1,0 +1,34 @@
+package backlog
+
+import "github.com/highlander-io/highlander/fsm"
+
+// Debts says which lanes of a destination still have to deliver a batch. With it, one pass over the log serves all lanes.
+type Debts struct {
+	dest  *fsm.Destination
+	parts []fsm.OvertakenPart
+}
+
+// NewDebts returns the debts of a destination at its present cursors.
+func NewDebts(d *fsm.Destination) Debts { return Debts{d, d.Overtaken()} }
+
+// LanesOwing returns the lanes in whose backlog an accepted batch is: one at most, and perhaps the replay.
+func (s Debts) LanesOwing(b *Batch) (list []Lane) {
+	d := s.dest
+	if b.Index > d.Cursor {
+		return []Lane{CommonLane(d.Name)}
+	}
+	if lane := LaneOf(d, b.Group); lane.IsIsolated() && b.Index > d.Tenants[lane.Key()].Cursor {
+		list = append(list, lane)
+	}
+	for _, part := range s.parts {
+		if part.Cursor < b.Index && b.Index <= part.To {
+			list = append(list, StoredLane(d.Name, part.Lane))
+		}
+	}
+	replay, isRunning := d.ReplayCursor()
+	isAhead := isRunning && replay.Cursor < b.Index && b.Index <= d.Replay.To
+	if isAhead && d.Replay.Carries(b.Group, b.Index) {
+		list = append(list, ReplayLane(d.Name))
+	}
+	return list
+}

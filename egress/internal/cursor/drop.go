@@ -1,0 +1,133 @@
+package cursor
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// dropEntries is how many entries of the log one round of commands passes. A drop that is cancelled keeps its rounds.
+	dropEntries = 1 << 16
+	// dropCommands is how many cursor commands are proposed at once, so that they share their fsyncs.
+	dropCommands = 64
+)
+
+// Drop is the order to move all cursors of a destination up to an index, without delivery.
+type Drop struct {
+	Log         backlog.Log
+	Destination string
+	To          uint64
+	Reason      string
+	WithReplay  bool
+}
+
+func (d Drop) destination() *fsm.Destination {
+	dest, _ := d.Log.State.Destination(d.Destination)
+	if !d.WithReplay {
+		dest = dest.WithoutReplay()
+	}
+	return &dest
+}
+
+// Lanes lists the lanes whose cursors the drop moves, the common one first.
+func (d Drop) Lanes() []backlog.Lane {
+	return slices.DeleteFunc(backlog.Lanes(d.destination()), func(lane backlog.Lane) bool {
+		at, _, exists := lane.Position(d.Log.State)
+		return !exists || at >= d.To
+	})
+}
+
+// Drop carries out a drop, and returns how many samples it has cost. They are counted from the headers of their batches.
+// No lane of the drop may be delivering.
+func (r Raft) Drop(ctx context.Context, d Drop) (samples uint64, err error) {
+	for _, lane := range d.Lanes() {
+		at, _, _ := lane.Position(r.State)
+		if err := r.DiscardUncounted(ctx, lane, at); err != nil {
+			return 0, err
+		}
+	}
+	_, from := backlog.Lowest(d.destination())
+	for round := d; from < d.To; from = round.To {
+		round.To = min(from+dropEntries, d.To)
+		moves, err := round.count(ctx, from)
+		if err == nil {
+			err = r.commitMoves(ctx, moves)
+		}
+		if err != nil {
+			return samples, err
+		}
+		for _, move := range moves {
+			samples += move.passed.Samples
+		}
+	}
+	return samples, nil
+}
+
+// move is the part of a drop that concerns one lane.
+type move struct {
+	from, to uint64
+	passed   fsm.Backlog
+	reason   string
+}
+
+// count reads the log behind an index once, and returns what each lane passes.
+func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, error) {
+	moves := map[backlog.Lane]*move{}
+	for _, lane := range d.Lanes() {
+		at, end, _ := lane.Position(d.Log.State)
+		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason}
+	}
+	debts, lastBatch := backlog.NewDebts(d.destination()), after
+	for b, err := range d.Log.Read(ctx, backlog.Lane{}, after, d.To) {
+		if err != nil {
+			return nil, err
+		}
+		if b.Kind != backlog.Other {
+			lastBatch = b.Index
+		}
+		if b.Kind != backlog.Accepted {
+			continue
+		}
+		for _, lane := range debts.LanesOwing(b) {
+			if m := moves[lane]; m != nil { // nil: the destination has just been forgotten
+				m.passed = m.passed.Plus(b.Backlog())
+			}
+		}
+	}
+	if common := moves[backlog.CommonLane(d.Destination)]; common != nil {
+		common.to = lastBatch // entries without samples are not worth a cursor command
+	}
+	return moves, nil
+}
+
+// commitMoves moves the common cursor last. The isolated lanes have ended by then, so it leaves nothing to them.
+func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) error {
+	for _, isCommon := range [...]bool{false, true} {
+		var all errgroup.Group
+		all.SetLimit(dropCommands)
+		for lane, m := range moves {
+			if lane.IsCommon() == isCommon && m.to > m.from {
+				all.Go(func() error { return r.commitMove(ctx, lane, m) })
+			}
+		}
+		if err := all.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
+	var tally payload.Tally
+	tally.Drop(m.reason, m.passed.Samples)
+	return r.moveCursor(ctx, lane, &fsm.CursorMove{
+		From: m.from, To: m.to, Entries: m.passed.Entries, Samples: m.passed.Samples, Bytes: m.passed.Bytes,
+		Dropped: tally.Dropped,
+	})
+}
