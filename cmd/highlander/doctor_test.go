@@ -192,3 +192,21 @@ func TestDoctorTestsTheConfiguredWindow(t *testing.T) {
 		}
 	}
 }
+
+// vmagent and Mimir with ingest storage respond before a sample is judged.
+func TestDoctorCertifiesNoWindowOfAStorageThatConfirmsEverything(t *testing.T) {
+	storage := fakeStorage(t, func(http.ResponseWriter, time.Duration) {})
+	for keys, want := range map[string]string{
+		"out_of_order_time_window: 12h": "! lts accepts samples, but its out_of_order_time_window of 12h is not confirmed",
+		"newest_first: false":           "✓ lts accepts samples, including old ones",
+	} {
+		a := newFakeAdmin(t)
+		a.answers["GET /v1/config"] = api.ConfigInForce{YAML: "remote_write: [{name: lts, url: " + storage.URL + "/w, " + keys + "}]"}
+		a.answers["GET /v1/status"] = api.Document{}
+		status, out, _ := a.do("doctor")
+		words := strings.Join(strings.Fields(out), " ")
+		if status != exitDone || !strings.Contains(words, want) || !strings.Contains(words, "its 2xx does not show what is stored") {
+			t.Errorf("%s: status %d, want %q and the limit of a 2xx in\n%s", keys, status, want, out)
+		}
+	}
+}

@@ -13,6 +13,27 @@ import (
 // youngestSample is the age at which the search for a storage's window ends.
 const youngestSample = time.Minute
 
+// controlAge is how much older than its window a sample is that a storage must refuse, if it judges samples at all.
+const controlAge = 365 * 24 * time.Hour
+
+// provesNothing explains the 2xx of a destination that accepts that sample.
+const provesNothing = "it also confirms a sample that is over a year old, so its 2xx does not show what is stored"
+
+// confirmsAnyAge says whether a destination accepts the control sample. vmagent and Mimir with ingest storage respond
+// before the sample is judged, and VictoriaMetrics drops what is outside its retention in silence.
+func (d *doctor) confirmsAnyAge(r *config.RemoteWrite, tenant string) bool {
+	_, err := d.sendSample(r, tenant, configuredWindow(r)+controlAge)
+	return err == nil
+}
+
+// reportOldSample reports that a destination has accepted an old sample, and what that proves.
+func (d *doctor) reportOldSample(r *config.RemoteWrite, tenant, accepts string) {
+	if d.confirmsAnyAge(r, tenant) {
+		accepts += "; " + provesNothing
+	}
+	d.addFinding(fine, r.Name+" "+accepts, "")
+}
+
 // configuredWindow returns the out_of_order_time_window of a destination, or zero.
 func configuredWindow(r *config.RemoteWrite) time.Duration {
 	if r.OutOfOrderTimeWindow == nil {
@@ -39,6 +60,13 @@ func exactly(d time.Duration) string {
 func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.Duration) {
 	age := window - window/10
 	tooOld, refusal := d.sendSample(r, tenant, age)
+	if refusal == nil && d.confirmsAnyAge(r, tenant) {
+		d.addFinding(api.Warning,
+			fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s", r.Name, exactly(window), provesNothing),
+			"highlander relies on this value alone. Compare it with the storage's own setting: for a vmagent, that of the storage "+
+				"behind it; for Mimir with ingest storage, the tenant's limit; for VictoriaMetrics, its retention.")
+		return
+	}
 	if refusal == nil {
 		d.addFinding(fine, fmt.Sprintf("%s accepts samples, including one that is %s old, as its out_of_order_time_window of %s says",
 			r.Name, exactly(age), exactly(window)), "")
