@@ -49,7 +49,7 @@ type RemoteWrite struct {
 	// AcceptsRepeats says whether the storage accepts a request twice that has several samples of a series:
 	// RepeatsAuto, RepeatsAccepted or RepeatsRefused. Empty means RepeatsAuto.
 	AcceptsRepeats string `yaml:"accepts_repeats"`
-	// OutOfOrderTimeWindow is the storage's own setting of that name; nil: not known.
+	// OutOfOrderTimeWindow is the storage's own setting of that name; nil: not known; zero: it has none.
 	OutOfOrderTimeWindow *Duration `yaml:"out_of_order_time_window,omitempty"`
 	// NewestFirst lets new samples overtake a backlog, where the storage's window allows that.
 	NewestFirst bool `yaml:"newest_first"`

@@ -44,6 +44,10 @@ type delivery struct {
 	inOrder atomic.Pointer[string] // why newest_first has no effect at present
 	// jumpedAt is when the cursor has jumped; zero once that backlog is through, or another outage has begun.
 	jumpedAt time.Time
+	ladder   *probe.Ladder // what the next jump has to confirm first; nil: nothing
+	// After failedClimbs in a row, no ladder is set before climbAgain: each one ends a session.
+	failedClimbs int
+	climbAgain   time.Time
 
 	// startOrStop and stop use these fields for the goroutine that delivers, or for the last one that did.
 	done        chan struct{}
@@ -182,31 +186,23 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	if err := d.raft.DiscardUncounted(sendCtx, d.lane, at); err != nil {
 		return err
 	}
-	log, sharesDatabase := d.egress.log, d.target.client.HasOwnTenant()
+	log := d.egress.log
 	var lanes *cursor.Lanes
 	var deadline time.Duration // the batches of a lane have waited already
 	if d.lane.IsCommon() {
 		deadline = d.target.Queue.deadline()
-		lanes = &cursor.Lanes{Log: log, Destination: d.lane.Destination, Delivers: d.delivers, SharesDatabase: sharesDatabase}
+		lanes = &cursor.Lanes{
+			Log: log, Destination: d.lane.Destination, Delivers: d.delivers, SharesDatabase: d.target.client.HasOwnTenant(),
+		}
 	}
 	m := d.memory
 	var share *plan.Share
 	if d.lane.IsIsolated() {
 		share = m.share
 	}
-	var live *probe.Lookout
-	if d.lane.Purpose == backlog.Overtaken {
-		live = &probe.Lookout{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
-	}
 	sendCtx, cancelSends := context.WithCancel(sendCtx)
 	defer cancelSends()
-	sender := send.New(sendCtx, send.Deps{
-		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
-		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
-		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
-		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: sharesDatabase},
-		LiveLookout: live,
-	})
+	sender := d.newSender(sendCtx, lanes)
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	committing, stopCommitting := context.WithCancel(context.WithoutCancel(ctx))
@@ -225,7 +221,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
 			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
 			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline, HurryUntil: hurryUntil,
-			MayOvertake: func() bool { return d.reach() > 0 }, AwaitOvertaken: d.awaitOvertaken,
+			MayOvertake: d.mayOvertake, LeadFor: d.leadFor, AwaitOvertaken: d.awaitOvertaken,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })
@@ -245,6 +241,22 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	committer.Close()
 	defer time.AfterFunc(stopWithin, stopCommitting).Stop()
 	return cmp.Or(<-committed, err)
+}
+
+// newSender returns a sender for the lane. The end of ctx cancels its requests in flight. lanes may be nil.
+func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sender {
+	log, m := d.egress.log, d.memory
+	var live *probe.Lookout
+	if d.lane.Purpose == backlog.Overtaken {
+		live = &probe.Lookout{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
+	}
+	return send.New(ctx, send.Deps{
+		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
+		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
+		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
+		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: d.target.client.HasOwnTenant()},
+		LiveLookout: live,
+	})
 }
 
 // delivers says whether a lane of the destination has its samples accepted.

@@ -30,7 +30,7 @@ type Destination struct {
 	Relabel       []*relabel.Config
 	Queue         Queue
 	Repeats       Repeats
-	// OutOfOrderWindow is the storage's out_of_order_time_window; zero: not known.
+	// OutOfOrderWindow is the storage's out_of_order_time_window; zero: not known; negative: it has none.
 	OutOfOrderWindow time.Duration
 	// NewestFirst lets new samples overtake a backlog, where the window allows that.
 	NewestFirst bool
@@ -55,7 +55,7 @@ const (
 func (d *Destination) newRepeats(claim *probe.Claim) *probe.Repeats {
 	r := &probe.Repeats{IsTold: true}
 	switch {
-	case d.Repeats == RepeatsRefused:
+	case d.Repeats == RepeatsRefused, d.Repeats == RepeatsUnknown && d.OutOfOrderWindow < 0:
 	case claim != nil:
 		return &probe.Repeats{Claim: claim}
 	case d.Repeats == RepeatsAccepted:
@@ -91,7 +91,7 @@ func (d *Destination) limits() flow.Limits {
 	q := d.Queue
 	return flow.Limits{
 		Samples: q.MaxSamplesPerSend, Bytes: q.MaxBytesPerSend, Shards: q.MaxShards,
-		HasBandwidth: q.MaxBytesPerSecond > 0, HasDeadline: q.deadline() > 0, IsNewestFirst: d.NewestFirst,
+		HasBandwidth: q.MaxBytesPerSecond > 0, HasDeadline: q.deadline() > 0, IsNewestFirst: d.NewestFirst && d.OutOfOrderWindow >= 0,
 		Timeout: d.RemoteTimeout, MinBackoff: q.MinBackoff, MaxBackoff: q.MaxBackoff,
 	}
 }
@@ -109,7 +109,10 @@ func (t *target) newClaim(now func() time.Time) *probe.Claim {
 	if t.OutOfOrderWindow <= 0 {
 		return nil
 	}
-	return &probe.Claim{Window: t.OutOfOrderWindow, IsOneDatabase: t.client.HasOwnTenant(), Now: now}
+	return &probe.Claim{
+		Window: t.OutOfOrderWindow, IsOneDatabase: t.client.HasOwnTenant(),
+		WithHistograms: t.NewestFirst && !t.WithoutHistograms, Now: now,
+	}
 }
 
 func (d *Destination) newClient(

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/probe"
@@ -41,22 +42,38 @@ type Overtaken struct {
 	FreshTo time.Time
 }
 
-// reach returns by how much the newest sample may be ahead of an overtaken one. It is zero if no sample may overtake another.
-func (d *delivery) reach() time.Duration {
+// reach returns by how much the newest sample may be ahead of an overtaken one, or why no sample may overtake another.
+func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	_, isContradicted := d.memory.claim.Contradiction()
-	switch {
-	case !d.target.NewestFirst, isContradicted:
-		return 0
-	case d.target.OutOfOrderWindow == 0 && d.memory.repeats.IsVictoriaMetrics():
-		return probe.Reliable(victoriaWindow)
+	switch window := d.target.OutOfOrderWindow; {
+	case !d.target.NewestFirst:
+		return 0, "newest_first is not set"
+	case window < 0:
+		return 0, "out_of_order_time_window says that the storage has no window"
+	case isContradicted:
+		return 0, "the storage does not have the window that out_of_order_time_window names"
+	case window > 0:
+		return probe.Reliable(window), ""
 	}
-	return probe.Reliable(d.target.OutOfOrderWindow)
+	switch d.memory.repeats.Product() {
+	case client.VictoriaMetrics:
+		return probe.Reliable(victoriaWindow), ""
+	case client.VMAgent:
+		return 0, "this is a vmagent; set out_of_order_time_window to the window of the storage behind it"
+	default:
+		return 0, "the storage's window is not known; set out_of_order_time_window"
+	}
 }
 
-// jump is a step of the cursor to the end of the log, with what it demands of the storage.
-type jump struct {
-	groups []fsm.GroupID // those with waiting samples
-	window time.Duration // how far behind the newest sample the oldest one will be when it is delivered
+func (d *delivery) mayOvertake() bool {
+	reach, _ := d.reach()
+	return reach > 0
+}
+
+// canConfirm says whether the storage's responses tell anything about its window. VictoriaMetrics and vmagent accept
+// every sample, so there the configuration alone decides.
+func (d *delivery) canConfirm() bool {
+	return d.memory.claim != nil && !d.memory.repeats.IsVictoriaMetrics()
 }
 
 // watchBacklog returns errOvertake as soon as new samples may go first. Meanwhile it tells the gate whether they are late.
@@ -64,23 +81,44 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
 		d.noteLag(ctx)
-		next, whyNot := d.planJump(ctx)
-		if next != nil {
-			isConfirmed, err := sender.ConfirmWindow(ctx, next.groups, next.window)
+		need, whyNot := d.planJump(ctx)
+		d.ladder = nil
+		if need != nil && d.canConfirm() {
+			var err error
+			need, whyNot, err = d.setLadder(ctx, sender, need)
 			if err != nil {
 				return err
 			}
-			next, whyNot = nil, "the storage has not confirmed its window yet"
-			if isConfirmed { // that has taken a while, in which a group may have failed
-				next, whyNot = d.planJump(ctx)
-			}
 		}
 		d.inOrder.Store(&whyNot)
-		if next != nil {
+		if need != nil {
 			return errOvertake
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// setLadder begins to confirm what a jump needs. Its results are those of planJump.
+func (d *delivery) setLadder(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
+	if time.Now().Before(d.climbAgain) {
+		return nil, probe.NotConfirmed, nil
+	}
+	d.ladder, whyNot, err = sender.SetLadder(ctx, *need)
+	if d.ladder == nil || err != nil {
+		return nil, whyNot, err
+	}
+	need, whyNot = d.planJump(ctx) // that has taken a while, in which a group may have failed
+	return need, whyNot, nil
+}
+
+// leadFor keeps stretches short for the sake of a ladder.
+func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
+	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
+		return 0
+	}
+	_, newest := first.TimeRange()
+	lag := d.raft.Now().Sub(time.UnixMilli(newest)) - d.target.Queue.deadline()
+	return d.memory.claim.LeadFor(first, lag > overtakeAge && d.mayOvertake())
 }
 
 // lag returns for how long beyond the deadline the first batch behind the destination's cursor has waited, and that batch.
@@ -104,22 +142,36 @@ func (d *delivery) noteLag(ctx context.Context) {
 	}
 }
 
+// isFarBehind says whether a backlog is old enough to be overtaken. One that a source has just sent, as to a new node, is
+// as old as its samples. That counts once the source has reached the present: until then a jump would find nothing new.
+func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
+	if lag > overtakeAge {
+		return true
+	}
+	if lag <= liveLate {
+		return false
+	}
+	now := d.raft.Now().UnixMilli()
+	group, _ := d.raft.State.Group(first.Group)
+	isPresent := slices.ContainsFunc(group.Sources, func(s fsm.Source) bool { return !backlog.IsLater(now, s.Newest, overtakeAge) })
+	return isPresent && backlog.IsLater(now, first.BelievedTime(), 2*overtakeAge+d.target.Queue.deadline())
+}
+
 // planJump returns nil unless the cursor should jump now. whyNot is empty unless something forbids that.
-func (d *delivery) planJump(ctx context.Context) (next *jump, whyNot string) {
-	state, now, reach := d.raft.State, d.raft.Now().UnixMilli(), d.reach()
+func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot string) {
+	state, now := d.raft.State, d.raft.Now().UnixMilli()
+	reach, whyNot := d.reach()
 	dest, _ := state.Destination(d.lane.Destination)
 	switch {
 	case state.FeatureLevel() < fsm.Level3:
 		return nil, "the cluster has not agreed on feature level 3 yet"
-	case reach == 0 && d.target.OutOfOrderWindow > 0:
-		return nil, "the storage does not have the window that out_of_order_time_window names"
 	case reach == 0:
-		return nil, "the storage's window is not known; set out_of_order_time_window"
+		return nil, whyNot
 	case d.raft.HasLittleRoom(): // the command may not use the log's reserve
 		return nil, "the disk is full"
 	}
 	lag, first := d.lag(ctx, &dest)
-	if lag <= overtakeAge {
+	if !d.isFarBehind(lag, first) {
 		return nil, ""
 	}
 	parts, own := dest.Overtaken(), dest.Backlog.Samples
@@ -155,11 +207,15 @@ func (d *delivery) planJump(ctx context.Context) (next *jump, whyNot string) {
 	case seconds >= reach.Seconds():
 		return nil, "the oldest samples might leave the storage's window before they are delivered"
 	}
-	return &jump{groups: waiting.Groups, window: time.Duration(seconds * float64(time.Second))}, ""
+	waiting.Newest = max(now, waiting.Newest)
+	return &probe.Need{Extent: waiting, After: lowest, Survey: d.survey, Wanted: time.Duration(seconds * float64(time.Second))}, ""
 }
 
 // overtake moves the cursor to the end of the log, between two sessions. After a failure the next session goes on in order.
 func (d *delivery) overtake(ctx context.Context) {
+	if d.ladder != nil && !d.climb(ctx) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, overtakeWithin)
 	defer cancel()
 	at, _, _ := d.lane.Position(d.raft.State)
@@ -169,8 +225,34 @@ func (d *delivery) overtake(ctx context.Context) {
 		return
 	}
 	d.jumpedAt = time.Now()
-	d.raft.Logger.Info("new samples go first, and the backlog follows")
+	d.raft.Logger.Info("new samples go first, and the backlog follows", "window", d.describeEvidence())
 	notify(d.egress.changed)
+}
+
+// climb says whether the storage confirms the window that the jump needs.
+func (d *delivery) climb(ctx context.Context) bool {
+	d.memory.gate.SetLiveLate(true) // so that no probe waits behind an overtaken part
+	defer d.memory.gate.SetLiveLate(false)
+	if d.newSender(ctx, nil).Climb(ctx, d.ladder) {
+		d.failedClimbs = 0
+		return true
+	}
+	d.failedClimbs++
+	pauses := flow.Limits{MinBackoff: 5 * time.Second, MaxBackoff: 5 * time.Minute}
+	d.climbAgain = time.Now().Add(pauses.Backoff(d.failedClimbs))
+	return false
+}
+
+// describeEvidence says what a jump rests on.
+func (d *delivery) describeEvidence() string {
+	switch {
+	case d.ladder != nil:
+		return "repeats were accepted"
+	case d.memory.claim != nil:
+		return "as configured; this destination accepts every sample, so it can confirm nothing"
+	default:
+		return "the default retention of VictoriaMetrics"
+	}
 }
 
 // awaitOvertaken waits while samples up to a time would move the storage's window too close to an overtaken sample.
@@ -182,16 +264,33 @@ func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 		if len(parts) == 0 {
 			return nil
 		}
-		if reach := d.reach(); reach > 0 {
-			waiting, err := d.survey.Extent(ctx, parts[0].Cursor, parts[len(parts)-1].To)
-			if err == nil && !backlog.IsLater(max(newest, d.raft.Now().UnixMilli()), waiting.Oldest, reach) {
-				return nil
-			}
+		waiting, err := d.survey.Extent(ctx, parts[0].Cursor, parts[len(parts)-1].To)
+		reach, _ := d.reach()
+		if err == nil && d.isCatchingUp(ctx, &dest) {
+			reach = min(reach, d.memory.claim.Confirmed(waiting))
+		}
+		if err == nil && reach > 0 && !backlog.IsLater(max(newest, d.raft.Now().UnixMilli()), waiting.Oldest, reach) {
+			return nil
 		}
 		if err := flow.Sleep(ctx, checkInterval); err != nil {
 			return err
 		}
 	}
+}
+
+// isCatchingUp says whether the destination's cursor would move the storage's clock by leaps, as after a second outage. That
+// needs a confirmed window as a jump does, unless a wait would gain nothing: the overtaken part fails by itself, which only
+// the first request of a new leader can show.
+func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool {
+	if !d.canConfirm() || !d.health.Report().IsTried {
+		return false
+	}
+	oldest := d.egress.currentDelivery(backlog.StoredLane(dest.Name, dest.Overtaken()[0].Lane))
+	if oldest != nil && oldest.health.Report().FailedAlone > 0 {
+		return false
+	}
+	lag, _ := d.lag(ctx, dest)
+	return lag > overtakeAge
 }
 
 // firstBehind returns the first batch with samples behind an index, or nil.

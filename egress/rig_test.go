@@ -53,7 +53,8 @@ type cluster struct {
 	now       func() time.Time // the clock by which batches are accepted
 	group     string           // name of the group of the next batches; default: g
 	deposed   atomic.Bool
-	reclaimed bool // the log has no entries any more
+	cutUpTo   atomic.Uint64 // the log has no entries up to this index
+	reclaimed bool          // the log has no entries any more
 }
 
 func newCluster(t testing.TB) *cluster {
@@ -159,7 +160,7 @@ func (c *cluster) operate(command any) {
 
 var errReclaimed = errors.New("the entry was deleted")
 
-func (c *cluster) First() uint64 { return 1 }
+func (c *cluster) First() uint64 { return c.cutUpTo.Load() + 1 }
 
 func (c *cluster) Reader(from uint64) fsm.LogReader { return &memReader{c: c, at: from} }
 
@@ -172,7 +173,7 @@ type memReader struct {
 func (r *memReader) Next(limit uint64) (uint64, []byte, error) {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
-	if r.c.reclaimed {
+	if r.c.reclaimed || r.at < r.c.First() {
 		return 0, nil, errReclaimed
 	}
 	if r.at > limit || r.at > uint64(len(r.c.entries)) {

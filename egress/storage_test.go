@@ -33,6 +33,7 @@ type storage struct {
 	hides     bool          // for the method cortex: a sample out of order hides other faults of a request, as in the real Cortex
 	strict    bool          // a request that cannot be read is answered 400, as by real storages
 	readsZstd bool
+	startPage string
 
 	mu          sync.Mutex
 	answer      func(*write) answer
@@ -53,6 +54,8 @@ type write struct {
 	size     int // size of the decoded body
 	samples  []point
 	series   map[string]bool
+	// histograms has those of a 1.0 request. They are not stored.
+	histograms []point
 	// exemplars counts those of a 2.0 request.
 	exemplars int
 	counts    wire.Counts
@@ -117,6 +120,10 @@ func (s *storage) hold() (release func()) {
 }
 
 func (s *storage) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet {
+		_, _ = io.WriteString(rw, s.startPage)
+		return
+	}
 	s.mu.Lock()
 	s.inFlight++
 	s.inFlightMax = max(s.inFlightMax, s.inFlight)
@@ -324,6 +331,9 @@ func (w *write) readV1(raw []byte) error {
 		w.series[name] = true
 		for _, s := range ts.Samples {
 			w.samples = append(w.samples, point{name, s.Timestamp})
+		}
+		for _, h := range ts.Histograms {
+			w.histograms = append(w.histograms, point{name, h.Timestamp})
 		}
 	}
 	return nil

@@ -26,6 +26,7 @@ type remote struct {
 	storage  *storage
 	to       egress.Destination
 	e        *egress.Egress
+	stop     func()
 	registry *prometheus.Registry
 	logs     strings.Builder
 
@@ -62,8 +63,20 @@ func newRemote(t *testing.T, window time.Duration, change func(*remote)) *remote
 	}
 	r.operate(&fsm.ClusterOp{FeatureLevel: fsm.Level4})
 	r.e = r.egressWith(egress.Options{Registerer: r.registry, Logger: slog.New(slog.NewTextHandler(&r.logs, nil))}, r.to)
-	r.lead(r.e)
+	r.stop = r.lead(r.e)
 	return r
+}
+
+// restart lets a new leader begin. With isCut, the log has lost all that was delivered.
+func (r *remote) restart(isCut bool) {
+	r.depose(r.stop)
+	if isCut {
+		d := r.destination("lts")
+		lowest, _, _ := d.LowestCursor()
+		r.cutUpTo.Store(lowest.Cursor)
+	}
+	r.e = r.egress(r.to)
+	r.stop = r.lead(r.e)
 }
 
 func (r *remote) store(w *write) answer {
@@ -97,18 +110,23 @@ func (r *remote) store(w *write) answer {
 // runFor writes each series once in 15 seconds.
 func (r *remote) runFor(d time.Duration) {
 	for range d / time.Second {
-		var req prompb.WriteRequest
-		for i, name := range names(fmt.Sprint("t", r.seconds%15), r.perSecond) {
-			ts := prompb.TimeSeries{Labels: labelsOf(name), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli()}}}
-			if r.decorate != nil {
-				r.decorate(i, &ts)
-			}
-			req.Timeseries = append(req.Timeseries, ts)
-		}
-		r.write("", &req)
-		r.seconds++
+		r.scrapeAt(time.Now())
 		time.Sleep(time.Second)
 	}
+}
+
+// scrapeAt writes the batch of the next second.
+func (r *remote) scrapeAt(at time.Time) {
+	var req prompb.WriteRequest
+	for i, name := range names(fmt.Sprint("t", r.seconds%15), r.perSecond) {
+		ts := prompb.TimeSeries{Labels: labelsOf(name), Samples: []prompb.Sample{{Timestamp: at.UnixMilli()}}}
+		if r.decorate != nil {
+			r.decorate(i, &ts)
+		}
+		req.Timeseries = append(req.Timeseries, ts)
+	}
+	r.write("", &req)
+	r.seconds++
 }
 
 func (r *remote) outage(d time.Duration) {
@@ -330,7 +348,8 @@ func TestWindowThatCoversOnlyFloats(t *testing.T) {
 		}
 		expect.Equal(t, "warnings", strings.Count(r.logs.String(), "destination refuses exemplars"), 1)
 	})
-	run(t, "histograms", func(t *testing.T) {
+	run(t, "histograms, which the storage refuses only after the jump", func(t *testing.T) {
+		var isRefusing atomic.Bool
 		r := newRemote(t, week, func(r *remote) {
 			r.decorate = func(i int, ts *prompb.TimeSeries) {
 				if i > 1 { // so many that single samples would find no float
@@ -338,7 +357,7 @@ func TestWindowThatCoversOnlyFloats(t *testing.T) {
 				}
 			}
 			r.refuse = func(w *write) *answer {
-				if w.counts.Histograms > 0 && isLate(r, w) {
+				if isRefusing.Load() && w.counts.Histograms > 0 && isLate(r, w) {
 					return &answer{status: 500, body: "out-of-order native histogram ingestion is disabled"}
 				}
 				return nil
@@ -346,6 +365,8 @@ func TestWindowThatCoversOnlyFloats(t *testing.T) {
 			r.cost = func(w *write) time.Duration { return time.Duration(w.counts.Samples()) * time.Second / 300 }
 		})
 		r.outage(time.Hour)
+		r.untilLive()
+		isRefusing.Store(true)
 		r.runFor(time.Minute)
 		d := r.finish(t)
 		expect.Equal(t, "floats", r.storage.count(), 2*r.seconds)

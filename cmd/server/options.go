@@ -119,12 +119,10 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 	if r.ProtobufMessage == config.MessageV2 {
 		protocol = wire.V2
 	}
-	repeats, window := repeatsByKey[r.AcceptsRepeats], time.Duration(0)
+	var window time.Duration // not known
 	if r.OutOfOrderTimeWindow != nil {
-		window = time.Duration(*r.OutOfOrderTimeWindow)
-	}
-	if r.OutOfOrderTimeWindow != nil && window == 0 && repeats == egress.RepeatsUnknown {
-		repeats = egress.RepeatsRefused
+		const none = -1
+		window = cmp.Or(time.Duration(*r.OutOfOrderTimeWindow), none)
 	}
 	return egress.Destination{
 		Name:          r.Name,
@@ -138,7 +136,7 @@ func egressDestination(r *config.RemoteWrite) egress.Destination {
 		HTTP:          r.HTTP,
 		SigV4:         r.SigV4,
 		Relabel:       r.WriteRelabelConfigs,
-		Repeats:       repeats,
+		Repeats:       repeatsByKey[r.AcceptsRepeats],
 
 		OutOfOrderWindow:  window,
 		NewestFirst:       r.NewestFirst,

@@ -68,6 +68,10 @@ func (k *windowSink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "1")
 		return
 	}
+	if k.isVictoria && r.Method == http.MethodGet {
+		_, _ = io.WriteString(w, "<h2>Single-node VictoriaMetrics</h2>")
+		return
+	}
 	headerBytes := len("POST  HTTP/1.1\r\nHost: \r\n\r\n") + len(r.RequestURI) + len(r.Host)
 	for name := range r.Header {
 		headerBytes += len(name) + len(": \r\n") + len(r.Header.Get(name))

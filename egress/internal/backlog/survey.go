@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -11,8 +12,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// periodLength is how much of the log, by the time of its acceptance, a Survey sums up in one period.
-const periodLength = time.Minute
+// A Survey sums up the log in periods. One ends after periodLength, by the time of acceptance or by that of the samples,
+// or after periodEntries.
+const periodLength, periodEntries = 5 * time.Second, 256
 
 // Survey knows the sample times in a destination's backlog. It reads each entry once, and only when it is asked.
 type Survey struct {
@@ -21,12 +23,16 @@ type Survey struct {
 	mu      sync.Mutex
 	readTo  uint64
 	periods []period
-	groups  map[fsm.GroupID]uint64 // the index of each group's last batch
+	groups  map[fsm.GroupID]presence
 }
+
+// presence has the indexes of a group's batches.
+type presence struct{ first, last, lastWithHistograms uint64 }
 
 type period struct {
 	first, last    uint64 // indexes
 	began          int64  // when its first batch was accepted
+	firstNewest    int64  // the newest sample time of that batch
 	oldest, newest int64
 }
 
@@ -34,6 +40,7 @@ type period struct {
 type Extent struct {
 	Oldest, Newest int64 // sample times; without samples, the highest and the lowest number
 	Groups         []fsm.GroupID
+	WithHistograms []fsm.GroupID // those of Groups that have native histograms
 }
 
 // Extent describes the entries behind the index after, up to the index to. after must never become lower.
@@ -41,7 +48,7 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.periods = slices.DeleteFunc(s.periods, func(p period) bool { return p.last <= after })
-	maps.DeleteFunc(s.groups, func(_ fsm.GroupID, last uint64) bool { return last <= after })
+	maps.DeleteFunc(s.groups, func(_ fsm.GroupID, g presence) bool { return g.last <= after })
 	if s.readTo = max(s.readTo, after); s.readTo < to {
 		for b, err := range s.Log.Read(ctx, Lane{}, s.readTo, to) {
 			if err != nil {
@@ -52,7 +59,16 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 			}
 		}
 	}
-	e := Extent{math.MaxInt64, math.MinInt64, slices.Collect(maps.Keys(s.groups))}
+	e := Extent{Oldest: math.MaxInt64, Newest: math.MinInt64}
+	for id, g := range s.groups {
+		if g.first > to {
+			continue
+		}
+		e.Groups = append(e.Groups, id)
+		if g.lastWithHistograms > after {
+			e.WithHistograms = append(e.WithHistograms, id)
+		}
+	}
 	for _, p := range s.periods {
 		if p.first <= to {
 			e.Oldest, e.Newest = min(e.Oldest, p.oldest), max(e.Newest, p.newest)
@@ -61,14 +77,43 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	return e, nil
 }
 
+// Locate returns the entries that have the surveyed samples between two times: those behind after, up to limit.
+func (s *Survey) Locate(from, to int64) (after, limit uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.periods {
+		if p.newest < from || p.oldest > to {
+			continue
+		}
+		if limit == 0 {
+			after = p.first - 1
+		}
+		limit = p.last
+	}
+	return after, limit
+}
+
+func (p *period) endsBefore(b *Batch) bool {
+	hasLasted := IsLater(b.Time, p.began, periodLength) || IsLater(b.BelievedTime(), p.firstNewest, periodLength)
+	return hasLasted || b.Index-p.first >= periodEntries
+}
+
 func (s *Survey) add(b *Batch) {
-	if n := len(s.periods); n == 0 || IsLater(b.Time, s.periods[n-1].began, periodLength) {
-		s.periods = append(s.periods, period{first: b.Index, began: b.Time, oldest: math.MaxInt64, newest: math.MinInt64})
+	if n := len(s.periods); n == 0 || s.periods[n-1].endsBefore(b) {
+		s.periods = append(s.periods, period{
+			first: b.Index, began: b.Time, firstNewest: b.BelievedTime(), oldest: math.MaxInt64, newest: math.MinInt64,
+		})
 	}
 	p := &s.periods[len(s.periods)-1]
 	p.last, p.oldest, p.newest = b.Index, min(p.oldest, b.Counts.MinTime), max(p.newest, b.BelievedTime())
 	if s.groups == nil {
-		s.groups = map[fsm.GroupID]uint64{}
+		s.groups = map[fsm.GroupID]presence{}
 	}
-	s.groups[b.Group] = b.Index
+	g := s.groups[b.Group]
+	g.first = cmp.Or(g.first, b.Index)
+	g.last = b.Index
+	if b.Counts.Histograms > 0 {
+		g.lastWithHistograms = b.Index
+	}
+	s.groups[b.Group] = g
 }

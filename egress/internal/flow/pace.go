@@ -197,6 +197,13 @@ func (p *Pace) noteDelivered(d departure, a client.Answer) {
 	}
 }
 
+// noteRoundTrip learns from a single sample. At a slow storage only that shows how much of a request's time is work.
+func (p *Pace) noteRoundTrip(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.base = min(p.base, max(took, time.Microsecond))
+}
+
 func average(of *float64, next float64) {
 	if *of == 0 {
 		*of = next

@@ -134,6 +134,9 @@ func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
 func (q *Queue) NoteAnswer(t *Ticket, a client.Answer) {
 	pace := q.gate.pace
 	switch {
+	case a.Outcome == client.Delivered && t.index == 0: // a row of single samples would look like a slow storage
+		pace.noteRoundTrip(a.Took)
+		return
 	case a.Outcome == client.Delivered:
 		pace.noteDelivered(t.departure, a)
 		return

@@ -36,6 +36,9 @@ type Series struct {
 // IsFloat says whether the series has samples, and no histogram among them.
 func (s Series) IsFloat() bool { return s.floats > 0 && s.floats == s.Samples }
 
+// IsHistogram says whether the series has samples, and only native histograms.
+func (s Series) IsHistogram() bool { return s.floats == 0 && s.Samples > 0 }
+
 // scanBody finds the series of a decoded body that ingest has checked.
 func scanBody(into *wire.Request, raw []byte, protocol wire.Protocol) error {
 	into.MaxStored = wire.Unbounded

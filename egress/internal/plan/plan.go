@@ -59,6 +59,8 @@ type Deps struct {
 	IsSparing func() bool
 	// MayOvertake says that new samples can overtake a backlog. Then no tenant needs a cursor to get ahead of it.
 	MayOvertake func() bool
+	// LeadFor may bound the sample time that a stretch with this first batch spans; zero: no bound.
+	LeadFor func(first *backlog.Batch) time.Duration
 	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
 	AwaitOvertaken func(ctx context.Context, newest int64) error
 	// Offer gives each sample of a request its outcome, and returns how many are delivered. It runs in Tasks.
@@ -276,6 +278,9 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	next.isQuick = p.Pace.IsQuick()
 	if isLearning() {
 		next.bytesMax, next.lead = next.bytesMax/4, learningLead
+	}
+	if lead := p.LeadFor(first); lead > 0 {
+		next.lead = min(next.lead, lead)
 	}
 	return err
 }

@@ -42,6 +42,7 @@ func newSession(t *testing.T) *session {
 		Repeats:        &probe.Repeats{IsTold: true},
 		IsSparing:      func() bool { return false },
 		MayOvertake:    func() bool { return false },
+		LeadFor:        func(*backlog.Batch) time.Duration { return 0 },
 		AwaitOvertaken: func(context.Context, int64) error { return nil },
 		Offer:          s.offer,
 	}

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -27,28 +28,52 @@ const (
 type Claim struct {
 	Window        time.Duration
 	IsOneDatabase bool // the destination does not separate tenants
-	Now           func() time.Time
+	// WithHistograms says that native histograms may be overtaken, so they need witnesses of their own.
+	WithHistograms bool
+	Now            func() time.Time
 
 	mu        sync.Mutex
-	databases map[string]*database // by tenant
-	refusals  map[string]Refusal   // by tenant: those that contradict the window
+	databases map[subject]*database
+	refusals  map[string]Refusal // by tenant: those that contradict the window
+
+	// A ladder has sent samples ahead of their turn, up to the time aheadTo. aheadBy was confirmed for them.
+	aheadTo int64
+	aheadBy time.Duration
 }
 
-// database has the witnesses of one tenant.
+// subject is what a window is confirmed for: one kind of sample of one tenant.
+type subject struct {
+	tenant      string
+	isHistogram bool
+}
+
+// database has the witnesses of one subject.
 type database struct {
 	witnesses []witness // the oldest first; each has a successor
 	next      witness   // it waits for its successor
 	newest    int64     // of all delivered samples
+
+	confirmed  time.Duration // the highest age at which a ladder's repeat was accepted
+	refused    time.Time     // when one was last refused
+	isRecalled bool          // the log has been searched for an older witness
 
 	isDue   bool
 	dueAge  time.Duration // of the sample that the check should repeat
 	checked time.Time
 }
 
-// Check is a repeat that tests the window.
+// Check is a probe that tests the window.
 type Check struct {
 	Request *payload.Request
-	at      int64
+	// NoteAnswer learns from the response, and says whether the storage has accepted the probe.
+	NoteAnswer func(client.Answer) bool
+}
+
+// goingFirst takes the position in the log from a probe. Without one it goes first at the gate, where it would otherwise
+// wait for the rest of its window, and it does not count for the speed.
+func goingFirst(r *payload.Request) *payload.Request {
+	r.Pieces[0].Account = &payload.Account{Group: r.Group()}
+	return r
 }
 
 // Refusal is the response to a repeat that lay within the window.
@@ -91,14 +116,21 @@ func (c *Claim) NoteDelivered(r *payload.Request) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.databases == nil || len(c.databases) > fsm.GroupsMax {
-		c.databases = map[string]*database{}
+	if c.databases == nil || len(c.databases) > 2*fsm.GroupsMax {
+		c.databases = map[subject]*database{}
 		c.refusals = map[string]Refusal{}
 	}
-	d := c.databases[c.keyOf(r.Tenant)]
-	if d == nil {
-		d = &database{newest: math.MinInt64, isDue: true} // the first check goes as soon as there is a witness
-		c.databases[c.keyOf(r.Tenant)] = d
+	c.findWitnesses(subject{tenant: c.keyOf(r.Tenant)}, r)
+	if c.WithHistograms {
+		c.findWitnesses(subject{tenant: c.keyOf(r.Tenant), isHistogram: true}, r)
+	}
+}
+
+func (c *Claim) findWitnesses(of subject, r *payload.Request) {
+	d := c.databases[of]
+	if d == nil { // the first check goes as soon as there is a witness
+		d = &database{newest: math.MinInt64, isDue: !of.isHistogram, next: witness{isHistogram: of.isHistogram}}
+		c.databases[of] = d
 	}
 	now := c.Now().UnixMilli()
 	for _, p := range r.Pieces {
@@ -106,21 +138,28 @@ func (c *Claim) NoteDelivered(r *payload.Request) {
 			continue
 		}
 		d.newest = max(d.newest, p.Counts.MaxTime)
-		if n := len(d.witnesses); n > 0 && !backlog.IsLater(p.Counts.MinTime, d.witnesses[n-1].at, min(witnessEvery, c.Window/4)) {
+		if d.covers(p.Counts.MinTime, min(witnessEvery, c.Window/4)) {
 			continue
 		}
 		d.next.notePiece(p, r)
 		if d.next.sample != nil && d.next.hasSuccessor {
-			d.keepNext()
+			d.keep(d.next)
+			d.next = witness{isHistogram: of.isHistogram}
 		}
 	}
 }
 
-// keepNext makes the waiting sample a witness. If there are too many, it drops the one that leaves the smallest gap for
+// covers says whether a time lies among the witnesses, or within a gap of them. An overtaken part brings older ones.
+func (d *database) covers(at int64, gap time.Duration) bool {
+	n := len(d.witnesses)
+	return n > 0 && !backlog.IsLater(at, d.witnesses[n-1].at, gap) && !backlog.IsLater(d.witnesses[0].at, at, gap)
+}
+
+// keep adds a witness. If there are too many, it drops the one that leaves the smallest gap for
 // its age, so old witnesses lie further apart than young ones.
-func (d *database) keepNext() {
-	d.witnesses = append(d.witnesses, d.next)
-	d.next = witness{}
+func (d *database) keep(w witness) {
+	d.witnesses = append(d.witnesses, w)
+	slices.SortStableFunc(d.witnesses, func(a, b witness) int { return cmp.Compare(a.at, b.at) })
 	if len(d.witnesses) <= witnessesMax {
 		return
 	}
@@ -136,43 +175,27 @@ func (d *database) keepNext() {
 	d.witnesses = slices.Delete(d.witnesses, spare, spare+1)
 }
 
-// choose returns the youngest witness from a time on that is an age older than the newest delivered sample, or else the
-// oldest one from that time on.
-func (d *database) choose(age time.Duration, from int64) (check Check, isFound bool) {
+// choose returns the youngest witness from a time on that is an age older than another time, or else the oldest one
+// from that time on.
+func (d *database) choose(age time.Duration, than, from int64) (chosen witness, isFound bool) {
 	for _, w := range slices.Backward(d.witnesses) {
 		if w.at < from {
 			break
 		}
-		check = Check{Request: w.repeat(), at: w.at}
-		// Without an index it goes first at the gate. Otherwise it would wait for the rest of its window.
-		check.Request.Pieces[0].Account = &payload.Account{Group: w.sample.Group()}
-		if backlog.IsLater(d.newest, w.at, age) {
+		chosen = w
+		if backlog.IsLater(than, w.at, age) {
 			break
 		}
 	}
-	return check, check.Request != nil
+	return chosen, chosen.sample != nil
 }
 
-// ChecksFor returns a check for the database of each group, as near to an age as the witnesses allow. No sample is older
-// than notBefore. isComplete is false if a database has no witness.
-func (c *Claim) ChecksFor(groups []fsm.GroupID, age time.Duration, notBefore int64) (list []Check, isComplete bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	checks := map[string]Check{}
-	for _, id := range groups {
-		key := c.keyOf(id.Tenant)
-		d := c.databases[key]
-		if d == nil || len(d.witnesses) == 0 {
-			return nil, false
-		}
-		check, isFound := d.choose(age, max(notBefore, d.newest-Reliable(c.Window).Milliseconds()))
-		if !isFound {
-			return nil, false
-		}
-		checks[key] = check
-	}
-	return slices.Collect(maps.Values(checks)), true
+// repeatOf returns the check that repeats a witness.
+func (c *Claim) repeatOf(w witness) Check {
+	return Check{goingFirst(w.repeat()), func(a client.Answer) bool { return c.noteRepeat(w, a) }}
 }
+
+func (c *Claim) subjectOf(w witness) subject { return subject{c.keyOf(w.sample.Tenant), w.isHistogram} }
 
 // Doubt asks for a check, because samples from a time on were refused for their time.
 func (c *Claim) Doubt(tenant string, oldest int64) {
@@ -181,7 +204,7 @@ func (c *Claim) Doubt(tenant string, oldest int64) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if d := c.databases[c.keyOf(tenant)]; d != nil && c.isWithin(oldest) {
+	if d := c.databases[subject{tenant: c.keyOf(tenant)}]; d != nil && c.isWithin(oldest) {
 		d.isDue = true
 		d.dueAge = max(d.dueAge, c.Now().Sub(time.UnixMilli(oldest)))
 	}
@@ -197,34 +220,39 @@ func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 		if !d.isDue || time.Since(d.checked) < checkEvery {
 			continue
 		}
-		if check, isFound := d.choose(d.dueAge, from); isFound {
+		if w, isFound := d.choose(d.dueAge, d.newest, from); isFound {
 			d.checked = time.Now()
-			list = append(list, check)
+			list = append(list, c.repeatOf(w))
 		}
 	}
 	return list
 }
 
-// NoteAnswer learns from the response to a check, and says whether the storage has accepted it.
-func (c *Claim) NoteAnswer(check Check, a client.Answer) bool {
+// noteRepeat learns from the response to a repeat, and says whether the storage has accepted it.
+func (c *Claim) noteRepeat(w witness, a client.Answer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := c.keyOf(check.Request.Tenant)
-	d := c.databases[key]
+	key := c.keyOf(w.sample.Tenant)
+	d := c.databases[c.subjectOf(w)]
 	switch {
 	case d == nil:
+	case isAccepted(a) && w.isHistogram:
 	case isAccepted(a):
-		if _, isContradicted := c.refusals[key]; !isContradicted || d.isOldest(check, c.isWithin) {
+		if _, isContradicted := c.refusals[key]; !isContradicted || d.isOldest(w.at, c.isWithin) {
 			delete(c.refusals, key)
 			d.isDue = false
 			d.dueAge = 0
 		}
 	case a.Outcome == client.WrongProtocol: // the witnesses cannot be sent any more
 		d.witnesses = nil
-		d.next = witness{}
+		d.next.sample = nil
 	case a.Outcome != client.Refused && a.Outcome != client.Delivered: // a failure says nothing about the window
-	case c.isWithin(check.at): // otherwise another site may have moved the window past it
-		c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(check.at)), 0), Answer: a.String()}
+	case w.isHistogram: // a true window may cover only the floats
+		d.confirmed = 0
+		d.refused = time.Now()
+	case c.isWithin(w.at): // otherwise another site may have moved the window past it
+		c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(w.at)), 0), Answer: a.String()}
+		d.confirmed = 0
 		d.isDue = true
 		d.dueAge = c.Window
 		d.checked = time.Now()
@@ -232,9 +260,9 @@ func (c *Claim) NoteAnswer(check Check, a client.Answer) bool {
 	return isAccepted(a)
 }
 
-// isOldest says whether no witness within the window is older than that of a check.
-func (d *database) isOldest(check Check, isWithin func(at int64) bool) bool {
-	return !slices.ContainsFunc(d.witnesses, func(w witness) bool { return w.at < check.at && isWithin(w.at) })
+// isOldest says whether no witness within the window is older than a time.
+func (d *database) isOldest(at int64, isWithin func(at int64) bool) bool {
+	return !slices.ContainsFunc(d.witnesses, func(w witness) bool { return w.at < at && isWithin(w.at) })
 }
 
 // Contradiction returns a refusal that the window does not allow, unless the storage has been set right since.

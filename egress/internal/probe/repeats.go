@@ -28,7 +28,9 @@ type Repeats struct {
 	Claim *Claim
 
 	mu                sync.Mutex
-	isVictoriaMetrics bool // it takes samples in any order, and would store the repeat
+	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
+	product           client.Product
+	askAgain          time.Time // for the product
 	tenants           map[string]*lesson
 }
 
@@ -62,6 +64,9 @@ func (r *Repeats) lesson(tenant string) *lesson {
 
 func (r *Repeats) mayLearn(l *lesson) bool { return !r.IsTold && !r.isVictoriaMetrics && !l.isNo }
 
+// takesAnyOrder says whether the destination needs no window. A vmagent passes samples on to a storage that may have none.
+func (r *Repeats) takesAnyOrder() bool { return r.isVictoriaMetrics && r.product != client.VMAgent }
+
 // longest returns the most time that a request may span. Two may be in flight one after the other, so each gets half of
 // the window.
 func (r *Repeats) longest() time.Duration {
@@ -79,10 +84,10 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	switch {
 	case r.IsTold:
 		return min(r.Told, SpanMax), false
-	case !l.isNo && (r.isVictoriaMetrics || l.accepted > 0 || r.Claim.isBelieved(tenant)):
+	case !l.isNo && (r.takesAnyOrder() || l.accepted > 0 || r.Claim.isBelieved(tenant)):
 		return r.longest(), false
 	}
-	return 0, !l.isNo
+	return 0, r.mayLearn(l)
 }
 
 // Check says whether a request may be sent that spans a time, from its oldest sample to its newest. Two such
@@ -94,7 +99,7 @@ func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64)
 	if isClaimed && r.Claim.isWithin(oldest) {
 		return true, false
 	}
-	isSafe = r.IsTold || r.isVictoriaMetrics && !l.isNo || span <= l.accepted*5/4
+	isSafe = r.IsTold || r.takesAnyOrder() && !l.isNo || span <= l.accepted*5/4
 	isScoutDue = r.mayLearn(l) && l.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, l.newest, span/2))
 	return isSafe || isClaimed, isScoutDue
 }
@@ -159,6 +164,9 @@ func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	if r.IsTold {
 		return r.Told > 0, true
 	}
+	if r.isVictoriaMetrics && !r.takesAnyOrder() {
+		return false, true
+	}
 	_, isContradicted := r.Claim.Contradiction()
 	isKnown = r.isVictoriaMetrics || r.Claim != nil && !isContradicted
 	for _, l := range r.tenants {
@@ -170,9 +178,38 @@ func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	return isKnown, isKnown
 }
 
-// IsVictoriaMetrics says whether the last delivered request was answered by VictoriaMetrics.
+// IsVictoriaMetrics says whether the last delivered request was answered by VictoriaMetrics or vmagent.
 func (r *Repeats) IsVictoriaMetrics() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.isVictoriaMetrics
+}
+
+// TakeQuestion says whether the destination should be asked now which product it is. That matters only without a Claim.
+func (r *Repeats) TakeQuestion(a client.Answer) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !a.IsVictoriaMetrics || r.Claim != nil || time.Now().Before(r.askAgain) {
+		return false
+	}
+	r.askAgain = time.Now().Add(silenceMemory)
+	return true
+}
+
+// NoteProduct keeps the response to that question.
+func (r *Repeats) NoteProduct(p client.Product) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.product = p
+	r.askAgain = time.Now().Add(yesMemory)
+}
+
+// Product returns what the destination has said it is.
+func (r *Repeats) Product() client.Product {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isVictoriaMetrics {
+		return client.UnknownProduct
+	}
+	return r.product
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // successorWithin is after how much sample time another sample is chosen, if the series of one has had no newer one.
@@ -15,14 +16,30 @@ const successorWithin = 5 * time.Minute
 // witness is a delivered sample that can be repeated. Once a newer sample of its series is delivered too, only a storage
 // with an out-of-order window accepts the repeat.
 type witness struct {
-	sample       *payload.Request // a plain float: a storage may drop others with a 2xx
+	isHistogram  bool             // otherwise a plain float. Only that shows a window: a storage may drop others with a 2xx
+	sample       *payload.Request // nil until one is chosen
 	hash         uint64
-	at, newest   int64 // the times of the sample, and of the newest delivered one
+	identity     uint64 // finds the series in the log
+	at, newest   int64  // the times of the sample, and of the newest delivered one
 	hasSuccessor bool
 }
 
 // repeat returns a request with the sample, which the sender may change.
 func (w *witness) repeat() *payload.Request { return w.sample.With(slices.Clone(w.sample.Pieces)...) }
+
+func (w *witness) mayBeIn(c wire.Counts) bool {
+	if w.isHistogram {
+		return c.Histograms > 0
+	}
+	return c.Floats > 0
+}
+
+func (w *witness) isOfKind(s payload.Series) bool {
+	if w.isHistogram {
+		return s.IsHistogram()
+	}
+	return s.IsFloat()
+}
 
 // isAccepted says whether a response confirms a repeat.
 func isAccepted(a client.Answer) bool {
@@ -35,7 +52,7 @@ func (w *witness) notePiece(p payload.Piece, of *payload.Request) {
 		w.sample = nil
 	}
 	switch {
-	case p.Counts.Floats == 0, w.sample != nil && (p.Account.Group != w.sample.Group() || p.Counts.MaxTime <= w.at):
+	case !w.mayBeIn(p.Counts), w.sample != nil && (p.Account.Group != w.sample.Group() || p.Counts.MaxTime <= w.at):
 		return
 	case w.sample != nil && w.hasSuccessor:
 		w.newest = max(w.newest, p.Counts.MaxTime)
@@ -47,13 +64,14 @@ func (w *witness) notePiece(p payload.Piece, of *payload.Request) {
 	if err != nil {
 		return
 	}
-	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.IsFloat() && (w.sample == nil || s.Hash == w.hash) })
+	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return w.isOfKind(s) && (w.sample == nil || s.Hash == w.hash) })
 	if i < 0 {
 		return
 	}
 	s := c.Series[i]
 	if w.sample == nil {
 		w.sample, w.hash, w.at = c.Single(s, s.Oldest), s.Hash, s.Oldest
+		w.identity = c.Identity(s)
 	}
 	w.newest, w.hasSuccessor = s.Newest, s.Newest > w.at
 }

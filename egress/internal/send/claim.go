@@ -9,30 +9,37 @@ import (
 
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/probe"
-	"github.com/highlander-io/highlander/fsm"
 )
 
 // checkAgainAfter is the pause after a check that has not confirmed the window.
 const checkAgainAfter = 5 * time.Second
 
-// ConfirmWindow says whether the databases of some groups accept the repeat of a sample of about an age. Where no
-// delivered sample is that old, the oldest one must do. VictoriaMetrics needs no window, and would store the repeat.
-func (s *Sender) ConfirmWindow(ctx context.Context, groups []fsm.GroupID, age time.Duration) (bool, error) {
-	if s.Repeats.IsVictoriaMetrics() {
-		return true, nil
+// SetLadder returns a ladder for a jump whose first repeats the storage has accepted, or the reason why there is none. It
+// moves no clock, so it may run beside other requests.
+func (s *Sender) SetLadder(ctx context.Context, need probe.Need) (l *probe.Ladder, whyNot string, err error) {
+	l, whyNot = s.Claim.NewLadder(ctx, need, s.Lookout)
+	if l == nil {
+		return nil, whyNot, context.Cause(ctx)
 	}
-	if s.Claim == nil {
-		return false, nil
+	isAccepted, err := s.sendRound(ctx, l.Repeats())
+	if err != nil || isAccepted {
+		return l, "", err
 	}
-	checks, isComplete := s.Claim.ChecksFor(groups, age, s.Filter.OldestAllowed())
-	if !isComplete {
-		return false, nil
+	return nil, probe.NotConfirmed, flow.Sleep(ctx, checkAgainAfter)
+}
+
+// Climb sends steps and repeats in turn, and says whether they have confirmed what the jump needs. No other request of
+// the lane may be planned meanwhile: it could move the clock too far for the samples that a step has overtaken.
+func (s *Sender) Climb(ctx context.Context, l *probe.Ladder) bool {
+	for steps := l.Steps(ctx); len(steps) > 0; steps = l.Steps(ctx) {
+		if isAccepted, _ := s.sendRound(ctx, steps); !isAccepted {
+			return false
+		}
+		if isAccepted, _ := s.sendRound(ctx, l.Repeats()); !isAccepted {
+			return false
+		}
 	}
-	isConfirmed, err := s.sendChecks(ctx, checks)
-	if err != nil || isConfirmed {
-		return isConfirmed, err
-	}
-	return false, flow.Sleep(ctx, checkAgainAfter)
+	return l.IsHighEnough()
 }
 
 // WatchClaim sends the checks of the window that become due, until ctx ends.
@@ -41,22 +48,22 @@ func (s *Sender) WatchClaim(ctx context.Context) error {
 		if !s.Health.IsAccepting() || s.Repeats.IsVictoriaMetrics() {
 			continue
 		}
-		if _, err := s.sendChecks(ctx, s.Claim.TakeDue(s.Filter.OldestAllowed())); err != nil {
+		if _, err := s.sendRound(ctx, s.Claim.TakeDue(s.Filter.OldestAllowed())); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// sendChecks sends each check once, and says whether all were accepted.
-func (s *Sender) sendChecks(ctx context.Context, checks []probe.Check) (bool, error) {
+// sendRound sends each check once, and says whether all were accepted.
+func (s *Sender) sendRound(ctx context.Context, checks []probe.Check) (bool, error) {
 	var accepted atomic.Int64
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(s.Limits.Shards)
 	for _, check := range checks {
 		all.Go(func() error {
 			a, err := s.try(ctx, check.Request)
-			if s.Claim.NoteAnswer(check, a) {
+			if check.NoteAnswer(a) {
 				accepted.Add(1)
 			}
 			return err

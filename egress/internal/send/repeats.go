@@ -101,6 +101,11 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 
 // repeatIfDue follows the delivery of a request. A repeat that keeps failing means no.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *payload.Request, a client.Answer) (err error) {
+	if s.Repeats.TakeQuestion(a) {
+		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
+			s.Repeats.NoteProduct(product)
+		}
+	}
 	s.Claim.NoteDelivered(delivered)
 	sample, age := s.Repeats.NoteDelivered(delivered, a)
 	for n := 1; sample != nil && err == nil; n++ {

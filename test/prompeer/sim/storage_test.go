@@ -105,6 +105,10 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.isVictoria {
 		w.Header().Set("X-Server-Hostname", "storage")
 	}
+	if s.isVictoria && r.Method == http.MethodGet {
+		_, _ = io.WriteString(w, "<h2>Single-node VictoriaMetrics</h2>")
+		return
+	}
 	raw, err := s.decode(r)
 	var req prompb.WriteRequest
 	if err = cmp.Or(err, req.Unmarshal(raw)); err != nil {
