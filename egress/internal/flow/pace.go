@@ -178,15 +178,16 @@ func (p *Pace) noteDelivered(d departure, a client.Answer) {
 	}
 	p.slowest = max(took, p.slowest-p.slowest/speedMemory)
 	target := min(2*p.base+queueTime, max(p.limits.Timeout/3, p.base+p.base/2))
-	follow := func(inFlight int, delivered int64, least int) int {
+	follow := func(inFlight int, delivered int64, least int, target time.Duration) int {
 		carried := int(min(float64(delivered)*target.Seconds()/took.Seconds(), flightMax))
 		if took <= target {
 			return max(inFlight, carried)
 		}
 		return max(min(inFlight, carried), inFlight/2, least)
 	}
-	p.flight = follow(p.flight, p.delivered.stored-d.delivered.stored, flightMin)
-	p.samples = follow(p.samples, p.delivered.samples-d.delivered.samples, samplesMin)
+	p.flight = follow(p.flight, p.delivered.stored-d.delivered.stored, flightMin, target)
+	// At a slow storage the quickest request is mostly work, and a live request would wait for each multiple of it.
+	p.samples = follow(p.samples, p.delivered.samples-d.delivered.samples, samplesMin, min(target, p.base+queueTime))
 	average(&p.bytesPerSecond, float64(p.delivered.sent-d.delivered.sent)/took.Seconds())
 	average(&p.samplesPerSecond, float64(p.delivered.samples-d.delivered.samples)/took.Seconds())
 	if took > target/2 && p.bytesPerSecond < slowLink {
