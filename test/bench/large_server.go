@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -155,12 +156,14 @@ type writer struct {
 	mu      sync.Mutex
 	node    int
 	longest time.Duration
+	waiting []time.Time // when the requests that have no 2xx yet began
 }
 
 func (w *writer) send(ctx context.Context, body []byte) {
 	began := time.Now()
 	w.mu.Lock()
 	node := w.node
+	w.waiting = append(w.waiting, began)
 	w.mu.Unlock()
 	for sendOnce(w.urls[node], body) != nil && sleepUntil(ctx, time.Now().Add(100*time.Millisecond)) {
 		node = (node + 1) % len(w.urls)
@@ -168,14 +171,20 @@ func (w *writer) send(ctx context.Context, body []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.node = node
+	at := slices.Index(w.waiting, began)
+	w.waiting = slices.Delete(w.waiting, at, at+1)
 	w.longest = max(w.longest, time.Since(began))
 }
 
-// takeLongestWait returns the longest time from a request's first attempt to its 2xx, since the last call.
+// takeLongestWait returns the longest time from a request's first attempt to its 2xx, since the last call. A request
+// that still waits counts with its time so far.
 func (w *writer) takeLongestWait() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	longest := w.longest
 	w.longest = 0
+	for _, began := range w.waiting {
+		longest = max(longest, time.Since(began))
+	}
 	return longest
 }
