@@ -409,7 +409,7 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	case err != nil:
 		d.reportFailedProbe(r, err)
 	default:
-		d.reportOldSample(r, tenant, "accepts a sample as old as those that are still to come; newer ones are not tested meanwhile")
+		d.addFinding(fine, r.Name+" accepts a sample as old as those that are still to come; newer ones are not tested meanwhile", "")
 		if window := configuredWindow(r); window > 0 {
 			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
 				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again when that is delivered.")
@@ -434,7 +434,8 @@ func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	case err != nil:
 		d.addFinding(api.Warning, r.Name+" accepts samples, but fails intermittently: "+err.Error(), "")
 	default:
-		d.reportOldSample(r, tenant, "accepts samples, including old ones")
+		d.addFinding(fine, r.Name+" accepts samples, including old ones; if it responds before it judges them, as vmagent does, "+
+			"its 2xx does not show what is stored", "")
 	}
 }
 

@@ -26,14 +26,6 @@ func (d *doctor) confirmsAnyAge(r *config.RemoteWrite, tenant string) bool {
 	return err == nil
 }
 
-// reportOldSample reports that a destination has accepted an old sample, and what that proves.
-func (d *doctor) reportOldSample(r *config.RemoteWrite, tenant, accepts string) {
-	if d.confirmsAnyAge(r, tenant) {
-		accepts += "; " + provesNothing
-	}
-	d.addFinding(fine, r.Name+" "+accepts, "")
-}
-
 // configuredWindow returns the out_of_order_time_window of a destination, or zero.
 func configuredWindow(r *config.RemoteWrite) time.Duration {
 	if r.OutOfOrderTimeWindow == nil {
