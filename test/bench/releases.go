@@ -18,6 +18,7 @@ type yardstick struct {
 var yardsticks = []yardstick{
 	{name: "1.1.0", commit: harness.Release110, aim: 0.9},
 	{name: "1.2.0", commit: harness.Release120, aim: 1.05},
+	{name: "1.3.0", commit: harness.Release130, aim: 1.05},
 }
 
 // measurePairAgainstReleases compares the CPU time for a healthy pair with that of earlier releases.
