@@ -38,7 +38,7 @@ func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	for now := range loop.Ticks(ctx, disk.CheckInterval) { // a flood of samples may fill the rest of a small log within a second
 		room, found := l.deps.Storage.State(), Shares{}
 		l.trimBacklogs(ctx)
-		if FindOldestBacklog(l.deps.Config(), l.deps.State.Destinations()).MayDrop {
+		if MayDropOldest(l.deps.Config(), l.deps.State.Destinations()) {
 			l.dropOldest(ctx, &last, now)
 		} else if room.NearlyFull || isAnyNearlyFull(l.deps.Node.Nodes()) {
 			found = findShares(l.logUsage(now), float64(room.WALBytes), float64(l.deps.Config().Storage.MaxShare)/100)
@@ -115,15 +115,10 @@ func (l *Limiter) trimBacklogs(ctx context.Context) {
 	}
 }
 
-// OldestBacklog is the backlog that keeps the beginning of the log. The log is cut only there, so the when_full of its
-// destination decides what a full log means.
-type OldestBacklog struct {
-	MayDrop bool
-}
-
-// FindOldestBacklog returns the backlog of the destination that is furthest behind.
-func FindOldestBacklog(c *config.Config, destinations []fsm.Destination) OldestBacklog {
-	oldest := OldestBacklog{MayDrop: c.Storage.WhenFull == config.DropOldest}
+// MayDropOldest says whether a full log loses its oldest samples. The log is cut only at its beginning, so the when_full
+// of the destination that is furthest behind decides.
+func MayDropOldest(c *config.Config, destinations []fsm.Destination) bool {
+	mayDropOldest := c.Storage.WhenFull == config.DropOldest
 	at := uint64(math.MaxUint64)
 	for _, d := range destinations {
 		d = d.WithoutReplay() // the state itself ends a replay that has no room
@@ -133,11 +128,11 @@ func FindOldestBacklog(c *config.Config, destinations []fsm.Destination) OldestB
 		}
 		// Of two that are equally far behind, one would lose samples in vain if the other keeps them.
 		if mayDrop := c.DropsOldest(d.Name); lowest.Cursor < at || !mayDrop {
-			oldest = OldestBacklog{mayDrop}
+			mayDropOldest = mayDrop
 			at = lowest.Cursor
 		}
 	}
-	return oldest
+	return mayDropOldest
 }
 
 // dropOldest drops the oldest part of the log if that is full, as far as no destination with `when_full: reject` needs it.

@@ -25,6 +25,6 @@ func TestDestinationThatIsFurthestBehindDecidesAboutAFullLog(t *testing.T) {
 		"both are, in other order": {[]fsm.Destination{behind("trial", 1), behind("main", 1)}, false},
 		"none is":                  {[]fsm.Destination{{Name: "main"}, {Name: "trial"}}, false},
 	} {
-		expect.Equal(t, name, gate.FindOldestBacklog(&c, tt.destinations).MayDrop, tt.mayDrop)
+		expect.Equal(t, name, gate.MayDropOldest(&c, tt.destinations), tt.mayDrop)
 	}
 }

@@ -147,7 +147,7 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 	switch {
 	case l.Disk.Full != "":
 		p.Effect = api.WritesRejected
-		if gate.FindOldestBacklog(l.Config, slices.Collect(maps.Values(l.Registered))).MayDrop {
+		if gate.MayDropOldest(l.Config, slices.Collect(maps.Values(l.Registered))) {
 			p.Effect = api.DataLost
 		}
 		p.Detail = text.Capitalize(l.Disk.Full) + "."
