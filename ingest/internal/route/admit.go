@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/merge"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
 // Admit processes a write request. If neither URL nor headers name the source, the labels of the series do.
@@ -152,7 +153,8 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 		rq.noteDecoded(rq.Scan.Counts)
 	}
 	if written.IsNew && !rq.From.NeverCurrent {
-		rq.seen.NoteDelivered(turn.Epoch(), rq.Scan.Counts, rq.readScrapes((*wire.Series).IsUp), rq.Host)
+		var room [64]tracker.Scrape // enough for a usual request, which then allocates nothing here
+		rq.seen.NoteDelivered(turn.Epoch(), rq.Scan.Counts, rq.readScrapes(room[:], (*wire.Series).IsUp), rq.Host)
 	}
 	if err := r.deps.Counters.AddBeforeResponse(ctx, &rq.Request, written.Unwritten); err != nil {
 		return Answer{}, err

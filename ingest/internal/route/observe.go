@@ -18,7 +18,7 @@ const scrapesMax = 1024
 func (rq *Request) noteDecoded(counts wire.Counts) {
 	rq.seen.NoteCounts(counts, readUps(rq.Scan), len(rq.Body))
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
-		rq.seen.NoteSeries(rq.readScrapes(func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
+		rq.seen.NoteSeries(rq.readScrapes(nil, func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
 	}
 	if rq.seen.NeedsLabels() {
 		if common, hasSeries := rq.readCommonLabels(); hasSeries {
@@ -44,8 +44,8 @@ func readUps(s *decode.Scan) tracker.Ups {
 
 // readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
 // many, those of the series with the smallest hashes stay, which the tracker watches.
-func (rq *Request) readScrapes(isWanted func(*wire.Series) bool) (scrapes []tracker.Scrape) {
-	s := rq.Scan
+func (rq *Request) readScrapes(room []tracker.Scrape, isWanted func(*wire.Series) bool) []tracker.Scrape {
+	s, scrapes := rq.Scan, room[:0]
 	for i := range s.Series {
 		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
 			continue
