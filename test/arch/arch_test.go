@@ -34,6 +34,10 @@ var layers = [][]string{
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 
+// clients orders the packages below cmd/internal that do the work of commands. Each imports only earlier ones and the
+// first layer, and no part of a node imports them.
+var clients = []string{"compare", "fetch", "verify"}
+
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
 	"egress": {"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
@@ -61,6 +65,13 @@ func layerOf(pkg string) int {
 // mayImportPart says whether a package may import a part of a node.
 func mayImportPart(from, part string) bool {
 	layer := layerOf(part)
+	client := slices.Index(clients, strings.TrimPrefix(from, module+"cmd/internal/"))
+	if at := slices.Index(clients, strings.TrimPrefix(part, module+"cmd/internal/")); at >= 0 {
+		return at < client || areaOf(from) == "cmd/highlander"
+	}
+	if client >= 0 {
+		return layer == 0
+	}
 	switch areaOf(from) {
 	case "cmd/server":
 		return layer >= 0
@@ -168,6 +179,9 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"cmd/internal/gate", "cmd/internal/status", true},
 		{"cmd/internal/web", "cmd/internal/admin", true},
 		{"cmd/internal/web", "cmd/server", true},
+		{"cmd/highlander", "cmd/internal/verify", false},
+		{"cmd/internal/compare", "cmd/internal/fetch", true},
+		{"cmd/server", "cmd/internal/fetch", true},
 		{"egress", "egress/internal/send", false},
 		{"egress", "egress/internal/unlisted", true},
 		{"egress/internal/send", "egress/internal/verdict", false},
