@@ -1,0 +1,25 @@
+// Package compare says how a storage differs from the servers of a group. It is pure: samples go in, and findings and
+// the samples that mend them come out. `verify` reports the findings, and `refill` sends the samples.
+//
+// Servers scrape at different moments, so it compares holes and not timestamps. Among replicas the current server
+// decides what exists and what it is called, and another one supplies only what the current one failed to get. Nobody
+// tells this package which server was current: a stored sample has the timestamp of the server that it came from.
+//
+// The files, in the order of the work:
+//
+//	site.go     the targets and their scrapes, from `up`
+//	current.go  which server was current, and when
+//	view.go     one comparison, of some series over one period
+//	holes.go    what a hole is
+//	scrapes.go  which scrapes of a target the storage should have
+//	missing.go  which samples of a series it should have
+//	counters.go falls that a refill would cause, and those that are stored
+//	twice.go    intervals that are stored twice
+//
+// # Invariants
+//
+//	CMP-1  A fill lies in a hole, so a storage that has the fills gets none from the next comparison.
+//	CMP-2  The fills of a target at one time are of one scrape of one server.
+//	CMP-3  A counter falls at a fill only if the server of that fill shows the fall itself.
+//	CMP-4  What is withheld is never a fill.
+package compare

@@ -1,0 +1,67 @@
+package compare
+
+// place is where a server's sample would lie among the times that the storage has.
+type place struct {
+	before, after int64 // the distances to its neighbours; never if there is none
+	filled        int64 // how much of the hole before it has just been filled
+	// isAmongOwn says that the neighbours are samples of the same server, so that this one was left out between them.
+	// That proves a hole only for the current server: federated samples have the same times in all.
+	isAmongOwn bool
+}
+
+// isHole says whether a whole interval is missing at this place. A change of the server stretches a distance to an
+// interval and a half, which is no hole.
+func (p place) isHole(interval int64) bool {
+	if p.isAmongOwn {
+		return true
+	}
+	before, after := p.before, p.after
+	if before == never {
+		before = interval
+	}
+	if after == never {
+		after = interval
+	}
+	// A little less than half, so that a sample fits into the hole of one scrape however the servers are shifted.
+	keepsDistance := 20*min(before, after) >= 9*interval
+	return keepsDistance && p.filled+before+after >= 7*interval/4
+}
+
+// addSamples offers each sample of a server whose time is not in have to accept, and returns have with the times of
+// those that were accepted. An accepted sample is a neighbour of the next one.
+func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) []int64 {
+	all := make([]int64, 0, max(len(have), len(own)))
+	next := 0
+	lastOwn := int64(-never)
+	filled := int64(0)
+	lookedUp, isNextOwn := -1, false
+	for i, s := range own {
+		for next < len(have) && have[next] <= s.T {
+			all = append(all, have[next])
+			next++
+			filled = 0
+		}
+		at := place{before: never, after: never, filled: filled, isAmongOwn: true}
+		if len(all) > 0 {
+			last := all[len(all)-1]
+			at.before, at.isAmongOwn = s.T-last, last == lastOwn
+		}
+		if at.before == 0 {
+			lastOwn = s.T
+			continue
+		}
+		if next < len(have) {
+			at.after = have[next] - s.T
+			if at.isAmongOwn && lookedUp != next {
+				lookedUp, isNextOwn = next, hasTime(own[i:], have[next])
+			}
+			at.isAmongOwn = at.isAmongOwn && isNextOwn
+		}
+		if accept(i, at) {
+			all = append(all, s.T)
+			filled = min(filled+at.before, never)
+			lastOwn = s.T
+		}
+	}
+	return append(all, have[next:]...)
+}
