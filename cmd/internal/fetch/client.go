@@ -1,0 +1,225 @@
+package fetch
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+	promconfig "github.com/prometheus/common/config"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+// Endpoint says where a server or a storage is.
+type Endpoint struct {
+	URL string
+	// ConfigFile has Prometheus' HTTP client configuration, such as basic_auth and tls_config. It may be empty.
+	ConfigFile string
+	// URLFlag and ConfigFlag are the flags that set the two, for messages.
+	URLFlag, ConfigFlag string
+}
+
+const (
+	// requestTimeout is longer than the usual limit of a query, so that the storage's own error comes first.
+	requestTimeout = 5 * time.Minute
+	attemptsMax    = 4
+	errorBytesMax  = 4 << 10
+)
+
+// client sends requests below one URL.
+type client struct {
+	Endpoint
+	base *url.URL
+	name string // the URL without secrets
+	http *http.Client
+	// ownHeaders are those that the file sets.
+	ownHeaders map[string]bool
+}
+
+// Parse returns the URL below which the API is.
+func (e Endpoint) Parse() (*url.URL, error) {
+	address := e.URL
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	base, err := url.Parse(address)
+	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
+		return nil, fmt.Errorf("%s: expected a URL such as http://host:9090, got %q", e.URLFlag, config.RedactURL(e.URL))
+	}
+	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/api/v1/query")
+	return base, nil
+}
+
+func newClient(e Endpoint) (*client, error) {
+	base, err := e.Parse()
+	if err != nil {
+		return nil, err
+	}
+	c := &client{Endpoint: e, base: base, name: config.RedactURL(base.String()), ownHeaders: map[string]bool{}}
+	settings := &promconfig.DefaultHTTPClientConfig
+	if e.ConfigFile != "" {
+		if settings, err = loadHTTPConfig(e.ConfigFile); err != nil {
+			return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
+		}
+	}
+	if settings.HTTPHeaders != nil {
+		for name := range settings.HTTPHeaders.Headers {
+			c.ownHeaders[http.CanonicalHeaderKey(name)] = true
+		}
+	}
+	if c.http, err = promconfig.NewClientFromConfig(*settings, "highlander"); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
+	}
+	c.http.Timeout = requestTimeout
+	return c, nil
+}
+
+// loadHTTPConfig reads a file whose relative paths start at its own directory.
+func loadHTTPConfig(file string) (*promconfig.HTTPClientConfig, error) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	settings, err := promconfig.LoadHTTPConfig(string(content))
+	if err != nil {
+		return nil, err
+	}
+	settings.SetDirectory(filepath.Dir(file))
+	return settings, nil
+}
+
+// request is a GET, or a POST if it has a body.
+type request struct {
+	path   string
+	query  url.Values
+	header http.Header
+	body   string
+}
+
+// statusError is a response with another status than 200.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text), ": ")
+}
+
+// do returns a response with the status 200. It waits a little for a server that is busy.
+func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
+	for attempt := 1; ; attempt++ {
+		response, err := c.doOnce(ctx, r)
+		var refused *statusError
+		isBusy := errors.As(err, &refused) && refused.status == http.StatusTooManyRequests
+		if !isBusy || attempt == attemptsMax {
+			return response, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(time.Duration(attempt) * time.Second):
+		}
+	}
+}
+
+func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) {
+	address := c.base.JoinPath(r.path)
+	query := address.Query()
+	maps.Copy(query, r.query)
+	address.RawQuery = query.Encode()
+	method := http.MethodGet
+	if r.body != "" {
+		method = http.MethodPost
+	}
+	req, err := http.NewRequestWithContext(ctx, method, address.String(), strings.NewReader(r.body))
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(req.Header, r.header)
+	response, err := c.http.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode == http.StatusOK {
+		return response, nil
+	}
+	defer response.Body.Close()
+	var text []byte
+	if body, err := decompress(response); err == nil {
+		text, _ = io.ReadAll(io.LimitReader(body, errorBytesMax)) // the status alone will do
+	}
+	return nil, &statusError{response.StatusCode, errorText(text)}
+}
+
+func decompress(response *http.Response) (io.Reader, error) {
+	if response.Header.Get("Content-Encoding") != "gzip" {
+		return response.Body, nil
+	}
+	return gzip.NewReader(response.Body)
+}
+
+// errorText returns what the body of an error says, in one line. Its middle may be a long query, and is left out.
+func errorText(body []byte) string {
+	var parsed struct{ Error string }
+	text := string(body)
+	if json.Unmarshal(body, &parsed) == nil && parsed.Error != "" {
+		text = parsed.Error
+	}
+	if text = strings.Join(strings.Fields(text), " "); strings.HasPrefix(text, "<") {
+		return "" // a page of a proxy
+	}
+	const endLength = 250
+	if len(text) > 2*endLength {
+		text = text[:endLength] + " … " + text[len(text)-endLength:]
+	}
+	return strings.Map(func(r rune) rune {
+		if !strconv.IsPrint(r) {
+			return '?'
+		}
+		return r
+	}, text)
+}
+
+// explain adds the endpoint and the remedy to an error.
+func (c *client) explain(err error) error {
+	var refused *statusError
+	var failed *url.Error
+	var unknown x509.UnknownAuthorityError
+	switch {
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.As(err, &unknown):
+		return fmt.Errorf("%s has a certificate of an unknown CA: name it under tls_config, in a file for %s", c.name, c.ConfigFlag)
+	case errors.As(err, &failed):
+		return fmt.Errorf("%s is unreachable: %w; check %s", c.name, failed.Err, c.URLFlag)
+	case !errors.As(err, &refused):
+		return fmt.Errorf("%s: %w", c.name, err)
+	case refused.status != http.StatusUnauthorized && refused.status != http.StatusForbidden:
+		return fmt.Errorf("%s responds with %w", c.name, err)
+	case c.ConfigFile != "":
+		return fmt.Errorf("%s does not accept the credentials in %s (%w)", c.name, c.ConfigFile, err)
+	}
+	return fmt.Errorf("%s requires credentials (%w): write basic_auth or authorization into a file, as in Prometheus' "+
+		"configuration, and name it with %s", c.name, err, c.ConfigFlag)
+}
+
+func hasStatus(err error, statuses ...int) bool {
+	var refused *statusError
+	return errors.As(err, &refused) && slices.Contains(statuses, refused.status)
+}
+
+func seconds(ms int64) string { return strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64) }
