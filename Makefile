@@ -39,7 +39,7 @@ SEEDS      ?= 200
 FIRST_SEED ?= $(shell date +%s)000
 
 # Packages that run clusters of real processes.
-ON_BINARY := /test/(system|faults|switchover|fills|site|docs|upgrade)$$
+ON_BINARY := /test/(system|faults|switchover|fills|site|verify|docs|upgrade)$$
 
 .PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release clean
 

@@ -135,6 +135,7 @@ func (p *program) app() *cli.App {
 			sourceCommand(p),
 			destinationCommand(p),
 			deadLetterCommand(p),
+			verifyCommand(p),
 			walCommand(p),
 			configCommand(p),
 			doctorCommand(p),

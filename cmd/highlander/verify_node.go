@@ -1,0 +1,96 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/compare"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/verify"
+)
+
+// namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to
+// do with the path that is to be judged.
+func (c *invocation) namesNode() bool {
+	return slices.ContainsFunc([]string{"url", "admin.socket", "storage.path", "config.file", "destination"}, func(flag string) bool {
+		return c.flagValue(flag) != ""
+	})
+}
+
+// readNode chooses the destination, and returns what the node does to samples on their way there.
+func (r *comparison) readNode() (*verify.Node, error) {
+	doc, err := r.readReplicatedState()
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for i := range doc.Destinations {
+		names = append(names, doc.Destinations[i].Name)
+	}
+	switch r.destination = r.flagValue("destination"); {
+	case len(names) == 0:
+		return nil, errors.New("the node has no destination")
+	case r.destination == "" && len(names) == 1:
+		r.destination = names[0]
+	case !slices.Contains(names, r.destination):
+		return nil, fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(names))
+	}
+	client := r.nodeClient()
+	if r.lacksRules = client.web; r.lacksRules {
+		return verify.DefaultNode(r.destination), nil
+	}
+	var inForce api.ConfigInForce
+	if err := client.get("/v1/config", &inForce); err != nil {
+		return nil, err
+	}
+	return verify.ParseNode(inForce.YAML, r.destination)
+}
+
+// scopeOf asks the node, if there is one, what is on its way. That must come before the storage is read: what is
+// delivered in between is then in the backlog or in the storage.
+func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Scope, error) {
+	scope := verify.Scope{Period: period, Progress: r.progressPrinter(activity)}
+	if r.destination == "" {
+		return scope, nil
+	}
+	doc, err := r.readReplicatedState()
+	now := r.now()
+	scope.Backlog = func(tenant, group string) []compare.Period { return backlogOf(&doc, r.destination, tenant, group, now) }
+	return scope, err
+}
+
+// shardsApart is how far the shards of a source may be from each other in sample time.
+const shardsApart = 30 * time.Second
+
+// backlogOf returns the periods of a group that a destination or a source still has to send.
+func backlogOf(doc *api.Document, destination, tenant, group string, now time.Time) (periods []compare.Period) {
+	since := func(t time.Time) compare.Period {
+		return compare.Period{From: t.Add(-shardsApart).UnixMilli(), To: math.MaxInt64}
+	}
+	d := findDestination(doc, destination)
+	oldest := d.Backlog.OldestSampleAt
+	if oldest.IsZero() {
+		oldest = now.Add(-time.Duration(d.Backlog.OldestSeconds * float64(time.Second)))
+	}
+	if d.Backlog.Samples > 0 {
+		periods = append(periods, since(oldest))
+	}
+	if o := d.Overtaken; o != nil {
+		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(shardsApart.Milliseconds()))
+	}
+	for i := range doc.Groups {
+		g := &doc.Groups[i]
+		isSending := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return !s.IsSilent(now) })
+		if g.Tenant == tenant && g.Name == group && isSending && !g.NewestSampleAt.IsZero() {
+			periods = append(periods, compare.Period{From: g.NewestSampleAt.UnixMilli(), To: math.MaxInt64})
+			if now.Sub(g.NewestSampleAt) > shardsApart { // it is catching up
+				periods = append(periods, since(g.NewestSampleAt))
+			}
+		}
+	}
+	return periods
+}

@@ -1,0 +1,232 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/compare"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/verify"
+	"github.com/highlander-io/highlander/config"
+)
+
+// kindTexts has the words for each kind: the name of a fault, or what the samples of a difference are.
+var kindTexts = map[compare.Kind]string{
+	compare.Missing:    "missing",
+	compare.Waiting:    "in the backlog",
+	compare.Absent:     "never stored",
+	compare.Twice:      "stored twice",
+	compare.FalseReset: "false reset",
+
+	compare.StandbyRules:  "of a standby's alerts and rules",
+	compare.StandbySeries: "of series that only a standby had",
+	compare.Renamed:       "of targets that a standby labels differently",
+	compare.Buckets:       "of buckets that the servers name differently",
+	compare.FailedScrape:  "of a standby's failed scrapes",
+	compare.TargetEdge:    "from just when a target began, ended or failed",
+	compare.OtherValues:   "of targets whose counters differ between the servers",
+	compare.Repeated:      "that the storage shows more than once, with one time and value",
+}
+
+// say prints a paragraph, in which names from the network may stand.
+func (c *invocation) say(format string, args ...any) {
+	c.out.printWrapped("", "", escapeUnprintable(fmt.Sprintf(format, args...)))
+}
+
+func (r *comparison) printReport(report *verify.Report) {
+	for _, g := range report.Groups {
+		r.say("Compared %s with %s, from %s to %s UTC.", report.Storage, describeServers(g), timeText(report.From), timeText(report.To))
+		r.say("%s", r.describeChecked(report, g))
+		for _, note := range r.notesOn(g) {
+			r.say("%s", note)
+		}
+		if len(g.Differences) > 0 {
+			fmt.Fprintln(r.out, "\nDifferences that are no fault, and are never refilled:")
+		}
+		for _, d := range g.Differences {
+			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
+			r.out.printWrapped("", "- ", escapeUnprintable(line))
+		}
+		if len(g.Findings) > 0 {
+			fmt.Fprintln(r.out)
+			r.printFindings(g.Findings)
+		}
+		fmt.Fprintln(r.out)
+	}
+}
+
+func describeServers(g *verify.GroupReport) string {
+	var names []string
+	if g.Name != config.Default().Sources.DefaultGroup {
+		names = append(names, "group "+text.Name(g.Name))
+	}
+	if g.Tenant != "" {
+		names = append(names, "tenant "+text.Name(g.Tenant))
+	}
+	if len(names) == 0 {
+		return text.List(g.Servers)
+	}
+	return fmt.Sprintf("%s (%s)", text.List(g.Servers), strings.Join(names, ", "))
+}
+
+func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupReport) (sentences string) {
+	checked := g.Checked
+	others := fmt.Sprintf("%s of %s", text.Count(checked.OtherSamples, "sample"), text.Count(checked.Instances, "instance"))
+	ups := fmt.Sprintf("Checked every up of %s (%s)", text.Count(checked.Targets, "target"), text.Count(checked.UpSamples, "sample"))
+	if checked.Targets == 0 {
+		ups = "Checked no up, because none is sent"
+	}
+	switch {
+	case r.IsSet("match"):
+		sentences = fmt.Sprintf("Checked all series that match: %s.", others)
+	case checked.IsEverySeries:
+		sentences = fmt.Sprintf("%s, and all other series: %s.", ups, others)
+	default:
+		sentences = fmt.Sprintf("%s, and a sample of the other series: %s. --match checks all that match.", ups, others)
+	}
+	const unremarkable = 5 * time.Minute
+	if !checked.From.IsZero() && (checked.From.Sub(report.From) > unremarkable || report.To.Sub(checked.To) > unremarkable) {
+		sentences += fmt.Sprintf(" The servers have scrapes only from %s to %s.", timeText(checked.From), timeText(checked.To))
+	}
+	return sentences
+}
+
+func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
+	add := func(names []string, format string) {
+		if len(names) > 0 {
+			notes = append(notes, fmt.Sprintf(format, text.Names(names)))
+		}
+	}
+	add(g.EmptyServers, "No scrape of this period is on %s.")
+	add(g.AddedLabels, "The storage adds labels of its own, which were ignored: %s.")
+	add(g.DifferingLabels, "The servers differ in external labels that are not removed: %s. If one names the replica, "+
+		"add --replica-label.")
+	add(g.ReadingServers, "There is a remote_read in %s. Samples that come from this storage that way prove nothing.")
+	if r.lacksRules {
+		notes = append(notes, "The web port does not show the node's relabelling and replica labels. To apply them, run this on a node.")
+	}
+	return notes
+}
+
+func (r *comparison) printFindings(findings []verify.Finding) {
+	t := newTable("FINDING", "BEGINS (UTC)", "LASTS", "SAMPLES", "INSTANCES", "JOBS", "SERIES")
+	for _, f := range findings {
+		jobs := make([]string, len(f.Jobs))
+		for i, job := range f.Jobs {
+			jobs[i] = cmp.Or(job, "(none)")
+		}
+		const jobsWidth = 22
+		shown := len(jobs)
+		for !r.out.wide && shown > 1 && len(strings.Join(jobs[:shown], " ")) > jobsWidth {
+			shown--
+		}
+		jobsText := strings.Join(jobs[:shown], " ")
+		if shown < len(jobs) {
+			jobsText += fmt.Sprintf(" +%d", len(jobs)-shown)
+		}
+		series := metricOf(f.Example)
+		if r.out.wide {
+			series = f.Example
+		}
+		t.addRow(kindTexts[f.Kind], f.From.Format("Jan 02 15:04:05"), text.Duration(max(f.To.Sub(f.From), time.Second)),
+			text.Number(f.Samples), text.Number(f.Instances), jobsText, series)
+	}
+	r.out.printTable(t)
+}
+
+func metricOf(series string) string {
+	_, rest, _ := strings.Cut(series, `__name__="`)
+	name, _, _ := strings.Cut(rest, `"`)
+	return name
+}
+
+func shortSeries(f verify.Finding) string {
+	if len(f.Jobs) != 1 || f.Jobs[0] == "" {
+		return metricOf(f.Example)
+	}
+	return fmt.Sprintf("%s{job=%q}", metricOf(f.Example), f.Jobs[0])
+}
+
+// printAdvice ends the output with what the findings mean, and what to do.
+func (r *comparison) printAdvice(report *verify.Report, refill string) {
+	if report.Result == verify.Complete {
+		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete."))
+		return
+	}
+	has := func(kind compare.Kind) bool {
+		_, found := report.Span(kind)
+		return found
+	}
+	if has(compare.Waiting) {
+		r.say("What is in the backlog arrives by itself; `highlander status` shows how far it has got.")
+	}
+	if has(compare.Twice) {
+		r.say("Samples are stored twice where two servers, or two paths, wrote the same series. Sums over time count them twice.")
+	}
+	if has(compare.FalseReset) {
+		r.say("At a false reset, rate() shows a spike. Usually two servers wrote the series in turn, or their clocks differ.")
+	}
+	if has(compare.Absent) {
+		r.say("%s", r.explainAbsent(report))
+	}
+	if refill != "" {
+		r.say("The storage is not complete. To send what is missing, run this on a node:")
+		fmt.Fprintf(r.out, "    %s\n", refill)
+	}
+}
+
+func (r *comparison) explainAbsent(report *verify.Report) string {
+	sentences := "The storage has scrapes without the series that are never stored, so the rules seem to have changed since. " +
+		"refill sends nothing for them. If the storage has refused or lost them instead, give it --rules-unchanged."
+	if i := slices.IndexFunc(report.Groups, func(g *verify.GroupReport) bool { return g.StoredInstead != "" }); i >= 0 {
+		sentences += fmt.Sprintf(" Some are there under other labels, such as %s.", report.Groups[i].StoredInstead)
+	}
+	if r.destination == "" {
+		sentences += " If a node drops them, name it with --storage.path."
+	}
+	return sentences
+}
+
+// refillCommandFor returns the command that sends what a report has as missing, or an empty text.
+func (c *invocation) refillCommandFor(report *verify.Report) string {
+	span, isMissing := report.Span(compare.Missing)
+	if !isMissing {
+		return ""
+	}
+	words := []string{"highlander", "refill"}
+	add := func(flag, value string) { words = append(words, "--"+flag, text.ShellWord(value)) }
+	for _, server := range c.StringSlice("prometheus") {
+		add("prometheus", withoutSecrets(server))
+	}
+	add("query-url", withoutSecrets(c.String("query-url")))
+	span = span.Widen(verify.RefillMargin)
+	add("since", time.UnixMilli(max(span.From, report.From.UnixMilli())).UTC().Format(time.RFC3339))
+	add("until", time.UnixMilli(min(span.To, report.To.UnixMilli()+999)).UTC().Format(time.RFC3339))
+	for _, flag := range []string{"match", "replica-label"} {
+		for _, value := range c.StringSlice(flag) {
+			add(flag, value)
+		}
+	}
+	for _, flag := range []string{
+		"remote-write", "tenant", "destination", "prometheus.http-config", "query.http-config", "config.file", "storage.path", "admin.socket",
+	} {
+		if c.IsSet(flag) {
+			add(flag, c.String(flag))
+		}
+	}
+	if c.Bool(config.ExpandEnvFlag) {
+		words = append(words, "--"+config.ExpandEnvFlag)
+	}
+	return strings.Join(words, " ")
+}
+
+// withoutSecrets is config.RedactURL for an address that may lack its scheme.
+func withoutSecrets(address string) string {
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	return config.RedactURL(address)
+}

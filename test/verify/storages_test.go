@@ -1,0 +1,121 @@
+package verify
+
+import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// storage is a real one, with an out-of-order window of two hours.
+type storage struct {
+	write, query  string
+	hasHistograms bool
+}
+
+// forEachStorage runs a test for each storage that this machine has.
+func forEachStorage(t *testing.T, test func(*testing.T, storage)) {
+	starts := map[string]func(*testing.T) storage{"prometheus": startPrometheusStorage, "victoria-metrics": startVictoriaMetrics}
+	if os.Getenv("HIGHLANDER_VERIFY_CORTEX") != "" {
+		starts["cortex"] = startCortex
+	}
+	if os.Getenv("HIGHLANDER_VERIFY_THANOS") != "" {
+		starts["thanos"] = startThanos
+	}
+	for name, start := range starts {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, start(t))
+		})
+	}
+}
+
+func startPrometheusStorage(t *testing.T) storage {
+	p := startServer(t, "storage", "", harness.Map{"storage": harness.Map{"tsdb": harness.Map{"out_of_order_time_window": "2h"}}})
+	return storage{write: p.url + "/api/v1/write", query: p.url} // 2.42 takes no native histogram out of order
+}
+
+func startVictoriaMetrics(t *testing.T) storage {
+	vm := harness.StartVictoriaMetrics(t)
+	return storage{write: vm.WriteURL(), query: "http://" + vm.Web}
+}
+
+func startCortex(t *testing.T) storage {
+	home, port := t.TempDir(), harness.FreePort()
+	ring := harness.Map{"kvstore": harness.Map{"store": "inmemory"}, "replication_factor": 1}
+	file := writeJSON(t, home, "cortex.yml", harness.Map{
+		"target": "distributor,ingester,querier",
+		"server": harness.Map{
+			"http_listen_address": "127.0.0.1", "http_listen_port": port,
+			"grpc_listen_address": "127.0.0.1", "grpc_listen_port": harness.FreePort(),
+		},
+		"ingester": harness.Map{"lifecycler": harness.Map{
+			"address": "127.0.0.1", "ring": ring, "min_ready_duration": "0s", "final_sleep": "0s",
+		}},
+		"store_gateway": harness.Map{"sharding_enabled": true, "sharding_ring": ring},
+		"limits":        harness.Map{"out_of_order_time_window": "2h", "enable_native_histograms": true},
+		"blocks_storage": harness.Map{
+			"backend": "filesystem", "filesystem": harness.Map{"dir": home + "/blocks"},
+			"tsdb": harness.Map{"dir": home + "/tsdb"}, "bucket_store": harness.Map{"sync_dir": home + "/sync"},
+		},
+		"querier": harness.Map{"active_query_tracker_dir": home + "/queries"},
+	})
+	url := "http://127.0.0.1:" + strconv.Itoa(port)
+	harness.StartServer(t, "cortex", url+"/ready", nil, os.Getenv("HIGHLANDER_VERIFY_CORTEX"), "-config.file="+file)
+	return storage{url + "/api/v1/push", url + "/prometheus", true}
+}
+
+func startThanos(t *testing.T) storage {
+	address := func() string { return harness.Address(harness.FreePort()) }
+	program, web, store, write, query := os.Getenv("HIGHLANDER_VERIFY_THANOS"), address(), address(), address(), address()
+	harness.StartServer(t, "thanos-receive", "http://"+web+"/-/ready", nil, program, "receive", "--http-address="+web,
+		"--grpc-address="+store, "--remote-write.address="+write, "--receive.capnproto-address="+address(),
+		"--tsdb.path="+t.TempDir(), `--label=receive="one"`, "--tsdb.out-of-order.time-window=2h")
+	harness.StartServer(t, "thanos-query", "http://"+query+"/-/ready", nil, program, "query", "--http-address="+query,
+		"--grpc-address="+address(), "--endpoint="+store)
+	return storage{"http://" + write + "/api/v1/receive", "http://" + query, true}
+}
+
+// server is a Prometheus that also takes remote write, so that a test can give it a past.
+type server struct {
+	t               *testing.T
+	name, home, url string
+	command         []string
+	process         *harness.Process
+}
+
+// startServer starts Debian's Prometheus, unless program names another one.
+func startServer(t *testing.T, name, program string, config harness.Map, args ...string) *server {
+	web := harness.Address(harness.FreePort())
+	s := &server{t: t, name: name, home: t.TempDir(), url: "http://" + web}
+	s.command = append([]string{
+		cmp.Or(program, harness.Debian(t, "prometheus", "prometheus")), "--config.file=" + writeJSON(t, s.home, "prometheus.yml", config),
+		"--storage.tsdb.path=" + filepath.Join(s.home, "data"), "--web.listen-address=" + web, "--web.enable-lifecycle",
+		"--web.enable-remote-write-receiver", "--enable-feature=native-histograms", "--storage.remote.flush-deadline=1s",
+	}, args...)
+	s.start()
+	return s
+}
+
+func (s *server) start() {
+	s.process = harness.StartServer(s.t, s.name, s.url+"/-/ready", nil, s.command[0], s.command[1:]...)
+}
+
+func (s *server) reload(config harness.Map) {
+	writeJSON(s.t, s.home, "prometheus.yml", config)
+	post(s.t, s.url+"/-/reload", nil)
+}
+
+// writeJSON writes a configuration file, and returns its path. JSON is YAML too.
+func writeJSON(t *testing.T, dir, name string, content harness.Map) string {
+	file := filepath.Join(dir, name)
+	expect.NoError(t, os.WriteFile(file, expect.Value(json.Marshal(content)), 0o600))
+	return file
+}
