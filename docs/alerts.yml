@@ -1,6 +1,6 @@
-# Alerting rules for Prometheus. They take all series of one `job` for one cluster: scrape each cluster of highlander under
-# a job of its own, with "highlander" in its name. docs/alerts_test.yml shows for each rule when it fires and when it does not:
-# `promtool test rules docs/alerts_test.yml`.
+# Alerting rules for Prometheus. The nodes of one cluster of highlander are the targets with the same `job`, `namespace` and
+# `cluster`, and every alert keeps these labels. Only `job` is needed, with "highlander" in its name. docs/alerts_test.yml shows
+# for each rule when it fires and when it does not: `promtool test rules docs/alerts_test.yml`.
 #
 # critical: writes are rejected, or data is lost or soon will be. Everything else can wait until morning. Nothing fires for what
 # an operator did on purpose: skip, purge, pause, holding the feature level, or taking a destination out of the
@@ -10,7 +10,7 @@ groups:
     rules:
       # highlander finds its problems itself, and every node shows the same ones. One alert for each kind.
       - alert: HighlanderCriticalProblem
-        expr: max by (job, kind, severity) (highlander_problem{severity="critical"}) > 0
+        expr: max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="critical"}) > 0
         for: 2m
         annotations: &problem
           summary: "highlander has a problem: {{ $labels.kind }}"
@@ -19,10 +19,10 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
         expr: |
-          max by (job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_unconfigured|feature_level_held"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_unconfigured|feature_level_held"}) > 0
           or (
-            max by (job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
-            and on (job) (
+            max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
+            and on (cluster, namespace, job) (
               delta(highlander_destination_backlog_bytes[10m]) > 0
               unless increase(highlander_destination_samples_delivered_total[10m]) > 0
             )
@@ -32,7 +32,7 @@ groups:
 
       # What highlander cannot say itself.
       - alert: HighlanderDown
-        expr: max by (job) (up{job=~".*highlander.*"}) == 0
+        expr: max by (cluster, namespace, job) (up{job=~".*highlander.*"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -41,12 +41,26 @@ groups:
             Nobody takes writes. The sources keep their samples for about two hours. Start the nodes; if they run, fix the way to
             them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
+      - alert: HighlanderAbsent
+        # Pods that are gone have no `up`. A cluster is remembered for a day; without any, the alert has no labels to keep. The
+        # Helm chart knows its pods, and replaces this expression.
+        expr: |
+          max by (cluster, namespace, job) (last_over_time(highlander_build_info[1d])) unless on (cluster, namespace, job) up
+          or (absent(up{job=~".*highlander.*"}) and absent_over_time(highlander_build_info[1d]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Prometheus finds no node of {{ or $labels.job "highlander" }}'
+          description: >-
+            All pods are gone or cannot be scheduled, or the scrape configuration does not select them. If the cluster was removed
+            on purpose, silence this alert for a day.
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderWritesRejected
         # Standbys get a 503 as well when there is no room for their samples; they are no reason to wake anybody.
         expr: |
-          sum by (job) (rate(highlander_ingest_request_duration_seconds_count{code="503"}[5m]))
-            - sum by (job) (rate(highlander_standby_buffer_full_total[5m]))
-            > 0.05 * sum by (job) (rate(highlander_ingest_request_duration_seconds_count[5m]))
+          sum by (cluster, namespace, job) (rate(highlander_ingest_request_duration_seconds_count{code="503"}[5m]))
+            - sum by (cluster, namespace, job) (rate(highlander_standby_buffer_full_total[5m]))
+            > 0.05 * sum by (cluster, namespace, job) (rate(highlander_ingest_request_duration_seconds_count[5m]))
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -59,11 +73,11 @@ groups:
         # The first rejection for a reason makes a series that begins above 0, which is no increase of it. It is new where the
         # node was scraped before.
         expr: |
-          sum by (job, tenant, group, reason) (max without (instance) (
+          max by (cluster, namespace, job, tenant, group, reason) (
             increase(highlander_group_samples_rejected_total[15m]) > 0
               or (highlander_group_samples_rejected_total unless highlander_group_samples_rejected_total offset 15m)
-                and on (job, instance) highlander_raft_leader offset 15m
-          ))
+                and ignoring (tenant, group, reason) highlander_raft_leader offset 15m
+          )
         labels: {severity: warning}
         annotations:
           summary: "group {{ $labels.group }} sends samples that are rejected: {{ $labels.reason }}"
@@ -75,11 +89,11 @@ groups:
         # As above. relabel, disabled, skipped and purged are an operator's wish. out_of_order and duplicate are samples that a storage got
         # twice, as after a change of leader.
         expr: |
-          sum by (job, destination, reason) (max without (instance) (
+          max by (cluster, namespace, job, destination, reason) (
             increase(highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}[15m]) > 0
               or (highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"} unless highlander_destination_samples_dropped_total offset 15m)
-                and on (job, instance) highlander_raft_leader offset 15m
-          ))
+                and ignoring (destination, reason) highlander_raft_leader offset 15m
+          )
         labels: {severity: warning}
         annotations:
           summary: "samples for destination {{ $labels.destination }} were dropped: {{ $labels.reason }}"
@@ -93,8 +107,8 @@ groups:
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-dropped
       - alert: HighlanderNodeBehind
         expr: |
-          highlander_raft_applied_index < on (job) group_left ()
-            max by (job) (highlander_raft_applied_index offset 5m and on (job, instance) highlander_raft_leader offset 5m == 1)
+          highlander_raft_applied_index < on (cluster, namespace, job) group_left ()
+            max by (cluster, namespace, job) (highlander_raft_applied_index offset 5m and highlander_raft_leader offset 5m == 1)
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -36,6 +36,7 @@ tests:
   - name: "problems that stay, on one node and on all"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="no_majority",severity="critical"}', values: '0x10 1x1 0x10 1x40'}
       - {series: 'highlander_problem{job="highlander",instance="n2",kind="no_majority",severity="critical"}', values: '0x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="node_down",severity="warning"}', values: '0x10 1x5 0x10 1x35'}
@@ -65,6 +66,7 @@ tests:
   - name: "what an operator does on purpose"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_unconfigured",severity="warning"}', values: '0x10 1x50'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="feature_level_held",severity="warning"}', values: '1x60'}
@@ -85,6 +87,7 @@ tests:
   - name: "a removed destination whose backlog fills the disk, until it is forgotten"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_unconfigured",severity="warning"}', values: '0x10 1x30 0x20'}
       - {series: 'highlander_destination_backlog_bytes{job="highlander",instance="n1",destination="old"}', values: '0x10 0+1000x30 stale'}
       - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="old"}', values: '0+100x10 1000x30 stale'}
@@ -114,9 +117,42 @@ tests:
         exp_samples:
           - {labels: '{alertname="HighlanderDown"}', value: 1}
 
+  - name: "all pods of one cluster are replaced, and later gone"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",namespace="a",instance="old"}', values: '1x10 stale'}
+      - {series: 'highlander_build_info{job="highlander",namespace="a",instance="old"}', values: '1x10 stale'}
+      - {series: 'up{job="highlander",namespace="a",instance="new"}', values: '_x13 1x17 stale'}
+      - {series: 'highlander_build_info{job="highlander",namespace="a",instance="new"}', values: '_x13 1x17 stale'}
+      - {series: 'up{job="highlander",namespace="b",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_build_info{job="highlander",namespace="b",instance="n1"}', values: '1x300'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HighlanderAbsent",namespace="a"}', value: 1}
+      - expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 300m
+        exp_samples:
+          - {labels: '{alertname="HighlanderAbsent",namespace="a"}', value: 1}
+
+  - name: "no node was ever found"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="node",instance="n1"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HighlanderAbsent"}', value: 1}
+
   - name: "only standbys are turned away"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="204"}', values: '0+600x60'}
       - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="503"}', values: '0+600x60'}
       - {series: 'highlander_standby_buffer_full_total{job="highlander",instance="n1"}', values: '0+600x60'}
@@ -128,6 +164,7 @@ tests:
   - name: "the first refused and the first dropped sample, each of which makes its series"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_group_samples_rejected_total{job="highlander",instance="n1",tenant="",group="g",reason="invalid_utf8"}', values: '_x19 1x40'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="full"}', values: '_x19 550x40'}
@@ -147,6 +184,7 @@ tests:
   - name: "what was refused and dropped before Prometheus scraped is not new"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '_x19 1x40'}
       - {series: 'highlander_group_samples_rejected_total{job="highlander",instance="n1",tenant="",group="g",reason="invalid_utf8"}', values: '_x19 1x40'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="full"}', values: '_x19 550x40'}
@@ -161,6 +199,7 @@ tests:
   - name: "writes are refused during a change of leader, then for long"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="204"}', values: '0+600x20 12000x30'}
       - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="503"}', values: '0x10 60x10 60+600x30'}
       - {series: 'highlander_standby_buffer_full_total{job="highlander",instance="n1"}', values: '0x60'}
@@ -179,6 +218,7 @@ tests:
   - name: "a node stays behind"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_applied_index{job="highlander",instance="n1"}', values: '0+500x60'}
       - {series: 'highlander_raft_applied_index{job="highlander",instance="n2"}', values: '0+500x10 5000+100x50'}
@@ -194,6 +234,7 @@ tests:
   - name: "an idle cluster is not behind"
     interval: 1m
     input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_applied_index{job="highlander",instance="n1"}', values: '700x60'}
       - {series: 'highlander_raft_applied_index{job="highlander",instance="n2"}', values: '700x60'}

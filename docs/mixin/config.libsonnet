@@ -1,7 +1,7 @@
 {
   _config+:: {
-    // The job under which Prometheus scrapes the nodes. Several clusters have a job each; the dashboard lets one choose.
-    highlanderSelector: 'job=~"$job"',
+    // Selects the nodes of one cluster by the dashboard's variables. Where a label does not exist, its variable is empty.
+    highlanderSelector: 'job=~"$job", cluster=~"$cluster", namespace=~"$namespace"',
 
     dashboardNamePrefix: 'highlander',
     dashboardTags: ['highlander'],

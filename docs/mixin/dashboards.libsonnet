@@ -2,7 +2,7 @@
 local legend = { showLegend: true, displayMode: 'list', placement: 'bottom', calcs: [] };
 local datasource = { type: 'prometheus', uid: '${datasource}' };
 
-// target is a query with its legend. $S in the query stands for the selector of the job.
+// target is a query with its legend. $S in the query stands for the selector of the cluster.
 local target(config, expr, legend='', extra={}) = {
   datasource: datasource,
   expr: std.strReplace(expr, '$S', config.highlanderSelector),
@@ -33,9 +33,15 @@ local graph(title, targets, unit='short', width=12, height=8, empty=null, descri
     options: { legend: legend, tooltip: { mode: 'multi', sort: 'desc' } },
   };
 
-local stat(title, targets, unit='short', width=4, steps=[{ color: 'green', value: null }], empty=null, description=null) =
-  panel('stat', title, targets, unit, width, 4, empty, description) {
-    fieldConfig+: { defaults+: { color: { mode: 'thresholds' }, thresholds: { mode: 'absolute', steps: steps } } },
+// stat shows the present value. With a range query, Grafana would go on showing the last value of nodes that are dead. Its
+// query must have a result while all is well, because none is shown in red, as the text missing.
+local stat(title, targets, unit='short', width=4, steps=[{ color: 'green', value: null }], missing='no node responds', mappings=[]) =
+  panel('stat', title, [t { instant: true, range: false } for t in targets], unit, width, 4) {
+    fieldConfig+: { defaults+: {
+      color: { mode: 'thresholds' },
+      thresholds: { mode: 'absolute', steps: steps },
+      mappings: mappings + [{ type: 'special', options: { match: 'null', result: { text: missing, color: 'red' } } }],
+    } },
     options: {
       colorMode: 'value',
       graphMode: 'none',
@@ -79,11 +85,42 @@ local layout(panels) = std.foldl(
 
 local variable(name, label, type, query, extra={}) = { name: name, label: label, type: type, query: query } + extra;
 
+local labelVariable(name, label, selector) =
+  variable(name, label, 'query', 'label_values(highlander_build_info%s, %s)' % [selector, name], { datasource: datasource, refresh: 2, sort: 1 });
+
+// once takes one node's value of a metric that is the same on all nodes. It names the labels to keep, because nodes can
+// differ in any others, such as pod.
+local once(labels, expr) = 'max by (cluster, namespace, job, %s) (%s)' % [labels, expr];
+
+// rateOnce is the rate of a counter that is the same on all nodes.
+local rateOnce(labels, metric) = once(labels, 'rate(%s{$S}[$__rate_interval])' % metric);
+
+// A counter with the label reason begins with its first event, which rate() and increase() do not see. So a series that is
+// new on a node which was scraped before counts with its whole value.
+local newSeries(metric) = '(%s{$S} unless %s{$S} offset $__rate_interval)' % [metric, metric];
+local nodeBefore = 'highlander_raft_leader{$S} offset $__rate_interval';
+
+local increaseByReason(labels, metric) = once(
+  labels + ', reason',
+  '%s and ignoring (%s, reason) %s or increase(%s{$S}[$__rate_interval])' % [newSeries(metric), labels, nodeBefore, metric]
+);
+
+local rateByReason(labels, metric) = once(
+  labels + ', reason',
+  '%s / ignoring (%s, reason) group_left () (timestamp(highlander_raft_leader{$S}) - timestamp(%s)) or rate(%s{$S}[$__rate_interval])'
+  % [newSeries(metric), labels, nodeBefore, metric]
+);
+
+// orZero is 0 where a node responds and expr has no result, as before the first write.
+local orZero(expr) = '%s or 0 * max(highlander_build_info{$S})' % expr;
+
+// never stands for +Inf seconds, which a value mapping cannot name.
+local never = 1e9;
+
 {
   grafanaDashboards+:: {
     local config = $._config,
     local q(expr, legend='', extra={}) = target(config, expr, legend, extra),
-    local replicated(function_, metric) = 'max without (instance) (%s(%s{$S}[$__rate_interval]))' % [function_, metric],
 
     'highlander.json': {
       uid: 'highlander',
@@ -99,27 +136,30 @@ local variable(name, label, type, query, extra={}) = { name: name, label: label,
       annotations: { list: [] },
       templating: { list: [
         variable('datasource', 'Data source', 'datasource', 'prometheus'),
-        variable('job', 'Cluster', 'query', 'label_values(highlander_build_info, job)', { datasource: datasource, refresh: 2, sort: 1 }),
+        labelVariable('job', 'Job', ''),
+        labelVariable('cluster', 'Cluster', '{job=~"$job"}'),
+        labelVariable('namespace', 'Namespace', '{job=~"$job", cluster=~"$cluster"}'),
       ] },
 
       panels: layout([
         row('Now'),
         stat('Problems',
-             [q('sum(max by (job, kind, severity) (highlander_problem{$S}))')],
+             [q('sum(%s)' % once('kind, severity', 'highlander_problem{$S}'))],
              steps=[{ color: 'green', value: null }, { color: 'orange', value: 1 }]),
-        stat('Samples waiting', [q('sum(max by (job, destination) (highlander_destination_backlog_samples{$S}))')]),
+        stat('Samples waiting', [q(orZero('sum(%s)' % once('destination', 'highlander_destination_backlog_samples{$S}')))]),
         stat('Disk full in',
-             [q('min(highlander_storage_time_to_full_seconds{$S} < Inf)')],
+             [q('clamp_max(min(highlander_storage_time_to_full_seconds{$S}), %d)' % never)],
              unit='s',
              steps=[{ color: 'red', value: null }, { color: 'orange', value: 6 * 3600 }, { color: 'green', value: 48 * 3600 }],
-             empty='no backlog grows'),
-        stat('Samples in', [q('sum(%s)' % replicated('rate', 'highlander_group_samples_accepted_total'))], unit='cps'),
-        stat('Groups', [q('count(count by (job, tenant, group) (highlander_source_current{$S}))')]),
+             mappings=[{ type: 'value', options: { ['%d' % never]: { text: 'no backlog grows', color: 'green' } } }]),
+        stat('Samples in', [q(orZero('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_accepted_total')))], unit='cps'),
+        stat('Groups', [q(orZero('count(%s)' % once('tenant, group', 'highlander_source_current{$S}')))]),
         stat('Nodes that may still fail',
              [q('max(highlander_cluster_failures_tolerated{$S})')],
-             steps=[{ color: 'red', value: null }, { color: 'orange', value: 0 }, { color: 'green', value: 1 }]),
+             steps=[{ color: 'red', value: null }, { color: 'orange', value: 0 }, { color: 'green', value: 1 }],
+             missing='no leader'),
         timeline('Problems over time',
-                 [q('max by (kind) (highlander_problem{$S}) > 0', '{{kind}}')],
+                 [q('max by (kind) (highlander_problem{$S} > bool 0) > 0', '{{kind}}')],
                  [['1', 'yes', 'orange']],
                  height=6,
                  empty='no problems',
@@ -129,11 +169,11 @@ local variable(name, label, type, query, extra={}) = { name: name, label: label,
         timeline('Who is current',
                  [q('max by (tenant, group, source) (highlander_source_current{$S})', '{{tenant}} {{group}} {{source}}')],
                  [['0', 'standby', 'text'], ['1', 'current', 'blue']]),
-        graph('Samples accepted, by group', [q('topk(20, sum by (tenant, group) (%s))' % replicated('rate', 'highlander_group_samples_accepted_total'),
+        graph('Samples accepted, by group', [q('topk(20, sum by (tenant, group) (%s))' % rateOnce('tenant, group', 'highlander_group_samples_accepted_total'),
                                                '{{tenant}} {{group}}')], unit='cps', stack=true),
-        graph('Switchovers, by reason', [q('sum by (group, reason) (%s)' % replicated('increase', 'highlander_group_switchovers_total'), '{{group}}: {{reason}}')]),
+        graph('Switchovers, by reason', [q('sum by (group, reason) (%s)' % increaseByReason('tenant, group', 'highlander_group_switchovers_total'), '{{group}}: {{reason}}')]),
         graph('Samples filled, by source',
-              [q('topk(20, sum by (tenant, group, source) (%s)) > 0' % replicated('rate', 'highlander_source_samples_filled_total'),
+              [q('topk(20, sum by (tenant, group, source) (%s)) > 0' % rateOnce('tenant, group, source', 'highlander_source_samples_filled_total'),
                  '{{tenant}} {{group}} {{source}}')],
               unit='cps',
               empty='none was filled',
@@ -141,7 +181,7 @@ local variable(name, label, type, query, extra={}) = { name: name, label: label,
         graph('Scrapes that no source had',
               [q('sum(increase(highlander_fill_missed_scrapes_total{$S}[$__rate_interval]))', 'scrapes')]),
         graph('Samples rejected, by reason',
-              [q('sum by (group, reason) (%s)' % replicated('rate', 'highlander_group_samples_rejected_total'), '{{group}}: {{reason}}')],
+              [q('sum by (group, reason) (%s)' % rateByReason('tenant, group', 'highlander_group_samples_rejected_total'), '{{group}}: {{reason}}')],
               unit='cps',
               empty='none was rejected'),
         graph('Age of the newest sample', [q('time() - max by (tenant, group, source) (highlander_source_newest_sample_timestamp_seconds{$S} > 0)',
@@ -150,8 +190,8 @@ local variable(name, label, type, query, extra={}) = { name: name, label: label,
         row('Destinations'),
         graph('Samples in the backlog', [q('max by (destination) (highlander_destination_backlog_samples{$S})', '{{destination}}')]),
         graph('Age of the backlog', [q('max by (destination) (highlander_destination_backlog_age_seconds{$S})', '{{destination}}')], unit='s'),
-        graph('Samples delivered', [q('sum by (destination) (%s)' % replicated('rate', 'highlander_destination_samples_delivered_total'), '{{destination}}')], unit='cps'),
-        graph('Samples dropped, by reason', [q('sum by (destination, reason) (%s)' % replicated('rate', 'highlander_destination_samples_dropped_total'),
+        graph('Samples delivered', [q('sum by (destination) (%s)' % rateOnce('destination', 'highlander_destination_samples_delivered_total'), '{{destination}}')], unit='cps'),
+        graph('Samples dropped, by reason', [q('sum by (destination, reason) (%s)' % rateByReason('destination', 'highlander_destination_samples_dropped_total'),
                                                '{{destination}}: {{reason}}')], unit='cps', empty='none was dropped'),
         graph('Refused series', [q('max by (destination, reason) (highlander_destination_refused_series{$S})', '{{destination}}: {{reason}}')]),
         graph('Dead letters, in samples', [q('max by (destination) (highlander_destination_dead_letter_samples{$S})', '{{destination}}')]),

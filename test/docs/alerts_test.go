@@ -42,7 +42,7 @@ var (
 	metricRow = regexp.MustCompile("(?m)^\\| `(highlander_[a-z_]+)` \\| ([a-z]+) \\|([^|]*)\\|")
 	selector  = regexp.MustCompile(`(highlander_[a-z_]+)(\{[^}]*\})?`)
 	matchers  = regexp.MustCompile(`([a-z]+) *[=!]`)
-	groupings = regexp.MustCompile(`(?:by|without|on) \(([^)]*)\)`)
+	groupings = regexp.MustCompile(`(?:by|without|on|ignoring) \(([^)]*)\)`)
 )
 
 // The alerting rules pass their tests in docs/alerts_test.yml, and each alert has one. Every metric and label in the rules is also in
@@ -54,7 +54,7 @@ func TestEveryAlertHasATest(t *testing.T) {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
 		}
 	}
-	const everywhere = "`job`, `instance`"
+	const everywhere = "`cluster`, `namespace`, `job`, `instance`"
 	labels := map[string]string{} // by metric, its labels as on the page
 	for _, row := range metricRow.FindAllStringSubmatch(readPage(t, "docs/metrics.md"), -1) {
 		labels[row[1]] = row[3] + everywhere

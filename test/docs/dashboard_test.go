@@ -65,8 +65,11 @@ func TestMixinHasTheSameAlerts(t *testing.T) {
 
 // panel holds the fields of a dashboard panel that concern its queries.
 type panel struct {
-	Title       string
-	Targets     []struct{ Expr string }
+	Title, Type string
+	Targets     []struct {
+		Expr    string
+		Instant bool
+	}
 	FieldConfig struct {
 		Defaults struct {
 			NoValue string // text for an empty answer; if it is empty, every query must have an answer
@@ -74,14 +77,19 @@ type panel struct {
 	}
 }
 
+func readPanels(t *testing.T) []panel {
+	t.Helper()
+	var board struct{ Panels []panel }
+	expect.NoError(t, json.Unmarshal([]byte(readPage(t, dashboard)), &board))
+	return board.Panels
+}
+
 // checkDashboardQueries requires that Prometheus has an answer to every query of the dashboard. A query may have none if its panel explains
 // what that means.
 func checkDashboardQueries(t *testing.T, prometheus string) {
-	var board struct{ Panels []panel }
-	expect.NoError(t, json.Unmarshal([]byte(readPage(t, dashboard)), &board))
-	variables := strings.NewReplacer("$job", "highlander", "$__rate_interval", "10s")
+	variables := strings.NewReplacer("$job", "highlander", "$cluster", "", "$namespace", "", "$__rate_interval", "10s")
 	queries, empty := 0, 0
-	for _, panel := range board.Panels {
+	for _, panel := range readPanels(t) {
 		for _, target := range panel.Targets {
 			query := variables.Replace(target.Expr)
 			queries++
