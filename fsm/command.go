@@ -29,6 +29,8 @@ const (
 	KindHistory       Kind = 15 // outages of a destination, and the bytes that were sent to it; Level3
 	KindOvertake      Kind = 16 // a cursor jumps to the end of the log, and a lane takes the backlog; Level3
 	KindTenant        Kind = 17 // a sender names its tenant in another header than the usual one; Level4
+	KindGap           Kind = 18 // gaps are listed, closed or acknowledged; Level5
+	KindGapWatch      Kind = 19 // the rhythm of a group, with its provisional gaps; Level5
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -50,6 +52,8 @@ var commands = []fielded{
 	KindHistory:       (*HistoryOp)(nil),      // delivery_history.go
 	KindOvertake:      (*Overtake)(nil),       // overtake.go
 	KindTenant:        (*TenantOp)(nil),       // tenant.go
+	KindGap:           (*GapOp)(nil),          // gap_op.go
+	KindGapWatch:      (*GapWatch)(nil),       // gap_op.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.
@@ -97,7 +101,7 @@ func PeekKind(entry []byte) (Kind, error) {
 		return 0, fmt.Errorf("%w: entry has version %d, this build reads %d", ErrVersion, entry[0], Version)
 	}
 	kind := Kind(entry[1])
-	if kind < KindBatch || int(kind) >= len(commands) {
+	if kind < KindBatch || int(kind) >= len(commands) || commands[kind] == nil {
 		return 0, fmt.Errorf("%w: %d", ErrKind, kind)
 	}
 	return kind, nil

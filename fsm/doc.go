@@ -21,6 +21,12 @@
 //	hold.go       entries that are kept because a destination refused samples as too old
 //	replay.go     the cursor that sends them
 //
+// Three files are about the periods that a group or a destination lacks:
+//
+//	gap.go       one gap, and how it is narrowed
+//	gap_list.go  the bounded list
+//	gap_op.go    its commands, and the provisional gaps of a group
+//
 // # Format
 //
 // An entry is Version, its Kind, and the fields in the order of encodeOrDecode. A snapshot is written by the same functions, see codec.go

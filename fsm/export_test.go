@@ -34,3 +34,11 @@ func (f *FSM) CheckCachedSums() error {
 	}
 	return nil
 }
+
+// GapsMax is the bound of the list of gaps.
+const GapsMax = gapsMax
+
+// TakeLate does what a late batch does to the gaps.
+func (f *FSM) TakeLate(id GroupID, source string, samples uint64, p Period) bool {
+	return f.state.takeLate(id, source, samples, p)
+}

@@ -16,7 +16,8 @@ const Level3 = 3
 const Level4 = 4
 
 // Level5 is the feature level of everything that release 1.3.0 cannot read, or would misread: two headers of a
-// tenant that are joined by a colon.
+// tenant that are joined by a colon, and the list of gaps. Fields of the state are in a snapshot only if codec.level5
+// says so.
 const Level5 = 5
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
@@ -33,6 +34,9 @@ func (c *codec) level3() bool { return c.level >= Level3 }
 // level4 is level2 for the fields of Level4.
 func (c *codec) level4() bool { return c.level >= Level4 }
 
+// level5 is level2 for the fields of Level5.
+func (c *codec) level5() bool { return c.level >= Level5 }
+
 // ClusterOp raises the feature level of the cluster.
 type ClusterOp struct {
 	FeatureLevel uint64 `json:"feature_level,omitempty"`
@@ -45,6 +49,9 @@ func (o *ClusterOp) encodeOrDecode(c *codec) {
 }
 
 func (o *ClusterOp) applyTo(s *state, _ uint64) error {
+	if s.featureLevel < Level5 && o.FeatureLevel >= Level5 {
+		s.gaps.since = o.Time
+	}
 	s.featureLevel = max(s.featureLevel, o.FeatureLevel)
 	return nil
 }

@@ -40,7 +40,8 @@ type Group struct {
 	OpenSwitchover *OpenSwitchover   // nil if the last switchover needs no cutoffs any more
 	Switchovers    map[string]uint64 // number of switchovers since the group exists, by reason
 
-	touched int64 // latest time at which the group received samples or was changed
+	touched int64    // latest time at which the group received samples or was changed
+	watch   GapWatch // Level5
 }
 
 func (g *Group) encodeOrDecode(c *codec) {
@@ -56,6 +57,9 @@ func (g *Group) encodeOrDecode(c *codec) {
 	c.countsByName(&g.Switchovers)
 	if c.level2() {
 		c.ints(&g.NewestFilled)
+	}
+	if c.level5() {
+		g.watch.encodeOrDecode(c)
 	}
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")

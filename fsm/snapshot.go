@@ -20,10 +20,13 @@ const (
 	snapshotVersion2 = 2
 	snapshotVersion3 = 3
 	snapshotVersion4 = 4
+	snapshotVersion5 = 5
 )
 
 func (s *state) snapshotVersion() byte {
 	switch c := (codec{level: s.featureLevel}); {
+	case c.level5():
+		return snapshotVersion5
 	case c.level4():
 		return snapshotVersion4
 	case c.level3():
@@ -107,8 +110,8 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion4 {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 4", ErrVersion, v)
+	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion5 {
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 5", ErrVersion, v)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {

@@ -111,6 +111,7 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	case source.Standby.Buffered != 0:
 		return refuse(ErrInUse, "requests of it are in the standby buffer")
 	case o.Op == OpForgetGroup:
+		s.listProvisionalGaps(g, o.Time)
 		s.groups.forgetGroup(g)
 	default: // OpForget
 		if g.Promoted == o.Source {

@@ -55,6 +55,8 @@ type state struct {
 	histories map[string]DeliveryHistory // by destination; Level3
 
 	tenantHeaders map[string][]string // by tenant, unless it has only UsualTenantHeader; Level4
+
+	gaps gapList // Level5
 }
 
 func newState() state {
@@ -81,6 +83,9 @@ func (s *state) encodeOrDecode(c *codec) {
 	}
 	if c.level4() {
 		codeMapByName(c, &s.tenantHeaders, codeNames)
+	}
+	if c.level5() {
+		s.gaps.encodeOrDecode(c)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

@@ -207,6 +207,8 @@ var (
 		fsm.KindHistory:       "history",
 		fsm.KindOvertake:      "overtake",
 		fsm.KindTenant:        "tenant",
+		fsm.KindGap:           "gap",
+		fsm.KindGapWatch:      "gap-watch",
 		fsm.KindClock:         "clock",
 	}
 )

@@ -44,8 +44,10 @@ func mayUseReserve(l *raft.Log) bool {
 	return err == nil && slices.Contains(reserveKinds, kind)
 }
 
-// reserveKinds are the kinds of entries that make room.
-var reserveKinds = []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention}
+// reserveKinds are the kinds of entries that make room, and the gaps that this leaves.
+var reserveKinds = []fsm.Kind{
+	fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap,
+}
 
 // CheckLeader returns an error if this node leads and has no room for entries that Raft wants to append. Raft then gives up leadership. To
 // avoid that, CheckProposal refuses most entries before Raft gets them.

@@ -11,7 +11,7 @@ import (
 
 // When the disk is short, only entries for delivery and Raft's own entries may use the reserved space of the log.
 func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
-	delivery := []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention}
+	delivery := []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap}
 	kinds := 0
 	for kind := fsm.KindBatch; ; kind++ {
 		entry := []byte{fsm.Version, byte(kind)}
@@ -23,8 +23,8 @@ func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 			t.Errorf("kind %d uses the reserve: %t", kind, got)
 		}
 	}
-	if kinds != 17 {
-		t.Errorf("%d kinds of entries, want 17: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
+	if kinds != 19 {
+		t.Errorf("%d kinds of entries, want 19: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
 	}
 	for _, own := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if !mayUseReserve(&raft.Log{Type: own}) {

@@ -77,6 +77,9 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.Counters{Origin: "n1", Seq: 1})
 	n.apply(&fsm.ClockOp{Time: 1})
 	n.apply(&fsm.HistoryOp{Destination: "lts", DeliveryHistory: fsm.DeliveryHistory{Since: 1}})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level5, Time: 1})
+	n.apply(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{{Group: &prod, Period: fsm.Period{From: 1, To: 99_000}, Cause: fsm.CauseAway}}})
+	n.apply(&fsm.GapWatch{Group: prod, Interval: 15_000})
 	n.send(prod, "b", 2)
 	return n
 }

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"reflect"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+func (h *adminHandler) serveGaps(w http.ResponseWriter, _ *http.Request) {
+	if h.deps.State.Applied() == 0 || h.deps.State.FeatureLevel() < fsm.Level5 && h.deps.Node.Ready() != nil {
+		respondError(w, api.ErrNoLeader) // the node has not read its log yet, so an empty list would be false
+		return
+	}
+	api.Respond(w, http.StatusOK, api.NewGapList(h.deps.State.Gaps()))
+}
+
+func (h *adminHandler) changeGaps(ctx context.Context, a api.GapChange) (api.GapEffect, error) {
+	effect := api.GapEffect{Gaps: []api.Gap{}}
+	before := api.NewGapList(h.deps.State.Gaps()).Gaps
+	selection, err := h.selectGaps(a, before)
+	if err != nil {
+		return effect, err
+	}
+	if h.deps.State.FeatureLevel() < fsm.Level5 {
+		return effect, fmt.Errorf("the list of gaps needs feature level 5, which the cluster agrees on when all nodes are " +
+			"upgraded and none holds it with cluster.max_feature_level; `highlander cluster status` shows them")
+	}
+	err = h.deps.Commit(ctx, &fsm.GapOp{Op: a.Op, Gaps: []fsm.GapRecord{selection}, Time: h.deps.Now().UnixMilli()})
+	for _, g := range api.NewGapList(h.deps.State.Gaps()).Gaps {
+		if !slices.ContainsFunc(before, func(old api.Gap) bool { return old.ID == g.ID && reflect.DeepEqual(old, g) }) {
+			effect.Gaps = append(effect.Gaps, g)
+		}
+	}
+	return effect, err
+}
+
+// selectGaps checks the arguments of a command, and returns them as the state takes them.
+func (h *adminHandler) selectGaps(a api.GapChange, listed []api.Gap) (fsm.GapRecord, error) {
+	selection := fsm.GapRecord{ID: a.ID, Destination: a.Destination}
+	if a.Group != "" {
+		selection.Group = &fsm.GroupID{Tenant: a.Tenant, Name: a.Group}
+	}
+	switch {
+	case a.Tenant != "" && a.Group == "":
+		return selection, fmt.Errorf("%w: a tenant needs a group", api.ErrBadInput)
+	case a.Op == fsm.OpAcknowledge:
+	case a.Op != fsm.OpClose:
+		return selection, fmt.Errorf("%w: op %q: expected acknowledge or close", api.ErrBadInput, a.Op)
+	case a.ID != 0 || a.Group == "" && a.Destination == "":
+		return selection, fmt.Errorf("%w: close: expected a group, a destination or both, and no id", api.ErrBadInput)
+	case a.From.IsZero() || a.To.Before(a.From):
+		return selection, fmt.Errorf("%w: close: expected a period, got from %s to %s", api.ErrBadInput, a.From, a.To)
+	default:
+		selection.Period = fsm.Period{From: a.From.UnixMilli(), To: a.To.UnixMilli()}
+		selection.ClosedBy = fsm.ClosedByRefill
+	}
+	return selection, h.checkGapNames(a, listed)
+}
+
+// checkGapNames returns an error for a name that neither the state nor a gap has. Gaps outlast what they are about.
+func (h *adminHandler) checkGapNames(a api.GapChange, listed []api.Gap) error {
+	if a.ID != 0 && !slices.ContainsFunc(listed, func(g api.Gap) bool { return g.ID == a.ID }) {
+		return fmt.Errorf("%w gap %d: `highlander gap list` shows the gaps", fsm.ErrUnknown, a.ID)
+	}
+	_, hasGroup := h.deps.State.Group(fsm.GroupID{Tenant: a.Tenant, Name: a.Group})
+	hasGroup = hasGroup || slices.ContainsFunc(listed, func(g api.Gap) bool { return g.Tenant == a.Tenant && g.Group == a.Group })
+	if a.Group != "" && !hasGroup {
+		return fmt.Errorf("%w group %q: `highlander source list` shows the groups and their tenants", fsm.ErrUnknown, a.Group)
+	}
+	if a.Destination == "" || slices.ContainsFunc(listed, func(g api.Gap) bool { return g.Destination == a.Destination }) {
+		return nil
+	}
+	_, err := h.findDestination(a.Destination)
+	return err
+}

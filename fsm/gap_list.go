@@ -1,0 +1,156 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	gapsMax = 2048
+	// gapsKeptFor is the age below which a gap is merged at the bound, and not forgotten. Below the bound nothing is
+	// forgotten, so a wrong clock costs no gap.
+	gapsKeptFor = 35 * 24 * time.Hour
+	// presumedInterval stands for the interval of a destination's gap whose group has none.
+	presumedInterval = time.Minute
+)
+
+// gapList has the final gaps. Provisional ones are in the GapWatch of their group.
+type gapList struct {
+	since  int64 // when the cluster reached Level5; earlier gaps are not known
+	lastID uint64
+	list   []GapRecord // in the order in which they were added; Missing and Group are replaced, never changed
+}
+
+func (l *gapList) encodeOrDecode(c *codec) {
+	c.ints(&l.since)
+	c.uints(&l.lastID)
+	codeList(c, &l.list, (*GapRecord).encodeOrDecode)
+	c.require(len(l.list) <= gapsMax, "too many gaps")
+}
+
+// addGap lists a gap, unless it is listed already. A destination's gap grows while the drops go on.
+func (s *state) addGap(g GapRecord, now int64) {
+	isRestored := g.ID != 0
+	if !isRestored {
+		g.Missing = []Period{g.Period}
+	}
+	if g.Destination != "" && g.Interval == 0 {
+		g.Interval = presumedInterval.Milliseconds()
+		if g.Group != nil {
+			g.Interval = cmp.Or(s.groups.find(*g.Group).watch.Interval, g.Interval)
+		}
+	}
+	l, near := &s.gaps, GapThreshold(g.Interval)
+	for i := len(l.list) - 1; i >= 0 && !isRestored; i-- {
+		known := &l.list[i]
+		if known.subject() != g.subject() || known.Cause != g.Cause {
+			continue
+		}
+		if g.Destination == "" && known.From == g.From && known.To >= g.To {
+			return
+		}
+		if g.Destination != "" && !known.Acknowledged && known.touches(Period{g.From - near, g.To + near}) {
+			known.absorb(&g, near)
+			return
+		}
+	}
+	if !isRestored {
+		g.ID = l.lastID + 1
+	}
+	l.lastID = max(l.lastID, g.ID)
+	l.list = append(l.list, g)
+	if len(l.list) > gapsMax {
+		l.makeRoom(now)
+	}
+}
+
+// makeRoom removes one entry. It forgets the first if that is old enough. Otherwise it merges the first two gaps of the
+// subject that has most, or the first two of all.
+func (l *gapList) makeRoom(now int64) {
+	if now-l.list[0].Found > gapsKeptFor.Milliseconds() {
+		l.since = max(l.since, l.list[0].To)
+		l.list = slices.Delete(l.list, 0, 1)
+		return
+	}
+	type tally struct{ count, first, second int }
+	tallies := make(map[gapSubject]tally, len(l.list))
+	most := tally{count: 1, first: 0, second: 1}
+	for i := range l.list {
+		t := tallies[l.list[i].subject()]
+		switch t.count++; t.count {
+		case 1:
+			t.first = i
+		case 2:
+			t.second = i
+		}
+		tallies[l.list[i].subject()] = t
+		if t.count > most.count {
+			most = t
+		}
+	}
+	l.list[most.first].merge(&l.list[most.second])
+	l.list = slices.Delete(l.list, most.second, most.second+1)
+}
+
+// merge makes one entry of two unrelated gaps. It claims no less than both did.
+func (g *GapRecord) merge(o *GapRecord) {
+	if mine, other := g.subject(), o.subject(); mine.group != other.group || mine.hasGroup != other.hasGroup {
+		g.Group = nil
+	}
+	if g.Destination != o.Destination {
+		g.Destination = ""
+	}
+	if g.Cause != o.Cause {
+		g.Cause = CauseSeveral
+	}
+	g.Acknowledged = (g.Acknowledged || g.IsClosed()) && (o.Acknowledged || o.IsClosed())
+	g.Taken += o.Taken
+	g.Sealed = true
+	g.absorb(o, 0)
+}
+
+// takeLate records that a late batch of a source has samples of a period, and narrows the gap that it lies in. It
+// returns false, and changes nothing, if no gap of the group takes that period from that source.
+func (s *state) takeLate(id GroupID, source string, samples uint64, p Period) bool {
+	for i := range slices.Backward(s.gaps.list) {
+		g := &s.gaps.list[i]
+		within, takes := g.TakesLate(source)
+		if !takes || *g.Group != id || p.From < within.From || p.To > within.To {
+			continue
+		}
+		if g.Source == "" {
+			g.Source = strings.Clone(source)
+		}
+		g.Taken += samples
+		g.narrow(p, ClosedByLate)
+		return true
+	}
+	return false
+}
+
+// Gaps returns the final gaps in the order in which they were found, and then the provisional ones by group. since is
+// the time from which the list is complete; 0 below Level5. The caller must not change the lists within a gap.
+func (f *FSM) Gaps() (gaps []GapRecord, since int64) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	var provisional []GapRecord
+	for _, g := range f.state.groups.byID {
+		provisional = append(provisional, g.watch.Provisional...)
+	}
+	slices.SortStableFunc(provisional, func(a, b GapRecord) int { return a.Group.Compare(*b.Group) })
+	return slices.Concat(f.state.gaps.list, provisional), f.state.gaps.since
+}
+
+// GapsOf returns the final gaps of a group, without those of destinations. It does not allocate if there is none.
+func (f *FSM) GapsOf(id GroupID) (gaps []GapRecord) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for i := range f.state.gaps.list {
+		if g := &f.state.gaps.list[i]; g.Destination == "" && g.Group != nil && *g.Group == id {
+			gaps = append(gaps, *g)
+		}
+	}
+	return gaps
+}

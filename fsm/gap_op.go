@@ -1,0 +1,180 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Operations of GapOp.
+const (
+	OpAdd         = "add"
+	OpClose       = "close"
+	OpAcknowledge = "acknowledge"
+)
+
+// GapsPerCommand is how many gaps certainly fit into one command.
+const GapsPerCommand = 16
+
+// GapOp changes the list of gaps. It may be applied twice, and needs Level5. Op is one of
+//
+//   - add: Gaps are listed. Those with an ID are listed as they are, as when a log is rebuilt;
+//   - close: for each of Gaps, its Period is no longer missing in the gaps of its Group and Destination, for the reason
+//     in its ClosedBy. Without a Group, that holds for all groups at the Destination;
+//   - acknowledge: the gaps that have the ID, Group, Destination and Cause of one of Gaps are no problem any more. A
+//     field that is empty matches all.
+type GapOp struct {
+	Op   string      `json:"op"`
+	Gaps []GapRecord `json:"gaps"`
+	Time int64       `json:"time"`
+}
+
+func (o *GapOp) encodeOrDecode(c *codec) {
+	c.operation(&o.Op, OpAdd, OpClose, OpAcknowledge)
+	codeList(c, &o.Gaps, (*GapRecord).encodeOrDecode)
+	c.require(len(o.Gaps) <= GapsPerCommand, "too many gaps")
+	for i := range o.Gaps {
+		c.require(o.Gaps[i].From <= o.Gaps[i].To, "a gap ends before it begins")
+	}
+	c.ints(&o.Time)
+}
+
+func (o *GapOp) applyTo(s *state, _ uint64) error {
+	if s.featureLevel < Level5 {
+		return needsLevel("the list of gaps", Level5)
+	}
+	for i := range o.Gaps {
+		switch g := &o.Gaps[i]; o.Op {
+		case OpAdd:
+			s.addGap(*g, o.Time)
+		case OpClose:
+			s.closeGaps(g, o.Time)
+		default:
+			s.acknowledgeGaps(g)
+		}
+	}
+	return nil
+}
+
+// Selects says whether another gap has the ID, Group, Destination and Cause of this one, as far as those are set.
+func (g *GapRecord) Selects(o *GapRecord) bool {
+	switch {
+	case g.ID != 0 && g.ID != o.ID, g.Cause != "" && g.Cause != o.Cause:
+		return false
+	case g.Destination != "" && g.Destination != o.Destination:
+		return false
+	}
+	return g.Group == nil || o.Group != nil && *o.Group == *g.Group
+}
+
+func (s *state) acknowledgeGaps(selection *GapRecord) {
+	for i := range s.gaps.list {
+		if g := &s.gaps.list[i]; selection.Selects(g) && !g.IsClosed() {
+			g.Acknowledged = true
+		}
+	}
+	for _, group := range s.groups.byID {
+		group.watch.Provisional = slices.Clone(group.watch.Provisional)
+		for i := range group.watch.Provisional {
+			if g := &group.watch.Provisional[i]; selection.Selects(g) && g.To == 0 {
+				g.Acknowledged = true
+			}
+		}
+	}
+}
+
+// closeGaps narrows the gaps that a stored period lies in. A refill has written to one destination what the log never
+// had: that closes the gap of the group, and leaves it to the other destinations.
+func (s *state) closeGaps(stored *GapRecord, now int64) {
+	selection := GapRecord{Group: stored.Group, Destination: stored.Destination}
+	var passedOn []GapRecord
+	for i := range s.gaps.list {
+		g := &s.gaps.list[i]
+		isOwn := selection.Selects(g) && g.Destination == stored.Destination
+		isOfAll := stored.ClosedBy == ClosedByRefill && g.Destination == "" && (&GapRecord{Group: stored.Group}).Selects(g)
+		if !isOwn && !isOfAll {
+			continue
+		}
+		for _, part := range g.narrow(stored.Period, stored.ClosedBy) {
+			g.Sealed = true
+			if !isOwn {
+				passedOn = append(passedOn, GapRecord{
+					Group: g.Group, Period: part, Interval: g.Interval, Cause: g.Cause, Found: g.Found, Acknowledged: g.Acknowledged,
+				})
+			}
+		}
+	}
+	for _, d := range s.sortedDestinations() {
+		for _, g := range passedOn {
+			if g.Destination = d.Name; d.Name != stored.Destination {
+				s.addGap(g, now)
+			}
+		}
+	}
+}
+
+// GapWatch is what a leader knows of a group's gaps, as far as the next leader needs it. As a command it replaces the
+// group's last one. It may be applied twice, and needs Level5.
+type GapWatch struct {
+	Group    GroupID `json:"group"`
+	Interval int64   `json:"interval"` // the usual interval in milliseconds; 0 for a sender without a rhythm
+	HasUp    bool    `json:"has_up,omitempty"`
+	// Provisional are the gaps that may still shrink or vanish. The last may be the silence of the group, with To = 0.
+	Provisional []GapRecord `json:"provisional,omitempty"`
+	// Final are the gaps that this command lists.
+	Final []GapRecord `json:"final,omitempty"`
+	Time  int64       `json:"time"`
+}
+
+func (w *GapWatch) encodeOrDecode(c *codec) {
+	w.Group.encodeOrDecode(c)
+	c.ints(&w.Interval, &w.Time)
+	c.bool(&w.HasUp)
+	codeList(c, &w.Provisional, (*GapRecord).encodeOrDecode)
+	codeList(c, &w.Final, (*GapRecord).encodeOrDecode)
+	c.require(len(w.Provisional)+len(w.Final) <= GapsPerCommand, "too many gaps")
+	for _, g := range slices.Concat(w.Provisional, w.Final) {
+		c.require(g.ID == 0 && g.subject() == gapSubject{group: w.Group, hasGroup: true}, "a gap is not a new one of its group")
+	}
+}
+
+func (w *GapWatch) applyTo(s *state, _ uint64) error {
+	group := s.groups.byID[w.Group]
+	switch {
+	case s.featureLevel < Level5:
+		return needsLevel("the list of gaps", Level5)
+	case group == nil:
+		return fmt.Errorf("gaps: %w", s.groups.unknownGroup(w.Group))
+	}
+	for _, known := range group.watch.Provisional {
+		for _, list := range [][]GapRecord{w.Provisional, w.Final} {
+			for i := range list {
+				list[i].Acknowledged = list[i].Acknowledged || known.Acknowledged && known.From == list[i].From
+			}
+		}
+	}
+	for _, g := range w.Final {
+		s.addGap(g, w.Time)
+	}
+	group.watch = *w
+	group.watch.Final = nil
+	return nil
+}
+
+// listProvisionalGaps keeps the gaps of a group that an operator forgets. Its silence ends now.
+func (s *state) listProvisionalGaps(group *Group, now int64) {
+	for _, g := range group.watch.Provisional {
+		if g.To == 0 {
+			g.To = max(now, g.From)
+			g.Acknowledged = true
+		}
+		s.addGap(g, now)
+	}
+}
+
+// GapWatch returns the last GapWatch of a group; it is zero if there was none. known says whether the group exists.
+func (f *FSM) GapWatch(id GroupID) (w GapWatch, known bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	g := f.state.groups.find(id)
+	return g.watch, g != &noGroup
+}
