@@ -25,7 +25,7 @@ var kindTexts = map[compare.Kind]string{
 	compare.StandbySeries: "of series that only a standby had",
 	compare.Renamed:       "of targets that a standby labels differently",
 	compare.Buckets:       "of buckets that the servers name differently",
-	compare.FailedScrape:  "of a standby's failed scrapes",
+	compare.FailedScrape:  "from scrapes that failed for only one server",
 	compare.TargetEdge:    "from just when a target began, ended or failed",
 	compare.OtherValues:   "of targets whose counters differ between the servers",
 	compare.Repeated:      "that the storage shows more than once, with one time and value",

@@ -59,6 +59,14 @@ var situations = []struct {
 		w.store(b, 600, 660, `"x"`)
 		w.fail(a, "instance=x", 600, 660)
 	}, ""},
+	{"the reports of a failure that fills have replaced", func(w *world) {
+		w.servers[a].remove(600, 660, `"x"`)
+		w.expose(a, "scrape_duration_seconds", "instance=x", 0, end)
+		w.store(a, 0, end)
+		w.stored.remove(615, 646, "scrape_duration")
+		w.store(b, 600, 660, `"x"`)
+		w.fail(a, "instance=x", 600, 660)
+	}, "failed_scrape 3"},
 	{"an outage that both saw is refilled", func(w *world) {
 		for server := range 2 {
 			w.servers[server].remove(600, 660, `"x"`)

@@ -27,7 +27,7 @@ const (
 	StandbySeries Kind = "standby_series" // series of a shared target that the current server did not have
 	Renamed       Kind = "renamed"        // a target that the current server had under other labels
 	Buckets       Kind = "buckets"        // buckets of a target whose buckets the current server names differently
-	FailedScrape  Kind = "failed_scrape"  // a standby's up = 0
+	FailedScrape  Kind = "failed_scrape"  // up = 0 and its like, of a server that alone failed
 	TargetEdge    Kind = "target_edge"    // a standby's scrapes just as a target begins, ends or fails
 	OtherValues   Kind = "other_values"   // the servers have different values of a counter
 	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once

@@ -69,6 +69,8 @@ func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *fat
 	switch {
 	case scrape != nil && scrape.withheld != "":
 		return scrape.withheld
+	case scrape != nil && scrape.isStored && x.isReport() && c.isDisputed(v, i):
+		return FailedScrape
 	case decides:
 		return ""
 	case scrape == nil:
@@ -84,6 +86,21 @@ func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *fat
 		}
 	}
 	return ""
+}
+
+// isDisputed says whether one server failed to scrape a target that another one reached, near the time of a sample.
+// There a fill replaces the failure's `up`, and the other series that report on the scrape may be of either server.
+func (c *comparison) isDisputed(v *version, i int) bool {
+	t, reach := v.Samples[i].T, 2*c.intervalOf(v, i)
+	for server, scrapes := range v.plan.scrapes {
+		near := around(scrapes, t, reach)
+		for other, isReplica := range c.areReplica[server] {
+			if isReplica && len(near) > 0 && !areAllGood(near) && v.plan.target.isReached(other, t, reach) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // goesWithout says whether another server reached the target and did not have the series: at the time of a sample, or,

@@ -42,7 +42,7 @@ func (c *comparison) planOf(g *target) *plan {
 
 func (p *plan) add(x *series, server int) {
 	p.series[server] = append(p.series[server], x)
-	if x.name != "up" && !strings.HasPrefix(x.name, "scrape_") {
+	if !x.isReport() {
 		p.names[server][x.name] = true
 	}
 }
@@ -191,6 +191,9 @@ func isAtEdge(g *target, server, other int, t, interval int64) bool {
 	}
 	return before+after < edgeScrapes || len(around(g.scrapes[other], t, (edgeScrapes+1)*interval)) > 0
 }
+
+// isReport says whether the server itself writes the series, for each scrape.
+func (x *series) isReport() bool { return x.name == "up" || strings.HasPrefix(x.name, "scrape_") }
 
 func (x *series) isBucket() bool {
 	return strings.HasSuffix(x.name, "_bucket") && x.labels.Has(model.BucketLabel)
