@@ -31,6 +31,8 @@ const (
 	KindTenant        Kind = 17 // a sender names its tenant in another header than the usual one; Level4
 	KindGap           Kind = 18 // gaps are listed, closed or acknowledged; Level5
 	KindGapWatch      Kind = 19 // the rhythm of a group, with its provisional gaps; Level5
+
+	KindStandbyCounts Kind = 24 // what has become of the samples of standbys; Level5
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -54,6 +56,8 @@ var commands = []fielded{
 	KindTenant:        (*TenantOp)(nil),       // tenant.go
 	KindGap:           (*GapOp)(nil),          // gap_op.go
 	KindGapWatch:      (*GapWatch)(nil),       // gap_op.go
+
+	KindStandbyCounts: (*StandbyCounts)(nil), // standby_samples.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

@@ -51,6 +51,7 @@ func (o *ClusterOp) encodeOrDecode(c *codec) {
 func (o *ClusterOp) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level5 && o.FeatureLevel >= Level5 {
 		s.gaps.since = o.Time
+		s.groups.beginStandbySamples()
 	}
 	s.featureLevel = max(s.featureLevel, o.FeatureLevel)
 	return nil

@@ -32,16 +32,18 @@ type Group struct {
 	NewestAccepted int64  // time of the newest accepted sample; 0 before the first sample
 	NewestFilled   int64  // time of the newest filled sample; 0 before the first fill
 
-	Sources []Source // the sources of the group, sorted by name
-	Samples SampleCounters
-	Standby StandbyCounters  // standby requests of all sources, forgotten sources included
-	History []PastSwitchover // past switchovers, the oldest first, at most HistoryMax
+	Sources        []Source // the sources of the group, sorted by name
+	Samples        SampleCounters
+	Standby        StandbyCounters // standby requests of all sources, forgotten sources included
+	StandbySamples StandbySamples
+	History        []PastSwitchover // past switchovers, the oldest first, at most HistoryMax
 
 	OpenSwitchover *OpenSwitchover   // nil if the last switchover needs no cutoffs any more
 	Switchovers    map[string]uint64 // number of switchovers since the group exists, by reason
 
-	touched int64    // latest time at which the group received samples or was changed
-	watch   GapWatch // Level5
+	touched   int64    // latest time at which the group received samples or was changed
+	watch     GapWatch // Level5
+	uncounted uncounted
 }
 
 func (g *Group) encodeOrDecode(c *codec) {
@@ -60,6 +62,8 @@ func (g *Group) encodeOrDecode(c *codec) {
 	}
 	if c.level5() {
 		g.watch.encodeOrDecode(c)
+		g.StandbySamples.encodeOrDecode(c)
+		c.uints(&g.uncounted.received, &g.uncounted.accepted)
 	}
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")
@@ -73,6 +77,8 @@ func (g *Group) clone() Group {
 	c := *g
 	c.Sources, c.History = slices.Clone(g.Sources), slices.Clone(g.History)
 	c.Samples.Rejected, c.Switchovers = cloneMap(g.Samples.Rejected), cloneMap(g.Switchovers)
+	c.StandbySamples.Withheld = maps.Clone(g.StandbySamples.Withheld)
+	c.StandbySamples.Unexamined = maps.Clone(g.StandbySamples.Unexamined)
 	return c
 }
 

@@ -79,6 +79,7 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.HistoryOp{Destination: "lts", DeliveryHistory: fsm.DeliveryHistory{Since: 1}})
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level5, Time: 1})
 	n.apply(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{{Group: &prod, Period: fsm.Period{From: 1, To: 99_000}, Cause: fsm.CauseAway}}})
+	n.apply(&fsm.StandbyCounts{Origin: "n1", Seq: 2, Groups: []fsm.GroupStandbyCounts{{Group: prod}}})
 	n.apply(&fsm.GapWatch{Group: prod, Interval: 15_000})
 	n.send(prod, "b", 2)
 	return n

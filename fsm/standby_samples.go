@@ -1,0 +1,103 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+)
+
+// StandbySamples says what has become of the samples that a group's standbys have sent:
+// Sent = Stored + Covered + Withheld + Unexamined + Pending. It is counted from Level5 on.
+type StandbySamples struct {
+	Stored     uint64            `json:"stored,omitempty"`     // as fills, in backfills, or in late batches
+	Covered    uint64            `json:"covered,omitempty"`    // the log has their series, with no hole at that time
+	Withheld   map[string]uint64 `json:"withheld,omitempty"`   // the log lacks them, but to store them could be false; by reason
+	Unexamined map[string]uint64 `json:"unexamined,omitempty"` // by reason; these may be estimates
+	Pending    uint64            `json:"pending,omitempty"`    // in the standby buffer
+	// AlsoReceived counts those that are in SampleCounters.Received too.
+	AlsoReceived uint64 `json:"also_received,omitempty"`
+}
+
+func (s *StandbySamples) encodeOrDecode(c *codec) {
+	c.uints(&s.Stored, &s.Covered, &s.Pending, &s.AlsoReceived)
+	c.countsByReason(&s.Withheld)
+	c.countsByReason(&s.Unexamined)
+}
+
+// Sent returns the number of all samples.
+func (s *StandbySamples) Sent() uint64 {
+	withheld, _ := sumCounts(s.Withheld)
+	sent, _ := sumCounts(s.Unexamined, withheld, s.Stored, s.Covered, s.Pending)
+	return sent
+}
+
+// Throughput returns how many samples all sources of the group have sent since Level5, and how many of them were accepted
+// for the destinations. It leaves out those that are pending.
+func (g *Group) Throughput() (in, out uint64) {
+	s := &g.StandbySamples
+	in = g.Samples.Received - g.uncounted.received + s.Sent() - s.Pending
+	out = g.Samples.Accepted - g.uncounted.accepted
+	return max(in-min(in, s.AlsoReceived), out), out
+}
+
+// uncounted has the counters of a group from when the samples of its standbys began to be counted.
+type uncounted struct{ received, accepted uint64 }
+
+// beginStandbySamples is called when the cluster reaches Level5.
+func (m *groups) beginStandbySamples() {
+	for _, g := range m.byID {
+		g.uncounted = uncounted{received: g.Samples.Received, accepted: g.Samples.Accepted}
+	}
+}
+
+// StandbyCounts adds to the StandbySamples of groups, and replaces their Pending. Origin and Seq are as in Counters, and
+// share their numbers with those. It needs Level5.
+type StandbyCounts struct {
+	Origin string               `json:"origin"`
+	Seq    uint64               `json:"seq"`
+	Groups []GroupStandbyCounts `json:"groups"`
+}
+
+// GroupStandbyCounts is the part of StandbyCounts for one group.
+type GroupStandbyCounts struct {
+	Group   GroupID        `json:"group"`
+	Samples StandbySamples `json:"samples"`
+}
+
+func (b *StandbyCounts) encodeOrDecode(c *codec) {
+	c.names(&b.Origin)
+	c.require(b.Origin != "", "no origin")
+	c.uints(&b.Seq)
+	codeList(c, &b.Groups, func(g *GroupStandbyCounts, c *codec) {
+		g.Group.encodeOrDecode(c)
+		g.Samples.encodeOrDecode(c)
+	})
+}
+
+// applyTo leaves out the groups that were forgotten.
+func (b *StandbyCounts) applyTo(s *state, _ uint64) error {
+	if s.featureLevel < Level5 {
+		return needsLevel("counting the samples of standbys", Level5)
+	}
+	if !(&Counters{Origin: b.Origin, Seq: b.Seq}).rememberIfNew(s) {
+		return nil
+	}
+	for i := range b.Groups {
+		if g := s.groups.byID[b.Groups[i].Group]; g != nil {
+			g.StandbySamples.add(&b.Groups[i].Samples)
+		}
+	}
+	return nil
+}
+
+func (s *StandbySamples) add(d *StandbySamples) {
+	s.Stored += d.Stored
+	s.Covered += d.Covered
+	s.AlsoReceived += d.AlsoReceived
+	s.Pending = d.Pending
+	for _, reason := range slices.Sorted(maps.Keys(d.Withheld)) {
+		addToCount(&s.Withheld, reason, d.Withheld[reason])
+	}
+	for _, reason := range slices.Sorted(maps.Keys(d.Unexamined)) {
+		addToCount(&s.Unexamined, reason, d.Unexamined[reason])
+	}
+}
