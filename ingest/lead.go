@@ -52,6 +52,7 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 	lines := rate.NewLimiter(linesPerSecond, linesBurst)
 	l.counters = commit.NewCounters(commit.CounterDeps{
 		Log: log, StandbyCounts: h.standbys.TakeCounts, ExemplarsRejected: h.metrics.exemplarsRejected, Logger: h.log,
+		FeatureLevel: h.featureLevel, Pending: h.replicatedPending(),
 	})
 	l.merger = merge.New(merge.Deps{
 		State: h.state, Tracker: l.tracker, Standbys: h.standbys, Ready: ready, Recent: reader, Log: log, Counters: l.counters,
@@ -117,6 +118,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 			continue
 		}
 		l.elector.SetClocksBack(ctx)
+		l.counters.SetPending(l.merger.Pending())
 		switch err := l.counters.Commit(ctx); {
 		case err != nil && failing.IsZero():
 			failing = time.Now()
@@ -162,6 +164,26 @@ func (h *Handler) commitLastCounters(ctx context.Context, l *leadership) {
 	if err := l.counters.Commit(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		h.log.Warn("this node stopped leading before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
 	}
+}
+
+// featureLevel returns the cluster's feature level. A State that does not tell has the first one.
+func (h *Handler) featureLevel() uint64 {
+	if state, tells := h.state.(interface{ FeatureLevel() uint64 }); tells {
+		return state.FeatureLevel()
+	}
+	return 1
+}
+
+// replicatedPending returns the samples that the replicated state has as pending, for each group that has some.
+func (h *Handler) replicatedPending() map[fsm.GroupID]uint64 {
+	pending := make(map[fsm.GroupID]uint64)
+	groups := h.state.Groups()
+	for i := range groups {
+		if samples := groups[i].StandbySamples.Pending; samples > 0 {
+			pending[groups[i].ID] = samples
+		}
+	}
+	return pending
 }
 
 // replicatedStandbyCounts returns the counts of buffered requests in the replicated state, for each source that has some.

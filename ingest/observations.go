@@ -78,6 +78,24 @@ func (h *Handler) Fills() []FillStatus {
 	return nil
 }
 
+// DiscardedStrangers returns the standbys that are plainly no replicas, of each group that has no fills or is pinned.
+// Their samples are not stored. Only the leader knows them.
+func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.DiscardedStrangers()
+	}
+	return nil
+}
+
+// CrowdedGroups lists the groups that have lately had no place for a sender without a name. Its samples are accepted
+// without deduplication. Only the leader knows them.
+func (h *Handler) CrowdedGroups() []fsm.GroupID {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.Crowded()
+	}
+	return nil
+}
+
 // fillBytes returns the memory that the tables of all groups take.
 func (h *Handler) fillBytes() float64 {
 	if l := h.leadership.Load(); l != nil {

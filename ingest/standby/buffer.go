@@ -269,12 +269,19 @@ func (b *Buffer) CallIfEmpty(s Source, open func()) bool {
 
 // DropBefore removes the buffered requests of a source that arrived before a time, in Unix microseconds. It returns their number.
 func (b *Buffer) DropBefore(s Source, before int64) (requests int) {
-	return b.changeIndex(func() []*Item {
+	return len(b.TakeBefore(s, before))
+}
+
+// TakeBefore is DropBefore, but returns the requests. Their bodies are gone.
+func (b *Buffer) TakeBefore(s Source, before int64) (taken []*Item) {
+	b.changeIndex(func() []*Item {
 		if b.lead != nil {
 			delete(b.lead.listed, s)
 		}
-		return b.index.removeBefore(s, before)
+		taken = b.index.removeBefore(s, before)
+		return taken
 	})
+	return taken
 }
 
 // changeIndex calls change with the buffer locked. change returns requests that are no longer in the index. changeIndex frees their disk

@@ -9,7 +9,7 @@
 //
 // buffer.go has the lock for the index and the sessions. Bodies are in nameless files, which disappear when the process ends. They are not
 // synced, because a process that ends loses only one copy. A single node has no second copy, so it saves the buffer when it stops
-// (saved.go). The index is in memory, and takes about 150
+// (saved.go). The index is in memory, and takes about 200
 // bytes for each request. DECISIONS.md has the reasons.
 //
 // # Invariants

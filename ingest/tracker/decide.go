@@ -26,7 +26,11 @@ func (t *Tracker) DecideSwitchover(id fsm.GroupID, oldest func(source string) (a
 		return fsm.Switchover{}, false
 	}
 	g.hearWitnesses()
-	g.compareRates(state.Current)
+	g.uncompared = nil
+	if !t.policy(id).Fill || state.Pinned != "" {
+		g.uncompared = g.sources[state.Current]
+	}
+	g.compareRates(&state)
 	arrivals, policy := g.ruleInput(&state, oldest), t.policy(id)
 	now := t.deps.Now()
 	policy.ClockBehind = g.presentAt(now).Sub(now)

@@ -7,6 +7,8 @@
 //	clock.go      finds each group's present time from its witnesses, and with it the sample times that are believed
 //	gap.go        finds a silence of the current source in its sample times
 //	targets.go    keeps the comparison of the sources' targets, which the table for fills has made
+//	overlap.go    finds a standby that is no replica, in a group without a table
+//	crowd.go      lets senders without names pass that find their group full
 //	forget.go     forgets silent sources, to make room for new ones
 //	servers.go    finds several servers that use one name
 //	status.go     returns the figures for the status page

@@ -23,9 +23,9 @@ const (
 
 // makeRoomForSource returns an error if there is no room for a new source. At a limit, it forgets the sources that have been silent for
 // longest. The caller holds mu.
-func (t *Tracker) makeRoomForSource(id fsm.GroupID) error {
+func (t *Tracker) makeRoomForSource(id fsm.GroupID, name string) error {
 	o, g := t.deps.Options(), t.groups[id]
-	if g != nil && len(g.sources) >= o.MaxSources {
+	if g != nil && len(g.sources) >= o.MaxSources && name != "" {
 		if t.forgetLongestSilent(slices.Values([]*group{g}), 1, &g.searched) {
 			return nil
 		}

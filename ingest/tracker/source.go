@@ -48,6 +48,7 @@ type Source struct {
 	servers           servers
 	sampled           servers // any series of its first requests; see NoteSeries
 	metadata          metadataStreak
+	overlap           overlapCheck
 }
 
 // noteRequest notes that the source has sent a request. The caller holds mu.
@@ -75,7 +76,7 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 func (s *Source) NeedsBodyCheck() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
-	isInDoubt := !s.wrongSince.IsZero() || !s.fullerSince.IsZero()
+	isInDoubt := !s.wrongSince.IsZero() || !s.fullerSince.IsZero() || s.needsOverlap()
 	return isInDoubt || !s.group.deps.Now().Before(s.nextBodyCheck)
 }
 
@@ -239,6 +240,20 @@ func (s *Source) believedLag(current *Source) time.Duration {
 		least += min(current.lag, 0)
 	}
 	return max(s.lag, least)
+}
+
+// SamplesPerByte estimates the samples in each byte of a source's requests. For a source that this leader has not
+// decoded, it takes those of the current source.
+func (t *Tracker) SamplesPerByte(id fsm.GroupID, source string) float64 {
+	current, _, _ := t.deps.State.Current(id)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, name := range [...]string{source, current} {
+		if s := t.findSource(id, name); s != nil && s.flow.decoded.bytes > 0 {
+			return s.flow.decoded.samples / s.flow.decoded.bytes
+		}
+	}
+	return 0
 }
 
 // NoteBuffered notes the size of a standby's request that was decoded some time after its arrival.

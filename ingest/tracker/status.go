@@ -98,13 +98,16 @@ func (t *Tracker) PartialSources() (list []Partial) {
 }
 
 // compareRates notes which standbys of a group send clearly more samples than the current source. The caller holds mu.
-func (g *group) compareRates(current string) {
+func (g *group) compareRates(state *fsm.Group) {
+	current := state.Current
 	now, reference := g.deps.Now(), g.sources[current].samplesPerSecond()
 	accepted := g.deps.State.NewestAccepted(g.id)
 	for name, s := range g.sources {
 		isStandby := name != current && !s.neverCurrent
 		rate := s.samplesPerSecond() // each comparison is false if a rate is not known (NaN)
-		isFuller := reference < partialRatio*rate
+		_, isCompared := g.compareTargets(state, name)
+		isKnownBetter := isCompared && g.uncompared == nil && s.sendsUp // a table says what differs
+		isFuller := reference < partialRatio*rate && !isKnownBetter
 		keepSince(&s.fullerSince, isStandby && !s.freshSince.IsZero() && !s.isSilent(now) && isFuller, now)
 		// With few targets and long intervals, rates swing, and a standby is behind for a part of each round. So is one
 		// whose clock is.

@@ -71,6 +71,9 @@ type group struct {
 	gapWait   gapWait
 	targets   comparedTargets
 	labels    labelSurvey
+	// uncompared is the current source if no table compares the standbys with it, and otherwise nil.
+	uncompared *Source
+	crowdedAt  time.Time // when a sender without a name last found no place
 	// knownRound is the shortest scrape interval of the current source, by the metric `up`. seriesRound is the shortest
 	// distance between two samples of any series. Both are 0 until one has come twice.
 	knownRound, seriesRound time.Duration
@@ -109,10 +112,13 @@ type Request struct {
 }
 
 // NoteArrival notes that a source has sent a request. It is called for rejected requests as well. It copies the names in r, which may
-// belong to the request.
+// belong to the request. A sender without a name that finds its group full gets the source with the empty name, which is never current.
 func (t *Tracker) NoteArrival(r Request) (*Source, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.isCrowdedOut(r) {
+		r.Source, r.NeverCurrent = "", true
+	}
 	s, err := t.findOrAddSource(r.Group, r.Source)
 	if err == nil {
 		s.noteRequest(r, t.deps.Now())
@@ -125,7 +131,7 @@ func (t *Tracker) findOrAddSource(id fsm.GroupID, name string) (*Source, error) 
 	if s := t.findSource(id, name); s != nil {
 		return s, nil
 	}
-	if err := t.makeRoomForSource(id); err != nil {
+	if err := t.makeRoomForSource(id, name); err != nil {
 		return nil, fmt.Errorf("source %q of group %q: %w", name, id.Name, err)
 	}
 	g := t.groups[id]

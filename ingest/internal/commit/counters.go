@@ -21,7 +21,7 @@ import (
 // entries of their own:
 //
 //	Add: deduplicated, duplicate and rejected samples ───┐
-//	standby.Buffer.TakeCounts: requests of standbys ─────┴▶ Counters ─▶ takeCountsForEntry ─▶ log ─▶ fsm.Counters
+//	standby.Buffer.TakeCounts: requests of standbys ─────┴▶ Counters ─▶ takeEntry ─▶ log ─▶ fsm.Counters
 //
 // The counts are written every two seconds, before other nodes drop buffered requests, and before an answer to a request with deduplicated
 // samples.
@@ -30,7 +30,10 @@ import (
 type CounterDeps struct {
 	Log *Log
 	// StandbyCounts returns how the counts of buffered requests have changed since its last call.
-	StandbyCounts     func() map[standby.Source]fsm.StandbyCounters
+	StandbyCounts func() map[standby.Source]fsm.StandbyCounters
+	FeatureLevel  func() uint64
+	// Pending has the samples in the standby buffer by group, as the replicated state says now.
+	Pending           map[fsm.GroupID]uint64
 	ExemplarsRejected prometheus.Counter
 	Logger            *slog.Logger
 }
@@ -45,6 +48,8 @@ type Counters struct {
 	mu          sync.Mutex
 	sources     map[standby.Source]*sourceCounts
 	switchovers map[epochOfGroup]fsm.SwitchoverCounters
+	standbys    map[fsm.GroupID]standbyCounts
+	buffered    map[fsm.GroupID]uint64 // see SetPending
 	// uncommitted has the ids of requests that are counted here, but whose counts are not in the log yet. Until then such a request is
 	// answered 503. When the sender sends it again, it is not counted twice.
 	uncommitted map[fsm.RequestID]struct{}
@@ -76,6 +81,7 @@ func NewCounters(d CounterDeps) *Counters {
 	return &Counters{
 		deps: d, origin: uuid.NewString(), sources: make(map[standby.Source]*sourceCounts),
 		switchovers: make(map[epochOfGroup]fsm.SwitchoverCounters),
+		standbys:    make(map[fsm.GroupID]standbyCounts), buffered: d.Pending,
 		uncommitted: make(map[fsm.RequestID]struct{}), committing: make(chan struct{}, 1),
 	}
 }
@@ -205,15 +211,13 @@ func (c *Counters) commit(ctx context.Context) error {
 	}
 	for isLast := false; !c.over.Load(); {
 		if c.pending == nil {
-			var change *fsm.Counters
-			if change, isLast = c.takeCountsForEntry(c.deps.Log.now()); change == nil {
-				return nil
-			}
-			entry, err := fsm.Encode(change)
-			if err != nil {
+			var err error
+			if c.pending, isLast, err = c.takeEntry(c.deps.Log.now()); err != nil {
 				return fmt.Errorf("encode counters: %w", err)
 			}
-			c.pending = entry
+			if c.pending == nil {
+				return nil
+			}
 		}
 		// The log keeps the slice that it gets. After a failure pending is proposed again, so the log gets a copy.
 		response, _, err := c.deps.Log.node.Propose(slices.Clone(c.pending), proposeTimeout).Wait(ctx)
@@ -234,14 +238,23 @@ func (c *Counters) commit(ctx context.Context) error {
 // countersBytesMax keeps one change of the counters far below the size limit of a log entry.
 const countersBytesMax = fsm.MaxEntryBytes / 4
 
-// takeCountsForEntry takes as many counts as fit into one log entry. It returns nil if there are none. It never divides the counts of one
-// source. isLast says whether it has taken all counts.
-func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters, isLast bool) {
+// takeEntry takes as many counts as fit into one log entry. It returns nil if there are none. isLast says whether it has
+// taken all counts.
+func (c *Counters) takeEntry(now time.Time) (entry []byte, isLast bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.sources) == 0 && len(c.switchovers) == 0 {
-		return nil, true
+	hasOthers := func() bool { return len(c.sources) > 0 || len(c.switchovers) > 0 }
+	switch {
+	case len(c.standbys) > 0: // these come only twice a second, so they cannot keep the others waiting
+		entry, err = fsm.Encode(c.takeStandbyCounts())
+	case hasOthers():
+		entry, err = fsm.Encode(c.takeCountsForEntry(now))
 	}
+	return entry, len(c.standbys) == 0 && !hasOthers(), err
+}
+
+// takeCountsForEntry never divides the counts of one source. The caller holds mu.
+func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters) {
 	size, groups := 0, make(map[fsm.GroupID]*fsm.GroupCounters)
 	groupOf := func(id fsm.GroupID) *fsm.GroupCounters {
 		if groups[id] == nil {
@@ -272,7 +285,7 @@ func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters, isLa
 	for _, g := range groups {
 		change.Groups = append(change.Groups, *g)
 	}
-	return change, len(c.sources) == 0 && len(c.switchovers) == 0
+	return change
 }
 
 func (s *sourceCounts) addToGroup(g *fsm.GroupCounters, name string) {

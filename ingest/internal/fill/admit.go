@@ -41,6 +41,7 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 	}
 	t.inspected = t.inspected[:0]
 	t.findTargets(b)
+	looksForAddresses := t.looksForAddresses()
 	for i := range b.Series {
 		at := t.findRow(b, i)
 		if at < 0 {
@@ -54,6 +55,9 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 			if s.Time > b.Believed || s.Time <= never {
 				continue
 			}
+			if looksForAddresses {
+				t.noteAddress(r, t.current, s.Time)
+			}
 			if t.noteScrape(r, t.current, s); r.has(isCounter) && s.Kind == wire.Scraped {
 				t.compareValues(r, t.current, s)
 				if r.has(mayBeGauge) && r.hasValueOf(t.current) && s.Time > r.last && s.Value < r.value {
@@ -65,7 +69,7 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 			needsStandbys = needsStandbys || !isNext
 		}
 	}
-	return needsStandbys
+	return needsStandbys || t.hasAddresses
 }
 
 func (t *Table) intervalOf(r *row) int64 {
@@ -142,7 +146,7 @@ func (t *Table) noteClock(b Body) {
 		}
 		t.clock = max(t.clock, newest)
 		if t.current != 0 {
-			t.noteRequest(t.current, newest)
+			t.noteRequest(t.current, newest, newest)
 		}
 	}
 }
@@ -180,9 +184,13 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		}
 	}
 	if s.Kind != wire.StaleMarker {
-		r.flags |= isOfCurrent
+		r.flags = r.flags&^isOnlyOfStandby | isOfCurrent
 	}
+	a.noteMetricOfCurrent(r, s.Sample)
 	a.noteShared(r, a.current)
+	if a.hasAddresses {
+		return a.admitBesideAddresses(r, s)
+	}
 	upTo := s.Time
 	switch {
 	case sc == nil || sc.verdict != open || sc.state == unknown:
@@ -199,6 +207,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		}
 		sc.flags |= hasMarker
 	case s.Kind == wire.StaleMarker && sc.state == failed && g.leavesOpen(r, a.current):
+	case s.Kind == wire.StaleMarker && r.has(isBucket) && g.bucketsDiffer(s.Time): // no fill will follow
 	case isBad && sc.verdict == passed && sc.state != good:
 		if sc.state == unknown || s.Kind == wire.StaleMarker && s.Time > r.last { // the series may have ended all the same
 			a.postpone(r, sc, s)
@@ -318,7 +327,7 @@ func (a *admission) followsLog(r *row, g *target, s wire.Reading) bool {
 	r.noteLogged(g, a.current, s)
 	g.newestOwn = max(g.newestOwn, s.Time)
 	for r.held != 0 && a.held.sourceOf(a.held.oldest(r)) != a.current && a.isCovered(r, a.held.oldest(r).reading().Sample) {
-		a.held.removeOldest(r)
+		a.settle(r, drop(logIsNear), nil)
 	}
 	return true
 }
@@ -358,6 +367,7 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 		}
 		r.value = s.Value
 	}
+	r.set(followsHole, !r.isLive() || isHole(s.Time-r.last, max(int64(g.step.usual), int64(r.step)*100)))
 	r.set(hasOthersValue, s.Kind == wire.StaleMarker && !r.hasValueOf(from))
 	r.last, r.lastBy = s.Time, from
 	r.set(isFilled, false)

@@ -1,15 +1,16 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
 
 // This file applies the verdicts on scrapes to the held samples of one series.
 
 // applyHeld settles the held samples of a series before a time. next is the current source's next sample, which a admits;
 // both may be nil.
 func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) {
-	if !r.has(isScraped) && r.lastBy != t.current {
-		next = nil // the hole of a loose series must begin with a sample of the current source too
-	}
 	for r.held != 0 && t.held.oldest(r).time < upTo {
 		t.settle(r, t.judgeHeld(r, t.held.oldest(r), next), a)
 	}
@@ -37,17 +38,23 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 // judgeHeld is the rule for a held sample. It never waits.
 func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
-	if next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r)) {
+	switch {
+	case t.hasAddresses && t.isAddressOfCurrent(from):
+		return either(h.time > r.last, isOfSameServer, logIsAhead)
+	case next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r)):
 		return drop(noHole)
-	}
-	if r.has(isAlert) {
+	case r.has(isAlert):
 		return drop(alertOfStandby)
 	}
-	if o := t.judgeOrder(r, h); o.isDecided() {
+	if o := cmp.Or(t.judgeByRelation(r, h, next), t.judgeOrder(r, h)); o.isDecided() {
 		return o
 	}
-	if !r.has(isScraped) {
-		return either(next != nil && t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
+	switch {
+	case r.has(isScraped):
+	case next != nil && t.precedesHandover(r, h, *next):
+		return write(targetIsLacked)
+	default: // the hole of a loose series must lie between two samples of the current source
+		return either(next != nil && r.lastBy == t.current && t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 	}
 	sc := g.find(from, h.time)
 	switch {
@@ -98,6 +105,14 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 		until = min(until, end.time)
 	}
 	return lost.time < until && until != forever && t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
+}
+
+// precedesHandover says whether a standby's sample of a loose series is its last before the current source takes the
+// target over.
+func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
+	from := t.held.sourceOf(h)
+	fits := next.Time-h.time >= t.distanceBefore(t.intervalOf(r)) && (!r.has(isCounter) || !isLower(next.Value, h.value))
+	return fits && r.isLive() && r.lastBy == from && r.has(isFilled) && !r.has(isRule)
 }
 
 // liesBetween is the rule for a loose series. Nothing says when its values were read, or from what a rule has made them.

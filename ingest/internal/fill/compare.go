@@ -2,57 +2,218 @@ package fill
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
-// Comparison compares the targets of a standby with those of the current source.
+// Kinship says what a standby is to the current source.
+type Kinship uint8
+
+// The kinds of standby.
+const (
+	Undecided  Kinship = iota // it has not been compared for long enough
+	Replica                   // it overlaps with the current source
+	Stranger                  // it does not, so all that it sends is stored
+	SameServer                // it is the current source under another address
+)
+
+// Comparison compares a standby with the current source. The switchover rule and the status both read it.
 type Comparison struct {
-	Standby      string
-	CurrentLacks Lack // the targets that only the standby scrapes
-	StandbyLacks Lack // the targets that only the current source scrapes
+	Standby string
+	Kinship Kinship
+	// IsBehind says that the standby is silent or lags, so that it seems to lack what it has not sent yet.
+	IsBehind bool
+
+	CurrentLacks Difference // the targets that only the standby scrapes
+	StandbyLacks Difference // the targets that only the current source scrapes
+	Renamed      Difference // the targets that the two scrape under different labels
 	// IsSmaller says that the standby has never scraped a target that the current source has scraped well lately.
 	IsSmaller bool
-	// IsBehind says that the standby is silent or lags, so that StandbyLacks says nothing about its scrapes.
-	IsBehind bool
+	// OwnTargets are those of jobs in which each of the two has one target that the other has not, as when each scrapes
+	// itself. Nobody lacks them. They may be one target under two names. The list has the first namesMax.
+	OwnTargets []OwnTarget
+
+	LackedRules    Difference // the recording rules of the current source that the standby has never sent
+	StoppedMetrics Difference // the metrics of shared targets that only the standby sends
 }
 
-// Lack describes the targets that one source does not scrape, and another one does.
-type Lack struct {
-	Targets int
-	For     time.Duration // the longest time since the first missed scrape of one of the targets
-	Jobs    []string      // the jobs of the targets, sorted; the first jobsMax
+// LooksOlder says whether the standby seems to have missed a change of the configuration.
+func (c *Comparison) LooksOlder() bool { return c.LackedRules.Count+c.StoppedMetrics.Count > 0 }
+
+// Difference describes targets, rules or metrics.
+type Difference struct {
+	Count int
+	For   time.Duration // for how long the oldest one has differed; 0 for renamed targets
+	Names []string      // the first namesMax in order; for targets, those of their jobs
 }
 
-const jobsMax = 5
+// OwnTarget is a job in which each of two sources has one target of its own.
+type OwnTarget struct{ Job, OfCurrent, OfStandby string }
+
+const namesMax = 5
+
+func (d *Difference) add(name string, lasts int64) {
+	d.Count++
+	d.For = max(d.For, time.Duration(lasts)*time.Millisecond)
+	if at, known := slices.BinarySearch(d.Names, name); !known && at < namesMax {
+		d.Names = slices.Insert(d.Names[:min(len(d.Names), namesMax-1)], at, name)
+	}
+}
 
 // Compare compares each standby with the current source. horizon is Horizon.Usual.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i := range t.sources {
-		standby := sourceID(i + 1)
-		if standby == t.current {
-			continue
+		if standby := sourceID(i + 1); standby != t.current {
+			c, o := t.compareWith(standby, horizon)
+			t.reviewReplica(standby, o)
+			list = append(list, c)
 		}
-		c, longest := Comparison{Standby: t.sources[i].name}, int64(0)
-		for k := range t.targets.list {
-			g := &t.targets.list[k]
-			ofCurrent, ofStandby := g.presenceOf(t.current), g.presenceOf(standby)
-			if ofStandby.newest() == never && !ofCurrent.hasLeft && ofCurrent.good > max(never, horizon-stepMax) {
-				c.IsSmaller = true
-			}
-			if g.step.interval() > 0 {
-				// A lack lasts only as far as the standby has sent. Beyond that it is silent, as during a restart.
-				c.StandbyLacks.add(g, t.sinceResumed(ofStandby), ofCurrent, horizon, min(t.clock, t.sources[i].buffered))
-				// The log does not show what the current source scraped while it was a standby, nor a scrape that another
-				// source's has stood for.
-				ofCurrent.good = max(ofCurrent.good, t.since-g.interval()/2)
-				c.CurrentLacks.add(g, t.sinceResumed(ofCurrent), ofStandby, horizon, t.clock)
-				longest = max(longest, g.interval())
-			}
-		}
-		c.IsBehind = t.sources[i].buffered < horizon-longest
-		list = append(list, c)
 	}
 	return list
+}
+
+// comparing is one call of compareWith.
+type comparing struct {
+	*Table
+	Comparison
+	overlap
+	standby sourceID
+	horizon int64
+	longest int64 // of the targets' intervals
+	// failingFrom is the earliest time since which the current source fails a target that the standby scrapes.
+	failingFrom int64
+	unshared    map[string]*unsharedOfJob
+}
+
+// unsharedOfJob has the targets of a job that only one of the two sources has.
+type unsharedOfJob struct{ ofCurrent, ofStandby []*target }
+
+// compareWith changes nothing.
+func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overlap) {
+	s := t.source(standby)
+	c := comparing{Table: t, standby: standby, horizon: horizon, failingFrom: forever, unshared: map[string]*unsharedOfJob{}}
+	c.Comparison = Comparison{Standby: s.name, Kinship: t.kinshipOf(standby)}
+	if c.Kinship == SameServer {
+		c.IsBehind = s.buffered < horizon-runPause
+		return c.Comparison, c.overlap
+	}
+	for i := range t.targets.list {
+		if g := &t.targets.list[i]; g.hasScrapes() {
+			c.sortTarget(g)
+		}
+	}
+	for job, targets := range c.unshared {
+		c.compareUnshared(job, targets)
+	}
+	slices.SortFunc(c.OwnTargets, func(a, b OwnTarget) int { return strings.Compare(a.Job, b.Job) })
+	c.OwnTargets = c.OwnTargets[:min(len(c.OwnTargets), namesMax)]
+	if c.Kinship == Replica {
+		c.compareMetrics()
+	} else {
+		c.longest = max(c.longest, presumedStep) // its series may have no targets
+	}
+	c.IsBehind = s.buffered < horizon-c.longest
+	return c.Comparison, c.overlap
+}
+
+// sortTarget compares a shared target at once, and puts an unshared one aside.
+func (c *comparing) sortTarget(g *target) {
+	ofCurrent, ofStandby := g.presenceOf(c.current), g.presenceOf(c.standby)
+	c.longest = max(c.longest, g.step.interval())
+	currentHas, standbyHas := c.isScraping(g, ofCurrent), c.isScraping(g, ofStandby)
+	c.currentScrapes = c.currentScrapes || currentHas && ofCurrent.good > ofCurrent.failed
+	c.standbyScrapes = c.standbyScrapes || standbyHas && ofStandby.good > ofStandby.failed
+	switch {
+	case currentHas == standbyHas:
+		c.hasCommon = c.hasCommon || currentHas
+		c.countLacks(g)
+	case standbyHas && c.relationOf(g, c.standby, ofStandby.newest()) == renamed:
+		c.hasCommon = true
+		c.Renamed.add(g.job, 0)
+	case currentHas && c.Kinship == Replica && c.findTwin(g, c.current, c.standby, ofCurrent.newest()) != nil:
+	case currentHas:
+		targets := c.unsharedOf(g.job)
+		targets.ofCurrent = append(targets.ofCurrent, g)
+	default:
+		targets := c.unsharedOf(g.job)
+		targets.ofStandby = append(targets.ofStandby, g)
+	}
+}
+
+// isScraping says whether a source has a target at the horizon, whether or not its scrapes succeed.
+func (c *comparing) isScraping(g *target, p presence) bool {
+	return !p.hasLeft && !isHole(c.horizon-p.took-p.newest(), max(g.interval(), p.pace))
+}
+
+func (c *comparing) unsharedOf(job string) *unsharedOfJob {
+	if c.unshared[job] == nil {
+		c.unshared[job] = new(unsharedOfJob)
+	}
+	return c.unshared[job]
+}
+
+// compareUnshared compares the targets of a job that only one source has. Those that the other has never had may be
+// each server's own.
+func (c *comparing) compareUnshared(job string, targets *unsharedOfJob) {
+	var own, other *target
+	if c.Kinship == Replica {
+		own = onlyUnknownTo(c.standby, targets.ofCurrent)
+		other = onlyUnknownTo(c.current, targets.ofStandby)
+	}
+	isPaired := own != nil && other != nil
+	if isPaired {
+		c.OwnTargets = append(c.OwnTargets, OwnTarget{Job: job, OfCurrent: own.instance, OfStandby: other.instance})
+	}
+	for _, g := range slices.Concat(targets.ofCurrent, targets.ofStandby) {
+		if !isPaired || g != own && g != other {
+			c.countLacks(g)
+		}
+	}
+}
+
+// onlyUnknownTo returns the target that a source has never scraped, if a list has exactly one.
+func onlyUnknownTo(source sourceID, list []*target) (only *target) {
+	for _, g := range list {
+		if g.presenceOf(source).newest() != never {
+			continue
+		}
+		if only != nil {
+			return nil
+		}
+		only = g
+	}
+	return only
+}
+
+// countLacks counts a target for the source that lacks it, if one does.
+func (c *comparing) countLacks(g *target) {
+	ofCurrent, ofStandby := g.presenceOf(c.current), g.presenceOf(c.standby)
+	if ofStandby.newest() == never && !ofCurrent.hasLeft && ofCurrent.good > max(never, c.horizon-stepMax) {
+		c.IsSmaller = true
+	}
+	if g.step.interval() == 0 {
+		return
+	}
+	// A lack lasts only as far as the standby has sent. Beyond that it is silent, as during a restart.
+	sent := min(c.clock, c.source(c.standby).buffered)
+	if lasts, isLacked := g.lackOf(c.sinceResumed(ofStandby), ofCurrent, c.horizon, sent); isLacked {
+		c.StandbyLacks.add(g.job, lasts)
+	}
+	// The log does not show what the current source scraped while it was a standby, nor a scrape that another source's
+	// has stood for.
+	ofCurrent.good = max(ofCurrent.good, c.since-g.interval()/2)
+	if lasts, isLacked := g.lackOf(c.sinceResumed(ofCurrent), ofStandby, c.horizon, c.clock); isLacked {
+		c.CurrentLacks.add(g.job, lasts)
+		c.failingFrom = min(c.failingFrom, g.failingFrom(c.current))
+	}
+}
+
+// failingFrom returns the time of a source's last good scrape if it has the target and fails it, and otherwise forever.
+func (g *target) failingFrom(source sourceID) int64 {
+	if p := g.presenceOf(source); p.failed > p.good && !p.hasLeft {
+		return p.good
+	}
+	return forever
 }
 
 // sinceResumed returns a presence in which nothing is missed before the source began to scrape, or began again. A server
@@ -64,56 +225,42 @@ func (t *Table) sinceResumed(p presence) presence {
 	return p
 }
 
-// add counts a target if one source has missed two scrapes of it in a row, and the other one has had both and still
+// lackOf says whether one source has missed two scrapes of a target in a row, and the other one has had both and still
 // scrapes it. So a target that ends is not lacked. A scrape is missed if it has failed, or should have ended by the horizon.
-func (l *Lack) add(g *target, own, other presence, horizon, now int64) {
+func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, isLacked bool) {
 	from, interval := max(own.good, other.since), g.interval()
+	if own.good > own.failed {
+		interval = max(interval, own.pace) // it may have a longer interval
+	}
 	missedUpTo := max(own.failed, horizon-max(own.took, other.took)-interval/2)
 	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !isHole(horizon-other.good, interval)
 	if !goesOn || !isHole(missedUpTo-from, interval) {
-		return
+		return 0, false
 	}
-	l.Targets++
-	l.For = max(l.For, time.Duration(min(now, other.good+interval)-max(own.good+interval, other.since))*time.Millisecond)
-	l.Jobs = addJob(l.Jobs, g.job)
+	return min(now, other.good+interval) - max(own.good+interval, other.since), true
 }
 
-func addJob(jobs []string, job string) []string {
-	if at, known := slices.BinarySearch(jobs, job); !known && at < jobsMax {
-		return slices.Insert(jobs[:min(len(jobs), jobsMax-1)], at, job)
+// compareMetrics looks for signs of another configuration. A rule whose results began with a failure of the current
+// source is none: it may count the targets that are down.
+func (c *comparing) compareMetrics() {
+	for i := range c.metrics.list[1:] {
+		m := &c.metrics.list[i+1]
+		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.from < c.failingFrom {
+			c.LackedRules.add(m.name, run.until-run.from)
+		}
+		if run, ok := m.stoppedRun(c.standby, c.clock); ok {
+			c.StoppedMetrics.add(m.name, run.until-run.from)
+		}
 	}
-	return jobs
 }
 
 // Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It
 // leaves out those on localhost, which are different things for each server. horizon is Horizon.Usual.
-func (t *Table) Disordered(horizon int64) (l Lack) {
+func (t *Table) Disordered(horizon int64) (d Difference) {
 	for i := range t.targets.list {
 		if g := &t.targets.list[i]; !g.isLocal && t.blamesClocks(g, horizon) {
-			l.Targets, l.Jobs = l.Targets+1, addJob(l.Jobs, g.job)
+			d.add(g.job, 0)
 		}
 	}
-	return l
-}
-
-// SharesFewSeries says whether the current source and the standbys both send series, and less than a tenth of them are
-// the same. Of a large table it looks at evenly spaced rows.
-func (t *Table) SharesFewSeries() bool {
-	var ofCurrent, ofStandbys, shared int
-	for i := 0; i < len(t.rows); i += len(t.rows)/rowsPerStep + 1 {
-		r := &t.rows[i]
-		if r.idle > 1 || r.has(isAlert) {
-			continue
-		}
-		if r.has(isOfCurrent) {
-			ofCurrent++
-		}
-		if r.seenBy != 0 {
-			ofStandbys++
-		}
-		if r.has(isOfCurrent) && r.seenBy != 0 {
-			shared++
-		}
-	}
-	return 10*shared < min(ofCurrent, ofStandbys)
+	return d
 }

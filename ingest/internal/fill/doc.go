@@ -9,7 +9,8 @@
 // because the series of a scrape arrive in several shards.
 //
 //	table.go     Table, and the rows of its series; index.go finds them
-//	sources.go   the sources as wholes: which of them are replicas
+//	sources.go   the sources as wholes: which of them are replicas; addresses.go finds one that has several addresses
+//	relation.go  whether a standby's target is shared, renamed or extra; metrics.go has the names of metrics for that
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
 //	place.go     to which target a series belongs
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go says whether one has come whole
@@ -17,12 +18,13 @@
 //	judge.go     the rules for scrapes
 //	apply.go     the rules for one held sample; falls.go has that for counters, and ends.go that for stale markers
 //	outcome.go   what becomes of a held sample, and why; settle is the one place that acts on it
+//	count.go     what each sample of a standby counts as
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
 //	await.go     when a request waits for another source
 //	release.go   Release
-//	compare.go   Compare: which source lacks targets
+//	compare.go   Compare: how a standby differs from the current source, for switchovers and problems
 //	memory.go    the limit of memory; expire.go forgets old series
 //
 // # Invariants
@@ -34,5 +36,6 @@
 //   - FIL-3: a good sample of the current source is left out only because of another source's sample, never because of its
 //     own earlier copy. So a request can be admitted again after a failed proposal.
 //   - FIL-4: a scrape has one verdict for all its series. A series deviates only if a source has lost its sample, or if its
-//     value would fall.
+//     value would fall, or if only the standby has it. Buckets deviate together.
+//   - FIL-5: each sample of a buffered request that the table has read and no longer holds has one outcome in its tally.
 package fill

@@ -26,7 +26,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	case g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from:
 		isTrue = !t.hasTakenEnd(r, h, next)
 	case isOwn:
-		isTrue = t.isOwnNeeded(r, sc) || g.staysUnfilled(h)
+		isTrue = t.isOwnNeeded(r, sc) || g.staysUnfilled(h) || r.has(isBucket) && g.bucketsDiffer(h.time)
 	default:
 		isTrue = sc != nil && sc.verdict == taken
 	}
@@ -34,11 +34,20 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	case isTrue:
 		return trueEnd
 	case next != nil || sc == nil:
+	case isOwn && t.endsUnfollowed(g, h):
+		return trueEnd
 	case isOwn && (t.isGone(r) || t.held.samples[r.held].time == h.time), // neither a fill nor the source itself goes on
 		!isOwn && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from) && !t.hasTakenEnd(r, h, nil)):
 		return endAtLast
 	}
 	return falseEnd
+}
+
+// endsUnfollowed says whether the current source has ended a target with a marker, and no good scrape of a standby will
+// follow that. One may have contradicted it just before the target stopped responding.
+func (t *Table) endsUnfollowed(g *target, h *held) bool {
+	mayFollow := func(sc *scrape) bool { return sc.state == good && sc.verdict != passed }
+	return g.presenceOf(t.current).hasLeft && g.after(h.time, mayFollow) == nil
 }
 
 // isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.

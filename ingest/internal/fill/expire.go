@@ -65,6 +65,9 @@ func (t *Table) beginPeriod() {
 	t.full = false
 	t.periods++
 	t.ageOwn()
+	t.ageMetrics()
+	t.reviewAddresses()
+	t.endWithheldPeriod()
 	for i := range t.targets.list {
 		t.targets.list[i].oldestHeld = forever
 		t.targets.list[i].isUsed = false

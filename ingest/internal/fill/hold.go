@@ -60,53 +60,102 @@ func (t *Table) OldestHeld() (arrived int64, ok bool) {
 	return arrived, arrived != forever
 }
 
-// Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. Before the same
-// request is shown again, ForgetHeld must be called. age is the time since the request arrived.
+// Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. It counts their
+// outcomes in the item's tally. Before the same request is shown again, ForgetHeld must be called. age is the time since
+// the request arrived.
 func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) {
-	t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
+	item.Tally.Begin(b.Counts.Samples())
+	settled := t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
+	for o, samples := range settled {
+		item.Tally.Add(standby.Outcome(o), samples)
+	}
 }
 
-func (t *Table) holdRequest(b Body, of request) {
+// holdRequest returns the outcomes of the samples that it does not hold.
+func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	from := of.source
 	newest, isBelieved := b.Counts.BelievedTime(b.Believed)
-	if from == 0 || from == t.current || b.Counts.Samples() == 0 || !isBelieved {
-		return
+	switch {
+	case from == 0:
+		settled[standby.TableFull] = b.Counts.Samples()
+		return settled
+	case from == t.current, b.Counts.Samples() == 0:
+		return settled
+	case !isBelieved:
+		settled[standby.UnsafeFill] = b.Counts.Samples()
+		return settled
 	}
 	t.hasSeen = true
 	sender := t.source(from)
 	sender.buffered = max(sender.buffered, newest)
-	t.noteRequest(from, newest)
+	t.noteRequest(from, newest, of.scraped)
 	of.scraped, of.holds = max(of.scraped, newest), 1
 	rq := t.held.addRequest(of)
 	defer t.held.releaseRequest(rq)
 	t.findTargets(b)
+	mayBeAddress := sender.isUnnamed && t.looksForAddresses()
 	for i := range b.Series {
 		at := t.findRow(b, i)
-		if at < 0 || t.rows[at].has(isAlert) && t.isReplica(from) {
+		if at < 0 {
+			if isTracked(&b.Series[i]) {
+				settled[standby.TableFull] += b.Series[i].Counts.Samples()
+			}
 			continue
 		}
 		r := &t.rows[at]
 		t.readings = b.AppendReadings(t.readings[:0], i)
 		for _, s := range t.readings {
-			isRepeat := s.Time == r.seen && from == r.seenBy
-			if s.Time > b.Believed || s.Time <= never || isRepeat {
-				continue
+			o, isHeld := standby.UnsafeFill, false
+			if s.Time <= b.Believed && s.Time > never {
+				if mayBeAddress {
+					t.noteAddress(r, from, s.Time)
+				}
+				o, isHeld = t.holdSample(r, from, held{time: s.Time, value: s.Value, request: rq, series: uint32(i), kind: s.Kind})
 			}
-			t.noteSeen(r, from, s)
-			if !t.isCovered(r, s.Sample) {
-				t.insertHeld(r, held{time: s.Time, value: s.Value, request: rq, series: uint32(i), kind: s.Kind})
+			if !isHeld {
+				settled[o]++
+				t.noteOutcome(r, o)
 			}
 		}
 	}
+	return settled
+}
+
+// holdSample holds a standby's sample if it may be needed, and otherwise returns its outcome.
+func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, isHeld bool) {
+	s := h.reading()
+	isAddress := t.hasAddresses && t.isAddressOfCurrent(from)
+	switch {
+	case r.has(isAlert) && t.isReplica(from) && !isAddress:
+		return t.outcomeOfAlert(r, s.Sample), false
+	case s.Time == r.seen && from == r.seenBy: // it has had its outcome
+		return standby.Covered, false
+	}
+	t.noteSeen(r, from, s)
+	if s.Time <= r.last || !isAddress && t.isCovered(r, s.Sample) {
+		return t.outcomeOfPast(r, from, s.Sample), false
+	}
+	return standby.TableFull, t.insertHeld(r, h)
 }
 
 // noteSeen notes a sample of a standby.
 func (t *Table) noteSeen(r *row, from sourceID, s wire.Reading) {
 	isLogged := s.Time <= r.last // a former current source repeats a request
-	if sc := t.noteScrape(r, from, s); sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
+	sc := t.noteScrape(r, from, s)
+	if sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
 		t.targets.list[r.target].count(sc, r, s.Kind)
 	}
 	t.noteShared(r, from)
+	if r.has(isRule|isEnded) || r.lastBy != t.current {
+		t.noteMetricOfStandby(r, from, s.Sample)
+	}
+	switch {
+	case !r.has(isOnlyOfStandby):
+	case s.Kind != wire.StaleMarker:
+		t.noteOnlyOfStandby(r, s.Time)
+	case sc != nil && sc.state == good: // if it begins again, both may have it
+		r.set(isOnlyOfStandby, false)
+	}
 	if s.Kind == wire.StaleMarker {
 		s.Value = r.seenValue
 	} else if r.has(isCounter) {

@@ -19,16 +19,35 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 		case g.after(sc.time, isInLog) == sc: // an earlier table has written a part of its markers
 			isNeeded = g.after(sc.time+1, isInLog) == nil
 		case g.after(sc.time, isInLog) != nil:
-		case sc.state == good:
-			isNeeded = t.closesHole(g, sc) && !t.hasBetter(g, sc)
-		case sc.state == failed:
-			isNeeded = t.isOnlyWitness(g, sc)
+		default:
+			isNeeded = t.judgeStandby(g, sc)
 		}
 		if sc.verdict = passed; isNeeded {
 			t.take(g, sc, sc.source != t.current)
 		}
 		t.own.hasEvidence = t.own.hasEvidence || sc.has(hasPostponed)
 	}
+}
+
+// judgeStandby says whether the log needs a standby's scrape, and marks what its series must know beside that.
+func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
+	switch relation := t.relationOf(g, sc.source, sc.time); {
+	case t.isAddressOfCurrent(sc.source), sc.state == unknown:
+		return false
+	case relation == renamed:
+		sc.flags |= isRenamed
+		return false
+	case sc.state == good:
+		if g.bucketsDiffer(sc.time) {
+			sc.flags |= lacksBuckets // those that both have would not fit the others
+		}
+		return t.closesHole(g, sc) && !t.hasBetter(g, sc)
+	case relation == extra && t.isReplica(sc.source): // the target may have been deleted, so this only ends its series
+		sc.flags |= isExtraFailure
+		last := g.before(sc.time, isTaken)
+		return last != nil && last.source == sc.source && last.state == good && t.isOnlyWitness(g, sc)
+	}
+	return t.isOnlyWitness(g, sc)
 }
 
 func (t *Table) take(g *target, sc *scrape, asFill bool) {
@@ -114,7 +133,14 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 func (t *Table) closesHole(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	return t.fitsBetween(g, last, sc, t.nextOfCurrent(g, sc.time)) && g.isWhole(sc) && !t.isDisordered(g, sc.time) &&
-		!t.awaitsFirstUp(g, sc) && !t.mayBeEnding(g, sc)
+		!t.awaitsFirstUp(g, sc) && !t.mayBeEnding(g, sc) && !t.mayHaveSlowed(g, sc)
+}
+
+// mayHaveSlowed says whether a standby's scrape lies before the current source's next one, if the distance between that
+// source's last two is its new interval.
+func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
+	own := g.presenceOf(t.current)
+	return own.good > own.failed && isHole(own.pace, g.interval()) && sc.time > own.good && sc.time < own.good+own.pace
 }
 
 // mayBeEnding says whether a standby's good scrape follows the last one of the current source, and may be the standby's
@@ -187,7 +213,7 @@ func (t *Table) findWitness(g *target, own *scrape) (w witness) {
 	}
 	for _, p := range g.sources {
 		before := g.before(own.time+1, isOf(p.source))
-		if p.source == own.source || before == nil || before.state == failed {
+		if p.source == own.source || before == nil || before.state == failed || t.relationOf(g, p.source, own.time) == renamed {
 			continue
 		}
 		switch after := g.after(own.time+1, isOf(p.source)); {

@@ -1,6 +1,9 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
 
 // outcome is what a rule says about a held sample. The zero value leaves the question to the next rule.
 type outcome struct {
@@ -15,6 +18,7 @@ const (
 	waits
 	isWritten
 	isDropped
+	endsInstead // it is dropped, and a stale marker is written in its place
 )
 
 type reason uint8
@@ -37,6 +41,7 @@ const (
 	betweenNeighbours                      // see liesBetween
 	targetIsLacked                         // its series is loose, and the current source lacks the whole target
 	hasNoRival                             // no other source can have its series
+	isOfSameServer                         // the current source has sent it from another address
 	endsSeries                             // it is a true stale marker
 	failureIsTrue                          // it was postponed, and no standby has contradicted it
 	writeReasons
@@ -46,6 +51,7 @@ const (
 const (
 	noHole                = iota + writeReasons // the current source's samples around it are an interval apart
 	logIsAhead                                  // the log has a sample of its series that is not older
+	logIsNear                                   // see isCovered
 	scrapeIsPassed                              // its scrape is not needed, or cannot be trusted
 	scrapeIsUnknown                             // the table had no room for its scrape, or has forgotten it
 	olderThanTable                              // the log may have the series at that time without the table knowing
@@ -57,6 +63,10 @@ const (
 	hasEndedAlready                             // it is a stale marker of a series that is not live in the log
 	seriesGoesOn                                // it is a false stale marker
 	failureIsContradicted                       // it was postponed, and a standby has scraped well around it
+	targetIsRenamed                             // the current source has its target under other labels
+	failureOfExtra                              // it reports a failed scrape of a target that the current source does not have
+	seriesOnlyOfStandby                         // the current source scrapes its target without it
+	bucketsAreUnlike                            // the sources name the buckets of its target differently
 )
 
 func wait(why reason) outcome  { return outcome{waits, why} }
@@ -79,14 +89,41 @@ func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	if o.action == waits {
 		return false
 	}
-	if o.action == isWritten {
+	h := t.held.oldest(r)
+	t.countOutcome(r, h, o, a)
+	if o.reason == seriesOnlyOfStandby {
+		t.noteOnlyOfStandby(r, h.time)
+	}
+	if o.action == endsInstead {
+		h.kind = wire.StaleMarker
+	}
+	if o.action != isDropped {
 		if a != nil {
 			a.moveEarlierSamples(r)
 		}
 		t.fillOldest(r, o.reason)
+		t.fills[len(t.fills)-1].IsEnd = o.action == endsInstead
 	}
 	t.held.removeOldest(r)
 	return true
+}
+
+// countOutcome counts a held sample for its request, if that is a buffered one.
+func (t *Table) countOutcome(r *row, h *held, o outcome, a *admission) {
+	item := t.held.requests[h.request].item
+	if item == nil {
+		return
+	}
+	counted := standby.Stored
+	if o.action != isWritten {
+		var next *wire.Reading
+		if a != nil {
+			next = &a.inspected[a.at].Reading
+		}
+		counted = t.outcomeOfDropped(r, h, o.reason, next)
+	}
+	item.Tally.Add(counted, 1)
+	t.noteOutcome(r, counted)
 }
 
 func (t *Table) fillOldest(r *row, why reason) {

@@ -245,6 +245,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 	to := &t.targets.list[position]
 	r.target = position
 	to.isUsed = true
+	t.noteName(r)
 	r.siblings = to.siblings
 	r.step = 0
 	r.flags &^= isScraped | isLoose

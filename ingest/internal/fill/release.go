@@ -28,7 +28,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.freeOwn()
 	t.settlePostponed()
 	mayBeDue := func(rq request) bool {
-		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.isUnrivalled(rq.source))
+		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.isUnrivalled(rq.source) || t.isAddressOfCurrent(rq.source))
 	}
 	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
@@ -69,7 +69,12 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 // target, and its scrape gets a verdict.
 func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 	h := t.held.oldest(r)
-	if t.isUnrivalled(t.held.sourceOf(h)) && !r.has(isOfCurrent) {
+	switch from := t.held.sourceOf(h); {
+	case t.isAddressOfCurrent(from):
+		return either(h.time > r.last, isOfSameServer, logIsAhead)
+	case r.has(isRule|isAlert) && t.mayBeStarting(from):
+		return wait(mayBeReplica)
+	case t.isUnrivalled(from) && !r.has(isOfCurrent):
 		return either(h.time > r.last, hasNoRival, logIsAhead)
 	}
 	d := t.delayOf(r, h, horizon)
@@ -86,7 +91,27 @@ func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 		}
 		t.judgeBefore(&t.targets.list[r.target], h.time+1)
 	}
+	if next := t.openAfterEnd(r, h); next != nil { // its verdict says whether the marker is true
+		if d.mayWait && t.lacksEvidence(r, next, d) {
+			return wait(evidenceMayCome)
+		}
+		t.judgeBefore(&t.targets.list[r.target], next.time+1)
+	}
 	return t.judgeOverdue(r, h, sc, d)
+}
+
+// openAfterEnd returns the standby's good scrape that follows a marker with which the current source has ended a target,
+// if it has no verdict yet.
+func (t *Table) openAfterEnd(r *row, h *held) *scrape {
+	g := &t.targets.list[r.target]
+	if h.kind != wire.StaleMarker || t.held.sourceOf(h) != t.current || !g.presenceOf(t.current).hasLeft {
+		return nil
+	}
+	next := g.after(h.time, func(sc *scrape) bool { return sc.state == good && sc.verdict != passed })
+	if next == nil || next.verdict != open || next.time > h.time+g.interval() {
+		return nil
+	}
+	return next
 }
 
 // judgeDelay says why it is too early for a held sample, or is undecided.
@@ -97,7 +122,7 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	if d.overdue < 0 && !followsOtherShards {
 		return wait(notDue)
 	}
-	isTooEarlyToTell := d.mayWait && !t.isReplica(from) && !t.isStranger(from)
+	isTooEarlyToTell := t.kinshipOf(from) == Undecided
 	// Without `up` that takes a minute, whatever the interval. A target that only this source has is filled either way.
 	if isTooEarlyToTell && (t.HasTargets() || !t.isLooseTargetLacked(r, h)) {
 		return wait(mayBeReplica)
@@ -137,6 +162,7 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	mayWait, isOwn := d.mayWait && !t.isGone(r), sc.source == t.current
 	switch {
 	case !mayWait || isOwn:
+	case sc.has(isRenamed), r.has(isOnlyOfStandby):
 	case t.isLate(r, sc):
 		return wait(shardIsLate)
 	case t.mayProveGauge(r, h, sc):
@@ -144,7 +170,7 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	}
 	o := t.judgeHeld(r, h, nil)
 	switch {
-	case o.action == isWritten || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != endAtLast:
+	case o.action != isDropped || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != endAtLast:
 		return o
 	case mayWait && isOwn:
 		return wait(seriesMayGoOn)
@@ -174,7 +200,7 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 	}
 	lacked := g.after(from, func(sc *scrape) bool {
 		wouldHave := sc.state == good || r.isLive() && r.lastBy == sc.source // a failed scrape has a marker for it
-		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc) && (r.last != never || !g.isWhole(sc))
+		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc) && (r.isLive() || !g.isWhole(sc))
 	})
 	return lacked != nil && lacked.time < until
 }
@@ -183,6 +209,9 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 // its sample waits for the current source's next one.
 func (t *Table) judgeLoose(r *row, h *held, d delay) outcome {
 	from := t.held.sourceOf(h)
+	if o := t.judgeByRelation(r, h, nil); o.isDecided() {
+		return o
+	}
 	o := drop(looseOfSharedTarget)
 	switch {
 	case h.kind == wire.StaleMarker && r.lastBy == from:
@@ -209,12 +238,21 @@ func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
 	if r.has(isRule | isAlert) {
 		return false
 	}
+	if g.hasScrapes() && t.isLongExtra(g, from, t.held.requests[h.request].scraped) {
+		return t.continuesSeries(r, h)
+	}
 	if g.hasScrapes() {
 		last := g.before(forever, isTakenAndGood)
 		return last != nil && last.source == from && t.nextOfCurrent(g, h.time-g.interval()/2) == forever && !r.has(isBucket)
 	}
 	// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
 	return g.isNamed && !isSameRound(h.time-g.newestOwn, cmp.Or(t.intervalOf(r), presumedStep)) && t.continuesSeries(r, h)
+}
+
+// isLongExtra says whether only standbys have a target at a time, and the current source does not begin it in that round.
+func (t *Table) isLongExtra(g *target, standby sourceID, at int64) bool {
+	own := g.presenceOf(t.current)
+	return t.relationOf(g, standby, at) == extra && (own.first <= at || isHole(own.first-at, g.interval()))
 }
 
 // continuesSeries is the rule for a series that only standbys have, and no scrape decides. It stays with one source for

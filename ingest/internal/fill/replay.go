@@ -50,6 +50,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			}
 			if r.noteLogged(g, from, s); origin == FromCurrent {
 				r.flags |= isOfCurrent
+				t.noteMetricOfCurrent(r, s.Sample)
 			}
 			r.set(isFilled, origin == FromFill)
 		}

@@ -44,15 +44,19 @@ const (
 type scrapeFlags uint16
 
 const (
-	isReal       scrapeFlags = 1 << iota // without it, the time may be that of a loose series
-	hasUp                                // its sample of `up` has come
-	hasDuration                          // its duration has come
-	hasSize                              // its size has come
-	hasPostponed                         // the table holds samples of it for the current source
-	hasMarker                            // a stale marker of it is in the log
-	isFill                               // it was taken from a standby
-	endsTarget                           // its markers of buckets have gone into the log, whatever its verdict
-	wasWhole                             // it had come whole when its count of samples began again
+	isReal         scrapeFlags = 1 << iota // without it, the time may be that of a loose series
+	hasUp                                  // its sample of `up` has come
+	hasDuration                            // its duration has come
+	hasSize                                // its size has come
+	hasPostponed                           // the table holds samples of it for the current source
+	hasMarker                              // a stale marker of it is in the log
+	isFill                                 // it was taken from a standby
+	endsTarget                             // its markers of buckets have gone into the log, whatever its verdict
+	wasWhole                               // it had come whole when its count of samples began again
+	isRenamed                              // it is passed, because the current source has its target under other labels
+	isExtraFailure                         // it has failed, and the current source does not have its target
+	lacksBuckets                           // it is taken without the buckets of its histograms
+	isInNoHole                             // the log has a good scrape close to it
 )
 
 func (sc *scrape) has(f scrapeFlags) bool { return sc.flags&f != 0 }
@@ -156,7 +160,7 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	g := &t.targets.list[r.target]
 	if r.has(isUp) {
 		t.noteSourceUp(g, from, s.Time)
-		g.noteUp(from, s.Sample)
+		g.noteUp(from, t.current, s.Sample)
 	}
 	sc := g.find(from, s.Time)
 	if !r.has(isScraped) {
@@ -244,7 +248,7 @@ func (g *target) reopen(current sourceID) {
 	g.newestForeign = never
 	for i := range g.scrapes {
 		sc := &g.scrapes[i]
-		switch sc.flags &^= hasPostponed; {
+		switch sc.flags &^= hasPostponed | isRenamed | isExtraFailure; {
 		case sc.source == current && sc.verdict == passed:
 			// The standby buffer may have dropped a part of one that was too close to the log's.
 			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !isSameRound(sc.time-last.time, g.interval()) {

@@ -3,6 +3,7 @@ package fill
 import (
 	"cmp"
 	"math"
+	"net/netip"
 	"slices"
 )
 
@@ -16,12 +17,17 @@ const someSource sourceID = math.MaxUint8
 type source struct {
 	name string
 	// family is the same for sources that have shared a target, directly or through others. Only those are replicas.
-	family        sourceID
+	family        int
 	first, newest int64 // of all its requests
-	buffered      int64 // the newest in the requests that Hold has seen
-	newestUp      int64
-	resumed       int64 // when it began to send or to scrape, or began again after a pause
-	round         int64 // the shortest distance between two scrapes of a target; 0: not known
+	heard         int64 // the current source's time when the first of them came
+	// overlapped is the current source's time when the two last had a target in common, or one of them had no good one.
+	overlapped int64
+	isUnnamed  bool // its name is an address
+	splits     splits
+	buffered   int64 // the newest in the requests that Hold has seen
+	newestUp   int64
+	resumed    int64 // when it began to send or to scrape, or began again after a pause
+	round      int64 // the shortest distance between two scrapes of a target; 0: not known
 }
 
 func (t *Table) source(id sourceID) *source { return &t.sources[id-1] }
@@ -31,32 +37,43 @@ func (t *Table) sourceID(name string) sourceID {
 	if i := slices.IndexFunc(t.sources, func(s source) bool { return s.name == name }); i >= 0 {
 		return sourceID(i + 1)
 	}
-	if !t.HasRoomForSources() {
+	if len(t.sources) == sourcesMax {
 		return 0
 	}
 	id := sourceID(len(t.sources) + 1)
+	_, err := netip.ParseAddr(name)
 	t.sources = append(t.sources, source{
-		name: name, family: id, first: forever, newest: never, buffered: never, newestUp: never, resumed: never,
+		name: name, family: t.newFamily(), isUnnamed: err == nil,
+		first: forever, heard: forever, newest: never, buffered: never, newestUp: never, resumed: never, overlapped: never,
 	})
-	t.families++
 	return id
 }
 
-// HasRoomForSources says whether the table can tell another source from those that it knows.
-func (t *Table) HasRoomForSources() bool { return len(t.sources) < int(someSource)-1 }
+const sourcesMax = int(someSource) - 1
+
+// HasRoomForSources says whether the table can tell many more sources from those that it knows.
+func (t *Table) HasRoomForSources() bool { return len(t.sources) < sourcesMax*3/4 }
+
+func (t *Table) newFamily() int {
+	t.families++
+	t.lastFamily++
+	return t.lastFamily
+}
 
 // resumeEvery bounds how often a pause in a source's requests counts as a start. A source that has lost its fast targets
 // pauses all the time.
 const resumeEvery = 3 * 60_000
 
 // noteRequest notes the newest sample time of a request. A server that starts may send rules before its first `up`.
-func (t *Table) noteRequest(from sourceID, newest int64) {
+// heard is the current source's time when the request came, or before never if there is none yet.
+func (t *Table) noteRequest(from sourceID, newest, heard int64) {
 	s := t.source(from)
 	hasPaused := newest-s.newest > cmp.Or(s.round, presumedStep)*9/8+t.Delay.Milliseconds()
 	if hasPaused && newest-s.resumed > resumeEvery {
 		s.resumed = newest
 	}
 	s.first = min(s.first, newest)
+	s.heard = min(s.heard, heard)
 	s.newest = max(s.newest, newest)
 }
 
@@ -71,12 +88,23 @@ func (t *Table) noteSourceUp(g *target, from sourceID, at int64) {
 	}
 	s.newestUp = max(s.newestUp, at)
 	for _, p := range g.sources {
-		if p.source != from {
+		switch distance := at - p.newest(); {
+		case p.source == from:
+			if distance > 0 && distance <= stepMax {
+				s.round = min(distance, cmp.Or(s.round, distance))
+			}
+		case t.families == 1:
+		case !t.areApart(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !isHole(distance, g.interval()):
 			t.join(from, p.source)
-		} else if distance := at - p.newest(); distance > 0 && distance <= stepMax {
-			s.round = min(distance, cmp.Or(s.round, distance))
 		}
 	}
+}
+
+// areApart says whether two sources have been compared for long enough, and share nothing. A target that moves from one
+// to the other does not change that: both must go on scraping it.
+func (t *Table) areApart(a, b sourceID) bool {
+	isSettled := func(id sourceID) bool { return id != 0 && (id == t.current || t.isStranger(id)) }
+	return isSettled(a) && isSettled(b)
 }
 
 // noteShared notes that a source has a series, which another one may have had before. Where there are targets, a rule
@@ -85,8 +113,11 @@ func (t *Table) noteShared(r *row, from sourceID) {
 	if t.families == 1 || r.has(isAlert) || r.has(isRule) && len(t.targets.byMoment) > 0 {
 		return
 	}
-	t.join(from, r.lastBy)
-	t.join(from, r.seenBy)
+	for _, other := range [...]sourceID{r.lastBy, r.seenBy} {
+		if other != from && (!t.targets.list[r.target].hasScrapes() || !t.areApart(from, other)) {
+			t.join(from, other)
+		}
+	}
 }
 
 func (t *Table) join(a, b sourceID) {
@@ -108,8 +139,8 @@ func (t *Table) isReplica(id sourceID) bool {
 	return t.current == 0 || t.source(id).family == t.source(t.current).family
 }
 
-// isStranger says whether a source and the current one have both sent for two rounds of scrapes, and share nothing. All
-// that such a source sends is filled.
+// isStranger says whether a source has shared nothing while the current one went through two rounds of scrapes, however
+// little it has sent. All that such a source sends is filled.
 func (t *Table) isStranger(id sourceID) bool {
 	if t.isReplica(id) {
 		return false
@@ -117,17 +148,53 @@ func (t *Table) isStranger(id sourceID) bool {
 	s := t.source(id)
 	current := t.source(t.current)
 	round := max(cmp.Or(s.round, presumedStep/2), cmp.Or(current.round, presumedStep/2))
-	return min(s.newest-s.first, current.newest-current.first) >= 2*round
+	return current.newest-max(s.heard, current.first) >= 2*round
 }
 
-// Strangers returns the names of the sources that share nothing with the current one.
-func (t *Table) Strangers() (names []string) {
-	for i := range t.sources {
-		if t.isStranger(sourceID(i + 1)) {
-			names = append(names, t.sources[i].name)
-		}
+func (t *Table) kinshipOf(id sourceID) Kinship {
+	switch {
+	case t.isAddressOfCurrent(id):
+		return SameServer
+	case t.isReplica(id):
+		return Replica
+	case t.isStranger(id):
+		return Stranger
 	}
-	return names
+	return Undecided
+}
+
+// startMax is how long a server may take from its first rule to its first scrape.
+const startMax = 5 * 60_000
+
+// mayBeStarting says whether a source may be a replica that has evaluated rules, and has not scraped yet.
+func (t *Table) mayBeStarting(id sourceID) bool {
+	s := t.source(id)
+	if t.isReplica(id) || s.newestUp != never {
+		return false
+	}
+	current := t.source(t.current)
+	return current.newestUp != never && current.newest-max(s.heard, current.first) < startMax
+}
+
+// overlap is what a comparison has found of the present targets of a standby and the current source.
+type overlap struct {
+	hasCommon                      bool // one is shared or renamed
+	currentScrapes, standbyScrapes bool // it has a good one
+}
+
+// overlapMemory is how long two sources stay replicas while each scrapes well, and none of the other's targets.
+const overlapMemory = 3 * 60_000
+
+// reviewReplica ends the memory that a source is a replica. Agents that share out targets look like replicas when one
+// moves. A new external label does not end it, because it only renames.
+func (t *Table) reviewReplica(id sourceID, o overlap) {
+	s := t.source(id)
+	switch {
+	case o.hasCommon, !o.currentScrapes, !o.standbyScrapes, !t.isReplica(id), s.overlapped == never:
+		s.overlapped = t.clock
+	case t.clock-s.overlapped >= overlapMemory && t.current != 0:
+		s.family = t.newFamily()
+	}
 }
 
 // isAlone says whether no other source overlaps with one.
@@ -142,6 +209,9 @@ func (t *Table) isAlone(id sourceID) bool {
 
 // isUnrivalled says whether a source is a stranger whose samples no other source can stand for, so that they need no wait.
 func (t *Table) isUnrivalled(id sourceID) bool { return t.isStranger(id) && t.isAlone(id) }
+
+// LooksScraped says whether most series have a job and an instance, and are no results of rules.
+func (t *Table) LooksScraped() bool { return t.ofTargets > 0 }
 
 // HasTargets says whether any source has lately sent the metric `up`.
 func (t *Table) HasTargets() bool {

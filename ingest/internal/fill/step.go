@@ -4,13 +4,13 @@ const (
 	// presumedStep stands for an interval that is not known. It is the default scrape interval of Prometheus.
 	presumedStep = 60_000
 	stepMax      = 10 * 60_000
-	// A confirmed interval is replaced by a distance that comes so often in a row. Holes look like a longer interval, so
-	// that takes more evidence.
-	repeatsToShorten, repeatsToLengthen = 3, 6
+	// A confirmed interval is replaced by a distance that comes so often in a row. Until a longer one is
+	// known, a standby's scrapes are stored between those of the current source. Two holes of one length are rare.
+	repeatsToShorten, repeatsToLengthen = 3, 2
 )
 
-// step learns the interval of a target from the distances between the scrapes of each source. Neither a late scrape
-// nor a few holes change it.
+// step learns the interval of a target from the distances between the scrapes of a source. Neither a late scrape
+// nor a hole changes it.
 type step struct {
 	usual int32 // milliseconds; 0: not known
 	// other is the last distance that differed from usual, in its upper bits. The lowest three bits count its repeats,
@@ -51,7 +51,7 @@ func (s *step) note(distance int64) {
 	if isAbout(d, s.other>>otherShift) {
 		repeats += s.other & repeatsMask
 	}
-	if repeats >= repeatsToLengthen || repeats >= repeatsToShorten && d < s.usual {
+	if repeats >= repeatsToLengthen && d > s.usual || repeats >= repeatsToShorten && d < s.usual {
 		s.usual, s.other = d, confirmedBit
 		return
 	}

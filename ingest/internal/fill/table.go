@@ -36,6 +36,8 @@ type Fill struct {
 	Source string
 	Series int // index of the series in the request's body; see Own.IndexOf
 	Time   int64
+	// IsEnd says that a stale marker is written in the place of the sample.
+	IsEnd bool
 	// Round counts the earlier fills of the same series in the list. Rounds must be committed in ascending order.
 	Round int
 }
@@ -59,21 +61,26 @@ type Table struct {
 	lastRow int // position of the row that was found last
 	sweepAt int // position in rows at which Release goes on
 	targets targets
+	metrics metrics
 	held    heldSamples
 	own     ownSamples
 	expiry  expiry
 	hasSeen bool // some row knows a sample of a standby
 
-	sources  []source // a sourceID is a position in this list plus one
-	families int      // see source.family
-	current  sourceID
-	since    int64 // the first value of clock, or the last one of the source before if that is later
-	clock    int64 // newest sample time of the current source
+	sources              []source // a sourceID is a position in this list plus one
+	families, lastFamily int      // the number of families, and the last one that was made; see source.family
+	current              sourceID
+	since                int64 // the first value of clock, or the last one of the source before if that is later
+	clock                int64 // newest sample time of the current source
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
-	unknownUpTo int64
-	hasReplayed bool
-	skewSeenAt  int64  // time of the last scrape that was read later than any duration explains
-	missed      uint64 // see MissedScrapes
+	unknownUpTo  int64
+	hasReplayed  bool
+	skewSeenAt   int64  // time of the last scrape that was read later than any duration explains
+	missed       uint64 // see MissedScrapes
+	withheld     withheldCounts
+	hasAddresses bool // some source is the current one under another address
+	// ofTargets is by how many the series that look scraped outnumber the others, such as the results of rules.
+	ofTargets int
 
 	// Memory that each call uses again.
 	inspected   []inspected // from Inspect until Admit
@@ -103,28 +110,32 @@ type row struct {
 	falls     uint8  // see fallsMax
 	doubt     uint8  // so many more samples must not fall until the series may speak against a clock; see values.go
 	siblings  uint16 // target.siblings when the series was placed by its labels
+	metric    uint16 // position in metrics.list
 }
 
 type rowFlags uint32
 
 const (
-	isUp           rowFlags = 1 << iota // the metric is `up`
-	isReport                            // the metric is scrape_…, which a failed scrape has too
-	isDuration                          // the metric is scrape_duration_seconds
-	isSize                              // the metric says how many samples a scrape has
-	isCounter                           // the series never falls, but for a reset
-	mayBeGauge                          // its name is only a weak hint that it is a counter
-	isBucket                            // the series is a part of a classic histogram
-	isRule                              // the metric has the name of a recording rule
-	isAlert                             // the series is an alert, which is never filled
-	isScraped                           // its samples have the times of its target's scrapes
-	isLoose                             // they have other times: a rule has made them, or the target has set them
-	isOfCurrent                         // the current source sends the series
-	isEnded                             // the sample at last is a stale marker
-	isSeenEnded                         // the same for the sample at seen
-	isPostponed                         // it is in ownSamples.series
-	hasOthersValue                      // the series has ended with a marker of another source than that of its value
-	isFilled                            // the sample at last was a held one
+	isUp            rowFlags = 1 << iota // the metric is `up`
+	isReport                             // the metric is scrape_…, which a failed scrape has too
+	isDuration                           // the metric is scrape_duration_seconds
+	isSize                               // the metric says how many samples a scrape has
+	isCounter                            // the series never falls, but for a reset
+	mayBeGauge                           // its name is only a weak hint that it is a counter
+	isBucket                             // the series is a part of a classic histogram
+	isRule                               // the metric has the name of a recording rule
+	isAlert                              // the series is an alert, which is never filled
+	isScraped                            // its samples have the times of its target's scrapes
+	isLoose                              // they have other times: a rule has made them, or the target has set them
+	isOfCurrent                          // the current source sends the series
+	isEnded                              // the sample at last is a stale marker
+	isSeenEnded                          // the same for the sample at seen
+	isPostponed                          // it is in ownSamples.series
+	hasOthersValue                       // the series has ended with a marker of another source than that of its value
+	isFilled                             // the sample at last was a held one
+	followsHole                          // the sample at last began the series, or ended a hole in it
+	wasWithheld                          // the last sample of a standby that had an outcome
+	isOnlyOfStandby                      // the current source has scraped its target without it
 )
 
 func (r *row) has(f rowFlags) bool { return r.flags&f != 0 }
@@ -170,6 +181,7 @@ func flagsOf(metric string, isHistogram bool) rowFlags {
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
 	t := &Table{memory: memory, mapped: new(offheap.Lists), clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
+	t.metrics = metrics{list: make([]metric, 1), byName: map[string]uint16{}}
 	runtime.AddCleanup(t, (*offheap.Lists).FreeAll, t.mapped) // a node that stops leading just drops its tables
 	t.current = t.sourceID(current)
 	return t
@@ -182,8 +194,12 @@ func (t *Table) SetCurrent(source string) {
 	t.current, t.clock, t.since = t.sourceID(source), never, t.clock
 	t.forgetHeld(former)
 	for i := range t.rows {
-		t.rows[i].set(isOfCurrent, false)
+		t.rows[i].set(isOfCurrent|isOnlyOfStandby, false)
 	}
+	for i := range t.metrics.list {
+		t.metrics.list[i].forgetRoles(former)
+	}
+	t.swapAddresses(former)
 	for i := range t.targets.list {
 		t.targets.list[i].reopen(t.current)
 	}
@@ -282,7 +298,15 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 		return -1
 	}
 	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
-	r.flags = flagsOf(b.MetricName(i), b.Series[i].Counts.Histograms > 0)
+	name := b.MetricName(i)
+	r.flags = flagsOf(name, b.Series[i].Counts.Histograms > 0)
+	r.metric = t.findMetric(name)
+	t.noteName(&r)
+	if t.targets.list[target].isNamed && !r.has(isRule|isAlert) {
+		t.ofTargets++
+	} else {
+		t.ofTargets--
+	}
 	t.rows = append(t.rows, r)
 	t.addToIndex(len(t.rows) - 1)
 	t.continueIndex(indexedPerNewRow)

@@ -12,9 +12,10 @@ import (
 type targets struct {
 	list []target
 	// The maps have positions in list.
-	byAddress map[uint64][]uint32 // by the hash of `job` and `instance`
-	byMoment  map[moment]scrapedAt
-	unused    []uint32 // positions in list that can be used again
+	byAddress  map[uint64][]uint32 // by the hash of `job` and `instance`
+	byInstance map[string][]uint32
+	byMoment   map[moment]scrapedAt
+	unused     []uint32 // positions in list that can be used again
 }
 
 // target has the recent scrapes of one target by all sources. It is known by the labels of its `up`. The series of a
@@ -23,15 +24,21 @@ type target struct {
 	address uint64   // hash of `job` and `instance`
 	labels  []uint64 // see Table.labelHashes; nil until its `up` has come
 	// siblings counts the other targets that its address has had. A series is placed again when that changes.
-	siblings   uint16
-	job        string
-	isLocal    bool  // the instance is localhost
-	isNamed    bool  // it has a job and an instance
-	hasLeft    bool  // some source has ended its `up`
-	isUsed     bool  // a series has belonged to it since Expire began
-	oldestHeld int64 // time of the oldest held sample that Expire has found
-	step       step
-	longUntil  int64 // end of the last distance of more than a minute that step has learned from
+	siblings uint16
+	job      string
+	instance string
+	names    nameSketch
+	withheld uint32 // samples; see withheldCounts
+	split    split
+	// bucketsDifferAt is the time of the newest sample of a bucket that only a standby has.
+	bucketsDifferAt int64
+	isLocal         bool  // the instance is localhost
+	isNamed         bool  // it has a job and an instance
+	hasLeft         bool  // some source has ended its `up`
+	isUsed          bool  // a series has belonged to it since Expire began
+	oldestHeld      int64 // time of the oldest held sample that Expire has found
+	step            step
+	longUntil       int64 // end of the last distance of more than a minute that step has learned from
 	// newestOwn is the time of the newest sample in the log that a source has sent while it was current.
 	newestOwn int64
 	sources   []presence
@@ -53,6 +60,9 @@ type presence struct {
 	shortFor uint8 // calls of Expire since its first scrape, or the last one that was as full as any source's
 	age      uint8 // calls of Expire since the first scrape
 	hasLeft  bool  // the newest sample is a stale marker
+	first    int64 // time of the first scrape since the source has the target; forever: it has never had it
+	pace     int64 // distance between the last two scrapes
+	scraped  int64 // time of the last scrape, good or failed
 	good     int64 // time of the last good scrape
 	since    int64 // time of the first good scrape after the last hole
 	failed   int64 // time of the last `up` = 0, or stale marker of `up`
@@ -61,7 +71,12 @@ type presence struct {
 
 func (p presence) newest() int64 { return max(p.good, p.failed) }
 
-const jobBytesMax = 64
+const labelBytesMax = 128
+
+// keptLabel returns a label value as a target keeps it.
+func keptLabel(value string) string {
+	return strings.Clone(strings.ToValidUTF8(value[:min(len(value), labelBytesMax)], ""))
+}
 
 // addTarget adds a target without labels, if there is memory.
 func (t *Table) addTarget(at address) (position uint32, ok bool) {
@@ -73,7 +88,8 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 	})
 	g := blankTarget
 	g.address = at.hash
-	g.job = strings.Clone(strings.ToValidUTF8(at.job[:min(len(at.job), jobBytesMax)], ""))
+	g.job = keptLabel(at.job)
+	g.instance = keptLabel(at.instance)
 	g.isLocal = isLocal
 	g.isNamed = at.job != "" && at.instance != ""
 	g.isUsed = true
@@ -83,11 +99,13 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 // blankTarget knows nothing. It also stands at the unused positions of the list, where no rule finds anything.
 var blankTarget = target{
 	longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
+	bucketsDifferAt: never, split: split{time: never},
 }
 
 func (ts *targets) add(g target) uint32 {
 	if ts.byAddress == nil {
 		ts.byAddress = make(map[uint64][]uint32)
+		ts.byInstance = make(map[string][]uint32)
 	}
 	at := uint32(len(ts.list))
 	if last := len(ts.unused) - 1; last >= 0 {
@@ -97,12 +115,19 @@ func (ts *targets) add(g target) uint32 {
 		ts.list = append(ts.list, g)
 	}
 	ts.byAddress[g.address] = append(ts.byAddress[g.address], at)
+	ts.byInstance[g.instance] = append(ts.byInstance[g.instance], at)
 	return at
 }
 
 // removeUnusedTargets removes the targets to which no series belongs any more.
 func (t *Table) removeUnusedTargets() {
 	ts := &t.targets
+	for instance, positions := range ts.byInstance {
+		ts.byInstance[instance] = slices.DeleteFunc(positions, func(at uint32) bool { return !ts.list[at].isUsed })
+		if len(ts.byInstance[instance]) == 0 {
+			delete(ts.byInstance, instance)
+		}
+	}
 	for address, positions := range ts.byAddress {
 		positions = slices.DeleteFunc(positions, func(at uint32) bool {
 			g := &ts.list[at]
@@ -133,7 +158,7 @@ func (g *target) presenceOf(source sourceID) presence {
 			return p
 		}
 	}
-	return presence{source: source, good: never, since: never, failed: never}
+	return presence{source: source, first: forever, scraped: never, good: never, since: never, failed: never}
 }
 
 func (g *target) changePresence(source sourceID) *presence {
@@ -144,8 +169,10 @@ func (g *target) changePresence(source sourceID) *presence {
 	return &g.sources[i]
 }
 
-// noteUp notes a sample of the metric `up`.
-func (g *target) noteUp(from sourceID, s wire.Sample) {
+// noteUp notes a sample of the metric `up`. While the current source has the target, it decides what the interval is.
+func (g *target) noteUp(from, current sourceID, s wire.Sample) {
+	own := g.presenceOf(current)
+	setsStep := from == current || !g.step.isConfirmed() || own.hasLeft || own.newest() == never
 	p := g.changePresence(from)
 	last := p.newest()
 	if s.Time <= last {
@@ -153,10 +180,21 @@ func (g *target) noteUp(from sourceID, s wire.Sample) {
 	}
 	// All sources see the same outage, which must not confirm itself as the interval.
 	isLong := s.Time-last > presumedStep+presumedStep/8
-	if last != never && !p.hasLeft && s.Kind != wire.StaleMarker && (!isLong || last >= g.longUntil) {
-		if g.step.note(s.Time - last); isLong {
-			g.longUntil = s.Time
+	switch {
+	case s.Kind == wire.StaleMarker:
+	case last == never || p.hasLeft:
+		p.first = s.Time
+		p.pace = 0
+	default:
+		p.pace = min(s.Time-last, stepMax)
+		if setsStep && (!isLong || last >= g.longUntil) {
+			if g.step.note(s.Time - last); isLong {
+				g.longUntil = s.Time
+			}
 		}
+	}
+	if s.Kind != wire.StaleMarker {
+		p.scraped = s.Time
 	}
 	p.hasLeft = s.Kind == wire.StaleMarker
 	g.hasLeft = g.hasLeft || p.hasLeft

@@ -131,7 +131,9 @@ func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 
 func (r *backfillRound) dropUnreadable(b *backfilled) {
 	d := r.m.deps
-	d.Standbys.Remove(b.item, false)
+	if d.Standbys.Remove(b.item, false) {
+		r.m.countDropped(b.Source, []*standby.Item{b.item})
+	}
 	if d.Lines.Allow() {
 		d.Logger.Error("a buffered request cannot be read, and is dropped",
 			"tenant", b.Source.Group.Tenant, "group", b.Source.Group.Name, "source", b.Source.Name, "err", b.err)
@@ -168,7 +170,9 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			b.counts.Switchover = r.s.figures(b.stored, b.deduplicated)
 			r.m.deps.Counters.Add(b.counts)
 		}
-		r.m.deps.Standbys.Remove(b.item, true)
+		if r.m.deps.Standbys.Remove(b.item, true) {
+			r.m.countBackfilled(b)
+		}
 	}
 	r.requests, r.bytes = nil, 0
 	clear(r.series)

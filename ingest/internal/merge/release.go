@@ -54,7 +54,7 @@ func (m *Merger) TidyBuffer() {
 		if !ok {
 			continue
 		}
-		requests := m.deps.Standbys.DropBefore(s, before)
+		requests := m.dropBefore(s, before)
 		if n.isForgotten && m.deps.Lines.Allow() {
 			m.deps.Logger.Warn("a silent source is forgotten, and its buffered requests are dropped",
 				"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", requests)
@@ -65,7 +65,14 @@ func (m *Merger) TidyBuffer() {
 // Forget drops the requests of a source that have arrived up to a time, at an operator's command.
 func (m *Merger) Forget(s standby.Source, upTo time.Time) {
 	m.deps.Logger.Info("an operator's command forgets a source: its buffered requests are dropped",
-		"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", m.deps.Standbys.DropBefore(s, upTo.UnixMicro()+1))
+		"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", m.dropBefore(s, upTo.UnixMicro()+1))
+}
+
+// dropBefore drops and counts the requests of a source that arrived before a time, and returns their number.
+func (m *Merger) dropBefore(s standby.Source, before int64) (requests int) {
+	dropped := m.deps.Standbys.TakeBefore(s, before)
+	m.countDropped(s, dropped)
+	return len(dropped)
 }
 
 // oldestNeeded returns the arrival time of the oldest buffered request that a group's table may need.

@@ -6,13 +6,12 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
-const (
-	ticksToCompare     = 2  // ticks between two comparisons of the sources' targets
-	ticksToCountShared = 20 // ticks between two counts of the series that they share
-)
+// ticksToCompare is the number of ticks between two comparisons of the sources.
+const ticksToCompare = 2
 
 // FillStatus is what the leader's table of series says about a group with a standby.
 type FillStatus struct {
@@ -24,13 +23,24 @@ type FillStatus struct {
 	LastMissed    time.Time
 	// Lacks lists the sources that have lacked targets for half of the policy's MaxLag, the current source first.
 	Lacks []LackingSource
-	// Differ says that the sources have not looked like replicas for twice MaxLag: each lacks targets of the other, or
-	// SharesFewSeries is true.
+	// Differ says that the sources have not looked like replicas for twice MaxLag: each lacks targets of the other, there
+	// are Strangers, or SharesFewSeries is true.
 	Differ          bool
 	SharesFewSeries bool
 	// Strangers are the standbys that share no target with the current source. All that they send is stored.
 	Strangers []string
-	// LacksUp says that no source has sent the metric `up` for twice MaxLag. Then there are no scrapes to fill or compare.
+	// Addresses are the standbys that are the current source itself, behind another address.
+	Addresses []string
+	// Configurations has the replicas whose configuration seems to differ from the current source's. Lacks leaves them out.
+	Configurations []fill.Comparison
+	// OwnTargets are the jobs in which the current source and a replica each have one target of their own.
+	OwnTargets []fill.OwnTarget
+	// Withheld describes the standbys' samples that were withheld lately. IsWithholding says that it has been a
+	// noticeable share for minutes.
+	Withheld      fill.Withheld
+	IsWithholding bool
+	// LacksUp says that the sources seem to scrape, and none has sent the metric `up` for twice MaxLag. Then there are no
+	// scrapes to fill or compare.
 	LacksUp bool
 	// DisorderedTargets get no fills at the moment, because the sources' counters contradict their timestamps.
 	DisorderedTargets int
@@ -61,26 +71,27 @@ func (m *Merger) Fills() (list []FillStatus) {
 func (m *Merger) TableBytes() int64 { return m.tables.memory.Used() }
 
 // compare compares the sources of the group, for the switchover rule and for the status.
-func (u *upkeep) compare(countsShared bool) {
+func (u *upkeep) compare() {
 	g, now := u.g, u.deps.Now()
 	status := FillStatus{Series: g.table.Series(), IsFull: g.table.IsFull()}
 	horizon, hasHorizon := u.horizon()
 	switch {
 	case !u.isFilling(g.id):
 		u.differsSince = time.Time{}
+		u.changedSince = time.Time{}
 		u.hadUpAt = now
 	case hasHorizon:
-		if g.table.HasTargets() || len(u.standbysOf(g)) == 0 {
+		if g.table.HasTargets() || !g.table.LooksScraped() || len(u.standbysOf(g)) == 0 {
 			u.hadUpAt = now
 		}
 		status.LacksUp = now.Sub(u.hadUpAt) >= 2*u.deps.Tracker.Policy(g.id).MaxLag
-		status.Strangers = g.table.Strangers()
-		if countsShared {
-			u.sharesFew = g.table.SharesFewSeries()
-		}
-		u.noteComparisons(g.table.Compare(horizon.Usual), &status)
+		status.Withheld = g.table.Withheld()
+		status.IsWithholding = status.Withheld.Periods >= withheldPeriods
+		comparisons := g.table.Compare(horizon.Usual)
+		u.deps.Tracker.NoteTargets(g.id, g.epoch, forSwitchovers(comparisons))
+		u.describe(comparisons, &status)
 		disordered := g.table.Disordered(horizon.Usual)
-		status.DisorderedTargets, status.DisorderedJobs = disordered.Targets, disordered.Jobs
+		status.DisorderedTargets, status.DisorderedJobs = disordered.Count, disordered.Names
 	}
 	missed := g.table.MissedScrapes()
 	u.deps.Metrics.MissedScrapes.Add(float64(missed))
@@ -92,36 +103,70 @@ func (u *upkeep) compare(countsShared bool) {
 	g.status = status
 }
 
-func (u *upkeep) noteComparisons(list []fill.Comparison, status *FillStatus) {
+// withheldPeriods is for how many minutes samples are withheld until that is reported.
+const withheldPeriods = 5
+
+// forSwitchovers returns what the switchover rule needs of the comparisons. A current source does not lack the targets
+// that a standby with an older configuration still has.
+func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison {
+	byStandby := make(map[string]tracker.TargetComparison, len(list))
+	for i := range list {
+		c := &list[i]
+		result := tracker.TargetComparison{LacksTargets: c.StandbyLacks.Count > 0 || c.IsSmaller}
+		if !c.LooksOlder() {
+			result.CurrentLacksFor = c.CurrentLacks.For
+		}
+		byStandby[c.Standby] = result
+	}
+	return byStandby
+}
+
+// describe adds to a status what the comparisons say. Each standby is described in one way only.
+func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 	g, now, maxLag := u.g, u.deps.Now(), u.deps.Tracker.Policy(u.g.id).MaxLag
-	forRule := make(map[string]tracker.TargetComparison, len(list))
+	isLasting := func(d fill.Difference) bool { return d.Count > 0 && d.For >= maxLag/2 }
 	var ofStandbys []LackingSource
+	var changed []fill.Comparison
 	differs := false
 	for _, c := range list {
-		forRule[c.Standby] = tracker.TargetComparison{
-			LacksTargets: c.StandbyLacks.Targets > 0 || c.IsSmaller, CurrentLacksFor: c.CurrentLacks.For,
+		currentLacks, standbyLacks := isLasting(c.CurrentLacks), isLasting(c.StandbyLacks)
+		hasChanged := c.Renamed.Count > 0 || isLasting(c.LackedRules) || isLasting(c.StoppedMetrics) || currentLacks && c.LooksOlder()
+		status.OwnTargets = append(status.OwnTargets, c.OwnTargets...)
+		switch {
+		case c.IsBehind, c.Kinship == fill.Undecided:
+		case c.Kinship == fill.SameServer:
+			status.Addresses = append(status.Addresses, c.Standby)
+		case c.Kinship == fill.Stranger:
+			status.Strangers = append(status.Strangers, c.Standby)
+		case hasChanged:
+			changed = append(changed, c)
+		default:
+			if currentLacks {
+				status.Lacks = append(status.Lacks, LackingSource{g.current, c.Standby, true, c.CurrentLacks.Count, c.CurrentLacks.Names})
+			}
+			if standbyLacks {
+				ofStandbys = append(ofStandbys, LackingSource{c.Standby, g.current, false, c.StandbyLacks.Count, c.StandbyLacks.Names})
+			}
+			differs = differs || currentLacks && standbyLacks
 		}
-		if c.IsBehind {
-			continue
-		}
-		currentLacks := c.CurrentLacks.Targets > 0 && c.CurrentLacks.For >= maxLag/2
-		standbyLacks := c.StandbyLacks.Targets > 0 && c.StandbyLacks.For >= maxLag/2
-		if currentLacks {
-			status.Lacks = append(status.Lacks, LackingSource{g.current, c.Standby, true, c.CurrentLacks.Targets, c.CurrentLacks.Jobs})
-		}
-		if standbyLacks {
-			ofStandbys = append(ofStandbys, LackingSource{c.Standby, g.current, false, c.StandbyLacks.Targets, c.StandbyLacks.Jobs})
-		}
-		differs = differs || currentLacks && standbyLacks || u.sharesFew
-	}
-	u.deps.Tracker.NoteTargets(g.id, g.epoch, forRule)
-	switch {
-	case !differs:
-		u.differsSince = time.Time{}
-	case u.differsSince.IsZero():
-		u.differsSince = now
 	}
 	status.Lacks = append(status.Lacks, ofStandbys...)
-	status.Differ = differs && now.Sub(u.differsSince) >= maxLag*3/2
-	status.SharesFewSeries = status.Differ && u.sharesFew
+	sharesFew := status.Withheld.Reason == standby.OnlyOnStandby && status.Withheld.Share > 0.9
+	status.Differ = lastedFor(&u.differsSince, differs || sharesFew || len(status.Strangers) > 0, now) >= maxLag*3/2
+	status.SharesFewSeries = status.Differ && sharesFew
+	if lastedFor(&u.changedSince, len(changed) > 0, now) >= 2*maxLag { // a rollout takes a while to reach both
+		status.Configurations = changed
+	}
+}
+
+// lastedFor keeps the time since which something has been true, and returns for how long that is, or -1.
+func lastedFor(since *time.Time, is bool, now time.Time) time.Duration {
+	switch {
+	case !is:
+		*since = time.Time{}
+		return -1
+	case since.IsZero():
+		*since = now
+	}
+	return now.Sub(*since)
 }

@@ -46,8 +46,8 @@ type upkeep struct {
 	g            *groupTable
 	wasReady     bool
 	expiredAt    time.Time
-	differsSince time.Time
-	sharesFew    bool
+	differsSince time.Time // see FillStatus.Differ
+	changedSince time.Time // see FillStatus.Configurations
 	hadUpAt      time.Time // when the group last had the metric `up`, or no use for it
 }
 
@@ -68,7 +68,7 @@ func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 		u.repeat(ctx, func() bool {
 			u.tidy()
 			if n%ticksToCompare == 0 {
-				u.compare(n%ticksToCountShared == 0)
+				u.compare()
 			}
 			isOver = u.closeIfUnneeded()
 			return false

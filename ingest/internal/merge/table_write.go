@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
@@ -154,15 +155,26 @@ func (f *tables) proposeFills(g *groupTable, list []fill.Fill) (commit.Batches, 
 	}
 	defer rq.Release()
 	slices.SortFunc(list, func(a, b fill.Fill) int { return cmp.Compare(a.Series, b.Series) })
-	pick := make([]int32, len(list))
-	for i, sample := range list {
+	var pick []int32
+	var ends []fill.Fill
+	for _, sample := range list {
 		if sample.Own != nil {
 			sample.Series = sample.Own.IndexOf(sample.Series)
 		}
-		pick[i] = int32(sample.Series)
+		if sample.IsEnd {
+			ends = append(ends, sample)
+			continue
+		}
+		pick = append(pick, int32(sample.Series))
 		rq.Scan.KeepOnly(sample.Series, []int64{sample.Time})
 	}
-	parts, err := rq.Scan.Parts(pick, false, fsm.MaxBodyBytes)
+	var parts, markers []wire.Part
+	if len(pick) > 0 {
+		parts, err = rq.Scan.Parts(pick, false, fsm.MaxBodyBytes)
+	}
+	if len(ends) > 0 && err == nil {
+		markers, err = markersFor(rq, ends)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cut fills out of a buffered request: %w", err)
 	}
@@ -171,7 +183,9 @@ func (f *tables) proposeFills(g *groupTable, list []fill.Fill) (commit.Batches, 
 		origin.Flags = fsm.FlagFill
 		g.hasFilled = true
 	}
-	return f.deps.Log.ProposeExcerpt(origin, parts), nil
+	proposed := f.deps.Log.ProposeExcerpt(origin, parts)
+	origin.Protocol = wire.V1
+	return append(proposed, f.deps.Log.ProposeExcerpt(origin, markers)...), nil
 }
 
 // decodeFor decodes the request that has a fill. The caller releases it.

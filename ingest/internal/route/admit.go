@@ -73,6 +73,7 @@ func (r *Router) authorizeAndTrack(rq *Request) (err error) {
 		return err
 	}
 	rq.From.Group, rq.From.Source = rq.seen.Group, rq.seen.Name // the tracker's copies of the names: the originals would keep the request's URL in memory
+	rq.From.NeverCurrent = rq.From.NeverCurrent || rq.From.Source == ""
 	rq.Source = sourceOf(rq.From)
 	return nil
 }

@@ -20,6 +20,9 @@ func (rq *Request) noteDecoded(counts wire.Counts) {
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
 		rq.seen.NoteSeries(rq.readScrapes(nil, func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
 	}
+	if rq.seen.NeedsOverlap() {
+		rq.seen.NoteOverlap(rq.readScrapes(nil, (*wire.Series).IsUp))
+	}
 	if rq.seen.NeedsLabels() {
 		if common, hasSeries := rq.readCommonLabels(); hasSeries {
 			rq.seen.NoteLabels(common, rq.Host)

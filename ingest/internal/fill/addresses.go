@@ -1,0 +1,95 @@
+package fill
+
+import "github.com/highlander-io/highlander/fsm/wire"
+
+// A server without a name is known by its address, so behind several proxies it looks like several sources. They give
+// themselves away: each brings other series of the same scrape. Equal times alone prove nothing, because two servers
+// that federate have them too, but these bring the same samples.
+
+// split is the last scrape of a target that has come from the current source and from another address.
+type split struct {
+	time       int64
+	source     sourceID
+	hasRepeats bool // both have brought the same sample
+}
+
+// splits counts the scrapes that a source has split with the current one.
+type splits struct{ complementary, repeated uint8 }
+
+// noteAddress notes a sample of the current source or a standby, before its series does.
+func (t *Table) noteAddress(r *row, from sourceID, at int64) {
+	g := &t.targets.list[r.target]
+	if g.split.source != 0 && at > g.split.time { // all its shards have had their time
+		t.source(g.split.source).splits.add(g.split.hasRepeats)
+		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(g.split.source)
+		g.split.source = 0
+	}
+	for i := g.search(at); i < len(g.scrapes) && g.scrapes[i].time == at; i++ {
+		other := g.scrapes[i].source
+		standby := from
+		if from == t.current {
+			standby = other
+		}
+		if other == from || other != t.current && from != t.current || !t.source(standby).isUnnamed {
+			continue
+		}
+		if at > g.split.time {
+			g.split = split{time: at, source: standby}
+		}
+		isRepeat := r.last == at && r.lastBy == other || r.seen == at && r.seenBy == other
+		g.split.hasRepeats = g.split.hasRepeats || isRepeat && at == g.split.time
+	}
+}
+
+func (s *splits) add(hasRepeats bool) {
+	const memory = 64
+	if s.complementary+s.repeated >= memory {
+		s.complementary /= 2
+		s.repeated /= 2
+	}
+	if hasRepeats {
+		s.repeated++
+	} else {
+		s.complementary++
+	}
+}
+
+// isAddressOfCurrent says whether a source is the current one under another address. Retries cause a few repeats.
+func (t *Table) isAddressOfCurrent(id sourceID) bool {
+	s := t.source(id).splits
+	return id != t.current && s.complementary > s.repeated
+}
+
+// looksForAddresses says whether the current source may have another address.
+func (t *Table) looksForAddresses() bool { return t.current != 0 && t.source(t.current).isUnnamed }
+
+// swapAddresses lets the former source be an address of the new one, if that was an address of the former.
+func (t *Table) swapAddresses(former sourceID) {
+	if former != 0 && t.current != 0 {
+		t.source(former).splits = t.source(t.current).splits
+	}
+	t.reviewAddresses()
+}
+
+// reviewAddresses notices that no source is an address of the current one any more.
+func (t *Table) reviewAddresses() {
+	t.hasAddresses = false
+	for i := range t.sources {
+		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(sourceID(i+1))
+	}
+}
+
+// admitBesideAddresses is admitSample for a source that has other addresses. Nothing can stand for its samples, and
+// nothing contradicts them.
+func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
+	a.applyHeld(r, s.Time, &s.Reading, a)
+	if s.Time <= r.last {
+		return r.lastBy == a.current && s.Time == r.last
+	}
+	g := &a.targets.list[r.target]
+	if sc := g.find(a.current, s.Time); sc != nil && s.Kind == wire.Scraped {
+		a.take(g, sc, false)
+	}
+	r.noteLogged(g, a.current, s.Reading)
+	return true
+}

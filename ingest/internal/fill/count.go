@@ -1,0 +1,174 @@
+package fill
+
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// Each sample of a standby gets one standby.Outcome, in the tally of its request. The rules say why a sample is not
+// written. Whether it is covered is a fact about the log, which this file finds out.
+
+// isWithin says whether a sample at some distance leaves no hole at a time.
+func isWithin(distance, interval int64) bool { return 4*max(distance, -distance) <= 3*interval }
+
+func (t *Table) usualIntervalOf(r *row) int64 { return cmp.Or(t.intervalOf(r), presumedStep) }
+
+// outcomeOfDropped returns the outcome of a held sample that is not written. next is the current source's next sample,
+// or nil.
+func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading) standby.Outcome {
+	interval := t.usualIntervalOf(r)
+	switch {
+	case why == noHole, why == hasEndedAlready:
+		return standby.Covered
+	case h.time <= r.last:
+		return t.outcomeOfPast(r, t.held.sourceOf(h), h.reading().Sample)
+	case why == targetIsRenamed:
+		return standby.RenamedTarget
+	case why == seriesOnlyOfStandby:
+		return standby.OnlyOnStandby
+	case why == failureOfExtra:
+		return standby.FailedScrape
+	case r.isLive() && isWithin(h.time-r.last, interval):
+		return standby.Covered
+	case next != nil && next.Kind != wire.StaleMarker && isWithin(next.Time-h.time, interval):
+		return standby.Covered
+	case why == olderThanTable:
+		return standby.TooOld
+	case why == scrapeIsUnknown:
+		return standby.TableFull
+	case r.has(isRule | isAlert):
+		return standby.RuleOrAlert
+	case h.kind != wire.Scraped:
+		return standby.FailedScrape
+	}
+	return standby.UnsafeFill
+}
+
+// outcomeOfPast returns the outcome of a sample for which isCovered is true.
+func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outcome {
+	interval, age := t.usualIntervalOf(r), r.last-s.Time
+	isRecent := isWithin(max(0, age-interval), interval) // the sample before the last one is within reach
+	switch {
+	case s.Kind == wire.StaleMarker, age == 0:
+		return standby.Covered
+	case t.intervalOf(r) == 0: // the series is too new to tell
+		return standby.TooOld
+	case isWithin(age, interval) && (r.isLive() || !r.has(followsHole)):
+		return standby.Covered
+	case isRecent && r.has(followsHole):
+		return standby.TooLate
+	case isRecent:
+		return standby.Covered
+	case !r.has(isScraped):
+		return standby.TooOld
+	}
+	g := &t.targets.list[r.target]
+	sc := g.find(from, s.Time)
+	if sc != nil && sc.has(isInNoHole) {
+		return standby.Covered
+	}
+	near := g.after(s.Time-interval*3/4, isTakenAndGood)
+	switch {
+	case near != nil && isWithin(near.time-s.Time, interval):
+		if sc != nil {
+			sc.flags |= isInNoHole // for its other series
+		}
+		return standby.Covered
+	case g.before(s.Time, isTaken) == nil:
+		return standby.TooOld
+	}
+	return standby.TooLate
+}
+
+// outcomeOfAlert returns the outcome of a replica's alert, which is never held.
+func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
+	if r.isLive() && isWithin(s.Time-r.last, t.usualIntervalOf(r)*4/3) || !r.isLive() && s.Kind == wire.StaleMarker {
+		return standby.Covered
+	}
+	return standby.RuleOrAlert
+}
+
+// withheldCounts counts the outcomes of a period of Expire, for the status. The targets and metrics have their parts.
+type withheldCounts struct {
+	now  standby.Outcomes
+	last Withheld
+}
+
+// Withheld describes the standbys' samples that were withheld in the last period of Expire.
+type Withheld struct {
+	Share  float64         // of all that had an outcome
+	Reason standby.Outcome // the most frequent one
+	// The job and the metric that have most of them. Beside a job, a metric with less than half is left empty.
+	Job, Metric string
+	// Periods counts those in a row in which Share was at least withheldShareMin.
+	Periods int
+}
+
+const withheldShareMin = 0.01
+
+// noteOutcome notes the outcome of a sample for the status. The first one in a row that is withheld does not count:
+// wherever a series begins or ends, one server sees it for a moment longer.
+func (t *Table) noteOutcome(r *row, o standby.Outcome) {
+	isFirst := o.IsWithheld() && !r.has(wasWithheld)
+	r.set(wasWithheld, o.IsWithheld())
+	if isFirst {
+		return
+	}
+	t.withheld.now[o]++
+	if o.IsWithheld() {
+		t.targets.list[r.target].withheld++
+		t.metrics.list[r.metric].withheld++
+	}
+}
+
+// Withheld returns what was withheld lately.
+func (t *Table) Withheld() Withheld { return t.withheld.last }
+
+// endWithheldPeriod sums up a period of Expire.
+func (t *Table) endWithheldPeriod() {
+	var all, withheld uint64
+	w := Withheld{Reason: standby.RenamedTarget}
+	for i, count := range t.withheld.now {
+		all += count
+		if o := standby.Outcome(i); o.IsWithheld() {
+			withheld += count
+			if count > t.withheld.now[w.Reason] {
+				w.Reason = o
+			}
+		}
+	}
+	if all == 0 {
+		return // the scrapes are further apart than the periods
+	}
+	byJob := map[string]uint64{}
+	for i := range t.targets.list {
+		if g := &t.targets.list[i]; g.withheld > 0 {
+			byJob[g.job] += uint64(g.withheld)
+			g.withheld = 0
+		}
+	}
+	for job, count := range byJob {
+		if count > byJob[w.Job] || count == byJob[w.Job] && job < w.Job {
+			w.Job = job
+		}
+	}
+	var most uint32
+	for i := range t.metrics.list {
+		m := &t.metrics.list[i]
+		if m.withheld > most {
+			most = m.withheld
+			w.Metric = m.name
+		}
+		m.withheld = 0
+	}
+	if w.Job != "" && 2*uint64(most) < withheld {
+		w.Metric = ""
+	}
+	w.Share = float64(withheld) / float64(all)
+	if w.Share >= withheldShareMin {
+		w.Periods = t.withheld.last.Periods + 1
+	}
+	t.withheld = withheldCounts{last: w}
+}

@@ -1,0 +1,171 @@
+package fill
+
+import (
+	"math"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// This file keeps what the comparison must know about the names of metrics: which of them a target has, and which of
+// them only one source sends.
+
+// metrics are the names of a table's series.
+type metrics struct {
+	list   []metric // position 0 stands for the names that have found no room
+	byName map[string]uint16
+	found  uint16 // position of the name that was found last
+}
+
+// metric is a name, with the sample times at which the sources have sent it.
+type metric struct {
+	ofCurrent period // its last run
+	// onlyOfStandbys is the last run in which standbys have had it in targets that the current source scraped without it.
+	onlyOfStandbys period
+	// standbys has those that have sent it lately, if it is a rule. Otherwise it has those of onlyOfStandbys.
+	standbys sourceSet
+	name     string
+	hash     uint32
+	withheld uint32 // samples; see withheldCounts
+	idle     uint8  // calls of Expire since a standby has sent the rule
+	isRule   bool
+	isEnded  bool // the current source's last sample of the rule is a stale marker
+}
+
+type sourceSet [4]uint64
+
+func (s *sourceSet) add(id sourceID)      { s[id/64] |= 1 << (id % 64) }
+func (s *sourceSet) has(id sourceID) bool { return s[id/64]&(1<<(id%64)) != 0 }
+
+var noPeriod = period{never, never}
+
+const (
+	nameBytesMax = 128
+	// runPause is the longest pause within a run of a metric. A run is over when it has paused for so long.
+	runPause = 2*presumedStep + presumedStep/2
+)
+
+// findMetric returns the position of a name, and adds it if it is new.
+func (t *Table) findMetric(name string) uint16 {
+	m := &t.metrics
+	name = name[:min(len(name), nameBytesMax)]
+	if m.list[m.found].name == name { // the series of a metric follow each other
+		return m.found
+	}
+	at, isKnown := m.byName[name]
+	if !isKnown && len(m.list) <= math.MaxUint16 && t.charge(metricBytes+int64(len(name))) {
+		at = uint16(len(m.list))
+		name = strings.Clone(name)
+		m.list = append(m.list, metric{
+			name: name, hash: uint32(xxh3.HashString(name)), isRule: wire.IsRule(name),
+			ofCurrent: noPeriod, onlyOfStandbys: noPeriod,
+		})
+		m.byName[name] = at
+	}
+	m.found = at
+	return at
+}
+
+// noteMetricOfCurrent notes a sample of the current source.
+func (t *Table) noteMetricOfCurrent(r *row, s wire.Sample) {
+	m := &t.metrics.list[r.metric]
+	switch {
+	case s.Time <= m.ofCurrent.until:
+		return
+	case s.Kind == wire.StaleMarker:
+		m.isEnded = m.isRule
+		return
+	case m.isEnded || s.Time-m.ofCurrent.until > runPause:
+		m.ofCurrent.from = s.Time
+		m.isEnded = false
+	}
+	m.ofCurrent.until = s.Time
+}
+
+// noteMetricOfStandby notes a standby's sample of a rule, or of a series that the current source is not sending.
+func (t *Table) noteMetricOfStandby(r *row, from sourceID, s wire.Sample) {
+	m := &t.metrics.list[r.metric]
+	if m.isRule {
+		m.standbys.add(from)
+		m.idle = 0
+		return
+	}
+	g := &t.targets.list[r.target]
+	own := g.presenceOf(t.current)
+	isLeftOut := own.good > m.ofCurrent.until && own.good > own.failed && !isHole(s.Time-own.good, g.interval())
+	if !isLeftOut || s.Kind != wire.Scraped || s.Time <= r.last || !r.has(isScraped) || r.has(isUp|isReport) {
+		return
+	}
+	if m.onlyOfStandbys.from <= m.ofCurrent.until || s.Time-m.onlyOfStandbys.until > runPause {
+		m.onlyOfStandbys.from = s.Time
+		m.standbys = sourceSet{}
+	}
+	m.onlyOfStandbys.until = max(m.onlyOfStandbys.until, s.Time)
+	m.standbys.add(from)
+}
+
+// lackedRun returns the run of a rule that the current source has and a standby has not sent. It must go on at now.
+func (m *metric) lackedRun(standby sourceID, now int64) (run period, ok bool) {
+	return m.ofCurrent, m.isRule && !m.isEnded && !m.standbys.has(standby) && now-m.ofCurrent.until <= runPause
+}
+
+// stoppedRun returns the run in which a standby has had a metric of shared targets, and the current source has not.
+func (m *metric) stoppedRun(standby sourceID, now int64) (run period, ok bool) {
+	run = m.onlyOfStandbys
+	return run, !m.isRule && m.standbys.has(standby) && run.from > m.ofCurrent.until && now-run.until <= runPause
+}
+
+// forgetRoles prepares a metric for another current source.
+func (m *metric) forgetRoles(former sourceID) {
+	if m.isRule && m.ofCurrent != noPeriod {
+		m.standbys.add(former)
+		m.idle = 0
+	}
+	m.ofCurrent = noPeriod
+	m.onlyOfStandbys = noPeriod
+}
+
+// ageMetrics forgets which standbys have sent a rule, if none has for a long time.
+func (t *Table) ageMetrics() {
+	for i := range t.metrics.list {
+		m := &t.metrics.list[i]
+		m.idle = min(m.idle, idleMax) + 1
+		if m.isRule && m.idle > idleMax {
+			m.standbys = sourceSet{}
+		}
+	}
+}
+
+// nameSketch is a fair sample of the names of a target's metrics: of those that fall into each place, the smallest hash.
+type nameSketch [16]uint16
+
+// noteName notes that a series belongs to its target.
+func (t *Table) noteName(r *row) {
+	if r.has(isUp|isReport|isRule|isAlert) || r.metric == 0 {
+		return
+	}
+	names := &t.targets.list[r.target].names
+	hash := t.metrics.list[r.metric].hash
+	place := &names[hash%uint32(len(names))]
+	if value := uint16(hash>>16) | 1; *place == 0 || value < *place {
+		*place = value
+	}
+}
+
+// isMostlyLike says whether about half of the names that either target has are in both.
+func (s *nameSketch) isMostlyLike(other *nameSketch) bool {
+	var used, same int
+	for i := range s {
+		switch {
+		case s[i] == 0 && other[i] == 0:
+		case s[i] == other[i]:
+			same++
+			used++
+		default:
+			used++
+		}
+	}
+	return 2*same >= used
+}

@@ -1,0 +1,53 @@
+package merge
+
+import (
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// A standby's samples are counted when their request leaves the buffer. The table has noted their outcomes in the
+// request's tally by then. A request that no table has read is unexamined, and its number of samples is an estimate.
+
+// countDropped counts the samples of requests that were dropped from the buffer.
+func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
+	if len(items) == 0 {
+		return
+	}
+	var sum standby.Outcomes
+	perByte, rest := m.deps.Tracker.SamplesPerByte(s.Group, s.Name), m.whyUnexamined(s.Group)
+	for _, it := range items {
+		for o, samples := range it.Tally.Close(it.EstimateSamples(perByte), rest) {
+			sum[o] += samples
+		}
+	}
+	m.deps.Counters.AddOutcomes(s.Group, sum, sum[standby.Stored])
+}
+
+// countBackfilled counts the samples of a request that a backfill has taken out of the buffer.
+func (m *Merger) countBackfilled(b *backfilled) {
+	id, samples := b.Source.Group, b.stored+b.deduplicated
+	b.item.Tally.AddStoredApart(b.stored)
+	outcomes := b.item.Tally.Close(samples, m.whyUnexamined(id))
+	filled := outcomes[standby.Stored] - min(b.stored, outcomes[standby.Stored])
+	m.deps.Counters.AddOutcomes(id, outcomes, samples+filled)
+}
+
+// whyUnexamined returns why a sample of a group's standbys has left the buffer without an outcome.
+func (m *Merger) whyUnexamined(id fsm.GroupID) standby.Outcome {
+	switch {
+	case !m.tables.isEnabled(id):
+		return standby.FillsOff
+	case !m.tables.isFilling(id):
+		return standby.Pinned
+	}
+	return standby.NotJudged
+}
+
+// Pending returns the samples in the standby buffer, by group. Those of requests that no table has read are estimated.
+func (m *Merger) Pending() map[fsm.GroupID]uint64 {
+	pending := make(map[fsm.GroupID]uint64)
+	for _, s := range m.deps.Standbys.Sources() {
+		pending[s.Group] += m.deps.Standbys.EstimateSamples(s, m.deps.Tracker.SamplesPerByte(s.Group, s.Name))
+	}
+	return pending
+}

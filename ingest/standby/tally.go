@@ -1,0 +1,119 @@
+package standby
+
+import (
+	"math"
+	"sync/atomic"
+)
+
+// Outcome says what has become of a sample of a standby.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Stored  Outcome = iota // as a fill, in a backfill, or in a late batch
+	Covered                // the log has its series, with no hole at that time
+
+	// The log lacks a sample that is withheld, but to store it could be false.
+
+	RenamedTarget // the current source scrapes its target under other labels
+	OnlyOnStandby // both scrape its target, and the current source does not have the series
+	RuleOrAlert   // the rules and alerts of the current source count
+	FailedScrape  // only the standby could not scrape the target
+	UnsafeFill    // its scrape is incomplete or too close to another, a counter would fall, or a clock is wrong
+	TooLate       // it fits a hole, and the log has gone on
+
+	// Nobody has compared a sample that is unexamined with the log.
+
+	FillsOff
+	Pinned
+	TableFull
+	TooOld    // it is older than what the table knows
+	NotJudged // its request has left the buffer before its turn
+
+	outcomes
+)
+
+// outcomeNames are the reasons in the status and the metrics.
+var outcomeNames = [outcomes]string{
+	Stored: "stored", Covered: "covered",
+	RenamedTarget: "renamed_target", OnlyOnStandby: "only_on_standby", RuleOrAlert: "rule_or_alert",
+	FailedScrape: "failed_scrape", UnsafeFill: "unsafe_fill", TooLate: "too_late",
+	FillsOff: "fills_off", Pinned: "pinned", TableFull: "table_full", TooOld: "too_old", NotJudged: "not_judged",
+}
+
+func (o Outcome) String() string { return outcomeNames[o] }
+
+// IsWithheld says whether the outcome is a reason to withhold a sample.
+func (o Outcome) IsWithheld() bool { return o >= RenamedTarget && o <= TooLate }
+
+// Outcomes counts samples by their outcome.
+type Outcomes [outcomes]uint64
+
+// Tally counts the outcomes of a buffered request's samples on the leader. It is safe for concurrent use.
+type Tally struct {
+	isRead  atomic.Bool
+	samples atomic.Uint32
+	counts  [outcomes]atomic.Uint32
+	// storedApart counts samples that are in the log although counts does not say so.
+	storedApart atomic.Uint32
+}
+
+// Begin begins the count for a request with so many samples. If the request was read before, the samples that were
+// stored then will look covered now, and still count as stored.
+func (t *Tally) Begin(samples uint64) {
+	t.samples.Store(uint32(samples))
+	t.isRead.Store(true)
+	t.storedApart.Add(t.counts[Stored].Load())
+	for o := range t.counts {
+		t.counts[o].Store(0)
+	}
+}
+
+// Add counts samples.
+func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)) }
+
+// AddStoredApart counts samples that were stored in another way than as fills. That overrules their earlier outcomes.
+func (t *Tally) AddStoredApart(samples uint64) { t.storedApart.Add(uint32(samples)) }
+
+// Close returns the outcomes of a request with so many samples. Those that have none yet get rest.
+func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
+	open := samples
+	for o := range t.counts {
+		result[o] = min(open, uint64(t.counts[o].Load()))
+		open -= result[o]
+	}
+	apart := uint64(t.storedApart.Load())
+	overrule := func(count *uint64) {
+		moved := min(apart, *count)
+		apart -= moved
+		*count -= moved
+		result[Stored] += moved
+	}
+	overrule(&open)
+	overrule(&result[TooLate])
+	for o := Covered; o < outcomes; o++ {
+		overrule(&result[o])
+	}
+	result[rest] += open
+	return result
+}
+
+// EstimateSamples returns the number of a request's samples. Unless it has been read, that follows from its size.
+func (it *Item) EstimateSamples(perByte float64) uint64 {
+	if it.Tally.isRead.Load() {
+		return uint64(it.Tally.samples.Load())
+	}
+	return uint64(math.Round(perByte * float64(it.Size())))
+}
+
+// EstimateSamples adds up Item.EstimateSamples for the buffered requests of a source.
+func (b *Buffer) EstimateSamples(s Source, perByte float64) (samples uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.index.queues[s]; q != nil {
+		for _, it := range q.items {
+			samples += it.EstimateSamples(perByte)
+		}
+	}
+	return samples
+}
