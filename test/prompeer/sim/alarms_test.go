@@ -12,12 +12,13 @@ import (
 
 // The facts from which the status makes its problems, by the names of these.
 const (
-	alarmLacks  = "source_partial for targets"
-	alarmRate   = "source_partial for the rate"
-	alarmDiffer = "sources_differ"
-	alarmClocks = "clock_differs"
-	alarmTwice  = "source_twice"
-	alarmMissed = "missed scrapes"
+	alarmLacks    = "source_partial for targets"
+	alarmRate     = "source_partial for the rate"
+	alarmDiffer   = "sources_differ"
+	alarmClocks   = "clock_differs"
+	alarmTwice    = "source_twice"
+	alarmWithheld = "standby_withheld"
+	alarmMissed   = "missed scrapes"
 	// alarmNoUp is due for a group that does not send `up`.
 	alarmNoUp = "no fills without up"
 )
@@ -72,7 +73,10 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 		if f.LacksUp {
 			raised = append(raised, alarm{group: f.Group, kind: alarmNoUp})
 		}
-		if f.Differ {
+		if f.IsWithholding {
+			raised = append(raised, alarm{group: f.Group, kind: alarmWithheld, jobs: []string{f.Withheld.Job, f.Withheld.Metric}})
+		}
+		if f.Differ || len(f.Configurations) > 0 {
 			raised = append(raised, alarm{group: f.Group, kind: alarmDiffer})
 		}
 		if f.DisorderedTargets > 0 {
@@ -85,6 +89,9 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 	}
 	for _, p := range leader.PartialSources() {
 		raised = append(raised, alarm{group: p.Group, kind: alarmRate, source: p.Current})
+	}
+	for id := range leader.DiscardedStrangers() {
+		raised = append(raised, alarm{group: id, kind: alarmDiffer})
 	}
 	for _, c := range leader.NameConflicts() {
 		raised = append(raised, alarm{group: c.Group, kind: alarmTwice, source: c.Source})

@@ -36,7 +36,7 @@ func (v *view) checkHole(last, next *sample) {
 		return
 	}
 	for _, m := range between(s.samples, last.time, next.time) {
-		if !m.isGood() || m.acked == 0 || m.isShifted() || v.isOfCurrent(m) {
+		if !m.isGood() || m.acked == 0 || m.isShifted() || v.isOfCurrent(m) || v.group.unlike.mayLack(m) {
 			continue
 		}
 		fits := m.scrape.began > last.scrape.began+max(interval/2, last.scrape.takes)+2*guard &&

@@ -51,7 +51,8 @@ func (v *view) checkOnlyCurrentIsStored() {
 	current := v.group.findServer(changes[0].To)
 	for _, s := range v.all {
 		for _, m := range v.stored[s] {
-			if m.from != current && m.made < until && v.loggedAt(m) < until {
+			isOwn := s.target != nil && s.target.job == selfJob
+			if m.from != current && !isOwn && m.made < until && v.loggedAt(m) < until {
 				v.blame(m, excuseForFill(m, current), kindNeedlessFill, "%s has %v, while %s is current", s.key, m, current.name)
 			}
 		}

@@ -219,7 +219,7 @@ func (v *view) checkPartialIsReplaced(t tenure) {
 func (v *view) checkLackEnds(current *server, lacked *target, began, until time.Duration) {
 	// The first missed scrape is an interval later, and the leader needs two more to be sure of the lack.
 	patience := maxLag + 3*max(lacked.interval, v.group.targets[0].interval) + failoverTimeout + v.group.skew()
-	for from := began; from+patience < until; from += time.Minute {
+	for from := began; from+patience < until && !v.group.unlike.keepsCurrent; from += time.Minute {
 		due := from + patience
 		if standby := v.findHealthyStandby(current, from-2*time.Minute, due); standby != nil && v.canDecide(from, due) {
 			v.record(failure{kind: kindLatePartial, group: v.group, target: lacked, at: due}, noExcuse,

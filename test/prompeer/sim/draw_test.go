@@ -50,6 +50,9 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	for _, tenant := range tenants {
 		w.drawGroup(tenant, mayLackFills)
 	}
+	if w.isOrdinary && mayLackFills {
+		w.drawRollout()
+	}
 	switch w.lasting {
 	case lastsLateGroup:
 		w.groups[0].late = 40 * time.Minute

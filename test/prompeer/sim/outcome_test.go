@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/model/value"
+
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -42,6 +44,8 @@ const (
 	kindHiddenOutage   = "true: all servers failed, and up is never 0"
 	kindFalseRule      = "true: a standby's rule contradicts the samples"
 	kindRuleOutside    = "true: a filled result of a rule is not between its neighbours"
+	kindOutdated       = "true: the storage has a standby's view where the servers differ"
+	kindOutlives       = "true: a target that has ended is still visible"
 	kindHole           = "complete: a hole that a standby could close"
 	kindSiteLost       = "complete: a server that is no replica loses samples"
 	kindDouble         = "once: an interval is stored from two servers"
@@ -50,6 +54,7 @@ const (
 	kindLeftOpen       = "never worse: a series does not end"
 	kindUndelivered    = "never worse: delivery loses samples"
 	kindNoCause        = "quiet: a switchover without a cause, for "
+	kindTakesOver      = "quiet: a standby takes over because it differs"
 	kindFalseAlarm     = "quiet: a problem without a cause: "
 	kindNoUpUnreported = "told: no problem says that a group without up gets no fills"
 	kindLateFailover   = "live: a failover is overdue"
@@ -58,6 +63,8 @@ const (
 	kindUndrained      = "live: the backlog does not drain after all faults have ended"
 	kindNotAccepted    = "live: the newest samples of a series are not accepted"
 	kindUnbalanced     = "counted: the counters do not add up"
+	kindUncounted      = "counted: the outcomes of the standbys' samples do not add up to what they sent"
+	kindNotCovered     = "counted: a standby's sample counts as covered, and the log has a hole there"
 	kindOvercounted    = "counted: more is delivered than stored"
 )
 
@@ -123,6 +130,8 @@ func (o *outcome) check() []failure {
 		v.checkHealthy()
 		v.checkSwitchovers()
 		v.checkLive()
+		v.checkUnlike()
+		v.checkStandbysAreCounted()
 	}
 	return o.failures
 }
@@ -147,6 +156,10 @@ func (o *outcome) newView(g *group, d database) *view {
 			same := between(s.samples, p.time-1, p.time+1)
 			i := slices.IndexFunc(same, func(m *sample) bool { return math.Float64bits(m.value) == math.Float64bits(p.value) })
 			switch {
+			case i < 0 && value.IsStaleNaN(p.value) && len(same) > 0 && same[0].status == 202:
+				end := *same[0] // highlander ends a series that only fills have continued
+				end.value = stale
+				v.stored[s] = append(v.stored[s], &end)
 			case i < 0:
 				o.fail(kindInvented, g, momentOf(p.time), "%s has %v", key, p.value)
 			case !same[i].isShifted():

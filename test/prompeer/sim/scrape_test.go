@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -35,14 +36,21 @@ func (l *scrapeLoop) run(ctx context.Context) {
 	w, interval := l.server.world, l.target.interval
 	offset := w.offsetOf(interval, l.server.String(), l.target.String())
 	learnsAfter := w.offsetOf(discoveryDelay, l.server.String(), l.target.String(), "discovery")
+	phase := w.hash(l.server.String(), l.target.String(), "phase") % 64
 	if !w.sleepUntil(ctx, w.now()+discoveryDelay) {
 		return
 	}
 	for missed := 0; w.sleepUntil(ctx, w.nextTick(offset, interval)); {
 		trouble := l.server.changeTrouble(l.target, func(t *trouble) { t.timeouts = max(0, t.timeouts-1) })
-		if trouble.undiscovered == 0 && l.target.existsAt(w.now()-learnsAfter) {
+		if trouble.stretch > 0 && (uint64(w.now()/interval)+phase)%uint64(trouble.stretch) != 0 {
+			continue
+		}
+		if trouble.undiscovered == 0 && l.target.existsAt(cmp.Or(trouble.discoveredAt, w.now()-learnsAfter)) {
 			missed = 0
 			l.scrapeOnce(ctx, trouble)
+			continue
+		}
+		if trouble.endsSilently {
 			continue
 		}
 		// The markers of a target that is gone have the time of its first missed scrape, and come an interval later.
@@ -70,7 +78,7 @@ func (l *scrapeLoop) scrapeOnce(ctx context.Context, trouble trouble) {
 	if sc.takes < timeout && trouble.unreachable == 0 {
 		lines, sc.isGood = l.target.read(w.now())
 	}
-	l.record(sc, lines)
+	l.record(sc, trouble.reconfigure(lines))
 }
 
 func (l *scrapeLoop) newScrape(at time.Duration) *scrape {

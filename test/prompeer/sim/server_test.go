@@ -33,8 +33,10 @@ type group struct {
 	isNoPair bool
 	// isStuck says that a lasting fault keeps the group's samples from the storage, and late by how much its servers
 	// send them late.
-	isStuck bool
-	late    time.Duration
+	isStuck    bool
+	late       time.Duration
+	unlike     unlike
+	hasNewRule bool // its servers may get one more rule
 
 	mu     sync.Mutex // guards series, and the samples and scrapes of the servers
 	series map[string]*series
@@ -114,6 +116,7 @@ type server struct {
 	unanswered atomic.Int32 // so many of its next requests get no response
 	slowShard  atomic.Int64 // its first shard takes so many nanoseconds longer for each request
 	skipsRules atomic.Int32 // number of faults that keep it from evaluating its rules
+	hasNewRule atomic.Bool
 
 	arrivals []time.Duration // when its attempts reached a leader; group.mu guards it
 	db       *tsdb.DB
@@ -130,6 +133,13 @@ type trouble struct {
 	slow                      int // its scrapes are in turn quick, slow and timed out
 	timeouts                  int // so many of the next scrapes time out
 	takes                     time.Duration
+
+	// Differences of the server's configuration or discovery.
+	discoveredAt time.Duration // it knows the target as it was at this moment; 0: now
+	stretch      int           // it scrapes only in every so many intervals
+	endsSilently bool          // it writes no stale markers when the target is gone
+	dropsGauge   bool
+	respells     bool
 }
 
 func (s *server) String() string { return s.group.id.Name + "/" + s.name }
@@ -199,7 +209,10 @@ func (s *server) enqueue(q *queue, samples []*sample) {
 	q.append(samples)
 }
 
-const ruleInterval = 30 * time.Second
+const (
+	ruleInterval = 30 * time.Second
+	newRule      = "site:up:sum"
+)
 
 var (
 	engine = promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Hour, LookbackDelta: lookback})
@@ -219,6 +232,9 @@ func (s *server) evaluateRules(ctx context.Context, q *queue) {
 		rules.NewRecordingRule("instance:build_info:max", parse(`max without (cluster) (build_info)`), none),
 		rules.NewRecordingRule("cluster:up:sum", parse(`sum by (site) (up)`), none),
 		rules.NewAlertingRule("Watchdog", parse(`vector(1)`), 0, 0, none, none, none, "", true, logger),
+	}
+	if s.group.hasNewRule {
+		list = append(list, rules.NewRecordingRule(newRule, parse(`sum by (site) (up)`), none))
 	}
 	g := rules.NewGroup(rules.GroupOptions{Name: "sim", Interval: ruleInterval, Rules: list, Opts: &rules.ManagerOptions{
 		QueryFunc: rules.EngineQueryFunc(engine, s.db), AppendableV2: ruleOutput{s, q}, Queryable: s.db, Context: ctx,
@@ -250,6 +266,7 @@ type ruleAppender struct {
 
 var ruleKinds = map[string]kind{
 	"instance:down:count": ruleDown, "instance:build_info:max": ruleInfo, "cluster:up:sum": ruleSum, "ALERTS": alert,
+	newRule: ruleSum,
 }
 
 func (a *ruleAppender) Append(
@@ -258,7 +275,8 @@ func (a *ruleAppender) Append(
 ) (storage.SeriesRef, error) {
 	ref, err := a.AppenderV2.Append(ref, set, st, t, v, h, fh, opts)
 	k, isKnown := ruleKinds[set.Get(model.MetricNameLabel)]
-	if err != nil || !isKnown {
+	isNotLoaded := set.Get(model.MetricNameLabel) == newRule && !a.ruleOutput.server.hasNewRule.Load()
+	if err != nil || !isKnown || isNotLoaded {
 		return ref, err
 	}
 	g := a.ruleOutput.server.group

@@ -30,6 +30,7 @@ const (
 	ruleDown // a recording rule that says that a target is down
 	ruleSum  // a recording rule that counts the targets that are up
 	alert
+	respelled // a bucket under another spelling of its bound
 )
 
 func (k kind) isCounter() bool {
