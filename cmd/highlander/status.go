@@ -190,6 +190,7 @@ func printGroups(out *printer, groups []api.GroupStatus) {
 			alone = append(alone, g)
 		}
 	}
+	defer printSaving(out, groups)
 	groups = append(alone, safe...)
 	left := 0
 	if !out.wide && len(groups) > groupsMax {

@@ -170,6 +170,10 @@ type GroupStatus struct {
 	LastMissedAt  time.Time `json:"last_missed_at,omitzero"`
 	// AcceptedPerSecond is the rate of accepted samples over about five minutes.
 	AcceptedPerSecond float64 `json:"accepted_per_second,omitzero"`
+	// StandbySamples and Throughput are counted from feature level 5 on.
+	StandbySamples StandbySamples `json:"standby_samples"`
+	Throughput     Throughput     `json:"throughput"`
+	OwnTargets     []OwnTarget    `json:"own_targets,omitempty"`
 	*DeprecatedGroup
 }
 

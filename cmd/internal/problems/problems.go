@@ -65,6 +65,7 @@ var (
 		{api.KindSourceTwice, findSourceTwice, ""},
 		{api.KindSourceUnnamed, findSourceUnnamed, ""},
 		{"sources_differ", findSourcesDiffer, ""},
+		{"standby_withheld", findStandbyWithheld, ""},
 		{"tenant_refused", findTenantRefused, ""},
 		{"window_differs", findWindowDiffers, ""},
 	}
@@ -128,6 +129,10 @@ type Observation struct {
 	DifferingLabels   map[fsm.GroupID]ingest.DifferingLabel
 	Ignored           []ingest.Ignored
 	Past              Past
+
+	DiscardedStrangers map[fsm.GroupID][]string
+	Crowded            []fsm.GroupID
+
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
 	NodeClockAhead time.Duration
 }

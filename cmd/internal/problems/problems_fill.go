@@ -16,11 +16,14 @@ import (
 // sources_differ, says what is wrong.
 func reportLackingSources(l *Observation, report func(api.Problem)) (explained map[fsm.GroupID]bool) {
 	explained = map[fsm.GroupID]bool{}
+	for group := range l.DiscardedStrangers {
+		explained[group] = true
+	}
 	for _, f := range l.Fills {
-		explained[f.Group] = f.Differ || len(f.Lacks) > 0
+		explained[f.Group] = explained[f.Group] || f.Differ || len(f.Lacks) > 0 || len(f.Strangers) > 0
 		for i, lack := range f.Lacks {
 			isReported := slices.ContainsFunc(f.Lacks[:i], func(o ingest.LackingSource) bool { return o.Source == lack.Source })
-			if f.Differ || isReported {
+			if f.Differ || len(f.Configurations) > 0 || isReported {
 				continue
 			}
 			effect := fmt.Sprintf("If %s fails, nobody scrapes them.", lack.Other)
@@ -45,10 +48,15 @@ func jobsText(jobs []string) string {
 	if len(jobs) == 0 {
 		return ""
 	}
-	for i := range jobs {
-		jobs[i] = strings.Map(replaceUnprintable, jobs[i])
+	return fmt.Sprintf(" of %s %s", text.VerbForm(len(jobs), "job", "jobs"), text.List(printableNames(jobs)))
+}
+
+func printableNames(names []string) []string {
+	names = slices.Clone(names)
+	for i := range names {
+		names[i] = strings.Map(replaceUnprintable, names[i])
 	}
-	return fmt.Sprintf(" of %s %s", text.VerbForm(len(jobs), "job", "jobs"), text.List(jobs))
+	return names
 }
 
 // replaceUnprintable keeps a label value from breaking a line or a terminal.
@@ -57,38 +65,6 @@ func replaceUnprintable(r rune) rune {
 		return unicode.ReplacementChar
 	}
 	return r
-}
-
-// findSourcesDiffer finds groups whose sources are no replicas of each other.
-func findSourcesDiffer(l *Observation, report func(api.Problem)) {
-	for _, f := range l.Fills {
-		if !f.Differ {
-			continue
-		}
-		p := api.Problem{
-			Subject: SubjectOf(f.Group, ""),
-			Text:    fmt.Sprintf("The sources of %s scrape different targets", GroupText(f.Group)),
-			Action: "If they are shards or sites, give each shard and each site a group of its own: highlander_group in " +
-				"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages.",
-		}
-		if len(f.Strangers) > 0 {
-			p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later",
-				GroupText(f.Group), text.List(slices.Sorted(slices.Values(f.Strangers))), text.VerbForm(len(f.Strangers), "sends", "send"))
-			p.Action = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, name " +
-				"the label that tells them apart as replica in sources.labels."
-		} else if len(f.Lacks) == 0 {
-			p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored",
-				GroupText(f.Group))
-			p.Action = "If a label tells the servers of a pair apart, name it as replica label in sources.labels. If they are " +
-				"not a pair, as when a target's own label cluster joins two sites, give each a group: highlander_group in the URL."
-		}
-		var details []string
-		for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
-			details = append(details, fmt.Sprintf("%s lacks %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
-		}
-		p.Detail = strings.Join(slices.Compact(details), "; ")
-		report(l.explainByLabel(p, f.Group))
-	}
 }
 
 // findGroupLacksUp finds groups with a standby whose sources do not send the metric `up`.

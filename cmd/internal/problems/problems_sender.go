@@ -74,6 +74,14 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 		ofSites += fmt.Sprintf(", or {group: [%s, prometheus], replica: prometheus_replica} in sources.labels", name)
 	}
 	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, name it as replica in "+
-		"sources.labels.", name, ofSites)
+		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelBeside(label.Name), name)
 	return p
+}
+
+// groupLabelBeside returns a label that can name the group if another one names the replica.
+func groupLabelBeside(replica string) string {
+	if replica == "cluster" {
+		return "group"
+	}
+	return "cluster"
 }

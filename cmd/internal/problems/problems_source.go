@@ -10,7 +10,6 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/ingest"
 )
 
 const (
@@ -218,16 +217,11 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		}
 		effect, action := "they are treated as one source, and each sample is stored twice or more", namingAdvice
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
-			effect = fmt.Sprintf("they are treated as sources of %s, and only %s is let through", GroupText(c.Group), l.Groups[i].Current)
-			if slices.ContainsFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == c.Group && len(f.Strangers) > 0 }) {
-				effect = fmt.Sprintf("they are treated as sources of %s, though they are no replicas. All are stored, some later",
-					GroupText(c.Group))
-				action = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url."
-			}
+			effect, action = l.describeUnnamedSenders(c.Group, l.Groups[i].Current)
 		}
 		report(l.explainByLabel(api.Problem{
 			Subject: SubjectOf(c.Group, c.Source), Action: action,
-			Text: fmt.Sprintf("Several servers without a name send from %s: %s", text.List(c.Hosts), effect),
+			Text: fmt.Sprintf("Several servers without a name send from %s: %s", someNames(c.Hosts), effect),
 		}, c.Group))
 	}
 }

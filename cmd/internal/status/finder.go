@@ -182,6 +182,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.Registering, l.Destinations, l.Drops = f.deps.Egress.Registering(), f.reporter.deliveryStatus(), f.drops
 	l.Rejection, l.OversizedBacklogs, l.Shares = f.deps.Gate.Rejection(), f.deps.Gate.ListOversizedBacklogs(), f.deps.Gate.Shares()
 	l.DifferingLabels, l.Ignored = f.deps.Ingest.DifferingLabels(), f.deps.Ingest.RecentlyIgnored()
+	l.DiscardedStrangers, l.Crowded = f.deps.Ingest.DiscardedStrangers(), f.deps.Ingest.CrowdedGroups()
 	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

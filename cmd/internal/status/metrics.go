@@ -85,6 +85,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	group.gauge("group_standby_requests_buffered", "Requests of standbys that are buffered for a switchover.", float64(g.Standby.Buffered))
 	group.counter("group_standby_requests_discarded_total", "Buffered requests of standbys that were not needed: the current source had delivered the same.", g.Standby.Discarded)
 	group.counter("group_standby_requests_backfilled_total", "Requests of standbys that a switchover has written to the log.", g.Standby.Backfilled)
+	group.sendStandbySamples(g)
 
 	sendReceived := func(source string, samples, standbyRequests uint64) {
 		of := group.withLabel("source", source)

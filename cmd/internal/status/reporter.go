@@ -282,6 +282,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 			MissedScrapes: missed.total, LastMissedAt: missed.last,
 			AcceptedPerSecond: rates[group.ID],
 		}
+		describeStandbys(&list[i], &groups[i], new(fills[group.ID]))
 		for _, lack := range fills[group.ID].Lacks {
 			if k := slices.IndexFunc(list[i].Sources, func(s api.SourceStatus) bool { return s.Name == lack.Source }); k >= 0 {
 				list[i].Sources[k].Lacks = &api.LackedTargets{Targets: lack.Targets, Jobs: lack.Jobs}

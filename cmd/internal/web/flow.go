@@ -71,6 +71,7 @@ type flow struct {
 	Groups, Nodes []flowPart
 	In            flowPart
 	Out           []flowExit
+	Saving        string // empty if no standby has sent anything
 }
 
 // flowPart is a box or an arrow.
@@ -88,6 +89,9 @@ func (d *pageData) newFlow(rows []groupRow) flow {
 	f, accepted := flow{Groups: d.flowGroups(rows), Nodes: d.flowNodes(), Out: d.flowExits()}, 0.0
 	for _, row := range rows {
 		accepted += row.AcceptedPerSecond
+		if row.StandbySamples.Sent > 0 && f.Saving == "" {
+			f.Saving = api.SumThroughput(d.Groups).String()
+		}
 	}
 	switch {
 	case slices.ContainsFunc(d.Problems, func(p api.Problem) bool { return p.Effect == api.WritesRejected }):
@@ -210,5 +214,5 @@ func isAboutDelivery(p *api.Problem) bool {
 
 func isOfSources(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
-	return slices.Contains([]string{"source", "sources", "group"}, kind)
+	return slices.Contains([]string{"source", "sources", "group", "standby"}, kind)
 }

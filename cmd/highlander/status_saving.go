@@ -1,0 +1,39 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// printSaving prints what came in and what went out. With --wide it says what has become of the standbys' samples. A node
+// of an earlier release, or at an earlier feature level, counts none of that.
+func printSaving(out *printer, groups []api.GroupStatus) {
+	titles, cells := groupCells(groups)
+	t := newTable(append(titles, "SENT BY STANDBYS", "STORED", "COVERED", "WITHHELD", "UNEXAMINED", "PENDING", "SAVED")...)
+	hasStandbys := false
+	for i := range groups {
+		g := &groups[i]
+		if s := &g.StandbySamples; s.Sent > 0 {
+			hasStandbys = true
+			t.addRow(append(cells(g), text.Number(s.Sent), text.Number(s.Stored), text.Number(s.Covered), reasonsText(s.Withheld),
+				reasonsText(s.Unexamined), text.Number(s.Pending), g.Throughput.Saved())...)
+		}
+	}
+	if !hasStandbys {
+		return
+	}
+	fmt.Fprintf(out, "%s.\n", api.SumThroughput(groups))
+	if !out.wide {
+		return
+	}
+	fmt.Fprintln(out)
+	out.printTable(t)
+	for i := range groups {
+		for _, own := range groups[i].OwnTargets {
+			fmt.Fprintf(out, "In job %s of group %s, each source has a target of its own, and both are stored: %s, %s\n",
+				printable(own.Job), printable(groups[i].Name), printable(own.OfCurrent), printable(own.OfStandby))
+		}
+	}
+}

@@ -1,0 +1,176 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// This file reports sources that are not alike. A group gets one such problem, for the first cause that it has.
+
+// findSourcesDiffer finds groups whose sources are no replicas of each other, or have different configurations.
+func findSourcesDiffer(l *Observation, report func(api.Problem)) {
+	for i := range l.Fills {
+		switch f := &l.Fills[i]; {
+		case len(f.Strangers) > 0 && l.hasUnnamedSenders(f.Group): // source_unnamed says it
+		case f.Differ:
+			report(l.explainByLabel(describeNoReplicas(f), f.Group))
+		case len(f.Configurations) > 0:
+			report(describeConfigurations(f))
+		}
+	}
+	for group, names := range l.DiscardedStrangers {
+		if l.hasUnnamedSenders(group) {
+			continue
+		}
+		report(l.explainByLabel(api.Problem{
+			Subject: SubjectOf(group, ""),
+			Text: fmt.Sprintf("The sources of %s are no replicas of each other, and what %s %s is discarded, because the group is "+
+				"pinned or has fill: false", GroupText(group), someNames(names), text.VerbForm(len(names), "sends", "send")),
+			Action: strangersAdvice,
+		}, group))
+	}
+}
+
+const strangersAdvice = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, " +
+	"name the label that tells them apart as replica in sources.labels."
+
+// hasUnnamedSenders says whether several senders without names write to a group.
+func (l *Observation) hasUnnamedSenders(group fsm.GroupID) bool {
+	return slices.ContainsFunc(l.NameConflicts, func(c ingest.NameConflict) bool { return c.Group == group && c.Source == "" })
+}
+
+// fillsOf returns what the table says about a group. It is empty if there is none.
+func (l *Observation) fillsOf(group fsm.GroupID) *ingest.FillStatus {
+	if i := slices.IndexFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == group }); i >= 0 {
+		return &l.Fills[i]
+	}
+	return &ingest.FillStatus{}
+}
+
+// someNames lists the first names in order, and counts the others.
+func someNames(names []string) string {
+	const named = 5
+	names = slices.Sorted(slices.Values(names))
+	if len(names) > named {
+		names = append(names[:named-1:named-1], text.Number(len(names)-named+1)+" more")
+	}
+	return text.List(names)
+}
+
+func describeNoReplicas(f *ingest.FillStatus) api.Problem {
+	p := api.Problem{Subject: SubjectOf(f.Group, "")}
+	switch {
+	case len(f.Strangers) > 0:
+		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later. If they "+
+			"are a pair, it is stored twice, and sums are doubled",
+			GroupText(f.Group), someNames(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
+		p.Action = strangersAdvice
+	case f.SharesFewSeries:
+		p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored", GroupText(f.Group))
+		p.Action = "If a label tells the servers of a pair apart, name it as replica label in sources.labels. If they are " +
+			"not a pair, as when a target's own label cluster joins two sites, give each a group: highlander_group in the URL."
+	default:
+		p.Text = fmt.Sprintf("The sources of %s scrape different targets", GroupText(f.Group))
+		p.Action = "If they are shards or sites, give each shard and each site a group of its own: highlander_group in " +
+			"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages."
+	}
+	var details []string
+	for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
+		details = append(details, fmt.Sprintf("%s lacks %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
+	}
+	p.Detail = strings.Join(slices.Compact(details), "; ")
+	return p
+}
+
+// describeConfigurations says how the first such standby differs from the current source.
+func describeConfigurations(f *ingest.FillStatus) api.Problem {
+	var standbys, differences []string
+	for i := range f.Configurations {
+		standbys = append(standbys, f.Configurations[i].Standby)
+	}
+	c := &f.Configurations[0]
+	add := func(count int, format, detail string) {
+		if count > 0 {
+			differences = append(differences, fmt.Sprintf(format, detail))
+		}
+	}
+	targets := func(count int, jobs []string) string { return text.Count(count, "target") + jobsText(jobs) }
+	add(c.Renamed.Count, "has other labels on %s", targets(c.Renamed.Count, c.Renamed.Names))
+	add(c.LackedRules.Count, "lacks the %s", namedText("rule", c.LackedRules.Count, c.LackedRules.Names))
+	add(c.StoppedMetrics.Count, "alone sends the %s", namedText("metric", c.StoppedMetrics.Count, c.StoppedMetrics.Names))
+	add(c.CurrentLacks.Count, "alone scrapes %s", targets(c.CurrentLacks.Count, c.CurrentLacks.Names))
+	add(c.StandbyLacks.Count, "lacks %s", targets(c.StandbyLacks.Count, c.StandbyLacks.Names))
+	return api.Problem{
+		Subject: SubjectOf(f.Group, ""),
+		Text: fmt.Sprintf("The configuration of %s differs from that of the current source of %s: %s %s",
+			someNames(standbys), GroupText(f.Group), c.Standby, strings.Join(differences, "; ")),
+		Action: fmt.Sprintf("Reload the Prometheus that has missed a change. Until then the current source's labels, metrics and rules "+
+			"are stored. If %s is right: %s", text.Name(c.Standby), sourceCommand("promote", f.Group, c.Standby)),
+	}
+}
+
+// namedText returns "rules a and b", or "rules a, b and 3 more".
+func namedText(thing string, count int, names []string) string {
+	names = printableNames(names)
+	if count > len(names) {
+		names = append(names, text.Number(count-len(names))+" more")
+	}
+	return text.VerbForm(count, thing, thing+"s") + " " + text.List(names)
+}
+
+// withheldAdvice explains each reason to withhold samples.
+var withheldAdvice = map[string]string{
+	"renamed_target":  "The current source scrapes these targets under other labels. Compare the configurations of the servers.",
+	"only_on_standby": "The current source scrapes these targets without these series. Compare the relabelling rules and versions of the servers.",
+	"rule_or_alert":   "The current source has no such results. Compare the rules of the servers.",
+	"failed_scrape":   "A standby cannot scrape targets that the current source does not have. Look at its Targets page and its discovery.",
+	"unsafe_fill":     "The current source has holes that cannot be filled safely. Look at its remote-write queue, and at the clocks of both servers.",
+	"too_late":        "The current source has holes, and the standby's samples come too late. Look at the standby's remote-write queue.",
+}
+
+// findStandbyWithheld finds groups in which samples of standbys have been withheld for minutes, and no other problem says why.
+func findStandbyWithheld(l *Observation, report func(api.Problem)) {
+	for i := range l.Fills {
+		f := &l.Fills[i]
+		isExplained := f.Differ || len(f.Configurations) > 0 || len(f.Lacks) > 0 || f.DisorderedTargets > 0 || f.LacksUp
+		if !f.IsWithholding || isExplained {
+			continue
+		}
+		what := jobsText([]string{f.Withheld.Job})
+		if f.Withheld.Metric != "" {
+			what = " of " + namedText("metric", 1, []string{f.Withheld.Metric}) + what
+		}
+		reason := f.Withheld.Reason.String()
+		report(api.Problem{
+			Subject: SubjectOf(f.Group, ""),
+			Text:    fmt.Sprintf("Samples%s that only a standby of %s has are not stored (%s)", what, GroupText(f.Group), reason),
+			Detail:  fmt.Sprintf("%.0f %% of what the standbys sent in the last minute", 100*f.Withheld.Share),
+			Action:  withheldAdvice[reason],
+		})
+	}
+}
+
+// describeUnnamedSenders returns what it means that senders without names are the sources of a group, and what to do.
+func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
+	const ownGroups = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url."
+	treated := "they are treated as sources of " + GroupText(group)
+	switch f := l.fillsOf(group); {
+	case slices.Contains(l.Crowded, group):
+		return treated + ", which is full. Those that find no place in it are stored without deduplication",
+			ownGroups + " If none of them is part of a pair: sources.unidentified: pass."
+	case len(f.Strangers) > 0:
+		return treated + ", though they are no replicas. All are stored, some later. If two are a pair, it is stored twice", ownGroups
+	case len(l.DiscardedStrangers[group]) > 0:
+		return treated + ", though they are no replicas. Only " + current + " is stored, because the group is pinned or has fill: false", ownGroups
+	case len(f.Addresses) > 0:
+		return "they are one server behind several addresses. All its samples are stored, some later",
+			"Add ?highlander_group=NAME&highlander_source=a to its remote_write url."
+	}
+	return treated + ", and only " + current + " is let through", namingAdvice
+}
