@@ -32,6 +32,7 @@ const (
 	KindGap           Kind = 18 // gaps are listed, closed or acknowledged; Level5
 	KindGapWatch      Kind = 19 // the rhythm of a group, with its provisional gaps; Level5
 
+	KindLateBatch     Kind = 23 // samples that are older than those which their group has in the log; Level5
 	KindStandbyCounts Kind = 24 // what has become of the samples of standbys; Level5
 )
 
@@ -57,6 +58,7 @@ var commands = []fielded{
 	KindGap:           (*GapOp)(nil),          // gap_op.go
 	KindGapWatch:      (*GapWatch)(nil),       // gap_op.go
 
+	KindLateBatch:     (*LateBatch)(nil),     // late.go
 	KindStandbyCounts: (*StandbyCounts)(nil), // standby_samples.go
 }
 

@@ -104,7 +104,9 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64, mostLanes int) err
 		if cursor, known = d.Tenants[c.Tenant]; !known || len(c.Deferred) > 0 {
 			return fmt.Errorf("%w: tenant %q has none", ErrCursor, c.Tenant)
 		}
-		limit = d.limitOfLane(c.Tenant)
+		if c.Tenant != LateLane { // a drop moves that one first, as far as the log goes
+			limit = d.limitOfLane(c.Tenant)
+		}
 	}
 	if c.From != cursor.Cursor {
 		return fmt.Errorf("%w: at %d", ErrCursor, cursor.Cursor)

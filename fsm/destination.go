@@ -69,8 +69,8 @@ func (d *Destination) encodeOrDecode(c *codec) {
 	}
 	c.require(d.Balanced() && d.countLanes() <= lanesMax(c.level) && d.Replay.To <= d.Cursor, "destination contradicts itself")
 	for key, t := range d.Tenants {
-		c.require(t.Backlog.Entries > 0 && t.Cursor < d.limitOfLane(key) && d.limitOfLane(key) <= d.Cursor,
-			"tenant's cursor contradicts its destination")
+		isBehind := t.Cursor < d.limitOfLane(key) && d.limitOfLane(key) <= d.Cursor
+		c.require(t.Backlog.Entries > 0 && (isBehind || key == LateLane), "tenant's cursor contradicts its destination")
 	}
 }
 

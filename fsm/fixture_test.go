@@ -171,7 +171,11 @@ func checkState(t testing.TB, f *fsm.FSM) {
 			t.Fatalf("FSM-2: destination's counters: %+v", d)
 		}
 		for name, tenant := range d.Tenants {
-			if tenant.Backlog.Entries == 0 || tenant.Cursor >= d.Cursor {
+			end := d.Cursor
+			if name == fsm.LateLane {
+				end = f.Applied()
+			}
+			if tenant.Backlog.Entries == 0 || tenant.Cursor >= end {
 				t.Fatalf("FSM-2: tenant %q of a destination at %d: %+v", name, d.Cursor, tenant)
 			}
 		}

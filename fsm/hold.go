@@ -65,7 +65,7 @@ func (d *Destination) Held() (all Hold) {
 // holdRefused keeps the entries that a cursor has just passed, if the destination refused samples in them as too old.
 // Holds that begin between the same two marks are joined, which bounds their number.
 func (s *state) holdRefused(d *Destination, c *CursorMove) {
-	samples, r := c.Dropped[DroppedTooOld], &s.retained
+	samples, r := c.heldSamples(), &s.retained
 	if samples == 0 || s.featureLevel < Level2 {
 		return
 	}

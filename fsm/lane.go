@@ -42,9 +42,9 @@ func (d *Destination) countLanes() (n int) {
 	return n
 }
 
-// CarriesAllGroups says whether a lane is that of a replay, or of an overtaken part.
+// CarriesAllGroups says whether a lane is that of a replay, of late batches, or of an overtaken part.
 func CarriesAllGroups(key string) bool {
-	return key == ReplayLane || strings.HasPrefix(key, overtakenPrefix)
+	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
 }
 
 // GroupLane returns the key of a group's lane. fits is false if the names are too long for a key.

@@ -53,7 +53,7 @@ func (o *Overtake) applyTo(s *state, index uint64) error {
 	switch parts := len(d.Overtaken()); {
 	case o.From != d.Cursor || own.Entries == 0:
 		return fmt.Errorf("overtake for %q from %d: %w: at %d", d.Name, o.From, ErrCursor, d.Cursor)
-	case parts < len(d.Tenants): // a tenant's lane would find batches that its backlog does not count
+	case d.HasLanesInOrder(): // a tenant's lane would find batches that its backlog does not count
 		return fmt.Errorf("overtake for %q: %w: a tenant, a group or a replay has a cursor", d.Name, ErrInUse)
 	case parts >= OvertakenMax:
 		return fmt.Errorf("overtake for %q: %w: %d overtaken parts", d.Name, ErrLimit, parts)

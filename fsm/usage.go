@@ -103,7 +103,7 @@ func (f *FSM) LogUsage() map[GroupID]uint64 {
 	for _, d := range f.state.destinations {
 		lowest = min(lowest, d.Cursor)
 		for name, t := range d.Tenants {
-			if _, isOvertaken := ParseOvertakenLane(name); isOvertaken {
+			if _, isOvertaken := ParseOvertakenLane(name); isOvertaken || name == LateLane {
 				lowest = min(lowest, t.Cursor)
 			} else if cursor, known := behind[name]; name != ReplayLane && (!known || t.Cursor < cursor) {
 				behind[name] = t.Cursor

@@ -1,0 +1,114 @@
+package fsm
+
+import "fmt"
+
+// LateLane is the key of the cursor that delivers a destination's late batches. The first one that waits makes it, so it
+// may be ahead of the destination's own cursor. That one passes late batches without counting them.
+const LateLane = "\x01late"
+
+// LateBatch has samples that enter the log after newer ones of their group, so that a storage needs an out-of-order
+// window for them. It needs Level5.
+//
+// It is no entry of KindBatch, so that no reader takes it for the group's progress. It needs no current source, and
+// moves no time of the group or of its source. One with a RequestID that was accepted before counts as a duplicate.
+type LateBatch struct {
+	Destination string `json:"destination,omitempty"` // the only one that gets the samples; empty: all do
+	Batch       `json:"-"`
+}
+
+func (l *LateBatch) encodeOrDecode(c *codec) {
+	c.names(&l.Destination)
+	l.Batch.encodeOrDecode(c)
+}
+
+// IsFor says whether a destination gets the batch.
+func (l *LateBatch) IsFor(destination string) bool {
+	return l.Destination == "" || l.Destination == destination
+}
+
+func (l *LateBatch) applyTo(s *state, index uint64) error {
+	err := l.check(s)
+	isDuplicate := s.requests.hasPart(l.RequestID, l.Part)
+	if err != nil || isDuplicate {
+		s.notAccepted = append(s.notAccepted, index)
+	}
+	if err != nil {
+		return err
+	}
+	l.count(s, index, isDuplicate)
+
+	// The margin for switchovers is bounded in bytes, or it would keep any amount of delivered late batches on disk.
+	s.followClockJump(l.Time)
+	if isMarked := s.marks.addBatch(index, l.Time, len(l.Body)); isMarked {
+		s.forgetBelowFloor()
+	}
+	return nil
+}
+
+func (l *LateBatch) check(s *state) error {
+	if s.featureLevel < Level5 {
+		return needsLevel("a late batch", Level5)
+	}
+	if len(s.destinations) == 0 || l.Destination != "" && s.destinations[l.Destination] == nil {
+		return fmt.Errorf("late batch: %w", s.unknownDestination(l.Destination))
+	}
+	if s.groups.byID[l.Group] == nil {
+		return fmt.Errorf("late batch: %w", s.groups.unknownGroup(l.Group))
+	}
+	return nil
+}
+
+func (l *LateBatch) count(s *state, index uint64, isDuplicate bool) {
+	added := Backlog{Entries: 1, Samples: l.Counts.Samples(), Bytes: uint64(len(l.Body))}
+	g := s.groups.byID[l.Group]
+	g.noteActivity(l.Time)
+	s.groups.findOrAddSource(g, l.Source).Received += added.Samples
+	g.Samples.Received += added.Samples
+	if isDuplicate {
+		g.Samples.Duplicate += added.Samples
+		return
+	}
+	g.Samples.Accepted += added.Samples
+	s.usage.addBatch(index, g.ID, added.Bytes)
+	s.requests.addPart(l.RequestID, l.Part)
+	for _, d := range s.destinations {
+		if l.IsFor(d.Name) {
+			d.addLate(index, added)
+		}
+	}
+}
+
+func (d *Destination) addLate(index uint64, added Backlog) {
+	lane, exists := d.Tenants[LateLane]
+	if !exists {
+		lane.Cursor = index - 1
+	}
+	lane.Backlog = lane.Backlog.Plus(added)
+	if d.Tenants == nil {
+		d.Tenants = map[string]TenantCursor{}
+	}
+	d.Tenants[LateLane] = lane
+	d.Backlog = d.Backlog.Plus(added)
+	d.Accepted += added.Samples
+}
+
+// HasLanesInOrder says whether a tenant, a group or a replay has a cursor. Such a cursor counts on the destination's own
+// one to pass each batch in its turn, so that one cannot jump.
+func (d *Destination) HasLanesInOrder() bool {
+	for key := range d.Tenants {
+		if _, isOvertaken := ParseOvertakenLane(key); !isOvertaken && key != LateLane {
+			return true
+		}
+	}
+	return false
+}
+
+// heldSamples returns how many of the samples that a cursor has passed stay in the log for a replay. A late batch leaves
+// no dead letter, so all that was refused of it does.
+func (c *CursorMove) heldSamples() uint64 {
+	const refused = "refused"
+	if c.Apart && c.Tenant == LateLane {
+		return c.Dropped[DroppedTooOld] + c.Dropped[refused]
+	}
+	return c.Dropped[DroppedTooOld]
+}
