@@ -221,7 +221,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
 			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
 			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline, HurryUntil: hurryUntil,
-			MayOvertake: d.mayOvertake, LeadFor: d.leadFor, AwaitOvertaken: d.awaitOvertaken,
+			MayOvertake: d.mayOvertake, LeadFor: d.leadFor, AwaitOvertaken: d.awaitOvertaken, AwaitEarlier: d.awaitEarlier,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })
@@ -250,8 +250,12 @@ func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sen
 	if d.lane.Purpose == backlog.Overtaken {
 		live = &probe.Lookout{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
 	}
+	refused := m.refused
+	if d.lane.Purpose == backlog.Late {
+		refused = m.refusedLate
+	}
 	return send.New(ctx, send.Deps{
-		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: m.refused,
+		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: refused,
 		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
 		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
 		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: d.target.client.HasOwnTenant()},

@@ -1,9 +1,10 @@
 // Package egress brings the log to the destinations. It runs on the leader only: Lead starts one delivery for each
 // lane that the FSM knows. A delivery works in sessions, and each begins at the committed cursor.
 //
-// A lane is a cursor with a purpose: the common one, a tenant's, a group's, a replay, or an overtaken part. backlog.Lane
-// says which batches it carries, where it ends and who waits for it. A lane keeps only its cursor, its pauses and whether
-// it fails at present. What the storage has shown is in the destination's one memory, and all lanes pass its one gate.
+// A lane is a cursor with a purpose: the common one, a tenant's, a group's, a replay, an overtaken part, or the late
+// batches. backlog.Lane says which batches it carries, where it ends and who waits for it. A lane keeps only its cursor,
+// its pauses and whether it fails at present. What the storage has shown is in the destination's one memory, and all lanes
+// pass its one gate.
 //
 // This package has the life cycle, the status, skip, replay and newest_first. delivery.go wires the packages below
 // internal, each of which imports only those above it:
@@ -46,6 +47,8 @@
 //   - EGR-13: no sample is planned that is more than nine tenths of the storage's window ahead of an overtaken one. Overtaken parts
 //     are delivered one after the other, the oldest first. Where the storage can confirm a window, a jump needs no more than that.
 //   - EGR-14: a live request never waits at the gate for one of another lane, and the other lanes always have one between them.
+//   - EGR-15: a late batch is sent only after all earlier batches of its group, and no live sample waits for it or shares a request
+//     with it. Its refusal marks no series for the other lanes, and makes no dead letter.
 //
 // DECISIONS.md has the reasons.
 package egress

@@ -17,13 +17,15 @@ type memory struct {
 	drops    *flow.Drops
 	share    *plan.Share
 
-	// These are learned again with new settings. Only refused exists without a target.
+	// These are learned again with new settings. Only the refused series exist without a target.
 	refused *probe.Refused
-	limits  flow.Limits
-	pace    *flow.Pace
-	gate    *flow.Gate
-	repeats *probe.Repeats
-	claim   *probe.Claim
+	// refusedLate is for late batches. Their refusal says nothing about the live samples of a series.
+	refusedLate *probe.Refused
+	limits      flow.Limits
+	pace        *flow.Pace
+	gate        *flow.Gate
+	repeats     *probe.Repeats
+	claim       *probe.Claim
 }
 
 // memoryFor returns the memory of a destination with its present settings. The caller holds startStop.
@@ -36,6 +38,7 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 		e.metrics[name] = send.NewMetrics(e.options.Registerer, name)
 	}
 	m := &memory{target: t, metrics: e.metrics[name], refused: probe.NewRefused(e.options.Now)}
+	m.refusedLate = probe.NewRefused(e.options.Now)
 	if old != nil {
 		m.evidence = old.evidence
 		m.drops = old.drops
@@ -58,6 +61,7 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 
 // updateMetrics sets the gauges of a destination that has a target.
 func (m *memory) updateMetrics() {
+	m.refusedLate.Jobs() // it forgets the series that are gone
 	refused := 0
 	for _, job := range m.refused.Jobs() {
 		refused += job.Series

@@ -174,11 +174,11 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	if !d.isFarBehind(lag, first) {
 		return nil, ""
 	}
-	parts, own := dest.Overtaken(), dest.Backlog.Samples
+	parts, own := dest.Overtaken(), dest.Backlog.Samples-dest.Tenants[fsm.LateLane].Backlog.Samples
 	switch {
 	case !d.jumpedAt.IsZero(): // on a link that is up, another jump would only leave another gap
 		return nil, ""
-	case len(parts) < len(dest.Tenants):
+	case dest.HasLanesInOrder():
 		return nil, "a tenant, a group or a replay has a cursor of its own"
 	case len(parts) >= fsm.OvertakenMax:
 		return nil, "the backlogs of too many outages wait already"
@@ -186,7 +186,10 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	for _, part := range parts {
 		own -= part.Backlog.Samples
 	}
-	_, lowest := backlog.Lowest(&dest)
+	lowest := dest.Cursor
+	if len(parts) > 0 {
+		lowest = parts[0].Cursor
+	}
 	waiting, err := d.survey.Extent(ctx, lowest, state.Applied()) // during the outage, so that little is left to read
 	_, measured, _ := d.memory.pace.Measured()
 	speed := float64(measured)

@@ -23,21 +23,28 @@ func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (too
 		return false, err
 	}
 	defer c.Close()
+	answer, err := sendProbe(ctx, c, d.Protocol, tenant, at)
+	if err != nil || answer.Outcome == client.Delivered {
+		return false, err
+	}
+	return answer.Outcome == client.Refused && answer.Reason.AboutTime(), errors.New(answer.String())
+}
+
+func sendProbe(
+	ctx context.Context, c *client.Client, newest wire.Protocol, tenant string, at time.Time,
+) (client.Answer, error) {
 	answer := client.Answer{Outcome: client.WrongProtocol}
 	if at.IsZero() {
 		answer = c.Send(ctx, client.Request{Tenant: tenant, Protocol: wire.V1, Body: wire.Compress(nil, nil)})
 	}
-	for protocol := d.Protocol; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0
+	for protocol := newest; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0
 		body, err := probeBody(protocol, at.UnixMilli())
 		if err != nil {
-			return false, err
+			return answer, err
 		}
 		answer = c.Send(ctx, client.Request{Tenant: tenant, Protocol: protocol, Body: wire.Compress(nil, body), Samples: 1})
 	}
-	if answer.Outcome == client.Delivered {
-		return false, nil
-	}
-	return answer.Outcome == client.Refused && answer.Reason.AboutTime(), errors.New(answer.String())
+	return answer, nil
 }
 
 func probeBody(protocol wire.Protocol, ms int64) ([]byte, error) {

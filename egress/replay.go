@@ -77,7 +77,7 @@ func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (
 			if err != nil {
 				return nil, err
 			}
-			if next.Kind == backlog.Accepted && plan.replay.Carries(next.Group, next.Index) {
+			if next.IsReplayedBy(&plan.replay, name) {
 				plan.addBatch(next, oldestWanted)
 			}
 		}
@@ -187,11 +187,17 @@ func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
 		return time.Time{}
 	}
 	last := min(held.To, held.From+ageSearchMax)
-	first, err := e.log.First(context.Background(), backlog.CommonLane(dest.Name), held.From, last, true)
-	if err != nil || first == nil { // the hold has just ended
-		return time.Time{}
+	var oldest time.Time
+	for _, lane := range []backlog.Lane{backlog.CommonLane(dest.Name), backlog.LateLane(dest.Name)} {
+		first, err := e.log.First(context.Background(), lane, held.From, last, true)
+		if err != nil || first == nil { // there is none, or the hold has just ended
+			continue
+		}
+		if at := time.UnixMilli(first.Counts.MinTime); oldest.IsZero() || at.Before(oldest) {
+			oldest = at
+		}
 	}
-	return time.UnixMilli(first.Counts.MinTime)
+	return oldest
 }
 
 // ReplayError says why the replay to a destination makes no progress. Only the leader knows that.

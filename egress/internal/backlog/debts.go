@@ -14,6 +14,9 @@ func NewDebts(d *fsm.Destination) Debts { return Debts{d, d.Overtaken()} }
 // LanesOwing returns the lanes in whose backlog an accepted batch is: one at most, and perhaps the replay.
 func (s Debts) LanesOwing(b *Batch) (list []Lane) {
 	d := s.dest
+	if b.Late != nil {
+		return lanesOwingLate(d, b)
+	}
 	if b.Index > d.Cursor {
 		return []Lane{CommonLane(d.Name)}
 	}

@@ -17,12 +17,13 @@ const (
 	OfGroup                  // a group that fails
 	Replay                   // batches that the destination gets again
 	Overtaken                // a part of the backlog that newer samples have overtaken
+	Late                     // the late batches, which no other lane but a replay carries
 )
 
 // Lane is a cursor of a destination with its purpose. It says which batches the cursor delivers, where it ends, and
 // who waits for it. Only this file knows the keys under which the state stores lanes.
 //
-// Lanes can be compared. The zero value carries every batch, and serves to read the whole log.
+// Lanes can be compared. The zero value carries every batch but the late ones, and serves to read the whole log.
 type Lane struct {
 	Destination string
 	Purpose     Purpose
@@ -49,10 +50,18 @@ func ReplayLane(destination string) Lane {
 	return Lane{Destination: destination, Purpose: Replay, key: fsm.ReplayLane}
 }
 
+// LateLane returns the lane of a destination's late batches, which need not have a cursor.
+func LateLane(destination string) Lane {
+	return Lane{Destination: destination, Purpose: Late, key: fsm.LateLane}
+}
+
 // StoredLane returns the lane that has a key of fsm.Destination.Tenants.
 func StoredLane(destination, key string) Lane {
 	if key == fsm.ReplayLane {
 		return ReplayLane(destination)
+	}
+	if key == fsm.LateLane {
+		return LateLane(destination)
 	}
 	if _, isOvertaken := fsm.ParseOvertakenLane(key); isOvertaken {
 		return Lane{Destination: destination, Purpose: Overtaken, key: key}
@@ -100,7 +109,9 @@ func (l Lane) IsCommon() bool { return l.Purpose == Common }
 func (l Lane) IsIsolated() bool { return l.Purpose == OfTenant || l.Purpose == OfGroup }
 
 // IsBehindLive says whether the storage gets newer samples of the same series while the lane is delivered.
-func (l Lane) IsBehindLive() bool { return l.Purpose == Replay || l.Purpose == Overtaken }
+func (l Lane) IsBehindLive() bool {
+	return l.Purpose == Replay || l.Purpose == Overtaken || l.Purpose == Late
+}
 
 // Carries says whether the batches of a group belong to the lane. The common lane passes those of all others.
 func (l Lane) Carries(id fsm.GroupID) bool {
@@ -109,13 +120,15 @@ func (l Lane) Carries(id fsm.GroupID) bool {
 		return id.Tenant == l.Group.Tenant
 	case OfGroup:
 		return id == l.Group
+	case Late:
+		return false
 	default:
 		return true
 	}
 }
 
 // Position returns the lane's cursor and where it ends at present, if the lane exists. The common lane ends with the
-// log, an isolated one at the common cursor, and the others at a fixed index.
+// log, an isolated or late one at the common cursor, and the others at a fixed index.
 func (l Lane) Position(state *fsm.FSM) (at, end uint64, exists bool) {
 	limit, own, isKnown, hasOwn := state.Cursors(l.Destination, l.key)
 	if l.IsCommon() {
@@ -135,7 +148,7 @@ func (l Lane) IsAwaitedBy(id fsm.GroupID, isOneDatabase bool) bool {
 	case OfGroup:
 		isSibling := id.Tenant == l.Group.Tenant && id != l.Group
 		return isOneDatabase || isSibling
-	default: // a replay is older than what the storage has anyway
+	default: // replays and late batches are older than what the storage has anyway
 		return false
 	}
 }
@@ -160,6 +173,8 @@ func (l Lane) String() string {
 		return "replay"
 	case Overtaken:
 		return "overtaken"
+	case Late:
+		return "late"
 	default:
 		return "common"
 	}

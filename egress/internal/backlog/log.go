@@ -18,6 +18,7 @@ const (
 	Other       = iota // the entry is no batch, or a batch that belongs to another cursor
 	NotAccepted        // the FSM has not accepted the batch, so it is in no backlog
 	Accepted
+	LateOfOthers // a late batch that the cursor passes without counting it
 )
 
 // Batch is an entry of the log as a cursor sees it. Body is valid until the next entry is read.
@@ -25,7 +26,8 @@ type Batch struct {
 	fsm.Batch   // empty if the entry is no batch, or was not accepted
 	Index       uint64
 	Kind        int
-	Bookkeeping int // size of an entry that is no batch; else zero
+	Late        *fsm.LateBatch // nil unless the entry is an accepted late batch
+	Bookkeeping int            // size of an entry that is no batch; else zero
 }
 
 // TimeRange returns the times of the oldest and the newest sample; without samples, when the batch was accepted.
@@ -105,10 +107,12 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 	}
 	switch {
 	case err != nil:
-	case kind != fsm.KindBatch:
+	case kind != fsm.KindBatch && kind != fsm.KindLateBatch:
 		r.last.Bookkeeping = len(entry)
 	case r.state.NotAccepted(index):
 		r.last.Kind = NotAccepted
+	case kind == fsm.KindLateBatch:
+		err = r.readLate(entry)
 	default:
 		r.last.Batch, err = fsm.DecodeBatch(entry)
 		if r.lane.Carries(r.last.Group) && r.replay.Carries(r.last.Group, index) {
@@ -146,7 +150,7 @@ func (l Log) EndOfBytes(ctx context.Context, after, limit, bytes uint64, counts 
 		if err != nil {
 			return 0, err
 		}
-		if b.Kind != Accepted || !counts(b) {
+		if !b.IsInBacklogs() || !counts(b) {
 			continue
 		}
 		sum += b.Backlog().Bytes

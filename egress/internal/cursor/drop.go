@@ -81,6 +81,9 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 	moves := map[backlog.Lane]*move{}
 	for _, lane := range d.Lanes() {
 		at, end, _ := lane.Position(d.Log.State)
+		if lane.Purpose == backlog.Late { // it waits for the common cursor, which this drop moves too
+			end = d.To
+		}
 		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason}
 	}
 	debts, lastBatch := backlog.NewDebts(d.destination()), after
@@ -91,7 +94,7 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		if b.Kind != backlog.Other {
 			lastBatch = b.Index
 		}
-		if b.Kind != backlog.Accepted {
+		if !b.IsInBacklogs() {
 			continue
 		}
 		for _, lane := range debts.LanesOwing(b) {

@@ -129,7 +129,8 @@ func (g *Gate) choose(l *look) (best *Ticket) {
 // mustYield says whether a lane leaves the link to the live samples. Connections share a link equally, and live requests
 // go one after the other, so beside even one other request they would get only half of it.
 func (g *Gate) mustYield(q *Queue, l *look) bool {
-	if !q.isOvertaken || !g.isLiveLate {
+	mayYield := q.isOvertaken || q.isLate
+	if !mayYield || !g.isLiveLate {
 		return false
 	}
 	if !l.awaits(g.liveSeen.Add(l.overdue)) { // the live samples hang, or wait for this lane

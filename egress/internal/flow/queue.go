@@ -23,6 +23,7 @@ type Queue struct {
 	isLive      bool
 	isIsolated  bool
 	isOvertaken bool
+	isLate      bool
 	most        int // requests in flight
 
 	waiting  []*Ticket // sorted by index
@@ -61,7 +62,8 @@ type Ticket struct {
 func (g *Gate) NewQueue(lane backlog.Lane, h *Health) *Queue {
 	q := &Queue{
 		gate: g, health: h, isLive: lane.IsCommon(), isIsolated: lane.IsIsolated(),
-		isOvertaken: lane.Purpose == backlog.Overtaken, most: g.pace.limits.Shards, tenants: map[string]*pause{},
+		isOvertaken: lane.Purpose == backlog.Overtaken, isLate: lane.Purpose == backlog.Late,
+		most: g.pace.limits.Shards, tenants: map[string]*pause{},
 	}
 	if !q.isLive {
 		q.most = max(q.most/laneShare, 1)
@@ -142,7 +144,7 @@ func (q *Queue) NoteAnswer(t *Ticket, a client.Answer) {
 		return
 	case a.Outcome == client.Limited:
 		pace.noteLimited(t.group.Tenant)
-	case q.isIsolated && q.health.Report().FailedAlone > 0:
+	case (q.isIsolated || q.isLate) && q.health.Report().FailedAlone > 0:
 		// The lane fails while others are accepted, which says nothing about the link.
 	default:
 		pace.noteFailure(a)

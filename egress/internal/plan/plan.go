@@ -63,6 +63,8 @@ type Deps struct {
 	LeadFor func(first *backlog.Batch) time.Duration
 	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
 	AwaitOvertaken func(ctx context.Context, newest int64) error
+	// AwaitEarlier waits until the other lanes have delivered what the log has of a group before a late batch.
+	AwaitEarlier func(ctx context.Context, late *payload.Account) error
 	// Offer gives each sample of a request its outcome, and returns how many are delivered. It runs in Tasks.
 	Offer func(context.Context, *payload.Request) (delivered uint64, err error)
 	Tasks *errgroup.Group
@@ -328,6 +330,13 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 		}
 		if err := awaitTasks(ctx, o.tasks); err != nil {
 			return err
+		}
+	}
+	if p.Lane.Purpose == backlog.Late {
+		for _, a := range next.accounts {
+			if err := p.AwaitEarlier(ctx, a); err != nil {
+				return err
+			}
 		}
 	}
 	if p.Lane.IsCommon() {

@@ -37,6 +37,7 @@ type stretch struct {
 	isFull    bool  // it takes no more batches
 	isBehind  bool  // much of the log follows it
 	isQuick   bool  // the link is no limit, so decoding would be
+	isLate    bool  // its batches are late ones, which a replay does not mix with the others
 	begin     int64 // the newest sample time at its beginning
 	until     int64 // no newer sample may be sent before it has ended
 	// lead is the most time from begin to until.
@@ -88,6 +89,8 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
 	case len(next.accounts) == 0:
+	case next.isLate != (b.Late != nil):
+		return false
 	case part != nil && part.protocol != p.Filter.ProtocolFor(b.Protocol):
 		return false
 	case next.window.isResumed():
@@ -98,6 +101,7 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 	case next.begin > math.MinInt64 && backlog.IsLater(at, next.begin, stretchTimeMax):
 		return false
 	}
+	next.isLate = b.Late != nil
 	p.noteTimes(next, b)
 	p.addBatch(next, b)
 	return true

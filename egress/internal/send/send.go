@@ -266,7 +266,8 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	})
 	f.IsProven = proof.Holds(p.state)
 	f.IsBehindLive = s.Lookout.Lane.IsBehindLive()
-	f.IsOwed = s.Lookout.Lane.Purpose == backlog.Overtaken || s.Filter.HoldsAged
+	f.IsLateBatch = s.Lookout.Lane.Purpose == backlog.Late
+	f.IsOwed = s.Lookout.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
 }
 
 func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
@@ -364,7 +365,7 @@ func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 			continue
 		}
 		isFirst := s.Refused.Remember(c, v.Class, a, int(p.effort.splits.Load()))
-		if isFirst && !a.Reason.AboutTime() {
+		if isFirst && !a.Reason.AboutTime() && s.Lookout.Lane.Purpose != backlog.Late {
 			s.Logger.Warn("destination refuses series; they are sent apart from the others, and become dead letters",
 				"job", c.Series[0].Job, "err", a.String())
 		}

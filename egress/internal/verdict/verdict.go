@@ -94,7 +94,8 @@ type Facts struct {
 	HasLanes      bool // a tenant can get a cursor of its own
 	HasGroupLanes bool // so can a group
 	IsBehindLive  bool // the lane sends samples that are older than those which the storage has
-	IsOwed        bool // the storage lacks these older samples: they were overtaken, or are held
+	IsOwed        bool // the storage lacks these older samples: they were overtaken, are late, or are held
+	IsLateBatch   bool // the log holds what is refused, so it becomes no dead letter
 	IsProven      bool // Proof holds, so a refusal is a verdict on the samples
 	MaySplit      bool // the budget of the search allows one more step
 	MayPassLater  bool // after a 429: waiting may still be enough
@@ -150,6 +151,9 @@ func Decide(s State, f Facts, a client.Answer) Verdict {
 	v := afterRefusal(s, f, a)
 	if v.Reason != "" && f.IsOwed && IsForWindow(a) {
 		v.Reason = string(client.TooOld) // so the log holds them for a replay
+	}
+	if f.IsLateBatch && v.Action == GiveUp && v.Reason == "" {
+		v.Reason = payload.DroppedRefused
 	}
 	return v
 }

@@ -1,0 +1,58 @@
+package backlog
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// readLate makes an accepted late batch the reader's last entry.
+func (r *Reader) readLate(entry []byte) error {
+	_, command, err := fsm.Decode(entry)
+	if err != nil {
+		return err
+	}
+	late, isLate := command.(*fsm.LateBatch)
+	if !isLate {
+		return fmt.Errorf("want a late batch, got %T", command)
+	}
+	b := &r.last
+	b.Batch = late.Batch
+	b.Late = late
+	b.Kind = LateOfOthers
+	isOwn := r.lane.Purpose == Late && late.IsFor(r.lane.Destination)
+	isReplayed := r.lane.Purpose == Replay && b.IsReplayedBy(&r.replay, r.lane.Destination)
+	if isOwn || isReplayed {
+		b.Kind = Accepted
+	}
+	return nil
+}
+
+// IsInBacklogs says whether the entry is an accepted batch of the reader's lane, or any accepted late batch.
+func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
+
+// IsReplayedBy says whether a destination's replay sends the batch, if it lies within its range. It leaves out the late
+// batches that were still waiting at its start.
+func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
+	if !b.IsInBacklogs() || !r.Carries(b.Group, b.Index) {
+		return false
+	}
+	if b.Late == nil {
+		return true
+	}
+	passed, wasWaiting := r.Except[fsm.LateLane]
+	return b.Late.IsFor(destination) && (!wasWaiting || b.Index <= passed)
+}
+
+// lanesOwingLate is Debts.LanesOwing for a late batch.
+func lanesOwingLate(d *fsm.Destination, b *Batch) (list []Lane) {
+	if lane, exists := d.Tenants[fsm.LateLane]; exists && lane.Cursor < b.Index && b.Late.IsFor(d.Name) {
+		list = append(list, LateLane(d.Name))
+	}
+	replay, isRunning := d.ReplayCursor()
+	isAhead := isRunning && replay.Cursor < b.Index && b.Index <= d.Replay.To
+	if isAhead && b.IsReplayedBy(&d.Replay, d.Name) {
+		list = append(list, ReplayLane(d.Name))
+	}
+	return list
+}
