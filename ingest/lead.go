@@ -31,6 +31,7 @@ const (
 // leadership has the parts that exist only while this node leads.
 type leadership struct {
 	tracker  *tracker.Tracker
+	log      *commit.Log
 	counters *commit.Counters
 	merger   *merge.Merger
 	elector  *elect.Elector
@@ -49,6 +50,7 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 	}
 	reader := recent.New(h.entries, h.state)
 	log := commit.NewLog(h.node, h.state, l.tracker, h.now)
+	l.log = log
 	lines := rate.NewLimiter(linesPerSecond, linesBurst)
 	l.counters = commit.NewCounters(commit.CounterDeps{
 		Log: log, StandbyCounts: h.standbys.TakeCounts, ExemplarsRejected: h.metrics.exemplarsRejected, Logger: h.log,

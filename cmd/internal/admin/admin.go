@@ -84,6 +84,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.Handle("POST "+api.ReplayPath, h.forwardToLeader(commandHandler(h, h.changeReplay)))
 	mux.HandleFunc("GET "+api.GapsPath, h.serveGaps)
 	mux.Handle("POST "+api.GapPath, h.forwardToLeader(commandHandler(h, h.changeGaps)))
+	h.addLateRoutes(mux)
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)
 	mux.HandleFunc("GET /v1/dead-letters/{id}/body", h.serveDeadLetterBody)

@@ -66,7 +66,7 @@ func NewLog(node Node, state State, clock Clock, now func() time.Time) *Log {
 
 // command lists the commands that ingest writes.
 type command interface {
-	*fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp
+	*fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp | *fsm.LateBatch
 }
 
 // Proposed is a command on its way into the log.

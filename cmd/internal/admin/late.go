@@ -1,0 +1,203 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
+	mux.Handle("GET "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateStatus)))
+	mux.Handle("POST "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateWrite)))
+	mux.Handle("POST "+api.LateCheckPath, h.forwardToLeader(commandHandler(h, h.checkLate)))
+}
+
+// checkLateLevel returns an error while the cluster is below the feature level of late batches.
+func (h *adminHandler) checkLateLevel() error {
+	const needs = "late samples wait for the upgrade: they need feature level 5"
+	if h.deps.State.FeatureLevel() >= fsm.Level5 {
+		return nil
+	}
+	if p, isHeld := h.deps.Reporter.HeldLevel(); isHeld {
+		return fmt.Errorf("%s. %s. %s", needs, p.Text, p.Action)
+	}
+	return fmt.Errorf("%s, which the cluster agrees on when all nodes are reachable, run a version after 1.3.0, and do "+
+		"not hold it with cluster.max_feature_level; `highlander cluster status` shows them", needs)
+}
+
+// settingsOf returns a destination of this node's configuration, or nil.
+func (h *adminHandler) settingsOf(name string) *config.RemoteWrite {
+	list := h.deps.Config().RemoteWrite
+	for i := range list {
+		if list[i].Name == name {
+			return &list[i]
+		}
+	}
+	return nil
+}
+
+func (h *adminHandler) serveLateStatus(w http.ResponseWriter, _ *http.Request) {
+	if !h.deps.Ingest.Leads() { // until then the state may lack the late batches that the last leader has accepted
+		respondError(w, api.ErrNoLeader)
+		return
+	}
+	status := api.LateStatus{Destinations: []api.LateDestination{}}
+	if err := h.checkLateLevel(); err != nil {
+		status.Unavailable = err.Error()
+	}
+	for _, delivery := range h.deps.Egress.Status() {
+		described, err := h.describeLate(&delivery)
+		if err != nil {
+			respondError(w, err)
+			return
+		}
+		status.Destinations = append(status.Destinations, described)
+	}
+	api.Respond(w, http.StatusOK, status)
+}
+
+func (h *adminHandler) describeLate(delivery *egress.Status) (api.LateDestination, error) {
+	d, _ := h.deps.State.Destination(delivery.Name)
+	late := api.LateDestination{
+		Name: delivery.Name, WaitingSamples: d.Tenants[fsm.LateLane].Backlog.Samples, HeldSamples: d.Held().Samples,
+		Paused: d.Paused,
+	}
+	if delivery.State != egress.Up {
+		late.Error = delivery.Error
+	}
+	settings := h.settingsOf(delivery.Name)
+	if settings == nil {
+		return late, nil
+	}
+	late.AgeLimitSeconds = time.Duration(settings.QueueConfig.SampleAgeLimit).Seconds()
+	late.NativeHistograms = settings.SendsNativeHistograms()
+	if window := settings.OutOfOrderTimeWindow; window != nil {
+		late.WindowSeconds = new(time.Duration(*window).Seconds())
+	}
+	if len(settings.WriteRelabelConfigs) == 0 {
+		return late, nil
+	}
+	rules, err := yaml.Marshal(settings.WriteRelabelConfigs)
+	late.WriteRelabelConfigs = string(rules)
+	return late, err
+}
+
+func (h *adminHandler) serveLateWrite(w http.ResponseWriter, r *http.Request) {
+	result, err := h.writeLate(w, r)
+	if errors.Is(err, api.ErrUnavailable) {
+		w.Header().Set("Retry-After", "1")
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	api.Respond(w, http.StatusOK, api.LateResult(result))
+}
+
+func (h *adminHandler) writeLate(w http.ResponseWriter, r *http.Request) (result ingest.LateResult, err error) {
+	query := r.URL.Query()
+	late := ingest.LateRequest{
+		Group:       fsm.GroupID{Tenant: query.Get("tenant"), Name: query.Get("group")},
+		Destination: query.Get("destination"), Run: query.Get("run"), Header: r.Header,
+	}
+	// The body comes first: a client that is still sending it would get a broken connection instead of the response.
+	if late.Body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, api.LateBodyMax)); err != nil {
+		return result, fmt.Errorf("%w: expected a body of at most %d bytes: %w", api.ErrBadInput, api.LateBodyMax, err)
+	}
+	if err := h.admitLate(&late); err != nil {
+		return result, err
+	}
+	result, err = h.deps.Ingest.WriteLate(r.Context(), late)
+	switch {
+	case err == nil, errors.Is(err, fsm.ErrUnknown):
+		return result, err
+	case errors.Is(err, fsm.ErrInvalid):
+		return result, fmt.Errorf("%w: %s", api.ErrBadInput, strings.TrimPrefix(err.Error(), fsm.ErrInvalid.Error()+": "))
+	}
+	return result, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+}
+
+// admitLate returns an error if a request names something unknown, or must wait.
+func (h *adminHandler) admitLate(late *ingest.LateRequest) error {
+	if late.Destination == "" || late.Group.Name == "" || late.Run == "" {
+		return fmt.Errorf("%w: expected the parameters destination, group and run", api.ErrBadInput)
+	}
+	if !h.deps.Ingest.Leads() {
+		return api.ErrNoLeader
+	}
+	if err := h.checkLateLevel(); err != nil {
+		return err
+	}
+	d, err := h.findDestination(late.Destination)
+	if err != nil {
+		return err
+	}
+	if _, isKnown := h.deps.State.Group(late.Group); !isKnown {
+		return h.explainUnknownGroup(late.Group)
+	}
+	if why := h.lateRoomAt(&d, late.Group).whyNone(); why != "" {
+		return fmt.Errorf("%w: %s", api.ErrUnavailable, why)
+	}
+	return nil
+}
+
+func (h *adminHandler) explainUnknownGroup(id fsm.GroupID) error {
+	const shown = 20
+	name := func(id fsm.GroupID) string { return fmt.Sprintf("%q of tenant %q", id.Name, id.Tenant) }
+	var names []string
+	for _, g := range h.deps.State.Groups() {
+		names = append(names, name(g.ID))
+	}
+	if len(names) == 0 {
+		return fmt.Errorf("%w group %s: no source has written yet", fsm.ErrUnknown, name(id))
+	}
+	if len(names) > shown {
+		names = append(slices.Clip(names[:shown]), "and others")
+	}
+	return fmt.Errorf("%w group %s: want one of: %s", fsm.ErrUnknown, name(id), strings.Join(names, ", "))
+}
+
+func (h *adminHandler) checkLate(ctx context.Context, a api.LateCheck) (api.LateCheckResult, error) {
+	if a.OldestAt.IsZero() || a.OldestAt.After(h.deps.Now()) {
+		return api.LateCheckResult{}, fmt.Errorf("%w: oldest_at: expected a time in the past", api.ErrBadInput)
+	}
+	if _, err := h.findDestination(a.Destination); err != nil {
+		return api.LateCheckResult{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	found, err := h.deps.Egress.CheckLate(ctx, a.Destination, a.Tenant, a.OldestAt)
+	age := text.Duration(h.deps.Now().Sub(a.OldestAt))
+	result := api.LateCheckResult{
+		Verdict: api.LateAccepted, Detail: fmt.Sprintf("%s accepts a late sample that is %s old", a.Destination, age),
+	}
+	switch {
+	case err != nil:
+		result.Verdict = api.LateUnknown
+		result.Detail = fmt.Sprintf("the out-of-order window of %s cannot be checked: %v", a.Destination, err)
+	case found.Refusal != "":
+		result.Verdict = api.LateRefused
+		result.Detail = fmt.Sprintf("%s refuses a late sample that is %s old (%s). Give the storage a longer window: "+
+			"out_of_order_time_window in Prometheus, Mimir and Cortex, --tsdb.out-of-order.time-window in Thanos",
+			a.Destination, age, found.Refusal)
+	case found.ConfirmsAnyAge:
+		result.Verdict = api.LateUnconfirmed
+		result.Detail = fmt.Sprintf("%s confirms samples of any age, so only a query shows whether it has stored them",
+			a.Destination)
+	}
+	return result, nil
+}

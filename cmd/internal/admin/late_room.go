@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Late samples can wait at their client, and live ones cannot. So they get only a part of the room. Their backlog stays
+// short too, because the log keeps all live samples behind it.
+const (
+	lateLogShare     = 2 // the backlogs may fill the log, or max_backlog_bytes, divided by this number
+	lateBacklogShare = 8 // the late samples of one destination may fill the log divided by this number,
+	lateBacklogMax   = 64 << 20
+)
+
+// lateRoom has what decides whether late samples for a destination are accepted now. All sizes are bytes.
+type lateRoom struct {
+	destination  string
+	logLimit     uint64
+	logNeeded    uint64 // by the backlogs of all destinations
+	backlog      uint64
+	backlogLimit uint64 // 0: none
+	lateBacklog  uint64
+	isGroupApart bool // the group's live samples wait in a lane of their own
+}
+
+func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
+	limit, _ := h.deps.Reporter.LogLimit()
+	room := lateRoom{
+		destination: d.Name, logLimit: uint64(limit),
+		backlog: d.WithoutReplay().Backlog.Bytes, lateBacklog: d.Tenants[fsm.LateLane].Backlog.Bytes,
+	}
+	_, room.isGroupApart = d.LaneOf(id)
+	for _, bytes := range h.deps.State.LogUsage() {
+		room.logNeeded += bytes
+	}
+	if settings := h.settingsOf(d.Name); settings != nil {
+		room.backlogLimit = uint64(settings.MaxBacklogBytes)
+	}
+	return room
+}
+
+// whyNone returns an empty text if there is room.
+func (r lateRoom) whyNone() string {
+	switch {
+	case r.logNeeded >= r.logLimit/lateLogShare:
+		return "backlogs fill half of the log, and the rest is for live samples"
+	case r.backlogLimit > 0 && r.backlog >= r.backlogLimit/lateLogShare:
+		return fmt.Sprintf("the backlog of %s is at half of its max_backlog_bytes, and the rest is for live samples",
+			r.destination)
+	case r.lateBacklog >= min(r.logLimit/lateBacklogShare, lateBacklogMax):
+		return fmt.Sprintf("earlier late samples still wait for %s", r.destination)
+	case r.isGroupApart: // they would wait for these, and hold up the late samples of all other groups
+		return fmt.Sprintf("%s is behind with the live samples of this group", r.destination)
+	}
+	return ""
+}
