@@ -81,6 +81,8 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{{Group: &prod, Period: fsm.Period{From: 1, To: 99_000}, Cause: fsm.CauseAway}}})
 	n.apply(&fsm.StandbyCounts{Origin: "n1", Seq: 2, Groups: []fsm.GroupStandbyCounts{{Group: prod}}})
 	n.apply(&fsm.GapWatch{Group: prod, Interval: 15_000})
+	n.apply(&fsm.LateBatch{Destination: "lts", Batch: fsm.Batch{Group: prod, Part: 1, Parts: 1, Protocol: 1}})
+	n.apply(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: fsm.LateLane, From: n.last() - 1, To: n.last(), Entries: 1})
 	n.send(prod, "b", 2)
 	return n
 }
