@@ -7,4 +7,15 @@
 //	server_test.go   the servers and their configuration
 //	compare_test.go  the comparisons of queries
 //	alarms_test.go   what the status has said meanwhile
+//
+// Beside it run trials of senders that are not alike. Each has a node of its own, and all of a test run at once.
+//
+//	trial_test.go     the node and the storages of a trial, and its checks
+//	pair_test.go      a pair of Prometheus servers whose configurations can change
+//	unlike_test.go    the list of the trials with such a pair
+//	rollouts_test.go  a change reaches one server first, or only one
+//	lasting_test.go   the servers differ from the start
+//	counters_test.go  what has become of the standby's samples
+//	sender_test.go    generated senders, each with an address of its own
+//	unnamed_test.go   the trials with such senders
 package site

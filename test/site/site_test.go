@@ -37,6 +37,7 @@ func (s *site) fail(comparison, format string, args ...any) {
 
 func TestRealSite(t *testing.T) {
 	harness.OnlyForRelease(t)
+	t.Parallel()
 	s := startSite(t)
 
 	healthy := s.during(func() { s.watch(5 * interval) })
