@@ -66,12 +66,13 @@ func everySampleIsCounted(p *pair) {
 	began := p.start()
 	p.watch(acquaintance)
 	p.estate.cut(p.a.name, 3*fastInterval, webServers("old")[0])
-	whole := period{began, p.watch(time.Minute)}
+	whole := period{began, p.watch(30 * time.Second)}
 	p.checkProblemsAtMost(0)
 	everything := p.selector("")
 	series := len(p.evaluate(p.prometheus, everything, whole.until))
 	p.b.forgetTargets()
-	p.watch(40 * time.Second) // for its stale markers, and until a has passed them
+	// A sample is counted when it leaves the standby buffer, about two minutes after it came.
+	p.watchFor(problemDelay, func() bool { return p.readCounters().Standby.Pending == 0 })
 	p.a.forgetTargets()
 	p.watch(20 * time.Second)
 	p.settle()

@@ -91,8 +91,9 @@ func (p *pair) problemOfLabel() string {
 // externalLabelDiffers gives each server its host name as the label environment, as a common Ansible role does.
 func externalLabelDiffers(p *pair) {
 	p.tellApartBy("environment")
-	p.start()
+	began := p.start()
 	p.waitProblem(p.problemOfLabel(), "label environment", "stored twice", "sources.labels: [{group: cluster, replica: environment}]")
+	p.watch(time.Until(began.Add(2 * time.Minute))) // the problem may come before b's samples are stored
 	p.checkProblemsAtMost(1)
 	p.checkNoSwitchover()
 	doubled := time.Now().Add(-fillDelay)
