@@ -200,8 +200,8 @@ func (c *comparing) countLacks(g *target) {
 		c.StandbyLacks.add(g.job, lasts)
 	}
 	// The log does not show what the current source scraped while it was a standby, nor a scrape that another source's
-	// has stood for.
-	ofCurrent.good = max(ofCurrent.good, c.since-g.interval()/2)
+	// has stood for. Nor did it lack the target while it had it under other labels.
+	ofCurrent.good = max(ofCurrent.good, c.since-g.interval()/2, g.renamedAt)
 	if lasts, isLacked := g.lackOf(c.sinceResumed(ofCurrent), ofStandby, c.horizon, c.clock); isLacked {
 		c.CurrentLacks.add(g.job, lasts)
 		c.failingFrom = min(c.failingFrom, g.failingFrom(c.current))
@@ -241,11 +241,11 @@ func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, i
 }
 
 // compareMetrics looks for signs of another configuration. A rule whose results began with a failure of the current
-// source is none: it may count the targets that are down.
+// source, or shortly before it, is none: it may count the targets that are down.
 func (c *comparing) compareMetrics() {
 	for i := range c.metrics.list[1:] {
 		m := &c.metrics.list[i+1]
-		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.from < c.failingFrom {
+		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.from+runPause < c.failingFrom {
 			c.LackedRules.add(m.name, run.until-run.from)
 		}
 		if run, ok := m.stoppedRun(c.standby, c.clock); ok {

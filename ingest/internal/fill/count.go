@@ -84,7 +84,8 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 
 // outcomeOfAlert returns the outcome of a replica's alert, which is never held.
 func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
-	if r.isLive() && isWithin(s.Time-r.last, t.usualIntervalOf(r)*4/3) || !r.isLive() && s.Kind == wire.StaleMarker {
+	reach := cmp.Or(2*t.intervalOf(r), presumedStep) // the current source's next result may be on its way
+	if r.isLive() && isWithin(s.Time-r.last, reach) || !r.isLive() && s.Kind == wire.StaleMarker {
 		return standby.Covered
 	}
 	return standby.RuleOrAlert

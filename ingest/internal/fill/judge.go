@@ -36,6 +36,7 @@ func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 		return false
 	case relation == renamed:
 		sc.flags |= isRenamed
+		g.renamedAt = max(g.renamedAt, sc.time)
 		return false
 	case sc.state == good:
 		if g.bucketsDiffer(sc.time) {

@@ -91,7 +91,8 @@ func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 	default:
 		return outcome{}
 	}
-	if r.isLive() && r.lastBy == from && r.has(isFilled) && next == nil { // nobody else will end it
+	isLeftOpen := r.isLive() && r.lastBy == from && (r.has(isFilled) || why == failureOfExtra)
+	if isLeftOpen && next == nil { // nobody else will end it
 		return outcome{endsInstead, why}
 	}
 	return drop(why)

@@ -32,6 +32,7 @@ type target struct {
 	split    split
 	// bucketsDifferAt is the time of the newest sample of a bucket that only a standby has.
 	bucketsDifferAt int64
+	renamedAt       int64 // time of the newest scrape that was passed as renamed
 	isLocal         bool  // the instance is localhost
 	isNamed         bool  // it has a job and an instance
 	hasLeft         bool  // some source has ended its `up`
@@ -99,7 +100,7 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 // blankTarget knows nothing. It also stands at the unused positions of the list, where no rule finds anything.
 var blankTarget = target{
 	longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
-	bucketsDifferAt: never, split: split{time: never},
+	bucketsDifferAt: never, renamedAt: never, split: split{time: never},
 }
 
 func (ts *targets) add(g target) uint32 {

@@ -53,7 +53,7 @@ func (v *view) checkStandbysAreCounted() {
 // value that could be lost.
 func (v *view) isInNoHole(m *sample) bool {
 	reach := 2 * ruleInterval
-	if m.scrape != nil {
+	if m.scrape != nil && !m.series.target.isFederated { // a server may federate only once a minute
 		stretch := max(1, m.from.troubles[m.series.target].stretch)
 		reach = m.series.target.interval * time.Duration(stretch)
 	}
