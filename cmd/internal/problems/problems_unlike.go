@@ -17,7 +17,7 @@ import (
 func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 	for i := range l.Fills {
 		switch f := &l.Fills[i]; {
-		case len(f.Strangers) > 0 && l.hasUnnamedSenders(f.Group): // source_unnamed says it
+		case (len(f.Strangers) > 0 || f.SharesFewSeries) && l.hasUnnamedSenders(f.Group): // source_unnamed says it
 		case f.Differ:
 			report(l.explainByLabel(describeNoReplicas(f), f.Group))
 		case len(f.Configurations) > 0:
