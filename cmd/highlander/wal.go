@@ -209,6 +209,8 @@ var (
 		fsm.KindTenant:        "tenant",
 		fsm.KindGap:           "gap",
 		fsm.KindGapWatch:      "gap-watch",
+		fsm.KindLateBatch:     "late-batch",
+		fsm.KindStandbyCounts: "standby-counts",
 		fsm.KindClock:         "clock",
 	}
 )

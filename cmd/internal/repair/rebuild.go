@@ -32,6 +32,7 @@ type builder struct {
 	bytes   int // size of pending
 	cursors []*cursor
 	batches uint64
+	late    []*fsm.LateBatch
 	err     error // the first error, after which nothing is written
 }
 
@@ -45,6 +46,8 @@ func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, no
 	_, _, err := wal.Salvage(old.logDir, func(e wal.Entry) error {
 		if batch, err := fsm.DecodeBatch(e.Data); err == nil && e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
 			b.writeBatch(e.Index, &batch)
+		} else if e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
+			b.keepLate(e.Index, e.Data)
 		}
 		return cmp.Or(b.err, ctx.Err())
 	})
@@ -52,6 +55,7 @@ func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, no
 		b.moveCursor(c)
 	}
 	b.writeSources()
+	b.writeLate()
 	b.commit()
 	return b, cmp.Or(err, b.err)
 }

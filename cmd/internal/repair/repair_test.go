@@ -155,7 +155,7 @@ func (n *node) waiting(destination string) map[string]bool {
 			bodies[string(b.Body)] = true
 		}
 	}
-	expect.Equal(n.t, "batches in the backlog of "+destination, d.Backlog.Entries, uint64(len(bodies)))
+	expect.Equal(n.t, "batches in the backlog of "+destination, d.Backlog.Entries, uint64(len(bodies))+d.Tenants[fsm.LateLane].Backlog.Entries)
 	return bodies
 }
 

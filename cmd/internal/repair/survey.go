@@ -142,7 +142,7 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 			s.tenants[strings.Clone(b.Group.Tenant)] = true
 		}
 		if b.IsZstd() || b.Flags&fsm.FlagFill != 0 {
-			s.level = fsm.Level2
+			s.level = max(s.level, fsm.Level2)
 		}
 		return
 	}
@@ -156,6 +156,8 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	switch c := command.(type) {
 	case *fsm.CursorMove:
 		s.noteMove(s.destination(c.Destination), c)
+	case *fsm.LateBatch:
+		s.level = max(s.level, fsm.Level5)
 	case *fsm.Overtake:
 		s.noteLane(s.destination(c.Destination))
 	case *fsm.DestinationOp:
