@@ -178,3 +178,6 @@ func (f *FSM) GapWatch(id GroupID) (w GapWatch, known bool) {
 	g := f.state.groups.find(id)
 	return g.watch, g != &noGroup
 }
+
+// SendsUp says whether a leader has found the rhythm of the group in the metric `up`. It is false below Level5.
+func (g *Group) SendsUp() bool { return g.watch.HasUp }

@@ -16,6 +16,7 @@ type Switchover struct {
 	Former  string        // the source that is replaced
 	Guard   time.Duration // how far the clocks of two sources may differ
 	Present int64         // batches with later times come from a clock that has been set back since
+	SendsUp bool          // the group is known to have the metric `up`
 }
 
 // Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
@@ -33,6 +34,7 @@ func NewBuilder(of Switchover) *Builder {
 		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
 		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(),
 	}
+	c.gaps.hasUp.Store(of.SendsUp)
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
 }
 

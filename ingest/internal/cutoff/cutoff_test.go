@@ -133,3 +133,19 @@ func TestGapIsMeasuredAtTheFirstSampleOfEachSeries(t *testing.T) {
 	expect.Equal(t, "all have begun", c.HaveAllBegun(), true)
 	expect.Equal(t, "largest gap", c.LargestGap(), 7000)
 }
+
+func TestOnlySamplesOfScrapesShowAGap(t *testing.T) {
+	old := batch(t, 1, "a", 400_000, fixture.Series("up", 395_000), fixture.Series("lost_shard", 380_000), fixture.Series("cloud", 60_000))
+	c, _ := build(395_000, nil, old)
+	write := func(series prompb.TimeSeries) {
+		d := batch(t, 0, "", 0, series)
+		c.ForRequest(d.Scan, d.Hashes, false)
+		c.NoteFirstSample(d.Hashes[0], series.Samples[0].Timestamp)
+	}
+	write(fixture.Series("up", 402_000))
+	write(fixture.Series("cloud", 360_000))
+	write(fixture.Series("lost_shard", 403_000))
+	expect.Equal(t, "largest gap", c.LargestGap(), 7000)
+	write(fixture.Series("up", 403_000))
+	expect.Equal(t, "largest gap once the other target's up has come", c.LargestGap(), 23_000)
+}

@@ -21,7 +21,7 @@ type Cutoffs struct {
 
 	passedOthers atomic.Bool // the new source has sent a sample well above others
 	begun        atomic.Int64
-	largestGap   atomic.Int64
+	gaps         gapMeter
 }
 
 // Series returns the number of series that have a cutoff of their own.

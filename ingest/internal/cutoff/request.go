@@ -22,6 +22,7 @@ const (
 //     their times are old, as with exporters of cloud metrics.
 func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) func(hash uint64) int64 {
 	c.NoteRequest(r.Counts)
+	c.gaps.noteScrapes(r)
 	isRecent, alerts := c.isScrapedAfterOthers(r, hashes), c.alertsOfNewSource(r, hashes)
 	return func(hash uint64) int64 {
 		n := c.series.get(hash)
@@ -39,7 +40,7 @@ func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) 
 	}
 }
 
-// Covers says whether a request has nothing but samples that ForRequest would deduplicate. It changes nothing, so it may
+// Covers says whether a request has nothing but samples that ForRequest would deduplicate. It changes no cutoff, so it may
 // look at requests in any order. It may say no where ForRequest would leave nothing either.
 func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 	if r.Counts.MaxTime > c.highest || r.Protocol == wire.V1 && r.Counts.Metadata > 0 {
@@ -54,6 +55,7 @@ func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 			return false
 		}
 	}
+	c.gaps.noteScrapes(r) // the old source may have lost another shard of these scrapes
 	return true
 }
 

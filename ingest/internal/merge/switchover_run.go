@@ -60,7 +60,7 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	g, _ := m.deps.State.Group(id)
 	newest := max(g.NewestAccepted, g.NewestFilled)
 	b := cutoff.NewBuilder(cutoff.Switchover{
-		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard,
+		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
 		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+setBackSlack.Milliseconds()),
 	})
 	if !s.state.HoldsLog() {
