@@ -12,6 +12,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/elect"
+	"github.com/highlander-io/highlander/ingest/internal/gaps"
 	"github.com/highlander-io/highlander/ingest/internal/merge"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 	"github.com/highlander-io/highlander/ingest/internal/route"
@@ -36,6 +37,7 @@ type leadership struct {
 	merger   *merge.Merger
 	elector  *elect.Elector
 	router   *route.Router
+	gaps     *gaps.Finder // nil with a State that has no list of gaps
 }
 
 // newLeadership connects the parts. Each knows only those before it. ready is closed when this node has copied the standby
@@ -51,6 +53,11 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 	reader := recent.New(h.entries, h.state)
 	log := commit.NewLog(h.node, h.state, l.tracker, h.now)
 	l.log = log
+	if state, hasGaps := h.state.(gaps.State); hasGaps {
+		gate := func(id fsm.GroupID) error { return cmp.Or(h.gate(), h.groupGate(id)) }
+		l.gaps = gaps.New(gaps.Deps{State: state, Log: log, Gate: gate, Now: h.now, Logger: h.log})
+		log.Watcher = l.gaps
+	}
 	lines := rate.NewLimiter(linesPerSecond, linesBurst)
 	l.counters = commit.NewCounters(commit.CounterDeps{
 		Log: log, StandbyCounts: h.standbys.TakeCounts, ExemplarsRejected: h.metrics.exemplarsRejected, Logger: h.log,
@@ -96,6 +103,9 @@ func (h *Handler) Lead(ctx context.Context) error {
 	defer endBuffering()
 	tasks.Go(func() { h.standbys.Lead(buffering, h.replicatedStandbyCounts(), func() { close(ready) }) })
 	tasks.Go(func() { l.merger.Run(ctx) })
+	if l.gaps != nil {
+		tasks.Go(func() { l.gaps.Run(ctx) })
+	}
 
 	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()

@@ -74,6 +74,9 @@ func (l *Log) ProposeRequest(
 		return nil, false, ErrLate
 	}
 	b.Time = l.clock.BatchTime(b.Group).UnixMilli()
+	if l.isWatched(o) {
+		l.Watcher.NoteRequest(rq, b.Time)
+	}
 	for i, part := range parts {
 		b.Part, b.Counts, b.Body = uint32(i+1), part.Counts, part.Body
 		proposed = append(proposed, l.node.Propose(l.compression.newEntry(&b), proposeTimeout))
@@ -89,6 +92,9 @@ func (l *Log) ProposeExcerpt(o Origin, parts []wire.Part) (proposed Batches) {
 		b.Part, b.Parts = 1, 1
 		b.Counts, b.Body = part.Counts, part.Body
 		b.Time = l.clock.BatchTime(b.Group).UnixMilli()
+		if l.isWatched(o) {
+			l.Watcher.NoteExcerpt(o, part, b.Time)
+		}
 		proposed = append(proposed, l.node.Propose(b.Append(nil), proposeTimeout))
 	}
 	return proposed

@@ -52,6 +52,9 @@ type Clock interface {
 
 // Log is the writing end of the Raft log, for one leadership.
 type Log struct {
+	// Watcher may be set before the first batch.
+	Watcher Watcher
+
 	node        Node
 	state       State
 	clock       Clock
@@ -66,7 +69,8 @@ func NewLog(node Node, state State, clock Clock, now func() time.Time) *Log {
 
 // command lists the commands that ingest writes.
 type command interface {
-	*fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp | *fsm.LateBatch
+	*fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp | *fsm.LateBatch |
+		*fsm.GapWatch | *fsm.GapOp
 }
 
 // Proposed is a command on its way into the log.

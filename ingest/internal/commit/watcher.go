@@ -1,0 +1,18 @@
+package commit
+
+import (
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+)
+
+// Watcher sees the samples that are proposed as the progress of their group. present is the time of their batch.
+type Watcher interface {
+	NoteRequest(rq *decode.Request, present int64)
+	NoteExcerpt(o Origin, part wire.Part, present int64)
+}
+
+func (l *Log) isWatched(o Origin) bool {
+	const progress = fsm.FlagWithoutSource | fsm.FlagBackfill | fsm.FlagFill
+	return l.Watcher != nil && o.Flags&^progress == 0
+}

@@ -1,0 +1,222 @@
+package gaps
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+)
+
+const (
+	tickInterval  = time.Second
+	commitTimeout = 5 * time.Second
+)
+
+// State is the part of the replicated state that a Finder reads. *fsm.FSM implements it.
+type State interface {
+	FeatureLevel() uint64
+	Groups() []fsm.Group
+	GapWatch(id fsm.GroupID) (w fsm.GapWatch, known bool)
+	Gaps() (gaps []fsm.GapRecord, since int64)
+}
+
+// Deps are the parts of the node that a Finder uses.
+type Deps struct {
+	State  State
+	Log    *commit.Log
+	Gate   func(fsm.GroupID) error // returns an error while nothing of a group may be written
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Finder finds the gaps of all groups, during one leadership. It implements commit.Watcher.
+type Finder struct {
+	deps Deps
+	wake chan struct{}
+
+	mu     sync.RWMutex
+	groups map[fsm.GroupID]*group
+
+	unsent map[*group]*change // for Run alone: commands whose outcome is not known
+}
+
+// change has the commands about one group. Both may be applied twice.
+type change struct {
+	watch   *fsm.GapWatch
+	covered *fsm.GapOp
+}
+
+// New returns the Finder for a node that was just elected. It goes on where the last leader has ended.
+func New(d Deps) *Finder {
+	f := &Finder{deps: d, wake: make(chan struct{}, 1), groups: map[fsm.GroupID]*group{}, unsent: map[*group]*change{}}
+	for _, known := range d.State.Groups() {
+		w, _ := d.State.GapWatch(known.ID)
+		f.groups[known.ID] = inherit(&known, &w, d.Now())
+	}
+	records, _ := d.State.Gaps()
+	for _, r := range records {
+		if r.ID != 0 && r.Destination == "" && r.Group != nil && f.groups[*r.Group] != nil {
+			f.groups[*r.Group].noteListed([]fsm.GapRecord{r})
+		}
+	}
+	return f
+}
+
+func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
+	g := &group{id: known.ID, rhythm: rhythm{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
+	g.newest = max(known.NewestAccepted, known.NewestFilled)
+	for i := range known.Sources {
+		g.newest = max(g.newest, known.Sources[i].Newest)
+	}
+	for _, r := range w.Provisional {
+		if r.To != 0 {
+			g.holes = append(g.holes, hole{Period: r.Period, interval: r.Interval, cause: r.Cause, changed: now})
+			continue
+		}
+		g.newest = r.From
+		g.silentSince = r.Found
+		if r.Cause != fsm.CauseAway {
+			g.awayUntil = 0
+		}
+		if r.Cause == fsm.CauseRejected {
+			g.rejectedUntil = r.Found
+		}
+	}
+	g.lastUp = g.newest
+	return g
+}
+
+func (f *Finder) findOrAdd(id fsm.GroupID) *group {
+	f.mu.RLock()
+	g := f.groups[id]
+	f.mu.RUnlock()
+	if g != nil {
+		return g
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if g = f.groups[id]; g == nil {
+		g = &group{id: fsm.GroupID{Tenant: strings.Clone(id.Tenant), Name: strings.Clone(id.Name)}}
+		f.groups[g.id] = g
+	}
+	return g
+}
+
+// NoteRequest implements commit.Watcher.
+func (f *Finder) NoteRequest(rq *decode.Request, present int64) {
+	if rq.Scan.Counts.Samples() == 0 {
+		return
+	}
+	if f.findOrAdd(rq.Source.Group).noteRequest(rq.Source.Name, &rq.Scan.Request, rq.Labels, present, f.deps.Now()) {
+		select { // the next leader begins behind this request, so it must find the hole in the state
+		case f.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// NoteExcerpt implements commit.Watcher.
+func (f *Finder) NoteExcerpt(o commit.Origin, part wire.Part, present int64) {
+	f.findOrAdd(o.Source.Group).noteExcerpt(part, o.Protocol, present, f.deps.Now())
+}
+
+// Run keeps the state up to date until ctx ends.
+func (f *Finder) Run(ctx context.Context) {
+	ticks := time.NewTicker(tickInterval)
+	defer ticks.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks.C:
+			f.Update(ctx, tickInterval)
+		case <-f.wake:
+			f.Update(ctx, 0)
+		}
+	}
+}
+
+// Update notes that some time has passed, and commits what has changed. What fails is proposed again at the next call.
+func (f *Finder) Update(ctx context.Context, passed time.Duration) {
+	f.mu.RLock()
+	groups := slices.Collect(maps.Values(f.groups))
+	f.mu.RUnlock()
+	for _, g := range groups {
+		f.updateGroup(g, passed)
+	}
+	if f.deps.State.FeatureLevel() < fsm.Level5 {
+		clear(f.unsent)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	proposed := map[*group][]commit.Proposed{}
+	for g, c := range f.unsent {
+		if c.watch != nil {
+			proposed[g] = append(proposed[g], commit.Propose(f.deps.Log, c.watch))
+		}
+		if c.covered != nil {
+			proposed[g] = append(proposed[g], commit.Propose(f.deps.Log, c.covered))
+		}
+	}
+	for g, list := range proposed {
+		var err error
+		for _, p := range list {
+			err = errors.Join(err, p.Wait(ctx))
+		}
+		if err != nil && !errors.Is(err, fsm.ErrUnknown) {
+			f.deps.Logger.Debug("cannot write the gaps of a group into the log; the leader tries again", "group", g.id.Name, "err", err)
+			continue
+		}
+		delete(f.unsent, g)
+	}
+}
+
+// updateGroup puts the commands that are due into unsent, unless earlier ones still wait there.
+func (f *Finder) updateGroup(g *group, passed time.Duration) {
+	known, exists := f.deps.State.GapWatch(g.id)
+	isRejected := f.deps.Gate(g.id) != nil
+	now := f.deps.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.passTime(passed, isRejected, now)
+	if !exists && g.quiet > tickInterval { // it was forgotten; a new one is in the state with its first batch
+		f.mu.Lock()
+		delete(f.groups, g.id)
+		f.mu.Unlock()
+	}
+	if !exists || f.unsent[g] != nil {
+		return
+	}
+	var c change
+	if w := g.describe(now); differs(&w, &known) {
+		g.noteListed(w.Final)
+		c.watch = new(w)
+	}
+	if len(g.covered) > 0 {
+		c.covered = &fsm.GapOp{Op: fsm.OpClose, Time: now.UnixMilli()}
+		for _, p := range g.covered {
+			c.covered.Gaps = append(c.covered.Gaps, fsm.GapRecord{Group: &g.id, Period: p, ClosedBy: fsm.ClosedBySource})
+		}
+		g.covered = nil
+	}
+	if c != (change{}) {
+		f.unsent[g] = new(c)
+	}
+}
+
+func differs(w, known *fsm.GapWatch) bool {
+	if w.Interval != known.Interval || w.Interval > 0 && w.HasUp != known.HasUp || len(w.Final) > 0 {
+		return true
+	}
+	return !slices.EqualFunc(w.Provisional, known.Provisional, func(a, b fsm.GapRecord) bool { return a.Period == b.Period })
+}

@@ -1,0 +1,245 @@
+package gaps
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+const (
+	// settleTime is how long no shard may have been behind a hole until it is final. A shard whose request hangs tries
+	// again after 30 s.
+	settleTime = 35 * time.Second
+	// laggingMax is how long requests with old samples keep a hole provisional without narrowing one. Exporters' own
+	// timestamps may always be behind.
+	laggingMax = 2 * time.Minute
+	// silenceMin is how long a group must send nothing, while it could, until its silence is listed.
+	silenceMin = time.Minute
+	// spanMax bounds how long a source is believed to collect samples before it sends them.
+	spanMax = 15 * time.Minute
+	// upLostAfter is how long other samples must come without `up` until they count instead.
+	upLostAfter = 5 * time.Minute
+
+	holesMax  = 64
+	listedMax = 8
+	// perCommand is how many final gaps one command has, and how many provisional ones.
+	perCommand = fsm.GapsPerCommand / 2
+)
+
+// hole is a provisional gap.
+type hole struct {
+	fsm.Period
+	interval int64
+	cause    string
+	changed  time.Time // when it arose, or an earlier one was narrowed
+	lagged   time.Time // when a request last ended before it did
+}
+
+// group is what a leader knows of the sample times of one group.
+type group struct {
+	id fsm.GroupID
+
+	mu sync.Mutex
+	rhythm
+	newest  int64 // time of the newest scrape; 0 before the first
+	lastUp  int64
+	holes   []hole
+	listed  []fsm.Period // the latest final gaps
+	covered []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
+
+	// A hole that begins before one of these times has that cause.
+	awayUntil, rejectedUntil int64
+
+	quiet       time.Duration // for how long writes were accepted, and none came
+	span        time.Duration // of the scrapes in the last request that had some
+	silentSince int64         // when the silence was found; 0 without one
+}
+
+// noteRequest notes a request of the current source, and returns true if it has made the group's first hole.
+func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
+	var fewScrapes [64]scrape
+	var fewTimes [64]int64
+	scrapes := readScrapes(fewScrapes[:0], rq, labels, true)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	hadHoles := len(g.holes) > 0
+	counts := rq.Counts
+	times := fewTimes[:0]
+	switch {
+	case len(scrapes) > 0:
+		g.setHasUp(true)
+		times = timesOf(times, scrapes)
+	case g.hasUp:
+		if age := present - counts.MaxTime; age >= 0 && age <= freshWithin.Milliseconds() {
+			times = append(times, counts.MaxTime)
+		}
+	case g.isLearning() || counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) || hadHoles:
+		scrapes = readScrapes(scrapes, rq, labels, false)
+		times = timesOf(times, scrapes)
+	default: // no gap fits between these two
+		times = append(times, counts.MinTime, counts.MaxTime)
+	}
+	g.cover(times, present, now)
+	if len(scrapes) > 0 {
+		g.learn(source, scrapes, g.newest, now)
+		g.lastUp = g.newest
+	}
+	if g.hasUp && g.newest-g.lastUp > max(upLostAfter.Milliseconds(), fsm.GapThreshold(g.interval)) {
+		g.setHasUp(false)
+	}
+	if len(times) > 1 || len(scrapes) > 0 && len(times) > 0 {
+		g.span = time.Duration(min(times[len(times)-1]-times[0], spanMax.Milliseconds())) * time.Millisecond
+	}
+	for i := range g.holes {
+		if h := &g.holes[i]; counts.MaxTime < h.To {
+			h.lagged = now
+		}
+	}
+	g.quiet = 0
+	g.silentSince = 0
+	return !hadHoles && len(g.holes) > 0
+}
+
+// noteExcerpt notes samples of a standby. They are decoded only if they can make a difference.
+func (g *group) noteExcerpt(part wire.Part, protocol wire.Protocol, present int64, now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.holes) == 0 && part.Counts.MaxTime <= g.newest {
+		return
+	}
+	if rq := scanPart(part.Body, protocol); rq != nil {
+		g.cover(timesOf(nil, readScrapes(nil, rq, wire.Labels{}, g.hasUp)), present, now)
+	}
+}
+
+// cover notes that the group has scrapes at some times, which ascend.
+func (g *group) cover(times []int64, present int64, now time.Time) {
+	believed := present + fsm.FutureMax.Milliseconds()
+	if g.newest > believed+fsm.FutureMax.Milliseconds() { // the clocks were set back
+		g.newest = 0
+	}
+	for _, t := range times {
+		switch {
+		case t > believed:
+		case t > g.newest:
+			g.advance(t, now)
+		default:
+			g.narrow(t, now)
+		}
+	}
+}
+
+func (g *group) advance(to int64, now time.Time) {
+	p := fsm.Period{From: g.newest, To: to}
+	g.newest = to
+	if p.From == 0 || g.interval == 0 || p.To-p.From <= fsm.GapThreshold(g.interval) {
+		return
+	}
+	g.lastUp = to
+	if !g.hasUp {
+		g.watched = nil // the interval may have changed, and such a group is only watched while it is learning
+	}
+	if len(g.holes) == holesMax {
+		g.holes[holesMax-1].To = to
+		return
+	}
+	g.holes = append(g.holes, hole{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
+}
+
+func (g *group) causeAt(from int64) string {
+	switch {
+	case from < g.awayUntil:
+		return fsm.CauseAway
+	case from < g.rejectedUntil:
+		return fsm.CauseRejected
+	}
+	return fsm.CauseSilent
+}
+
+// narrow notes a scrape that is older than the newest.
+func (g *group) narrow(t int64, now time.Time) {
+	isInside := func(p fsm.Period) bool { return p.From < t && t < p.To }
+	if slices.ContainsFunc(g.listed, isInside) {
+		g.noteCovered(t)
+	}
+	i := slices.IndexFunc(g.holes, func(h hole) bool { return isInside(h.Period) })
+	if i < 0 {
+		return
+	}
+	for k := i; k < len(g.holes); k++ { // the shard that is behind has the later holes before it too
+		g.holes[k].changed = now
+	}
+	before, after := g.holes[i], g.holes[i]
+	before.To = t
+	after.From = t
+	parts := slices.DeleteFunc([]hole{before, after}, func(h hole) bool { return h.To-h.From <= fsm.GapThreshold(h.interval) })
+	if len(g.holes)+len(parts) <= holesMax+1 {
+		g.holes = slices.Replace(g.holes, i, i+1, parts...)
+	}
+}
+
+func (g *group) noteCovered(t int64) {
+	near := fsm.GapThreshold(g.interval)
+	for i := range g.covered {
+		if p := &g.covered[i]; p.From-near <= t && t <= p.To+near {
+			*p = fsm.Period{From: min(p.From, t), To: max(p.To, t)}
+			return
+		}
+	}
+	if len(g.covered) < fsm.GapsPerCommand {
+		g.covered = append(g.covered, fsm.Period{From: t, To: t})
+	}
+}
+
+// passTime notes that some time has passed, in which writes were rejected or not.
+func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
+	if isRejected {
+		if g.silentSince == 0 {
+			g.rejectedUntil = now.UnixMilli()
+		}
+		g.quiet = 0
+		for i := range g.holes { // no shard can catch up meanwhile
+			g.holes[i].changed = now
+		}
+		return
+	}
+	g.quiet += passed
+	usual := max(silenceMin, time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond) + g.span
+	if g.silentSince == 0 && g.interval > 0 && g.newest > 0 && g.quiet > usual {
+		g.silentSince = now.UnixMilli()
+	}
+}
+
+// describe returns the command that brings the state up to date.
+func (g *group) describe(now time.Time) fsm.GapWatch {
+	w := fsm.GapWatch{Group: g.id, Interval: g.interval, HasUp: g.hasUp, Time: now.UnixMilli()}
+	for _, h := range g.holes {
+		record := fsm.GapRecord{Group: &g.id, Period: h.Period, Interval: h.interval, Cause: h.cause}
+		unchanged := now.Sub(h.changed)
+		isSettled := unchanged >= settleTime && (now.Sub(h.lagged) >= settleTime || unchanged >= laggingMax)
+		if isSettled && len(w.Final) < perCommand {
+			record.Found = w.Time
+			w.Final = append(w.Final, record)
+		} else if len(w.Provisional) < perCommand-1 {
+			w.Provisional = append(w.Provisional, record)
+		}
+	}
+	if g.silentSince != 0 {
+		w.Provisional = append(w.Provisional, fsm.GapRecord{
+			Group: &g.id, Period: fsm.Period{From: g.newest}, Interval: g.interval, Cause: g.causeAt(g.newest), Found: g.silentSince,
+		})
+	}
+	return w
+}
+
+// noteListed forgets the holes that are on their way into the list.
+func (g *group) noteListed(final []fsm.GapRecord) {
+	for i := range final {
+		p := final[i].Period
+		g.holes = slices.DeleteFunc(g.holes, func(h hole) bool { return h.Period == p })
+		g.listed = append(g.listed[max(0, len(g.listed)-listedMax+1):], p)
+	}
+}
