@@ -134,6 +134,7 @@ func (p *program) app() *cli.App {
 			clusterCommand(p),
 			sourceCommand(p),
 			destinationCommand(p),
+			gapCommand(p),
 			deadLetterCommand(p),
 			verifyCommand(p),
 			walCommand(p),

@@ -216,7 +216,7 @@ func printGroups(out *printer, groups []api.GroupStatus) {
 }
 
 // otherSources lists the sources of a group, except the current one, with their states: b standby, c silent.
-// It adds what they have filled, and what none of them could.
+// It adds what they have filled.
 func otherSources(g *api.GroupStatus) string {
 	var list []string
 	for _, s := range g.Sources {
@@ -227,9 +227,6 @@ func otherSources(g *api.GroupStatus) string {
 		default:
 			list = append(list, printable(s.Name)+" "+s.State)
 		}
-	}
-	if g.MissedScrapes > 0 {
-		list = append(list, text.Count(g.MissedScrapes, "scrape")+" missed by all")
 	}
 	return strings.Join(list, ", ")
 }
@@ -264,7 +261,11 @@ func printDestinations(out *printer, doc *api.Document) {
 		out.printWrapped("", "", "There is no destination, and writes are rejected. Add one under remote_write in the configuration of every node.")
 		return
 	}
-	t := newTable("DESTINATION", "STATE", "SINCE", "BACKLOG", "BYTES", "OLDEST", "DELIVERED", "DEAD LETTERS", "DROPPED",
+	filtered := "+FILTERED"
+	if slices.ContainsFunc(destinations, func(d api.DestinationStatus) bool { return d.Samples.Filtered() > 0 }) {
+		filtered = "FILTERED"
+	}
+	t := newTable("DESTINATION", "STATE", "SINCE", "BACKLOG", "BYTES", "OLDEST", "DELIVERED", filtered, "DEAD LETTERS", "DROPPED",
 		"+ACCEPTED", "+CURSOR", "+URL", "+ERROR")
 	for _, d := range destinations {
 		oldest := ""
@@ -272,7 +273,8 @@ func printDestinations(out *printer, doc *api.Document) {
 			oldest = text.Seconds(d.Backlog.OldestSeconds)
 		}
 		t.addRow(d.Name, doc.StateText(d), out.agoText(d.Since), text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), oldest, text.Number(d.Samples.Delivered),
-			text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Dropped), text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
+			text.Number(d.Samples.Filtered()), text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Unfiltered()),
+			text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
 	for _, d := range destinations {

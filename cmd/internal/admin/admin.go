@@ -82,7 +82,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.HandleFunc("GET /v1/source/history", h.serveSourceHistory)
 	mux.Handle("POST /v1/destination", h.forwardToLeader(commandHandler(h, h.changeDestination)))
 	mux.Handle("POST "+api.ReplayPath, h.forwardToLeader(commandHandler(h, h.changeReplay)))
-	mux.HandleFunc("GET "+api.GapsPath, h.serveGaps)
+	mux.HandleFunc("GET "+api.GapsPath, h.deps.Reporter.ServeGaps)
 	mux.Handle("POST "+api.GapPath, h.forwardToLeader(commandHandler(h, h.changeGaps)))
 	h.addLateRoutes(mux)
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)

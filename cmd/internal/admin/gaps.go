@@ -3,21 +3,12 @@ package admin
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"reflect"
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
 )
-
-func (h *adminHandler) serveGaps(w http.ResponseWriter, _ *http.Request) {
-	if h.deps.State.Applied() == 0 || h.deps.State.FeatureLevel() < fsm.Level5 && h.deps.Node.Ready() != nil {
-		respondError(w, api.ErrNoLeader) // the node has not read its log yet, so an empty list would be false
-		return
-	}
-	api.Respond(w, http.StatusOK, api.NewGapList(h.deps.State.Gaps()))
-}
 
 func (h *adminHandler) changeGaps(ctx context.Context, a api.GapChange) (api.GapEffect, error) {
 	effect := api.GapEffect{Gaps: []api.Gap{}}

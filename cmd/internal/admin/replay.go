@@ -57,6 +57,10 @@ func (h *adminHandler) changeReplay(ctx context.Context, a api.ReplayChange) (ap
 		return api.ReplayEffect{ID: d.Replay.Index, Samples: d.Replay.Dropped[fsm.DroppedReplayCancelled]}, err
 	case api.ReplayOpGiveUp:
 		err := h.deps.Commit(ctx, &fsm.ReplayOp{Op: fsm.OpGiveUp, Destination: a.Name, Time: h.deps.Now().UnixMilli()})
+		if err == nil && h.deps.State.FeatureLevel() >= fsm.Level5 {
+			givenUp := []fsm.GapRecord{{Destination: a.Name, Cause: fsm.DroppedTooOld}}
+			err = h.deps.Commit(ctx, &fsm.GapOp{Op: fsm.OpAcknowledge, Gaps: givenUp, Time: h.deps.Now().UnixMilli()})
+		}
 		return api.ReplayEffect{Samples: d.Held().Samples}, err
 	}
 	return api.ReplayEffect{}, fmt.Errorf("%w: op %q: expected plan, start, cancel or give_up", api.ErrBadInput, a.Op)

@@ -23,6 +23,7 @@ type Document struct {
 	Groups       []GroupStatus       `json:"groups"`
 	Destinations []DestinationStatus `json:"destinations"`
 	Storage      StorageStatus       `json:"storage"`
+	Gaps         *GapSummary         `json:"gaps,omitempty"` // absent below feature level 5
 	// Stale is true if this node could not ask the leader, or if the leader is not sure that it still leads. Then nobody knows which
 	// sources are silent, and in which state the destinations are. The counters are those of this node, and may be old.
 	Stale bool `json:"stale"`
@@ -44,7 +45,7 @@ func (d *Document) Summary() string {
 	if d.Stale && !effects[WritesRejected] { // its list of problems is old too
 		return "No leader responds: it is not known whether writes are accepted."
 	}
-	writes, data := "Writes are accepted", "nothing is lost"
+	writes, data := "Writes are accepted", "gaps are not recorded yet"
 	if effects[WritesRejected] {
 		writes = "Writes are rejected"
 	}
@@ -54,9 +55,11 @@ func (d *Document) Summary() string {
 	case effects[DataAtRisk]:
 		data = "data is at risk"
 	case effects[WritesRejected]:
-		data = "the sources keep their samples for about two hours"
+		data = SourcesKeep
 	case slices.ContainsFunc(d.Problems, losesSamples):
 		data = "but some samples are lost"
+	case d.Gaps != nil:
+		data = d.Gaps.clause()
 	default:
 		data = cmp.Or(d.describeMissing(), data)
 	}
@@ -68,7 +71,7 @@ func (d *Document) Summary() string {
 }
 
 // describeMissing says which samples have not reached a storage and do not wait for it, or returns an empty text. It
-// reads the counters, because a problem is resolved some time after the last loss.
+// stands in for the list of gaps below feature level 5.
 func (d *Document) describeMissing() string {
 	var letters, dropped, rejected uint64
 	for i := range d.Destinations {

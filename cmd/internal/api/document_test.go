@@ -23,10 +23,10 @@ func TestDocumentKeysAreLowerCase(t *testing.T) {
 
 func TestSummaryOfProblems(t *testing.T) {
 	for want, effects := range map[string][]string{
-		"No problems. Writes are accepted, nothing is lost.":                                  nil,
-		"1 problem. Writes are accepted, nothing is lost.":                                    {""},
-		"2 problems. Writes are accepted, data is at risk.":                                   {"", api.DataAtRisk},
-		"1 problem. Writes are rejected, the sources keep their samples for about two hours.": {api.WritesRejected},
+		"No problems. Writes are accepted, gaps are not recorded yet.": nil,
+		"1 problem. Writes are accepted, gaps are not recorded yet.":   {""},
+		"2 problems. Writes are accepted, data is at risk.":            {"", api.DataAtRisk},
+		"1 problem. Writes are rejected, " + api.SourcesKeep + ".":     {api.WritesRejected},
 		"3 problems. Writes are rejected, data is lost.": {
 			api.DataAtRisk, api.WritesRejected, api.DataLost,
 		},

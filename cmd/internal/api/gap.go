@@ -26,8 +26,8 @@ type Gap struct {
 	Tenant      string    `json:"tenant,omitempty"`
 	Group       string    `json:"group,omitempty"`
 	Destination string    `json:"destination,omitempty"`
-	From        time.Time `json:"from"`
-	To          time.Time `json:"to,omitzero"` // absent while the group is still silent
+	From        time.Time `json:"from,omitzero"` // absent if a repair could not tell
+	To          time.Time `json:"to,omitzero"`   // absent while the group is still silent
 	Cause       string    `json:"cause"`
 	State       string    `json:"state"`
 	FoundAt     time.Time `json:"found_at"`
@@ -107,6 +107,13 @@ type GapChange struct {
 	// From and To are for close: the period of which the storage was seen to have everything.
 	From time.Time `json:"from,omitzero"`
 	To   time.Time `json:"to,omitzero"`
+}
+
+// Concerns says whether a gap may be one of the group and destination of a selection. A gap without a group or
+// destination concerns all.
+func (g *Gap) Concerns(s GapChange) bool {
+	isOfGroup := s.Group == "" || g.Group == "" || g.Tenant == s.Tenant && g.Group == s.Group
+	return isOfGroup && (s.Destination == "" || g.Destination == "" || g.Destination == s.Destination)
 }
 
 // GapEffect has the gaps that a command has changed, as they are now.

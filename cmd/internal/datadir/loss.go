@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/highlander-io/highlander/fsm"
 )
 
 const (
@@ -43,6 +45,19 @@ func (l Loss) Period() string {
 		return fmt.Sprintf("between %s UTC and the node's stop", from)
 	}
 	return fmt.Sprintf("between %s and %s UTC", from, to)
+}
+
+// Gap returns the loss of a node as an entry of the list of gaps. From is 0 if it is not known.
+func (l Loss) Gap(node string) fsm.GapRecord {
+	g := fsm.GapRecord{Cause: fsm.CauseRepair, Found: l.Repaired.UnixMilli(), Source: node}
+	g.To = g.Found
+	if !l.To.IsZero() {
+		g.To = l.To.UnixMilli()
+	}
+	if !l.From.IsZero() {
+		g.From = min(l.From.UnixMilli(), g.To)
+	}
+	return g
 }
 
 // ReadLoss returns the loss of a data directory. It is zero if there is none.

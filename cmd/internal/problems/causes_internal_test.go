@@ -43,7 +43,7 @@ func listDropReasons(t *testing.T) []string {
 	return reasons
 }
 
-// Whatever the reason of a drop, and however long ago it was, the headline does not say that nothing is lost. A drop
+// Whatever the reason of a drop, and however long ago it was, the headline names it while there is no list of gaps. A drop
 // that no operator has asked for is also a problem while it goes on.
 func TestNoDropIsCalledNoLoss(t *testing.T) {
 	for _, reason := range listDropReasons(t) {
@@ -61,11 +61,11 @@ func TestNoDropIsCalledNoLoss(t *testing.T) {
 		isAskedFor := isFiltered || reason == egress.DroppedSkipped || reason == fsm.DroppedPurged
 		doc.Problems = l.findProblems(kinds)
 		expect.Equal(t, reason+" is a problem", len(doc.Problems) == 1, !isAskedFor)
-		expect.Equal(t, reason+": "+doc.Summary(), strings.Contains(doc.Summary(), "nothing is lost"), isFiltered)
+		expect.Equal(t, reason+": "+doc.Summary(), strings.Contains(doc.Summary(), "gaps are not recorded yet"), isFiltered)
 		l.Now = l.Now.Add(time.Hour)
 		doc.Problems = l.findProblems(kinds)
 		expect.Equal(t, reason+" is a problem an hour later", len(doc.Problems), 0)
-		expect.Equal(t, reason+": "+doc.Summary(), strings.Contains(doc.Summary(), "nothing is lost"), isFiltered)
+		expect.Equal(t, reason+": "+doc.Summary(), strings.Contains(doc.Summary(), "gaps are not recorded yet"), isFiltered)
 	}
 }
 

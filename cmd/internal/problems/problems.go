@@ -49,9 +49,11 @@ var (
 		{"destination_behind", findDestinationBehind, "%s is keeping up again"},
 		{"destination_blocked", findDestinationBlocked, "%s accepts samples again"},
 		{"destination_down", findDestinationDown, "%s accepts samples again"},
+		{"destination_gap", findDestinationGap, ""},
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
 		{"feature_level_held", findLevelHeld, ""},
 		{"fills_limited", findFillsLimited, ""},
+		{"group_gap", findGroupGap, ""},
 		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
@@ -96,6 +98,7 @@ type Observation struct {
 	Reload     error // error of the last reload; nil if it succeeded
 
 	Loss datadir.Loss // what the last repair of this node could not save
+	Gaps api.GapList
 
 	Version         string
 	FeatureLevel    uint64

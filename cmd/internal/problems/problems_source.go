@@ -56,7 +56,7 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 			}
 		})
 	}
-	reportTogether(silent, subjectSilent, report)
+	reportTogether(l.silentGroups(silent), subjectSilent, report)
 	reportTogether(alone, subjectAlone, report)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/wal"
 )
@@ -37,7 +38,9 @@ type builder struct {
 }
 
 // rebuild writes the new log, which begins with the entry first.
-func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64) (*builder, error) {
+func rebuild(
+	ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64, loss datadir.Loss, node string,
+) (*builder, error) {
 	b := &builder{old: old, log: log, now: now, term: first.Term, last: first.Index, pending: []*raft.Log{first}}
 	b.state = fsm.New(fsm.Options{Fatal: func(err error) { b.err = cmp.Or(b.err, err) }})
 	b.writeSettings()
@@ -56,6 +59,7 @@ func rebuild(ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, no
 	}
 	b.writeSources()
 	b.writeLate()
+	b.writeGaps(loss, node)
 	b.commit()
 	return b, cmp.Or(err, b.err)
 }

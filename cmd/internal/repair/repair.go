@@ -167,9 +167,9 @@ func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStat
 	if err != nil {
 		return result, err
 	}
-	built, err := rebuild(ctx, old, log, first, o.Now.UnixMilli())
-	result = api.Repair{Batches: built.batches, Backlogs: map[string]uint64{}}
 	all, loss := old.describeLoss(o.Now)
+	built, err := rebuild(ctx, old, log, first, o.Now.UnixMilli(), loss, own.Name)
+	result = api.Repair{Batches: built.batches, Backlogs: map[string]uint64{}}
 	result.LostEntries = all
 	result.LostUndelivered = loss.Entries
 	result.MissingFrom = loss.From

@@ -154,8 +154,8 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 		f.readLoss()
 	}
 	return &problems.Observation{
-		Loss: f.loss,
-		Now:  now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
+		Loss: f.loss, Gaps: api.NewGapList(f.deps.State.Gaps()),
+		Now: now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
 		Foreign: f.deps.Node.ForeignDialed(), Leaderless: f.deps.Node.Ready(), Certificates: f.certificates,
 		Members: f.deps.Node.Nodes(), ConfigFile: f.deps.ConfigFile, Reload: f.deps.Reloads.Failed(),
 		Rejections: f.web.Rejections.List(), WebFile: f.web.CheckFile(), Started: f.started,

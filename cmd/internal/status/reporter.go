@@ -144,6 +144,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 		Cluster:      api.ClusterStatus{UUID: stats.Cluster, Term: stats.Term, FeatureLevel: r.deps.State.FeatureLevel(), Nodes: describeMembers(r.deps.Node.Nodes())},
 		Groups:       r.groupStatus(groups, r.deps.Ingest.Fills()),
 		Destinations: r.destinationStatus(),
+		Gaps:         r.summarizeGaps(),
 		Storage: api.StorageStatus{
 			FirstIndex: log.FirstIndex, LastIndex: log.LastIndex, WALBytes: log.Bytes, MaxBytes: int64(r.deps.Config().Storage.MaxBytes),
 			FreeBytes: room.FreeBytes, Full: room.Full != "", TimeToFullSeconds: api.FiniteOrNil(room.TimeToFull),

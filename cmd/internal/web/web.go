@@ -86,6 +86,7 @@ func (h *webHandler) routes() http.Handler {
 	for pattern, handler := range map[string]http.Handler{
 		"GET /{$}":                        http.HandlerFunc(h.servePage),
 		"GET /api/v1/status":              http.HandlerFunc(h.deps.Reporter.ServeStatus),
+		"GET /api/v1/gaps":                http.HandlerFunc(h.deps.Reporter.ServeGaps),
 		"GET /api/v1/top":                 http.HandlerFunc(h.deps.Reporter.Meter.ServeTop),
 		"GET /api/v1/destination/history": uptime.Handler(h.deps.State, h.deps.Now),
 		"GET /metrics":                    promhttp.HandlerFor(metrics, promhttp.HandlerOpts{Registry: h.deps.Registry}),

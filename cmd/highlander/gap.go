@@ -1,0 +1,112 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+func gapCommand(p *program) *cli.Command {
+	selection := func() []cli.Flag {
+		return []cli.Flag{
+			&cli.StringFlag{Name: "group", Usage: "`NAME` only those of this group"},
+			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose group it is (X-Scope-OrgID)"},
+			&cli.StringFlag{Name: "destination", Usage: "`NAME` only those of this destination"},
+		}
+	}
+	return &cli.Command{
+		Name:  "gap",
+		Usage: "periods that a whole group or destination lacks",
+		Subcommands: []*cli.Command{
+			{Name: "list", Aliases: []string{"ls"}, Usage: "all gaps, with their causes",
+				Flags: readFlags(selection()...), Action: p.action(listGaps)},
+			{Name: "acknowledge", ArgsUsage: "[ID]", Usage: "end the problem of one gap, of a group's or destination's, or of all",
+				Description: "The gaps stay listed. Without this command, the problem ends after a day.",
+				Flags:       adminFlags(selection()...), Action: p.action(acknowledgeGaps)},
+		},
+	}
+}
+
+func readGapSelection(c *invocation) (api.GapChange, error) {
+	selected := api.GapChange{Tenant: c.String("tenant"), Group: c.String("group"), Destination: c.String("destination")}
+	if selected.Tenant != "" && selected.Group == "" {
+		return selected, usageErrorf(c.Context, "--tenant: expected --group too")
+	}
+	return selected, nil
+}
+
+func listGaps(c *invocation) error {
+	selected, err := readGapSelection(c)
+	if err != nil {
+		return err
+	}
+	var list api.GapList
+	if err := c.nodeClient().read(api.GapsPath, &list); err != nil {
+		return err
+	}
+	all := len(list.Gaps)
+	list.Gaps = slices.DeleteFunc(list.Gaps, func(g api.Gap) bool { return !g.Concerns(selected) })
+	return c.out.print(list, func() {
+		switch {
+		case list.Since.IsZero():
+			c.out.printWrapped("", "", "Gaps are not recorded yet: that needs feature level 5, and so the upgrade of all nodes.")
+		case all == 0:
+			fmt.Fprintf(c.out, "No gaps since %s UTC, when the recording began.\n", timeText(list.Since))
+		case len(list.Gaps) == 0:
+			fmt.Fprintf(c.out, "None of %s matches.\n", text.Count(all, "listed gap"))
+		default:
+			printGaps(c.out, list.Gaps)
+		}
+	})
+}
+
+func printGaps(out *printer, gaps []api.Gap) {
+	timeOr := func(t time.Time, otherwise string) string {
+		if t.IsZero() {
+			return otherwise
+		}
+		return timeText(t)
+	}
+	t := newTable("ID", "GROUP", "DESTINATION", "FROM (UTC)", "TO (UTC)", "MISSING", "STATE", "CAUSE", "+FOUND", "+CLOSED BY", "+LATE SAMPLES")
+	for i := range gaps {
+		g := &gaps[i]
+		id, missing := "", g.MissingText(out.now())
+		if g.ID != 0 {
+			id = fmt.Sprint(g.ID)
+		}
+		if g.State == api.GapClosed || g.From.IsZero() {
+			missing = ""
+		}
+		t.addRow(id, cmp.Or(g.GroupText(), "(several)"), cmp.Or(g.Destination, "(all)"), timeOr(g.From, "unknown"), timeOr(g.To, "now"),
+			missing, g.State, g.CauseText(), out.agoText(g.FoundAt), g.ClosedBy, text.Number(g.LateSamples))
+	}
+	out.printTable(t)
+}
+
+func acknowledgeGaps(c *invocation) error {
+	command, err := readGapSelection(c)
+	if err != nil {
+		return err
+	}
+	command.Op = "acknowledge"
+	if c.Args().Present() {
+		if command.ID, err = strconv.ParseUint(c.Args().First(), 10, 64); err != nil || command.ID == 0 {
+			return usageErrorf(c.Context, "ID: expected a number from \"highlander gap list\", got %q", c.Args().First())
+		}
+	}
+	var effect api.GapEffect
+	if err := c.nodeClient().post(api.GapPath, command, &effect); err != nil {
+		return err
+	}
+	if len(effect.Gaps) == 0 {
+		return c.out.printDone(effect, "No such gap is open.")
+	}
+	return c.out.printDone(effect, "Acknowledged: %s.", text.Count(len(effect.Gaps), "gap"))
+}

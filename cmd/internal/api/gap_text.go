@@ -1,0 +1,160 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// GapProblemFor is how long a gap is a problem, unless it is acknowledged or closed.
+const GapProblemFor = 24 * time.Hour
+
+// SourcesKeep says what becomes of the samples that highlander does not accept.
+const SourcesKeep = "the sources keep their samples for about two hours, unless they are restarted or their remote_write is changed"
+
+// Lasts says whether the gap is that of a group which is still silent.
+func (g *Gap) Lasts() bool { return g.To.IsZero() }
+
+// IsNews says whether the gap is open, and was found within the last day.
+func (g *Gap) IsNews(now time.Time) bool {
+	return g.State == GapOpen && now.Sub(g.FoundAt) < GapProblemFor
+}
+
+// IsProblem says whether the gap is news, and highlander's doing. Sources that have stopped are a problem only while
+// that lasts, and an operator who skips a backlog knows of it.
+func (g *Gap) IsProblem(now time.Time) bool {
+	return g.IsNews(now) && !g.Lasts() && g.Cause != fsm.CauseSilent && g.Cause != "skipped"
+}
+
+// GroupText returns the name of the gap's group, with its tenant; it is empty if there is none.
+func (g *Gap) GroupText() string { return strings.TrimPrefix(g.Tenant+"/"+g.Group, "/") }
+
+// MissingText says how much time is missing.
+func (g *Gap) MissingText(now time.Time) string {
+	switch {
+	case g.State == GapClosed:
+		return "nothing"
+	case g.From.IsZero():
+		return "an unknown time"
+	case g.Lasts():
+		return text.Duration(max(now.Sub(g.From), time.Second))
+	}
+	var sum time.Duration
+	for _, p := range g.Missing {
+		sum += p.To.Sub(p.From)
+	}
+	return text.Duration(max(sum, time.Second))
+}
+
+// PeriodText describes From and To: from 2026-03-01 12:00:05 to 12:03:10 UTC.
+func (g *Gap) PeriodText() string {
+	from, to := g.From.Format(time.DateTime), g.To.Format(time.DateTime)
+	switch {
+	case g.Lasts():
+		return fmt.Sprintf("since %s UTC", from)
+	case g.From.IsZero():
+		return fmt.Sprintf("before %s UTC", to)
+	case g.From.Format(time.DateOnly) == g.To.Format(time.DateOnly):
+		to = g.To.Format(time.TimeOnly)
+	}
+	return fmt.Sprintf("from %s to %s UTC", from, to)
+}
+
+var causeTexts = map[string]string{
+	fsm.CauseAway:       "highlander was away",
+	fsm.CauseRejected:   "writes were rejected",
+	fsm.CauseSilent:     "the sources sent nothing",
+	fsm.CauseRepair:     "lost in a repair",
+	fsm.CauseSeveral:    "several causes",
+	fsm.DroppedTooOld:   "refused as too old",
+	fsm.DroppedAgeLimit: "dropped by sample_age_limit",
+	"full":              "dropped to make room",
+	"skipped":           "skipped by an operator",
+}
+
+// CauseText explains the cause.
+func (g *Gap) CauseText() string {
+	if known := causeTexts[g.Cause]; known != "" {
+		return known
+	}
+	return "dropped as " + g.Cause
+}
+
+// GapSummary is what the list of gaps says about the recent past.
+type GapSummary struct {
+	At time.Time `json:"at"`
+	// NoneSince is the end of the newest gap that is not closed, or else the beginning of the recording.
+	NoneSince time.Time `json:"none_since"`
+	// Recent counts the open gaps that were found within the last day, without those that still last.
+	Recent int `json:"recent"`
+	// SilentGroups counts the groups whose gap still lasts.
+	SilentGroups int `json:"silent_groups"`
+	// Provisional counts the periods that sources which catch up may still send.
+	Provisional int `json:"provisional"`
+}
+
+// SummarizeGaps sums up the gaps of the state. It returns nil below feature level 5.
+func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSummary {
+	if since == 0 {
+		return nil
+	}
+	s := &GapSummary{At: now.UTC(), NoneSince: timeOf(since)}
+	for i := range records {
+		switch g := NewGap(&records[i]); {
+		case g.Lasts():
+			s.SilentGroups++
+		case g.ID == 0:
+			s.Provisional++
+		case g.State != GapClosed:
+			s.NoneSince = slices.MaxFunc([]time.Time{s.NoneSince, g.Missing[len(g.Missing)-1].To}, time.Time.Compare)
+			if g.IsNews(now) {
+				s.Recent++
+			}
+		}
+	}
+	return s
+}
+
+// clause is the end of the headline.
+func (s *GapSummary) clause() string {
+	switch {
+	case s.Recent > 0:
+		return fmt.Sprintf("but the last day has %s", text.Count(s.Recent, "gap"))
+	case s.SilentGroups > 0:
+		return fmt.Sprintf("but %s silent", text.CountIs(s.SilentGroups, "group"))
+	case s.Provisional > 0:
+		return "a possible gap is being checked"
+	}
+	layout := "Jan 2"
+	if s.NoneSince.Format(time.DateOnly) == s.At.Format(time.DateOnly) {
+		layout = "15:04 UTC"
+	} else if s.At.Sub(s.NoneSince) < 6*24*time.Hour {
+		layout = "Monday 15:04 UTC"
+	}
+	return "no gaps since " + s.NoneSince.Format(layout)
+}
+
+// Filtered returns how many of the dropped samples the configuration keeps from the destination.
+func (s DestinationSamples) Filtered() (samples uint64) {
+	for reason, n := range s.Dropped {
+		if IsFiltered(reason) {
+			samples += n
+		}
+	}
+	return samples
+}
+
+// Unfiltered returns the other dropped samples, by reason.
+func (s DestinationSamples) Unfiltered() map[string]uint64 {
+	others := map[string]uint64{}
+	for reason, n := range s.Dropped {
+		if !IsFiltered(reason) {
+			others[reason] = n
+		}
+	}
+	return others
+}

@@ -1,0 +1,148 @@
+package problems
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// subjectWithGaps is the subject of the problem that stands for the gaps of many groups.
+const subjectWithGaps = "groups with gaps"
+
+const gapAdvice = "The Prometheus servers may still have that period in their own databases. `highlander gap list` shows all gaps. " +
+	"This problem ends after a day, or with: "
+
+// problemGaps returns the gaps that are a problem, by the subject that subjectOf gives them. An empty one leaves a gap out.
+func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
+	found := map[string][]api.Gap{}
+	for i := range l.Gaps.Gaps {
+		g := &l.Gaps.Gaps[i]
+		if subject := subjectOf(g); subject != "" && g.IsProblem(l.Now) && g.Cause != fsm.CauseRepair {
+			found[subject] = append(found[subject], *g)
+		}
+	}
+	return found
+}
+
+// describeGaps returns the problem about some gaps. who has them, with its verb.
+func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags string) api.Problem {
+	last := &gaps[len(gaps)-1]
+	p := api.Problem{
+		Subject: subject, Since: gaps[0].FoundAt, Text: fmt.Sprintf("%s a gap: %s", who, last.CauseText()),
+		Detail: fmt.Sprintf("Missing: %s, %s.", last.MissingText(l.Now), last.PeriodText()),
+		Action: gapAdvice + "`highlander gap acknowledge" + flags + "`",
+	}
+	if len(gaps) > 1 {
+		p.Text = fmt.Sprintf("%s %s", who, text.Count(len(gaps), "gap"))
+		p.Detail = fmt.Sprintf("The last one: %s. %s", last.CauseText(), p.Detail)
+	}
+	return p
+}
+
+func findGroupGap(l *Observation, report func(api.Problem)) {
+	found := l.problemGaps(func(g *api.Gap) string {
+		switch {
+		case g.Destination != "":
+			return ""
+		case g.Group == "":
+			return subjectWithGaps
+		}
+		return g.GroupText()
+	})
+	subjects := slices.Sorted(maps.Keys(found))
+	if len(subjects) > groupsApartMax || found[subjectWithGaps] != nil {
+		all := slices.Concat(slices.Collect(maps.Values(found))...)
+		slices.SortFunc(all, func(a, b api.Gap) int { return int(a.ID) - int(b.ID) })
+		report(l.describeGaps(subjectWithGaps, "Several groups have", all, ""))
+		return
+	}
+	for _, subject := range subjects {
+		g := &found[subject][0]
+		flags := " --group=" + text.ShellWord(g.Group)
+		if g.Tenant != "" {
+			flags = " --tenant=" + text.ShellWord(g.Tenant) + flags
+		}
+		who := text.Capitalize(GroupText(fsm.GroupID{Tenant: g.Tenant, Name: g.Group})) + " has"
+		report(l.describeGaps(subject, who, found[subject], flags))
+	}
+}
+
+// findDestinationGap leaves out the samples that are held for a replay, which have a problem of their own.
+func findDestinationGap(l *Observation, report func(api.Problem)) {
+	found := l.problemGaps(func(g *api.Gap) string {
+		if d := l.Registered[g.Destination]; g.Cause == fsm.DroppedTooOld && len(d.Holds) > 0 {
+			return ""
+		}
+		return g.Destination
+	})
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		report(l.describeGaps(name, name+" has", found[name], " --destination="+text.ShellWord(name)))
+	}
+}
+
+// silentGroups returns the problems of the groups that have stopped sending. found has those that the arrivals of their
+// requests show. Where the list of gaps knows of a silence, it decides: unlike the arrivals, it outlasts the leader.
+func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
+	if l.Gaps.Since.IsZero() {
+		return found
+	}
+	lasting := map[fsm.GroupID]*api.Gap{}
+	for i := range l.Gaps.Gaps {
+		if g := &l.Gaps.Gaps[i]; g.Lasts() {
+			lasting[fsm.GroupID{Tenant: g.Tenant, Name: g.Group}] = g
+		}
+	}
+	bySubject := map[string]api.Problem{}
+	for _, p := range found {
+		bySubject[p.Subject] = p
+	}
+	for i := range l.Groups {
+		group := &l.Groups[i]
+		p, isFound := bySubject[SubjectOf(group.ID(), "")]
+		switch gap := lasting[group.ID()]; {
+		case gap == nil && isFound && hasKeptSending(group):
+			silent = append(silent, p)
+		case gap != nil && gap.IsNews(l.Now) && isFound:
+			silent = append(silent, p)
+		case gap != nil && gap.IsNews(l.Now) && sourcesHeard(group, l.Now) == 0:
+			silent = append(silent, describeSilence(group, gap))
+		}
+	}
+	return silent
+}
+
+// hasKeptSending says whether a group is more than a job that has pushed once: it has a standby, or has sent for a while.
+func hasKeptSending(g *api.GroupStatus) bool {
+	return g.Standby.Requests > 0 || slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool {
+		return s.LastRequestAt.Sub(s.FirstRequestAt) >= api.SilentAfter
+	})
+}
+
+func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
+	var names []string
+	for i := range group.Sources {
+		names = append(names, group.Sources[i].Name)
+	}
+	p := api.Problem{
+		Subject: SubjectOf(group.ID(), ""), Since: gap.From,
+		Text:   text.Capitalize(GroupText(group.ID())) + " has stopped sending",
+		Action: "Start its senders, or fix their connection to highlander. If the group is gone for good: `highlander gap acknowledge`",
+	}
+	if len(names) > 0 {
+		p.Text += ": " + silentText(names)
+		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
+			text.Names(names), forgetCommands(group))
+	}
+	return p
+}
+
+// isLossSettled says whether the entry of a repair's loss in the list of gaps is acknowledged or closed.
+func (l *Observation) isLossSettled() bool {
+	return slices.ContainsFunc(l.Gaps.Gaps, func(g api.Gap) bool {
+		return g.Cause == fsm.CauseRepair && g.FoundAt.UnixMilli() == l.Loss.Repaired.UnixMilli() && g.State != api.GapOpen
+	})
+}

@@ -1,0 +1,43 @@
+package status
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// ServeGaps responds with the list of gaps, as this node's state has it.
+func (r *Reporter) ServeGaps(w http.ResponseWriter, _ *http.Request) {
+	if r.deps.State.FeatureLevel() < fsm.Level5 && r.deps.Node.Ready() != nil { // it may not have read its log yet
+		api.Respond(w, http.StatusServiceUnavailable, map[string]string{"error": api.ErrNoLeader.Error()})
+		return
+	}
+	api.Respond(w, http.StatusOK, api.NewGapList(r.deps.State.Gaps()))
+}
+
+func (r *Reporter) summarizeGaps() *api.GapSummary {
+	records, since := r.deps.State.Gaps()
+	return api.SummarizeGaps(records, since, r.deps.Now())
+}
+
+func (m scrape) sendGaps(list api.GapList, now time.Time) {
+	type class struct{ tenant, group, destination, cause string }
+	states := map[string]int{api.GapOpen: 0, api.GapClosed: 0, api.GapAcknowledged: 0}
+	problems := map[class]int{}
+	for i := range list.Gaps {
+		g := &list.Gaps[i]
+		states[g.State]++
+		if g.IsProblem(now) {
+			problems[class{g.Tenant, g.Group, g.Destination, g.Cause}]++
+		}
+	}
+	for state, n := range states {
+		m.withLabel("state", state).gauge("gaps", "Gaps that highlander gap list shows, by state.", float64(n))
+	}
+	for c, n := range problems {
+		m.withLabel("tenant", c.tenant).withLabel("group", c.group).withLabel("destination", c.destination).withLabel("cause", c.cause).
+			gauge("gap_problems", "Open gaps of the last day for which highlander was away, rejected writes or dropped samples.", float64(n))
+	}
+}

@@ -1,0 +1,115 @@
+package web
+
+import (
+	"fmt"
+	"html/template"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+const (
+	gapDays = 7
+	gapSpan = gapDays * 24 * time.Hour
+	// gapWidthMin keeps a gap of a minute visible in a week.
+	gapWidthMin = 3
+	pageGaps    = 8
+)
+
+// gapsView is the part of the page about gaps.
+type gapsView struct {
+	Days  []gapDay
+	Rows  []gapRow
+	Last  []api.Gap // the newest first
+	Older int       // gaps that Last leaves out
+}
+
+// gapDay is a label of the time axis.
+type gapDay struct {
+	Name    string
+	Percent float64
+}
+
+// gapRow is the week of one group or destination.
+type gapRow struct {
+	Kind, Name string
+	Note       string
+	Level      string // of the note
+	Timeline   template.HTML
+}
+
+// setGaps draws the week of each destination, and of each group that the page shows. Below feature level 5 there is none.
+func (d *pageData) setGaps(list api.GapList) {
+	if list.Since.IsZero() {
+		return
+	}
+	view := &gapsView{}
+	for _, midnight := range midnightsOfWeek(d.Now) {
+		if noon := midnight.Add(12 * time.Hour); noon.Before(d.Now) && d.Now.Sub(noon) < gapSpan {
+			view.Days = append(view.Days, gapDay{noon.Format("Mon"), 100 * plotX(noon, d.Now, gapSpan) / plotWidth})
+		}
+	}
+	week := slices.DeleteFunc(slices.Clone(list.Gaps), func(g api.Gap) bool { return !g.Lasts() && d.Now.Sub(g.To) > gapSpan })
+	for _, row := range d.Rows {
+		own := func(g *api.Gap) bool { return g.Destination == "" && g.Tenant == row.Tenant && g.Group == row.Name }
+		name := (&api.Gap{Tenant: row.Tenant, Group: row.Name}).GroupText()
+		view.Rows = append(view.Rows, newGapRow("group", name, week, own, list.Since, d.Now))
+	}
+	for i := range d.Destinations {
+		name := d.Destinations[i].Name
+		own := func(g *api.Gap) bool { return g.Destination == name || g.Destination == "" && g.Group == "" }
+		view.Rows = append(view.Rows, newGapRow("destination", name, week, own, list.Since, d.Now))
+	}
+	slices.Reverse(week)
+	view.Last = week[:min(len(week), pageGaps)]
+	view.Older = len(list.Gaps) - len(view.Last)
+	d.GapsView = view
+}
+
+func midnightsOfWeek(now time.Time) (midnights []time.Time) {
+	for days := gapDays; days >= 0; days-- {
+		midnights = append(midnights, now.UTC().Truncate(24*time.Hour).AddDate(0, 0, -days))
+	}
+	return midnights
+}
+
+func newGapRow(kind, name string, week []api.Gap, isOwn func(*api.Gap) bool, since, now time.Time) gapRow {
+	row := gapRow{Kind: kind, Name: name, Note: "no gaps", Level: levelUnknown}
+	x := func(at time.Time) float64 { return plotX(at, now, gapSpan) }
+	var out strings.Builder
+	fmt.Fprintf(&out, `<svg class="week" viewBox="0 0 %d 14" preserveAspectRatio="none" role="img" aria-label="gaps of the week">`, plotWidth)
+	recorded := min(x(since), plotWidth-2*gapWidthMin)
+	fmt.Fprintf(&out, `<rect class="recorded" x="%.1f" width="%.1f" height="14"><title>recorded since %s UTC</title></rect>`,
+		recorded, plotWidth-recorded, since.Format(time.DateTime))
+	for _, midnight := range midnightsOfWeek(now)[1:] {
+		fmt.Fprintf(&out, `<line x1="%.1f" x2="%[1].1f" y2="14"/>`, x(midnight))
+	}
+	missing := 0
+	for _, state := range []string{api.GapClosed, api.GapAcknowledged, api.GapOpen} { // the open ones lie on top
+		for i := range week {
+			g := &week[i]
+			if g.State != state || !isOwn(g) {
+				continue
+			}
+			end := float64(plotWidth)
+			if !g.Lasts() {
+				end = x(g.To)
+			}
+			width := max(end-x(g.From), gapWidthMin)
+			fmt.Fprintf(&out, `<rect class="%s" x="%.1f" width="%.1f" height="14"><title>%s: %s, %[1]s</title></rect>`,
+				state, max(end-width, 0), width, g.PeriodText(), template.HTMLEscapeString(g.CauseText()))
+			if state != api.GapClosed {
+				missing++
+				row.Note = text.Count(missing, "gap")
+			}
+			if g.IsNews(now) {
+				row.Level = api.Warning
+			}
+		}
+	}
+	row.Timeline = template.HTML(out.String() + "</svg>")
+	return row
+}

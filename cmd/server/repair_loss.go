@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/loop"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// listRepairLoss keeps the list of gaps in line with the note that a repair has left in the data directory. A repair
+// below feature level 5 could not list its loss itself, and `wal acknowledge` only removes the note.
+func (s *Server) listRepairLoss(ctx context.Context) error {
+	for range loop.Ticks(ctx, upkeepInterval) {
+		loss, err := datadir.ReadLoss(s.Config().Storage.Path)
+		if err != nil || s.state.FeatureLevel() < fsm.Level5 {
+			continue // the status has logged a note that cannot be read
+		}
+		listed, _ := s.state.Gaps()
+		op := lossCommand(loss, s.dir.Identity().Name, listed)
+		if op == nil && loss.Entries == 0 {
+			return nil // only the repair of a stopped node writes a note
+		}
+		if op == nil {
+			continue
+		}
+		op.Time = s.options.Now().UnixMilli()
+		if err := s.proposer().commit(ctx, op); err != nil && ctx.Err() == nil {
+			s.logger.Debug("cannot write the loss of a repair into the list of gaps; the leader tries again", "err", err)
+		}
+	}
+	return nil
+}
+
+// lossCommand returns the next command that is due for the loss of a node, or nil.
+func lossCommand(loss datadir.Loss, node string, listed []fsm.GapRecord) *fsm.GapOp {
+	if loss.Entries > 0 {
+		gap := loss.Gap(node)
+		isListed := slices.ContainsFunc(listed, func(g fsm.GapRecord) bool {
+			return g.Group == nil && g.Destination == "" && (g.Found == gap.Found || g.From <= gap.From && g.To >= gap.To)
+		})
+		if isListed {
+			return nil
+		}
+		return &fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{gap}}
+	}
+	for i := range listed {
+		if g := &listed[i]; g.Cause == fsm.CauseRepair && g.Source == node && !g.Acknowledged && !g.IsClosed() {
+			return &fsm.GapOp{Op: fsm.OpAcknowledge, Gaps: []fsm.GapRecord{{ID: g.ID}}}
+		}
+	}
+	return nil
+}
