@@ -27,6 +27,7 @@ type outcome struct {
 	counters       fsm.Destination
 	countersAtEnd  fsm.Destination
 	groupCounters  []fsm.Group
+	gaps           []fsm.GapRecord
 
 	views    map[*group]*view
 	failures []failure
@@ -132,6 +133,7 @@ func (o *outcome) check() []failure {
 		v.checkLive()
 		v.checkUnlike()
 		v.checkStandbysAreCounted()
+		o.checkGaps(g)
 	}
 	return o.failures
 }

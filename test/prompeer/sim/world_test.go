@@ -333,5 +333,6 @@ func (w *world) run() *outcome {
 	time.Sleep(time.Minute) // until the storage has responded to all
 	o.counters, _ = c.state.Load().Destination(destination)
 	o.groupCounters, o.stored, o.direct = c.state.Load().Groups(), w.storage.query(), w.direct.query()
+	o.gaps, _ = c.state.Load().Gaps()
 	return o
 }
