@@ -75,6 +75,9 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 	}
 	moved := d.clone() // a copy, so that a command with an error changes nothing
 	dropped := c.Dropped
+	if s.featureLevel >= Level5 {
+		dropped, c = c.foldOutdated()
+	}
 	if s.featureLevel >= Level2 {
 		dropped = foldAgeLimit(dropped)
 	}

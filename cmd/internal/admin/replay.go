@@ -58,7 +58,7 @@ func (h *adminHandler) changeReplay(ctx context.Context, a api.ReplayChange) (ap
 	case api.ReplayOpGiveUp:
 		err := h.deps.Commit(ctx, &fsm.ReplayOp{Op: fsm.OpGiveUp, Destination: a.Name, Time: h.deps.Now().UnixMilli()})
 		if err == nil && h.deps.State.FeatureLevel() >= fsm.Level5 {
-			givenUp := []fsm.GapRecord{{Destination: a.Name, Cause: fsm.DroppedTooOld}}
+			givenUp := []fsm.GapRecord{{Destination: a.Name, Cause: fsm.DroppedTooOld}, {Destination: a.Name, Cause: egress.DroppedOutOfOrder}}
 			err = h.deps.Commit(ctx, &fsm.GapOp{Op: fsm.OpAcknowledge, Gaps: givenUp, Time: h.deps.Now().UnixMilli()})
 		}
 		return api.ReplayEffect{Samples: d.Held().Samples}, err

@@ -39,6 +39,7 @@ type Committer struct {
 	planned     chan []*Step
 	uncommitted *semaphore.Weighted
 	letterRate  *rate.Limiter
+	gaps        *gapFinder
 
 	waiting []*Step
 	// These are for the steps that have ended, and are not committed yet.
@@ -56,7 +57,7 @@ func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer
 	return &Committer{
 		raft: r, lane: lane, lanes: lanes, from: at, to: at, deferred: map[string]fsm.Backlog{},
 		planned: make(chan []*Step, stretchesMax), uncommitted: semaphore.NewWeighted(UncommittedMax),
-		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst),
+		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst), gaps: newGapFinder(r, lane),
 	}
 }
 
@@ -110,7 +111,7 @@ func (c *Committer) Run(ctx context.Context) error {
 		case <-record.C:
 			c.recordWindows(ctx)
 		case <-due:
-			err = c.commit(ctx)
+			err = c.commitUnlessInDoubt(ctx)
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
@@ -179,7 +180,11 @@ func (c *Committer) addStep(ctx context.Context, st *Step) error {
 	if err := c.addAccounts(st); err != nil {
 		return errors.Join(err, c.commit(ctx))
 	}
-	c.weight += st.Weight
+	if isRefusedAsOutOfOrder(st) { // the cursor may wait behind many such steps
+		c.uncommitted.Release(st.Weight)
+	} else {
+		c.weight += st.Weight
+	}
 	switch {
 	case c.weight >= CommitBytes:
 		c.due = time.After(0)
@@ -223,13 +228,29 @@ func (c *Committer) addAccounts(st *Step) error {
 				"index", a.Index, "samples", a.Tally.Dropped[payload.DroppedUnsendable], "err", a.Damage)
 		}
 		c.tally.Add(a.Tally)
+		c.gaps.note(a)
 		c.passed, c.letters = c.passed.Plus(a.Backlog), append(c.letters, a.Letters...)
 	}
 	c.to = st.To
 	return nil
 }
 
-// commit commits the dead letters, and then a cursor command. That names the position from which it moves the cursor, so
+// commitUnlessInDoubt lets the cursor wait a moment before it passes samples that the log may have to hold.
+func (c *Committer) commitUnlessInDoubt(ctx context.Context) error {
+	patience := doubtMax
+	if c.weight >= UncommittedMax/2 {
+		patience = 0
+	} else if len(c.waiting) == 0 {
+		patience = doubtTime
+	}
+	if c.gaps.isInDoubt(patience) {
+		c.due = time.After(CommitEvery)
+		return nil
+	}
+	return c.commit(ctx)
+}
+
+// commit commits the dead letters and the gaps, and then a cursor command. That names the position from which it moves the cursor, so
 // the FSM applies at most one of several proposals.
 func (c *Committer) commit(ctx context.Context) error {
 	if c.to == c.from {
@@ -237,6 +258,9 @@ func (c *Committer) commit(ctx context.Context) error {
 	}
 	stored, err := c.storeLetters(ctx)
 	if err != nil {
+		return err
+	}
+	if err := c.gaps.commit(ctx, &c.tally); err != nil {
 		return err
 	}
 	err = c.raft.moveCursor(ctx, c.lane, &fsm.CursorMove{

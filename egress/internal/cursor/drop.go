@@ -74,6 +74,7 @@ type move struct {
 	from, to uint64
 	passed   fsm.Backlog
 	reason   string
+	periods  droppedPeriods
 }
 
 // count reads the log behind an index once, and returns what each lane passes.
@@ -84,7 +85,7 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		if lane.Purpose == backlog.Late { // it waits for the common cursor, which this drop moves too
 			end = d.To
 		}
-		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason}
+		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason, periods: droppedPeriods{}}
 	}
 	debts, lastBatch := backlog.NewDebts(d.destination()), after
 	for b, err := range d.Log.Read(ctx, backlog.Lane{}, after, d.To) {
@@ -100,6 +101,7 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		for _, lane := range debts.LanesOwing(b) {
 			if m := moves[lane]; m != nil { // nil: the destination has just been forgotten
 				m.passed = m.passed.Plus(b.Backlog())
+				m.periods.add(b)
 			}
 		}
 	}
@@ -127,6 +129,11 @@ func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) err
 }
 
 func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
+	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // the others carry nothing that would be missing anew
+		if err := r.commitGaps(ctx, fsm.OpAdd, m.periods.gaps(lane.Destination, m.reason)); err != nil {
+			return err
+		}
+	}
 	var tally payload.Tally
 	tally.Drop(m.reason, m.passed.Samples)
 	return r.moveCursor(ctx, lane, &fsm.CursorMove{

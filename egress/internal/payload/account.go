@@ -62,13 +62,18 @@ type Account struct {
 	Backlog     fsm.Backlog
 	MayBeRepeat bool // an earlier leader may have delivered it
 
+	Period      fsm.Period // of its samples; zero without any
+	Proposed    int64      // when its first batch came into the log
+	firstNewest int64      // time of the newest sample of that batch
+
 	// LeftTo is the isolated lane that has to deliver it, whatever was delivered of it. Package cursor sets it.
 	LeftTo backlog.Lane
 
-	mu      sync.Mutex // guards the fields below while requests with its samples are under way
-	Tally   Tally
-	Letters []Letter // its other samples, which become dead letters
-	Damage  error    // why samples were dropped as unsendable
+	mu        sync.Mutex // guards the fields below while requests with its samples are under way
+	Tally     Tally
+	Letters   []Letter // its other samples, which become dead letters
+	Damage    error    // why samples were dropped as unsendable
+	cutBefore int64    // its samples before this time were dropped
 }
 
 // Letter has refused samples of one job before they are stored.
@@ -81,7 +86,12 @@ type Letter struct {
 
 // NewAccount returns the account of a batch.
 func NewAccount(b *backlog.Batch) *Account {
-	return &Account{Group: b.Group, Source: b.Source, Index: b.Index, Backlog: b.Backlog()}
+	a := &Account{Group: b.Group, Source: b.Source, Index: b.Index, Backlog: b.Backlog(), Proposed: b.Time}
+	if b.Counts.Samples() > 0 {
+		a.Period = PeriodOf(b)
+		a.firstNewest = a.Period.To
+	}
+	return a
 }
 
 // IsLeft says whether the account is left to an isolated lane.

@@ -156,6 +156,7 @@ func (r *Request) reduce(needs func(*wire.Counts) bool, sel wire.Selection, reas
 		for c := range r.With(p).Decode() {
 			less := c.take(sel)
 			p.Account.count(0, p.Counts.Samples()-less.Counts.Samples(), reason)
+			p.Account.noteCut(sel.From)
 			if less.Counts.Samples() > 0 {
 				left = append(left, less)
 			}

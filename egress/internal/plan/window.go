@@ -70,7 +70,7 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 		g.account, g.regrouped = a, &wire.Regrouper{}
 		w.groups, next.accounts = append(w.groups, g), append(next.accounts, a)
 	} else {
-		g.account.Index, g.account.Source, g.account.Backlog = a.Index, a.Source, g.account.Backlog.Plus(a.Backlog)
+		g.account.Join(a)
 	}
 	g.account.Tally.Add(dropped)
 	series, memory := g.regrouped.Series(), g.regrouped.Memory()

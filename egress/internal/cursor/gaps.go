@@ -1,0 +1,255 @@
+package cursor
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	outOfOrder = string(client.OutOfOrder)
+	// backlogAge is how long a batch must have waited to be outdated. A younger one that is out of order has the series
+	// of another sender.
+	backlogAge = 10 * time.Second
+	// doubtTime is how long a lane must have had nothing to send until samples that were out of order are no repeats.
+	// Repeats end with the newest sample of each series, which a storage accepts again.
+	doubtTime = 3 * time.Second
+	// doubtMax is the same for a lane that has other requests.
+	doubtMax = 30 * time.Second
+	// groupsApartMax is how many groups get a gap each from one drop.
+	groupsApartMax = 256
+)
+
+// loss is a run of a group's batches that the destination has not got, with none between them that it has.
+type loss struct {
+	fsm.Period
+	cause    string
+	isGap    bool // it is more than single series, and no repeat
+	isListed bool // the list has its whole period
+	// unsettled counts its samples that were out of order, and that no command has yet.
+	unsettled uint64
+	grew      time.Time
+}
+
+// gapFinder follows the outcomes of a lane's batches, in the order of the log, and finds the periods that the destination
+// lacks as a whole.
+type gapFinder struct {
+	raft      Raft
+	lane      backlog.Lane
+	delivered map[fsm.GroupID]int64 // the newest sample time
+	losses    map[fsm.GroupID]*loss
+	ended     []fsm.GapRecord // gaps that the list does not have yet
+	outdated  uint64          // the unsettled samples of these
+	replayed  []fsm.GapRecord // periods that a replay has delivered
+	goesOn    map[fsm.GroupID]int
+}
+
+func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
+	return &gapFinder{
+		raft: r, lane: lane, delivered: map[fsm.GroupID]int64{}, losses: map[fsm.GroupID]*loss{}, goesOn: map[fsm.GroupID]int{},
+	}
+}
+
+func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRecord {
+	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
+}
+
+// note takes the next account of the lane.
+func (f *gapFinder) note(a *payload.Account) {
+	if a.Backlog.Samples == 0 || f.raft.State.FeatureLevel() < fsm.Level5 {
+		return
+	}
+	lost, cause := a.Lost()
+	switch {
+	case f.lane.Purpose == backlog.Replay:
+		f.noteReplayed(a, cause == "" && a.Tally.Delivered > 0)
+		return
+	case f.lane.IsBehindLive() && f.lane.Purpose != backlog.Overtaken:
+		f.noteLate(a.Group, lost, cause)
+		return
+	}
+	l := f.losses[a.Group]
+	mayBeRepeat := cause == outOfOrder && (l == nil || !l.isGap) && a.Tally.Delivered > 0
+	isLive := cause == outOfOrder && l == nil && f.raft.Now().UnixMilli()-a.Proposed < backlogAge.Milliseconds()
+	if cause != "" && !mayBeRepeat && !isLive {
+		f.noteLost(a, lost, cause)
+	}
+	if a.Tally.Delivered > 0 && (cause == "" || mayBeRepeat || lost.To < a.Period.To) {
+		f.delivered[a.Group] = max(f.delivered[a.Group], a.Period.To)
+		if l = f.losses[a.Group]; l != nil && a.Period.To >= l.From {
+			f.end(a.Group)
+		}
+	}
+}
+
+func (f *gapFinder) noteLost(a *payload.Account, p fsm.Period, cause string) {
+	newest := f.delivered[a.Group]
+	if p.To <= newest { // the group has other samples of that time
+		return
+	}
+	p.From = max(p.From, newest)
+	if l := f.losses[a.Group]; l != nil && l.cause != cause {
+		f.end(a.Group)
+	}
+	l := f.losses[a.Group]
+	if l == nil {
+		l = &loss{Period: p, cause: cause}
+		f.losses[a.Group] = l
+	}
+	l.Period = fsm.Period{From: min(l.From, p.From), To: max(l.To, p.To)}
+	l.isListed = false
+	l.grew = time.Now()
+	if cause == outOfOrder {
+		l.unsettled += a.Tally.Dropped[outOfOrder]
+	}
+	watch, _ := f.raft.State.GapWatch(a.Group)
+	if l.To-l.From > fsm.GapThreshold(watch.Interval) && (cause != outOfOrder || !a.MayBeRepeat) {
+		l.isGap = true
+	}
+}
+
+// end ends the loss of a group.
+func (f *gapFinder) end(id fsm.GroupID) {
+	f.take(id, f.losses[id])
+	delete(f.losses, id)
+}
+
+// take hands what is new of a gap to the next command.
+func (f *gapFinder) take(id fsm.GroupID, l *loss) {
+	if l.isGap && !l.isListed {
+		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
+		f.outdated += l.unsettled
+		l.From = l.To // what an operator has acknowledged meanwhile is not listed again
+		l.isListed = true
+	}
+	l.unsettled = 0
+}
+
+// noteLate passes a gap on to the destination, if late batches have closed it for the group and are refused here.
+func (f *gapFinder) noteLate(id fsm.GroupID, lost fsm.Period, cause string) {
+	if cause == "" {
+		return
+	}
+	for _, g := range f.raft.State.GapsOf(id) {
+		if g.Taken > 0 && g.From <= lost.From && lost.To <= g.To {
+			f.ended = append(f.ended, f.record(id, lost, cause))
+		}
+	}
+}
+
+func (f *gapFinder) noteReplayed(a *payload.Account, isDelivered bool) {
+	i, goesOn := f.goesOn[a.Group]
+	switch {
+	case !isDelivered:
+		delete(f.goesOn, a.Group)
+	case goesOn:
+		p := &f.replayed[i].Period
+		*p = fsm.Period{From: min(p.From, a.Period.From), To: max(p.To, a.Period.To)}
+	default:
+		f.goesOn[a.Group] = len(f.replayed)
+		stored := f.record(a.Group, a.Period, "")
+		stored.ClosedBy = fsm.ClosedByReplay
+		f.replayed = append(f.replayed, stored)
+	}
+}
+
+// isInDoubt says whether the cursor should wait, because samples that were out of order may yet turn out to be an
+// outdated backlog, which the log must hold. They are one if the group has had no outcome for the given time.
+func (f *gapFinder) isInDoubt(patience time.Duration) (is bool) {
+	for _, l := range f.losses {
+		switch {
+		case l.isGap || l.unsettled == 0:
+		case time.Since(l.grew) >= patience:
+			l.isGap = true
+		default:
+			is = true
+		}
+	}
+	return is
+}
+
+// isRefusedAsOutOfOrder says whether the destination has nothing new from a step, so that it cannot be repeated either.
+func isRefusedAsOutOfOrder(st *Step) bool {
+	return len(st.Accounts) > 0 && !slices.ContainsFunc(st.Accounts, func(a *payload.Account) bool {
+		return a.IsLeft() || a.Tally.Delivered > 0 || a.Tally.Dropped[outOfOrder] == 0
+	})
+}
+
+// commit writes what has changed into the list of gaps. It marks the samples of an outdated backlog in the tally of the
+// cursor command that follows, so that the log holds them.
+func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
+	for id, l := range f.losses {
+		f.take(id, l)
+	}
+	if f.outdated > 0 {
+		tally.Drop(fsm.DroppedOutdated, f.outdated)
+		if tally.Dropped[outOfOrder] -= f.outdated; tally.Dropped[outOfOrder] == 0 {
+			delete(tally.Dropped, outOfOrder)
+		}
+	}
+	ended, replayed := f.ended, f.replayed
+	f.ended, f.replayed, f.outdated = nil, nil, 0
+	clear(f.goesOn)
+	if len(replayed) > 0 && f.hasOpenGap() {
+		return f.raft.commitGaps(ctx, fsm.OpClose, replayed)
+	}
+	return f.raft.commitGaps(ctx, fsm.OpAdd, ended)
+}
+
+func (f *gapFinder) hasOpenGap() bool {
+	gaps, _ := f.raft.State.Gaps()
+	return slices.ContainsFunc(gaps, func(g fsm.GapRecord) bool { return g.Destination == f.lane.Destination && !g.IsClosed() })
+}
+
+// commitGaps comes before the cursor command, so that no loss goes unlisted if the leader dies between them.
+func (r Raft) commitGaps(ctx context.Context, op string, gaps []fsm.GapRecord) error {
+	if len(gaps) == 0 || r.State.FeatureLevel() < fsm.Level5 {
+		return nil
+	}
+	now := r.Now().UnixMilli()
+	for i := range gaps {
+		gaps[i].Found = now
+	}
+	for some := range slices.Chunk(gaps, fsm.GapsPerCommand) {
+		if err := r.Commit(ctx, &fsm.GapOp{Op: op, Gaps: some, Time: now}); err != nil {
+			return fmt.Errorf("write the gaps of %q: %w", gaps[0].Destination, err)
+		}
+	}
+	return nil
+}
+
+// droppedPeriods has the sample times of the batches that a drop passes, by group.
+type droppedPeriods map[fsm.GroupID]fsm.Period
+
+func (d droppedPeriods) add(b *backlog.Batch) {
+	if b.Counts.Samples() == 0 {
+		return
+	}
+	p := payload.PeriodOf(b)
+	if known, isKnown := d[b.Group]; isKnown {
+		p = fsm.Period{From: min(p.From, known.From), To: max(p.To, known.To)}
+	}
+	d[b.Group] = p
+}
+
+// gaps returns a gap for each group, or one for all if they are very many.
+func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
+	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
+		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})
+	}
+	if len(gaps) <= groupsApartMax {
+		return gaps
+	}
+	all := fsm.GapRecord{Destination: destination, Period: gaps[0].Period, Cause: cause}
+	for _, p := range d {
+		all.Period = fsm.Period{From: min(p.From, all.From), To: max(p.To, all.To)}
+	}
+	return []fsm.GapRecord{all}
+}
