@@ -19,7 +19,7 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
         expr: |
-          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_unconfigured|feature_level_held"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_unconfigured|feature_level_held|group_gap|destination_gap"}) > 0
           or (
             max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
             and on (cluster, namespace, job) (
@@ -29,6 +29,16 @@ groups:
           )
         for: 10m
         annotations: *problem
+      - alert: HighlanderGap
+        # In place of the kinds group_gap and destination_gap: a gap is final when it is listed, and this names what lacks it.
+        expr: max by (cluster, namespace, job, tenant, group, destination, cause) (highlander_gap_problems) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'a period is missing of {{ or $labels.group "several groups" }} at {{ or $labels.destination "all destinations" }}: {{ $labels.cause }}'
+          description: >-
+            `highlander gap list` shows the period. The Prometheus servers may still have it in their own databases. The alert ends
+            after a day, or with `highlander gap acknowledge`.
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#group-gap
 
       # What highlander cannot say itself.
       - alert: HighlanderDown
@@ -38,8 +48,8 @@ groups:
         annotations:
           summary: "no node of {{ $labels.job }} responds"
           description: >-
-            Nobody takes writes. The sources keep their samples for about two hours. Start the nodes; if they run, fix the way to
-            them.
+            Nobody takes writes. The sources keep their samples for about two hours, unless they are restarted or their
+            remote_write is changed. Start the nodes; if they run, fix the way to them.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderAbsent
         # Pods that are gone have no `up`. A cluster is remembered for a day; without any, the alert has no labels to keep. The
@@ -66,8 +76,8 @@ groups:
         annotations:
           summary: "many writes get a 503"
           description: >-
-            Nothing is lost yet: the sources keep their samples for about two hours. `highlander status` begins with the reason;
-            so do the responses in the sources' logs.
+            Nothing is lost yet: the sources keep their samples for about two hours, unless they are restarted or their
+            remote_write is changed. `highlander status` begins with the reason; so do the responses in the sources' logs.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#writes-rejected
       - alert: HighlanderSamplesRejected
         # The first rejection for a reason makes a series that begins above 0, which is no increase of it. It is new where the

@@ -242,3 +242,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
+
+  - name: "a gap is one alert, until it is acknowledged"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
+      - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="group_gap",severity="warning"}', values: '1x30 0x30'}
+      - {series: 'highlander_gap_problems{job="highlander",instance="n1",group="prod",cause="away"}', values: '1x30 stale'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HighlanderGap"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: []

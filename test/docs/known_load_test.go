@@ -11,6 +11,7 @@ var knownLoad = []struct{ series, ours, neighbour string }{
 	{`highlander_problem{kind="source_silent",severity="warning"}`, "2", "0"},
 	{`highlander_problem{kind="node_down",severity="warning"}`, "0", "0"},
 	{`highlander_problem{kind="destination_unconfigured",severity="warning"}`, "1", "1"},
+	{`highlander_gap_problems{tenant="a",group="g",cause="away"}`, "2", ""},
 
 	{`highlander_group_samples_accepted_total{tenant="a",group="g"}`, "0+12000", "0+900000"},
 	{`highlander_group_samples_in_total{tenant="a",group="g"}`, "0+24000", "0+900000"},
@@ -117,6 +118,7 @@ var alertValues = map[string]struct {
 	"HighlanderProblem": {whileRunning, result{
 		`kind="source_silent",severity="warning"`: 2, `kind="destination_unconfigured",severity="warning"`: 1,
 	}},
+	"HighlanderGap":            {whileRunning, result{`tenant="a",group="g",cause="away"`: 2}},
 	"HighlanderDown":           {whileDown, result{``: 0}},
 	"HighlanderAbsent":         {whileAbsent, result{``: 1}},
 	"HighlanderWritesRejected": {whileRunning, result{``: 2}},
