@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -75,8 +76,10 @@ func printGaps(out *printer, gaps []api.Gap) {
 		return timeText(t)
 	}
 	t := newTable("ID", "GROUP", "DESTINATION", "FROM (UTC)", "TO (UTC)", "MISSING", "STATE", "CAUSE", "+FOUND", "+CLOSED BY", "+LATE SAMPLES")
+	var causes []string
 	for i := range gaps {
 		g := &gaps[i]
+		causes = append(causes, printable(g.Cause+": "+g.CauseText()))
 		id, missing := "", g.MissingText(out.now())
 		if g.ID != 0 {
 			id = fmt.Sprint(g.ID)
@@ -85,9 +88,11 @@ func printGaps(out *printer, gaps []api.Gap) {
 			missing = ""
 		}
 		t.addRow(id, cmp.Or(g.GroupText(), "(several)"), cmp.Or(g.Destination, "(all)"), timeOr(g.From, "unknown"), timeOr(g.To, "now"),
-			missing, g.State, g.CauseText(), out.agoText(g.FoundAt), g.ClosedBy, text.Number(g.LateSamples))
+			missing, g.State, g.Cause, out.agoText(g.FoundAt), g.ClosedBy, text.Number(g.LateSamples))
 	}
 	out.printTable(t)
+	slices.Sort(causes)
+	fmt.Fprintf(out, "\n%s\n", strings.Join(slices.Compact(causes), "\n"))
 }
 
 func acknowledgeGaps(c *invocation) error {

@@ -76,11 +76,13 @@ func TestSamplesThatARepairLosesAreAProblemUntilAcknowledged(t *testing.T) {
 		n.Start().WaitReady()
 		requireText(t, waitProblem(r, "repair_lost_samples", true).Text, "samples are missing between ")
 		requireText(t, n.Command("status").Stdout, "data is lost")
+		requireText(t, n.Must("gap", "list"), "open   repair")
 		n.Stop()
 	}
 	n.Start().WaitReady()
 	requireText(t, n.Must("wal", "acknowledge"), "samples are missing between ")
 	waitProblem(r, "repair_lost_samples", false)
+	waitGaps(t, n, "acknowledged  repair")
 	requireText(t, n.Command("wal", "acknowledge").Stderr, "no repair has left a loss")
 }
 

@@ -59,7 +59,7 @@ func (d *Document) Summary() string {
 	case slices.ContainsFunc(d.Problems, losesSamples):
 		data = "but some samples are lost"
 	case d.Gaps != nil:
-		data = d.Gaps.clause()
+		data = d.Gaps.clause() + d.describeDeadLetters()
 	default:
 		data = cmp.Or(d.describeMissing(), data)
 	}
@@ -68,6 +68,22 @@ func (d *Document) Summary() string {
 		count = text.Count(len(d.Problems), "problem")
 	}
 	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
+}
+
+// describeDeadLetters returns the end of a headline while refused samples wait for an operator. They are no gap.
+func (d *Document) describeDeadLetters() string {
+	var letters uint64
+	for i := range d.Destinations {
+		letters += d.Destinations[i].Samples.DeadLetter
+	}
+	if letters == 0 {
+		return ""
+	}
+	conjunction := "but"
+	if d.Gaps.Recent+d.Gaps.SilentGroups > 0 {
+		conjunction = "and"
+	}
+	return fmt.Sprintf(", %s %s %s refused", conjunction, text.Count(letters, "sample"), text.VerbForm(int(min(letters, 2)), "was", "were"))
 }
 
 // describeMissing says which samples have not reached a storage and do not wait for it, or returns an empty text. It

@@ -72,6 +72,7 @@ var causeTexts = map[string]string{
 	fsm.CauseSeveral:    "several causes",
 	fsm.DroppedTooOld:   "refused as too old",
 	fsm.DroppedAgeLimit: "dropped by sample_age_limit",
+	"out_of_order":      "refused as out of order",
 	"full":              "dropped to make room",
 	"skipped":           "skipped by an operator",
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -74,7 +75,8 @@ func findGroupGap(l *Observation, report func(api.Problem)) {
 // findDestinationGap leaves out the samples that are held for a replay, which have a problem of their own.
 func findDestinationGap(l *Observation, report func(api.Problem)) {
 	found := l.problemGaps(func(g *api.Gap) string {
-		if d := l.Registered[g.Destination]; g.Cause == fsm.DroppedTooOld && len(d.Holds) > 0 {
+		isRefused := g.Cause == fsm.DroppedTooOld || g.Cause == egress.DroppedOutOfOrder
+		if isRefused && len(l.Registered[g.Destination].Holds) > 0 {
 			return ""
 		}
 		return g.Destination

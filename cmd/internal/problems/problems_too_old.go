@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -29,7 +30,7 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 				p.Detail += " Lost: " + lost.Detail
 				p.Action = stopLoss(d.Name, l.heldAdvice(d.Name, held)) + ". " + replayAdvice(d.Name)
 			}
-			p.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
+			p.Detail += cmp.Or(l.quoteStorage(d.Name, egress.DroppedTooOld), l.quoteStorage(d.Name, egress.DroppedOutOfOrder))
 			report(p)
 		case isLosing:
 			lost.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
