@@ -273,11 +273,14 @@ func printDestinations(out *printer, doc *api.Document) {
 			oldest = text.Seconds(d.Backlog.OldestSeconds)
 		}
 		t.addRow(d.Name, doc.StateText(d), out.agoText(d.Since), text.Number(d.Backlog.Samples), text.Size(d.Backlog.Bytes), oldest, text.Number(d.Samples.Delivered),
-			text.Number(d.Samples.Filtered()), text.Number(d.Samples.DeadLetter), reasonsText(d.Samples.Unfiltered()),
+			text.Number(d.Samples.Filtered()), text.Number(d.Samples.DeadLetter), text.Number(d.Samples.Lost()),
 			text.Number(d.Samples.Accepted), fmt.Sprint(d.Cursor), d.URL, d.Error)
 	}
 	out.printTable(t)
 	for _, d := range destinations {
+		if d.Samples.Lost() > 0 {
+			out.printWrapped("", "", printable(d.Name+", dropped: "+reasonsText(d.Samples.Unfiltered())))
+		}
 		isBehind := d.State == "up" && d.LagSeconds() >= time.Minute.Seconds()
 		if d.RequestsCut > 0 || isBehind && d.BytesPerSecond > 0 {
 			sentence := fmt.Sprintf("Link to %s: %s.", d.Name, d.LinkText())

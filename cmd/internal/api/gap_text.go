@@ -149,7 +149,15 @@ func (s DestinationSamples) Filtered() (samples uint64) {
 	return samples
 }
 
-// Unfiltered returns the other dropped samples, by reason.
+// Lost returns how many samples were dropped for other reasons.
+func (s DestinationSamples) Lost() (samples uint64) {
+	for _, n := range s.Unfiltered() {
+		samples += n
+	}
+	return samples
+}
+
+// Unfiltered returns those samples by reason.
 func (s DestinationSamples) Unfiltered() map[string]uint64 {
 	others := map[string]uint64{}
 	for reason, n := range s.Dropped {
