@@ -115,6 +115,14 @@ func TestFinder(t *testing.T) {
 			s.scrape("up", 70, 120, 10)
 			s.waitUntil(262)
 		}},
+		"the node's clock is behind for a while": {want: "", play: func(s *site) {
+			s.scrape("up", 0, 60, 10)
+			for at := int64(70); at < 300; at += 10 {
+				s.waitUntil(at)
+				s.NoteRequest(s.decode(sample("up", at)), (start+at-3600)*1000)
+			}
+			s.scrape("up", 300, 400, 10)
+		}},
 		"a job pushes an hour at once": {want: "", play: func(s *site) {
 			s.waitUntil(3600)
 			s.scrape("up", 0, 3600, 60)

@@ -46,6 +46,7 @@ type group struct {
 	rhythm
 	newest  int64 // time of the newest scrape; 0 before the first
 	lastUp  int64
+	isAhead bool // since that scrape, only times have come that lie too far ahead to be believed
 	holes   []hole
 	listed  []fsm.Period // the latest final gaps
 	covered []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
@@ -121,6 +122,9 @@ func (g *group) cover(times []int64, present int64, now time.Time) {
 	if g.newest > believed+fsm.FutureMax.Milliseconds() { // the clocks were set back
 		g.newest = 0
 	}
+	if len(times) > 0 && times[0] > believed {
+		g.isAhead = true
+	}
 	for _, t := range times {
 		switch {
 		case t > believed:
@@ -135,6 +139,10 @@ func (g *group) cover(times []int64, present int64, now time.Time) {
 func (g *group) advance(to int64, now time.Time) {
 	p := fsm.Period{From: g.newest, To: to}
 	g.newest = to
+	if g.isAhead { // samples were accepted meanwhile, and either clock may have been the wrong one
+		g.isAhead = false
+		return
+	}
 	if p.From == 0 || g.interval == 0 || p.To-p.From <= fsm.GapThreshold(g.interval) {
 		return
 	}
