@@ -63,35 +63,35 @@ type group struct {
 func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
 	var fewScrapes [64]scrape
 	var fewTimes [64]int64
-	scrapes := readScrapes(fewScrapes[:0], rq, labels, true)
+	scrapes, rest := readScrapes(fewScrapes[:0], rq, labels, true)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	hadHoles := len(g.holes) > 0
 	counts := rq.Counts
 	times := fewTimes[:0]
 	switch {
-	case len(scrapes) > 0:
+	case len(scrapes) > 0 || rest.Samples() > 0:
 		g.setHasUp(true)
-		times = timesOf(times, scrapes)
+		times = timesOf(times, scrapes, rest)
 	case g.hasUp:
 		if age := present - counts.MaxTime; age >= 0 && age <= freshWithin.Milliseconds() {
 			times = append(times, counts.MaxTime)
 		}
 	case g.isLearning() || counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) || hadHoles:
-		scrapes = readScrapes(scrapes, rq, labels, false)
-		times = timesOf(times, scrapes)
+		scrapes, rest = readScrapes(scrapes, rq, labels, false)
+		times = timesOf(times, scrapes, rest)
 	default: // no gap fits between these two
 		times = append(times, counts.MinTime, counts.MaxTime)
 	}
 	g.cover(times, present, now)
-	if len(scrapes) > 0 {
+	if len(scrapes) > 0 || rest.Samples() > 0 {
 		g.learn(source, scrapes, g.newest, now)
 		g.lastUp = g.newest
 	}
 	if g.hasUp && g.newest-g.lastUp > max(upLostAfter.Milliseconds(), fsm.GapThreshold(g.interval)) {
 		g.setHasUp(false)
 	}
-	if len(times) > 1 || len(scrapes) > 0 && len(times) > 0 {
+	if len(times) > 0 && (len(scrapes) > 0 || !g.hasUp) {
 		g.span = time.Duration(min(times[len(times)-1]-times[0], spanMax.Milliseconds())) * time.Millisecond
 	}
 	for i := range g.holes {
@@ -112,7 +112,8 @@ func (g *group) noteExcerpt(part wire.Part, protocol wire.Protocol, present int6
 		return
 	}
 	if rq := scanPart(part.Body, protocol); rq != nil {
-		g.cover(timesOf(nil, readScrapes(nil, rq, wire.Labels{}, g.hasUp)), present, now)
+		scrapes, rest := readScrapes(nil, rq, wire.Labels{}, g.hasUp)
+		g.cover(timesOf(nil, scrapes, rest), present, now)
 	}
 }
 

@@ -4,12 +4,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // freshWithin is how old a request's newest sample may be to count as taken just now, whichever series it is of. It is
 // a little more than Prometheus' batch_send_deadline.
 const freshWithin = 7 * time.Second
+
+// scrapesMax bounds the samples that are read of one request, because their memory is not charged.
+const scrapesMax = 4096
 
 // scrape is a sample of a series whose rhythm can be learned.
 type scrape struct {
@@ -18,11 +22,17 @@ type scrape struct {
 	isEnd  bool // a stale marker
 }
 
-// readScrapes appends the samples that are written of the series `up`, or of all series.
-func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool) []scrape {
+// readScrapes appends the samples that are written of the series `up`, or of all series. Those beyond scrapesMax
+// are only counted in rest.
+func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool) (_ []scrape, rest wire.Counts) {
 	var few [8]wire.Sample
 	for i := range rq.Series {
-		if s := &rq.Series[i]; isOnlyUp && !s.IsUp() || s.Reason != "" {
+		s := &rq.Series[i]
+		if isOnlyUp && !s.IsUp() || s.Reason != "" {
+			continue
+		}
+		if uint64(len(scrapes))+s.Counts.Samples() > scrapesMax {
+			rest.Add(&s.Counts)
 			continue
 		}
 		hash := rq.SeriesHash(i, labels)
@@ -30,14 +40,22 @@ func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyU
 			scrapes = append(scrapes, scrape{hash, sample.Time, sample.Kind == wire.StaleMarker})
 		}
 	}
-	return scrapes
+	return scrapes, rest
 }
 
-// timesOf returns the times of some samples in ascending order. A stale marker is no scrape.
-func timesOf(times []int64, scrapes []scrape) []int64 {
+// timesOf returns the times of some samples in ascending order. A stale marker is no scrape. The period of the rest
+// counts as scraped throughout, as far as scrapesMax times reach back from its end.
+func timesOf(times []int64, scrapes []scrape, rest wire.Counts) []int64 {
 	for _, s := range scrapes {
 		if !s.isEnd && (len(times) == 0 || times[len(times)-1] != s.time) {
 			times = append(times, s.time)
+		}
+	}
+	if rest.Samples() > 0 {
+		times = append(times, rest.MinTime)
+		for i, t := 0, rest.MaxTime; i < scrapesMax && t > max(rest.MinTime, 0); i++ {
+			times = append(times, t)
+			t -= fsm.GapThreshold(0)
 		}
 	}
 	slices.Sort(times)
