@@ -76,7 +76,7 @@ func TestSamplesThatARepairLosesAreAProblemUntilAcknowledged(t *testing.T) {
 		n.Start().WaitReady()
 		requireText(t, waitProblem(r, "repair_lost_samples", true).Text, "samples are missing between ")
 		requireText(t, n.Command("status").Stdout, "data is lost")
-		requireText(t, n.Must("gap", "list"), "open   repair")
+		requireText(t, n.Must("gap", "list"), "open repair")
 		n.Stop()
 	}
 	n.Start().WaitReady()
