@@ -25,7 +25,7 @@ func (r *Reporter) summarizeGaps() *api.GapSummary {
 func (m scrape) sendGaps(list api.GapList, now time.Time) {
 	type class struct{ tenant, group, destination, cause string }
 	states := map[string]int{api.GapOpen: 0, api.GapClosed: 0, api.GapAcknowledged: 0}
-	problems := map[class]int{}
+	problems := map[class]int{{}: 0} // so that the metric exists without a gap
 	for i := range list.Gaps {
 		g := &list.Gaps[i]
 		states[g.State]++

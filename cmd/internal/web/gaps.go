@@ -85,7 +85,7 @@ func newGapRow(kind, name string, week []api.Gap, isOwn func(*api.Gap) bool, sin
 	fmt.Fprintf(&out, `<rect class="recorded" x="%.1f" width="%.1f" height="14"><title>recorded since %s UTC</title></rect>`,
 		recorded, plotWidth-recorded, since.Format(time.DateTime))
 	for _, midnight := range midnightsOfWeek(now)[1:] {
-		fmt.Fprintf(&out, `<line x1="%.1f" x2="%[1].1f" y2="14"/>`, x(midnight))
+		fmt.Fprintf(&out, `<line x1="%.1f" x2="%.1[1]f" y2="14"/>`, x(midnight))
 	}
 	missing := 0
 	for _, state := range []string{api.GapClosed, api.GapAcknowledged, api.GapOpen} { // the open ones lie on top

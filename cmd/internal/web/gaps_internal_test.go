@@ -24,6 +24,7 @@ func TestTimelineShowsEachGapInItsRow(t *testing.T) {
 	for i, want := range []string{`class="acknowledged" x="300.0" width="60.0"`, `class="open" x="597.0" width="3.0"`} {
 		row := data.GapsView.Rows[i]
 		expect.Equal(t, row.Name+" has "+want, strings.Contains(string(row.Timeline), want), true)
+		expect.Equal(t, "a midnight is marked", strings.Contains(string(row.Timeline), `x1="42.9" x2="42.9"`), true)
 		expect.Equal(t, "note of "+row.Name, row.Note, "1 gap")
 	}
 	var out strings.Builder

@@ -67,11 +67,11 @@ func (f *gapFinder) note(a *payload.Account) {
 		return
 	}
 	lost, cause := a.Lost()
-	switch {
-	case f.lane.Purpose == backlog.Replay:
+	switch f.lane.Purpose {
+	case backlog.Replay:
 		f.noteReplayed(a, cause == "" && a.Tally.Delivered > 0)
 		return
-	case f.lane.IsBehindLive() && f.lane.Purpose != backlog.Overtaken:
+	case backlog.Late:
 		f.noteLate(a.Group, lost, cause)
 		return
 	}
