@@ -18,13 +18,13 @@ func printSaving(out *printer, groups []api.GroupStatus) {
 		if s := &g.StandbySamples; s.Sent > 0 {
 			hasStandbys = true
 			t.addRow(append(cells(g), text.Number(s.Sent), text.Number(s.Stored), text.Number(s.Covered), reasonsText(s.Withheld),
-				reasonsText(s.Unexamined), text.Number(s.Pending), g.Throughput.Saved())...)
+				reasonsText(s.Unexamined), text.Number(s.Pending), api.SumThroughput(*g).Saved())...)
 		}
 	}
 	if !hasStandbys {
 		return
 	}
-	fmt.Fprintf(out, "%s.\n", api.SumThroughput(groups))
+	fmt.Fprintf(out, "%s.\n", api.SumThroughput(groups...))
 	if !out.wide {
 		return
 	}

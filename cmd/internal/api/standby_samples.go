@@ -30,10 +30,11 @@ type OwnTarget struct {
 	OfStandby string `json:"of_standby"`
 }
 
-// SumThroughput adds up the throughput of groups.
-func SumThroughput(groups []GroupStatus) (sum Throughput) {
+// SumThroughput adds up the throughput of groups, for people. It counts pending samples as having come in: nearly all of
+// them will be covered, and without them a new pair would seem to save nothing.
+func SumThroughput(groups ...GroupStatus) (sum Throughput) {
 	for i := range groups {
-		sum.In += groups[i].Throughput.In
+		sum.In += groups[i].Throughput.In + groups[i].StandbySamples.Pending
 		sum.Out += groups[i].Throughput.Out
 	}
 	return sum

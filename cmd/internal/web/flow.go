@@ -90,7 +90,7 @@ func (d *pageData) newFlow(rows []groupRow) flow {
 	for _, row := range rows {
 		accepted += row.AcceptedPerSecond
 		if row.StandbySamples.Sent > 0 && f.Saving == "" {
-			f.Saving = api.SumThroughput(d.Groups).String()
+			f.Saving = api.SumThroughput(d.Groups...).String()
 		}
 	}
 	switch {
