@@ -65,6 +65,7 @@ var situations = []struct {
 		w.store(a, 0, end)
 		w.stored.remove(615, 646, "scrape_duration")
 		w.store(b, 600, 660, `"x"`)
+		w.expose(b, "scrape_duration_seconds", "instance=x", 0, end)
 		w.fail(a, "instance=x", 600, 660)
 	}, "failed_scrape 3"},
 	{"an outage that both saw is refilled", func(w *world) {
@@ -181,7 +182,11 @@ var situations = []struct {
 		w.store(a, 660, end)
 		w.expose(a, "allowed_since", "instance=x", 0, end)
 	}, "absent 80, fills of a 36, missing 36"},
-	{"the same, if the rules are said to be unchanged", func(w *world) {
+	{"a rule result that the rules dropped then, evaluated between the scrapes", func(w *world) {
+		w.store(a, 0, end)
+		w.each(a, 0, end, func(t float64) { w.servers[a].add(named("job:rule", ""), t+8, 1) })
+	}, "absent 80"},
+	{"a series that was never stored, if the rules are said to be unchanged", func(w *world) {
 		w.store(a, 0, end)
 		w.expose(a, "refused", "instance=x", 0, end)
 		w.view.AreRulesUnchanged = true

@@ -23,6 +23,11 @@ func (l *timeline) stepOf(t int64) int {
 	return int(min(max((t-l.from)/step, 0), int64(len(l.current)-1)))
 }
 
+// hasStored says whether the storage has any scrape between two times.
+func (l *timeline) hasStored(from, to int64) bool {
+	return slices.Contains(l.isStored[l.stepOf(from):l.stepOf(to)+1], true)
+}
+
 // newTimeline finds the current server of each step. Where two servers have reached an instance, the storage has the
 // scrape of the current one. Any other scrape may be a fill, and says nothing. Through a gap the server stays current
 // that was so before, for as long as it scrapes.

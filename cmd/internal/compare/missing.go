@@ -182,7 +182,7 @@ func (c *comparison) absentUntil(x *series) int64 {
 func (c *comparison) isScrapeComplete(f fill) bool {
 	switch p := f.version.plan; {
 	case p == nil:
-		return c.timeline.isStored[c.timeline.stepOf(f.T)]
+		return c.timeline.hasStored(f.T-c.interval, f.T) && c.timeline.hasStored(f.T, f.T+c.interval)
 	case p.target.isSent:
 		return hasTime(p.target.stored, f.T) || hasTime(p.target.foreign, f.T)
 	}
