@@ -36,7 +36,7 @@ func selectorOf(list []labels.Labels) string {
 			matchers = append(matchers, name+"=~"+strconv.Quote(pattern))
 		case len(values) > 1 && name == model.MetricNameLabel: // a selector needs a matcher that the empty text fails
 			matchers = append(matchers, name+`!=""`)
-		case len(values) == 1 && values[""]:
+		case len(values) == 1 && values[""] && name == model.InstanceLabel: // rule results
 			matchers = append(matchers, name+`=""`)
 		}
 	}
