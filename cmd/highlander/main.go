@@ -137,6 +137,7 @@ func (p *program) app() *cli.App {
 			gapCommand(p),
 			deadLetterCommand(p),
 			verifyCommand(p),
+			refillCommand(p),
 			walCommand(p),
 			configCommand(p),
 			doctorCommand(p),
