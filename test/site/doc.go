@@ -6,6 +6,7 @@
 //	targets_test.go  the targets, and each server's way to them
 //	server_test.go   the servers and their configuration
 //	compare_test.go  the comparisons of queries
+//	verify_test.go   what `highlander verify` says of the same storage
 //	alarms_test.go   what the status has said meanwhile
 //
 // Beside it run trials of senders that are not alike. Each has a node of its own, and all of a test run at once.

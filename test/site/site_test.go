@@ -58,6 +58,7 @@ func TestRealSite(t *testing.T) {
 	s.compareHoles(loss)
 	s.compareHoles(restart)
 	s.compareWhole(period{healthy.until, restart.until})
+	s.checkVerify(period{healthy.from, restart.until}, churn.from)
 	if !s.isMissingUpReported {
 		s.fail("missing up is reported", "no problem of group %s says to keep up and scrape_*", withoutUp)
 	}
