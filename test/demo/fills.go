@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/highlander-io/highlander/test/harness"
@@ -34,16 +32,4 @@ func (d *demo) cutOffCurrent(ctx context.Context) bool {
 	printLine("*** prometheus %s reaches the target again", current)
 	d.target.StopAnswering(0)
 	return d.printStatusFor(ctx, 3*time.Second)
-}
-
-// reportCutOffTarget prints what VictoriaMetrics has of the target that one server could not reach.
-func (d *demo) reportCutOffTarget() {
-	server, up := "http://"+d.vm.Web, fmt.Sprintf(`up{instance=%q}[2h]`, d.target.Address)
-	scrapes, err1 := harness.Query(server, "count_over_time("+up+")")
-	good, err2 := harness.Query(server, "sum_over_time("+up+")")
-	if err := errors.Join(err1, err2); err != nil || len(scrapes) != 1 || len(good) != 1 {
-		d.stage.Errorf("VictoriaMetrics has %d series of the target's `up`, want 1; %v", len(scrapes), err)
-		return
-	}
-	printLine("of the target that one server could not reach: %.0f scrapes, %.0f of them with up = 0", scrapes[0], scrapes[0]-good[0])
 }

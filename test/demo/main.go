@@ -1,18 +1,14 @@
 // Command demo shows highlander at work: three nodes behind HAProxy, two Prometheus servers that scrape all that runs here, and
 // VictoriaMetrics. With CHAOS=1 it restarts the current Prometheus, cuts it off from a target and kills it, then kills the leader, then
-// stops VictoriaMetrics for a while, and ends with what VictoriaMetrics holds. With WAN=1 VictoriaMetrics is behind a
+// stops VictoriaMetrics for a while, and ends with `highlander verify`. With WAN=1 VictoriaMetrics is behind a
 // thin link that fails. `make demo` runs it.
 package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -147,6 +143,7 @@ func orDash(s string) string {
 
 // runChaos runs the demo with CHAOS=1: one fault after another.
 func (d *demo) runChaos(ctx context.Context) {
+	began := time.Now()
 	steps := []func(context.Context) bool{d.restartCurrent, d.cutOffCurrent, d.killCurrent, d.killLeader, d.stopStorage}
 	if !d.printStatusFor(ctx, 15*time.Second) {
 		return
@@ -158,7 +155,7 @@ func (d *demo) runChaos(ctx context.Context) {
 	}
 	d.cluster.WaitDrained("victoria-metrics")
 	d.printStatusLine()
-	d.report()
+	d.verify(began)
 }
 
 func (d *demo) killCurrent(ctx context.Context) bool {
@@ -194,38 +191,6 @@ func (d *demo) stopStorage(ctx context.Context) bool {
 	printLine("*** VictoriaMetrics is back")
 	d.vm.Start()
 	return d.printStatusFor(ctx, 9*time.Second)
-}
-
-// report prints how many samples VictoriaMetrics has, and the largest gap of one series.
-func (d *demo) report() {
-	server, scraped := "http://"+d.vm.Web, d.cluster.Nodes[0]
-	_, err := harness.Get(server + "/internal/force_flush")
-	all, err1 := harness.CountSamples(server, `{__name__=~".+"}`)
-	replicas, err2 := harness.CountSamples(server, `{__replica__!=""}`)
-	series, err3 := harness.Query(server, `last_over_time({__name__=~".+"}[2h])`)
-	export, err4 := harness.Get(server + "/api/v1/export?match[]=" + url.QueryEscape(`up{instance="`+scraped.Web+`"}`))
-	var up struct{ Timestamps []int64 }
-	err = errors.Join(err, err1, err2, err3, err4, json.Unmarshal([]byte(export), &up))
-	printLine("VictoriaMetrics holds %d samples of %d series; %d of them with a replica label", all, len(series), replicas)
-	gap, repeated := findGaps(up.Timestamps)
-	printLine("of the scrapes of %s, one a second: largest gap %.1f s, %d times twice", scraped.ID, gap.Seconds(), repeated)
-	d.reportCutOffTarget()
-	if err != nil || all == 0 || replicas > 0 {
-		d.stage.Errorf("this is not what the demo promises; %v", err)
-	}
-}
-
-// findGaps returns the largest time between two samples of a series, and the number of repeated samples. The times are in milliseconds.
-func findGaps(times []int64) (largest time.Duration, repeated int) {
-	slices.Sort(times)
-	for i := 1; i < len(times); i++ {
-		step := time.Duration(times[i]-times[i-1]) * time.Millisecond
-		if step == 0 {
-			repeated++
-		}
-		largest = max(largest, step)
-	}
-	return largest, repeated
 }
 
 func printLine(format string, args ...any) {
