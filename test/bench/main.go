@@ -30,6 +30,7 @@ type options struct {
 	congestion  string
 	series      int
 	programs    string
+	stretch     string
 }
 
 // seriesRows has the numbers of series with which a scenario runs, one after the other.
@@ -49,7 +50,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,apart,failover", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,apart,failover,verify,refill", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -63,6 +64,7 @@ func main() {
 	flag.IntVar(&o.series, "series", 0, "series in cpu, most, far, outage and refused, from 2000 to 2000000; 0: a row for several numbers")
 	flag.StringVar(&o.programs, "programs", "", `who runs in cpu, far, outage, refused and failover, such as "vmagent;standalone"; empty: all`)
 	flag.StringVar(&o.congestion, "congestion", "cubic", "TCP's congestion control in the scenarios lossy and apart")
+	flag.StringVar(&o.stretch, "stretch", "1,10", "how many days verify compares, and how many hours refill sends; a row for each")
 	o.link.defineFlags()
 	flag.Parse()
 	os.Exit(harness.OnStage(func(s *harness.Stage) {
@@ -72,9 +74,9 @@ func main() {
 		for _, scenario := range strings.Split(scenarios, ",") {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
 				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstReleases, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
-				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover}[scenario]
+				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, apart or failover", scenario)
+				s.Fatalf("unknown scenario %q: want cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, apart, failover, verify or refill", scenario)
 			}
 			rows := seriesRows[scenario]
 			if o.series > 0 || rows == nil {
