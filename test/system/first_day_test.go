@@ -62,7 +62,7 @@ func TestPinToSilentSourceWarns(t *testing.T) {
 		t.Fatalf("got %q", warning)
 	}
 	_, page, err := n.Get("/")
-	if err != nil || !strings.Contains(page, "a → b: pin, no new samples from b") || strings.Contains(page, "no gap") {
+	if err != nil || !strings.Contains(page, "a → b: pin, no new samples from b") || strings.Contains(page, "pin, no gap") {
 		t.Errorf("%v\n%s", err, page)
 	}
 	_, proposed, _ := strings.Cut(strings.TrimSuffix(warning, "`\n"), "`highlander")

@@ -106,7 +106,7 @@ func TestOldNamesHaveTheirOldValues(t *testing.T) {
 // replicatedOldName matches the old names whose values are in the replicated state.
 var replicatedOldName = regexp.MustCompile(`^highlander_(samples_|standby_requests_|source_changes|cluster_member|` +
 	`destination_samples_relabel|source_last_sample)|` +
-	`\.(pinned_to|watermark_ms|newest_sample_ms|covered|kept|used|kept_bytes|boundary_ms|kept_used|fenced|` +
+	`\.(pinned_to|watermark_ms|newest_sample_ms|samples\.covered|kept|used|kept_bytes|boundary_ms|kept_used|fenced|` +
 	`largest_gap_ms|relabel_dropped|replaying)$`)
 
 func oldValues(s *Scenario) map[string]string {
