@@ -44,9 +44,12 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 }
 
 // endsUnfollowed says whether the current source has ended a target with a marker, and no good scrape of a standby will
-// follow that. One may have contradicted it just before the target stopped responding.
+// follow that. One may have contradicted it just before the target stopped responding, or before its new labels showed.
 func (t *Table) endsUnfollowed(g *target, h *held) bool {
-	mayFollow := func(sc *scrape) bool { return sc.state == good && sc.verdict != passed }
+	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be passed too
+	mayFollow := func(sc *scrape) bool {
+		return isTakenAndGood(sc) || sc.state == good && sc.verdict == open && !isRenamed
+	}
 	return g.presenceOf(t.current).hasLeft && g.after(h.time, mayFollow) == nil
 }
 
