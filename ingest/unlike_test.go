@@ -251,7 +251,8 @@ func TestLastingShareOfWithheldSamplesNamesItsMetric(t *testing.T) {
 		counted := g.StandbySamples
 		left := all - counted.Pending/3
 		expect.Equal(s, "sent", counted.Sent(), 3*all)
-		expect.Equal(s, "covered", counted.Covered, 2*left)
+		expect.Equal(s, "samples from before the interval was known", counted.Unexamined["too_old"], 3)
+		expect.Equal(s, "covered", counted.Covered, 2*left-2)
 		in, out := g.Throughput()
 		expect.Equal(s, "in and out", [2]uint64{in, out}, [2]uint64{2*all + 3*left, 2 * all})
 	})
