@@ -139,7 +139,8 @@ func TestPodsOfTheChartFormACluster(t *testing.T) {
 
 func TestChartHasTheAlertsAndTheDashboard(t *testing.T) {
 	harness.OnlyForRelease(t)
-	c := renderChart(t, destinationOnly, withOperator, "--set=monitoring.labels.release=stack")
+	// With its own PodMonitor the chart replaces one expression, which package chart tests.
+	c := renderChart(t, destinationOnly, withOperator, "--set=monitoring.labels.release=stack,monitoring.podMonitor=false")
 	var want monitoring.PrometheusRuleSpec
 	expect.NoError(t, yaml.UnmarshalStrict([]byte(readSource("docs/alerts.yml")), &want))
 	rule := decodeObject[monitoring.PrometheusRule](t, c, "PrometheusRule highlander")
@@ -194,7 +195,7 @@ func serveKubernetes(t *testing.T, secret core.Secret) string {
 		"/api":     `{"versions":["v1"]}`,
 		"/apis": `{"groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]},` +
 			`{"name":"policy","versions":[{"groupVersion":"policy/v1","version":"v1"}]}]}`,
-		"/api/v1":         `{"groupVersion":"v1",` + resources("Secret", "Service", "ConfigMap"),
+		"/api/v1":         `{"groupVersion":"v1",` + resources("Secret", "Service", "ConfigMap", "PersistentVolumeClaim"),
 		"/apis/apps/v1":   `{"groupVersion":"apps/v1",` + resources("StatefulSet"),
 		"/apis/policy/v1": `{"groupVersion":"policy/v1",` + resources("PodDisruptionBudget"),
 		"/api/v1/namespaces/monitoring/secrets/highlander-tls": string(toJSON(secret)),

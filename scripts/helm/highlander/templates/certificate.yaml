@@ -1,3 +1,4 @@
+{{- if include "highlander.enabled" . }}
 {{- $name := include "highlander.name" . }}
 {{- if and .Values.tls.existingSecret .Values.tls.certManager }}
 {{- fail "set either tls.existingSecret or tls.certManager" }}
@@ -34,19 +35,22 @@ spec:
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA}
   issuerRef: {name: {{ $name }}-ca}
-{{- else if not .Values.tls.existingSecret }}
+{{- else if include "highlander.rendersSecret" . }}
 apiVersion: v1
 kind: Secret
 metadata: {{- include "highlander.metadata" (list . "-tls") | nindent 2 }}
-type: kubernetes.io/tls
+  annotations: {helm.sh/resource-policy: keep}
 {{- with lookup "v1" "Secret" .Release.Namespace (print $name "-tls") }}
+type: {{ .type }}
 data: {{- toYaml .data | nindent 2 }}
 {{- else }}
 {{- $ca := genCA (print $name "-ca") 3650 }}
 {{- $node := genSignedCert $name nil nil 3650 $ca }}
+type: kubernetes.io/tls
 data:
   ca.crt: {{ b64enc $ca.Cert }}
   tls.crt: {{ b64enc $node.Cert }}
   tls.key: {{ b64enc $node.Key }}
+{{- end }}
 {{- end }}
 {{- end }}

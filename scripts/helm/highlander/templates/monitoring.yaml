@@ -1,3 +1,4 @@
+{{- if include "highlander.enabled" . }}
 {{- $hasOperator := .Capabilities.APIVersions.Has "monitoring.coreos.com/v1" }}
 {{- if and $hasOperator .Values.monitoring.podMonitor }}
 ---
@@ -8,15 +9,26 @@ spec:
   selector:
     matchLabels: {{- include "highlander.selector" . | nindent 6 }}
   podMetricsEndpoints:
-    - port: web
-      {{- with .Values.monitoring.endpoint }}{{ toYaml . | nindent 6 }}{{ end }}
+    {{- $endpoint := dict "port" "web" }}
+    {{- if eq .Values.probes.scheme "HTTPS" }}{{ $_ := set $endpoint "scheme" "https" }}{{ end }}
+    {{- with include "highlander.pathPrefix" . }}{{ $_ := set $endpoint "path" (print . "/metrics") }}{{ end }}
+    - {{ mergeOverwrite $endpoint (.Values.monitoring.endpoint | default dict) | toJson }}
 {{- end }}
 {{- if and $hasOperator .Values.monitoring.alerts }}
+{{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- /* The chart knows which targets there must be. So the alert fires if they never came, and ends with the release. */}}
+{{- $name := include "highlander.name" . }}
+{{- range $rule := (first $alerts.groups).rules }}
+  {{- if and (eq $rule.alert "HighlanderAbsent") $.Values.monitoring.podMonitor }}
+    {{- $_ := set $rule "expr" (printf `absent(up{namespace=%q, pod=~"%s-[0-9]+"})` $.Release.Namespace $name) }}
+    {{- $_ := set $rule.labels "job" (print $.Release.Namespace "/" $name) }}
+  {{- end }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {{- include "highlander.metadata" (list . "" .Values.monitoring.labels) | nindent 2 }}
-spec: {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+spec: {{- toYaml $alerts | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---
@@ -25,4 +37,5 @@ kind: ConfigMap
 metadata: {{- include "highlander.metadata" (list . "-dashboard" (dict "grafana_dashboard" "1")) | nindent 2 }}
 data:
   highlander.json: {{ .Files.Get "files/dashboard.json" | toJson }}
+{{- end }}
 {{- end }}

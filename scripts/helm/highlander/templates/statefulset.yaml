@@ -1,10 +1,16 @@
+{{- if include "highlander.enabled" . }}
+{{- include "highlander.guards" . }}
 {{- $name := include "highlander.name" . }}
-{{- $probes := .Values.probes }}
+{{- $selector := include "highlander.selector" . | fromYaml }}
+{{- $prefix := include "highlander.pathPrefix" . }}
+{{- $scheme := .Values.probes.scheme }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "highlander.metadata" (list . "") | nindent 2 }}
+  annotations:
+    highlander/has-secret: {{ include "highlander.rendersSecret" . | default "false" | quote }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if .Values.maintenance.command }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel          # the first node is ready when a majority has started
   selector:
@@ -12,8 +18,10 @@ spec:
   template:
     metadata:
       labels: {{- include "highlander.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:                       # after a change of the file, the nodes restart one after another
         checksum/config: {{ sha256sum .Values.config | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- if .Values.spreadOverMachines }}
       affinity:
@@ -23,74 +31,41 @@ spec:
               labelSelector:
                 matchLabels: {{- include "highlander.selector" . | nindent 18 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{ toJson . }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default (dict "matchLabels" $selector)) | toJson }}
+        {{- end }}
       {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{ toJson . }}
+      {{- with include "highlander.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{ toJson . }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      automountServiceAccountToken: false
+      {{- include "highlander.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: 30
       containers:
         - name: highlander
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          {{- include "highlander.containerSettings" . | nindent 10 }}
           args: {{ prepend .Values.extraArgs "--config.file=/etc/highlander/highlander.yml" | toJson }}
           env:
             - name: HIGHLANDER_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: HIGHLANDER_CLUSTER_ADVERTISE_ADDRESS
-              value: $(HIGHLANDER_NODE_ID).{{ $name }}-nodes:6746
-            - {name: HIGHLANDER_CLUSTER_BIND_ADDRESS, value: "0.0.0.0:6746"}
-            {{- if gt (int .Values.replicas) 1 }}
-            - {name: HIGHLANDER_CLUSTER_JOIN, value: {{ include "highlander.join" . | quote }}}
-            {{- end }}
-            - {name: HIGHLANDER_CLUSTER_TLS_CA_FILE, value: /etc/highlander-tls/ca.crt}
-            - {name: HIGHLANDER_CLUSTER_TLS_CERT_FILE, value: /etc/highlander-tls/tls.crt}
-            - {name: HIGHLANDER_CLUSTER_TLS_KEY_FILE, value: /etc/highlander-tls/tls.key}
-            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- include "highlander.env" . | nindent 12 }}
           ports:
             - {name: web, containerPort: 6745}
             - {name: cluster, containerPort: 6746}
           startupProbe:                  # a node reads its whole log first: up to 10 minutes
-            httpGet: {path: {{ $probes.pathPrefix }}/-/healthy, port: web, scheme: {{ $probes.scheme }}}
+            httpGet: {path: {{ $prefix }}/-/healthy, port: web, scheme: {{ $scheme }}}
             periodSeconds: 5
             failureThreshold: 120
           livenessProbe:
-            httpGet: {path: {{ $probes.pathPrefix }}/-/healthy, port: web, scheme: {{ $probes.scheme }}}
+            httpGet: {path: {{ $prefix }}/-/healthy, port: web, scheme: {{ $scheme }}}
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: {path: {{ $probes.pathPrefix }}/-/ready, port: web, scheme: {{ $probes.scheme }}}
+            httpGet: {path: {{ $prefix }}/-/ready, port: web, scheme: {{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: config, mountPath: /etc/highlander}
-            - {name: tls, mountPath: /etc/highlander-tls}
-            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        - name: tls
-          secret: {secretName: {{ .Values.tls.existingSecret | default (print $name "-tls") | quote }}, defaultMode: 288}   # 0440
-        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+      volumes: {{- include "highlander.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -101,3 +76,4 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources: {requests: {storage: {{ .Values.persistence.size }}}}
+{{- end }}
