@@ -1,4 +1,4 @@
-# The image of a release: `make release` builds it around the static binary.
+# The image of a release: `make release` builds it around the static binary, and `make image` builds it alone.
 #
 #   podman load -i highlander-1.3.0-image-amd64.tar                  # or docker
 #   podman run -v highlander:/data -p 6745:6745 highlander:1.3.0 --remote-write.url http://STORAGE/api/v1/write

@@ -10,6 +10,8 @@
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
 # make release VERSION=v1.1.0   dist/: binaries, deb, rpm, image, Helm chart, list of what is in them, checksums; installs podman if it is missing
+# make publish VERSION=v1.1.0 REGISTRY=registry.example/team   a release, and then pushes its image and its chart
+# make image IMAGE=registry.example/highlander VERSION=dev   only the image, for ARCH; CONTAINERS=docker builds it with Docker
 # make clean
 
 SHELL := /bin/bash
@@ -33,6 +35,8 @@ CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 HELM        := helm.sh/helm/v4/cmd/helm@v4.3.2
 CONTAINERS  ?= podman
 DIST        ?= dist
+IMAGE       ?= $(if $(REGISTRY),$(REGISTRY)/)highlander
+ARCH        ?= $(shell go env GOARCH)
 FUZZTIME ?= 10s
 SOAK_MINUTES ?= 60
 SEEDS      ?= 200
@@ -41,7 +45,7 @@ FIRST_SEED ?= $(shell date +%s)000
 # Packages that run clusters of real processes.
 ON_BINARY := /test/(system|faults|switchover|fills|site|verify|docs|upgrade)$$
 
-.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release clean
+.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release image publish clean
 
 build:
 	$(BUILD) -o bin/highlander ./cmd/highlander
@@ -63,6 +67,7 @@ test: deps build vet
 	go test -p 4 -timeout 45m $$(go list ./... | grep -Ev '$(ON_BINARY)')
 	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m $$(go list ./test/... | grep -E '$(ON_BINARY)')
 	cd test/prompeer && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m ./...
+	cd test/packages && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test -count=1 ./chart
 
 test-release: export HIGHLANDER_RELEASE := 1
 test-release: exporters test
@@ -141,21 +146,40 @@ release: release-amd64 release-arm64 release-chart
 	go run $(CYCLONEDX) bin -json -licenses -version v$(NUMBER) -output $(DIST)/highlander-$(NUMBER).cdx.json $(DIST)/highlander-$(NUMBER)-linux-amd64
 	cd $(DIST) && sha256sum * >SHA256SUMS
 
+# A chart for a REGISTRY names the image there.
 release-chart: release-texts bin/helm
-	bin/helm package scripts/helm/highlander --version $(NUMBER) --app-version $(NUMBER) --destination $(DIST)
+	rm -rf bin/chart && cp -RL scripts/helm/highlander bin/chart
+	$(if $(REGISTRY),sed 's|^  repository: ""|  repository: $(IMAGE)|' scripts/helm/highlander/values.yaml >bin/chart/values.yaml)
+	bin/helm package bin/chart --version $(NUMBER) --app-version $(NUMBER) --destination $(DIST)
 
 # Building Helm takes minutes, so one that is installed is used.
 bin/helm:
 	mkdir -p bin
 	if installed=$$(command -v helm); then ln -sf "$$installed" $@; else CGO_ENABLED=0 GOBIN=$(CURDIR)/bin go install $(HELM); fi
 
+BUILD_IMAGE = BUILDAH_FORMAT=docker $(CONTAINERS) build -f Dockerfile \
+  --build-arg VERSION=$(NUMBER) --build-arg REVISION=$(REVISION) --build-arg DATE=$(DATE)
+
+image:
+	mkdir -p bin/image/data
+	GOOS=linux GOARCH=$(ARCH) $(BUILD) -o bin/image/highlander ./cmd/highlander
+	$(BUILD_IMAGE) --platform linux/$(ARCH) -t $(IMAGE):$(NUMBER) bin/image
+
+# Log in to the registry with podman and with helm first. The chart goes last: it is of no use without its image.
+publish: release
+	@[ -n "$(REGISTRY)" ] || { echo "expected REGISTRY=registry.example/team"; exit 1; }
+	podman manifest rm highlander-list 2>/dev/null || true
+	podman manifest create highlander-list
+	for image in $(DIST)/*-image-*.tar; do podman manifest add highlander-list docker-archive:$$image; done
+	podman manifest push --all --rm highlander-list docker://$(IMAGE):$(NUMBER)
+	bin/helm push $(DIST)/highlander-$(NUMBER).tgz oci://$(REGISTRY)/charts
+
 # The packages and the image are made of bin/release.
 release-%: release-texts
 	GOARCH=$* $(BUILD) -o bin/release/highlander ./cmd/highlander
 	cp bin/release/highlander $(DIST)/highlander-$(NUMBER)-linux-$*
 	for format in deb rpm; do NUMBER=$(NUMBER) ARCH=$* go run $(NFPM) package -f scripts/package/nfpm.yml -p $$format -t $(DIST); done
-	BUILDAH_FORMAT=docker $(CONTAINERS) build --platform linux/$* -t highlander:$(NUMBER) -f Dockerfile \
-	  --build-arg VERSION=$(NUMBER) --build-arg REVISION=$(REVISION) --build-arg DATE=$(DATE) bin/release
+	$(BUILD_IMAGE) --platform linux/$* -t highlander:$(NUMBER) bin/release
 	$(CONTAINERS) save -o $(DIST)/highlander-$(NUMBER)-image-$*.tar highlander:$(NUMBER)
 	$(CONTAINERS) rmi highlander:$(NUMBER)
 
