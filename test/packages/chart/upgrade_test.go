@@ -10,7 +10,10 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-const secret = "Secret highlander-tls"
+const (
+	secret  = "Secret highlander-tls"
+	removed = "metadata: {annotations: {highlander/removed: 'true'}}"
+)
 
 // running adds what Helm and Kubernetes add to the objects of a release whose pods are all ready.
 func running(t *testing.T, o objects) objects {
@@ -49,7 +52,6 @@ func TestUpgradeFrom130KeepsThePods(t *testing.T) {
 }
 
 func TestFewerReplicasOnlyAfterTheNodesHaveLeft(t *testing.T) {
-	const removed = "metadata: {annotations: {highlander/removed: 'true'}}"
 	five := running(t, render(t, "replicas: 5", nil))
 	checkRefused(t, "replicas: 3", five, "cluster remove --force highlander-4", "cluster remove --force highlander-3",
 		"annotate pvc data-highlander-3 data-highlander-4 highlander/removed=true")
@@ -66,6 +68,14 @@ func TestFewerReplicasOnlyAfterTheNodesHaveLeft(t *testing.T) {
 
 	delete(five, statefulSet)
 	checkRefused(t, "replicas: 3", five, "highlander-4")
+}
+
+func TestMoreReplicasOnlyWithoutTheVolumesOfRemovedNodes(t *testing.T) {
+	three := running(t, render(t, "", nil))
+	render(t, "replicas: 5", three)
+	leftOver := three.with(claim(3), removed).with(claim(4), removed)
+	checkRefused(t, "replicas: 5", leftOver, "delete pvc data-highlander-3 data-highlander-4")
+	render(t, "replicas: 3", leftOver)
 }
 
 func TestOtherVolumesAreRefusedWithTheSteps(t *testing.T) {

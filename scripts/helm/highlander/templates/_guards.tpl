@@ -6,7 +6,7 @@ renders its complaint, or nothing. With `helm template`, lookup finds no objects
 {{- $name := include "highlander.name" . -}}
 {{- $facts := dict "root" . "name" $name "kubectl" (print "kubectl -n " .Release.Namespace) -}}
 {{- $_ := set $facts "live" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
-{{- range list "values" "replicas" "persistence" "secret" "maintenance" -}}
+{{- range list "values" "replicas" "removed" "persistence" "secret" "maintenance" -}}
   {{- with include (print "highlander.guard." .) $facts | trim }}{{ fail (print "\n\n" .) }}{{ end -}}
 {{- end -}}
 {{- end -}}
@@ -67,6 +67,21 @@ If the volumes are left from an earlier installation, start it with its number o
 {{- end }}
 {{- end -}}
 
+{{/* A removed node refuses to start. And its mark would let a later, smaller number of replicas pass. */}}
+{{- define "highlander.guard.removed" -}}
+{{- $claims := list }}
+{{- range untilStep (dig "spec" "replicas" 0 .live | int) (int .root.Values.replicas) 1 }}
+  {{- $name := printf "data-%s-%d" $.name . }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.root.Release.Namespace $name }}
+  {{- if dig "metadata" "annotations" "highlander/removed" "" $claim }}{{ $claims = append $claims $name }}{{ end }}
+{{- end }}
+{{- if $claims }}
+replicas={{ .root.Values.replicas }} would start nodes that were removed from the cluster. Delete their volumes, and repeat this command:
+
+  {{ .kubectl }} delete pvc {{ join " " $claims }}
+{{- end }}
+{{- end -}}
+
 {{- define "highlander.guard.persistence" -}}
 {{- if .live }}
 {{- $has := (first .live.spec.volumeClaimTemplates).spec }}
@@ -74,14 +89,15 @@ If the volumes are left from an earlier installation, start it with its number o
 {{- $growth := sub (include "highlander.bytes" $wanted.size) (include "highlander.bytes" $has.resources.requests.storage) }}
 {{- $hasOtherClass := ne ($has.storageClassName | default "") ($wanted.storageClass | default "") }}
 {{- if or $growth $hasOtherClass }}
-persistence: Kubernetes cannot change the volumes of a StatefulSet, which has size={{ $has.resources.requests.storage }} and storageClass={{ $has.storageClassName | default "" | quote }}.
+persistence: the StatefulSet has size={{ $has.resources.requests.storage }} and storageClass={{ $has.storageClassName | default "" | quote }}, and Kubernetes cannot change these.
 {{- if and (gt $growth 0) (not $hasOtherClass) }}
 Enlarge each volume, which its StorageClass must allow. The nodes use the room without a restart.
 {{ range until (dig "spec" "replicas" 0 .live | default .root.Values.replicas | int) }}
   {{ $.kubectl }} patch pvc data-{{ $.name }}-{{ . }} -p '{"spec":{"resources":{"requests":{"storage":"{{ $wanted.size }}"}}}}'
 {{- end }}
 {{- else }}
-Only new volumes can be smaller or of another class: replace the disks afterwards, as docs/kubernetes.md shows.
+Only new volumes can be smaller or of another class: replace the disks afterwards, one at a time, as docs/kubernetes.md
+shows. A single node would lose its backlog, so let it deliver that first.
 {{- end }}
 
 Delete the StatefulSet without its pods, which keep running. Then repeat this command.
