@@ -166,8 +166,9 @@ image:
 	$(BUILD_IMAGE) --platform linux/$(ARCH) -t $(IMAGE):$(NUMBER) bin/image
 
 # Log in to the registry with podman and with helm first. The chart goes last: it is of no use without its image.
-publish: release
+publish:
 	@[ -n "$(REGISTRY)" ] || { echo "expected REGISTRY=registry.example/team"; exit 1; }
+	$(MAKE) release
 	podman manifest rm highlander-list 2>/dev/null || true
 	podman manifest create highlander-list
 	for image in $(DIST)/*-image-*.tar; do podman manifest add highlander-list docker-archive:$$image; done
