@@ -13,11 +13,15 @@ const LateLane = "\x01late"
 // moves no time of the group or of its source. One with a RequestID that was accepted before counts as a duplicate.
 type LateBatch struct {
 	Destination string `json:"destination,omitempty"` // the only one that gets the samples; empty: all do
-	Batch       `json:"-"`
+	// Closes is the part of a gap of the group that the samples stand for; nil for other samples. A gap takes samples of
+	// one source only.
+	Closes *Period `json:"closes,omitempty"`
+	Batch  `json:"-"`
 }
 
 func (l *LateBatch) encodeOrDecode(c *codec) {
 	c.names(&l.Destination)
+	codeOptional(c, &l.Closes, (*Period).encodeOrDecode)
 	l.Batch.encodeOrDecode(c)
 }
 
@@ -29,6 +33,9 @@ func (l *LateBatch) IsFor(destination string) bool {
 func (l *LateBatch) applyTo(s *state, index uint64) error {
 	err := l.check(s)
 	isDuplicate := s.requests.hasPart(l.RequestID, l.Part)
+	if err == nil && !isDuplicate {
+		err = l.narrowGap(s)
+	}
 	if err != nil || isDuplicate {
 		s.notAccepted = append(s.notAccepted, index)
 	}
@@ -54,6 +61,16 @@ func (l *LateBatch) check(s *state) error {
 	}
 	if s.groups.byID[l.Group] == nil {
 		return fmt.Errorf("late batch: %w", s.groups.unknownGroup(l.Group))
+	}
+	return nil
+}
+
+func (l *LateBatch) narrowGap(s *state) error {
+	if l.Closes == nil {
+		return nil
+	}
+	if isTaken := s.takeLate(l.Group, l.Source, l.Counts.Samples(), *l.Closes); !isTaken {
+		return fmt.Errorf("late batch of source %q: %w gap from %d to %d", l.Source, ErrUnknown, l.Closes.From, l.Closes.To)
 	}
 	return nil
 }

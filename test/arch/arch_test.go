@@ -41,7 +41,7 @@ var clients = []string{"compare", "fetch", "verify"}
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
 	"egress": {"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
-	"ingest": {"offheap", "decode", "commit", "gaps", "recent", "fill", "cutoff", "merge", "elect", "route", "fixture"},
+	"ingest": {"offheap", "decode", "commit", "gaps", "recent", "fill", "cutoff", "late", "merge", "elect", "route", "fixture"},
 }
 
 // isAgainstRooms says whether an import within an area goes against the order of the rooms.

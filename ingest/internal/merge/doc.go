@@ -16,6 +16,8 @@
 //	table_wait.go     for how long a request may wait for another source
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
 //	table_status.go   what the operator and the switchover rule learn from a table
+//	late.go           the background work for late batches: late_gap.go closes gaps, late_import.go stores imports, and
+//	                  late_write.go writes both
 //
 // # Invariants
 //

@@ -46,6 +46,7 @@ func (m *Merger) TidyBuffer() {
 	forgotten := m.deps.Tracker.TakeForgotten()
 	for _, s := range buffered {
 		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}
+		n.tableFrom = min(n.tableFrom, m.tables.late.oldestNeeded(s))
 		if n.isForgotten = forgotten.Has(s.Group, s.Name); n.isForgotten {
 			n.isBackfilling = m.switchovers.backfilling(s.Group) != nil
 		}

@@ -32,6 +32,7 @@ type tables struct {
 	deps      *Deps
 	state     fillState // nil: no fills
 	memory    fill.Memory
+	late      lateRequests
 	changed   chan struct{} // signals that a table must be built
 	isFailing atomic.Bool   // the last attempt to build one has failed
 

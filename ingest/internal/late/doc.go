@@ -1,0 +1,28 @@
+// Package late decides which samples of a standby are stored behind newer ones of their group. It reads scanned bodies
+// and returns decisions; package merge reads the standby buffer and the log for it. It has no lock, no clock and no I/O.
+//
+//	gap.go      Closer: what a standby has of a period that its whole group lacks
+//	series.go   what the log and the standby show of one series, and the rules for its samples
+//	imports.go  Imports: old samples of series that the group does not have
+//
+// # Invariants
+//
+//   - LAT-1: a series gets late samples for a gap only if the log has a later one. The table of fills takes only samples
+//     that are newer than the log's, so the two never write the same sample.
+//   - LAT-2: a late sample keeps half of its series' interval away from the log's samples on both sides.
+//   - LAT-3: a counter does not fall at an edge of a gap, unless it was reset there.
+//   - LAT-4: a verdict is about a time, which all series of a scrape share. So a scrape is taken whole or not at all.
+package late
+
+import "github.com/highlander-io/highlander/fsm/wire"
+
+// Body is a scanned request or batch.
+type Body struct {
+	*wire.Request
+	Hashes []uint64 // from wire.Request.AppendHashes
+}
+
+// hasSamples says whether series i is good, and has samples.
+func (b Body) hasSamples(i int) bool {
+	return b.Series[i].Reason == "" && b.Series[i].Counts.Samples() > 0
+}

@@ -1,0 +1,122 @@
+package late
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+const (
+	// farBehind is how much older than its source's newest sample an import begins, in milliseconds.
+	farBehind = 5 * 60_000
+	// followFor is how long after a request that was far behind the next ones with its series still belong to it, in
+	// milliseconds of the source's time.
+	followFor = 60_000
+	// rememberedMax bounds each set of series.
+	rememberedMax = 1 << 18
+)
+
+// Imports finds the requests of one standby that may be imports: those far behind its newest sample. A shard that
+// catches up and an exporter with old timestamps look the same, so the log must show that their series are not known.
+type Imports struct {
+	newest int64
+	// importing has the series of recent suspects. An import that goes forward in time ends near the present.
+	importing      map[uint64]bool
+	importingUntil int64
+	known          map[uint64]bool // series of earlier suspects that the log had
+}
+
+// Suspects must see each request of the source. believed is the latest time that a sample can have.
+func (m *Imports) Suspects(b Body, believed int64) bool {
+	sourceNewest := m.newest
+	if newest, isBelieved := b.Counts.BelievedTime(believed); isBelieved && b.Counts.Samples() > 0 {
+		m.newest = max(m.newest, newest)
+	}
+	if sourceNewest > m.importingUntil {
+		m.importing = nil
+	}
+	if b.Counts.Samples() == 0 || b.Counts.MinTime >= sourceNewest-farBehind && m.importing == nil {
+		return false
+	}
+	far, following, all := 0, 0, 0
+	for i := range b.Series {
+		switch {
+		case !b.hasSamples(i):
+			continue
+		case m.known[b.Hashes[i]]:
+			return false
+		case b.Series[i].Counts.MinTime < sourceNewest-farBehind:
+			far++
+		case m.importing[b.Hashes[i]]:
+			following++
+		}
+		all++
+	}
+	if 2*(far+following) <= all || hasAlerts(b) {
+		return false
+	}
+	if far > 0 {
+		m.importing = remember(m.importing, b.Hashes)
+		m.importingUntil = sourceNewest + followFor
+	}
+	return true
+}
+
+func hasAlerts(b Body) bool {
+	for i := range b.Series {
+		if wire.IsAlert(b.MetricName(i)) {
+			return true
+		}
+	}
+	return false
+}
+
+// NoteKnown notes series of suspects that the log has. Later requests with one of them are no suspects.
+func (m *Imports) NoteKnown(hashes []uint64) { m.known = remember(m.known, hashes) }
+
+func remember(set map[uint64]bool, hashes []uint64) map[uint64]bool {
+	if set == nil || len(set) > rememberedMax {
+		set = map[uint64]bool{}
+	}
+	for _, hash := range hashes {
+		set[hash] = true
+	}
+	return set
+}
+
+// Search looks in the log for the series of some suspects.
+type Search struct {
+	isLogged map[uint64]bool
+	found    []uint64
+}
+
+// Add adds the series of a suspect. It returns false if the search has no room for another one.
+func (s *Search) Add(b Body) (hasRoom bool) {
+	if s.isLogged == nil {
+		s.isLogged = map[uint64]bool{}
+	}
+	for i := range b.Series {
+		if b.hasSamples(i) {
+			s.isLogged[b.Hashes[i]] = false
+		}
+	}
+	return len(s.isLogged) < rememberedMax
+}
+
+// NoteLogged notes a batch of the group.
+func (s *Search) NoteLogged(b Body) {
+	for _, hash := range b.Hashes {
+		if isLogged, isWanted := s.isLogged[hash]; isWanted && !isLogged {
+			s.isLogged[hash] = true
+			s.found = append(s.found, hash)
+		}
+	}
+}
+
+// Found returns the wanted series that the log has.
+func (s *Search) Found() []uint64 { return s.found }
+
+// IsImport says whether the log has none of a suspect's series.
+func (s *Search) IsImport(b Body) bool {
+	return !slices.ContainsFunc(b.Hashes, func(hash uint64) bool { return s.isLogged[hash] })
+}
