@@ -103,6 +103,11 @@ func (c *cluster) apply(entry []byte) (response any, index uint64) {
 	if verdict, _ := response.(fsm.Verdict); verdict == fsm.Accepted {
 		c.world.noteAccepted(expect.Value(fsm.DecodeBatch(entry)))
 	}
+	if expect.Value(fsm.PeekKind(entry)) == fsm.KindLateBatch && !state.NotAccepted(index) {
+		_, command, err := fsm.Decode(entry)
+		expect.NoError(c.world.t, err)
+		c.world.noteAccepted(command.(*fsm.LateBatch).Batch)
+	}
 	if expect.Value(fsm.PeekKind(entry)) == fsm.KindSwitchover && response == nil {
 		_, command, err := fsm.Decode(entry)
 		expect.NoError(c.world.t, err)

@@ -9,6 +9,7 @@
 //	world_test.go      builds a world, and runs it
 //	faults_test.go     the faults that heal; lasting_test.go has those that last
 //	unlike_test.go     pairs whose servers differ, as during a rollout
+//	gaps_test.go       situations that leave a gap, or must not; late_test.go has a standby that closes one
 //	target_test.go     targets, which know their true values
 //	server_test.go     a Prometheus server: its clock and its own database, with Prometheus' rules engine
 //	scrape_test.go     a model of its scrape loop
