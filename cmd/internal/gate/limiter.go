@@ -94,16 +94,22 @@ func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
 			}
 		}
 	}
-	limit := uint64(math.MaxUint64) // the lowest cursor that must lose nothing
-	for _, d := range l.deps.State.Destinations() {
+	l.makeRoom(ctx, lowestToKeep(l.deps.State.Destinations(), stuck))
+}
+
+// lowestToKeep returns the lowest cursor that must lose nothing. stuck has the stuck tenants of each destination.
+func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bool) uint64 {
+	limit := uint64(math.MaxUint64)
+	for _, d := range destinations {
 		limit = min(limit, d.Cursor)
 		for tenant, own := range d.WithoutReplay().Tenants {
-			if !stuck[d.Name][tenant] {
+			mayWaitForStuck := tenant == fsm.LateLane && len(stuck[d.Name]) > 0 // late batches follow their tenant's live ones
+			if !stuck[d.Name][tenant] && !mayWaitForStuck {
 				limit = min(limit, own.Cursor)
 			}
 		}
 	}
-	l.makeRoom(ctx, limit)
+	return limit
 }
 
 // trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes, and may lose them.

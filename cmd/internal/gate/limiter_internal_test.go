@@ -147,3 +147,12 @@ func TestMetadataIsNoOtherUserOfTheLog(t *testing.T) {
 	r.write(metadata, 1500, false)
 	expect.Equal(t, "a flood of metadata is rejected", r.isRejected(metadata), true)
 }
+
+func TestLateBatchesDoNotKeepTheBacklogOfAStuckTenant(t *testing.T) {
+	destinations := []fsm.Destination{{Name: "lts", Cursor: 90, Tenants: map[string]fsm.TenantCursor{
+		"refused": {Cursor: 10}, fsm.LateLane: {Cursor: 10}, "behind": {Cursor: 70},
+	}}}
+	expect.Equal(t, "with a stuck tenant", lowestToKeep(destinations, map[string]map[string]bool{"lts": {"refused": true}}), 70)
+	delete(destinations[0].Tenants, "refused")
+	expect.Equal(t, "without one", lowestToKeep(destinations, nil), 10)
+}
