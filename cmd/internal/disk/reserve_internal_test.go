@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"math"
 	"slices"
 	"testing"
 
@@ -13,18 +14,18 @@ import (
 func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 	delivery := []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap}
 	kinds := 0
-	for kind := fsm.KindBatch; ; kind++ {
+	for kind := range fsm.Kind(math.MaxUint8) {
 		entry := []byte{fsm.Version, byte(kind)}
 		if _, err := fsm.PeekKind(entry); err != nil {
-			break
+			continue
 		}
 		kinds++
 		if got := mayUseReserve(&raft.Log{Data: entry}); got != slices.Contains(delivery, kind) {
 			t.Errorf("kind %d uses the reserve: %t", kind, got)
 		}
 	}
-	if kinds != 19 {
-		t.Errorf("%d kinds of entries, want 19: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
+	if kinds != 21 {
+		t.Errorf("%d kinds of entries, want 21: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
 	}
 	for _, own := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if !mayUseReserve(&raft.Log{Type: own}) {
