@@ -9,5 +9,5 @@ import (
 func DropOldest(h *Handler, group fsm.GroupID, name string) {
 	source := standby.Source{Group: group, Name: name}
 	oldest, _ := h.standbys.OldestArrival(source)
-	h.standbys.DropBefore(source, oldest+1)
+	h.standbys.TakeBefore(source, oldest+1)
 }

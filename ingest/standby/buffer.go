@@ -267,12 +267,8 @@ func (b *Buffer) CallIfEmpty(s Source, open func()) bool {
 	return true
 }
 
-// DropBefore removes the buffered requests of a source that arrived before a time, in Unix microseconds. It returns their number.
-func (b *Buffer) DropBefore(s Source, before int64) (requests int) {
-	return len(b.TakeBefore(s, before))
-}
-
-// TakeBefore is DropBefore, but returns the requests. Their bodies are gone.
+// TakeBefore removes and returns the buffered requests of a source that arrived before a time, in Unix microseconds. Their bodies
+// are gone.
 func (b *Buffer) TakeBefore(s Source, before int64) (taken []*Item) {
 	b.changeIndex(func() []*Item {
 		if b.lead != nil {

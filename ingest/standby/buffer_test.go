@@ -112,7 +112,7 @@ func TestFullBufferLeavesRoomForOthers(t *testing.T) {
 		if got := c.logged("requests of standbys are rejected"); got != 1 {
 			t.Errorf("the log tells of it %d times, want once", got)
 		}
-		n.DropBefore(source("slow"), n.LatestArrival().UnixMicro()+1)
+		n.TakeBefore(source("slow"), n.LatestArrival().UnixMicro()+1)
 		n.mustAdd("other", "more")
 	})
 }
@@ -168,11 +168,11 @@ func TestCountersOfRequestsBalance(t *testing.T) {
 		leader.resign()
 		leader = c.nodes[1]
 		leader.lead(maps.Clone(total))
-		leader.DropBefore(source("b"), list[3].Arrived)
+		leader.TakeBefore(source("b"), list[3].Arrived)
 		leader.mustAdd("c", "1")
 		expect("b", fsm.StandbyCounters{Requests: 4, Buffered: 1, BufferedBytes: 4, Backfilled: 1, Discarded: 2})
 		expect("c", fsm.StandbyCounters{Requests: 1, Buffered: 1, BufferedBytes: 1})
-		leader.DropBefore(source("b"), leader.LatestArrival().UnixMicro()+1)
+		leader.TakeBefore(source("b"), leader.LatestArrival().UnixMicro()+1)
 		expect("b", fsm.StandbyCounters{Requests: 4, Backfilled: 1, Discarded: 3})
 	})
 }

@@ -92,10 +92,10 @@ func TestVotersDropWhatTheLeaderDropped(t *testing.T) {
 		leader.set(func(n *node) { n.counts = errors.New("no majority") })
 		list := leader.List(source("b"))
 		leader.set(func(n *node) { n.counts = errors.New("no majority") }) // before the drop: an order may be due at this moment
-		if n := leader.DropBefore(source("b"), list[1].Arrived); n != 1 {
+		if n := len(leader.TakeBefore(source("b"), list[1].Arrived)); n != 1 {
 			t.Errorf("%d dropped, want 1", n)
 		}
-		leader.DropBefore(source("c"), list[2].Arrived*2)
+		leader.TakeBefore(source("c"), list[2].Arrived*2)
 		settle()
 		voter.mustHave("b", "1", "2", "3") // until it is counted
 		leader.set(func(n *node) { n.counts = nil })
@@ -124,7 +124,7 @@ func TestDeposedLeaderChangesNoCopies(t *testing.T) {
 		old.setDown(true) // it reaches the others, and they do not reach it
 		next.lead(nil)
 		next.mustAdd("b", "2")
-		old.DropBefore(source("b"), next.LatestArrival().UnixMicro()+1)
+		old.TakeBefore(source("b"), next.LatestArrival().UnixMicro()+1)
 		settle()
 		next.mustAdd("c", "3")
 		settle()

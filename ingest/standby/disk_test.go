@@ -46,7 +46,7 @@ func TestSpaceIsGivenBack(t *testing.T) {
 			}
 		}
 		expectBlocks(3000, 3010)
-		n.DropBefore(source("dropped"), math.MaxInt64)
+		n.TakeBefore(source("dropped"), math.MaxInt64)
 		expectBlocks(30, 40)
 		n.mustHave("staying", staying...)
 		expect.Equal(c, "files with a name", len(expect.Value(os.ReadDir(n.dir))), 0)

@@ -4,7 +4,7 @@
 //	leader                                             every other voter
 //	Add ─▶ disk.go (bodies) ─▶ index.go ─▶ session.go ─▶ voter.go ─▶ its own disk and index
 //	List, Read, Remove, CallIfEmpty ◀─ backfill       │ lead.go runs one session for each voter. First both nodes exchange the
-//	DropBefore ◀─ what the current source delivered   │ requests that one of them lacks. Then the leader sends new requests,
+//	TakeBefore ◀─ what the current source delivered   │ requests that one of them lacks. Then the leader sends new requests,
 //	TakeCounts (counts.go) ─▶ replicated counters     │ and commands to drop requests.
 //
 // buffer.go has the lock for the index and the sessions. Bodies are in nameless files, which disappear when the process ends. They are not

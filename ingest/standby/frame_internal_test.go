@@ -106,7 +106,7 @@ func FuzzHandler(f *testing.F) {
 				if !d.Balanced() {
 					t.Errorf("%v: %+v", s, d)
 				}
-				b.DropBefore(s, math.MaxInt64)
+				b.TakeBefore(s, math.MaxInt64)
 			}
 		}
 	})

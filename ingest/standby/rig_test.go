@@ -210,7 +210,7 @@ func (n *node) texts(name string) (texts []string) {
 		expect.NoError(n.c, err)
 		texts = append(texts, string(text))
 	}
-	n.DropBefore(source(name), 0) // so that reading does not count as a backfill
+	n.TakeBefore(source(name), 0) // so that reading does not count as a backfill
 	return texts
 }
 

@@ -2,6 +2,7 @@ package decode
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -19,6 +20,11 @@ type Options struct {
 
 	MaxDecodedBytes  int64
 	MaxInflightBytes int64
+}
+
+// IsReplicaLabel says whether a label names the source of a series, and so is not stored.
+func (o *Options) IsReplicaLabel(name string) bool {
+	return slices.ContainsFunc(o.Labels.Pairs, func(p wire.Pair) bool { return p.Replica == name })
 }
 
 // Request is a write request of one source. It is for one goroutine at a time.

@@ -60,7 +60,8 @@ func (d *Difference) add(name string, lasts int64) {
 	}
 }
 
-// Compare compares each standby with the current source. horizon is Horizon.Usual.
+// Compare compares each standby with the current source, and ends the memory that one is a replica if they have shared
+// nothing for long. horizon is Horizon.Usual.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i := range t.sources {
 		if standby := sourceID(i + 1); standby != t.current {

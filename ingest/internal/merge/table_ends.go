@@ -43,8 +43,7 @@ func markersFor(rq *decode.Request, samples []fill.Fill) ([]wire.Part, error) {
 // storedLabels returns the labels that a series of a request has in the log.
 func storedLabels(rq *decode.Request, series int) (labels []prompb.Label) {
 	for _, l := range rq.Scan.Labels(series, nil) {
-		isReplica := slices.ContainsFunc(rq.Labels.Pairs, func(p wire.Pair) bool { return p.Replica == l.Name })
-		if !isReplica && l.Value != "" {
+		if !rq.IsReplicaLabel(l.Name) && l.Value != "" {
 			labels = append(labels, prompb.Label{Name: l.Name, Value: l.Value})
 		}
 	}

@@ -83,7 +83,5 @@ func (rq *Request) readCommonLabels() (common []wire.Label, hasSeries bool) {
 		}
 		common = common[:min(len(common), 64)] // the search above is quadratic
 	}
-	return slices.DeleteFunc(common, func(l wire.Label) bool {
-		return slices.ContainsFunc(rq.Labels.Pairs, func(p wire.Pair) bool { return p.Replica == l.Name })
-	}), hasSeries
+	return slices.DeleteFunc(common, func(l wire.Label) bool { return rq.IsReplicaLabel(l.Name) }), hasSeries
 }
