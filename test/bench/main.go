@@ -62,7 +62,7 @@ func main() {
 	flag.IntVar(&o.rate, "rate", 150_000, "samples per second of each source of the lasting pair")
 	flag.DurationVar(&o.lasting, "lasting", 10*time.Minute, "how long the scenarios lasting and apart send")
 	flag.IntVar(&o.series, "series", 0, "series in cpu, most, far, outage and refused, from 2000 to 2000000; 0: a row for several numbers")
-	flag.StringVar(&o.programs, "programs", "", `who runs in cpu, far, outage, refused and failover, such as "vmagent;standalone"; empty: all`)
+	flag.StringVar(&o.programs, "programs", "", `who runs in cpu, far, outage, refused, pair and failover, such as "vmagent;standalone"; empty: all`)
 	flag.StringVar(&o.congestion, "congestion", "cubic", "TCP's congestion control in the scenarios lossy and apart")
 	flag.StringVar(&o.stretch, "stretch", "1,10", "how many days verify compares, and how many hours refill sends; a row for each")
 	o.link.defineFlags()

@@ -24,7 +24,10 @@ var yardsticks = []yardstick{
 // measurePairAgainstReleases compares the CPU time for a healthy pair with that of earlier releases.
 func measurePairAgainstReleases(s *harness.Stage, o options) {
 	programs := []string{""} // the binary under test
-	for _, y := range yardsticks {
+	chosen := slices.DeleteFunc(slices.Clone(yardsticks), func(y yardstick) bool {
+		return len(o.chosen([]competitor{{name: y.name}})) == 0
+	})
+	for _, y := range chosen {
 		programs = append(programs, harness.ReleaseBinary(s, y.commit))
 	}
 	for _, byLabels := range []bool{false, true} {
@@ -36,7 +39,7 @@ func measurePairAgainstReleases(s *harness.Stage, o options) {
 			}
 		}
 		fmt.Printf("a pair at 2 × 100,000 samples/s, named by labels: %t: %.3f cores\n", byLabels, cores[0])
-		for i, y := range yardsticks {
+		for i, y := range chosen {
 			ratios := make([]float64, o.rounds)
 			for round := range ratios {
 				ratios[round] = cores[0][round] / cores[i+1][round]
