@@ -32,8 +32,9 @@ func doctorCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "doctor", ArgsUsage: "[FILE]", Usage: "check configuration, nodes, clocks and destinations",
 		Description: "FILE is a configuration file; without it, that of the node that runs here. Each destination is sent two samples of\n" +
-			"the series highlander_doctor: one of now, and one that is two hours old. While older samples are still to come,\n" +
-			"it is sent only one sample of their age. If no node can tell, it is sent a request without samples.\n" +
+			"the series highlander_doctor: one of now, and one as old as its out_of_order_time_window, or else two hours.\n" +
+			"While older samples are still to come, it is sent only one sample of their age. If no node can tell, it is sent\n" +
+			"a request without samples.\n" +
 			"The exit status is 1 if something is wrong.",
 		Flags: adminFlags(
 			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose samples the destinations are sent (X-Scope-OrgID)"},
