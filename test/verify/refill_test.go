@@ -20,7 +20,11 @@ func inGap(n int, _ string) bool { return n >= 60 && n < 60+gapScrapes }
 // expectWhole counts at the storage: each scrape once, and nothing that a rule drops.
 func (r *rig) expectWhole() {
 	r.t.Helper()
-	r.waitCount(`{cluster="shop"}`, scrapes*r.seriesPerScrape())
+	stored := r.seriesPerScrape()
+	if r.storage.isSplitting {
+		stored += 2 * targets // each histogram has one bucket
+	}
+	r.waitCount(`{cluster="shop"}`, scrapes*stored)
 	r.waitCount(`{__name__=~"secret_total|debug_total"}`, 0)
 }
 

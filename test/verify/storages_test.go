@@ -18,6 +18,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 type storage struct {
 	write, query  string
 	hasHistograms bool
+	isSplitting   bool // it keeps a native histogram as its count, its sum and its buckets
 }
 
 // forEachStorage runs a test for each storage that this machine has.
@@ -28,6 +29,9 @@ func forEachStorage(t *testing.T, test func(*testing.T, storage)) {
 	}
 	if os.Getenv("HIGHLANDER_VERIFY_THANOS") != "" {
 		starts["thanos"] = startThanos
+	}
+	if os.Getenv("HIGHLANDER_VERIFY_VICTORIAMETRICS") != "" {
+		starts["new-victoria-metrics"] = startNewVictoriaMetrics
 	}
 	for name, start := range starts {
 		t.Run(name, func(t *testing.T) {
@@ -45,6 +49,14 @@ func startPrometheusStorage(t *testing.T) storage {
 func startVictoriaMetrics(t *testing.T) storage {
 	vm := harness.StartVictoriaMetrics(t)
 	return storage{write: vm.WriteURL(), query: "http://" + vm.Web}
+}
+
+// startNewVictoriaMetrics starts a version that takes native histograms.
+func startNewVictoriaMetrics(t *testing.T) storage {
+	web := harness.Address(harness.FreePort())
+	harness.StartServer(t, "victoria-metrics", "http://"+web+"/health", nil, os.Getenv("HIGHLANDER_VERIFY_VICTORIAMETRICS"),
+		"-httpListenAddr="+web, "-storageDataPath="+t.TempDir(), "-search.latencyOffset=1ms")
+	return storage{write: "http://" + web + "/api/v1/write", query: "http://" + web, hasHistograms: true, isSplitting: true}
 }
 
 func startCortex(t *testing.T) storage {
@@ -69,7 +81,7 @@ func startCortex(t *testing.T) storage {
 	})
 	url := "http://127.0.0.1:" + strconv.Itoa(port)
 	harness.StartServer(t, "cortex", url+"/ready", nil, os.Getenv("HIGHLANDER_VERIFY_CORTEX"), "-config.file="+file)
-	return storage{url + "/api/v1/push", url + "/prometheus", true}
+	return storage{write: url + "/api/v1/push", query: url + "/prometheus", hasHistograms: true}
 }
 
 func startThanos(t *testing.T) storage {
@@ -80,7 +92,7 @@ func startThanos(t *testing.T) storage {
 		"--tsdb.path="+t.TempDir(), `--label=receive="one"`, "--tsdb.out-of-order.time-window=2h")
 	harness.StartServer(t, "thanos-query", "http://"+query+"/-/ready", nil, program, "query", "--http-address="+query,
 		"--grpc-address="+address(), "--endpoint="+store)
-	return storage{"http://" + write + "/api/v1/receive", "http://" + query, true}
+	return storage{write: "http://" + write + "/api/v1/receive", query: "http://" + query, hasHistograms: true}
 }
 
 // server is a Prometheus that also takes remote write, so that a test can give it a past.

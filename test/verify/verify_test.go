@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -29,6 +32,49 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 		expectOutput(t, r.run("verify"), 1, "group shop, tenant team", "every up of 3 targets", "stored twice", "false reset",
 			"highlander refill --prometheus "+r.a.url)
 	})
+}
+
+// In one scrape the storage gets the count of a classic histogram in place of the native one.
+func TestLostNativeHistogramIsFound(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	forEachStorage(t, func(t *testing.T, to storage) {
+		r := newRig(t, to)
+		r.deliver(func(n int, metric string) bool { return n == 40 && metric == "latency" })
+		if !to.hasHistograms {
+			r.expectVerdict("complete") // the destination sends none
+			return
+		}
+		count := labels.FromStrings("__name__", "latency_count", "job", "app", "instance", "app-0", "cluster", "shop", "via", "lts")
+		at := r.timeOf("a", 40)
+		write(t, to.write, []prompb.TimeSeries{sample(count, at, at.Sub(r.began).Seconds()+1)})
+		r.waitStored(`latency_count{instance="app-0"}`, func(times []float64) bool { return slices.Contains(times, float64(at.Unix())) })
+		r.expectVerdict("findings: missing 3")
+		r.expectVerdict("complete", "--match", "latency", "--since", "25m")
+	})
+}
+
+// Debian's VictoriaMetrics drops native histograms, so the test writes the parts into which newer versions split them.
+func TestSplitHistogramNeedsItsBuckets(t *testing.T) {
+	t.Parallel()
+	to := startVictoriaMetrics(t)
+	to.hasHistograms = true
+	r := newRig(t, to)
+	r.deliver(func(int, string) bool { return false })
+	writePart := func(name string, pairs ...string) {
+		var list []prompb.TimeSeries
+		for n := range scrapes {
+			at := r.timeOf("a", n)
+			list = append(list, sample(labels.FromStrings("__name__", name, "job", "app", "instance", "app-0"), at, at.Sub(r.began).Seconds()+1))
+		}
+		write(t, to.write, withLabels(list, append(pairs, "cluster", "shop", "via", "lts")...))
+		r.waitCount(name, scrapes)
+	}
+	only := []string{"--match", `latency{instance="app-0"}`}
+	writePart("latency_count")
+	expectOutput(t, r.run("verify", only...), 1, "never stored")
+	writePart("latency_bucket", "vmrange", "5.000e-01...1.000e+00")
+	r.expectVerdict("complete", only...)
 }
 
 func TestBacklogIsNotMissing(t *testing.T) {

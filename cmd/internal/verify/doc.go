@@ -7,6 +7,7 @@
 //	added.go    the labels that the storage adds
 //	window.go   time in windows of an hour at most, each with all its series `up`
 //	slices.go   a window's other series, some instances at a time
+//	split.go    native histograms that a storage keeps as several series
 //	verify.go   which of those are checked
 //	tally.go    findings, merged into periods
 //	report.go   the result

@@ -120,13 +120,18 @@ func expected(servers [][]compare.Series) map[uint64]labels.Labels {
 // queryStored returns what the storage has of the servers' series.
 func (g *group) queryStored(ctx context.Context, p compare.Period, servers [][]compare.Series) ([]compare.Series, error) {
 	wanted := expected(servers)
-	return g.storage.Query(ctx, fetch.Query{
+	stored, err := g.storage.Query(ctx, fetch.Query{
 		Period: p, Series: slices.Collect(maps.Values(wanted)),
 		Name: func(set labels.Labels) (labels.Labels, bool) {
 			name, isWanted := wanted[g.nameOfStored(set).Hash()]
 			return name, isWanted
 		},
 	})
+	if err != nil {
+		return nil, err
+	}
+	split, err := g.querySplit(ctx, p, lackingHistograms(servers, stored))
+	return append(stored, split...), err
 }
 
 // foreignBatch is the number of instances that one query for foreign series names.
