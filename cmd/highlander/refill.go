@@ -38,9 +38,10 @@ type refillResult struct {
 // refill is a run of that command.
 type refill struct {
 	comparison
-	late   *lateClient
-	period compare.Period
-	result refillResult
+	late    *lateClient
+	period  compare.Period
+	result  refillResult
+	cutsGap bool // a refilled gap reaches beyond the period
 }
 
 func refillStorage(c *invocation) error {
@@ -58,15 +59,16 @@ func refillStorage(c *invocation) error {
 	return errPrinted
 }
 
+const earlierRefill = "An earlier refill is on its way"
+
 func (r *refill) run(options verify.Options) (err error) {
 	if err := r.open(options, true); err != nil {
 		return err
 	}
 	r.late = newLateClient(r.invocation, r.destination)
-	if err := r.late.awaitDelivery("An earlier refill is on its way"); err != nil {
+	if err := r.late.awaitDelivery(earlierRefill); err != nil {
 		return err
 	}
-	drained := time.Now()
 	if r.result.Before, err = r.verify(r.period); err != nil {
 		return err
 	}
@@ -84,9 +86,7 @@ func (r *refill) run(options verify.Options) (err error) {
 	ctx, restore := contextUntilSignal(r.ctx)
 	defer restore()
 	r.ctx = ctx
-	if err = r.pause(r.showingTime() - time.Since(drained)); err == nil {
-		err = r.sendAndVerify(plans)
-	}
+	err = r.sendAndVerify(plans)
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
@@ -107,7 +107,7 @@ func (r *refill) plan() ([]*verify.Plan, error) {
 		return nil, err
 	}
 	return r.checker.Plan(r.result.Before, r.period, func(tenant, group string) []compare.Period {
-		return missingIn(gaps, r.destination, tenant, group)
+		return missingIn(gapsOf(gaps, r.destination, tenant, group))
 	}), nil
 }
 
@@ -133,12 +133,34 @@ func (r *refill) confirmPlans(plans []*verify.Plan) error {
 		text.Duration(length), amount, r.destination)
 }
 
+// awaitBacklog returns a scope in which nothing of the plans' periods is on its way. A hole among samples that may still
+// arrive cannot be filled, and late samples would wait for those anyway.
+func (r *refill) awaitBacklog(plans []*verify.Plan) (verify.Scope, error) {
+	for {
+		if err := r.late.awaitDelivery(earlierRefill); err != nil {
+			return verify.Scope{}, err
+		}
+		scope, err := r.scopeOf(r.period, "Sending")
+		if err != nil {
+			return scope, err
+		}
+		if !slices.ContainsFunc(plans, func(p *verify.Plan) bool { return p.Awaits(scope) }) {
+			return scope, r.pause(r.showingTime())
+		}
+		r.late.sayWaiting("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
+			"how far they have got, and --until leaves them out", r.destination)
+		if err := r.pause(r.watchInterval / 2); err != nil {
+			return scope, err
+		}
+	}
+}
+
 func (r *refill) sendAndVerify(plans []*verify.Plan) error {
-	lostBefore, err := r.late.countLost()
+	scope, err := r.awaitBacklog(plans)
 	if err != nil {
 		return err
 	}
-	scope, err := r.scopeOf(r.period, "Sending")
+	lostBefore, err := r.late.countLost()
 	if err != nil {
 		return err
 	}
@@ -175,7 +197,7 @@ func (r *refill) verifyAgain(span compare.Period, isHopeless bool) (err error) {
 		if r.result.After, err = r.verify(span); err != nil {
 			return err
 		}
-		_, isMissing := r.result.After.Span(compare.Missing)
+		_, isMissing := r.result.After.Span(compare.Missing, compare.Waiting)
 		_, isAbsent := r.result.After.Span(compare.Absent)
 		mayStillShow := isMissing || isAbsent && r.result.Absent == 0
 		if !mayStillShow || isHopeless || r.result.Samples == 0 {
@@ -197,12 +219,22 @@ func (r *refill) verifyAgain(span compare.Period, isHopeless bool) (err error) {
 
 // closeGaps closes the gaps of the periods that the servers have, and that the storage now shows.
 func (r *refill) closeGaps(plans []*verify.Plan) error {
+	gaps, err := r.late.listGaps()
+	if err != nil {
+		return err
+	}
 	for _, plan := range plans {
+		own := gapsOf(gaps, r.destination, plan.Tenant, plan.Group)
 		for _, p := range plan.Refilled() {
 			if r.result.After.Lacks(plan.Tenant, plan.Group, p) {
 				continue
 			}
-			closed, err := r.late.closeGap(plan.Tenant, plan.Group, p)
+			closable, cutsGap := closablePart(p, r.period, own)
+			r.cutsGap = r.cutsGap || cutsGap
+			if closable.From >= closable.To {
+				continue
+			}
+			closed, err := r.late.closeGap(plan.Tenant, plan.Group, closable)
 			if err != nil {
 				return err
 			}
@@ -226,7 +258,9 @@ func (r *refill) printResult() {
 	}
 	fmt.Fprintln(r.out)
 	r.printReport(result.After)
-	if result.ClosedGaps > 0 {
+	if r.cutsGap {
+		r.say("A gap reaches beyond --since or --until, so its rest stays in the cluster's list.")
+	} else if result.ClosedGaps > 0 {
 		r.say("The cluster's list of gaps no longer has these periods.")
 	}
 	isMissing := func(g *verify.GroupReport) bool { return g.MissingEstimate > 0 }

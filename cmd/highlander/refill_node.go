@@ -214,22 +214,6 @@ func (l *lateClient) listGaps() ([]api.Gap, error) {
 	return list.Gaps, err
 }
 
-// missingIn returns the periods that a list of gaps has as missing of a group, at a destination.
-func missingIn(gaps []api.Gap, destination, tenant, group string) (periods []compare.Period) {
-	for i := range gaps {
-		gap := &gaps[i]
-		isOfGroup := gap.Group == "" || gap.Tenant == tenant && gap.Group == group
-		isOfDestination := gap.Destination == "" || gap.Destination == destination
-		if gap.ID == 0 || gap.State != api.GapOpen || !isOfGroup || !isOfDestination {
-			continue
-		}
-		for _, p := range gap.Missing {
-			periods = append(periods, compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1})
-		}
-	}
-	return periods
-}
-
 // closeGap tells the cluster that the destination has a period of a group, and returns how many gaps that has changed.
 func (l *lateClient) closeGap(tenant, group string, p compare.Period) (int, error) {
 	var effect api.GapEffect

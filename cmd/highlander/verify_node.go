@@ -86,10 +86,7 @@ func backlogOf(doc *api.Document, destination, tenant, group string, now time.Ti
 		g := &doc.Groups[i]
 		isSending := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return !s.IsSilent(now) })
 		if g.Tenant == tenant && g.Name == group && isSending && !g.NewestSampleAt.IsZero() {
-			periods = append(periods, compare.Period{From: g.NewestSampleAt.UnixMilli(), To: math.MaxInt64})
-			if now.Sub(g.NewestSampleAt) > shardsApart { // it is catching up
-				periods = append(periods, since(g.NewestSampleAt))
-			}
+			periods = append(periods, since(g.NewestSampleAt))
 		}
 	}
 	return periods

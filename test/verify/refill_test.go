@@ -3,10 +3,13 @@ package verify
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -65,6 +68,33 @@ func TestSecondRunSendsNothingTwice(t *testing.T) {
 	expect.Equal(t, "the exit status", expect.Value(second.WaitExit(expect.Patience)), 0)
 	r.expectWhole()
 	expect.Equal(t, "the delivered samples", r.Destination("lts").Samples.Delivered, uint64(scrapes*r.seriesPerScrape()))
+}
+
+// The end of the gap is so near to a live sample in the backlog that it might be in the backlog too.
+func TestHoleBesideTheBacklogIsRefilled(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := newRig(t, startVictoriaMetrics(t))
+	node := r.Nodes[0]
+	const live = scrapes - 1
+	send := func(n int) {
+		list := slices.DeleteFunc(r.scrape("a", n), func(s prompb.TimeSeries) bool { return nameOf(s) == "secret_total" })
+		write(t, node.WriteURL(), withLabels(list, "cluster", "shop", "__replica__", "a"))
+	}
+	for n := range live - gapScrapes {
+		send(n)
+	}
+	r.WaitDrained("lts")
+	r.waitCount(`{cluster="shop"}`, (live-gapScrapes)*r.seriesPerScrape())
+	node.Must("destination", "pause", "lts")
+	send(live)
+
+	refill := harness.Start(t, "refill", harness.Binary(t),
+		append([]string{"refill", "--yes", "--until", "10s", "--storage.path", node.Dir}, r.flags()...)...)
+	refill.WaitOutput(t, "may still be on their way")
+	node.Must("destination", "resume", "lts")
+	expect.Equal(t, "the exit status", expect.Value(refill.WaitExit(2*time.Minute)), 0)
+	r.expectWhole()
 }
 
 func TestShortWindowIsNamed(t *testing.T) {
@@ -133,27 +163,31 @@ func waitScrapes(t *testing.T, at string, n int) {
 	})
 }
 
-// While the node is away both servers restart, and so skip what they had not sent.
+// newOutage restarts both servers while the node is away, so that they skip what they had not sent.
+func newOutage(t *testing.T, to storage) *rig {
+	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 1, destinationFor(to)).Start().WaitReady()}
+	node := r.Nodes[0]
+	r.a, r.b, _ = livePair(t, func(string) []harness.Map {
+		return []harness.Map{{"url": node.WriteURL()}}
+	})
+	waitScrapes(t, to.query, 10)
+	node.Stop()
+	waitScrapes(t, r.a.url, 40)
+	for _, s := range []*server{r.a, r.b} {
+		s.process.Terminate(t)
+		s.start()
+		waitScrapes(t, s.url, 3)
+	}
+	node.Start().WaitReady()
+	waitScrapes(t, to.query, 10)
+	return r
+}
+
 func TestRestartsDuringAnOutageAreRefilled(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
 	forEachStorage(t, func(t *testing.T, to storage) {
-		r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 1, destinationFor(to)).Start().WaitReady()}
-		node := r.Nodes[0]
-		r.a, r.b, _ = livePair(t, func(string) []harness.Map {
-			return []harness.Map{{"url": node.WriteURL()}}
-		})
-		waitScrapes(t, to.query, 10)
-		node.Stop()
-		waitScrapes(t, r.a.url, 40)
-		for _, s := range []*server{r.a, r.b} {
-			s.process.Terminate(t)
-			s.start()
-			waitScrapes(t, s.url, 3)
-		}
-		node.Start().WaitReady()
-		waitScrapes(t, to.query, 10)
-
+		r := newOutage(t, to)
 		expectOutput(t, r.run("verify", "--until", "10s"), 1, "missing")
 		expectOutput(t, r.run("refill", "--until", "10s"), 0, "The storage is complete.")
 		times := expect.Value(to.storedTimes(`clock_total{series="7"}`))

@@ -34,6 +34,9 @@ type Period struct{ From, To int64 }
 // Has says whether a time is in the period.
 func (p Period) Has(t int64) bool { return p.From <= t && t < p.To }
 
+// Overlaps says whether two periods have a time in common.
+func (p Period) Overlaps(other Period) bool { return p.From < other.To && other.From < p.To }
+
 // Widen returns the period with a margin on both sides.
 func (p Period) Widen(margin int64) Period { return Period{p.From - margin, p.To + margin} }
 

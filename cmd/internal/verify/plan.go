@@ -32,7 +32,7 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 		plan := &Plan{Tenant: g.tenant, Group: g.name, Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g}
 		var periods []compare.Period
 		for _, p := range slices.Concat(r.missing, gapsOf(g.tenant, g.name)) {
-			if p.From < scope.To && p.To > scope.From {
+			if p.Overlaps(scope) {
 				plan.Oldest = min(plan.Oldest, max(p.From, scope.From))
 				periods = append(periods, clip(p.Widen(RefillMargin), scope))
 			}
@@ -43,6 +43,19 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 		}
 	}
 	return plans
+}
+
+// Awaits says whether samples of the plan's periods may still arrive by themselves.
+func (p *Plan) Awaits(scope Scope) bool {
+	if scope.Backlog == nil {
+		return false
+	}
+	for _, backlog := range scope.Backlog(p.Tenant, p.Group) {
+		if slices.ContainsFunc(p.Periods, backlog.Overlaps) {
+			return true
+		}
+	}
+	return false
 }
 
 func clip(p, to compare.Period) compare.Period {

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/compare"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// gapsOf returns the final gaps that concern a group at a destination.
+func gapsOf(gaps []api.Gap, destination, tenant, group string) []api.Gap {
+	return slices.DeleteFunc(slices.Clone(gaps), func(gap api.Gap) bool {
+		return gap.ID == 0 || !gap.Concerns(api.GapChange{Tenant: tenant, Group: group, Destination: destination})
+	})
+}
+
+func periodOfGap(p api.Period) compare.Period {
+	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
+}
+
+// missingIn returns what is missing of the open gaps.
+func missingIn(gaps []api.Gap) (periods []compare.Period) {
+	for i := range gaps {
+		if gaps[i].State != api.GapOpen {
+			continue
+		}
+		for _, p := range gaps[i].Missing {
+			periods = append(periods, periodOfGap(p))
+		}
+	}
+	return periods
+}
+
+// closablePart returns the part of a refilled period that the cluster may be told of, which may be empty, and whether a
+// gap reaches beyond the compared period. Such a gap must keep a rest so long that the cluster does not forget it.
+func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
+	closable = refilled
+	for i := range gaps {
+		rest := fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000)) + 1
+		for _, p := range gaps[i].Missing {
+			missing := periodOfGap(p)
+			if !missing.Overlaps(refilled) {
+				continue
+			}
+			if missing.From < compared.From {
+				closable.From = max(closable.From, missing.From+rest)
+				cutsGap = true
+			}
+			if missing.To > compared.To {
+				closable.To = min(closable.To, missing.To-rest)
+				cutsGap = true
+			}
+		}
+	}
+	return closable, cutsGap
+}

@@ -1,0 +1,85 @@
+package verify
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+// listedGaps returns the states of the cluster's final gaps: "closed open".
+func (r *rig) listedGaps() string {
+	_, text, err := r.Nodes[0].Get("/api/v1/gaps")
+	expect.NoError(r.t, err)
+	var list struct {
+		Gaps []struct {
+			ID    int
+			State string
+		}
+	}
+	expect.NoError(r.t, json.Unmarshal([]byte(text), &list))
+	var states []string
+	for _, gap := range list.Gaps {
+		if gap.ID != 0 {
+			states = append(states, gap.State)
+		}
+	}
+	return strings.Join(states, " ")
+}
+
+func (r *rig) waitGapListed() {
+	r.t.Helper()
+	expect.EventuallyWithin(r.t, 2*time.Minute, "the gap in the cluster's list", func() error {
+		states := r.listedGaps()
+		return expect.ErrorUnless(states == "open", "the gaps are %q", states)
+	})
+}
+
+func TestGapOfAnOutageIsClosedByRefill(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := newOutage(t, startPrometheusStorage(t))
+	r.waitGapListed()
+	expectOutput(t, r.Nodes[0].Command("gap", "list"), 0, "shop")
+	expectOutput(t, r.run("refill", "--until", "10s"), 0, "The storage is complete.", "list of gaps")
+	expect.Equal(t, "the gaps", r.listedGaps(), "closed")
+}
+
+func TestGapStaysOpenUntilTheStorageShowsAllOfIt(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := newRig(t, startVictoriaMetrics(t))
+	r.deliver(func(n int, metric string) bool {
+		if n == 10 && metric == "job:up:sum" {
+			time.Sleep(2 * interval / 3) // scrapes that come all at once are an import, which has no gaps
+		}
+		return inGap(n, metric)
+	})
+	other := startPrometheusStorage(t) // it has the same gap, and the node does not write to it
+	for n := range scrapes {
+		isLeftOut := func(s prompb.TimeSeries) bool {
+			return slices.Contains([]string{"secret_total", "debug_total", "latency"}, nameOf(s))
+		}
+		if !inGap(n, "") {
+			write(t, other.write, withLabels(slices.DeleteFunc(r.scrape("a", n), isLeftOut), "cluster", "shop", "via", "lts"))
+		}
+	}
+	r.waitGapListed()
+
+	expectOutput(t, r.run("refill", "--query-url", other.query), 1, "does not show all that it has confirmed")
+	expect.Equal(t, "the gaps while the storage does not show the samples", r.listedGaps(), "open")
+	r.expectWhole()
+
+	beforeItsEnd := r.timeOf("a", 60+gapScrapes-1).Format(time.RFC3339)
+	expectOutput(t, r.run("refill", "--until", beforeItsEnd), 0, "Sent 0 samples", "reaches beyond")
+	expect.Equal(t, "the gaps while the last scrape is not compared", r.listedGaps(), "open")
+
+	expectOutput(t, r.run("refill"), 0, "Sent 0 samples", "list of gaps")
+	expect.Equal(t, "the gaps", r.listedGaps(), "closed")
+}
