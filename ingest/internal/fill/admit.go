@@ -193,7 +193,11 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 	}
 	upTo := s.Time
 	switch {
-	case sc == nil || sc.verdict != open || sc.state == unknown:
+	case sc == nil || sc.verdict != open:
+	case sc.state == unknown:
+		if a.isFilling && a.endsHoleAsReport(r, sc, s) {
+			a.judgeBeforeReport(g, sc)
+		}
 	case !a.isFilling:
 		a.judgeWithoutStandbys(g, sc)
 	case !a.mayHideScrapes(r, sc):
@@ -229,6 +233,20 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		g.count(sc, r, s.Kind)
 	}
 	return (sc.verdict != passed || s.Kind == wire.StaleMarker || a.standsIn(r, sc)) && a.followsLog(r, g, s.Reading)
+}
+
+// endsHoleAsReport says whether a sample is a scrape_… one that follows a hole, for which its series has held samples.
+func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
+	followsHole := r.isLive() && isHole(s.Time-r.last, t.intervalOf(r))
+	return r.has(isReport) && s.Kind == wire.Scraped && r.held != 0 && followsHole && !t.mayHideScrapes(r, own)
+}
+
+// judgeBeforeReport judges the scrapes in the hole that a scrape of the current source ends, of which only reports have
+// come. Their series cannot wait for the shard that says whether it is good. That matters only for scrapes close to it.
+func (t *Table) judgeBeforeReport(g *target, own *scrape) {
+	own.state = good
+	t.judgeBefore(g, own.time-t.distanceBefore(g.interval())+1)
+	own.state = unknown
 }
 
 // standsIn says whether a series may need its sample of a scrape that is passed, because another source has lost one.
