@@ -63,13 +63,10 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 	return scope, err
 }
 
-// shardsApart is how far the shards of a source may be from each other in sample time.
-const shardsApart = 30 * time.Second
-
 // backlogOf returns the periods of a group that a destination or a source still has to send.
 func backlogOf(doc *api.Document, destination, tenant, group string, now time.Time) (periods []compare.Period) {
 	since := func(t time.Time) compare.Period {
-		return compare.Period{From: t.Add(-shardsApart).UnixMilli(), To: math.MaxInt64}
+		return compare.Period{From: t.UnixMilli() - compare.ShardsApart, To: math.MaxInt64}
 	}
 	d := findDestination(doc, destination)
 	oldest := d.Backlog.OldestSampleAt
@@ -80,7 +77,8 @@ func backlogOf(doc *api.Document, destination, tenant, group string, now time.Ti
 		periods = append(periods, since(oldest))
 	}
 	if o := d.Overtaken; o != nil {
-		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(shardsApart.Milliseconds()))
+		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
+		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
 	}
 	for i := range doc.Groups {
 		g := &doc.Groups[i]

@@ -80,6 +80,11 @@ var situations = []struct {
 		w.store(a, 0, 1200)
 		w.view.Backlog = []compare.Period{{From: 1_350_000, To: end * 1000}}
 	}, "fills of a 90, missing 90, waiting 90"},
+	{"a hole just before a backlog is not in it", func(w *world) {
+		w.store(a, 0, 1350)
+		w.store(a, 1365, 1380)
+		w.view.Backlog = []compare.Period{{From: 1_380_000 - compare.ShardsApart, To: end * 1000}}
+	}, "fills of a 9, missing 9, waiting 72"},
 	{"a target that only the standby has", func(w *world) {
 		w.store(a, 0, end)
 		w.scrape(b, "instance=extra", 0, end)

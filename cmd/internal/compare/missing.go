@@ -133,7 +133,7 @@ func (c *comparison) reportFills(x *series) {
 			switch {
 			case f.scrape.withheld != "":
 				kind = f.scrape.withheld
-			case slices.ContainsFunc(c.view.Backlog, func(p Period) bool { return p.Has(f.T) }):
+			case c.mayBeOnItsWay(x, f.T):
 				kind = Waiting
 			case f.T < absentUntil:
 				kind = Absent
@@ -149,6 +149,18 @@ func (c *comparison) reportFills(x *series) {
 			c.result.Fills = append(c.result.Fills, Fill{v.server, v.Series, c.withNaNs(x, v, samples)})
 		}
 	}
+}
+
+// ShardsApart is how far the shards of a source may be from each other in sample time, in milliseconds.
+const ShardsApart = 30 * second
+
+// mayBeOnItsWay says whether a sample that the storage lacks may be in a backlog. Each series is sent in order, so no
+// shard is late with a sample whose successor is stored.
+func (c *comparison) mayBeOnItsWay(x *series, t int64) bool {
+	isPassed := len(x.stored) > 0 && x.stored[len(x.stored)-1].T > t
+	return slices.ContainsFunc(c.view.Backlog, func(p Period) bool {
+		return p.Has(t) && (!isPassed || t >= p.From+ShardsApart)
+	})
 }
 
 // absentUntil returns the time before which a series is absent rather than missing.

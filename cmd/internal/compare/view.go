@@ -13,7 +13,8 @@ type View struct {
 	Seen    Period     // what was read: Period with the site's Margin
 	Servers [][]Series // by server
 	Stored  []Series
-	// Backlog has the periods whose samples may still be on their way.
+	// Backlog has the periods whose samples may still be on their way. Each begins ShardsApart early, for the shards that
+	// are late.
 	Backlog []Period
 	// AreRulesUnchanged makes absent series missing ones.
 	AreRulesUnchanged bool
