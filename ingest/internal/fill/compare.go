@@ -29,6 +29,8 @@ type Comparison struct {
 	Renamed      Difference // the targets that the two scrape under different labels
 	// IsSmaller says that the standby has never scraped a target that the current source has scraped well lately.
 	IsSmaller bool
+	// BucketsDiffer says that the standby has lately had buckets of a shared target that the current source has not.
+	BucketsDiffer bool
 	// OwnTargets are those of jobs in which each of the two has one target that the other has not, as when each scrapes
 	// itself. Nobody lacks them. They may be one target under two names. The list has the first namesMax.
 	OwnTargets []OwnTarget
@@ -124,6 +126,7 @@ func (c *comparing) sortTarget(g *target) {
 	currentHas, standbyHas := c.isScraping(g, ofCurrent), c.isScraping(g, ofStandby)
 	c.currentScrapes = c.currentScrapes || currentHas && ofCurrent.good > ofCurrent.failed
 	c.standbyScrapes = c.standbyScrapes || standbyHas && ofStandby.good > ofStandby.failed
+	c.BucketsDiffer = c.BucketsDiffer || standbyHas && g.bucketsDifferAt > max(never, c.horizon-stepMax)
 	switch {
 	case currentHas == standbyHas:
 		c.hasCommon = c.hasCommon || currentHas

@@ -106,6 +106,10 @@ func (u *upkeep) compare() {
 // withheldPeriods is for how many minutes samples are withheld until that is reported.
 const withheldPeriods = 5
 
+// bucketsGrace is how much longer the current source may lack targets if the standby names buckets differently. A
+// switchover then mixes both names for a scrape or two, which is worse than the holes of a short failure.
+const bucketsGrace = 4 * time.Minute
+
 // forSwitchovers returns what the switchover rule needs of the comparisons. A current source does not lack the targets
 // that a standby with an older configuration still has.
 func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison {
@@ -113,7 +117,11 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 	for i := range list {
 		c := &list[i]
 		result := tracker.TargetComparison{LacksTargets: c.StandbyLacks.Count > 0 || c.IsSmaller}
-		if !c.LooksOlder() {
+		switch {
+		case c.LooksOlder():
+		case c.BucketsDiffer:
+			result.CurrentLacksFor = max(0, c.CurrentLacks.For-bucketsGrace)
+		default:
 			result.CurrentLacksFor = c.CurrentLacks.For
 		}
 		byStandby[c.Standby] = result

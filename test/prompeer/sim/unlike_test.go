@@ -52,6 +52,9 @@ func ofRollouts() map[string]scenario {
 	for name, r := range rollouts {
 		all[name] = func(w *world, _ *setup) { w.script = r(w, usual, 2) }
 	}
+	all["the standby spells a bucket differently, at scrapes of 30 s"] = func(w *world, _ *setup) {
+		w.script = respelling(w, 30*time.Second, 2)
+	}
 	return all
 }
 
