@@ -69,7 +69,7 @@ func (r *refill) run(options verify.Options) (err error) {
 	if err := r.late.awaitDelivery(earlierRefill); err != nil {
 		return err
 	}
-	if r.result.Before, err = r.verify(r.period); err != nil {
+	if r.result.Before, err = r.verify(r.period, 0); err != nil { // what seems to be missing is compared again
 		return err
 	}
 	r.result.Result = r.result.Before.Result
@@ -95,9 +95,6 @@ func (r *refill) run(options verify.Options) (err error) {
 	}
 	return err
 }
-
-// showingTime is how long a storage may need until a query shows what it has confirmed.
-func (r *refill) showingTime() time.Duration { return 3 * r.watchInterval / 2 }
 
 // plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
 // gaps. A sample of the series may not show the latter.
@@ -191,10 +188,7 @@ func (r *refill) sendAndVerify(plans []*verify.Plan) error {
 func (r *refill) verifyAgain(span compare.Period, isHopeless bool) (err error) {
 	const attempts = 4
 	for attempt := range attempts {
-		if err := r.pause(time.Duration(attempt) * r.showingTime()); err != nil {
-			return err
-		}
-		if r.result.After, err = r.verify(span); err != nil {
+		if r.result.After, err = r.verify(span, time.Duration(attempt)*r.showingTime()); err != nil {
 			return err
 		}
 		_, isMissing := r.result.After.Span(compare.Missing, compare.Waiting)

@@ -92,7 +92,7 @@ func (r *comparison) begin(options verify.Options, period compare.Period, usesNo
 	if err := r.open(options, usesNode); err != nil {
 		return nil, err
 	}
-	return r.verify(period)
+	return r.verify(period, r.showingTime())
 }
 
 func (r *comparison) open(options verify.Options, usesNode bool) (err error) {
@@ -105,10 +105,20 @@ func (r *comparison) open(options verify.Options, usesNode bool) (err error) {
 	return err
 }
 
-func (r *comparison) verify(period compare.Period) (*verify.Report, error) {
+// showingTime is how long a storage may need until a query shows what it has confirmed.
+func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 2 }
+
+// verify compares a period. With a node it first gives the storage some time, so that samples which have just left the
+// backlog do not seem to be missing.
+func (r *comparison) verify(period compare.Period, patience time.Duration) (*verify.Report, error) {
 	scope, err := r.scopeOf(period, "Comparing")
 	if err != nil {
 		return nil, err
+	}
+	if scope.Backlog != nil {
+		if err := r.pause(patience); err != nil {
+			return nil, err
+		}
 	}
 	return r.checker.Verify(r.ctx, scope)
 }
