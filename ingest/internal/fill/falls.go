@@ -25,7 +25,7 @@ func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 		return noFall
 	}
 	reset := g.resetFrom(from.Time, to.Time)
-	isSmall, isUsed := !looksLikeReset(from.Value, to.Value), usedReset >= reset-skewMax
+	isSmall, isUsed := !LooksLikeReset(from.Value, to.Value), usedReset >= reset-skewMax
 	switch {
 	case reset == forever, isSmall && isUsed:
 		return fallUnexplained

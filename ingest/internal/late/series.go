@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
 // never is the time of a sample that there is not. Distances from it do not overflow.
@@ -67,9 +68,6 @@ func kindOf(metric string, isHistogram bool) kind {
 
 func isBucket(metric string) bool { return strings.HasSuffix(metric, "_bucket") }
 
-// looksLikeReset says whether a counter has fallen further than a difference between two clocks could make it.
-func looksLikeReset(from, to float64) bool { return to < from/2 }
-
 func newSeries() series {
 	return series{
 		before: noPoint, after: noPoint, last: never, firstValue: math.NaN(), lastValue: math.NaN(),
@@ -115,7 +113,7 @@ func (s *series) survey(r wire.Reading, interval int64) {
 }
 
 func (s *series) noteFall(r wire.Reading) {
-	if s.kind == counter && !looksLikeReset(s.lastValue, r.Value) {
+	if s.kind == counter && !fill.LooksLikeReset(s.lastValue, r.Value) {
 		s.kind = gauge // its name was only a hint
 	}
 	if s.firstFall == never && r.Time > s.before.time {
@@ -156,7 +154,7 @@ func (s *series) hasRoomAt(at int64, gap Gap) bool {
 func (s *series) fallsTo(r wire.Reading) bool {
 	hasFallen := s.firstFall != never
 	switch {
-	case looksLikeReset(s.before.value, s.firstValue):
+	case fill.LooksLikeReset(s.before.value, s.firstValue):
 		return false
 	case hasFallen && s.firstFall <= r.Time: // the standby shows the reset itself
 		return false
