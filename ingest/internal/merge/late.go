@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -177,7 +178,7 @@ func (r *lateRound) run(ctx context.Context) {
 	began := time.Now()
 	err := errors.Join(r.storeImports(ctx), r.closeGap(ctx))
 	if err != nil && ctx.Err() == nil && r.deps.Lines.Allow() {
-		r.deps.Logger.Warn("late samples of a standby are not stored yet; highlander tries again", r.logFields("err", err)...)
+		r.logger().Warn("late samples of a standby are not stored yet; highlander tries again", "err", err)
 	}
 	r.withSource(func(s *lateSource) { s.restsUntil = r.deps.Now().Add(lateRest * time.Since(began)) })
 }
@@ -190,8 +191,8 @@ func (r *lateRound) withSource(change func(*lateSource)) {
 	change(l.sources[r.source])
 }
 
-func (r *lateRound) logFields(more ...any) []any {
-	return append([]any{"tenant", r.source.Group.Tenant, "group", r.source.Group.Name, "source", r.source.Name}, more...)
+func (r *lateRound) logger() *slog.Logger {
+	return r.deps.Logger.With("tenant", r.source.Group.Tenant, "group", r.source.Group.Name, "source", r.source.Name)
 }
 
 // readLog shows use the recent batches of the group that wants asks for.

@@ -113,7 +113,7 @@ func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord) error {
 		q.lastGap = max(q.lastGap, g.ID)
 	}
 	if stored > 0 {
-		r.deps.Logger.Info("a standby's samples of a gap are stored as late batches", r.logFields("gap", g.ID, "samples", stored)...)
+		r.logger().Info("a standby's samples of a gap are stored as late batches", "gap", g.ID, "samples", stored)
 	}
 	return nil
 }

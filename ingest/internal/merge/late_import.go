@@ -35,8 +35,7 @@ func (r *lateRound) storeImports(ctx context.Context) error {
 		q.isSuspect = false
 	}
 	if stored > 0 && r.deps.Lines.Allow() {
-		r.deps.Logger.Info("a standby has sent old samples of new series; they are stored as late batches",
-			r.logFields("samples", stored)...)
+		r.logger().Info("a standby has sent old samples of new series; they are stored as late batches", "samples", stored)
 	}
 	return nil
 }
@@ -71,8 +70,8 @@ func (r *lateRound) writeImport(ctx context.Context, rq *decode.Request) (uint64
 	}
 	if r.state.FeatureLevel() < fsm.Level5 {
 		if r.deps.Lines.Allow() {
-			r.deps.Logger.Warn("a standby has sent old samples of new series, which are not stored: late batches wait for "+
-				"the upgrade to feature level 5; send them again then", r.logFields("samples", rq.Scan.Counts.Samples())...)
+			r.logger().Warn("a standby has sent old samples of new series, which are not stored: late batches wait for "+
+				"the upgrade to feature level 5; send them again then", "samples", rq.Scan.Counts.Samples())
 		}
 		return 0, nil
 	}
