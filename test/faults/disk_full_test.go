@@ -70,25 +70,27 @@ func (r *rig) checkNothingAccepted(full *harness.Node, sources ...*harness.Sourc
 		if err != nil {
 			return err
 		}
+		// The leader may need a moment to learn that the disk is full. It knows once it has refused five requests.
 		_, from, _ := answers()
-		var before int64
+		var goodBefore, refusedBefore int64 // from the first look after these five
 		var changed error
 		looked := time.Now()
 		err = expect.Poll(expect.Patience, func() error {
+			good, refused, shards := answers() // read first, so that the status covers all these responses
 			now, err := r.termIfReachable(full)
 			if late := time.Since(looked); err != nil || now != term || late > time.Second {
 				changed = fmt.Errorf("term %d, then %d, after %v: %v", term, now, late, err)
 				return nil
 			}
 			looked = time.Now()
-			good, refused, shards := answers()
 			switch {
-			case refused < from+5: // the leader may need a moment to learn that the disk is full
-				before = good
-			case good > before+shards:
-				r.T.Fatalf("%d requests were answered 2xx while the disk of a node was full", good-before)
+			case refused < from+5:
+			case refusedBefore == 0:
+				goodBefore, refusedBefore = good, refused
+			case good > goodBefore+shards:
+				r.T.Fatalf("%d requests were answered 2xx while the disk of a node was full", good-goodBefore)
 			}
-			return expect.ErrorUnless(refused >= from+25, "%s", r.Sources[0].Summary())
+			return expect.ErrorUnless(refusedBefore > 0 && refused >= refusedBefore+20, "%s", r.Sources[0].Summary())
 		})
 		return errors.Join(err, changed)
 	})
