@@ -235,6 +235,26 @@ func TestSituations(t *testing.T) {
 	}
 }
 
+// The servers scrape about half an interval apart, so a scrape of b fits on either side of one of a.
+func TestRefillTakesNoScrapeOnBothSidesOfAnother(t *testing.T) {
+	for name, c := range map[string]struct {
+		phase       float64
+		outage, gap [2]float64
+	}{
+		"one scrape of a is stored after its outage": {6.8, [2]float64{403, 496}, [2]float64{511, 526}},
+		"a comes back within the gap":                {8.1, [2]float64{416, 489}, [2]float64{400, 517}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(c.phase)
+			w.servers[a].remove(c.outage[0], c.outage[1])
+			w.store(a, 0, end)
+			w.stored.remove(c.gap[0], c.gap[1])
+			w.refill(w.compare())
+			expect.Equal(t, "the findings after a refill", summary(w.compare()), "")
+		})
+	}
+}
+
 // Whatever the servers and the storage lack, a refill leaves no hole that a server could fill, stores nothing twice, and
 // takes each scrape from one server.
 func TestRefillCompletesAnyStorage(t *testing.T) {

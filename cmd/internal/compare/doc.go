@@ -22,4 +22,5 @@
 //	CMP-2  The fills of a target at one time are of one scrape of one server.
 //	CMP-3  A counter falls at a fill only if the server of that fill shows the fall itself.
 //	CMP-4  What is withheld is never a fill.
+//	CMP-5  No scrape is filled so that the next comparison finds an interval stored twice.
 package compare

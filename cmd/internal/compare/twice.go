@@ -55,5 +55,5 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 		}
 		interval = c.intervalAt(v.plan.target, to)
 	}
-	return 4*(to-from) < 5*interval
+	return isOneInterval(to-from, interval)
 }
