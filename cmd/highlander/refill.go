@@ -42,6 +42,8 @@ type refill struct {
 	period  compare.Period
 	result  refillResult
 	cutsGap bool // a refilled gap reaches beyond the period
+	// partlyRead has a sentence for each group whose gaps stay open because not all its servers were named.
+	partlyRead []string
 }
 
 func refillStorage(c *invocation) error {
@@ -211,14 +213,25 @@ func (r *refill) verifyAgain(span compare.Period, isHopeless bool) (err error) {
 	return nil
 }
 
-// closeGaps closes the gaps of the periods that the servers have, and that the storage now shows.
+// closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
+// read may have other targets, so the gaps of its group stay open.
 func (r *refill) closeGaps(plans []*verify.Plan) error {
 	gaps, err := r.late.listGaps()
 	if err != nil {
 		return err
 	}
+	doc, err := r.readReplicatedState()
+	if err != nil {
+		return err
+	}
 	for _, plan := range plans {
 		own := gapsOf(gaps, r.destination, plan.Tenant, plan.Group)
+		if sending := sendingSources(groupIn(&doc, plan.Tenant, plan.Group), r.now()); len(sending) > plan.Servers {
+			if len(missingIn(own)) > 0 {
+				r.partlyRead = append(r.partlyRead, describePartlyRead(plan, sending))
+			}
+			continue
+		}
 		for _, p := range plan.Refilled() {
 			if r.result.After.Lacks(plan.Tenant, plan.Group, p) {
 				continue
@@ -254,8 +267,11 @@ func (r *refill) printResult() {
 	r.printReport(result.After)
 	if r.cutsGap {
 		r.say("A gap reaches beyond --since or --until, so its rest stays in the cluster's list.")
-	} else if result.ClosedGaps > 0 {
+	} else if result.ClosedGaps > 0 && len(r.partlyRead) == 0 {
 		r.say("The cluster's list of gaps no longer has these periods.")
+	}
+	for _, sentence := range r.partlyRead {
+		r.say("%s", sentence)
 	}
 	isMissing := func(g *verify.GroupReport) bool { return g.MissingEstimate > 0 }
 	switch {

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/compare"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/verify"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -54,4 +57,11 @@ func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable c
 		}
 	}
 	return closable, cutsGap
+}
+
+// describePartlyRead says why the gaps of a group stay open although its periods were refilled.
+func describePartlyRead(plan *verify.Plan, sources []string) string {
+	return fmt.Sprintf("The gaps of group %s stay open: it has the sources %s, and this run has read only %s. The others may have "+
+		"other targets, so name each with --prometheus. If one cannot be read, `highlander gap acknowledge` ends the problem.",
+		text.Name(plan.Group), text.Names(sources), text.Count(plan.Servers, "server"))
 }

@@ -80,12 +80,28 @@ func backlogOf(doc *api.Document, destination, tenant, group string, now time.Ti
 		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
 		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
 	}
-	for i := range doc.Groups {
-		g := &doc.Groups[i]
-		isSending := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return !s.IsSilent(now) })
-		if g.Tenant == tenant && g.Name == group && isSending && !g.NewestSampleAt.IsZero() {
-			periods = append(periods, since(g.NewestSampleAt))
-		}
+	if g := groupIn(doc, tenant, group); len(sendingSources(g, now)) > 0 && !g.NewestSampleAt.IsZero() {
+		periods = append(periods, since(g.NewestSampleAt))
 	}
 	return periods
+}
+
+// groupIn returns the status of a group. It is empty if the cluster does not know the group.
+func groupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
+	for i := range doc.Groups {
+		if g := &doc.Groups[i]; g.Tenant == tenant && g.Name == group {
+			return g
+		}
+	}
+	return &api.GroupStatus{}
+}
+
+// sendingSources returns the names of a group's sources that are not silent.
+func sendingSources(g *api.GroupStatus, now time.Time) (names []string) {
+	for i := range g.Sources {
+		if !g.Sources[i].IsSilent(now) {
+			names = append(names, g.Sources[i].Name)
+		}
+	}
+	return names
 }

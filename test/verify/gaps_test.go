@@ -51,6 +51,19 @@ func TestGapOfAnOutageIsClosedByRefill(t *testing.T) {
 	expect.Equal(t, "the gaps", r.listedGaps(), "closed")
 }
 
+// The cluster cannot know that the other server has nothing more for the gap.
+func TestGapStaysOpenUntilAllServersAreRead(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := newOutage(t, startVictoriaMetrics(t))
+	r.waitGapListed()
+	onlyA := r.Nodes[0].Command("refill", "--prometheus", r.a.url, "--query-url", r.storage.query, "--since", "1h", "--until", "10s")
+	expectOutput(t, onlyA, 0, "The gaps of group shop stay open: it has the sources a and b")
+	expect.Equal(t, "the gaps after one server", r.listedGaps(), "open")
+	expectOutput(t, r.run("refill", "--until", "10s"), 0, "list of gaps")
+	expect.Equal(t, "the gaps after both", r.listedGaps(), "closed")
+}
+
 func TestGapStaysOpenUntilTheStorageShowsAllOfIt(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()

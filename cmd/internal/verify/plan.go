@@ -15,6 +15,7 @@ const RefillMargin = minute
 // Plan says which periods of a group a refill reads.
 type Plan struct {
 	Tenant, Group string
+	Servers       int // how many of the group's servers are read
 	Periods       []compare.Period
 	Oldest        int64 // the time of the oldest sample that is known to be missing
 	Estimate      int   // of the samples to send
@@ -29,7 +30,9 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 	var plans []*Plan
 	for i, g := range c.groups {
 		r := report.Groups[i]
-		plan := &Plan{Tenant: g.tenant, Group: g.name, Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g}
+		plan := &Plan{
+			Tenant: g.tenant, Group: g.name, Servers: len(g.servers), Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
+		}
 		var periods []compare.Period
 		for _, p := range slices.Concat(r.missing, gapsOf(g.tenant, g.name)) {
 			if p.Overlaps(scope) {
