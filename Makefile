@@ -53,11 +53,11 @@ build:
 deps:
 	scripts/deps
 
-# Tests wait most of the time, for elections above all. So four packages are tested at once, also on two cores, and then four
-# clusters of real processes run side by side. More would starve each other: therefore the packages that have clusters are
-# tested one after another, and after all others.
+# Tests wait most of the time, for elections above all. So four packages are tested at once, also on two cores. The packages
+# with clusters of real processes follow: two at once, each with four clusters. A release's tests have loads that would
+# starve their neighbours, so their packages run one after another.
 # Their results are never taken from the cache, which does not notice a new binary.
-CLUSTERS := -p 1 -parallel 4 -count=1
+CLUSTERS = -p $(if $(HIGHLANDER_RELEASE),1,2) -parallel 4 -count=1
 
 # The timeouts only end a package that hangs: on a busy machine one takes several times as long as usual.
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
