@@ -115,6 +115,27 @@ func TestNothingIsPlannedFarAheadOfARequestThatHasNotEnded(t *testing.T) {
 	})
 }
 
+// The configured window may be wrong. Then the storage refuses what lies an hour before its newest sample.
+func TestLateGroupStaysWithinTheHeadDespiteAWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSession(t)
+		s.deps.OutOfOrderWindow = 2 * time.Hour
+		first := time.Now().Add(-10 * time.Minute)
+		s.Write(group, first, "a")
+		s.Write(fsm.GroupID{Tenant: "t", Name: "late"}, first.Add(-58*time.Minute), "b")
+		s.Write(group, first.Add(4*time.Minute), "c")
+		s.start(t)
+		inFlight := uint64(0)
+		for _, r := range s.after(time.Minute) {
+			inFlight += r.Counts().Samples()
+		}
+		expect.Equal(t, "samples in flight while the late one hangs", inFlight, 2)
+		close(s.released)
+		s.after(time.Minute)
+		expect.Equal(t, "delivered", s.Registered().Delivered, 3)
+	})
+}
+
 func TestBacklogIsRegroupedOnlyWhereRepeatsAreAccepted(t *testing.T) {
 	const scrapes = 100
 	for span, want := range map[time.Duration]int{0: scrapes, probe.SpanMax: 1} {

@@ -108,7 +108,7 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 }
 
 // noteTimes limits how far later requests may overtake a batch: by the stretch's lead, and less if its samples are so late
-// that this would make them too old.
+// that this would make them too old. The storage may lack the configured window, so the head's limit counts beside it.
 func (p *planner) noteTimes(next *stretch, b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
@@ -117,10 +117,11 @@ func (p *planner) noteTimes(next *stretch, b *backlog.Batch) {
 	if next.begin == math.MinInt64 {
 		next.begin, next.until = p.newest, p.newest+next.lead.Milliseconds()
 	}
-	accepted := max(headTime, p.OutOfOrderWindow)
-	for _, at := range [...]int64{b.Counts.MinTime, b.Counts.MaxTime} {
-		if at < p.newest && !backlog.IsLater(p.newest, at, accepted) {
-			next.until = min(next.until, at+accepted.Milliseconds())
+	for _, accepted := range [...]time.Duration{headTime, max(headTime, p.OutOfOrderWindow)} {
+		for _, at := range [...]int64{b.Counts.MinTime, b.Counts.MaxTime} {
+			if at < p.newest && !backlog.IsLater(p.newest, at, accepted) {
+				next.until = min(next.until, at+accepted.Milliseconds())
+			}
 		}
 	}
 }
