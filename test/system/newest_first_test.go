@@ -61,10 +61,11 @@ func overtakeThreeTimes(t *testing.T, web, writeURL, window string) {
 		}
 		link.Up()
 		back := time.Now()
-		expect.EventuallyWithin(t, 2*time.Minute, "a new sample beside the overtaken backlog", func() error {
-			newest, err := harness.Query("http://"+web, `max(timestamp(numbered_total))`)
-			isFresh := len(newest) == 1 && newest[0] >= float64(back.Unix())
-			return errors.Join(err, expect.ErrorUnless(isFresh, "the newest sample is of %v", newest))
+		// One series would not do: the check of the window sends it up to the present before the jump.
+		expect.EventuallyWithin(t, 2*time.Minute, "a new sample of each series beside the overtaken backlog", func() error {
+			fresh, err := harness.Query("http://"+web, fmt.Sprintf(`count(timestamp(numbered_total) >= %d)`, back.Unix()))
+			areAllFresh := len(fresh) == 1 && int(fresh[0]) == series
+			return errors.Join(err, expect.ErrorUnless(areAllFresh, "%v of %d series have a new sample", fresh, series))
 		})
 		status := strings.Join(strings.Fields(r.Leader().Command("status").Stdout), " ")
 		if !strings.Contains(status, "New samples go first") || !strings.Contains(status, "The storage still lacks") {
