@@ -1,7 +1,5 @@
 package compare
 
-import "slices"
-
 // place is where a server's sample would lie among the times that the storage has.
 type place struct {
 	before, after int64 // the distances to its neighbours; never if there is none
@@ -9,15 +7,7 @@ type place struct {
 	// isAmongOwn says that the neighbours are samples of the same server, so that this one was left out between them.
 	// That proves a hole only for the current server: federated samples have the same times in all.
 	isAmongOwn bool
-	// toOwnBeyond is the distance to the server's previous or next sample, if the storage has that one and another
-	// server's sample lies between the two. Otherwise it is never.
-	toOwnBeyond int64
 }
-
-// makesTwice says whether a sample at this place would put another server's between two consecutive ones of its own.
-func (p place) makesTwice(interval int64) bool { return isOneInterval(p.toOwnBeyond, interval) }
-
-func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
 // isHole says whether a whole interval is missing at this place. A change of the server stretches a distance to an
 // interval and a half, which is no hole.
@@ -51,7 +41,7 @@ func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) [
 			next++
 			filled = 0
 		}
-		at := place{before: never, after: never, filled: filled, isAmongOwn: true, toOwnBeyond: never}
+		at := place{before: never, after: never, filled: filled, isAmongOwn: true}
 		if len(all) > 0 {
 			last := all[len(all)-1]
 			at.before, at.isAmongOwn = s.T-last, last == lastOwn
@@ -60,16 +50,8 @@ func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) [
 			lastOwn = s.T
 			continue
 		}
-		if !at.isAmongOwn && i > 0 && own[i-1].T == lastOwn {
-			at.toOwnBeyond = s.T - lastOwn
-		}
 		if next < len(have) {
 			at.after = have[next] - s.T
-			if i+1 < len(own) && have[next] < own[i+1].T {
-				if _, isStored := slices.BinarySearch(have[next:], own[i+1].T); isStored {
-					at.toOwnBeyond = min(at.toOwnBeyond, own[i+1].T-s.T)
-				}
-			}
 			if at.isAmongOwn && lookedUp != next {
 				lookedUp, isNextOwn = next, hasTime(own[i:], have[next])
 			}

@@ -94,7 +94,7 @@ func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scr
 			f := &p.fates[server][i]
 			f.interval = c.intervalAt(p.target, scrapes[i].T)
 			at.isAmongOwn = at.isAmongOwn && c.decides(server, scrapes[i].T)
-			if !at.isHole(f.interval) || at.makesTwice(f.interval) {
+			if !at.isHole(f.interval) || p.makesTwice(have, server, i, at) {
 				return false
 			}
 			f.withheld = c.whyWithholdScrape(p, server, i)

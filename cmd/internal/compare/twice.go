@@ -57,3 +57,16 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 	}
 	return isOneInterval(to-from, interval)
 }
+
+func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
+
+// makesTwice says whether a scrape at its place would put another server's between two consecutive ones of its own.
+func (p *plan) makesTwice(have []int64, server, i int, at place) bool {
+	scrapes, fates := p.scrapes[server], p.fates[server]
+	encloses := func(k int, toNeighbour int64) bool {
+		distance := max(scrapes[k].T-scrapes[i].T, scrapes[i].T-scrapes[k].T)
+		_, isThere := slices.BinarySearch(have, scrapes[k].T)
+		return (isThere || fates[k].isChosen) && toNeighbour < distance && isOneInterval(distance, fates[i].interval)
+	}
+	return i > 0 && encloses(i-1, at.before) || i+1 < len(scrapes) && encloses(i+1, at.after)
+}
