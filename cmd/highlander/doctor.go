@@ -138,7 +138,7 @@ func ageOfPendingSamples(doc *api.Document, now time.Time) (age time.Duration, i
 	for i := range doc.Groups {
 		g := &doc.Groups[i]
 		behind := now.Sub(g.NewestSampleAt)
-		isSending := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool { return !s.IsSilent(now) })
+		isSending := len(g.SendingSources(now)) > 0
 		if !g.NewestSampleAt.IsZero() && (isSending || behind < sourcesKeep) {
 			age = max(age, behind)
 		}

@@ -226,7 +226,7 @@ func (r *refill) closeGaps(plans []*verify.Plan) error {
 	}
 	for _, plan := range plans {
 		own := gapsOf(gaps, r.destination, plan.Tenant, plan.Group)
-		if sending := sendingSources(groupIn(&doc, plan.Tenant, plan.Group), r.now()); len(sending) > plan.Servers {
+		if sending := groupIn(&doc, plan.Tenant, plan.Group).SendingSources(r.now()); len(sending) > plan.Servers {
 			if len(missingIn(own)) > 0 {
 				r.partlyRead = append(r.partlyRead, describePartlyRead(plan, sending))
 			}

@@ -80,7 +80,7 @@ func backlogOf(doc *api.Document, destination, tenant, group string, now time.Ti
 		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
 		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
 	}
-	if g := groupIn(doc, tenant, group); len(sendingSources(g, now)) > 0 && !g.NewestSampleAt.IsZero() {
+	if g := groupIn(doc, tenant, group); len(g.SendingSources(now)) > 0 && !g.NewestSampleAt.IsZero() {
 		periods = append(periods, since(g.NewestSampleAt))
 	}
 	return periods
@@ -94,14 +94,4 @@ func groupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
 		}
 	}
 	return &api.GroupStatus{}
-}
-
-// sendingSources returns the names of a group's sources that are not silent.
-func sendingSources(g *api.GroupStatus, now time.Time) (names []string) {
-	for i := range g.Sources {
-		if !g.Sources[i].IsSilent(now) {
-			names = append(names, g.Sources[i].Name)
-		}
-	}
-	return names
 }

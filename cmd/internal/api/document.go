@@ -383,6 +383,16 @@ func (s *SourceStatus) IsSilent(now time.Time) bool {
 	return now.Sub(s.LastRequestAt) >= max(SilentAfter, time.Duration(2*s.IntervalSeconds*float64(time.Second)))
 }
 
+// SendingSources returns the names of the sources that are not silent.
+func (g *GroupStatus) SendingSources(now time.Time) (names []string) {
+	for i := range g.Sources {
+		if !g.Sources[i].IsSilent(now) {
+			names = append(names, g.Sources[i].Name)
+		}
+	}
+	return names
+}
+
 // ID returns the tenant and the name of the group.
 func (g *GroupStatus) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
 

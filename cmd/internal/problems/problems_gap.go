@@ -110,7 +110,7 @@ func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 			silent = append(silent, p)
 		case gap != nil && gap.IsNews(l.Now) && isFound:
 			silent = append(silent, p)
-		case gap != nil && gap.IsNews(l.Now) && sourcesHeard(group, l.Now) == 0:
+		case gap != nil && gap.IsNews(l.Now) && len(group.SendingSources(l.Now)) == 0:
 			silent = append(silent, describeSilence(group, gap))
 		}
 	}

@@ -18,22 +18,12 @@ const (
 	subjectAlone  = "groups without a standby"
 )
 
-// sourcesHeard counts the sources of a group that still send.
-func sourcesHeard(g *api.GroupStatus, now time.Time) (n int) {
-	for i := range g.Sources {
-		if !g.Sources[i].IsSilent(now) {
-			n++
-		}
-	}
-	return n
-}
-
 // StandsFor says whether p is a problem of many groups, and describes this one too.
 func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 	if p.Kind != api.KindWithoutStandby {
 		return false
 	}
-	heard := sourcesHeard(g, now)
+	heard := len(g.SendingSources(now))
 	return p.Subject == subjectSilent && heard == 0 || p.Subject == subjectAlone && heard == 1 && len(g.Sources) > 1
 }
 

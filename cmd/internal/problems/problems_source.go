@@ -49,7 +49,7 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 			switch {
 			case p.Effect != "":
 				report(p)
-			case sourcesHeard(&l.Groups[i], l.Now) == 0:
+			case len(l.Groups[i].SendingSources(l.Now)) == 0:
 				silent = append(silent, p)
 			default:
 				alone = append(alone, p)
