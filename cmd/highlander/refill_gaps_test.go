@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

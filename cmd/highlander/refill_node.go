@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/compare"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 )
 
 // lateClient is refill's side of the admin socket, for one destination.

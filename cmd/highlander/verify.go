@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/compare"
-	"github.com/highlander-io/highlander/cmd/internal/fetch"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 )
 
 func verifyCommand(p *program) *cli.Command {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/compare"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 )
 
 // namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/compare"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 	"github.com/highlander-io/highlander/config"
 )
 

@@ -5,8 +5,8 @@
 // Open (server.go) builds in that order, and notes after each step how to undo it. Run (run.go) starts everything, and stops it in order
 // when its context ends. Leadership is a context: while it lasts, lead runs the work of a leader. When it ends, lead waits for all of it.
 //
-// The parts of a node are packages below cmd/internal. Each names what it needs in its Deps, and imports only those
-// above it in this list:
+// The parts of a node are packages below cmd/internal/node, except text and api, which the tools use too. Each names
+// what it needs in its Deps, and imports only those above it in this list:
 //
 //	text, loop  numbers and durations for people; periodic work
 //	legacy      converts a data directory of release 0.1.0

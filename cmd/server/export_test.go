@@ -3,9 +3,9 @@ package server
 import (
 	"net/http"
 
-	"github.com/highlander-io/highlander/cmd/internal/disk"
-	"github.com/highlander-io/highlander/cmd/internal/problems"
-	"github.com/highlander-io/highlander/cmd/internal/web"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/cmd/internal/node/web"
 )
 
 const (

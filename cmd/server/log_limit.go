@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/config"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/highlander-io/highlander/cmd/internal/admin"
-	"github.com/highlander-io/highlander/cmd/internal/status"
-	"github.com/highlander-io/highlander/cmd/internal/web"
+	"github.com/highlander-io/highlander/cmd/internal/node/admin"
+	"github.com/highlander-io/highlander/cmd/internal/node/status"
+	"github.com/highlander-io/highlander/cmd/internal/node/web"
 	"github.com/highlander-io/highlander/cmd/server/port"
 	"github.com/highlander-io/highlander/ingest"
 )

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/cmd/internal/datadir"
-	"github.com/highlander-io/highlander/cmd/internal/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/wal"

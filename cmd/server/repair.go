@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/cmd/internal/datadir"
-	"github.com/highlander-io/highlander/cmd/internal/disk"
-	"github.com/highlander-io/highlander/cmd/internal/repair"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/repair"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/highlander-io/highlander/cmd/internal/datadir"
-	"github.com/highlander-io/highlander/cmd/internal/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
 	"github.com/highlander-io/highlander/fsm"
 )
 

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/cmd/internal/disk"
-	"github.com/highlander-io/highlander/cmd/internal/gate"
-	"github.com/highlander-io/highlander/cmd/internal/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/gate"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
 )
 
 // Limits for the steps of a stop. Together they stay below the 3 s that SRV-2 promises.

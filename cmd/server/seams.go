@@ -13,7 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/cmd/internal/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
 	"github.com/highlander-io/highlander/fsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/cmd/internal/loop"
-	"github.com/highlander-io/highlander/cmd/internal/problems"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
 	"github.com/highlander-io/highlander/fsm"
 )
 

@@ -28,15 +28,17 @@ var allowed = map[string][]string{
 	"test":           {"cmd/server", "fsm", "wal"},
 }
 
-// layers orders the parts of a node, the packages below cmd/internal. A part imports only parts of earlier layers.
-var layers = [][]string{
-	{"text", "loop", "logqueue", "legacy"}, {"api", "datadir"}, {"disk", "deprecated", "repair", "traffic", "uptime"},
+// shared orders the packages directly below cmd/internal: all that a node and its tools have in common.
+var shared = [][]string{{"text"}, {"api"}}
+
+// nodeParts orders the packages below cmd/internal/node. Each imports only the shared ones, and earlier layers.
+var nodeParts = [][]string{
+	{"loop", "logqueue", "legacy"}, {"datadir"}, {"disk", "deprecated", "repair", "traffic", "uptime"},
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 
-// clients orders the packages below cmd/internal that do the work of commands. Each imports only earlier ones and the
-// first layer, and no part of a node imports them.
-var clients = []string{"compare", "fetch", "verify"}
+// tools orders the packages below cmd/internal/tools in the same way.
+var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"verify"}, {"refill"}}
 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
@@ -56,29 +58,31 @@ func isAgainstRooms(area, from, to string) bool {
 	return at < 0 || from != module+area && slices.Index(rooms, importer) <= at
 }
 
-// layerOf returns the index of a part in layers, or -1 for any other package.
-func layerOf(pkg string) int {
-	name, _ := strings.CutPrefix(pkg, module+"cmd/internal/")
-	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, name) })
+// placeOf returns the folder of a package below cmd/internal, and its layer there. The layer of any other package is -1.
+func placeOf(pkg string) (folder string, layer int) {
+	folder, name := path.Split(strings.TrimPrefix(pkg, module+"cmd/internal/"))
+	layers := map[string][][]string{"": shared, "node/": nodeParts, "tools/": tools}[folder]
+	return folder, slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, name) })
 }
 
-// mayImportPart says whether a package may import a part of a node.
+// mayImportPart says whether a package may import one below cmd/internal.
 func mayImportPart(from, part string) bool {
-	layer := layerOf(part)
-	client := slices.Index(clients, strings.TrimPrefix(from, module+"cmd/internal/"))
-	if at := slices.Index(clients, strings.TrimPrefix(part, module+"cmd/internal/")); at >= 0 {
-		return at < client || areaOf(from) == "cmd/highlander"
-	}
-	if client >= 0 {
-		return layer == 0
+	folder, layer := placeOf(part)
+	if layer < 0 {
+		return false
 	}
 	switch areaOf(from) {
 	case "cmd/server":
-		return layer >= 0
+		return folder != "tools/"
 	case "cmd/highlander":
-		return layer >= 0 && layer <= layerOf(module+"cmd/internal/api")
+		// It sets up the logger of a node, and reads the directory of a stopped one.
+		return folder != "node/" || path.Base(part) == "logqueue" || path.Base(part) == "datadir"
 	}
-	return layer >= 0 && layer < layerOf(from)
+	ownFolder, ownLayer := placeOf(from)
+	if folder == ownFolder {
+		return layer < ownLayer
+	}
+	return folder == "" && ownLayer >= 0
 }
 
 // areaOf returns the area to which a package belongs, or "" for packages of other projects.
@@ -172,16 +176,20 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"cmd/server", "egress", false},
 		{"cmd/server", "cmd/highlander", true},
 		{"cmd/highlander", "cmd/internal/api", false},
-		{"cmd/highlander", "cmd/internal/status", true},
-		{"cmd/server", "cmd/internal/admin", false},
+		{"cmd/highlander", "cmd/internal/node/status", true},
+		{"cmd/server", "cmd/internal/node/admin", false},
 		{"cmd/server", "cmd/internal/unlisted", true},
-		{"cmd/internal/status", "cmd/internal/gate", false},
-		{"cmd/internal/gate", "cmd/internal/status", true},
-		{"cmd/internal/web", "cmd/internal/admin", true},
-		{"cmd/internal/web", "cmd/server", true},
-		{"cmd/highlander", "cmd/internal/verify", false},
-		{"cmd/internal/compare", "cmd/internal/fetch", true},
-		{"cmd/server", "cmd/internal/fetch", true},
+		{"cmd/internal/node/status", "cmd/internal/node/gate", false},
+		{"cmd/internal/node/gate", "cmd/internal/node/status", true},
+		{"cmd/internal/node/web", "cmd/internal/node/admin", true},
+		{"cmd/internal/node/web", "cmd/server", true},
+		{"cmd/highlander", "cmd/internal/tools/verify", false},
+		{"cmd/internal/tools/compare", "cmd/internal/tools/fetch", true},
+		{"cmd/server", "cmd/internal/tools/fetch", true},
+		{"cmd/internal/tools/verify", "cmd/internal/api", false},
+		{"cmd/internal/tools/verify", "cmd/internal/node/loop", true},
+		{"cmd/internal/node/admin", "cmd/internal/tools/compare", true},
+		{"cmd/internal/api", "cmd/internal/node/loop", true},
 		{"egress", "egress/internal/send", false},
 		{"egress", "egress/internal/unlisted", true},
 		{"egress/internal/send", "egress/internal/verdict", false},

@@ -3,10 +3,11 @@
 //	cmd/highlander ─▶ cmd/server ─▶ cmd/internal/… ─▶ { config, cluster, wal, fsm, ingest, egress }
 //	ingest ─▶ fsm      egress ─▶ fsm      fsm, wal, cluster, config ─▶ no sibling      test ─▶ cmd/server, fsm
 //
-// The packages below cmd/internal are the parts of a node. Each imports only those to its left, and cmd/server/port;
-// cmd/highlander imports only text, loop and api:
+// cmd/internal/node has what runs in a node, and cmd/internal/tools the commands that talk to one. They share only text
+// and api. Each package imports only those to its left, and cmd/server/port:
 //
-//	text, loop ◀─ api ◀─ disk ◀─ gate ◀─ problems ◀─ status ◀─ web, admin
+//	node:   text ◀─ api ◀─ loop ◀─ disk ◀─ gate ◀─ problems ◀─ status ◀─ web, admin
+//	tools:  text ◀─ api ◀─ client, compare ◀─ fetch, doctor ◀─ verify ◀─ refill
 //
 // The same holds for the rooms below egress/internal, and for those below ingest/internal:
 //

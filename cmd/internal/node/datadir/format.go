@@ -1,0 +1,67 @@
+// Package datadir finds out whether this build knows the format of a data directory, without writing into it.
+package datadir
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/node/legacy"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+// CheckFormat returns an error if a later release has written the directory, in a format that this build does not know.
+// It must be called before anything is written. It leaves damage, and a missing directory, to those who open it.
+func CheckFormat(dir string) error {
+	err := cluster.CheckIdentityVersion(dir)
+	if err == nil {
+		err = checkLog(dir)
+	}
+	for _, newer := range []error{cluster.ErrVersion, wal.ErrVersion, fsm.ErrVersion, fsm.ErrKind} {
+		if errors.Is(err, newer) {
+			return fmt.Errorf("data directory %s was written by a newer version of highlander, and stays unchanged: %w", dir, err)
+		}
+	}
+	return nil
+}
+
+// CheckConverted returns an error if the directory still has the format of release 0.1.0.
+func CheckConverted(dir string) error {
+	if !legacy.Found(dir) {
+		return nil
+	}
+	return fmt.Errorf("data directory %s was written by highlander 0.1.0, and stays unchanged: "+
+		"`highlander run` converts it, also while the other nodes are down", dir)
+}
+
+// checkLog reads what a start would apply: the newest snapshot, and the entries after it.
+func checkLog(dir string) error {
+	log := filepath.Join(dir, "wal")
+	if legacy.Found(dir) {
+		_, err := wal.Inspect(log)
+		return err
+	}
+	index, state, err := cluster.PeekSnapshot(dir)
+	if err == nil && index > 0 {
+		err = fsm.New(fsm.Options{}).Restore(io.NopCloser(bytes.NewReader(state)))
+	}
+	if err != nil {
+		return err
+	}
+	return wal.Dump(log, index+1, 0, func(e wal.Entry) error {
+		if e.Type != raft.LogCommand {
+			return nil
+		}
+		kind, err := fsm.PeekKind(e.Data)
+		if kind == fsm.KindCluster { // a state machine knows which feature levels it supports
+			fsm.New(fsm.Options{Fatal: func(fault error) { err = fault }}).Apply(&raft.Log{Index: e.Index, Data: e.Data})
+		}
+		return err
+	})
+}

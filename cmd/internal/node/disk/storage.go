@@ -1,0 +1,342 @@
+// Package disk knows how much room there is. Storage says how full the disk is, and when it will be full. Reserve says
+// who may write in the last room of the log.
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+const (
+	// CheckInterval is how often the disk is checked and the limits of the log are enforced. At 100 MB/s, 10 MB are written between two
+	// checks. That is far less than any sensible storage.min_free_bytes.
+	CheckInterval = 100 * time.Millisecond
+	// refillInterval is how long to wait before the log is asked again to make a segment, after that has failed.
+	refillInterval = time.Second
+	// spareBytesMax bounds the spare file that is emptied when the disk is full.
+	spareBytesMax = 16 << 20
+	// fullSoon is how long before the log is full this becomes a problem: enough time to act, also at night.
+	fullSoon = 4 * time.Hour
+	// SegmentBytesMin is the size of the smallest segments of the log.
+	SegmentBytesMin = 1 << 20
+	// DerivedBytesMin is the smallest limit that is derived from the disk. If the disk has less room, storage.min_free_bytes protects it.
+	DerivedBytesMin = 64 * SegmentBytesMin
+)
+
+// State is the result of one check of the disk.
+type State struct {
+	FreeBytes  int64
+	WALBytes   int64
+	Scarce     bool      // the log could not get another segment
+	Full       string    // the limit that is reached, in words; empty if none is
+	TimeToFull float64   // seconds until a limit is reached at the present growth; +Inf if the backlog does not grow
+	FillsSince time.Time // since when TimeToFull is below fullSoon; zero if it is not
+	NearlyFull bool
+	// TakenByOthers says that the disk would be short without any backlog too: other files have the room.
+	TakenByOthers bool
+	// RetainedBytes is the part of WALBytes that is kept only for replays. It counts as free.
+	RetainedBytes int64
+}
+
+// Options are the limits of a Storage, and what it needs of the node.
+type Options struct {
+	Dir          string
+	MaxBytes     int64
+	MinFreeBytes int64
+	Log          Segments
+	BacklogBytes func() uint64
+	// AwaitsDeadline says that the backlog grows on purpose, for batch_send_deadline. It may be nil.
+	AwaitsDeadline func() bool
+	NeededBytes    func() uint64 // bytes of the log that destinations still need
+	RetainedBytes  func() uint64 // bytes of the log that are kept only for replays; nil: none
+	Logger         *slog.Logger
+}
+
+// Storage watches the disk that holds the log, and notices when writes must be rejected. It also keeps a spare file.
+// When the disk is full, it empties that file, so that cursors, votes and snapshots still have space.
+type Storage struct {
+	options       Options
+	maxBytes      atomic.Int64
+	refilled      time.Time // when the log was last asked to make a spare segment
+	state         loop.Latest[State]
+	growth        backlogGrowth
+	retained      retainedSpace
+	spareReleased bool
+}
+
+// Segments is the part of the log that storage uses.
+type Segments interface {
+	Info() wal.Info
+	SaveSpace(bool) // true when the disk has become full, false when it has room again
+	RefillSpares()
+}
+
+// Open makes the spare file and checks the disk for the first time.
+func Open(options Options, now time.Time) (*Storage, error) {
+	s := &Storage{options: options}
+	s.SetMaxBytes(options.MaxBytes)
+	if err := s.fillSpareFile(); err != nil && !errors.Is(err, unix.ENOSPC) {
+		return nil, err
+	}
+	return s, s.Check(now)
+}
+
+// MaxBytes returns the size of the log at which writes are rejected.
+func (s *Storage) MaxBytes() int64 { return s.maxBytes.Load() }
+
+// SetMaxBytes changes that size, from the next check on.
+func (s *Storage) SetMaxBytes(bytes int64) { s.maxBytes.Store(bytes) }
+
+// LimitFor is ResolveMaxBytes while the log is open.
+func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
+	if c.MaxBytes > 0 {
+		return c.MaxBytes, nil
+	}
+	return limitOnDisk(c, s.options.Log.Info().Bytes)
+}
+
+// ForgetGrowth begins the measurement of the backlog's growth anew. Only the goroutine that calls Check may call it.
+func (s *Storage) ForgetGrowth() { s.growth = backlogGrowth{} }
+
+// State returns the result of the last check.
+func (s *Storage) State() State { return s.state.Load() }
+
+// CheckStandbyRoom returns an error if requests of standbys must be rejected because the disk is short. They are rejected before those of
+// current sources, because a standby keeps its samples and sends them again.
+func (s *Storage) CheckStandbyRoom() error {
+	now := s.State()
+	if free, reserve := now.FreeBytes, s.standbyReserve(); free+min(now.RetainedBytes, free) < reserve {
+		return fmt.Errorf("%s are free on the disk, standbys need %s (storage.min_free_bytes and a quarter)", text.Size(free), text.Size(reserve))
+	}
+	return nil
+}
+
+// Check looks at the disk and the log, and stores the result for State.
+func (s *Storage) Check(now time.Time) error {
+	freeBytes, err := FreeBytes(s.options.Dir)
+	if err != nil {
+		return err
+	}
+	info, previous := s.options.Log.Info(), s.state.Load()
+	wasFull := previous.Full != ""
+	next := State{FreeBytes: freeBytes, WALBytes: info.Bytes, Scarce: info.Scarce}
+	if s.options.RetainedBytes != nil {
+		next.RetainedBytes = s.retained.update(int64(s.options.RetainedBytes()), info.Bytes, now)
+	}
+	usedBytes := s.countUsedBytes(info.Bytes - next.RetainedBytes)
+	next.Full = s.findReachedLimit(next, usedBytes, wasFull)
+
+	room := max(0, min(next.FreeBytes+next.RetainedBytes-s.options.MinFreeBytes, s.MaxBytes()-usedBytes))
+	// The log is nearly full when less than a fifth of its room is left. It stays nearly full until a quarter is left again.
+	all := room + usedBytes
+	next.NearlyFull = room < all/5 || previous.NearlyFull && room < all/4
+	next.TakenByOthers = s.isTakenByOthers(next, usedBytes)
+	// The size of the log does not show whether it will be full: it changes by whole segments while nothing is wrong.
+	if s.options.AwaitsDeadline != nil && s.options.AwaitsDeadline() {
+		s.growth = backlogGrowth{}
+	}
+	s.growth.addMeasurement(s.options.BacklogBytes(), now)
+	if next.Full == "" {
+		next.TimeToFull = s.growth.secondsUntil(room)
+	}
+	if next.TimeToFull < fullSoon.Seconds() {
+		next.FillsSince = now
+		if !previous.FillsSince.IsZero() {
+			next.FillsSince = previous.FillsSince
+		}
+	}
+	s.state.Store(next)
+	s.resizeSpareFile(next)
+	if next.Scarce && now.Sub(s.refilled) >= refillInterval {
+		s.refilled = now
+		s.options.Log.RefillSpares()
+	}
+	if (next.Full != "") != wasFull {
+		s.options.Log.SaveSpace(!wasFull)
+		if wasFull {
+			s.options.Logger.Debug("the disk has room again", "free_bytes", next.FreeBytes, "wal_bytes", next.WALBytes)
+		} else {
+			s.options.Logger.Debug("the log has reached a limit of the disk", "reason", next.Full, "free_bytes", next.FreeBytes, "wal_bytes", next.WALBytes)
+		}
+	}
+	return nil
+}
+
+// isTakenByOthers says whether the disk limits the log, and delivering every backlog would not free enough of it.
+func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
+	room := now.FreeBytes + now.RetainedBytes - s.options.MinFreeBytes
+	if now.Scarce {
+		room = min(room, 0)
+	}
+	if room >= s.MaxBytes()-usedBytes && !now.Scarce {
+		return false // storage.max_bytes is the nearer limit
+	}
+	backlog := int64(min(s.options.NeededBytes(), uint64(max(usedBytes, 0))))
+	// Below the first, standbys are rejected. Below the second, the log is nearly full.
+	return room+backlog < max(s.options.MinFreeBytes/4, (usedBytes-backlog)/3)
+}
+
+// countUsedBytes returns how much of storage.max_bytes the log uses. Entries that all destinations have use at most half. The log deletes
+// its last entries only after new ones have come. So it could stay full for ever, for example after storage.max_bytes was lowered.
+func (s *Storage) countUsedBytes(walBytes int64) int64 {
+	if half := s.MaxBytes() / 2; walBytes > half && s.options.NeededBytes() <= uint64(half) {
+		return half
+	}
+	return walBytes
+}
+
+// FreeBytes returns the free space of the disk that holds dir.
+func FreeBytes(dir string) (int64, error) {
+	_, freeBytes, err := statDisk(dir)
+	return freeBytes, err
+}
+
+// statDisk returns the size of the disk that holds dir, and how much of it is free.
+func statDisk(dir string) (diskBytes, freeBytes int64, err error) {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return 0, 0, fmt.Errorf("storage: statfs %s: %w", dir, err)
+	}
+	return int64(stat.Blocks) * blockBytes(&stat), int64(stat.Bavail) * blockBytes(&stat), nil
+}
+
+// ResolveMaxBytes returns storage.max_bytes. If that is 0, it derives the limit of the log from the disk. The log must not be open yet,
+// because the size of its segments depends on the limit.
+func ResolveMaxBytes(c config.Storage) (config.Bytes, error) {
+	if c.MaxBytes > 0 {
+		return c.MaxBytes, nil
+	}
+	files, err := os.ReadDir(filepath.Join(c.Path, "wal"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	logBytes := int64(0)
+	for _, file := range files {
+		info, err := file.Info()
+		if err != nil {
+			return 0, err
+		}
+		logBytes += info.Size()
+	}
+	return limitOnDisk(c, logBytes)
+}
+
+func limitOnDisk(c config.Storage, logBytes int64) (config.Bytes, error) {
+	diskBytes, freeBytes, err := statDisk(c.Path)
+	if err != nil {
+		return 0, err
+	}
+	if diskBytes == 0 {
+		return 0, fmt.Errorf("the file system of %s does not say how large it is: set storage.max_bytes to a size", c.Path)
+	}
+	return config.Bytes(deriveMaxBytes(c.ShareOfDisk(), diskBytes, freeBytes, logBytes)), nil
+}
+
+// deriveMaxBytes returns a share of the disk, or less if other files leave less room for the log. It returns whole MiB, which are easy to
+// read.
+func deriveMaxBytes(share config.Share, diskBytes, freeBytes, logBytes int64) int64 {
+	return max(DerivedBytesMin, min(int64(float64(diskBytes)*float64(share)/100), freeBytes+logBytes)>>20<<20)
+}
+
+// findReachedLimit describes the limit that is reached. It returns an empty text if none is. A full disk needs a little more room than the
+// limit before writes go on: otherwise the result would change all the time.
+func (s *Storage) findReachedLimit(now State, usedBytes int64, wasFull bool) string {
+	slackFree, slackMax := int64(0), int64(0)
+	if wasFull {
+		slackFree, slackMax = s.options.MinFreeBytes/16, s.MaxBytes()/64
+	}
+	switch {
+	case usedBytes > s.MaxBytes()-slackMax:
+		return fmt.Sprintf("the log has reached storage.max_bytes, which is %s", text.Size(s.MaxBytes()))
+	case now.FreeBytes+now.RetainedBytes < s.options.MinFreeBytes+slackFree:
+		return fmt.Sprintf("%s are free on the disk, storage.min_free_bytes is %s", text.Size(now.FreeBytes), text.Size(s.options.MinFreeBytes))
+	case now.Scarce: // the disk has a quota or no free inode, or storage.min_free_bytes is smaller than a segment
+		return fmt.Sprintf("the disk has no room for another segment of the log, though %s are free", text.Size(now.FreeBytes))
+	}
+	return ""
+}
+
+// resizeSpareFile empties the spare file when the disk is full, and fills it again when there is room.
+func (s *Storage) resizeSpareFile(now State) {
+	size := s.spareBytes()
+	switch {
+	case !s.spareReleased && now.FreeBytes < size/4:
+		if err := os.Truncate(s.sparePath(), 0); err != nil {
+			s.options.Logger.Error("cannot empty the spare file, whose space is needed on a full disk", "err", err)
+			return
+		}
+		s.spareReleased = true
+		s.options.Logger.Debug("disk has no room left, spare file released", "free_bytes", now.FreeBytes, "spare_bytes", size)
+	case s.spareReleased && now.FreeBytes > 4*size:
+		if err := s.fillSpareFile(); err == nil {
+			s.options.Logger.Debug("spare file filled again", "spare_bytes", size)
+		}
+	}
+}
+
+func (s *Storage) sparePath() string { return filepath.Join(s.options.Dir, "spare") }
+
+// spareBytes returns the size of the spare file: a quarter of storage.min_free_bytes, but at least 1 MiB, and at most spareBytesMax.
+func (s *Storage) spareBytes() int64 { return min(spareBytesMax, max(s.options.MinFreeBytes/4, 1<<20)) }
+
+func (s *Storage) fillSpareFile() (err error) {
+	file, err := os.OpenFile(s.sparePath(), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return fmt.Errorf("storage: open spare file: %w", err)
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if err = allocate(file, s.spareBytes(), fallocate); err != nil {
+		s.spareReleased = true
+		return errors.Join(fmt.Errorf("storage: allocate %d bytes for the spare file: %w", s.spareBytes(), err), file.Truncate(0))
+	}
+	s.spareReleased = false
+	return nil
+}
+
+// LargestBacklog returns the size of the largest backlog of all destinations, without their replays.
+func LargestBacklog(state *fsm.FSM) (bytes uint64) {
+	for _, destination := range state.Destinations() {
+		bytes = max(bytes, destination.WithoutReplay().Backlog.Bytes)
+	}
+	return bytes
+}
+
+// NeededBytes returns how many bytes of the log the destinations still need. If a tenant has a cursor of its own, the log keeps every entry
+// after that cursor. Then NeededBytes returns the largest number.
+func NeededBytes(state *fsm.FSM) uint64 {
+	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.WithoutReplay().Tenants) > 0 }) {
+		return math.MaxUint64
+	}
+	return LargestBacklog(state)
+}
+
+// allocate gives a file size bytes of the disk. On a file system without fallocate it writes zeros, as the log does.
+func allocate(file *os.File, size int64, fallocate func(*os.File, int64) error) error {
+	err := fallocate(file, size)
+	for errors.Is(err, unix.EINTR) {
+		err = fallocate(file, size)
+	}
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	if _, err := file.WriteAt(make([]byte, size), 0); err != nil {
+		return err
+	}
+	return file.Sync() // without it, the file system may allocate the space later
+}

@@ -1,0 +1,190 @@
+// Package gate decides whether writes are accepted. Gate says whether they must be rejected now, and whether the node
+// is ready. Limiter makes room while this node leads: by shares, or by dropping the oldest batches. Retainer
+// says how much room is left for delivered samples.
+package gate
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+var (
+	// ErrStopping is the reason to reject writes after Stop.
+	ErrStopping      = errors.New("this node is shutting down")
+	errNoDestination = errors.New("no destination is registered: configure remote_write")
+	errUnregistered  = errors.New("the destinations of remote_write are not registered yet; try again")
+	errTakingOver    = errors.New("this node has just become the leader")
+)
+
+// Node is the part of the cluster that a Gate and a Limiter use.
+type Node interface {
+	IsLeader() bool
+	Ready() error
+	ForeignDialed() error
+	Nodes() []cluster.NodeStatus
+	Compact()
+}
+
+// Deps is what a Gate and a Limiter need of the node.
+type Deps struct {
+	Config      func() *config.Config // returns the configuration in force
+	Identity    func() cluster.Identity
+	Node        Node
+	State       *fsm.FSM
+	Log         interface{ Info() wal.Info }
+	Storage     *disk.Storage
+	Egress      *egress.Egress
+	IngestLeads func() bool // says whether ingest has taken up the work of a leader
+	Logger      *slog.Logger
+}
+
+// Gate knows whether writes must be rejected at the moment, and why. Every node looks for reasons all the time, because
+// a new leader needs the result at once. A write only reads the result.
+type Gate struct {
+	deps      Deps
+	stopping  atomic.Bool
+	rejection loop.Latest[error]
+	shares    loop.Latest[Shares] // tenants and groups whose writes are rejected; empty unless the log is nearly full
+}
+
+// New returns a gate that rejects writes until the destinations are registered.
+func New(deps Deps) *Gate {
+	g := &Gate{deps: deps}
+	g.RejectUntilRegistered()
+	return g
+}
+
+// RejectUntilRegistered makes the next Check look whether the destinations are registered. Until they are, it rejects
+// writes.
+func (g *Gate) RejectUntilRegistered() { g.rejection.Store(errUnregistered) }
+
+// Stop rejects all writes from now on.
+func (g *Gate) Stop() { g.stopping.Store(true) }
+
+// IsStopping says whether Stop was called.
+func (g *Gate) IsStopping() bool { return g.stopping.Load() }
+
+// Rejection returns the reason to reject all writes that the last Update has found, or nil.
+func (g *Gate) Rejection() error { return g.rejection.Load() }
+
+// Shares returns the tenants and groups whose writes are rejected.
+func (g *Gate) Shares() Shares { return g.shares.Load() }
+
+// Check returns the reason why all writes are rejected at the moment, or nil.
+func (g *Gate) Check() error {
+	if g.stopping.Load() {
+		return ErrStopping
+	}
+	reason := g.rejection.Load()
+	if errors.Is(reason, errNoDestination) || errors.Is(reason, errUnregistered) {
+		g.Update() // writes are rejected until the log names all destinations, which may have happened just now
+		reason = g.rejection.Load()
+	}
+	return reason
+}
+
+// CheckGroup returns an error if the writes of this group are rejected while other groups may write.
+func (g *Gate) CheckGroup(id fsm.GroupID) error { return g.shares.Load().Check(id) }
+
+// Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, votes, and has caught up with a
+// leader. The destinations of its file must be registered. If it leads, it must accept writes.
+func (g *Gate) Ready() error {
+	if g.stopping.Load() {
+		return ErrStopping
+	}
+	if err := g.deps.Node.Ready(); err != nil {
+		return err
+	}
+	if err := g.checkRegistered(); errors.Is(err, errUnregistered) {
+		return err // not registered yet: that happens only in the first moments of a new cluster
+	}
+	if g.deps.Node.IsLeader() && !g.deps.IngestLeads() {
+		return errTakingOver
+	}
+	return nil
+}
+
+// Update looks for a reason to reject writes, and stores it for Check.
+func (g *Gate) Update() { g.rejection.Store(g.findRejection()) }
+
+// findRejection returns the first reason to reject writes, or nil. A full log is a reason even with `when_full: drop_oldest`, until the
+// oldest batches are dropped. With that setting, a backlog above its max_backlog_bytes is no reason: the log has room, and other
+// destinations should not wait.
+func (g *Gate) findRejection() error {
+	if err := g.deps.Node.ForeignDialed(); err != nil {
+		return err
+	}
+	if err := g.checkRegistered(); err != nil {
+		return err
+	}
+	if full := g.describeFullStorage(); full != "" {
+		return fmt.Errorf("storage is full: %s", full)
+	}
+	for _, over := range g.ListOversizedBacklogs() {
+		if !g.deps.Config().DropsOldest(over.Destination) {
+			return errors.New(over.String())
+		}
+	}
+	return nil
+}
+
+// checkRegistered returns an error until the first destinations are registered. The first leader of a cluster registers the destinations of
+// its file one after another. Writes are rejected until all are registered: otherwise the last one would miss samples. A destination that a
+// reload adds gets only the samples that arrive after its registration.
+func (g *Gate) checkRegistered() error {
+	switch none := len(g.deps.State.Destinations()) == 0; {
+	case none && len(g.deps.Config().RemoteWrite) == 0:
+		return errNoDestination
+	case none, g.deps.Node.IsLeader() && g.deps.Egress.Registering() && len(g.deps.State.Groups()) == 0:
+		return errUnregistered
+	default:
+		return nil
+	}
+}
+
+// describeFullStorage says why the storage of a node is full. It returns an empty text if no node's storage is full. One full node is
+// enough to reject writes, because every node holds the same log.
+func (g *Gate) describeFullStorage() string {
+	if own := g.deps.Storage.State().Full; own != "" {
+		return own
+	}
+	for _, member := range g.deps.Node.Nodes() {
+		if member.Reachable && member.Info.Full && member.UUID != g.deps.Identity().UUID {
+			return fmt.Sprintf("node %s is at its limit", member.Name)
+		}
+	}
+	return ""
+}
+
+// BacklogExcess is a destination whose backlog is larger than its max_backlog_bytes.
+type BacklogExcess struct {
+	Destination string
+	bytes       uint64
+	bound       uint64
+}
+
+func (e BacklogExcess) String() string {
+	return fmt.Sprintf("the backlog of destination %s is at its max_backlog_bytes", e.Destination)
+}
+
+// ListOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes. A replay does not count.
+func (g *Gate) ListOversizedBacklogs() (list []BacklogExcess) {
+	for _, destination := range g.deps.Config().RemoteWrite {
+		bound := uint64(destination.MaxBacklogBytes)
+		state, _ := g.deps.State.Destination(destination.Name)
+		if bytes := state.WithoutReplay().Backlog.Bytes; bound > 0 && bytes > bound {
+			list = append(list, BacklogExcess{destination.Name, bytes - bound, bound})
+		}
+	}
+	return list
+}

@@ -1,0 +1,251 @@
+package gate
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Limiter makes room in the log while this node leads. It drops the oldest batches of destinations with
+// `when_full: drop_oldest`. If one with `when_full: reject` fills the log, it finds the tenants and groups that hold
+// more than their share. Their writes are rejected.
+type Limiter struct {
+	deps Deps
+	gate *Gate
+}
+
+// NewLimiter returns the limiter that tells a gate whose writes to reject.
+func NewLimiter(gate *Gate) *Limiter { return &Limiter{deps: gate.deps, gate: gate} }
+
+// compactionInterval is how often a full log is compacted.
+const compactionInterval = time.Second
+
+// RunOnLeader enforces the limits of the log until ctx ends.
+func (l *Limiter) RunOnLeader(ctx context.Context) error {
+	defer l.gate.shares.Store(Shares{})
+	var last lastDrop
+	var tenantsDropped time.Time
+	for now := range loop.Ticks(ctx, disk.CheckInterval) { // a flood of samples may fill the rest of a small log within a second
+		room, found := l.deps.Storage.State(), Shares{}
+		l.trimBacklogs(ctx)
+		if MayDropOldest(l.deps.Config(), l.deps.State.Destinations()) {
+			l.dropOldest(ctx, &last, now)
+		} else if room.NearlyFull || isAnyNearlyFull(l.deps.Node.Nodes()) {
+			found = findShares(l.logUsage(now), float64(room.WALBytes), float64(l.deps.Config().Storage.MaxShare)/100)
+			if now.Sub(tenantsDropped) >= compactionInterval { // a compaction has freed the space of the last drop
+				l.dropStuckTenants(ctx, found)
+				tenantsDropped = now
+			}
+		}
+		l.gate.shares.Store(found)
+	}
+	return nil
+}
+
+// isAnyNearlyFull says whether the log of a node that answers is nearly full. Every node holds the same log, and their disks may have
+// different sizes.
+func isAnyNearlyFull(members []cluster.NodeStatus) bool {
+	return slices.ContainsFunc(members, func(m cluster.NodeStatus) bool { return m.Reachable && m.Info.NearlyFull })
+}
+
+// othersMemory is how long after its newest sample a group still counts as one that uses the log.
+const othersMemory = time.Hour
+
+// logUsage returns how many bytes of the log each group holds. Groups whose samples are all delivered are included, with 0 bytes.
+//
+// If labels name the sources, their metadata belongs to the default group. That must not limit the only pair to its share. So a group
+// without samples is left out, unless it holds most of the bytes.
+func (l *Limiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
+	usage, all := l.deps.State.LogUsage(), uint64(0)
+	for _, bytes := range usage {
+		all += bytes
+	}
+	since := now.Add(-othersMemory).UnixMilli()
+	for _, g := range l.deps.State.Groups() {
+		if g.Samples.Accepted == 0 && usage[g.ID] < all/2 {
+			delete(usage, g.ID)
+		} else if slices.ContainsFunc(g.Sources, func(s fsm.Source) bool { return s.Newest > since }) {
+			usage[g.ID] += 0
+		}
+	}
+	return usage
+}
+
+// dropStuckTenants drops the oldest batches of tenants that a destination refuses and that hold more than their share. It is not enough to
+// reject their writes: the log keeps everything after the cursor of such a tenant, so the samples of all tenants would fill it.
+// A tenant that is only behind loses nothing. An outage alone does not make a tenant count as stuck.
+func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
+	stuck := map[string]map[string]bool{} // by destination and tenant
+	for _, status := range l.deps.Egress.Status() {
+		stuck[status.Name] = map[string]bool{}
+		for _, t := range status.Tenants {
+			if _, isOver := found.Tenants[t.Tenant]; isOver && t.IsStuck && status.State == egress.Up {
+				stuck[status.Name][t.Tenant] = true
+			}
+		}
+	}
+	l.makeRoom(ctx, lowestToKeep(l.deps.State.Destinations(), stuck))
+}
+
+// lowestToKeep returns the lowest cursor that must lose nothing. stuck has the stuck tenants of each destination.
+func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bool) uint64 {
+	limit := uint64(math.MaxUint64)
+	for _, d := range destinations {
+		limit = min(limit, d.Cursor)
+		for tenant, own := range d.WithoutReplay().Tenants {
+			mayWaitForStuck := tenant == fsm.LateLane && len(stuck[d.Name]) > 0 // late batches follow their tenant's live ones
+			if !stuck[d.Name][tenant] && !mayWaitForStuck {
+				limit = min(limit, own.Cursor)
+			}
+		}
+	}
+	return limit
+}
+
+// trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes, and may lose them.
+func (l *Limiter) trimBacklogs(ctx context.Context) {
+	for _, over := range l.gate.ListOversizedBacklogs() {
+		if l.deps.Config().DropsOldest(over.Destination) {
+			l.reportDrop(ctx, l.deps.Egress.DropOldest(ctx, over.Destination, over.bytes+over.bound/dropShare))
+		}
+	}
+}
+
+// MayDropOldest says whether a full log loses its oldest samples. The log is cut only at its beginning, so the when_full
+// of the destination that is furthest behind decides.
+func MayDropOldest(c *config.Config, destinations []fsm.Destination) bool {
+	mayDropOldest := c.Storage.WhenFull == config.DropOldest
+	at := uint64(math.MaxUint64)
+	for _, d := range destinations {
+		d = d.WithoutReplay() // the state itself ends a replay that has no room
+		lowest, _, _ := d.LowestCursor()
+		if lowest.Backlog.Bytes == 0 || lowest.Cursor > at {
+			continue
+		}
+		// Of two that are equally far behind, one would lose samples in vain if the other keeps them.
+		if mayDrop := c.DropsOldest(d.Name); lowest.Cursor < at || !mayDrop {
+			mayDropOldest = mayDrop
+			at = lowest.Cursor
+		}
+	}
+	return mayDropOldest
+}
+
+// dropOldest drops the oldest part of the log if that is full, as far as no destination with `when_full: reject` needs it.
+func (l *Limiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
+	if l.gate.describeFullStorage() == "" || !last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
+		return
+	}
+	limit := uint64(math.MaxUint64)
+	for _, d := range l.deps.State.Destinations() {
+		d = d.WithoutReplay()
+		if lowest, _, _ := d.LowestCursor(); !l.deps.Config().DropsOldest(d.Name) {
+			limit = min(limit, lowest.Cursor)
+		}
+	}
+	l.makeRoom(ctx, limit)
+}
+
+// dropPatience is how long dropOldest waits for a compaction to free the space of the last drop.
+const dropPatience = 3 * compactionInterval
+
+// lastDrop describes the last time that batches were dropped because the log was full.
+type lastDrop struct {
+	first uint64 // first index of the log at that time
+	at    time.Time
+}
+
+// allowsNextDrop says whether batches may be dropped again, and if so, notes that as the last drop. Dropped batches free space only when
+// the log is compacted, so the next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience,
+// batches are dropped again in any case.
+func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
+	if first == d.first && now.Sub(d.at) < dropPatience {
+		return false
+	}
+	*d = lastDrop{first, now}
+	return true
+}
+
+// dropShare says how much is dropped at once: a tenth of what cursors hold, or of a max_backlog_bytes. If it were less, batches would be
+// dropped all the time. If it were more, more samples would be lost than needed.
+const dropShare = 10
+
+// makeRoom frees the beginning of the log, up to the index limit at most. One cursor that stayed there would keep all of
+// it, so all of them move together.
+func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
+	held := uint64(0)
+	for _, bytes := range l.deps.State.LogUsage() {
+		held += bytes
+	}
+	held = min(held, uint64(l.deps.Storage.State().WALBytes)) // each tenant with a cursor is charged for the same bytes
+	l.reportDrop(ctx, l.deps.Egress.MakeRoom(ctx, held/dropShare, limit))
+}
+
+func (l *Limiter) reportDrop(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader tries again", "err", err)
+	}
+}
+
+// Compact runs on every node. It adapts the part of the log that is kept for cutoffs to the room on the disk. When the storage is full and
+// the retention floor has moved, it asks for a snapshot, after which the log can be cut. Without new entries, Raft takes no snapshot by
+// itself.
+func (l *Limiter) Compact(ctx context.Context, updateMargin func()) error {
+	var done uint64
+	for range loop.Ticks(ctx, compactionInterval) {
+		updateMargin()
+		if l.deps.Storage.State().Full == "" {
+			continue
+		}
+		if floor := l.deps.State.Floor(); floor > done {
+			l.deps.Node.Compact()
+			done = floor
+		}
+	}
+	return nil
+}
+
+// Shares lists the tenants and groups that hold more than storage.max_share of the log while it is nearly full. Their writes are rejected,
+// so that the others can go on.
+type Shares struct {
+	Tenants map[string]float64 // by tenant: the part of the log that it holds, from 0 to 1
+	Groups  map[fsm.GroupID]float64
+}
+
+// findShares returns the groups and tenants that hold more than share of a log with logBytes bytes. A group above the share counts for
+// itself. What a tenant holds besides such groups counts for the tenant. If nobody else uses the log, nothing is returned.
+func findShares(usage map[fsm.GroupID]uint64, logBytes, share float64) Shares {
+	found := Shares{Tenants: map[string]float64{}, Groups: map[fsm.GroupID]float64{}}
+	for id, bytes := range usage {
+		part := float64(bytes) / logBytes
+		if id.Name != "" && part > share && len(usage) > 1 { // an empty group name stands for entries of the whole tenant, see fsm.FSM.LogUsage
+			found.Groups[id] = part
+			part = 0
+		}
+		found.Tenants[id.Tenant] = min(found.Tenants[id.Tenant]+part, 1)
+	}
+	severalTenants := len(found.Tenants) > 1
+	maps.DeleteFunc(found.Tenants, func(_ string, part float64) bool { return !severalTenants || part <= share })
+	return found
+}
+
+// Check returns an error if writes of this group are rejected.
+func (s Shares) Check(id fsm.GroupID) error {
+	if part, over := s.Groups[id]; over {
+		return fmt.Errorf("the log is nearly full, and group %q holds %.0f %% of it (storage.max_share)", id.Name, 100*part)
+	}
+	if part, over := s.Tenants[id.Tenant]; over {
+		return fmt.Errorf("the log is nearly full, and tenant %q holds %.0f %% of it (storage.max_share)", id.Tenant, 100*part)
+	}
+	return nil
+}

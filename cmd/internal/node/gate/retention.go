@@ -1,0 +1,74 @@
+package gate
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	retentionInterval = 250 * time.Millisecond
+	// retentionSlack is by what part the room must change before that is worth an entry of the log.
+	retentionSlack = 16
+)
+
+// Retainer tells the state how long the log keeps delivered samples, and how much room they have: half of the limit of
+// the node that has least.
+type Retainer struct {
+	State    *fsm.FSM
+	Duration func() time.Duration // returns storage.retention
+	// LogLimit returns the lowest limit of the log among the nodes. isComplete is false if a node has not told its own.
+	LogLimit func() (bytes int64, isComplete bool)
+	Commit   func(context.Context, *fsm.Retention) error
+	Now      func() time.Time
+	Logger   *slog.Logger
+}
+
+// RunOnLeader keeps the retention up to date until ctx ends.
+func (r *Retainer) RunOnLeader(ctx context.Context) error {
+	for range loop.PacedTicks(ctx, retentionInterval) {
+		r.Update(ctx)
+	}
+	return nil
+}
+
+// Update commits the retention if that is due.
+func (r *Retainer) Update(ctx context.Context) {
+	if r.State.FeatureLevel() < fsm.Level2 {
+		return
+	}
+	limit, isComplete := r.LogLimit()
+	now := min(r.Now().UnixMilli(), r.State.LogClock()) // holds expire by this time, so one wrong clock must not decide it
+	wanted := fsm.Retention{Duration: r.Duration().Milliseconds(), MaxBytes: uint64(limit / 2), Time: now}
+	next, isDue := nextRetention(r.State.Retained(), wanted, isComplete)
+	if !isDue && !hasExpiredHold(r.State.Destinations(), next.Time) {
+		return
+	}
+	if err := r.Commit(ctx, &next); err != nil && ctx.Err() == nil {
+		r.Logger.Debug("cannot write the retention into the log; the leader tries again", "err", err)
+	}
+}
+
+// nextRetention returns the command that follows the present one, and whether it differs enough to be committed. While
+// a node is missing, the room does not grow: that node may have the smallest disk.
+func nextRetention(present fsm.Retained, wanted fsm.Retention, isComplete bool) (next fsm.Retention, isDue bool) {
+	if present.From == 0 {
+		return wanted, true
+	}
+	slack := present.MaxBytes / retentionSlack
+	if wanted.MaxBytes+slack >= present.MaxBytes && (wanted.MaxBytes <= present.MaxBytes+slack || !isComplete) {
+		wanted.MaxBytes = present.MaxBytes
+	}
+	return wanted, wanted.MaxBytes != present.MaxBytes || wanted.Duration != present.Duration
+}
+
+func hasExpiredHold(destinations []fsm.Destination, now int64) bool {
+	return slices.ContainsFunc(destinations, func(d fsm.Destination) bool {
+		held := d.Held()
+		return held.To > 0 && held.Until <= now
+	})
+}

@@ -1,0 +1,49 @@
+package gate_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/gate"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func TestHoldExpiresOnlyByBothClocks(t *testing.T) {
+	state, began := fsm.New(fsm.Options{}), time.Unix(1e9, 0)
+	apply := func(command any) error {
+		err, _ := state.Apply(&raft.Log{Index: state.Applied() + 1, Data: expect.Value(fsm.Encode(command))}).(error)
+		return err
+	}
+	send := func(after time.Duration) {
+		expect.NoError(t, apply(&fsm.Batch{
+			Flags: fsm.FlagWithoutSource, RequestID: fsm.RequestID{byte(state.Applied())}, Part: 1, Parts: 1, Protocol: wire.V1,
+			Counts: wire.Counts{Floats: 1}, Time: began.Add(after).UnixMilli(),
+		}))
+	}
+	heldAfter := func(byNode time.Duration) uint64 {
+		retainer := gate.Retainer{
+			State: state, Now: func() time.Time { return began.Add(byNode) }, Duration: func() time.Duration { return 0 },
+			LogLimit: func() (int64, bool) { return 1 << 30, true },
+			Commit:   func(_ context.Context, r *fsm.Retention) error { return apply(r) },
+		}
+		retainer.Update(t.Context())
+		d, _ := state.Destination("lts")
+		return d.Held().Samples
+	}
+	expect.NoError(t, apply(&fsm.ClusterOp{FeatureLevel: fsm.Level2}), apply(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
+	heldAfter(0)
+	send(0)
+	expect.NoError(t, apply(&fsm.CursorMove{
+		Destination: "lts", From: 2, To: state.Applied(), Entries: 1, Samples: 1,
+		Dropped: map[string]uint64{fsm.DroppedTooOld: 1}, Time: began.UnixMilli(),
+	}))
+	expect.Equal(t, "held while the node's clock is ahead", heldAfter(2*fsm.HoldFor), 1)
+	send(2 * fsm.HoldFor)
+	expect.Equal(t, "held while the log's clock is ahead", heldAfter(time.Hour), 1)
+	expect.Equal(t, "held when both have passed its end", heldAfter(2*fsm.HoldFor), 0)
+}

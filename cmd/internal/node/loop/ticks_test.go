@@ -1,0 +1,28 @@
+package loop_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func TestSlowPassLengthensThePauseByAFewSecondsAtMost(t *testing.T) {
+	for pass, want := range map[time.Duration]time.Duration{
+		time.Millisecond: time.Second, 100 * time.Millisecond: 2 * time.Second, 8 * time.Second: 3 * time.Second,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var ended time.Time
+			for range loop.PacedTicks(t.Context(), time.Second) {
+				if !ended.IsZero() {
+					break
+				}
+				time.Sleep(pass)
+				ended = time.Now()
+			}
+			expect.Equal(t, "pause after a pass of "+pass.String(), time.Since(ended), want)
+		})
+	}
+}

@@ -1,0 +1,146 @@
+package problems
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+)
+
+const (
+	// problemBytesMax bounds the size of all texts in the list. That is enough for some hundred problems.
+	problemBytesMax = 64 << 10
+	// problemsOfKindMin is how many problems of each kind stay in a full list. Many silent groups must not hide a node that is down.
+	problemsOfKindMin = 10
+	// problemLasts is how long a problem must last to be logged. The election of a leader causes shorter problems, which are not worth a
+	// line.
+	problemLasts = 3 * time.Second
+	// problemEnds is how long a problem must be absent before it counts as over. A new leader needs some time to find it again.
+	problemEnds = 10 * time.Second
+)
+
+// List is the list of problems that a node shows. It remembers since when each of them lasts.
+type List struct {
+	shown   loop.Latest[[]api.Problem]
+	known   map[problemID]*knownProblem
+	history *History // gets an event when a problem begins or ends
+}
+
+// NewList returns an empty list that adds its events to a history.
+func NewList(history *History) *List {
+	p := &List{known: map[problemID]*knownProblem{}, history: history}
+	p.shown.Store([]api.Problem{})
+	return p
+}
+
+type problemID struct{ kind, subject string }
+
+func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject} }
+
+type knownProblem struct {
+	api.Problem
+	last   time.Time // when the problem was last found
+	began  bool      // the problem has lasted for problemLasts
+	logged bool      // this node or an earlier leader has logged the problem
+
+	inherited time.Time // when this node took it over from an earlier leader; zero once this node has found it itself
+}
+
+// Shown returns the problems, critical ones first, then by age.
+func (p *List) Shown() []api.Problem { return p.shown.Load() }
+
+// Update replaces the list by the problems that were found. A known problem keeps the time at which it began. logged says that the leader
+// has logged these problems.
+func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
+	list := append([]api.Problem{}, found...)
+	for i := range list {
+		f := &list[i]
+		// One group has this problem with one source after another. Its Since is when the source of now fell silent.
+		knowsSince := f.Kind == api.KindWithoutStandby && !f.Since.IsZero()
+		if k := p.known[idOf(f)]; k != nil && !knowsSince {
+			f.Since = k.Since
+		} else if f.Since.IsZero() {
+			f.Since = now
+		}
+		f.Since = f.Since.UTC().Truncate(time.Second)
+	}
+	slices.SortStableFunc(list, func(a, b api.Problem) int {
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), a.Since.Compare(b.Since), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject))
+	})
+	size, ofKind := 0, map[string]int{}
+	list = slices.DeleteFunc(list, func(f api.Problem) bool {
+		size += len(f.Text) + len(f.Action) + len(f.Detail) + len(f.Subject)
+		ofKind[f.Kind]++
+		return size > problemBytesMax && ofKind[f.Kind] > problemsOfKindMin
+	})
+	for _, f := range list {
+		k := p.known[idOf(&f)]
+		if k == nil || !f.Since.Equal(k.Since) && f.Text != k.Text { // another beginning gets its own event and log line
+			k = new(knownProblem)
+			p.known[idOf(&f)] = k
+		}
+		k.Problem, k.last, k.logged = f, now, k.logged || logged
+	}
+	p.shown.Store(list)
+}
+
+// KeepAllOpen makes sure that no known problem counts as over: without a leader nobody can know that.
+func (p *List) KeepAllOpen(now time.Time) {
+	for _, k := range p.known {
+		k.last = now
+	}
+}
+
+// LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which mine is true.
+func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(subject string) bool, mine func(api.Problem) bool) {
+	for id, k := range p.known {
+		away := now.Sub(k.last)
+		switch {
+		case away >= problemEnds:
+			delete(p.known, id)
+			if !k.began {
+				continue
+			}
+			lasted := k.last.Sub(k.Since).Round(time.Second)
+			text := fmt.Sprintf("resolved after %s: %s", lasted, k.Text)
+			if ended := endText(&k.Problem); ended != "" && isHealthy(k.Subject) {
+				text = fmt.Sprintf("%s after %s", ended, lasted)
+			}
+			p.history.addEvent(Event{At: k.last, Text: text})
+			if k.logged && mine(k.Problem) {
+				//nolint:sloglint // people read this line: the text says which node, destination or source it is about
+				logger.Info(text, "kind", k.Kind, "duration", lasted)
+			}
+		case away == 0 && now.Sub(k.Since) >= problemLasts:
+			if !k.began {
+				k.began = true
+				p.history.addEvent(Event{At: k.Since, Text: k.Text, Severity: k.Severity})
+			}
+			if !k.logged && mine(k.Problem) {
+				k.logged = true
+				level := slog.LevelWarn
+				if k.Severity == api.Critical {
+					level = slog.LevelError
+				}
+				//nolint:sloglint // as above
+				logger.Log(context.Background(), level, k.Text, "kind", k.Kind, "action", k.Action)
+			}
+		}
+	}
+}
+
+// endText returns the log line for the end of a problem after which its node or destination works again. It is empty if this kind of
+// problem has no such line.
+func endText(p *api.Problem) string {
+	for _, k := range allProblems {
+		if k.name == p.Kind && k.ended != "" {
+			return fmt.Sprintf(k.ended, p.Subject)
+		}
+	}
+	return ""
+}

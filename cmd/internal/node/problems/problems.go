@@ -1,0 +1,214 @@
+package problems
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/gate"
+	"github.com/highlander-io/highlander/cmd/server/port"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// kind is one kind of problems. To add one, write its function find, and add it to one of the lists below. find leaves Kind and Severity of
+// a problem empty. It sets Since only if the problem is older than its first appearance in the list.
+type kind struct {
+	name string
+	find func(l *Observation, report func(api.Problem))
+	// ended is the log line for the end of a problem, if its node or destination works again. Otherwise the log repeats the text of the
+	// problem, for example when the node was removed.
+	ended string
+}
+
+var (
+	// nodeProblems are the kinds that each node finds for itself.
+	nodeProblems = []kind{
+		{"certificate_expires", findCertificateExpires, ""},
+		{"certificate_unusable", findCertificateUnusable, ""},
+		{api.KindDiskShort, findDiskShort, "the log of %s has room again"},
+		{"disk_slow", findDiskSlow, ""},
+		{"join_unconfigured", findJoinUnconfigured, ""},
+		{"reload_failed", findReloadFailed, "%s has reloaded its configuration file"},
+		{"repair_lost_samples", findRepairLostSamples, ""},
+		{api.KindRejected, findRequestsRejected, ""},
+		{kindRestart, findRestartNeeded, ""},
+	}
+	// clusterProblems are the kinds that the leader finds in the cluster.
+	clusterProblems = []kind{
+		{"clock_differs", findClockDiffers, ""},
+		{"cluster_split", findClusterSplit, ""},
+		{"configuration_differs", findConfigurationDiffers, ""},
+		{"counters_differ", findCountersDiffer, ""},
+		{"destination_behind", findDestinationBehind, "%s is keeping up again"},
+		{"destination_blocked", findDestinationBlocked, "%s accepts samples again"},
+		{"destination_down", findDestinationDown, "%s accepts samples again"},
+		{"destination_gap", findDestinationGap, ""},
+		{api.KindUnconfigured, findDestinationUnconfigured, ""},
+		{"feature_level_held", findLevelHeld, ""},
+		{"fills_limited", findFillsLimited, ""},
+		{"group_gap", findGroupGap, ""},
+		{"group_lacks_up", findGroupLacksUp, ""},
+		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
+		{"node_down", findNodeDown, "%s is back"},
+		{api.KindDropped, findSamplesDropped, ""},
+		{api.KindTooOld, findSamplesTooOld, ""},
+		{"sender_option_ignored", findSenderOptionIgnored, ""},
+		{"series_refused", findSeriesRefused, ""},
+		{"share_used_up", findShareUsedUp, "the log has room for %s again"},
+		{"source_behind", findSourceBehind, ""},
+		{"source_partial", findSourcePartial, ""},
+		{api.KindSourceTwice, findSourceTwice, ""},
+		{api.KindSourceUnnamed, findSourceUnnamed, ""},
+		{"sources_differ", findSourcesDiffer, ""},
+		{"standby_withheld", findStandbyWithheld, ""},
+		{"tenant_refused", findTenantRefused, ""},
+		{"window_differs", findWindowDiffers, ""},
+	}
+	// leaderlessProblems are the kinds that a node without a leader finds.
+	leaderlessProblems = []kind{
+		{api.KindNoMajority, findNoMajority, "%s has a leader again"},
+	}
+)
+
+// allProblems are all kinds of problems.
+var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
+
+// Observation holds the facts of one moment. Problems are found in them.
+type Observation struct {
+	Now     time.Time
+	Started time.Time // when this node started
+	Self    string    // name of this node
+	Config  *config.Config
+	Disk    disk.State
+
+	NoStandbyRoom error // why the disk has no room for the standby buffer; nil if it has
+
+	ConfigFile string // path of the configuration file; empty if the node runs without one
+
+	Foreign    error // another cluster takes this node for one of its own nodes; nil if none does
+	Leaderless error // why this node is not ready: no leader is known, or the node has not caught up with it; nil if it is ready
+	WebFile    error // why the web port cannot use web.config_file; nil if it can
+	Reload     error // error of the last reload; nil if it succeeded
+
+	Loss datadir.Loss // what the last repair of this node could not save
+	Gaps api.GapList
+
+	Version         string
+	FeatureLevel    uint64
+	SyncTime        time.Duration // usual duration of a sync of this node's log
+	Stalled         time.Duration // how long the present write of that log has been waiting for the disk
+	AwaitingRestart []string      // keys whose new values take effect only with a restart
+
+	Contacts          []cluster.Contact
+	CertificateFaults []config.CertificateFault
+
+	Rejections   []port.Rejection
+	Certificates []config.Certificate
+	Members      []cluster.NodeStatus
+	Reports      map[string]NodeReport // reports of the members that answer, by name of the node
+
+	// Only the leader knows the following facts.
+	Rejection         error    // why all writes are rejected, or nil; if they are, nobody knows which sources are silent
+	Split             []string // names of the nodes that follow the leader of another cluster
+	Groups            []api.GroupStatus
+	Registered        map[string]fsm.Destination
+	HoldsRefused      bool // the log keeps samples that are refused as too old
+	Registering       bool
+	Destinations      []egress.Status
+	Drops             DropCounts
+	Deliveries        map[string]api.DestinationStatus // by name of the destination
+	OversizedBacklogs []gate.BacklogExcess
+	Shares            gate.Shares
+	Partials          []ingest.PartialSource
+	Fills             []ingest.FillStatus
+	NameConflicts     []ingest.NameConflict
+	DifferingLabels   map[fsm.GroupID]ingest.DifferingLabel
+	Ignored           []ingest.Ignored
+	Past              Past
+
+	DiscardedStrangers map[fsm.GroupID][]string
+	Crowded            []fsm.GroupID
+
+	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
+	NodeClockAhead time.Duration
+}
+
+// FindOwn returns the problems that each node finds for itself.
+func (l *Observation) FindOwn() []api.Problem { return l.findProblems(nodeProblems) }
+
+// FindAsLeader returns the problems of the whole cluster: own, those that only the leader finds, and those that the
+// other nodes report.
+func (l *Observation) FindAsLeader(own []api.Problem) []api.Problem {
+	found := slices.Concat(own, l.findProblems(clusterProblems))
+	for name, report := range l.Reports {
+		if name != l.Self {
+			found = append(found, report.Problems...)
+		}
+	}
+	return mergeDiskShort(found)
+}
+
+// FindWithoutLeader returns the problems of a node that knows no leader: own, and why it has none.
+func (l *Observation) FindWithoutLeader(own []api.Problem) []api.Problem {
+	return slices.Concat(own, l.findProblems(leaderlessProblems))
+}
+
+// Kinds returns the names of all kinds of problems.
+func Kinds() []string {
+	names := make([]string, len(allProblems))
+	for i, k := range allProblems {
+		names[i] = k.name
+	}
+	return names
+}
+
+// IsNoMajority says whether p is the problem of a node that knows no leader.
+func IsNoMajority(p api.Problem) bool { return p.Kind == api.KindNoMajority }
+
+// findProblems looks for problems of these kinds.
+func (l *Observation) findProblems(kinds []kind) (found []api.Problem) {
+	for _, k := range kinds {
+		k.find(l, func(p api.Problem) {
+			p.Kind, p.Severity = k.name, api.Warning
+			if p.Effect != "" {
+				p.Severity = api.Critical
+			}
+			p.Action = l.amendAction(&p)
+			found = append(found, p)
+		})
+	}
+	return found
+}
+
+// NodeReport is the report of a node about itself. The other nodes get it with cluster.Info.
+type NodeReport struct {
+	Problems []api.Problem     `json:"problems"`
+	Hashes   map[string]string `json:"hashes"` // hashes of the node's configuration, by key
+	Time     time.Time         `json:"time"`
+	FullIn   *float64          `json:"full_in_seconds,omitempty"`
+	LogLimit *int64            `json:"log_limit_bytes,omitempty"` // see disk.Storage.LogLimit
+}
+
+// ReadReports decodes the reports of the members that answer, by name. A report is empty if a node of another version sends an unknown
+// format.
+func ReadReports(members []cluster.NodeStatus) map[string]NodeReport {
+	reports := map[string]NodeReport{}
+	for _, m := range members {
+		if !m.Reachable {
+			continue
+		}
+		var report NodeReport
+		if json.Unmarshal(m.Info.Extra, &report) != nil {
+			report = NodeReport{}
+		}
+		reports[m.Name] = report
+	}
+	return reports
+}

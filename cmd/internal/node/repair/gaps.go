@@ -1,0 +1,28 @@
+package repair
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// writeGaps restores the list of gaps and the rhythms of the groups, and lists what the repair of a node has lost.
+func (b *builder) writeGaps(loss datadir.Loss, node string) {
+	if b.old.level < fsm.Level5 {
+		return
+	}
+	gaps, _ := b.old.state.Gaps()
+	gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool { return g.ID == 0 })
+	if loss.Entries > 0 {
+		gaps = append(gaps, loss.Gap(node))
+	}
+	for some := range slices.Chunk(gaps, fsm.GapsPerCommand) {
+		b.require(&fsm.GapOp{Op: fsm.OpAdd, Gaps: some, Time: b.now})
+	}
+	for _, g := range b.state.Groups() {
+		if watch, _ := b.old.state.GapWatch(g.ID); watch.Interval > 0 {
+			b.require(&watch)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package repair
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// This file says what to tell the operator about lost entries. Nothing in it decides what is sent.
+
+// samplePeriod has the oldest and the newest timestamp of a batch. It is zero if there is no such batch.
+type samplePeriod struct{ oldest, newest time.Time }
+
+// gap is a run of lost entries, with the accepted batches on both sides of it.
+type gap struct {
+	span
+	before, after samplePeriod
+}
+
+func (s *survey) noteGap(lost span) { s.lost = append(s.lost, gap{span: lost, before: s.newest}) }
+
+func (s *survey) noteBatch(b *fsm.Batch) {
+	if b.Counts.Samples() == 0 {
+		return
+	}
+	// A sender may write any timestamp, and JSON has only the years 0 to 9999.
+	believable := func(ms int64) time.Time { return time.UnixMilli(min(max(ms, 1), b.Time)).UTC() }
+	s.newest = samplePeriod{believable(b.Counts.MinTime), believable(b.Counts.MaxTime)}
+	for i := len(s.lost) - 1; i >= 0 && s.lost[i].after.newest.IsZero(); i-- {
+		s.lost[i].after = s.newest
+	}
+}
+
+// reach is what the readable commands after a lost entry show of a destination.
+type reach struct {
+	cursor   uint64
+	hasLanes bool
+}
+
+func (s *survey) noteMove(d *fsm.Destination, move *fsm.CursorMove) {
+	if move.Apart || len(move.Deferred) > 0 {
+		s.noteLane(d)
+		return
+	}
+	r := s.reached[d.Name]
+	r.cursor = max(r.cursor, move.To)
+	s.reached[d.Name] = r
+}
+
+func (s *survey) noteLane(d *fsm.Destination) { s.reached[d.Name] = reach{hasLanes: true} }
+
+// deliveredTo returns the index up to which a lost entry is no loss for a destination.
+func (s *survey) deliveredTo(d *fsm.Destination) uint64 {
+	lowest, _, _ := d.LowestCursor()
+	if r := s.reached[d.Name]; !r.hasLanes && len(d.Tenants) == 0 {
+		return max(lowest.Cursor, r.cursor)
+	}
+	return lowest.Cursor
+}
+
+// describeLoss counts all lost entries, and describes those that a destination had not passed.
+func (s *survey) describeLoss(now time.Time) (all uint64, loss datadir.Loss) {
+	for _, lost := range s.lost {
+		all += lost.to - lost.from
+		passed := lost.to
+		for _, d := range s.destinations {
+			passed = min(passed, s.deliveredTo(d))
+		}
+		if passed == lost.to {
+			continue
+		}
+		loss = joinLosses(loss, datadir.Loss{
+			Repaired: now.UTC(), Entries: lost.to - max(lost.from, passed), From: lost.before.oldest, To: lost.after.newest,
+		})
+	}
+	return all, loss
+}
+
+// joinLosses returns a loss whose period encloses both. A side that is open in one of them stays open.
+func joinLosses(earlier, later datadir.Loss) datadir.Loss {
+	if earlier.Entries == 0 {
+		return later
+	}
+	later.Entries += earlier.Entries
+	if earlier.From.Before(later.From) {
+		later.From = earlier.From
+	}
+	if !later.To.IsZero() && (earlier.To.IsZero() || earlier.To.After(later.To)) {
+		later.To = earlier.To
+	}
+	return later
+}

@@ -1,0 +1,260 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+const (
+	// reasonRepair is the reason of the switchovers that give each batch its source again.
+	reasonRepair = "repair"
+	// commitBytes is about the size of a group commit of the new log.
+	commitBytes = 4 << 20
+)
+
+// builder writes the new log. It applies each entry to a state of its own, as the node will.
+type builder struct {
+	old     *survey
+	log     *wal.WAL
+	state   *fsm.FSM
+	now     int64
+	term    uint64
+	last    uint64 // index of the last entry
+	pending []*raft.Log
+	bytes   int // size of pending
+	cursors []*cursor
+	batches uint64
+	late    []*fsm.LateBatch
+	err     error // the first error, after which nothing is written
+}
+
+// rebuild writes the new log, which begins with the entry first.
+func rebuild(
+	ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64, loss datadir.Loss, node string,
+) (*builder, error) {
+	b := &builder{old: old, log: log, now: now, term: first.Term, last: first.Index, pending: []*raft.Log{first}}
+	b.state = fsm.New(fsm.Options{Fatal: func(err error) { b.err = cmp.Or(b.err, err) }})
+	b.writeSettings()
+	b.writeTenants()
+	b.writeDestinations()
+	_, _, err := wal.Salvage(old.logDir, func(e wal.Entry) error {
+		if batch, err := fsm.DecodeBatch(e.Data); err == nil && e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
+			b.writeBatch(e.Index, &batch)
+		} else if e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
+			b.keepLate(e.Index, e.Data)
+		}
+		return cmp.Or(b.err, ctx.Err())
+	})
+	for _, c := range b.cursors {
+		b.moveCursor(c)
+	}
+	b.writeSources()
+	b.writeLate()
+	b.writeGaps(loss, node)
+	b.commit()
+	return b, cmp.Or(err, b.err)
+}
+
+// write appends an entry, and returns the state's response to it.
+func (b *builder) write(command any) any {
+	data, err := fsm.Encode(command)
+	if b.err = cmp.Or(b.err, err); b.err != nil {
+		return nil
+	}
+	b.last++
+	entry := &raft.Log{Index: b.last, Term: b.term, Type: raft.LogCommand, Data: data}
+	b.pending, b.bytes = append(b.pending, entry), b.bytes+len(data)
+	if b.bytes >= commitBytes {
+		b.commit()
+	}
+	return b.state.Apply(entry)
+}
+
+// require writes a command that the state must not decline.
+func (b *builder) require(command any) {
+	if err, isDeclined := b.write(command).(error); isDeclined {
+		b.err = cmp.Or(b.err, fmt.Errorf("entry %d of the new log: %w", b.last, err))
+	}
+}
+
+func (b *builder) commit() {
+	if b.err == nil {
+		b.err = b.log.StoreLogs(b.pending)
+	}
+	b.pending, b.bytes = nil, 0
+}
+
+func (b *builder) writeSettings() {
+	if b.old.level > 0 {
+		b.require(&fsm.ClusterOp{FeatureLevel: b.old.level, Time: b.now})
+	}
+	if r := b.old.retention; b.old.level >= fsm.Level2 {
+		b.require(&fsm.Retention{Duration: r.Duration, MaxBytes: r.MaxBytes, Time: b.now})
+	}
+}
+
+// writeTenants writes the headers of the tenants that have other ones than the usual.
+func (b *builder) writeTenants() {
+	tenants := maps.Clone(b.old.tenants)
+	for _, g := range b.old.state.Groups() {
+		tenants[g.ID.Tenant] = true
+	}
+	for _, tenant := range slices.Sorted(maps.Keys(tenants)) {
+		if headers := b.old.state.TenantHeaders(tenant); !slices.Equal(headers, []string{fsm.UsualTenantHeader}) {
+			for _, header := range headers {
+				b.require(&fsm.TenantOp{Tenant: tenant, Header: header, Time: b.now})
+			}
+		}
+	}
+}
+
+func (b *builder) writeDestinations() {
+	for _, name := range slices.Sorted(maps.Keys(b.old.destinations)) {
+		d := b.old.destinations[name]
+		b.require(&fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: d.URL, Time: b.now})
+		c := newCursor(d, b.last)
+		b.cursors = append(b.cursors, c)
+		change := &fsm.DestinationOp{Op: fsm.OpResume, Name: name, Time: b.now}
+		if d.Paused {
+			change.Op = fsm.OpPause
+		}
+		b.require(change)
+		if history := b.old.state.DeliveryHistory(name); history.Since != 0 {
+			b.require(&fsm.HistoryOp{Destination: name, DeliveryHistory: history})
+		}
+		b.writeLetters(c, b.last)
+	}
+}
+
+// writeLetters stores the dead letters of a destination as those of an entry that its cursor is about to pass. Those of
+// batches that are sent again are left out.
+func (b *builder) writeLetters(c *cursor, index uint64) {
+	for _, l := range b.old.state.DeadLetters() {
+		if l.Destination == c.old.Name && c.hasPassed(l.Group, l.Index) {
+			l.Index = index
+			b.require(&l.DeadLetter)
+			c.letters, c.next.To = c.letters+l.Samples, index
+		}
+	}
+}
+
+// writeBatch appends the batch that had an index in the old log.
+func (b *builder) writeBatch(index uint64, batch *fsm.Batch) {
+	current, _, hasSource := b.state.Current(batch.Group)
+	switch isFill := batch.Flags&fsm.FlagFill != 0; {
+	case batch.Flags&fsm.FlagWithoutSource != 0:
+	case isFill && !hasSource: // the group's first batch is to come
+		batch.Flags |= fsm.FlagWithoutSource
+	case !isFill && current != batch.Source:
+		b.switchOver(batch.Group, batch.Source, batch.Time)
+	}
+	_, batch.Epoch, _ = b.state.Current(batch.Group)
+	switch verdict := b.write(batch); verdict {
+	case fsm.Accepted:
+		b.batches++
+		for _, c := range b.cursors {
+			b.passBatch(c, index, batch)
+		}
+	case fsm.Duplicate:
+	default:
+		b.err = cmp.Or(b.err, fmt.Errorf("the new log does not accept entry %d of the old one: verdict %v", index, verdict))
+	}
+}
+
+func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
+	_, epoch, hasSource := b.state.Current(group)
+	reason := fsm.ReasonFirst
+	if hasSource {
+		reason = reasonRepair
+	}
+	b.require(&fsm.Switchover{Group: group, FromEpoch: epoch, To: to, Reason: reason, Time: at})
+}
+
+// passBatch adds the last entry to the next command of a cursor, if the destination had passed that batch.
+func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
+	if index > c.old.Cursor {
+		return
+	}
+	key, _ := c.old.LaneOf(batch.Group)
+	isOwed := !c.hasPassed(batch.Group, index)
+	isHeld := c.isHeld(index)
+	if isOwed && !c.apart[key] || isHeld != c.inHold {
+		b.moveCursor(c) // a lane and a hold begin where their command does
+	}
+	samples, move := batch.Counts.Samples(), &c.next
+	c.inHold, move.To = isHeld, b.last
+	if isOwed {
+		c.apart[key] = true
+		move.Deferred[key] = move.Deferred[key].Plus(fsm.Backlog{Entries: 1, Samples: samples, Bytes: uint64(len(batch.Body))})
+		return
+	}
+	held := c.takeHeld(index, samples)
+	letters := min(c.letters, samples-held)
+	c.letters -= letters
+	if held > 0 {
+		move.Dropped[fsm.DroppedTooOld] += held
+	}
+	move.Entries, move.Samples, move.Bytes = move.Entries+1, move.Samples+samples, move.Bytes+uint64(len(batch.Body))
+	move.DeadLetter, move.Delivered = move.DeadLetter+letters, move.Delivered+samples-held-letters
+}
+
+// moveCursor writes the next command of a cursor, unless it would not move.
+func (b *builder) moveCursor(c *cursor) {
+	if c.next.To > c.next.From {
+		c.next.Time = b.now
+		b.require(&c.next)
+	}
+	c.next = newMove(c.next.Destination, c.next.To)
+}
+
+func newMove(destination string, at uint64) fsm.CursorMove {
+	return fsm.CursorMove{
+		Destination: destination, From: at, To: at, Deferred: map[string]fsm.Backlog{}, Dropped: map[string]uint64{},
+	}
+}
+
+// writeSources restores the current sources, weights and pins. Only a switchover makes a source known, so each source
+// with a weight or a pin that has no batch in the log is current for a moment.
+func (b *builder) writeSources() {
+	for _, old := range b.old.state.Groups() {
+		current, _, _ := b.state.Current(old.ID)
+		if b.old.isExact || current == "" {
+			current = old.Current
+		}
+		if current == "" {
+			continue
+		}
+		for _, source := range old.Sources {
+			if source.AdminWeight != nil {
+				b.introduce(old.ID, source.Name)
+				b.require(&fsm.SourceOp{Op: fsm.OpWeight, Group: old.ID, Source: source.Name, Weight: *source.AdminWeight, Time: b.now})
+			}
+		}
+		b.introduce(old.ID, old.Pinned)
+		b.introduce(old.ID, old.Promoted)
+		if now, _, _ := b.state.Current(old.ID); now != current {
+			b.switchOver(old.ID, current, b.now)
+		}
+		if old.Pinned != "" {
+			b.require(&fsm.SourceOp{Op: fsm.OpPin, Group: old.ID, Source: old.Pinned, Time: b.now})
+		} else if old.Promoted != "" {
+			b.require(&fsm.SourceOp{Op: fsm.OpPromote, Group: old.ID, Source: old.Promoted, Time: b.now})
+		}
+	}
+}
+
+// introduce makes a source known to the new state. It does nothing for an empty name.
+func (b *builder) introduce(id fsm.GroupID, source string) {
+	if group, _ := b.state.Group(id); source != "" && group.FindSource(source) == nil {
+		b.switchOver(id, source, b.now)
+	}
+}

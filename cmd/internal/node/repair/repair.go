@@ -1,0 +1,246 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/wal"
+)
+
+// Names in a data directory. Renaming the first directory to the second makes the new files count.
+const (
+	buildingDir = "repairing"
+	builtDir    = "repaired"
+	asideDir    = "damaged" // within builtDir; at last it moves up, with the time in its name
+)
+
+var (
+	// newFiles are what a repair writes; the last two only if they have something to say.
+	newFiles = []string{"wal", "raft.db", "node.json", datadir.LossFile, knownFile}
+	// obsoleteFiles belong to the old state, and have no successor.
+	obsoleteFiles = []string{"snapshots", "standby-buffer", "standby-buffer.saved"}
+)
+
+// Options are the settings of a repair.
+type Options struct {
+	// Config names the data directory. Its node and destinations stand in for those that the directory has lost.
+	Config       *config.Config
+	SegmentBytes int64
+	Force        bool // repair also a node of a cluster, or a directory that seems whole
+	Now          time.Time
+
+	isSecondPass bool // see Complete
+}
+
+// IsInterrupted says whether a repair has stopped while it replaced the files of a directory. No node may start on it.
+func IsInterrupted(dir string) bool { return exists(dir, builtDir) }
+
+func exists(path ...string) bool {
+	_, err := os.Lstat(filepath.Join(path...))
+	return err == nil
+}
+
+// Run repairs the data directory of a stopped node. After an error or a crash nothing is lost, and it can be called again.
+func Run(ctx context.Context, o Options) (result api.Repair, err error) {
+	dir := o.Config.Storage.Path
+	lock, err := cluster.LockDir(dir)
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	result.Resumed = IsInterrupted(dir)
+	if !result.Resumed {
+		if result, err = o.build(ctx); err != nil {
+			return result, errors.Join(fmt.Errorf("%w; nothing was changed", err), os.RemoveAll(filepath.Join(dir, buildingDir)))
+		}
+	}
+	result.Aside = filepath.Join(dir, asideDir+o.Now.UTC().Format("-20060102-150405"))
+	if o.isSecondPass {
+		result.Aside += "-repaired" // the first pass may have ended within the same second
+	}
+	return result, swap(dir, result.Aside)
+}
+
+// build writes the new files, and makes them count.
+func (o *Options) build(ctx context.Context) (api.Repair, error) {
+	dir := o.Config.Storage.Path
+	old, err := readDir(ctx, dir)
+	if err != nil {
+		return api.Repair{}, err
+	}
+	id, errIdentity := cluster.PeekIdentity(dir)
+	switch isOfCluster := len(old.nodes) > 1 || len(o.Config.Cluster.Join) > 0; {
+	case o.Force:
+	case isOfCluster:
+		return api.Repair{}, fmt.Errorf("this node belongs to a cluster, and a repair would make it a second one: move %s away "+
+			"and start the node empty, with cluster.join; then it gets its data from the others. If no other node has "+
+			"the data, add --force", text.ShellWord(dir))
+	case errIdentity == nil && isWhole(dir, id, old):
+		return api.Repair{}, errors.New("no damage was found; to rebuild the directory all the same, add --force")
+	}
+	o.completeSettings(old)
+	if err := o.completeDestinations(old); err != nil {
+		return api.Repair{}, err
+	}
+	own := cluster.NodeStatus{Address: cmp.Or(o.Config.Cluster.AdvertiseAddress, o.Config.Cluster.BindAddress)}
+	if len(old.nodes) == 1 {
+		own = old.nodes[0]
+	}
+	own.Name = cmp.Or(id.Name, own.Name, o.Config.Node.ID)
+	result, err := o.writeDir(ctx, filepath.Join(dir, buildingDir), own, old)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		err = fmt.Errorf("%w: a repair needs room for a second copy of the log; free that much, or repair a copy of the "+
+			"directory on a larger disk", err)
+	}
+	if err == nil {
+		err = move(filepath.Join(dir, buildingDir), filepath.Join(dir, builtDir))
+	}
+	return result, err
+}
+
+// isWhole says whether a node would find no damage in a directory.
+func isWhole(dir string, id cluster.Identity, old *survey) bool {
+	report, err := wal.Verify(old.logDir)
+	return err == nil && len(report.Problems) == 0 && len(old.lost) == 0 && old.last > 0 && old.last >= old.snapshot &&
+		cluster.CheckVote(dir, id, old.lastTerm) == nil
+}
+
+// completeSettings stands in for a lost feature level and retention. Without them the new log would release the batches
+// that the old one kept for a replay.
+func (o *Options) completeSettings(old *survey) {
+	if !old.isExact && old.level == 0 && o.Config.Cluster.MaxFeatureLevel != 1 {
+		old.level = fsm.Level2
+	}
+	if storage := o.Config.Storage; old.retention.MaxBytes == 0 {
+		old.retention.Duration, old.retention.MaxBytes = time.Duration(storage.Retention).Milliseconds(), uint64(storage.MaxBytes/2)
+	}
+}
+
+// completeDestinations takes from the configuration what the lost entries may have said about destinations.
+func (o *Options) completeDestinations(old *survey) error {
+	for _, r := range o.Config.RemoteWrite {
+		if !old.isExact || o.isSecondPass {
+			d := old.destination(r.Name)
+			d.URL = cmp.Or(d.URL, config.RedactURL(r.URL))
+		}
+	}
+	isKnown := old.isExact || len(old.destinations) > 0
+	for name, d := range old.destinations {
+		// A destination of the file gets its URL at the start. One of a flag would be blocked, as if its URL had changed.
+		isKnown = isKnown && (d.URL != "" || !strings.HasPrefix(name, "remote-"))
+	}
+	if !isKnown {
+		return errors.New("the entries that name the destinations are lost: add the --config.file or --remote-write.url " +
+			"that the node runs with")
+	}
+	return nil
+}
+
+// writeDir writes a whole data directory.
+func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStatus, old *survey) (result api.Repair, err error) {
+	if err := os.RemoveAll(dir); err != nil { // an interrupted attempt has left it
+		return result, err
+	}
+	first, err := cluster.FoundAlone(dir, own.Name, own.Address)
+	if err != nil {
+		return result, err
+	}
+	ignore := func(error) {} // StoreLogs returns the same error
+	log, err := wal.Open(wal.Options{Dir: filepath.Join(dir, "wal"), SegmentBytes: o.SegmentBytes, CacheBytes: -1, Fatal: ignore})
+	if err != nil {
+		return result, err
+	}
+	all, loss := old.describeLoss(o.Now)
+	built, err := rebuild(ctx, old, log, first, o.Now.UnixMilli(), loss, own.Name)
+	result = api.Repair{Batches: built.batches, Backlogs: map[string]uint64{}}
+	result.LostEntries = all
+	result.LostUndelivered = loss.Entries
+	result.MissingFrom = loss.From
+	result.MissingTo = loss.To
+	for _, d := range built.state.Destinations() {
+		result.Backlogs[d.Name] = d.Backlog.Samples
+	}
+	err = errors.Join(err, log.Close(), o.writeNotes(dir, old, loss))
+	return result, errors.Join(err, os.Mkdir(filepath.Join(dir, asideDir), 0o750), syncDir(dir))
+}
+
+// writeNotes writes what the node must know of the repair, and the new log cannot tell.
+func (o *Options) writeNotes(dir string, old *survey, loss datadir.Loss) error {
+	if !old.isExact {
+		if err := writeJSON(filepath.Join(dir, knownFile), slices.Sorted(maps.Keys(old.destinations))); err != nil {
+			return err
+		}
+	}
+	if loss.Entries == 0 {
+		return nil
+	}
+	earlier, _ := datadir.ReadLoss(o.Config.Storage.Path) // one that is damaged too must not stop a repair
+	if earlier.IsShown(o.Now) {
+		loss = joinLosses(earlier, loss)
+	}
+	return writeJSON(filepath.Join(dir, datadir.LossFile), loss)
+}
+
+func writeJSON[T datadir.Loss | []string](path string, value T) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(file).Encode(value), file.Sync(), file.Close())
+}
+
+// swap moves the old files aside, and the new ones in. It can be repeated from any point.
+func swap(dir, aside string) error {
+	built := filepath.Join(dir, builtDir)
+	if exists(built, asideDir) {
+		for _, name := range slices.Concat(obsoleteFiles, newFiles) {
+			if slices.Contains(newFiles, name) && !exists(built, name) {
+				continue // it is in its place already
+			}
+			err := move(filepath.Join(dir, name), filepath.Join(built, asideDir, name))
+			if err == nil {
+				err = move(filepath.Join(built, name), filepath.Join(dir, name))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := move(filepath.Join(built, asideDir), aside); err != nil {
+			return err
+		}
+	}
+	return errors.Join(os.RemoveAll(built), syncDir(dir))
+}
+
+// move renames a file durably, if it exists.
+func move(from, to string) error {
+	if err := os.Rename(from, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(syncDir(filepath.Dir(to)), syncDir(filepath.Dir(from)))
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

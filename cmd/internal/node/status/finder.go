@@ -1,0 +1,189 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/cmd/server/port"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Finder looks for problems once a second, on every node.
+type Finder struct {
+	deps     Deps
+	reporter *Reporter
+	web      *port.Port
+	started  time.Time
+
+	mu             sync.Mutex // held during an update
+	certificates   []config.Certificate
+	certificatesAt time.Time // when the files of the certificates were last read
+	faults         []config.CertificateFault
+	faultsAt       time.Time
+	drops          problems.DropCounts
+	flow           flowMeter
+	term           uint64       // in which this node has last led
+	level          *uint64      // the feature level when this node was last ready; nil if it never was
+	loss           datadir.Loss // of the last repair, until it is acknowledged
+	unconfigured   loop.Latest[map[string]time.Time]
+}
+
+// NewFinder returns a finder that keeps the problems of a reporter up to date. web is the web port of the node.
+func NewFinder(reporter *Reporter, web *port.Port) *Finder {
+	f := &Finder{deps: reporter.deps, reporter: reporter, web: web, started: reporter.deps.Now(), flow: newFlowMeter()}
+	f.readLoss()
+	return f
+}
+
+func (f *Finder) readLoss() {
+	var err error
+	if f.loss, err = datadir.ReadLoss(f.deps.Config().Storage.Path); err != nil {
+		f.deps.Logger.Error("a repair has lost samples, and its note cannot be read", "err", err)
+	}
+}
+
+const (
+	problemInterval = time.Second
+	// certificateInterval is how often the files of certificates are read.
+	certificateInterval = time.Minute
+	// faultInterval is how often the node checks that it can use them.
+	faultInterval = 3 * time.Second
+)
+
+// Run looks for problems until ctx ends.
+func (f *Finder) Run(ctx context.Context) error {
+	for range loop.PacedTicks(ctx, problemInterval) {
+		f.Update()
+	}
+	return nil
+}
+
+// Update looks for problems now. It updates the list of problems, the plots and events of the status page, and the report that other nodes
+// read.
+func (f *Finder) Update() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now, p := f.deps.Now(), f.reporter.problems
+	l := f.observeThisNode(now)
+	own := l.FindOwn()
+	f.reporter.own.Store(problems.NodeReport{Problems: own, Hashes: l.Config.Hashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull)})
+	destinations := f.deps.State.Destinations()
+	f.reporter.history.AddPoints(destinations, now)
+	f.noteUnconfigured(destinations, now)
+	if l.Leaderless == nil { // a node that is not ready may still read old drops from its log, which are no news
+		f.drops = f.drops.Update(destinations, now)
+		f.noteFeatureLevel(l.FeatureLevel, now)
+		groups, _ := f.deps.State.LargestGroups(shownBytesMax)
+		f.reporter.flow.Store(f.flow.measure(f.reporter, groups, destinations, now))
+	}
+	logs := problems.IsNoMajority // each node logs its own no_majority, and the leader logs all other problems
+	switch leader, known := f.deps.Node.Leader(); {
+	case f.deps.Node.IsLeader():
+		f.reporter.view.Store(f.observeCluster(l))
+		if term := f.deps.Node.Stats().Term; term != f.term {
+			f.term = term
+			p.Inherit(now)
+		}
+		p.Update(p.WithInherited(l.FindAsLeader(own), now), now, false)
+		logs = func(api.Problem) bool { return true }
+	case !known || leader.UUID == f.deps.Identity().UUID:
+		p.Update(l.FindWithoutLeader(own), now, false)
+		p.KeepAllOpen(now)
+	default:
+		list := f.reporter.view.Load().problems
+		if list == nil {
+			list = slices.DeleteFunc(slices.Clone(p.Shown()), problems.IsNoMajority)
+		}
+		p.Update(list, now, true)
+	}
+	p.LogChanges(f.deps.Logger, now, f.isHealthy, logs)
+}
+
+// UnconfiguredSince returns the registered destinations that this node's configuration does not name, each with the
+// time since which that is so. Every node keeps these times, so a new leader knows them.
+func (f *Finder) UnconfiguredSince() map[string]time.Time { return f.unconfigured.Load() }
+
+func (f *Finder) noteUnconfigured(destinations []fsm.Destination, now time.Time) {
+	known, next := f.unconfigured.Load(), map[string]time.Time{}
+	for _, d := range destinations {
+		if !f.deps.Egress.Configured(d.Name) {
+			next[d.Name] = cmp.Or(known[d.Name], now)
+		}
+	}
+	f.unconfigured.Store(next)
+}
+
+// noteFeatureLevel reports a rise of the level, which cannot be undone. The first level of a new cluster is none.
+func (f *Finder) noteFeatureLevel(level uint64, now time.Time) {
+	before := f.level
+	f.level = &level
+	if before == nil || level <= *before || *before == 0 && !f.deps.State.HoldsBatches() {
+		return
+	}
+	f.deps.Logger.Info("the feature level has risen: releases that lack the new level cannot open the data directory any more",
+		"from", *before, "to", level)
+	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: no rollback to a release without it", *before, level))
+}
+
+// isHealthy says whether subject is a node that answers, or a destination that takes samples.
+func (f *Finder) isHealthy(subject string) bool {
+	return f.reporter.view.Load().destinations[subject].State == egress.Up ||
+		slices.ContainsFunc(f.deps.Node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })
+}
+
+// observeThisNode collects the facts that this node knows without asking the leader.
+func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
+	if time.Since(f.certificatesAt) >= certificateInterval {
+		f.certificates, f.certificatesAt = f.deps.Config().Certificates(), time.Now()
+	}
+	if time.Since(f.faultsAt) >= faultInterval {
+		f.faults, f.faultsAt = f.deps.Config().CertificateFaults(now), time.Now()
+	}
+	if f.loss.IsShown(now) { // only a repair writes the file, so it is read again only to see it go
+		f.readLoss()
+	}
+	return &problems.Observation{
+		Loss: f.loss, Gaps: api.NewGapList(f.deps.State.Gaps()),
+		Now: now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
+		Foreign: f.deps.Node.ForeignDialed(), Leaderless: f.deps.Node.Ready(), Certificates: f.certificates,
+		Members: f.deps.Node.Nodes(), ConfigFile: f.deps.ConfigFile, Reload: f.deps.Reloads.Failed(),
+		Rejections: f.web.Rejections.List(), WebFile: f.web.CheckFile(), Started: f.started,
+		CertificateFaults: f.faults, Contacts: f.deps.Node.Contacts(), AwaitingRestart: f.deps.Reloads.AwaitingRestart(),
+		SyncTime: f.deps.Log.SyncTime(), Stalled: f.deps.Log.Stalled(),
+		Version: f.deps.Version, FeatureLevel: f.deps.State.FeatureLevel(),
+	}
+}
+
+// observeCluster adds the facts that only the leader knows. It returns them as the view for followers too.
+func (f *Finder) observeCluster(l *problems.Observation) leaderView {
+	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
+	l.Fills = f.deps.Ingest.Fills()
+	l.Groups, l.Reports = f.reporter.groupStatus(groups, l.Fills), problems.ReadReports(l.Members)
+	view := newView(l.Groups, f.reporter.destinationStatus(), nil)
+	view.noteCounted(l.Fills)
+	l.Deliveries = view.destinations
+	l.Split = f.deps.Node.Leadership().SplitNodes()
+	l.Registered = map[string]fsm.Destination{}
+	for _, d := range f.deps.State.Destinations() {
+		l.Registered[d.Name] = d
+	}
+	l.HoldsRefused = f.deps.State.FeatureLevel() >= fsm.Level2
+	l.Registering, l.Destinations, l.Drops = f.deps.Egress.Registering(), f.reporter.deliveryStatus(), f.drops
+	l.Rejection, l.OversizedBacklogs, l.Shares = f.deps.Gate.Rejection(), f.deps.Gate.ListOversizedBacklogs(), f.deps.Gate.Shares()
+	l.DifferingLabels, l.Ignored = f.deps.Ingest.DifferingLabels(), f.deps.Ingest.RecentlyIgnored()
+	l.DiscardedStrangers, l.Crowded = f.deps.Ingest.DiscardedStrangers(), f.deps.Ingest.CrowdedGroups()
+	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
+	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
+	return view
+}

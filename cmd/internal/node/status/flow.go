@@ -1,0 +1,92 @@
+package status
+
+import (
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/traffic"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// The rate of a group must span several scrapes. That of a destination must soon show a change of its link.
+	acceptedPeriod  = 5 * time.Minute
+	deliveredPeriod = time.Minute
+	// coverAfter is how long a node counts samples before it says how long an outage may last.
+	coverAfter = 30 * time.Second
+	// sampleSizeInterval is how often the size of a sample is measured.
+	sampleSizeInterval = time.Minute
+)
+
+// flow has the recent rates of a cluster, as this node has measured them.
+type flow struct {
+	accepted  map[fsm.GroupID]float64 // samples per second
+	delivered map[string]float64      // samples per second, by destination
+	cover     *float64                // seconds of an outage that the log has room for; nil if that is not known
+}
+
+// flowMeter measures the flow.
+type flowMeter struct {
+	accepted  traffic.Rates[fsm.GroupID]
+	delivered traffic.Rates[string]
+	inflow    traffic.Rates[string] // accepted samples by destination, which include those of groups that are not shown
+
+	sampleBytes   float64
+	sampleBytesAt time.Time
+}
+
+func newFlowMeter() flowMeter {
+	return flowMeter{
+		accepted:  traffic.Rates[fsm.GroupID]{Period: acceptedPeriod},
+		delivered: traffic.Rates[string]{Period: deliveredPeriod},
+		inflow:    traffic.Rates[string]{Period: acceptedPeriod},
+	}
+}
+
+// measure reads the counters of the replicated state.
+func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.Destination, now time.Time) (f flow) {
+	accepted, delivered, inflow := make(map[fsm.GroupID]uint64, len(groups)), map[string]uint64{}, map[string]uint64{}
+	for i := range groups {
+		accepted[groups[i].ID] = groups[i].Samples.Accepted
+	}
+	for i := range destinations {
+		d := &destinations[i]
+		delivered[d.Name], inflow[d.Name] = d.Delivered, d.Accepted-d.Replayed
+	}
+	f.accepted, _ = m.accepted.Update(accepted, now)
+	f.delivered, _ = m.delivered.Update(delivered, now)
+	rates, span := m.inflow.Update(inflow, now)
+	if span < coverAfter {
+		return f
+	}
+	if now.Sub(m.sampleBytesAt).Abs() >= sampleSizeInterval || m.sampleBytes == 0 {
+		m.sampleBytes, m.sampleBytesAt = r.Meter.BacklogBytesPerSample(), now
+	}
+	samples := 0.0
+	for _, rate := range rates {
+		samples = max(samples, rate)
+	}
+	limit, _ := r.LogLimit()
+	if growth := samples * m.sampleBytes; growth > 0 && len(destinations) > 0 {
+		f.cover = new(math.Round(float64(roomForOutage(limit, destinations, r.deps.Config().RemoteWrite)) / growth))
+	}
+	return f
+}
+
+// roomForOutage returns by how many bytes the backlog of every destination can still grow.
+func roomForOutage(logLimit int64, destinations []fsm.Destination, configured []config.RemoteWrite) int64 {
+	limits := map[string]int64{}
+	for i := range configured {
+		limits[configured[i].Name] = int64(configured[i].MaxBacklogBytes)
+	}
+	room := logLimit
+	for i := range destinations {
+		limit := logLimit
+		if own := limits[destinations[i].Name]; own > 0 {
+			limit = min(limit, own)
+		}
+		room = min(room, limit-int64(destinations[i].WithoutReplay().Backlog.Bytes))
+	}
+	return max(0, room)
+}

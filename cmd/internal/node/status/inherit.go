@@ -1,0 +1,88 @@
+package status
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/uptime"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// Ingest and egress begin anew with each leadership. This file continues what they say from what the cluster knew
+// before: the replicated history, and the view of the last leader.
+
+// deliveryStatus returns the status of egress, with the states and times that began before this leadership.
+func (r *Reporter) deliveryStatus() []egress.Status {
+	list, view := r.deps.Egress.Status(), r.view.Load()
+	for i := range list {
+		if s := &list[i]; s.Configured {
+			last := view.destinations[s.Name]
+			continueOutage(s, r.deps.State.DeliveryHistory(s.Name), last.State)
+			continueState(s, &last)
+		}
+	}
+	return list
+}
+
+// continueOutage lets an outage of the history go on until this leader has seen it end.
+func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState string) {
+	outage, isOpen := uptime.OpenOutage(history)
+	if !isOpen {
+		return
+	}
+	hasOutcome := s.Leading && !s.IsUntried
+	if s.State == egress.Up && !hasOutcome && s.Oldest > 0 {
+		s.State, s.Error = egress.Retrying, outage.Cause
+		if lastState == egress.Blocked {
+			s.State = egress.Blocked
+		}
+	}
+	if s.State == egress.Retrying || s.State == egress.Blocked {
+		s.Since = time.UnixMilli(outage.From)
+	}
+}
+
+// continueState keeps the beginning of a state that has not changed. last is empty after a restart of all nodes.
+func continueState(s *egress.Status, last *api.DestinationStatus) {
+	isSame := last.State == s.State && last.URL == s.URL
+	if isSame && !last.Since.IsZero() && (s.Since.IsZero() || last.Since.Before(s.Since)) {
+		s.Since = last.Since
+		return
+	}
+	// A pause outlasts a restart, and its beginning does not.
+	if s.State == egress.Paused && (last.State == "" || isSame && last.Since.IsZero()) {
+		s.Since = time.Time{}
+	}
+}
+
+// missedScrapes counts the scrapes of a group that no source had.
+type missedScrapes struct {
+	total uint64
+	last  time.Time
+	own   uint64 // the part of total that the present table of this node has counted
+}
+
+// with returns the count after a look at the group's table.
+func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
+	if table.MissedScrapes < m.own { // it is a new table
+		m.own = 0
+	}
+	m.total += table.MissedScrapes - m.own
+	m.own = table.MissedScrapes
+	if !table.LastMissed.IsZero() {
+		m.last = table.LastMissed.UTC()
+	}
+	return m
+}
+
+// noteCounted notes that the view's totals include what these tables have counted.
+func (v *leaderView) noteCounted(tables []ingest.FillStatus) {
+	for i := range tables {
+		if m, isKnown := v.missed[tables[i].Group]; isKnown {
+			m.own = tables[i].MissedScrapes
+			v.missed[tables[i].Group] = m
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package status
+
+import (
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// describeReplay returns the running or last replay of a destination, or nil. failure is why it makes no progress.
+func describeReplay(d *fsm.Destination, failure string) *api.ReplayStatus {
+	if d.Replay.Index == 0 {
+		return nil
+	}
+	at, running := d.ReplayCursor()
+	status := &api.ReplayStatus{
+		ID: d.Replay.Index, Running: running, StartedAt: timeOf(d.Replay.Started), Samples: d.Replay.Total.Samples,
+		Remaining: at.Backlog.Samples, Delivered: d.Replay.Delivered, DeadLetter: d.Replay.DeadLetter, Dropped: d.Replay.Dropped,
+	}
+	if running {
+		status.Error = failure
+	}
+	return status
+}
+
+// describeHeld returns the samples that wait for a replay to a destination, or nil.
+func (r *Reporter) describeHeld(d *fsm.Destination) *api.HeldSamples {
+	held := d.Held()
+	if held.Samples == 0 {
+		return nil
+	}
+	return &api.HeldSamples{Samples: held.Samples, Until: timeOf(held.Until), OldestAt: r.deps.Egress.OldestHeld(d).UTC()}
+}
+
+// LogLimit returns the lowest limit of the log among the nodes. isComplete is false if a node has not reported its own.
+func (r *Reporter) LogLimit() (bytes int64, isComplete bool) {
+	members := r.deps.Node.Nodes()
+	reports := problems.ReadReports(members)
+	bytes, isComplete = r.deps.Storage.LogLimit(), true
+	for _, member := range members {
+		switch limit := reports[member.Name].LogLimit; {
+		case member.UUID == r.deps.Identity().UUID:
+		case limit == nil || !member.Reachable:
+			isComplete = false
+		default:
+			bytes = min(bytes, *limit)
+		}
+	}
+	return bytes, isComplete
+}

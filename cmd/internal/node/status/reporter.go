@@ -1,0 +1,436 @@
+// Package status collects what a node observes, and alone owns the result. Reporter makes the status document, Finder
+// keeps its problems and history up to date, and the collector shows the same facts as metrics.
+package status
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/deprecated"
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
+	"github.com/highlander-io/highlander/cmd/internal/node/gate"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/cmd/internal/node/traffic"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/wal"
+)
+
+// Deps is what this package needs of the node.
+type Deps struct {
+	Config     func() *config.Config // returns the configuration in force
+	ConfigFile string                // empty if the node runs without a file
+	Version    string
+	Identity   func() cluster.Identity
+	Node       *cluster.Node
+	State      *fsm.FSM
+	Log        Log
+	Storage    *disk.Storage
+	Gate       *gate.Gate
+	Ingest     *ingest.Handler
+	Egress     *egress.Egress
+	Reloads    Reloads
+	Now        func() time.Time
+	Logger     *slog.Logger
+}
+
+// Reloads tells how the reloads of the configuration went.
+type Reloads interface {
+	Failed() error // error of the last reload; nil if it succeeded, or if there was none
+	SucceededAt() time.Time
+	AwaitingRestart() []string // keys that the last successful reload has found changed, and could not put into force
+}
+
+// Log is the part of the node's log that the status is about.
+type Log interface {
+	traffic.Log
+	Info() wal.Info
+	SyncTime() time.Duration
+	Stalled() time.Duration
+	Reader(from uint64) *wal.Reader
+}
+
+// Reporter makes the status document. It joins the replicated state with what this node observes, and with the leader's
+// view of sources and destinations. Followers copy that view. They need it for their metrics and problems, and to begin
+// with when they become the leader.
+type Reporter struct {
+	Meter *traffic.Meter // says where the recent traffic comes from
+
+	flow     loop.Latest[flow]
+	deps     Deps
+	problems *problems.List
+	history  problems.History
+	view     loop.Latest[leaderView]
+	own      loop.Latest[problems.NodeReport] // report of this node for the other nodes
+	hashed   loop.Latest[hashedConfig]
+}
+
+// NewReporter returns a reporter. It knows no problems until a Finder runs.
+func NewReporter(deps Deps) *Reporter {
+	r := &Reporter{deps: deps, Meter: &traffic.Meter{State: deps.State, Log: deps.Log, Now: deps.Now}}
+	r.problems = problems.NewList(&r.history)
+	return r
+}
+
+// Past returns the backlogs and events that this node remembers.
+func (r *Reporter) Past() problems.Past { return r.history.Read() }
+
+// hashedConfig is a configuration with its hash. The hash is kept because it takes a while to compute, and is needed several times a
+// second.
+type hashedConfig struct {
+	config *config.Config
+	hash   string
+}
+
+// configHash returns the hash of the running configuration.
+func (r *Reporter) configHash() string {
+	running, known := r.deps.Config(), r.hashed.Load()
+	if known.config != running {
+		known = hashedConfig{running, running.Hash()}
+		r.hashed.Store(known)
+	}
+	return known.hash
+}
+
+// Status returns the status document. A follower asks the leader for its document. If it gets no answer, it returns its own document,
+// marked as stale. A leader marks its document as stale if no majority confirms that it still leads.
+func (r *Reporter) Status(ctx context.Context) api.Document {
+	document := r.readLocal(ctx)
+	var remote api.Document
+	if !document.Stale || r.askLeader(ctx, LocalPath, &remote) != nil {
+		return document
+	}
+	remote.Node, remote.Storage = document.Node, document.Storage
+	return remote
+}
+
+// ServeLocal responds to another node with the document as this node knows it.
+func (r *Reporter) ServeLocal(w http.ResponseWriter, request *http.Request) {
+	api.Respond(w, http.StatusOK, r.readLocal(request.Context()))
+}
+
+// ServeStatus responds with the status document.
+func (r *Reporter) ServeStatus(w http.ResponseWriter, request *http.Request) {
+	document := r.Status(request.Context())
+	if r.deps.Config().Web.DeprecatedNames {
+		deprecated.AddToDocument(&document)
+	}
+	api.Respond(w, http.StatusOK, document)
+}
+
+// readLocal returns the status document as this node knows it. The document is stale unless this node leads, and a majority has confirmed
+// that afterwards.
+func (r *Reporter) readLocal(ctx context.Context) api.Document {
+	leadership, stats := r.deps.Node.Leadership(), r.deps.Node.Stats()
+	room, log := r.deps.Storage.State(), r.deps.Log.Info()
+	groups, _ := r.deps.State.LargestGroups(shownBytesMax)
+	document := api.Document{
+		Problems: r.problems.Shown(),
+		Node: api.NodeStatus{
+			ID: r.deps.Identity().Name, UUID: r.deps.Identity().UUID, Role: stats.Role, Version: r.deps.Version, ConfigHash: r.configHash(),
+		},
+		Cluster:      api.ClusterStatus{UUID: stats.Cluster, Term: stats.Term, FeatureLevel: r.deps.State.FeatureLevel(), Nodes: describeMembers(r.deps.Node.Nodes())},
+		Groups:       r.groupStatus(groups, r.deps.Ingest.Fills()),
+		Destinations: r.destinationStatus(),
+		Gaps:         r.summarizeGaps(),
+		Storage: api.StorageStatus{
+			FirstIndex: log.FirstIndex, LastIndex: log.LastIndex, WALBytes: log.Bytes, MaxBytes: int64(r.deps.Config().Storage.MaxBytes),
+			FreeBytes: room.FreeBytes, Full: room.Full != "", TimeToFullSeconds: api.FiniteOrNil(room.TimeToFull),
+			OutageCoveredSeconds: r.flow.Load().cover,
+		},
+	}
+	if leader, known := r.deps.Node.Leader(); known {
+		document.Cluster.Leader = leader.Name
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	document.Stale = leadership.Confirm(ctx) != nil
+	return document
+}
+
+const (
+	// statusTimeout bounds how long a node waits for the leader's status. It also bounds how long a leader waits until a majority confirms
+	// that it leads.
+	statusTimeout = 2 * time.Second
+	// LocalPath is where another node gets this node's document. This node does not ask the leader for it.
+	LocalPath = "/v1/status/local"
+	// HistoryPath is where another node gets this node's history.
+	HistoryPath = "/v1/history"
+	// shownBytesMax bounds the size of the groups in metrics and status. If there are more groups, only those with the most received
+	// samples are shown. Metrics have about seven lines for each group and source, so that they take about 30 MB. That is enough for ten
+	// thousand pairs. Clients can invent many more groups, and scrapes of all of them would fail.
+	shownBytesMax = 4 << 20
+)
+
+// askLeader requests a JSON document from the leader.
+func (r *Reporter) askLeader(ctx context.Context, path string, document any) error {
+	leader, known := r.deps.Node.Leader()
+	if !known || leader.UUID == r.deps.Identity().UUID {
+		return api.ErrNoLeader
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+leader.UUID+path, nil)
+	if err != nil {
+		return err
+	}
+	answer, err := r.deps.Node.RoundTripper(leader.UUID).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = answer.Body.Close() }() // an error does not matter: the answer was read, or the request has failed anyway
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("leader %s responded with %s", leader.Name, answer.Status)
+	}
+	return json.NewDecoder(answer.Body).Decode(document)
+}
+
+// FollowLeader copies the leader's view while another node leads. After the start of this node, it also copies the leader's history once.
+func (r *Reporter) FollowLeader(ctx context.Context) error {
+	hasPast := false
+	for range loop.PacedTicks(ctx, leaderInterval) {
+		var document api.Document
+		if r.askLeader(ctx, LocalPath, &document) != nil || document.Stale {
+			continue
+		}
+		r.view.Store(newView(document.Groups, document.Destinations, document.Problems))
+		var p problems.Past
+		if !hasPast && r.askLeader(ctx, HistoryPath, &p) == nil {
+			r.history.AddOlderHistory(p)
+			hasPast = true
+		}
+	}
+	return nil
+}
+
+// leaderInterval is how often a follower asks the leader for its view.
+const leaderInterval = 2 * time.Second
+
+// leaderView holds the facts about sources and destinations that are not in the replicated state, and that only the leader knows.
+type leaderView struct {
+	problems     []api.Problem // the leader's list of problems; nil if this node itself has made the view, as the leader
+	sources      map[sourceID]api.SourceStatus
+	destinations map[string]api.DestinationStatus
+	missed       map[fsm.GroupID]missedScrapes
+}
+
+type sourceID struct {
+	group fsm.GroupID
+	name  string
+}
+
+func newView(groups []api.GroupStatus, destinations []api.DestinationStatus, problems []api.Problem) leaderView {
+	v := leaderView{problems: problems, sources: map[sourceID]api.SourceStatus{}, destinations: map[string]api.DestinationStatus{}}
+	v.missed = map[fsm.GroupID]missedScrapes{}
+	for i := range groups {
+		if g := &groups[i]; g.MissedScrapes > 0 {
+			v.missed[g.ID()] = missedScrapes{total: g.MissedScrapes, last: g.LastMissedAt}
+		}
+		for _, source := range groups[i].Sources {
+			v.sources[sourceID{groups[i].ID(), source.Name}] = source
+		}
+	}
+	for _, d := range destinations {
+		v.destinations[d.Name] = d
+	}
+	return v
+}
+
+func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
+	list := make([]api.MemberStatus, len(members))
+	for i, member := range members {
+		list[i] = api.MemberStatus{
+			ID: member.Name, UUID: member.UUID, Address: member.Address, Voter: member.Voter, Reachable: member.Reachable,
+			AppliedIndex: member.AppliedIndex, Version: member.Info.Version, ConfigHash: member.Info.ConfigHash,
+			FreeBytes: member.Info.FreeBytes, Full: member.Info.Full,
+		}
+	}
+	slices.SortFunc(list, func(a, b api.MemberStatus) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.UUID, b.UUID)) })
+	return list
+}
+
+// groupStatus describes the groups. It leaves out groups without samples: metadata that names no group makes the default group exist.
+func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) []api.GroupStatus {
+	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
+	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
+	for _, f := range tables {
+		fills[f.Group] = f
+	}
+	rates, view := r.flow.Load().accepted, r.view.Load()
+	for i, group := range groups {
+		missed := view.missed[group.ID].with(new(fills[group.ID]))
+		list[i] = api.GroupStatus{
+			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
+			Since: timeOf(group.Since), Pinned: group.Pinned, Promoted: group.Promoted,
+			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: describeSamples(group.Samples),
+			Standby: api.StandbyRequests{
+				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
+				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,
+			},
+			Switchovers:   make([]api.Switchover, len(group.History)),
+			MissedScrapes: missed.total, LastMissedAt: missed.last,
+			AcceptedPerSecond: rates[group.ID],
+		}
+		describeStandbys(&list[i], &groups[i], new(fills[group.ID]))
+		for _, lack := range fills[group.ID].Lacks {
+			if k := slices.IndexFunc(list[i].Sources, func(s api.SourceStatus) bool { return s.Name == lack.Source }); k >= 0 {
+				list[i].Sources[k].Lacks = &api.LackedTargets{Targets: lack.Targets, Jobs: lack.Jobs}
+			}
+		}
+		for k, change := range group.History {
+			list[i].Switchovers[k] = api.Switchover{
+				At: time.UnixMilli(change.At).UTC(), Epoch: change.Epoch, From: change.From, To: change.To, Reason: change.Reason,
+				BoundaryAt: timeOf(change.Boundary), Backfilled: change.Backfilled, Deduplicated: change.Deduplicated, LargestGapSeconds: float64(change.LargestGap) / 1000,
+			}
+		}
+	}
+	return list
+}
+
+// SourceStatus joins the replicated state of a group's sources with the leader's observations.
+func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
+	list := []api.SourceStatus{}
+	at := map[string]int{}
+	view := r.view.Load()
+	for _, source := range group.Sources {
+		status, known := view.sources[sourceID{group.ID, source.Name}]
+		if !known {
+			status = api.SourceStatus{State: "silent", NewestSampleAt: timeOf(source.Newest)}
+		}
+		if source.AdminWeight != nil { // the view may be older than this weight
+			status.Weight = *source.AdminWeight
+		}
+		status.Name, status.Received, status.Filled = source.Name, source.Received, source.Filled
+		if source.Name == group.Current {
+			status.State, status.Coverage = "current", 1
+		}
+		at[source.Name] = len(list)
+		list = append(list, status)
+	}
+	for _, seen := range r.deps.Ingest.Sources(group.ID) {
+		i, known := at[seen.Name]
+		if !known {
+			i = len(list)
+			list = append(list, api.SourceStatus{Name: seen.Name})
+		}
+		status := &list[i]
+		status.Weight, status.Coverage, status.State = seen.Weight, seen.Coverage, seen.State
+		status.NewestSampleAt = timeOf(seen.Newest)
+		status.IntervalSeconds = cmp.Or(seen.Interval.Seconds(), status.IntervalSeconds) // a new leader needs several requests
+		status.ClockAheadSeconds = seen.ClockAhead.Seconds()
+		if !seen.LastSeen.IsZero() {
+			status.LastRequestAt = seen.LastSeen.UTC()
+			if status.FirstRequestAt.IsZero() {
+				status.FirstRequestAt = status.LastRequestAt
+			}
+		}
+	}
+	// Samples without a source are counted for a source without a name, which is not shown.
+	return slices.DeleteFunc(list, func(source api.SourceStatus) bool { return source.Name == "" })
+}
+
+// timeOf converts Unix milliseconds; 0 becomes the zero time.
+func timeOf(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).UTC()
+}
+
+// destinationStatus joins the replicated state of the destinations with the leader's observations.
+func (r *Reporter) destinationStatus() []api.DestinationStatus {
+	list, view := []api.DestinationStatus{}, r.view.Load()
+	for _, own := range r.deliveryStatus() {
+		d, registered := r.deps.State.Destination(own.Name)
+		if !registered {
+			continue
+		}
+		status, told := view.destinations[d.Name]
+		replayError, lastDrops := r.deps.Egress.ReplayError(d.Name), status.LastDrops
+		if !own.Leading && status.Replay != nil {
+			replayError = status.Replay.Error
+		}
+		if !told || own.Leading {
+			status = api.DestinationStatus{
+				State: own.State, Since: own.Since.UTC(), Error: own.Error, Backlog: api.Backlog{OldestSeconds: own.Oldest.Seconds()},
+				DeadlineSeconds: own.Deadline.Seconds(), InOrderBecause: own.WhyInOrder,
+				NotTried: own.IsUntried && own.State == egress.Up, LastDrops: withNewDrops(lastDrops, own.Drops),
+				BytesPerSecond: cmp.Or(own.Speed, status.BytesPerSecond),
+				Link:           api.Link{SamplesPerSecond: cmp.Or(own.SamplesPerSecond, status.SamplesPerSecond), RequestsCut: own.Cuts},
+			}
+			if own.Repeats != egress.RepeatsUnknown {
+				status.AcceptsRepeats = new(own.Repeats == egress.RepeatsAccepted)
+			}
+		}
+		status.Name, status.URL, status.Cursor = d.Name, d.URL, d.Cursor
+		status.Backlog.Entries, status.Backlog.Samples, status.Backlog.Bytes = d.Backlog.Entries, d.Backlog.Samples, d.Backlog.Bytes
+		status.DeliveredPerSecond = r.flow.Load().delivered[d.Name]
+		status.Overtaken = describeOvertaken(own.Overtaken, &status, r.deps.Now())
+		status.Backlog.OldestSampleAt = r.oldestWaitingSample(&d)
+		status.Samples = api.DestinationSamples{Accepted: d.Accepted, Delivered: d.Delivered, DeadLetter: d.DeadLetter, Dropped: d.Dropped}
+		status.Samples.Replayed, status.Held, status.Replay = d.Replayed, r.describeHeld(&d), describeReplay(&d, replayError)
+		list = append(list, status)
+	}
+	return list
+}
+
+// withNewDrops adds what this leader has seen to what earlier ones saw.
+func withNewDrops(known map[string]api.LastDrop, drops []egress.Drop) map[string]api.LastDrop {
+	all := map[string]api.LastDrop{}
+	maps.Copy(all, known)
+	for _, drop := range drops {
+		all[drop.Reason] = api.LastDrop{Answer: drop.Answer, At: drop.Time.UTC()}
+	}
+	return all
+}
+
+func describeSamples(c fsm.SampleCounters) api.GroupSamples {
+	return api.GroupSamples{
+		Received: c.Received, Accepted: c.Accepted, Deduplicated: c.Deduplicated, Duplicate: c.Duplicate, Rejected: c.Rejected,
+	}
+}
+
+// featureLevel returns the highest feature level to which this node agrees.
+func (r *Reporter) featureLevel() uint64 {
+	if limit := r.deps.Config().Cluster.MaxFeatureLevel; limit > 0 {
+		return min(uint64(limit), fsm.FeatureLevel)
+	}
+	return fsm.FeatureLevel
+}
+
+// HeldLevel returns the problem of a feature level that the configuration of some nodes holds.
+func (r *Reporter) HeldLevel() (p api.Problem, isHeld bool) {
+	return problems.DescribeHeldLevel(r.deps.State.FeatureLevel(), r.deps.Node.Nodes(), r.deps.Version)
+}
+
+// NodeInfo returns this node's report for the other nodes.
+func (r *Reporter) NodeInfo() cluster.Info {
+	room := r.deps.Storage.State()
+	info := cluster.Info{
+		Version: r.deps.Version, FeatureLevel: r.featureLevel(), ConfigHash: r.configHash(),
+		FreeBytes: room.FreeBytes, WALBytes: room.WALBytes, Full: room.Full != "", NearlyFull: room.NearlyFull,
+	}
+	report := r.own.Load()
+	if report.Hashes == nil {
+		return info // there is no report yet: this node has just started
+	}
+	limit := r.deps.Storage.LogLimit()
+	report.Time, report.LogLimit = r.deps.Now(), &limit
+	var err error
+	if info.Extra, err = json.Marshal(report); err != nil {
+		panic(fmt.Sprintf("BUG: a node's report cannot be encoded: %v", err))
+	}
+	return info
+}

@@ -1,0 +1,158 @@
+// Package uptime keeps the history of each destination: its outages, and the bytes that were sent to it. The leader's
+// Recorder writes it into the replicated state, from which every node can describe it.
+package uptime
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	lookInterval = time.Second
+	// outageAfter is how long a destination must fail for an outage. A request that succeeds when it is repeated is none.
+	outageAfter = 3 * time.Second
+	// bytesInterval is how often sent bytes are written into the log. A leader that dies takes the rest with it.
+	bytesInterval = 15 * time.Second
+	// farewellTimeout bounds the last commits of a leader that stops.
+	farewellTimeout = 200 * time.Millisecond
+	sentBytesMetric = "highlander_egress_sent_bytes_total"
+)
+
+// Deps is what a Recorder needs of the node.
+type Deps struct {
+	State   *fsm.FSM
+	Status  func() []egress.Status
+	Metrics prometheus.Gatherer // has the metrics of egress
+	Commit  func(context.Context, *fsm.HistoryOp) error
+	Now     func() time.Time
+	Logger  *slog.Logger
+}
+
+// Recorder records the histories during one leadership.
+type Recorder struct {
+	deps    Deps
+	counter map[string]uint64 // sentBytesMetric at the last look, by destination
+	records map[string]*record
+}
+
+// record is what the leader knows of a destination beyond the replicated state.
+type record struct {
+	firstSeen, written time.Time
+	sentBytes          uint64         // not in the state or in pending yet
+	pending            *fsm.HistoryOp // proposed until it is committed
+}
+
+// NewRecorder returns a recorder that counts the bytes which are sent from now on.
+func NewRecorder(deps Deps) *Recorder {
+	return &Recorder{deps: deps, counter: readSentBytes(deps.Metrics), records: map[string]*record{}}
+}
+
+func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
+	sent := map[string]uint64{}
+	families, _ := metrics.Gather() // with an error, it still returns all that it could gather
+	for _, family := range families {
+		if family.GetName() != sentBytesMetric {
+			continue
+		}
+		for _, m := range family.GetMetric() {
+			sent[m.GetLabel()[0].GetValue()] = uint64(m.GetCounter().GetValue())
+		}
+	}
+	return sent
+}
+
+// RunOnLeader records until ctx ends.
+func (r *Recorder) RunOnLeader(ctx context.Context) error {
+	for range loop.Ticks(ctx, lookInterval) {
+		r.Update(ctx)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewellTimeout)
+	defer cancel()
+	counter := readSentBytes(r.deps.Metrics)
+	for name, rec := range r.records {
+		r.write(ctx, name, rec, observation{now: r.deps.Now(), sentBytes: r.takeSent(name, counter)}, 0)
+	}
+	return nil
+}
+
+// takeSent returns by how much the counter of a destination has grown since the last look.
+func (r *Recorder) takeSent(name string, counter map[string]uint64) uint64 {
+	before, now := r.counter[name], counter[name]
+	r.counter[name] = now
+	if now < before { // the destination was removed, and added again
+		return now
+	}
+	return now - before
+}
+
+// Update looks at the destinations once. It commits the beginning and the end of an outage at once, and sent bytes
+// after bytesInterval.
+func (r *Recorder) Update(ctx context.Context) {
+	counter, now, records := readSentBytes(r.deps.Metrics), r.deps.Now(), map[string]*record{}
+	for _, s := range r.deps.Status() {
+		o := observation{now: now, sentBytes: r.takeSent(s.Name, counter)}
+		d, isRegistered := r.deps.State.Destination(s.Name)
+		if !isRegistered || !s.Leading || r.deps.State.FeatureLevel() < fsm.Level3 {
+			continue
+		}
+		if s.IsUntried && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			continue // the time before the first request is no uptime
+		}
+		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
+		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
+			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: shorten(s.Error)}
+		}
+		// A new leader calls a destination up before it has tried it.
+		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)
+		isWorking := s.State == egress.Up && !s.IsUntried
+		records[s.Name] = cmp.Or(r.records[s.Name], &record{firstSeen: now, written: now})
+		interval := bytesInterval
+		if isWorking && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			interval = 0 // until the first entry, the history says that the destination was not tried
+		}
+		r.write(ctx, s.Name, records[s.Name], o, interval)
+	}
+	r.records = records
+}
+
+func shorten(cause string) string {
+	if len(cause) > fsm.CauseBytesMax {
+		cause = cause[:fsm.CauseBytesMax-len("…")] + "…"
+	}
+	return strings.ToValidUTF8(cause, "")
+}
+
+// write commits what an observation changes, if that is due.
+func (r *Recorder) write(ctx context.Context, name string, rec *record, o observation, interval time.Duration) {
+	rec.sentBytes += o.sentBytes
+	if rec.pending == nil {
+		o.sentBytes = rec.sentBytes
+		known := r.deps.State.DeliveryHistory(name)
+		change := o.change(known)
+		isDue := len(change.Outages) > 0 || o.sentBytes > 0 && o.now.Sub(rec.written).Abs() >= interval
+		if !isDue {
+			return
+		}
+		change.Since = min(cmp.Or(known.Since, rec.firstSeen.UnixMilli()), o.now.UnixMilli())
+		if known.Since == 0 && o.failure != nil { // it may have begun before the first look
+			change.Since = min(change.Since, o.failure.From)
+		}
+		rec.pending = &fsm.HistoryOp{Destination: name, DeliveryHistory: change}
+		rec.sentBytes, rec.written = 0, o.now
+	}
+	if err := r.deps.Commit(ctx, rec.pending); err != nil && !errors.Is(err, fsm.ErrUnknown) {
+		r.deps.Logger.Debug("cannot write the history of a destination into the log", "destination", name, "err", err)
+		return
+	}
+	rec.pending = nil
+}

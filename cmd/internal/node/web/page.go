@@ -1,0 +1,291 @@
+package web
+
+import (
+	"bytes"
+	"cmp"
+	_ "embed"
+	"fmt"
+	"html/template"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/cmd/internal/node/uptime"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+//go:embed page.html
+var pageSource string
+
+//go:embed page.js
+var pageScript string
+
+//go:embed page.css
+var pageStyle string
+
+func style() template.CSS { return template.CSS(pageStyle) }
+
+var page = template.Must(template.New("page").Funcs(template.FuncMap{
+	"bytes": text.Size[int64], "size": text.Size[uint64], "number": text.Number[uint64], "count": text.Count[int], "code": codeHTML, "color": sourceColor,
+	"count64": text.Count[uint64], "rate": text.Rate, "uptime": api.UptimeText, "name": nameHTML, "style": style,
+	"script": func() template.JS { return template.JS(pageScript) },
+	"age":    func(since time.Time) string { return text.Duration(time.Since(since)) },
+	"clock":  func(at time.Time) string { return at.UTC().Format("15:04:05") },
+}).Parse(pageSource))
+
+// codeHTML formats the commands of a sentence as code. All else stays text, backquotes in names too.
+func codeHTML(sentence string) template.HTML {
+	var out strings.Builder
+	done := 0
+	for _, span := range text.Spans.FindAllStringIndex(sentence, -1) {
+		if from, to := span[0], span[1]; sentence[from] == '`' {
+			out.WriteString(template.HTMLEscapeString(sentence[done:from]))
+			out.WriteString("<code>" + commandHTML(sentence[from+1:to-1]) + "</code>")
+			done = to
+		}
+	}
+	return template.HTML(out.String() + template.HTMLEscapeString(sentence[done:]))
+}
+
+// commandHTML keeps a browser from breaking a flag at one of its dashes.
+func commandHTML(command string) string {
+	words := strings.Split(template.HTMLEscapeString(command), " ")
+	for i, word := range words {
+		if strings.HasPrefix(word, "-") {
+			flag, value, hasValue := strings.Cut(word, "=")
+			if words[i] = `<span class="word">` + flag + "</span>"; hasValue {
+				words[i] += "=" + value
+			}
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// nameHTML lets a long name wrap after its separators, and nowhere else if that is enough.
+func nameHTML(name string) template.HTML {
+	return template.HTML(afterSeparators.Replace(template.HTMLEscapeString(name)))
+}
+
+var afterSeparators = strings.NewReplacer("_", "_<wbr>", "/", "/<wbr>", ":", ":<wbr>", ".", ".<wbr>")
+
+const (
+	// SearchFrom is the number of groups from which the status page has a search field.
+	SearchFrom = 20
+	// How many groups, problems and events the page shows at first.
+	pageGroups      = 30
+	pageProblems    = 10
+	pageEvents      = 15
+	pageSwitchovers = 8
+	// pageTopLines is how many groups, jobs and metrics the page shows of the traffic.
+	pageTopLines = 8
+)
+
+// pageData is the data for the template of the status page.
+type pageData struct {
+	api.Document
+	Base     string // what links begin with
+	Now      time.Time
+	First    []api.Problem
+	More     []api.Problem // problems that the page shows only after a click
+	Span     string        // how far back the plots go, such as 30m
+	Plots    map[string]*backlogPlot
+	Search   string
+	Searches bool
+	Rows     []groupRow
+	Hidden   int
+	Events   []problems.Event
+	Flow     flow
+
+	Histories map[string]*api.DestinationHistory // by destination; none below feature level 3
+	GapsView  *gapsView                          // nil below feature level 5
+	Top       *api.Top
+	TopLists  []topList
+}
+
+// linkedProblem is a problem with the link to its entry in the runbook.
+type linkedProblem struct {
+	api.Problem
+	Entry string
+}
+
+// WithEntry adds the link to a problem.
+func (d *pageData) WithEntry(p api.Problem) linkedProblem {
+	return linkedProblem{p, d.Base + "runbook#" + runbookAnchor(p.Kind)}
+}
+
+// topList is one table of the traffic.
+type topList struct {
+	Title string
+	Label string // that a rule matches to drop a line; empty if there is none
+	Lines []api.TopLine
+}
+
+// Rule returns the rule that drops a line.
+func (l topList) Rule(name string) string {
+	return api.DropRule(api.LabelValue{Label: l.Label, Value: name})
+}
+
+func (d *pageData) setHistory(history api.DestinationHistory) {
+	d.Histories[history.Name] = &history
+	d.Plots[history.Name].outages = history.Outages
+}
+
+func (d *pageData) setTop(top api.Top) {
+	d.Top = &top
+	if len(top.Groups) > 0 {
+		d.TopLists = []topList{{"group", "", top.Groups}, {"job", "job", top.Jobs}, {"metric", "__name__", top.Metrics}}
+	}
+}
+
+// groupRow is one group on the status page.
+type groupRow struct {
+	*api.GroupStatus
+	Severity string // of the worst problem of the group or its sources; empty if there is none
+	// CurrentIsSilent is true if the current source sends nothing. Its state is current all the same.
+	CurrentIsSilent bool
+	Timeline        template.HTML
+	Last            string // the last switchover, in words
+	urgency         int    // orders the groups: the higher, the further up
+}
+
+// Changes lists the group's last switchovers, the newest first.
+func (r groupRow) Changes() (list []problems.Event) {
+	for k := len(r.Switchovers) - 1; k >= 0 && len(list) < pageSwitchovers; k-- {
+		if r.Switchovers[k].From != "" {
+			list = append(list, problems.Event{At: r.Switchovers[k].At, Text: switchoverText(r.GroupStatus, k)})
+		}
+	}
+	return list
+}
+
+func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span time.Duration) groupRow {
+	row := groupRow{GroupStatus: g, Timeline: plotSources(g, now, span), Last: lastSwitchover(g)}
+	for i := range document.Problems {
+		if p := &document.Problems[i]; row.Severity != api.Critical && isAboutGroup(p, g) {
+			row.Severity = p.Severity
+		}
+	}
+	row.urgency = slices.Index([]string{"", api.Warning, api.Critical}, row.Severity)
+	if slices.ContainsFunc(document.Problems, func(p api.Problem) bool { return problems.StandsFor(&p, g, now) }) {
+		row.Severity = cmp.Or(row.Severity, api.Warning) // without urgency: hundreds of them would hide the large groups
+	}
+	for i := range g.Sources {
+		// Just after a restart of all nodes no request is known. The problem says when that has lasted too long.
+		if s := &g.Sources[i]; s.Name == g.Current && (!s.LastRequestAt.IsZero() || row.Severity != "") {
+			row.CurrentIsSilent = !document.Stale && s.IsSilent(now)
+		}
+	}
+	return row
+}
+
+// servePage shows the status document to people.
+func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
+	var out bytes.Buffer
+	document := h.deps.Reporter.Status(r.Context())
+	data := newPageData(document, h.deps.Reporter.Past(), h.deps.Now(), r.FormValue("search"), r.FormValue("all") != "")
+	data.Base = linkBase(h.deps.Config().Web)
+	data.setGaps(api.NewGapList(h.deps.State.Gaps()))
+	data.setTop(h.deps.Reporter.Meter.Top(nil, pageTopLines))
+	for _, d := range document.Destinations {
+		if document.Cluster.FeatureLevel >= fsm.Level3 {
+			data.setHistory(uptime.Describe(d.Name, h.deps.State.DeliveryHistory(d.Name), data.Now))
+		}
+	}
+	if err := page.Execute(&out, data); err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	_, _ = out.WriteTo(w) // it fails only if the client is gone
+}
+
+func newPageData(document api.Document, past problems.Past, now time.Time, search string, all bool) *pageData {
+	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]*backlogPlot{}, Searches: len(document.Groups) >= SearchFrom}
+	data.Histories = map[string]*api.DestinationHistory{}
+	shown := min(pageProblems, len(document.Problems))
+	data.First, data.More = document.Problems[:shown], document.Problems[shown:]
+	span := min(max(now.Sub(past.StartTime(now)), plotSpanMin), problems.HistoryLength) // the plots begin where this node's history begins
+	data.Span = text.Duration(span)
+	for _, d := range document.Destinations {
+		present := problems.Point{At: now, Samples: d.Backlog.Samples, Bytes: d.Backlog.Bytes}
+		data.Plots[d.Name] = &backlogPlot{points: append(slices.Clip(past.Backlogs[d.Name]), present), now: now, span: span}
+	}
+	for i := range document.Groups {
+		data.Rows = append(data.Rows, newGroupRow(&document.Groups[i], &document, now, span))
+	}
+	slices.SortStableFunc(data.Rows, func(a, b groupRow) int {
+		return cmp.Or(b.urgency-a.urgency, cmp.Compare(b.AcceptedPerSecond, a.AcceptedPerSecond),
+			cmp.Compare(b.Samples.Accepted, a.Samples.Accepted))
+	})
+	data.Flow = data.newFlow(data.Rows)
+	data.Rows = slices.DeleteFunc(data.Rows, func(row groupRow) bool {
+		return !strings.Contains(strings.ToLower(problems.SubjectOf(row.ID(), "")), strings.ToLower(search))
+	})
+	if hidden := len(data.Rows) - pageGroups; hidden > 0 && !all {
+		data.Rows, data.Hidden = data.Rows[:pageGroups], hidden
+	}
+	data.Events = lastEvents(past.Events, document.Groups)
+	return data
+}
+
+// isAboutGroup says whether a problem is about the group or about one of its sources.
+func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
+	if p.Kind == "share_used_up" {
+		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
+	}
+	name := problems.SubjectOf(g.ID(), "")
+	isGroups := isOfSources(p) || p.Kind == "clock_differs"
+	return isGroups && (p.Subject == name || strings.HasPrefix(p.Subject, name+"/"))
+}
+
+// lastSwitchover describes the last switchover of a group. It returns an empty text if the group has kept its first source.
+func lastSwitchover(g *api.GroupStatus) string {
+	if len(g.Switchovers) == 0 || g.Switchovers[len(g.Switchovers)-1].From == "" {
+		return ""
+	}
+	last := len(g.Switchovers) - 1
+	return g.Switchovers[last].At.UTC().Format("15:04") + " " + switchoverText(g, last)
+}
+
+// switchoverText describes the switchover with index k: b → a: silence, no gap. A gap is measured when the first samples
+// of the new source arrive. So a gap of 0 without a backfill does not say that there was none.
+func switchoverText(g *api.GroupStatus, k int) string {
+	c, reached, interval := &g.Switchovers[k], g.NewestSampleAt, 0.0
+	if k+1 < len(g.Switchovers) {
+		reached = g.Switchovers[k+1].BoundaryAt
+	}
+	for i := range g.Sources {
+		interval = max(interval, g.Sources[i].IntervalSeconds)
+	}
+	// An outage lengthens the usual interval, so scrapes that were found missing soon after the switchover count too.
+	gap, missedAfter := "no gap", g.LastMissedAt.Sub(c.At)
+	switch isMeasured := c.LargestGapSeconds > 0 || c.Backfilled > 0; {
+	case c.LargestGapSeconds > 2*interval, isMeasured && g.MissedScrapes > 0 && missedAfter >= 0 && missedAfter < 5*time.Minute:
+		gap = fmt.Sprintf("samples at most %s apart", text.Seconds(c.LargestGapSeconds))
+	case !isMeasured && !reached.After(c.BoundaryAt):
+		gap = "no new samples from " + c.To
+	case !isMeasured:
+		gap = "gap unknown"
+	}
+	return fmt.Sprintf("%s → %s: %s, %s", c.From, c.To, c.Reason, gap)
+}
+
+// lastEvents lists problems that began or ended, and switchovers, newest first.
+func lastEvents(past []problems.Event, groups []api.GroupStatus) []problems.Event {
+	list := slices.Clone(past)
+	for i := range groups {
+		g := &groups[i]
+		for k := range g.Switchovers {
+			if c := &g.Switchovers[k]; c.From != "" {
+				list = append(list, problems.Event{At: c.At, Text: text.Capitalize(problems.GroupText(g.ID())) + ": " + switchoverText(g, k)})
+			}
+		}
+	}
+	slices.SortStableFunc(list, func(a, b problems.Event) int { return cmp.Or(b.At.Compare(a.At), strings.Compare(a.Text, b.Text)) })
+	return list[:min(len(list), pageEvents)]
+}

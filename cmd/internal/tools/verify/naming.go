@@ -1,0 +1,118 @@
+package verify
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
+)
+
+// server is a Prometheus server with the way of its samples to the storage.
+type server struct {
+	*fetch.Server
+	group       *group
+	entry       *fetch.RemoteWrite
+	destination *Destination
+}
+
+// name follows a series, which has the external labels already, through the server's rules, the removal of the replica
+// label, and the destination's rules.
+func (s *server) name(read labels.Labels) compare.Series {
+	b := labels.NewBuilder(read)
+	for name, value := range s.Config.Global.ExternalLabels {
+		if b.Get(name) == value {
+			b.Del(name)
+		}
+	}
+	series := compare.Series{Own: b.Labels()}
+	b.Reset(read)
+	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
+		return series
+	}
+	series.Sent = b.Del(s.group.replica...).Labels()
+	if relabel.ProcessBuilder(b, s.destination.Rules...) && b.Get(model.MetricNameLabel) != "" {
+		for name := range s.group.added {
+			b.Del(name) // the storage overwrites it
+		}
+		series.Labels = b.Labels()
+	}
+	if labels.Equal(series.Labels, series.Sent) {
+		series.Labels = series.Sent // one copy in memory
+	}
+	return series
+}
+
+// externalUp returns the labels of an `up` of no target.
+func (s *server) externalUp() labels.Labels {
+	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
+}
+
+func (s *server) probe() compare.Series { return s.name(s.externalUp()) }
+
+// groupName returns the group in which a node has this server.
+func (s *server) groupName(of *sources) string {
+	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
+		return cmp.Or(name, of.DefaultGroup)
+	}
+	b := labels.NewBuilder(s.externalUp())
+	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
+		b.Reset(s.externalUp())
+	}
+	for _, pair := range of.Labels {
+		if b.Get(pair.Replica) == "" {
+			continue
+		}
+		var values []string
+		for _, name := range pair.Group {
+			if value := b.Get(name); value != "" {
+				values = append(values, value)
+			}
+		}
+		return cmp.Or(strings.Join(values, "/"), of.DefaultGroup)
+	}
+	return of.DefaultGroup
+}
+
+// newRead returns a read of the series that match, and that no rule drops. The matchers may name external labels.
+func (s *server) newRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
+	isExternal := func(m *labels.Matcher) bool {
+		_, found := s.Config.Global.ExternalLabels[m.Name]
+		return found && m.Name != model.InstanceLabel // reads are divided by the instances in the database
+	}
+	isSent := s.entry.SendNativeHistograms || s.entry.ProtobufMessage == config.MessageV2
+	isDelivered := s.destination.SendNativeHistograms == nil || *s.destination.SendNativeHistograms
+	own := slices.DeleteFunc(slices.Clone(matchers), isExternal)
+	if len(own) == 0 {
+		own = append(own, labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, ""))
+	}
+	return fetch.Read{
+		Period: p, Matchers: own, Histograms: isSent && isDelivered, CustomBuckets: !s.entry.ConvertNHCBToClassic,
+		Name: func(read labels.Labels) (compare.Series, bool) {
+			for _, m := range matchers {
+				if isExternal(m) && !m.Matches(read.Get(m.Name)) {
+					return compare.Series{}, false
+				}
+			}
+			series := s.name(read)
+			return series, !series.Labels.IsEmpty()
+		},
+	}
+}
+
+// nameOfStored returns the labels of a stored series without those that tell replicas apart, or that the storage adds.
+func (g *group) nameOfStored(stored labels.Labels) labels.Labels {
+	b := labels.NewBuilder(stored).Del(g.replica...)
+	for name, values := range g.added {
+		if values[stored.Get(name)] {
+			b.Del(name)
+		}
+	}
+	return b.Labels()
+}

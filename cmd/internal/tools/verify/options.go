@@ -1,0 +1,124 @@
+package verify
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
+)
+
+// Options say what to compare.
+type Options struct {
+	Servers []fetch.Endpoint
+	Storage fetch.Endpoint
+	// RemoteWrite chooses each server's entry, by its name, its position or a part of its URL.
+	RemoteWrite   string
+	Tenant        string // for queries; empty: the one that the samples are written with
+	ReplicaLabels []string
+	Selectors     [][]*labels.Matcher // empty: `up`, and a sample of the rest
+	Node          *Node               // nil if none is named
+	Reads         int                 // how many reads may run at once
+
+	AreRulesUnchanged bool
+	Now               func() time.Time
+}
+
+// Node is the configuration of a node, as far as it changes what a storage gets.
+type Node struct {
+	Sources     sources
+	Destination Destination
+}
+
+type sources struct {
+	Labels        []labelPair
+	DefaultGroup  string   `yaml:"default_group"`
+	Tenant        string   `yaml:"tenant"`
+	TenantHeaders []string `yaml:"tenant_headers"`
+}
+
+type labelPair struct {
+	Group   labelNames
+	Replica string
+}
+
+// labelNames is one name, or a list of them.
+type labelNames []string
+
+func (n *labelNames) UnmarshalYAML(node *yaml.Node) error {
+	if node.Kind == yaml.ScalarNode {
+		*n = labelNames{node.Value}
+		return nil
+	}
+	return node.Decode((*[]string)(n))
+}
+
+// Destination is an entry of a node's remote_write.
+type Destination struct {
+	Name                 string
+	Headers              map[string]string
+	Rules                fetch.Rules `yaml:"write_relabel_configs"`
+	SendNativeHistograms *bool       `yaml:"send_native_histograms"`
+}
+
+// DefaultNode returns a node with the default configuration. Its replica labels are also the usual ones of storages.
+func DefaultNode(destination string) *Node {
+	defaults := config.Default().Sources
+	n := &Node{
+		Sources:     sources{DefaultGroup: defaults.DefaultGroup, TenantHeaders: defaults.TenantHeaders},
+		Destination: Destination{Name: destination},
+	}
+	for _, pair := range defaults.Labels {
+		n.Sources.Labels = append(n.Sources.Labels, labelPair{labelNames{pair.Group}, pair.Replica})
+	}
+	return n
+}
+
+// ParseNode reads the configuration that a node shows.
+func ParseNode(shown, destination string) (*Node, error) {
+	var parsed struct {
+		Sources     sources
+		RemoteWrite []Destination `yaml:"remote_write"`
+	}
+	if err := yaml.Unmarshal([]byte(shown), &parsed); err != nil {
+		return nil, fmt.Errorf("the configuration of the node: %w", err)
+	}
+	for _, d := range parsed.RemoteWrite {
+		if d.Name == destination {
+			return &Node{parsed.Sources, d}, nil
+		}
+	}
+	return nil, fmt.Errorf("the configuration of this node has no destination %q", destination)
+}
+
+// tenantOf returns the tenant that an entry of a server names.
+func (s *sources) tenantOf(entry *fetch.RemoteWrite) string {
+	if s.Tenant == config.TenantIgnore {
+		return ""
+	}
+	for _, header := range s.TenantHeaders {
+		tenant := entry.Header(header)
+		project := entry.Header("ProjectID")
+		if strings.EqualFold(header, "AccountID") && tenant != "" && project != "" && project != "0" {
+			return tenant + ":" + project
+		}
+		if tenant != "" {
+			return tenant
+		}
+	}
+	return ""
+}
+
+// Scope is the period of a run, and what is known to be on its way.
+type Scope struct {
+	Period compare.Period
+	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
+	Backlog func(tenant, group string) []compare.Period
+	// Progress is told which part of the work is done, from 0 to 1. It may be nil.
+	Progress func(done float64)
+}

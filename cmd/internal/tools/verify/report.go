@@ -1,0 +1,131 @@
+package verify
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+)
+
+// The results of a Report.
+const (
+	Complete = "complete"
+	Findings = "findings" // the storage lacks something, or has something false
+	Waiting  = "waiting"  // all that it lacks is still on its way
+	Failed   = "failed"   // the comparison could not be made
+)
+
+// Report is the outcome of Verify.
+type Report struct {
+	Result  string         `json:"result"`
+	From    time.Time      `json:"from"`
+	To      time.Time      `json:"to"`
+	Storage string         `json:"storage"`
+	Groups  []*GroupReport `json:"groups"`
+}
+
+// GroupReport is the part of a Report about one group of servers.
+type GroupReport struct {
+	Tenant  string   `json:"tenant"`
+	Name    string   `json:"name"`
+	Servers []string `json:"servers"`
+	Checked Checked  `json:"checked"`
+	// Findings are the faults by time, and Differences what is no fault, one for each kind.
+	Findings    []Finding `json:"findings"`
+	Differences []Finding `json:"differences"`
+	// MissingEstimate is the number of missing samples, with those of the series that were not checked.
+	MissingEstimate int `json:"missing_estimate"`
+
+	AddedLabels     []string `json:"added_labels,omitempty"`     // by the storage; they are ignored
+	DifferingLabels []string `json:"differing_labels,omitempty"` // external labels that tell the servers apart
+	StoredInstead   string   `json:"stored_instead,omitempty"`   // a series with the scrapes of a target, under other labels
+	EmptyServers    []string `json:"empty_servers,omitempty"`    // without a scrape in the period
+	// ReadingServers have a remote_read, so what they return may come from elsewhere.
+	ReadingServers []string `json:"reading_servers,omitempty"`
+
+	missing []compare.Period
+}
+
+// Checked says what was compared. A sample that several servers have counts once.
+type Checked struct {
+	// From and To enclose the scrapes that the servers have of the period.
+	From          time.Time `json:"from,omitzero"`
+	To            time.Time `json:"to,omitzero"`
+	Targets       int       `json:"targets"` // whose `up` was checked
+	UpSamples     int       `json:"up_samples"`
+	OtherSamples  int       `json:"other_samples"`
+	Instances     int       `json:"instances"`    // of the other samples
+	IsEverySeries bool      `json:"every_series"` // all series were checked, or all that match
+}
+
+// Finding has the samples of one kind in one period.
+type Finding struct {
+	Kind      compare.Kind `json:"kind"`
+	From      time.Time    `json:"from"`
+	To        time.Time    `json:"to"`
+	Samples   int          `json:"samples"`
+	Instances int          `json:"instances"`
+	Jobs      []string     `json:"jobs"` // those with the most samples first
+	Example   string       `json:"example"`
+}
+
+func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+
+func (r *Report) judge() string {
+	result := Complete
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if result = ResultOf(f.Kind); result == Findings {
+				return result
+			}
+		}
+	}
+	return result
+}
+
+// ResultOf returns the result of a report that has only faults of this kind.
+func ResultOf(kind compare.Kind) string {
+	if kind == compare.Waiting {
+		return Waiting
+	}
+	return Findings
+}
+
+// Lacks says whether the storage lacks samples of a group in a period.
+func (r *Report) Lacks(tenant, group string, p compare.Period) bool {
+	isLack := func(f Finding) bool {
+		isElsewhere := f.To.UnixMilli() <= p.From || f.From.UnixMilli() >= p.To
+		return !isElsewhere && f.Kind != compare.Twice && f.Kind != compare.FalseReset
+	}
+	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
+		return g.Tenant == tenant && g.Name == group && slices.ContainsFunc(g.Findings, isLack)
+	})
+}
+
+// Span returns the period that encloses all findings of these kinds, and whether there are any.
+func (r *Report) Span(kinds ...compare.Kind) (span compare.Period, found bool) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if !slices.Contains(kinds, f.Kind) {
+				continue
+			}
+			p := compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}
+			if found {
+				p = compare.Period{From: min(span.From, p.From), To: max(span.To, p.To)}
+			}
+			span, found = p, true
+		}
+	}
+	return span, found
+}
+
+// byCount returns the keys of a map, those with the highest counts first.
+func byCount(counts map[string]int) []string {
+	keys := make([]string, 0, len(counts))
+	for key := range counts {
+		keys = append(keys, key)
+	}
+	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	return keys
+}

@@ -1,0 +1,168 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+)
+
+// A slice has all series of some instances, so that a scrape is judged whole. Weights are those of one server.
+const (
+	sliceWeight       = 200_000
+	sliceWeightMax    = 500_000
+	sliceInstancesMax = 200
+)
+
+// sliceSize learns how many instances make a slice.
+type sliceSize struct {
+	mu        sync.Mutex
+	instances int
+}
+
+func (s *sliceSize) get() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.instances, 1)
+}
+
+func (s *sliceSize) learn(instances, weight int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.instances = min(instances*sliceWeight/max(weight, 1), 4*max(instances, s.instances), sliceInstancesMax)
+}
+
+// slice says which series to compare, and when.
+type slice struct {
+	instances []string
+	period    compare.Period
+	selectors [][]*labels.Matcher // empty: all series
+	isBounded bool
+}
+
+// compareSlice returns fetch.ErrTooMuch if the slice is bounded, and too large.
+func (w *window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
+	seen := w.withMargin(s.period, w.site.Margin())
+	servers, weight, err := w.readSlice(ctx, s, seen)
+	if errors.Is(err, fetch.ErrTooMuch) {
+		w.size.learn(len(s.instances), sliceWeightMax)
+	}
+	if err != nil {
+		return compare.Result{}, err
+	}
+	w.size.learn(len(s.instances), weight)
+	stored, err := w.queryStored(ctx, seen, servers)
+	if err != nil {
+		return compare.Result{}, err
+	}
+	return w.compare(s.period, seen, servers, stored), nil
+}
+
+func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
+	w.reading <- struct{}{}
+	defer func() { <-w.reading }()
+	ofInstances, err := labels.NewMatcher(labels.MatchRegexp, model.InstanceLabel, fetch.AnyOf(s.instances))
+	if err != nil {
+		return nil, 0, err
+	}
+	selectors := s.selectors
+	if len(selectors) == 0 {
+		selectors = [][]*labels.Matcher{nil}
+	}
+	for _, server := range w.servers {
+		var all []compare.Series
+		isRead := map[uint64]bool{}
+		for _, matchers := range selectors {
+			read := server.newRead(seen, append(slices.Clone(matchers), ofInstances)...)
+			if s.isBounded {
+				read.WeightMax = max(sliceWeightMax-fetch.Weight(all), 1)
+			}
+			list, err := server.Read(ctx, read)
+			if err != nil {
+				return nil, 0, err
+			}
+			for i := range list {
+				if key := list[i].Own.Hash(); !isRead[key] {
+					isRead[key] = true
+					all = append(all, list[i])
+				}
+			}
+		}
+		servers, weight = append(servers, all), max(weight, fetch.Weight(all))
+	}
+	return servers, weight, nil
+}
+
+// compareWhole compares all of a slice, in as many parts as its size needs.
+func (w *window) compareWhole(ctx context.Context, s slice, use func(context.Context, compare.Result) error) error {
+	length := s.period.To - s.period.From
+	s.isBounded = len(s.instances) > 1 || length > w.site.Margin()
+	result, err := w.compareSlice(ctx, s)
+	if err == nil {
+		return use(ctx, result)
+	}
+	if !errors.Is(err, fetch.ErrTooMuch) {
+		return err
+	}
+	first, second := s, s
+	if half := len(s.instances) / 2; half > 0 {
+		first.instances, second.instances = s.instances[:half], s.instances[half:]
+	} else {
+		first.period.To = s.period.From + length/2
+		second.period.From = first.period.To
+	}
+	if err := w.compareWhole(ctx, first, use); err != nil {
+		return err
+	}
+	return w.compareWhole(ctx, second, use)
+}
+
+// sweep says what to do with all slices of a window.
+type sweep struct {
+	selectors [][]*labels.Matcher
+	use       func(context.Context, compare.Result) error // several calls may run at once
+	progress  func(done float64)                          // of the window
+}
+
+// sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
+// for the storage. Those without `up` are done first: once all `up` of a window are stored, all else is.
+func (w *window) sweep(ctx context.Context, s sweep) error {
+	others, ofTargets, err := w.instances(ctx)
+	if err != nil {
+		return err
+	}
+	begun := 0
+	for _, instances := range [][]string{others, ofTargets} {
+		var mu sync.Mutex
+		take := func() (taken []string) {
+			mu.Lock()
+			defer mu.Unlock()
+			s.progress(float64(begun) / float64(len(others)+len(ofTargets)))
+			n := min(w.size.get(), len(instances))
+			taken, instances, begun = instances[:n], instances[n:], begun+n
+			return taken
+		}
+		workers, ctx := errgroup.WithContext(ctx)
+		for range cap(w.reading) + 1 {
+			workers.Go(func() error {
+				for taken := take(); len(taken) > 0; taken = take() {
+					if err := w.compareWhole(ctx, slice{instances: taken, period: w.period, selectors: s.selectors}, s.use); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		if err := workers.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
