@@ -111,7 +111,7 @@ func violation(from, to string) string {
 		}
 		return ""
 	}
-	if a == "cmd/internal" && to == module+"cmd/server/port" {
+	if a == "cmd/internal" && (to == module+"cmd/server/port" || to == module+"ingest/holes") {
 		return ""
 	}
 	if roomsOf[a] != nil && isAgainstRooms(a, from, to) {
@@ -139,6 +139,7 @@ func violation(from, to string) string {
 // forAllTests lists the packages that the tests of every package may import.
 var forAllTests = []string{
 	module + "test/badlink", module + "test/expect", module + "test/leaks", module + "test/pipes", module + "ingest/internal/fixture",
+	module + "test/situations",
 }
 
 // All imports between packages follow the drawing of the package comment.

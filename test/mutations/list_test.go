@@ -7,23 +7,23 @@ var mutations = slices.Concat(ofFills, ofSwitchovers, ofState, ofDelivery)
 var ofFills = []mutation{
 	{
 		name:     "a healthy pair gets fills",
-		file:     "ingest/internal/fill/step.go",
+		file:     "ingest/holes/distance.go",
 		old:      "return distance > interval+interval/2",
 		new:      "return distance >= interval",
 		caughtBy: scenario("a healthy pair"),
 	},
 	{
 		name:     "one missed scrape is no hole",
-		file:     "ingest/internal/fill/step.go",
+		file:     "ingest/holes/distance.go",
 		old:      "return distance > interval+interval/2",
 		new:      "return distance > 2*interval+interval/2",
 		caughtBy: scenario("series end in the scrapes that the current source fails"),
 	},
 	{
 		name:     "the results of a rule are filled whatever their value",
-		file:     "ingest/internal/fill/apply.go",
-		old:      "return isInHole && h.value >= min(r.value, next.Value) && h.value <= max(r.value, next.Value)",
-		new:      "return isInHole",
+		file:     "ingest/holes/values.go",
+		old:      "return min(before, after) <= value && value <= max(before, after)",
+		new:      "return true",
 		caughtBy: scenario("the current source skips its rules while the standby lacks a target"),
 	},
 	{

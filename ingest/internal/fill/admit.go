@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // inspected is a sample of the request that is on its way into the log.
@@ -64,7 +65,7 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 					r.noteSeenFall(r.value, s.Value) // before the hole that this sample ends is judged
 				}
 			}
-			isNext := s.Kind == wire.Scraped && r.isLive() && r.lastBy == t.current && !isHole(s.Time-r.last, t.intervalOf(r)) &&
+			isNext := s.Kind == wire.Scraped && r.isLive() && r.lastBy == t.current && !holes.IsHole(s.Time-r.last, t.intervalOf(r)) &&
 				r.last >= t.targets.list[r.target].newestForeign
 			needsStandbys = needsStandbys || !isNext
 		}
@@ -237,7 +238,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 
 // endsHoleAsReport says whether a sample is a scrape_… one that follows a hole, for which its series has held samples.
 func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
-	followsHole := r.isLive() && isHole(s.Time-r.last, t.intervalOf(r))
+	followsHole := r.isLive() && holes.IsHole(s.Time-r.last, t.intervalOf(r))
 	return r.has(isReport) && s.Kind == wire.Scraped && r.held != 0 && followsHole && !t.mayHideScrapes(r, own)
 }
 
@@ -261,7 +262,7 @@ func (t *Table) standsIn(r *row, own *scrape) bool {
 
 // isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
 func (g *target) isTooSoon(r *row, sc *scrape) bool {
-	return r.isLive() && isSameRound(sc.time-r.last, g.interval())
+	return r.isLive() && holes.IsSameRound(sc.time-r.last, g.interval())
 }
 
 // endOfStandIns returns the time before which other sources' scrapes stand for one of the current source that is passed.
@@ -293,7 +294,7 @@ func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
 	}
 	for at := last.time; at < began; {
 		next := g.after(at+1, isOf(t.current))
-		if next == nil || isHole(min(began, next.time)-at, g.interval()) || next.time < began && next.state == unknown && !next.has(hasPostponed|hasMarker) {
+		if next == nil || holes.IsHole(min(began, next.time)-at, g.interval()) || next.time < began && next.state == unknown && !next.has(hasPostponed|hasMarker) {
 			return true
 		}
 		at = next.time
@@ -385,7 +386,7 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 		}
 		r.value = s.Value
 	}
-	r.set(followsHole, !r.isLive() || isHole(s.Time-r.last, max(int64(g.step.usual), int64(r.step)*100)))
+	r.set(followsHole, !r.isLive() || holes.IsHole(s.Time-r.last, max(int64(g.step.usual), int64(r.step)*100)))
 	r.set(hasOthersValue, s.Kind == wire.StaleMarker && !r.hasValueOf(from))
 	r.last, r.lastBy = s.Time, from
 	r.set(isFilled, false)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // This file applies the verdicts on scrapes to the held samples of one series.
@@ -41,7 +42,7 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	switch {
 	case t.hasAddresses && t.isAddressOfCurrent(from):
 		return either(h.time > r.last, isOfSameServer, logIsAhead)
-	case next != nil && from != t.current && h.time > g.newestForeign && !isHole(next.Time-r.last, t.intervalOf(r)):
+	case next != nil && from != t.current && h.time > g.newestForeign && !holes.IsHole(next.Time-r.last, t.intervalOf(r)):
 		return drop(noHole)
 	case r.has(isAlert):
 		return drop(alertOfStandby)
@@ -67,7 +68,7 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	case t.risksFall(r, h, sc, next):
 		return drop(counterWouldFall)
 	case sc.verdict == taken:
-		isSecondReport := r.has(isReport) && r.lastBy != from && isSameRound(h.time-r.last, g.interval())
+		isSecondReport := r.has(isReport) && r.lastBy != from && holes.IsSameRound(h.time-r.last, g.interval())
 		return either(!isSecondReport, scrapeIsTaken, reportOfFailureStays)
 	}
 	return either(h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next), replacesLost, scrapeIsPassed)
@@ -120,7 +121,7 @@ func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 // never filled, because nothing says whether all of them have come.
 func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
 	g, step := &t.targets.list[r.target], t.intervalOf(r)
-	if h.kind != wire.Scraped || next.Kind != wire.Scraped || !r.isLive() || r.has(isBucket) || step == 0 {
+	if h.kind != wire.Scraped || next.Kind != wire.Scraped || !r.isLive() || step == 0 {
 		return false
 	}
 	if r.has(isRule) && r.last < t.since { // another source was current in between, and its results count
@@ -129,6 +130,6 @@ func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
 	if g.hasScrapes() && !r.has(isRule) && g.newestForeign < r.last { // irregular timestamps are no hole
 		return false
 	}
-	isInHole := next.Time-r.last > step*7/4 && !isSameRound(h.time-r.last, step) && next.Time-h.time >= t.distanceBefore(step)
-	return isInHole && h.value >= min(r.value, next.Value) && h.value <= max(r.value, next.Value)
+	isInHole := holes.IsClearHole(next.Time-r.last, step) && !holes.IsSameRound(h.time-r.last, step) && next.Time-h.time >= t.distanceBefore(step)
+	return isInHole && holes.IsPlausible(r.traits(), h.value, r.value, next.Value)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // A scrape of another source is of no use after the current source's next one. In some cases the inspected request is
@@ -56,7 +57,7 @@ func (t *Table) awaitsCatchUp() bool {
 		}
 		counted[next.target] = true
 		all++
-		if isHole(next.own.time-next.last.time, next.target.interval()) {
+		if holes.IsHole(next.own.time-next.last.time, next.target.interval()) {
 			resumed++
 			isOwed = isOwed || next.own.verdict == open && t.isOwed(next.target, next.last.time, next.own.time)
 		}
@@ -67,7 +68,7 @@ func (t *Table) awaitsCatchUp() bool {
 func (t *Table) expectsScrape() bool {
 	for next := range t.nextScrapes() {
 		g, own := next.target, next.own
-		if own.verdict != open || !isHole(own.time-next.last.time, g.interval()) {
+		if own.verdict != open || !holes.IsHole(own.time-next.last.time, g.interval()) {
 			continue
 		}
 		isOnTime := func(p presence) bool {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // Kinship says what a standby is to the current source.
@@ -113,7 +115,7 @@ func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overla
 	if c.Kinship == Replica {
 		c.compareMetrics()
 	} else {
-		c.longest = max(c.longest, presumedStep) // its series may have no targets
+		c.longest = max(c.longest, holes.PresumedInterval) // its series may have no targets
 	}
 	c.IsBehind = s.buffered < horizon-c.longest
 	return c.Comparison, c.overlap
@@ -146,7 +148,7 @@ func (c *comparing) sortTarget(g *target) {
 
 // isScraping says whether a source has a target at the horizon, whether or not its scrapes succeed.
 func (c *comparing) isScraping(g *target, p presence) bool {
-	return !p.hasLeft && !isHole(c.horizon-p.took-p.newest(), max(g.interval(), p.pace))
+	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.pace))
 }
 
 func (c *comparing) unsharedOf(job string) *unsharedOfJob {
@@ -237,8 +239,8 @@ func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, i
 		interval = max(interval, own.pace) // it may have a longer interval
 	}
 	missedUpTo := max(own.failed, horizon-max(own.took, other.took)-interval/2)
-	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !isHole(horizon-other.good, interval)
-	if !goesOn || !isHole(missedUpTo-from, interval) {
+	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !holes.IsHole(horizon-other.good, interval)
+	if !goesOn || !holes.IsHole(missedUpTo-from, interval) {
 		return 0, false
 	}
 	return min(now, other.good+interval) - max(own.good+interval, other.since), true

@@ -4,16 +4,14 @@ import (
 	"cmp"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
 // Each sample of a standby gets one standby.Outcome, in the tally of its request. The rules say why a sample is not
 // written. Whether it is covered is a fact about the log, which this file finds out.
 
-// isWithin says whether a sample at some distance leaves no hole at a time.
-func isWithin(distance, interval int64) bool { return 4*max(distance, -distance) <= 3*interval }
-
-func (t *Table) usualIntervalOf(r *row) int64 { return cmp.Or(t.intervalOf(r), presumedStep) }
+func (t *Table) usualIntervalOf(r *row) int64 { return cmp.Or(t.intervalOf(r), holes.PresumedInterval) }
 
 // outcomeOfDropped returns the outcome of a held sample that is not written. next is the current source's next sample,
 // or nil.
@@ -30,9 +28,9 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 		return standby.OnlyOnStandby
 	case why == failureOfExtra:
 		return standby.FailedScrape
-	case r.isLive() && isWithin(h.time-r.last, interval):
+	case r.isLive() && holes.Covers(h.time-r.last, interval):
 		return standby.Covered
-	case next != nil && next.Kind != wire.StaleMarker && isWithin(next.Time-h.time, interval):
+	case next != nil && next.Kind != wire.StaleMarker && holes.Covers(next.Time-h.time, interval):
 		return standby.Covered
 	case why == olderThanTable:
 		return standby.TooOld
@@ -49,13 +47,13 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 // outcomeOfPast returns the outcome of a sample for which isCovered is true.
 func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outcome {
 	interval, age := t.usualIntervalOf(r), r.last-s.Time
-	isRecent := isWithin(max(0, age-interval), interval) // the sample before the last one is within reach
+	isRecent := holes.Covers(max(0, age-interval), interval) // the sample before the last one is within reach
 	switch {
 	case s.Kind == wire.StaleMarker, age == 0:
 		return standby.Covered
 	case t.intervalOf(r) == 0: // the series is too new to tell
 		return standby.TooOld
-	case isWithin(age, interval) && (r.isLive() || !r.has(followsHole)):
+	case holes.Covers(age, interval) && (r.isLive() || !r.has(followsHole)):
 		return standby.Covered
 	case isRecent && r.has(followsHole):
 		return standby.TooLate
@@ -71,7 +69,7 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 	}
 	near := g.after(s.Time-interval*3/4, isTakenAndGood)
 	switch {
-	case near != nil && isWithin(near.time-s.Time, interval):
+	case near != nil && holes.Covers(near.time-s.Time, interval):
 		if sc != nil {
 			sc.flags |= isInNoHole // for its other series
 		}
@@ -84,8 +82,8 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 
 // outcomeOfAlert returns the outcome of a replica's alert, which is never held.
 func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
-	reach := cmp.Or(2*t.intervalOf(r), presumedStep) // the current source's next result may be on its way
-	if r.isLive() && isWithin(s.Time-r.last, reach) || !r.isLive() && s.Kind == wire.StaleMarker {
+	reach := cmp.Or(2*t.intervalOf(r), holes.PresumedInterval) // the current source's next result may be on its way
+	if r.isLive() && holes.Covers(s.Time-r.last, reach) || !r.isLive() && s.Kind == wire.StaleMarker {
 		return standby.Covered
 	}
 	return standby.RuleOrAlert

@@ -1,6 +1,9 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
 
 // A series ends with a stale marker. judgeEnd is the one rule for a marker that is held: a standby's, or a postponed one
 // of the current source.
@@ -111,5 +114,5 @@ func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
 // staysUnfilled says whether a hole follows a stale marker that a standby has contradicted, and no fill closes it.
 func (g *target) staysUnfilled(h *held) bool {
 	next := g.after(h.time, isTakenAndGood)
-	return next != nil && isHole(next.time-h.time, 2*g.interval())
+	return next != nil && holes.IsHole(next.time-h.time, 2*g.interval())
 }

@@ -1,6 +1,9 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
 
 // A counter must not fall only because its next sample is another source's. judgeFall is the one rule for that. A fill
 // can be done without, so it needs a sure verdict; a sample of the current source stays unless the verdict is bad.
@@ -25,7 +28,7 @@ func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 		return noFall
 	}
 	reset := g.resetFrom(from.Time, to.Time)
-	isSmall, isUsed := !LooksLikeReset(from.Value, to.Value), usedReset >= reset-skewMax
+	isSmall, isUsed := !holes.LooksLikeReset(from.Value, to.Value), usedReset >= reset-skewMax
 	switch {
 	case reset == forever, isSmall && isUsed:
 		return fallUnexplained

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 	"github.com/highlander-io/highlander/ingest/internal/offheap"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
@@ -180,7 +181,7 @@ func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	}
 	g := &t.targets.list[r.target]
 	isDown := r.has(isUp) && r.value == 0
-	isNear := g.step.isConfirmed() && isSameRound(s.Time-r.last, int64(g.step.usual))
+	isNear := g.step.isConfirmed() && holes.IsSameRound(s.Time-r.last, int64(g.step.usual))
 	return isNear && s.Kind == wire.Scraped && r.has(isScraped) && r.isLive() && !isDown && s.Time > g.newestForeign
 }
 

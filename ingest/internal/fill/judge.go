@@ -1,5 +1,7 @@
 package fill
 
+import "github.com/highlander-io/highlander/ingest/holes"
+
 // This file has the rules for scrapes. Each scrape gets one verdict, from the times and durations of the scrapes around
 // it. So all its series get the same, in whichever order their shards come.
 
@@ -80,7 +82,7 @@ func (t *Table) judgeOwn(g *target, sc *scrape) {
 // distanceBefore is the least distance from a fill to the next sample of the current source. It is below half an
 // interval, so that jitter cannot rule out both of a standby's scrapes in a hole.
 func (t *Table) distanceBefore(interval int64) int64 {
-	return max(interval*4/10, t.Guard.Milliseconds()+1)
+	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
 
 // floorOf returns the time up to which a scrape that is taken stands for those of other sources.
@@ -127,7 +129,7 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 		return next-sc.time > interval+interval/10 || g.before(sc.time, isTaken) != nil
 	}
 	isReadLater := sc.source == last.source || sc.time > last.readUntil()+guard
-	return isReadLater && isHole(next-last.time, interval) && !isSameRound(sc.time-last.time, interval)
+	return isReadLater && holes.IsHole(next-last.time, interval) && !holes.IsSameRound(sc.time-last.time, interval)
 }
 
 // closesHole says whether a standby's good scrape is needed and can be trusted.
@@ -141,14 +143,14 @@ func (t *Table) closesHole(g *target, sc *scrape) bool {
 // source's last two is its new interval.
 func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
 	own := g.presenceOf(t.current)
-	return own.good > own.failed && isHole(own.pace, g.interval()) && sc.time > own.good && sc.time < own.good+own.pace
+	return own.good > own.failed && holes.IsHole(own.pace, g.interval()) && sc.time > own.good && sc.time < own.good+own.pace
 }
 
 // mayBeEnding says whether a standby's good scrape follows the last one of the current source, and may be the standby's
 // last too. Servers learn at different moments that a target is gone, which makes no hole.
 func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
-	if last == nil || last.source != t.current || isHole(sc.time-last.time, g.interval()) {
+	if last == nil || last.source != t.current || holes.IsHole(sc.time-last.time, g.interval()) {
 		return false
 	}
 	own := g.presenceOf(t.current)
@@ -189,7 +191,7 @@ func (t *Table) isOnlyWitness(g *target, sc *scrape) bool {
 			return false // the current source goes on, or has markers of its own
 		}
 		goesOn := g.after(sc.time-interval/2, func(other *scrape) bool { return other.source != sc.source && other.state == good })
-		return goesOn == nil || isHole(goesOn.time-sc.time, interval)
+		return goesOn == nil || holes.IsHole(goesOn.time-sc.time, interval)
 	}
 	if isNear(func(other *scrape) bool {
 		return other.state == good || other.source == t.current || other.verdict == taken
@@ -218,8 +220,8 @@ func (t *Table) findWitness(g *target, own *scrape) (w witness) {
 			continue
 		}
 		switch after := g.after(own.time+1, isOf(p.source)); {
-		case after == nil && isHole(own.time-before.time-t.Delay.Milliseconds(), g.interval()):
-		case after != nil && isHole(after.time-before.time, g.interval()):
+		case after == nil && holes.IsHole(own.time-before.time-t.Delay.Milliseconds(), g.interval()):
+		case after != nil && holes.IsHole(after.time-before.time, g.interval()):
 		case after == nil || after.state == unknown || before.state == unknown:
 			w = undecided
 		case after.state == good:

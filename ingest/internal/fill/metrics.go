@@ -7,6 +7,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // This file keeps what the comparison must know about the names of metrics: which of them a target has, and which of
@@ -44,7 +45,7 @@ var noPeriod = period{never, never}
 const (
 	nameBytesMax = 128
 	// runPause is the longest pause within a run of a metric. A run is over when it has paused for so long.
-	runPause = 2*presumedStep + presumedStep/2
+	runPause = 2*holes.PresumedInterval + holes.PresumedInterval/2
 )
 
 // findMetric returns the position of a name, and adds it if it is new.
@@ -94,7 +95,7 @@ func (t *Table) noteMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	}
 	g := &t.targets.list[r.target]
 	own := g.presenceOf(t.current)
-	isLeftOut := own.good > m.ofCurrent.until && own.good > own.failed && !isHole(s.Time-own.good, g.interval())
+	isLeftOut := own.good > m.ofCurrent.until && own.good > own.failed && !holes.IsHole(s.Time-own.good, g.interval())
 	if !isLeftOut || s.Kind != wire.Scraped || s.Time <= r.last || !r.has(isScraped) || r.has(isUp|isReport) {
 		return
 	}
@@ -167,5 +168,5 @@ func (s *nameSketch) isMostlyLike(other *nameSketch) bool {
 			used++
 		}
 	}
-	return 2*same >= used
+	return holes.HaveSameMetrics(same, used)
 }

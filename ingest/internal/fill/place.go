@@ -6,16 +6,18 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // This file says to which target a series belongs. Many targets may share `job` and `instance`: the paths of a kubelet,
 // the modules of a blackbox exporter, a pod and its successor. The labels of a series give a first answer. Relabelling
 // may have removed some and honor_labels may have overwritten any, so the times of its samples have the last word.
 
-// address is the `job` and `instance` of a series.
+// address is the `job` and `instance` of a series, with the metric that was read along with them.
 type address struct {
-	job, instance string
-	hash          uint64
+	holes.Address
+	hash   uint64
+	metric holes.Metric
 }
 
 // readLabels returns the address of series i, and leaves the hashes of its labels in t.labelHashes, sorted. These lack
@@ -29,15 +31,8 @@ func (t *Table) readLabels(b Body, i int) address {
 // readAddress is the first half of readLabels. It leaves the labels in t.labels.
 func (t *Table) readAddress(b Body, i int) (at address) {
 	t.labels = b.Labels(i, t.labels[:0])
-	for _, l := range t.labels {
-		switch l.Name {
-		case "job":
-			at.job = l.Value
-		case "instance":
-			at.instance = l.Value
-		}
-	}
-	at.hash = xxh3.HashStringSeed(at.instance, xxh3.HashString(at.job))
+	at.metric, at.Address = holes.Describe(&b.Series[i], t.labels)
+	at.hash = at.Hash()
 	return at
 }
 
@@ -52,12 +47,12 @@ func (t *Table) hashLabels(b Body) {
 	slices.Sort(t.labelHashes)
 }
 
-// placeNew returns the target of a series that is new to the table. ok is false if there is no memory for one.
-func (t *Table) placeNew(b Body, i int) (position uint32, ok bool) {
+// placeNew returns the target of a series that is new to the table, after readAddress. ok is false if there is no memory for one.
+func (t *Table) placeNew(b Body, i int, at address) (position uint32, ok bool) {
 	if b.Series[i].IsUp() {
-		return t.targetOfUp(t.readLabels(b, i))
+		t.hashLabels(b)
+		return t.targetOfUp(at)
 	}
-	at := t.readAddress(b, i)
 	if only := t.targets.byAddress[at.hash]; len(only) == 1 { // the usual case, in which its other labels cannot matter
 		return only[0], true
 	}

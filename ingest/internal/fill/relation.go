@@ -1,6 +1,9 @@
 package fill
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
 
 // Among replicas, the current source decides what exists and what it is called. A standby supplies what the current
 // source has failed to get. relationOf is the one answer to which of the two a standby's target is a case of. The
@@ -48,7 +51,7 @@ func (t *Table) findTwin(g *target, hasOriginal, hasTwin sourceID, at int64) *ta
 	for _, position := range candidates[max(0, len(candidates)-twinsMax):] {
 		twin := &t.targets.list[position]
 		p := twin.presenceOf(hasTwin)
-		isScraped := !isHole(p.first-at, twin.interval()) && !isHole(at-p.good, twin.interval())
+		isScraped := !holes.IsHole(p.first-at, twin.interval()) && !holes.IsHole(at-p.good, twin.interval())
 		if twin != g && isScraped && !t.goesOnWith(twin, hasOriginal, at) && twin.names.isMostlyLike(&g.names) {
 			return twin
 		}
@@ -103,14 +106,16 @@ func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	g := &t.targets.list[r.target]
 	isOwn := func(sc *scrape) bool { return sc.source == t.current && isTakenAndGood(sc) }
 	before, after := g.before(at+1, isOwn), g.after(at, isOwn)
-	if before == nil || after == nil || isHole(after.time-before.time, g.interval()) {
+	if before == nil || after == nil || holes.IsHole(after.time-before.time, g.interval()) {
 		return false
 	}
 	return (r.last < before.time || !r.isLive()) && g.isWhole(before) && g.isWhole(after)
 }
 
 // bucketsDiffer says whether a standby has had a bucket of the target around a time that the current source has not.
-func (g *target) bucketsDiffer(at int64) bool { return !isHole(at-g.bucketsDifferAt, g.interval()) }
+func (g *target) bucketsDiffer(at int64) bool {
+	return !holes.IsHole(at-g.bucketsDifferAt, g.interval())
+}
 
 // noteOnlyOfStandby notes a sample of a series that the current source has been seen to leave out.
 func (t *Table) noteOnlyOfStandby(r *row, at int64) {

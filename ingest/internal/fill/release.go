@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 const (
@@ -59,7 +60,7 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 		d.interval = cmp.Or(t.intervalOf(r), d.interval)
 	}
 	// The current source's scrape for a held one begins at most half an interval later, and takes a part of an interval.
-	d.due = horizon.Usual - min(d.interval, d.interval/2+presumedStep/2)
+	d.due = horizon.Usual - min(d.interval, d.interval/2+holes.PresumedInterval/2)
 	d.overdue = d.due - t.held.requests[h.request].scraped
 	d.mayWait = d.overdue < horizon.Usual-horizon.Retried+d.interval
 	return d
@@ -246,13 +247,13 @@ func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
 		return last != nil && last.source == from && t.nextOfCurrent(g, h.time-g.interval()/2) == forever && !r.has(isBucket)
 	}
 	// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
-	return g.isNamed && !isSameRound(h.time-g.newestOwn, cmp.Or(t.intervalOf(r), presumedStep)) && t.continuesSeries(r, h)
+	return g.isNamed && !holes.IsSameRound(h.time-g.newestOwn, cmp.Or(t.intervalOf(r), holes.PresumedInterval)) && t.continuesSeries(r, h)
 }
 
 // isLongExtra says whether only standbys have a target at a time, and the current source does not begin it in that round.
 func (t *Table) isLongExtra(g *target, standby sourceID, at int64) bool {
 	own := g.presenceOf(t.current)
-	return t.relationOf(g, standby, at) == extra && (own.first <= at || isHole(own.first-at, g.interval()))
+	return t.relationOf(g, standby, at) == extra && (own.first <= at || holes.IsHole(own.first-at, g.interval()))
 }
 
 // continuesSeries is the rule for a series that only standbys have, and no scrape decides. It stays with one source for
@@ -262,5 +263,5 @@ func (t *Table) continuesSeries(r *row, h *held) bool {
 		return true
 	}
 	goesOn := t.held.contains(r, forever, func(other *held) bool { return t.held.sourceOf(other) == r.lastBy })
-	return !goesOn && (!isSameRound(h.time-r.last, t.intervalOf(r)) || h.kind == wire.StaleMarker)
+	return !goesOn && (!holes.IsSameRound(h.time-r.last, t.intervalOf(r)) || h.kind == wire.StaleMarker)
 }

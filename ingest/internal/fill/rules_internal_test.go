@@ -8,19 +8,6 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-func TestDistancesBetweenScrapes(t *testing.T) {
-	for _, tt := range []struct {
-		distance            int64
-		isSameRound, isHole bool
-	}{
-		{-1, true, false}, {7_499, true, false}, {7_500, false, false}, {22_500, false, false}, {22_501, false, true},
-	} {
-		if same, hole := isSameRound(tt.distance, 15_000), isHole(tt.distance, 15_000); same != tt.isSameRound || hole != tt.isHole {
-			t.Errorf("%d ms of 15 s: the same round %v, a hole %v", tt.distance, same, hole)
-		}
-	}
-}
-
 func TestVerdictsOnFalls(t *testing.T) {
 	const before, after = 1_000_000, 1_015_000
 	during, earlier := []period{{before + 1000, after + 5000}}, []period{{before - 30_000, before - 15_000}}

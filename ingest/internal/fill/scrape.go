@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // scrape is what one source has of one target at one time. Its series come in several requests, so it is known bit by
@@ -240,7 +241,7 @@ func (g *target) classify(r *row, from sourceID, sc *scrape, at int64) {
 // isUpBehind says whether a target is scraped, and a source has not sent its `up` for a time yet.
 func (g *target) isUpBehind(source sourceID, at int64) bool {
 	p := g.presenceOf(source)
-	return g.hasScrapes() && !p.hasLeft && isHole(at-p.newest(), g.interval())
+	return g.hasScrapes() && !p.hasLeft && holes.IsHole(at-p.newest(), g.interval())
 }
 
 // reopen prepares the scrapes for another current source. Those of its own that were not needed may be needed now.
@@ -251,7 +252,7 @@ func (g *target) reopen(current sourceID) {
 		switch sc.flags &^= hasPostponed | isRenamed | isExtraFailure; {
 		case sc.source == current && sc.verdict == passed:
 			// The standby buffer may have dropped a part of one that was too close to the log's.
-			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !isSameRound(sc.time-last.time, g.interval()) {
+			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !holes.IsSameRound(sc.time-last.time, g.interval()) {
 				sc.verdict = open
 			}
 		case sc.source != current && (sc.verdict == taken || sc.has(hasMarker)):

@@ -5,6 +5,8 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // sourceID stands for a source within a table. 0 is no source.
@@ -68,7 +70,7 @@ const resumeEvery = 3 * 60_000
 // heard is the current source's time when the request came, or before never if there is none yet.
 func (t *Table) noteRequest(from sourceID, newest, heard int64) {
 	s := t.source(from)
-	hasPaused := newest-s.newest > cmp.Or(s.round, presumedStep)*9/8+t.Delay.Milliseconds()
+	hasPaused := newest-s.newest > cmp.Or(s.round, holes.PresumedInterval)*9/8+t.Delay.Milliseconds()
 	if hasPaused && newest-s.resumed > resumeEvery {
 		s.resumed = newest
 	}
@@ -94,7 +96,7 @@ func (t *Table) noteSourceUp(g *target, from sourceID, at int64) {
 				s.round = min(distance, cmp.Or(s.round, distance))
 			}
 		case t.families == 1:
-		case !t.areApart(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !isHole(distance, g.interval()):
+		case !t.areApart(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !holes.IsHole(distance, g.interval()):
 			t.join(from, p.source)
 		}
 	}
@@ -147,7 +149,7 @@ func (t *Table) isStranger(id sourceID) bool {
 	}
 	s := t.source(id)
 	current := t.source(t.current)
-	round := max(cmp.Or(s.round, presumedStep/2), cmp.Or(current.round, presumedStep/2))
+	round := max(cmp.Or(s.round, holes.PresumedInterval/2), cmp.Or(current.round, holes.PresumedInterval/2))
 	return current.newest-max(s.heard, current.first) >= 2*round
 }
 

@@ -1,9 +1,7 @@
 package fill
 
 const (
-	// presumedStep stands for an interval that is not known. It is the default scrape interval of Prometheus.
-	presumedStep = 60_000
-	stepMax      = 10 * 60_000
+	stepMax = 10 * 60_000
 	// A confirmed interval is replaced by a distance that comes so often in a row. Until a longer one is
 	// known, a standby's scrapes are stored between those of the current source. Two holes of one length are rare.
 	repeatsToShorten, repeatsToLengthen = 3, 2
@@ -57,9 +55,3 @@ func (s *step) note(distance int64) {
 	}
 	s.other = d<<otherShift | confirmedBit | repeats
 }
-
-// isHole says whether a scrape is missing between two samples that are so far apart.
-func isHole(distance, interval int64) bool { return distance > interval+interval/2 }
-
-// isSameRound says whether two samples of different sources are so close that one stands for the other.
-func isSameRound(distance, interval int64) bool { return distance < interval/2 }

@@ -4,10 +4,10 @@ import (
 	"iter"
 	"math"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 	"github.com/highlander-io/highlander/ingest/internal/offheap"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
@@ -115,27 +115,32 @@ type row struct {
 
 type rowFlags uint32
 
+// The lower half of the flags has the traits of the series. isCounter is cleared once its values show a gauge.
 const (
-	isUp            rowFlags = 1 << iota // the metric is `up`
-	isReport                             // the metric is scrape_…, which a failed scrape has too
-	isDuration                           // the metric is scrape_duration_seconds
-	isSize                               // the metric says how many samples a scrape has
-	isCounter                            // the series never falls, but for a reset
-	mayBeGauge                           // its name is only a weak hint that it is a counter
-	isBucket                             // the series is a part of a classic histogram
-	isRule                               // the metric has the name of a recording rule
-	isAlert                              // the series is an alert, which is never filled
-	isScraped                            // its samples have the times of its target's scrapes
-	isLoose                              // they have other times: a rule has made them, or the target has set them
-	isOfCurrent                          // the current source sends the series
-	isEnded                              // the sample at last is a stale marker
-	isSeenEnded                          // the same for the sample at seen
-	isPostponed                          // it is in ownSamples.series
-	hasOthersValue                       // the series has ended with a marker of another source than that of its value
-	isFilled                             // the sample at last was a held one
-	followsHole                          // the sample at last began the series, or ended a hole in it
-	wasWithheld                          // the last sample of a standby that had an outcome
-	isOnlyOfStandby                      // the current source has scraped its target without it
+	isUp       = rowFlags(holes.Up)
+	isReport   = rowFlags(holes.Report)
+	isDuration = rowFlags(holes.Duration)
+	isSize     = rowFlags(holes.Size)
+	isCounter  = rowFlags(holes.Counter)
+	mayBeGauge = rowFlags(holes.MayBeGauge)
+	isBucket   = rowFlags(holes.Bucket)
+	isRule     = rowFlags(holes.Rule)
+	isAlert    = rowFlags(holes.Alert)
+)
+
+// The upper half has what its samples have shown.
+const (
+	isScraped       rowFlags = 1 << (16 + iota) // its samples have the times of its target's scrapes
+	isLoose                                     // they have other times: a rule has made them, or the target has set them
+	isOfCurrent                                 // the current source sends the series
+	isEnded                                     // the sample at last is a stale marker
+	isSeenEnded                                 // the same for the sample at seen
+	isPostponed                                 // it is in ownSamples.series
+	hasOthersValue                              // the series has ended with a marker of another source than that of its value
+	isFilled                                    // the sample at last was a held one
+	followsHole                                 // the sample at last began the series, or ended a hole in it
+	wasWithheld                                 // the last sample of a standby that had an outcome
+	isOnlyOfStandby                             // the current source has scraped its target without it
 )
 
 func (r *row) has(f rowFlags) bool { return r.flags&f != 0 }
@@ -152,29 +157,18 @@ func (r *row) hasValueOf(source sourceID) bool { return r.lastBy == source && !r
 // isLive says whether the log has the series, and has not ended it.
 func (r *row) isLive() bool { return r.last != never && !r.has(isEnded) }
 
-// flagsOf returns what the name of a metric says about its series.
-func flagsOf(metric string, isHistogram bool) rowFlags {
+// traits returns the lower half of the flags.
+func (r *row) traits() holes.Traits { return holes.Traits(r.flags) }
+
+// flagsOf returns the flags of a new series.
+func flagsOf(traits holes.Traits) rowFlags {
 	switch {
-	case metric == "up":
-		return isUp | isScraped
-	case metric == "scrape_duration_seconds":
-		return isReport | isDuration
-	case metric == "scrape_samples_post_metric_relabeling":
-		return isReport | isSize
-	case strings.HasPrefix(metric, "scrape_"):
-		return isReport
-	case wire.IsAlert(metric):
-		return isAlert | isLoose
-	case wire.IsRule(metric):
-		return isRule
-	case strings.HasSuffix(metric, "_bucket"):
-		return isCounter | isBucket
-	case isHistogram, strings.HasSuffix(metric, "_total"):
-		return isCounter
-	case strings.HasSuffix(metric, "_count"):
-		return isCounter | mayBeGauge
+	case traits.Has(holes.Up):
+		return rowFlags(traits) | isScraped
+	case traits.Has(holes.Alert):
+		return rowFlags(traits) | isLoose
 	}
-	return 0
+	return rowFlags(traits)
 }
 
 // New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
@@ -293,14 +287,14 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 			t.beginIndex()
 		}
 	}
-	target, ok := t.placeNew(b, i)
+	at := t.readAddress(b, i)
+	target, ok := t.placeNew(b, i, at)
 	if !ok {
 		return -1
 	}
 	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
-	name := b.MetricName(i)
-	r.flags = flagsOf(name, b.Series[i].Counts.Histograms > 0)
-	r.metric = t.findMetric(name)
+	r.flags = flagsOf(at.metric.Traits())
+	r.metric = t.findMetric(at.metric.Name)
 	t.noteName(&r)
 	if t.targets.list[target].isNamed && !r.has(isRule|isAlert) {
 		t.ofTargets++

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // targets are the targets of a table. place.go says which series belong to each.
@@ -85,14 +86,14 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 		return 0, false
 	}
 	isLocal := slices.ContainsFunc([]string{"localhost:", "127.0.0.1:", "[::1]:"}, func(host string) bool {
-		return strings.HasPrefix(at.instance, host)
+		return strings.HasPrefix(at.Instance, host)
 	})
 	g := blankTarget
 	g.address = at.hash
-	g.job = keptLabel(at.job)
-	g.instance = keptLabel(at.instance)
+	g.job = keptLabel(at.Job)
+	g.instance = keptLabel(at.Instance)
 	g.isLocal = isLocal
-	g.isNamed = at.job != "" && at.instance != ""
+	g.isNamed = at.IsOfTarget()
 	g.isUsed = true
 	return t.targets.add(g), true
 }
@@ -148,7 +149,7 @@ func (t *Table) removeUnusedTargets() {
 }
 
 // interval returns the scrape interval, or Prometheus' default while it is not known.
-func (g *target) interval() int64 { return cmp.Or(g.step.interval(), presumedStep) }
+func (g *target) interval() int64 { return cmp.Or(g.step.interval(), holes.PresumedInterval) }
 
 // hasScrapes says whether the group has the metric `up` of the target.
 func (g *target) hasScrapes() bool { return len(g.sources) > 0 }
@@ -180,7 +181,7 @@ func (g *target) noteUp(from, current sourceID, s wire.Sample) {
 		return
 	}
 	// All sources see the same outage, which must not confirm itself as the interval.
-	isLong := s.Time-last > presumedStep+presumedStep/8
+	isLong := s.Time-last > holes.PresumedInterval+holes.PresumedInterval/8
 	switch {
 	case s.Kind == wire.StaleMarker:
 	case last == never || p.hasLeft:
@@ -203,7 +204,7 @@ func (g *target) noteUp(from, current sourceID, s wire.Sample) {
 		p.failed = s.Time
 		return
 	}
-	if isHole(s.Time-p.good, g.interval()) {
+	if holes.IsHole(s.Time-p.good, g.interval()) {
 		p.since = s.Time
 	}
 	p.good = s.Time

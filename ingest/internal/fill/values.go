@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // Timestamps say in which order two sources have read a target only if their clocks agree. The target's counters say it
@@ -24,7 +25,7 @@ const (
 // noteFall notes that the log has a lower value of a counter than before, from one source.
 func (r *row) noteFall(from, to float64) {
 	r.falls++
-	if !LooksLikeReset(from, to) || r.has(mayBeGauge) {
+	if !holes.LooksLikeReset(from, to) || r.has(mayBeGauge) {
 		r.falls += smallFall - 1
 	}
 	r.set(isCounter, r.falls < fallsMax)
@@ -33,16 +34,13 @@ func (r *row) noteFall(from, to float64) {
 
 // noteSeenFall notes that any source has a lower value of a counter than before. That is how a gauge shows.
 func (r *row) noteSeenFall(from, to float64) {
-	if !LooksLikeReset(from, to) {
+	if !holes.LooksLikeReset(from, to) {
 		r.doubt = doubtMax
 	}
-	if r.has(mayBeGauge) && !LooksLikeReset(from, to) {
+	if r.has(mayBeGauge) && !holes.LooksLikeReset(from, to) {
 		r.set(isCounter, false)
 	}
 }
-
-// LooksLikeReset says whether a counter has fallen further than any difference between two clocks could make it.
-func LooksLikeReset(from, to float64) bool { return to < from/2 }
 
 // compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby.
 func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
@@ -74,7 +72,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	for _, o := range others {
 		switch {
 		case o.source == from || o.source == 0:
-		case o.time < s.Time && LooksLikeReset(o.value, s.Value) && !knowsOwn:
+		case o.time < s.Time && holes.LooksLikeReset(o.value, s.Value) && !knowsOwn:
 			g.noteReset(o.time, readUntil) // no clock makes a counter so much smaller
 		case r.doubt > 0, r.has(mayBeGauge):
 		case o.isOlder: // the target has failed, and may have restarted

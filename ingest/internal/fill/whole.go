@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // This file says whether all shards of a source have sent their part of a scrape.
@@ -94,15 +95,15 @@ func (g *target) isSurelyWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || g.isWhole(sc) && !g.isShort(sc)
 }
 
-// isWhole says whether a good scrape has come whole. It then lacks no more of its size than its source's other scrapes
-// do. If that differs or is not known, it has as many samples as the scrapes before it.
+// isWhole says whether a good scrape has come whole.
 func (g *target) isWhole(sc *scrape) bool {
-	switch {
-	case !sc.has(hasUp):
-		return false
-	case sc.has(wasWhole), sc.has(hasSize) && sc.samples >= sc.size:
-		return true
-	}
+	arrival := holes.Arrival{HasUp: sc.has(hasUp), HasSize: sc.has(hasSize), Size: sc.size, Samples: sc.samples}
+	return sc.has(wasWhole) || arrival.IsWhole(func() bool { return !g.isAsFullAsOthers(sc) })
+}
+
+// isAsFullAsOthers says whether a scrape lacks no more of its size than its source's other scrapes do. If that differs or
+// is not known, it must have as many samples as the scrapes before it.
+func (g *target) isAsFullAsOthers(sc *scrape) bool {
 	var previous *scrape
 	var continued int32 // series of the scrapes before it that have no stale marker
 	most, lacksMore, isAlone, from := int32(0), false, g.fullness.before == fullest{}, g.search(sc.time)

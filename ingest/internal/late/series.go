@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // never is the time of a sample that there is not. Distances from it do not overflow.
@@ -113,7 +113,7 @@ func (s *series) survey(r wire.Reading, interval int64) {
 }
 
 func (s *series) noteFall(r wire.Reading) {
-	if s.kind == counter && !fill.LooksLikeReset(s.lastValue, r.Value) {
+	if s.kind == counter && !holes.LooksLikeReset(s.lastValue, r.Value) {
 		s.kind = gauge // its name was only a hint
 	}
 	if s.firstFall == never && r.Time > s.before.time {
@@ -154,7 +154,7 @@ func (s *series) hasRoomAt(at int64, gap Gap) bool {
 func (s *series) fallsTo(r wire.Reading) bool {
 	hasFallen := s.firstFall != never
 	switch {
-	case fill.LooksLikeReset(s.before.value, s.firstValue):
+	case holes.LooksLikeReset(s.before.value, s.firstValue):
 		return false
 	case hasFallen && s.firstFall <= r.Time: // the standby shows the reset itself
 		return false

@@ -3,7 +3,8 @@ package compare
 import (
 	"math"
 	"slices"
-	"strings"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // precision is the relative error that a storage may add to a value. VictoriaMetrics keeps about 12 digits.
@@ -14,16 +15,12 @@ func isLower(a, b float64) bool { return a < b-precision*math.Abs(b) }
 // isCounter says whether a series has the name of a counter, and no server shows that it is a gauge: a reset leaves
 // much less than the value before.
 func (x *series) isCounter() bool {
-	isHistogram := x.versions[0].Histograms != nil
-	hasName := slices.ContainsFunc([]string{"_total", "_count", "_sum", "_bucket"}, func(suffix string) bool {
-		return strings.HasSuffix(x.name, suffix)
-	})
-	if !hasName && !isHistogram {
+	if !x.traits.Has(holes.Counter) {
 		return false
 	}
 	for _, v := range x.versions {
 		for i := 1; i < len(v.Samples); i++ {
-			if before, now := v.Samples[i-1].V, v.Samples[i].V; now < before && now > before/2 {
+			if holes.ShowsGauge(v.Samples[i-1].V, v.Samples[i].V) {
 				return false
 			}
 		}

@@ -1,6 +1,10 @@
 package compare
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/ingest/holes"
+)
 
 const (
 	step = 5 * second // of a timeline
@@ -98,7 +102,7 @@ func (s *Site) isContested(g *target, server int, t int64) bool {
 			if i == 0 || i == len(scrapes) || !isGood(scrapes[i-1]) || !isGood(scrapes[i]) {
 				continue
 			}
-			if 2*(scrapes[i].T-scrapes[i-1].T) < 3*intervalNear(scrapes, i) {
+			if !holes.IsHole(scrapes[i].T-scrapes[i-1].T, intervalNear(scrapes, i)) {
 				return true
 			}
 		}

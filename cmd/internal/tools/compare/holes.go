@@ -1,5 +1,7 @@
 package compare
 
+import "github.com/highlander-io/highlander/ingest/holes"
+
 // place is where a server's sample would lie among the times that the storage has.
 type place struct {
 	before, after int64 // the distances to its neighbours; never if there is none
@@ -22,9 +24,7 @@ func (p place) isHole(interval int64) bool {
 	if after == never {
 		after = interval
 	}
-	// A little less than half, so that a sample fits into the hole of one scrape however the servers are shifted.
-	keepsDistance := 20*min(before, after) >= 9*interval
-	return keepsDistance && p.filled+before+after >= 7*interval/4
+	return holes.HasRoom(before, after, interval) && holes.IsClearHole(p.filled+before+after, interval)
 }
 
 // addSamples offers each sample of a server whose time is not in have to accept, and returns have with the times of

@@ -2,9 +2,8 @@ package compare
 
 import (
 	"slices"
-	"strings"
 
-	"github.com/prometheus/common/model"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // plan says which scrapes of a target belong in the storage.
@@ -164,7 +163,7 @@ func areMostlySame(a, b map[string]bool) bool {
 			common++
 		}
 	}
-	return 2*common >= max(len(a), len(b))
+	return holes.HaveSameMetrics(common, max(len(a), len(b)))
 }
 
 // edgeScrapes is the number of scrapes by which servers may differ in learning that a target has come or gone.
@@ -193,11 +192,9 @@ func isAtEdge(g *target, server, other int, t, interval int64) bool {
 }
 
 // isReport says whether the server itself writes the series, for each scrape.
-func (x *series) isReport() bool { return x.name == "up" || strings.HasPrefix(x.name, "scrape_") }
+func (x *series) isReport() bool { return x.traits.Has(holes.Up | holes.Report) }
 
-func (x *series) isBucket() bool {
-	return strings.HasSuffix(x.name, "_bucket") && x.labels.Has(model.BucketLabel)
-}
+func (x *series) isBucket() bool { return x.traits.Has(holes.Bucket) }
 
 // spellsDifferently says whether each of two servers has buckets of the target that the other one lacks.
 func (p *plan) spellsDifferently(server, other int) bool {

@@ -5,7 +5,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // Sample is a value at a time in milliseconds. The value of a native histogram is its count.
@@ -28,6 +31,15 @@ type Series struct {
 	Histograms map[int64][]byte
 }
 
+// traits returns what the server's own labels say about the series.
+func (s *Series) traits() holes.Traits {
+	return holes.Metric{
+		Name:              s.Own.Get(model.MetricNameLabel),
+		HasBucketLabel:    s.Own.Has(model.BucketLabel),
+		IsNativeHistogram: s.Histograms != nil,
+	}.Traits()
+}
+
 // Period is the time from From up to but not including To, in milliseconds.
 type Period struct{ From, To int64 }
 
@@ -45,7 +57,7 @@ const (
 	minute = 60 * second
 	never  = math.MaxInt64 / 4 // far from every timestamp, and safe to subtract from
 
-	usualInterval = minute // of a series that has too few samples to tell
+	usualInterval = holes.PresumedInterval // of a series that has too few samples to tell
 )
 
 // search returns the index of the first sample at or after t, and whether that is at t.

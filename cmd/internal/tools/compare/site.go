@@ -3,11 +3,12 @@ package compare
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // Ups has all series `up` of a period.
@@ -181,8 +182,7 @@ func (g *target) isReached(server int, t, reach int64) bool {
 
 // targetOf returns the target whose scrapes brought a series, or nil.
 func (s *Site) targetOf(server int, series *Series) *target {
-	name := series.Own.Get(model.MetricNameLabel)
-	if strings.HasPrefix(name, "ALERTS") || strings.Contains(name, ":") {
+	if series.traits().Has(holes.Rule | holes.Alert) {
 		return nil
 	}
 	var best *target

@@ -5,6 +5,8 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // View has some series of the servers and of the storage. It should have all series of an instance, or none.
@@ -34,6 +36,7 @@ type comparison struct {
 type series struct {
 	labels   labels.Labels
 	name     string
+	traits   holes.Traits
 	versions []*version // the current server's first
 	stored   []Sample
 	fills    []fill // by time
@@ -80,7 +83,7 @@ func (c *comparison) collect() {
 			key := own.Labels.Hash()
 			x := byLabels[key]
 			if x == nil {
-				x = &series{labels: own.Labels, name: own.Labels.Get(model.MetricNameLabel)}
+				x = &series{labels: own.Labels, name: own.Labels.Get(model.MetricNameLabel), traits: own.traits()}
 				byLabels[key] = x
 				c.series = append(c.series, x)
 			}

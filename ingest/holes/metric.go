@@ -1,0 +1,84 @@
+package holes
+
+import (
+	"strings"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// Traits is what the name and the labels of a series say about it. A gauge has none.
+type Traits uint16
+
+// The traits of a series.
+const (
+	Up       Traits = 1 << iota // the metric is `up`
+	Report                      // the metric is scrape_…, which the server writes for each scrape, also a failed one
+	Duration                    // the report that says how long a scrape took
+	Size                        // the report that says how many samples a scrape has
+	Counter                     // it falls only at a reset, unless its values show otherwise: see ShowsGauge
+	// MayBeGauge comes with Counter if the name is only a weak hint. Many gauges end in _count, and a _sum falls with
+	// each negative observation.
+	MayBeGauge
+	Bucket // it means something only together with the other buckets of its histogram
+	Rule   // it has the name of a recording rule
+	Alert  // a replica's alerts are never stored
+)
+
+// Has says whether a series has any of the given traits.
+func (t Traits) Has(wanted Traits) bool { return t&wanted != 0 }
+
+// Metric describes a series for Traits.
+type Metric struct {
+	Name              string
+	HasBucketLabel    bool // it has the label `le`
+	IsNativeHistogram bool // its value is then its count
+}
+
+// Describe reads the labels of a series of a request.
+func Describe(series *wire.Series, labels []wire.Label) (m Metric, a Address) {
+	m.IsNativeHistogram = series.Counts.Histograms > 0
+	for _, l := range labels {
+		switch l.Name {
+		case "__name__":
+			m.Name = l.Value
+		case "le":
+			m.HasBucketLabel = l.Value != ""
+		case "job":
+			a.Job = l.Value
+		case "instance":
+			a.Instance = l.Value
+		}
+	}
+	return m, a
+}
+
+// Traits returns what is known about a series before any of its samples is seen.
+func (m Metric) Traits() Traits {
+	switch {
+	case m.Name == "up":
+		return Up
+	case m.Name == "scrape_duration_seconds":
+		return Report | Duration
+	case m.Name == "scrape_samples_post_metric_relabeling":
+		return Report | Size
+	case strings.HasPrefix(m.Name, "scrape_"):
+		return Report
+	case wire.IsAlert(m.Name):
+		return Alert
+	case wire.IsRule(m.Name):
+		// A rule is no counter, whatever its name ends in: a sum of counters falls when one of its targets goes.
+		if m.HasBucketLabel || strings.Contains(m.Name, "_bucket") {
+			return Rule | Bucket
+		}
+		return Rule
+	case strings.HasSuffix(m.Name, "_bucket"):
+		return Counter | Bucket
+	case m.HasBucketLabel: // a gauge histogram, or the result of a rule without a colon in its name
+		return Bucket
+	case m.IsNativeHistogram, strings.HasSuffix(m.Name, "_total"):
+		return Counter
+	case strings.HasSuffix(m.Name, "_count"), strings.HasSuffix(m.Name, "_sum"):
+		return Counter | MayBeGauge
+	}
+	return 0
+}
