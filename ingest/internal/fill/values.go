@@ -150,6 +150,8 @@ func (t *Table) isReadLate(g *target, sc *scrape) bool {
 		return true
 	case g.presenceOf(sc.source).took > 0:
 		return false // the duration is in a shard that is late
+	case g.isLocal:
+		return true // each server scrapes itself, which is far more likely than a slow scrape of localhost
 	}
 	// The source sends no durations. A scrape may take its whole interval, unless another target has shown a wrong clock.
 	return int64(sc.late) > g.interval()+guard || t.skewSeenAt > sc.time-disorderMemory

@@ -41,6 +41,7 @@ type Site struct {
 
 // target is one label set of `up`.
 type target struct {
+	job      string
 	instance string
 	own      []labels.Labels // by server, without the name
 	scrapes  [][]Sample      // by server
@@ -83,7 +84,7 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 	g := byLabels[key]
 	if g == nil {
 		g = &target{
-			instance: up.Own.Get(model.InstanceLabel), isSent: !up.Labels.IsEmpty(),
+			job: up.Own.Get(model.JobLabel), instance: up.Own.Get(model.InstanceLabel), isSent: !up.Labels.IsEmpty(),
 			own: make([]labels.Labels, s.servers), scrapes: make([][]Sample, s.servers),
 		}
 		byLabels[key] = g
@@ -134,14 +135,19 @@ func (s *Site) findIntervals() {
 	s.longest = intervals[len(intervals)-1]
 }
 
-// findReplicas takes servers for replicas if they have an instance in common. Whole label sets would not do, because a
-// new external label changes all of them.
+// findReplicas takes servers for replicas if they have a job and instance in common. Whole label sets would not do,
+// because a new external label changes all of them.
 func (s *Site) findReplicas() {
+	byAddress := map[holes.Address][]*target{}
+	for _, g := range s.targets {
+		address := holes.Address{Job: g.job, Instance: g.instance}
+		byAddress[address] = append(byAddress[address], g)
+	}
 	s.areReplica = make([][]bool, s.servers)
 	for a := range s.servers {
 		s.areReplica[a] = make([]bool, s.servers)
 		for b := range s.servers {
-			for _, targets := range s.byInstance {
+			for _, targets := range byAddress {
 				if a != b && isScrapedBy(targets, a) && isScrapedBy(targets, b) {
 					s.areReplica[a][b] = true
 					break
