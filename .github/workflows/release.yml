@@ -9,11 +9,11 @@ permissions:
 
 jobs:
   publish:
-    name: publish the image and the chart
+    name: publish the image, the chart and the files
     runs-on: ubuntu-latest # it has podman and Helm
     timeout-minutes: 30
     permissions:
-      contents: read
+      contents: write # for the release and its files
       packages: write
     steps:
       - uses: actions/checkout@v4
@@ -32,3 +32,16 @@ jobs:
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       # The names of images must be in lower case.
       - run: make publish VERSION="$GITHUB_REF_NAME" REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+      # The release exists already if the tag was made with it, or if this job runs again.
+      - name: Attach the binaries, the packages and their checksums to the release
+        env:
+          GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          GH_REPO: ${{ github.repository }}
+          IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+        run: |
+          if gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1; then
+            gh release upload "$GITHUB_REF_NAME" dist/* --clobber
+          else
+            gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --prerelease="$IS_PRERELEASE" \
+              --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
+          fi

@@ -19,10 +19,11 @@ const (
 	Release110 = "2d81368"
 	Release120 = "bdb8e87"
 	Release130 = "4c4bd35"
+	Release140 = "bfebe06"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110, Release120, Release130}
+var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140}
 
 var releaseBuilds sync.Mutex
 

@@ -6,6 +6,8 @@
 //	.json     what that directory holds, as a Fixture
 //	.names    the flags, keys, variables, commands, routes, JSON fields, metrics and Go names of the release
 //
+// Since 1.4.0 there is a second directory, which FillWithGaps has written: .gaps.tar.gz, described by .gaps.json.
+//
 // A release's .entries has an entry of each kind that its feature level has introduced, with the values of its fields.
 //
 // `go run ./test/upgrade/writefixture COMMIT` writes those of a new release.

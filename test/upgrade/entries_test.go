@@ -29,7 +29,7 @@ type frozenEntry struct {
 func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 	kinds := map[fsm.Kind]bool{}
 	var lines []byte
-	for _, commit := range []string{harness.Release100, harness.Release110, harness.Release120, harness.Release130} {
+	for _, commit := range harness.Releases[1:] { // the entries of 0.1.0 are converted
 		lines = append(lines, expect.Value(os.ReadFile(harness.FixturePath(commit, ".entries")))...)
 	}
 	for line := range bytes.Lines(lines) {
@@ -45,7 +45,7 @@ func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 		}
 		expect.Equal(t, fmt.Sprintf("bytes of %T", command), hex.EncodeToString(expect.Value(fsm.Encode(command))), frozen.Entry)
 	}
-	expect.Equal(t, "kinds of levels 1 to 4", len(kinds), int(fsm.KindTenant))
+	expect.Equal(t, "kinds of levels 1 to 5", len(kinds), 21)
 }
 
 func listFields(v reflect.Value, path string, fields map[string]string) {

@@ -67,6 +67,10 @@ func ListNames(s *Scenario, source, fixture string) Names {
 	names.addRoutes(s.T, n, source)
 	names.addRunning(s)
 	names.addJSON(s.T, "version", output(s.T, binary, "version", "--output", "json"))
+	if names["command refill"] {
+		names.addGapList(s.T, n.Program, fixture)
+		names.addVerifyAndRefill(s.T, n.Program)
+	}
 	names.addGoNames(s.T, source)
 	return names
 }

@@ -24,6 +24,9 @@ func main() {
 		if isMissing(harness.FixturePath(commit, ".tar.gz")) {
 			writeDirectory(t, commit)
 		}
+		if upgrade.ListsGaps(commit) && isMissing(harness.FixturePath(upgrade.WithGaps(commit), ".tar.gz")) {
+			writeDirectoryWithGaps(t, commit)
+		}
 		if isMissing(harness.FixturePath(commit, ".names")) {
 			writeNames(t, commit)
 		}
@@ -41,11 +44,23 @@ func writeDirectory(t *harness.Stage, commit string) {
 	n := s.Nodes[0].Start().WaitReady()
 	s.Fill()
 	fixture := upgrade.Fixture{Destinations: s.Destinations(), Undelivered: upgrade.DigestOf(s.Undelivered())}
+	pack(t, n, commit, fixture)
+}
+
+func writeDirectoryWithGaps(t *harness.Stage, commit string) {
+	s := upgrade.NewScenario(t, 1)
+	s.UseRelease(commit)
+	n := s.Nodes[0].Start().WaitReady()
+	pack(t, n, upgrade.WithGaps(commit), s.FillWithGaps())
+}
+
+// pack stops a node, and writes its data directory and the description of that.
+func pack[F upgrade.Fixture | upgrade.GapFixture](t *harness.Stage, n *harness.Node, name string, fixture F) {
 	n.Stop()
 	text, err := json.MarshalIndent(fixture, "", "  ")
-	expect.NoError(t, err, os.WriteFile(harness.FixturePath(commit, ".json"), append(text, '\n'), 0o644))
+	expect.NoError(t, err, os.WriteFile(harness.FixturePath(name, ".json"), append(text, '\n'), 0o644))
 	// A node makes a new loopback key if it has none.
-	out, err := exec.Command("tar", "--create", "--gzip", "--sparse", "--file", harness.FixturePath(commit, ".tar.gz"),
+	out, err := exec.Command("tar", "--create", "--gzip", "--sparse", "--file", harness.FixturePath(name, ".tar.gz"),
 		"--owner=0", "--group=0", "--numeric-owner", "--exclude", "loopback.key", "--directory", n.Dir, ".").CombinedOutput()
 	if err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
