@@ -52,6 +52,9 @@ func listGaps(c *invocation) error {
 	if err := c.nodeClient().read(api.GapsPath, &list); err != nil {
 		return err
 	}
+	if err := c.checkGapFilter(selected, list.Gaps); err != nil {
+		return err
+	}
 	all := len(list.Gaps)
 	list.Gaps = slices.DeleteFunc(list.Gaps, func(g api.Gap) bool { return !g.Concerns(selected) })
 	return c.out.print(list, func() {

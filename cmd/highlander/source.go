@@ -52,6 +52,11 @@ func listSources(c *invocation) error {
 	if err != nil {
 		return err
 	}
+	if c.IsSet("tenant") && !c.out.json { // for a program, an empty list says it
+		if err := checkGroupFilter(&doc, new(c.String("tenant")), nil); err != nil {
+			return err
+		}
+	}
 	titles, cells := groupCells(doc.Groups)
 	t := newTable(append(titles, "SOURCE", "STATE", "LAST REQUEST", "NEWEST SAMPLE", "WEIGHT", "NOTE", "+COVERAGE", "+RECEIVED")...)
 	rows := []sourceRow{}

@@ -56,6 +56,11 @@ func showTop(c *invocation) error {
 	if err := c.nodeClient().read(api.TopPath+"?"+query.Encode(), &top); err != nil {
 		return err
 	}
+	if len(top.Groups) == 0 && !c.out.json { // for a program, an empty result says it
+		if err := c.checkGroupFlags(); err != nil {
+			return err
+		}
+	}
 	if !wantsRule {
 		return c.out.print(top, func() { printTop(c.out, &top, len(query) > 1) })
 	}

@@ -135,9 +135,10 @@ func (r *Reporter) ServeStatus(w http.ResponseWriter, request *http.Request) {
 func (r *Reporter) readLocal(ctx context.Context) api.Document {
 	leadership, stats := r.deps.Node.Leadership(), r.deps.Node.Stats()
 	room, log := r.deps.Storage.State(), r.deps.Log.Info()
-	groups, _ := r.deps.State.LargestGroups(shownBytesMax)
+	groups, leftOut := r.deps.State.LargestGroups(shownBytesMax)
 	document := api.Document{
-		Problems: r.problems.Shown(),
+		GroupsLeftOut: leftOut,
+		Problems:      r.problems.Shown(),
 		Node: api.NodeStatus{
 			ID: r.deps.Identity().Name, UUID: r.deps.Identity().UUID, Role: stats.Role, Version: r.deps.Version, ConfigHash: r.configHash(),
 		},

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+)
+
+// A filter with a typo matches nothing, which would read as "all is well". So a command checks the names in its filter.
+
+// checkGroupFilter returns an error if the cluster has no such group. A nil tenant or name stands for any.
+func checkGroupFilter(doc *api.Document, tenant, name *string) error {
+	if doc.GroupsLeftOut > 0 { // the group may be one of these
+		return nil
+	}
+	matches := func(want *string, value string) bool { return want == nil || *want == value }
+	for i := range doc.Groups {
+		if matches(tenant, doc.Groups[i].Tenant) && matches(name, doc.Groups[i].Name) {
+			return nil
+		}
+	}
+	var unknown []string
+	if name != nil {
+		unknown = append(unknown, fmt.Sprintf("group %q", *name))
+	}
+	if tenant != nil && (*tenant != "" || name == nil) {
+		unknown = append(unknown, fmt.Sprintf("tenant %q", *tenant))
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	return fmt.Errorf("there is no %s: `highlander source list` shows the groups and their tenants", strings.Join(unknown, " of "))
+}
+
+// checkGroupFlags is checkGroupFilter for --tenant and --group, each of which may be absent.
+func (c *invocation) checkGroupFlags() error {
+	valueOf := func(flag string) *string {
+		if !c.IsSet(flag) {
+			return nil
+		}
+		return new(c.String(flag))
+	}
+	if !c.IsSet("tenant") && !c.IsSet("group") {
+		return nil
+	}
+	doc, err := c.readReplicatedState()
+	if err != nil {
+		return err
+	}
+	return checkGroupFilter(&doc, valueOf("tenant"), valueOf("group"))
+}
+
+// checkGapFilter returns an error for a name that neither the cluster nor a gap has. Gaps outlast what they are about.
+func (c *invocation) checkGapFilter(filter api.GapChange, gaps []api.Gap) error {
+	if filter.Group == "" && filter.Destination == "" {
+		return nil
+	}
+	doc, err := c.readReplicatedState()
+	if err != nil {
+		return err
+	}
+	isOfGroup := func(g api.Gap) bool { return g.Tenant == filter.Tenant && g.Group == filter.Group }
+	if filter.Group != "" && !slices.ContainsFunc(gaps, isOfGroup) {
+		if err := checkGroupFilter(&doc, &filter.Tenant, &filter.Group); err != nil {
+			return err
+		}
+	}
+	hasGap := slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.Destination == filter.Destination })
+	exists := slices.ContainsFunc(doc.Destinations, func(d api.DestinationStatus) bool { return d.Name == filter.Destination })
+	if filter.Destination == "" || hasGap || exists {
+		return nil
+	}
+	return fmt.Errorf("there is no destination %q: `highlander destination list` shows the destinations", filter.Destination)
+}
