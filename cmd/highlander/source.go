@@ -58,7 +58,7 @@ func listSources(c *invocation) error {
 		}
 	}
 	titles, cells := groupCells(doc.Groups)
-	t := newTable(append(titles, "SOURCE", "STATE", "LAST REQUEST", "NEWEST SAMPLE", "WEIGHT", "NOTE", "+COVERAGE", "+RECEIVED")...)
+	t := newTable(append(titles, "SOURCE", "STATE", "LAST REQUEST", "NEWEST SAMPLE", "WEIGHT", "NOTE", "+SAMPLE RATE", "+SAMPLES LET THROUGH")...)
 	rows := []sourceRow{}
 	for i := range doc.Groups {
 		g := &doc.Groups[i]
@@ -68,7 +68,7 @@ func listSources(c *invocation) error {
 		for _, s := range g.Sources {
 			rows = append(rows, sourceRow{g.Tenant, g.Name, s})
 			t.addRow(append(cells(g), s.Name, s.State, c.out.agoText(s.LastRequestAt), c.out.agoText(s.NewestSampleAt), fmt.Sprint(s.Weight), sourceNote(g, &s),
-				fmt.Sprintf("%.1f%%", 100*s.Coverage), text.Number(s.Received))...)
+				compareRate(g, &s), text.Number(s.Received))...)
 		}
 	}
 	return c.out.print(rows, func() {
@@ -78,6 +78,21 @@ func listSources(c *invocation) error {
 		}
 		c.out.printTable(t)
 	})
+}
+
+// compareRate compares the samples per second of a standby with those of the current source. Both are estimates, which
+// differ by a few percent in a healthy pair.
+func compareRate(g *api.GroupStatus, s *api.SourceStatus) string {
+	const tolerance = 0.1
+	switch {
+	case s.Name == g.Current, s.Coverage == 0:
+		return ""
+	case s.Coverage < 1-tolerance:
+		return fmt.Sprintf("%.0f%% lower than %s", 100*(1-s.Coverage), g.Current)
+	case s.Coverage > 1+tolerance:
+		return fmt.Sprintf("%.0f%% higher than %s", 100*(s.Coverage-1), g.Current)
+	}
+	return "about the same as " + g.Current
 }
 
 func sourceNote(g *api.GroupStatus, s *api.SourceStatus) string {

@@ -17,3 +17,13 @@ func TestHelpExplainsEveryReasonOfASwitchover(t *testing.T) {
 	expect.Equal(t, "the constants are found", len(reasons) > 8, true)
 	newTestProgram().check(t, "source history --help", exitDone, reasons...)
 }
+
+func TestWideSourceListOfAHealthyPair(t *testing.T) {
+	doc := sampleDocument()
+	doc.Groups[0].Sources[1].Coverage = 1.03
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = doc
+	a.check(t, "source list --wide", exitDone, "SAMPLE RATE", "about the same as a", "SAMPLES LET THROUGH")
+	doc.Groups[0].Sources[1].Coverage = 0.6
+	a.check(t, "source list --wide", exitDone, "40% lower than a")
+}

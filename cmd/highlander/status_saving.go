@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// printSaving prints what came in and what went out. With --wide it says what has become of the standbys' samples. A node
+// printSaving prints what came in and what was kept for delivery. With --wide it says what has become of the standbys' samples. A node
 // of an earlier release, or at an earlier feature level, counts none of that.
 func printSaving(out *printer, groups []api.GroupStatus) {
 	titles, cells := groupCells(groups)

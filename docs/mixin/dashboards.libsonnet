@@ -177,7 +177,7 @@ local never = 1e9;
               unit='percentunit'),
         graph('Samples in and out',
               [q('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_in_total'), 'came in from all sources'),
-               q('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_out_total'), 'went out to the destinations')],
+               q('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_out_total'), 'kept for delivery')],
               unit='cps'),
         graph('Standby samples that the storage lacks, by reason',
               [q('sum by (group, reason) (%s) > 0' % rateByReason('tenant, group', 'highlander_group_standby_samples_withheld_total'),

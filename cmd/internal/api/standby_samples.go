@@ -46,5 +46,5 @@ func (t Throughput) Saved() string {
 }
 
 func (t Throughput) String() string {
-	return fmt.Sprintf("%s came in, %s went out: %s saved", text.Count(t.In, "sample"), text.Number(t.Out), t.Saved())
+	return fmt.Sprintf("%s came in, %s were kept for delivery: %s saved", text.Count(t.In, "sample"), text.Number(t.Out), t.Saved())
 }
