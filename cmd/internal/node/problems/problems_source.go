@@ -193,6 +193,11 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 // namingAdvice is the action for two servers of a group that do not have different names.
 const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other."
 
+// doubleSendingAdvice is the action for scrapes that arrive several times under one name. One server does that if it has a
+// queue for each node: while the queues are in step their requests are equal, and stored once, but not after a node was down.
+const doubleSendingAdvice = "If a server has a remote_write entry for each node, keep only one: every node forwards to the leader. " +
+	"If they are different servers, they need different names. " + namingAdvice
+
 // findSourceTwice finds several servers that send under the name of one source.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
 	for _, c := range l.NameConflicts {
@@ -200,7 +205,10 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		who := fmt.Sprintf("Several servers send as source %s of %s, from %s", c.Source, GroupText(c.Group), text.List(c.Hosts))
-		effect, action := "each sample is stored twice or more, and there is no standby", namingAdvice
+		effect, action := "each sample is stored twice or more, and there is no standby", doubleSendingAdvice
+		if len(c.Hosts) == 1 {
+			who += ", or one server does with several remote_write entries"
+		}
 		if c.Apart {
 			effect = "they scrape different targets, and none of them has a standby"
 			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url."
@@ -215,7 +223,7 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		if !c.Unnamed {
 			continue
 		}
-		effect, action := "they are treated as one source, and each sample is stored twice or more", namingAdvice
+		effect, action := "they are treated as one source, and each sample is stored twice or more", doubleSendingAdvice
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
 			effect, action = l.describeUnnamedSenders(c.Group, l.Groups[i].Current)
 		}
