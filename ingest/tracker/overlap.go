@@ -9,19 +9,24 @@ import (
 
 // A group without fills, or with a pin, has no table that compares its sources. The samples of a standby that is no
 // replica are then discarded, as the operator has asked. This file finds such a standby, so that it can be reported: it
-// never sends one of the current source's watched targets.
+// never sends one of the current source's watched targets, or it scrapes while the current source does not.
 
 const (
 	// overlapAfter is how long a standby has at least to show a target in common.
 	overlapAfter = 2 * time.Minute
+	// withoutTargetsAfter is how long a standby must scrape while the current source sends only other series.
+	withoutTargetsAfter = time.Minute
 	// overlapMemory is how long after its last request a standby that is no replica is reported.
 	overlapMemory = 10 * time.Minute
 )
 
 // overlapCheck is what is known about a standby's targets.
 type overlapCheck struct {
+	with     *Source // the current source that they were compared with
 	isShared bool
 	since    time.Time // of the first request that had none in common
+	// firstScrape and lastScrape say when requests with samples of `up` have arrived.
+	firstScrape, lastScrape time.Time
 }
 
 // NeedsOverlap says whether NoteOverlap should get the scrapes of a decoded request.
@@ -34,7 +39,35 @@ func (s *Source) NeedsOverlap() bool {
 // needsOverlap is NeedsOverlap for a caller that holds mu.
 func (s *Source) needsOverlap() bool {
 	current := s.group.uncompared
-	return current != nil && current != s && len(current.servers.targets) > 0 && !s.overlap.isShared && !s.neverCurrent
+	if current == nil || current == s || s.neverCurrent {
+		return false
+	}
+	return s.overlap.with != current || !s.overlap.isShared
+}
+
+// mayBeUnrelated says whether it is worth decoding each request of a standby to look for a target in common. Two rule
+// evaluators have no targets, and would be decoded for ever. The caller holds mu.
+func (s *Source) mayBeUnrelated() bool {
+	if !s.needsOverlap() {
+		return false
+	}
+	return len(s.group.uncompared.servers.targets) > 0 || !s.overlap.firstScrape.IsZero()
+}
+
+// isUnrelated says whether a standby has had time to show a target in common, and has not. The caller holds mu.
+func (s *Source) isUnrelated(now time.Time) bool {
+	current := s.group.uncompared
+	if !s.mayBeUnrelated() || s.overlap.with != current {
+		return false
+	}
+	twoRounds := 2 * s.group.round()
+	if len(current.servers.targets) > 0 {
+		return now.Sub(s.overlap.since) >= max(overlapAfter, twoRounds)
+	}
+	// A rule evaluator is current, and a scraping server has joined its group. A current source that is silent shows no
+	// targets either, so both must have gone on sending.
+	enough := s.overlap.firstScrape.Add(max(withoutTargetsAfter, twoRounds))
+	return s.overlap.lastScrape.After(enough) && current.pace.last.After(enough)
 }
 
 // NoteOverlap notes the scrapes in a request of a standby.
@@ -45,7 +78,17 @@ func (s *Source) NoteOverlap(scrapes []Scrape) {
 	if !s.needsOverlap() {
 		return
 	}
-	keepSince(&s.overlap.since, true, g.deps.Now())
+	now := g.deps.Now()
+	if s.overlap.with != g.uncompared {
+		s.overlap = overlapCheck{with: g.uncompared}
+	}
+	if len(g.uncompared.servers.targets) == 0 || s.overlap.since.IsZero() {
+		s.overlap.since = now
+	}
+	if len(scrapes) > 0 {
+		keepSince(&s.overlap.firstScrape, true, now)
+		s.overlap.lastScrape = now
+	}
 	s.overlap.isShared = slices.ContainsFunc(scrapes, func(sc Scrape) bool {
 		return slices.ContainsFunc(g.uncompared.servers.targets, func(t target) bool { return t.series == sc.Series })
 	})
@@ -57,8 +100,7 @@ func (t *Tracker) DiscardedStrangers() map[fsm.GroupID][]string {
 	t.forEachGroup(func(g *group) {
 		now := t.deps.Now()
 		for name, s := range g.sources {
-			isOverdue := !s.overlap.since.IsZero() && now.Sub(s.overlap.since) >= max(overlapAfter, 2*g.round())
-			if s.needsOverlap() && isOverdue && now.Sub(s.pace.last) < overlapMemory {
+			if s.isUnrelated(now) && now.Sub(s.pace.last) < overlapMemory {
 				all[g.id] = append(all[g.id], name)
 			}
 		}
