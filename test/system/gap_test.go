@@ -3,6 +3,7 @@ package system
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -35,4 +36,24 @@ func TestGapOutlastsItsLeader(t *testing.T) {
 	requireText(t, next.Command("status").Stdout, "no gaps since")
 	first.Start().WaitReady()
 	waitGaps(t, first, "acknowledged  skipped")
+}
+
+func TestSourcesThatStopBeforeAHandoverAreTheCauseOfTheirGap(t *testing.T) {
+	harness.OnlyForRelease(t)
+	r := harness.NewRig(t, 3).Start()
+	for i := range 6 {
+		up := harness.NewPoint("__name__", "up")
+		up.Time = r.Base.Add(time.Duration(i) * time.Second).UnixMilli()
+		r.Write(r.Nodes[0], "g", "a", up)
+		time.Sleep(time.Second)
+	}
+	time.Sleep(24 * time.Second)
+	next := r.Followers()[0]
+	requireText(t, next.Must("gap", "list"), "No gaps")
+	r.MakeLeader(next)
+	expect.EventuallyWithin(t, 2*time.Minute, "a gap", func() error {
+		said := next.Command("gap", "list").Stdout
+		return expect.ErrorUnless(strings.Contains(said, "CAUSE"), "%s", said)
+	})
+	requireText(t, next.Must("gap", "list"), "open silent")
 }

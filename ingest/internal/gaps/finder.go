@@ -73,6 +73,7 @@ func New(d Deps) *Finder {
 
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	g := &group{id: known.ID, rhythm: rhythm{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
+	g.usualPause = time.Duration(w.Interval) * time.Millisecond
 	g.newest = max(known.NewestAccepted, known.NewestFilled)
 	for i := range known.Sources {
 		g.newest = max(g.newest, known.Sources[i].Newest)

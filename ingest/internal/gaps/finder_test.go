@@ -31,11 +31,16 @@ type site struct {
 func newSite(t testing.TB) *site {
 	s := &site{t: t, leader: fixture.NewLeader(t)}
 	s.leader.Must(fsm.Encode(&fsm.Switchover{Group: fixture.Group, To: "a", Reason: fsm.ReasonFirst}))
+	s.elect()
+	return s
+}
+
+// elect replaces the finder by that of a new leader.
+func (s *site) elect() {
 	s.Finder = gaps.New(gaps.Deps{
 		State: s.leader.FSM, Log: s.leader.Commit, Gate: func(fsm.GroupID) error { return s.rejection },
 		Now: func() time.Time { return time.Unix(start+s.now, 0) }, Logger: slog.New(slog.DiscardHandler),
 	})
-	return s
 }
 
 func (s *site) waitUntil(at int64) {
@@ -96,6 +101,24 @@ func TestFinder(t *testing.T) {
 			s.waitUntil(195)
 			s.rejection = nil
 			s.scrape("up", 200, 260, 10)
+		}},
+		"the sources stop 25 s before a change of leader": {want: "silent 60-300;", play: func(s *site) {
+			s.scrape("up", 0, 60, 15)
+			s.waitUntil(85)
+			s.elect()
+			s.scrape("up", 300, 360, 15)
+		}},
+		"the sources stop 25 s before writes are rejected": {want: "silent 60-300;", play: func(s *site) {
+			s.scrape("up", 0, 60, 15)
+			s.waitUntil(85)
+			s.rejection = errors.New("full")
+			s.waitUntil(100)
+			s.rejection = nil
+			s.scrape("up", 300, 360, 15)
+		}},
+		"the usual pause of a slow sender is no silence": {want: "", play: func(s *site) {
+			s.scrape("up", 0, 300, 60)
+			s.waitUntil(364)
 		}},
 		"own timestamps hide nothing": {want: "silent 60-200;", play: func(s *site) {
 			s.scrape("up", 0, 60, 10)

@@ -16,8 +16,9 @@ const (
 	// laggingMax is how long requests with old samples keep a hole provisional without narrowing one. Exporters' own
 	// timestamps may always be behind.
 	laggingMax = 2 * time.Minute
-	// silenceMin is how long a group must send nothing, while it could, until its silence is listed.
-	silenceMin = time.Minute
+	// silenceMin is how long a group must send nothing, while it could, until its silence is written into the state. That
+	// is sooner than it is shown, so that the next leader knows that the sources had stopped before its election.
+	silenceMin = 20 * time.Second
 	// spanMax bounds how long a source is believed to collect samples before it sends them.
 	spanMax = 15 * time.Minute
 	// upLostAfter is how long other samples must come without `up` until they count instead.
@@ -55,6 +56,7 @@ type group struct {
 	awayUntil, rejectedUntil int64
 
 	quiet       time.Duration // for how long writes were accepted, and none came
+	usualPause  time.Duration // the longest recent time between two requests
 	span        time.Duration // of the scrapes in the last request that had some
 	silentSince int64         // when the silence was found; 0 without one
 }
@@ -99,9 +101,17 @@ func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels,
 			h.lagged = now
 		}
 	}
+	g.endPause()
+	return !hadHoles && len(g.holes) > 0
+}
+
+// endPause learns from the time since the last request how long the group usually sends nothing. A long pause is
+// forgotten in ten times its length, and an outage counts only as the longest pause that is no gap.
+func (g *group) endPause() {
+	longest := time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond + g.span
+	g.usualPause = max(min(g.quiet, longest), g.usualPause-g.quiet/10)
 	g.quiet = 0
 	g.silentSince = 0
-	return !hadHoles && len(g.holes) > 0
 }
 
 // noteExcerpt notes samples of a standby. They are decoded only if they can make a difference.
@@ -216,7 +226,7 @@ func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 		return
 	}
 	g.quiet += passed
-	usual := max(silenceMin, time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond) + g.span
+	usual := max(silenceMin, g.usualPause+freshWithin)
 	if g.silentSince == 0 && g.interval > 0 && g.newest > 0 && g.quiet > usual {
 		g.silentSince = now.UnixMilli()
 	}

@@ -154,7 +154,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 		f.readLoss()
 	}
 	return &problems.Observation{
-		Loss: f.loss, Gaps: api.NewGapList(f.deps.State.Gaps()),
+		Loss: f.loss, Gaps: api.NewGapList(api.ShownGaps(f.deps.State, f.deps.Now())),
 		Now: now, Self: f.deps.Identity().Name, Config: f.deps.Config(), Disk: f.deps.Storage.State(), NoStandbyRoom: f.deps.Storage.CheckStandbyRoom(),
 		Foreign: f.deps.Node.ForeignDialed(), Leaderless: f.deps.Node.Ready(), Certificates: f.certificates,
 		Members: f.deps.Node.Nodes(), ConfigFile: f.deps.ConfigFile, Reload: f.deps.Reloads.Failed(),

@@ -14,11 +14,11 @@ func (r *Reporter) ServeGaps(w http.ResponseWriter, _ *http.Request) {
 		api.Respond(w, http.StatusServiceUnavailable, map[string]string{"error": api.ErrNoLeader.Error()})
 		return
 	}
-	api.Respond(w, http.StatusOK, api.NewGapList(r.deps.State.Gaps()))
+	api.Respond(w, http.StatusOK, api.NewGapList(api.ShownGaps(r.deps.State, r.deps.Now())))
 }
 
 func (r *Reporter) summarizeGaps() *api.GapSummary {
-	records, since := r.deps.State.Gaps()
+	records, since := api.ShownGaps(r.deps.State, r.deps.Now())
 	return api.SummarizeGaps(records, since, r.deps.Now())
 }
 

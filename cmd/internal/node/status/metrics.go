@@ -42,7 +42,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for _, d := range s.destinationStatus() {
 		m.sendDestination(&d)
 	}
-	m.sendGaps(api.NewGapList(s.deps.State.Gaps()), s.deps.Now())
+	m.sendGaps(api.NewGapList(api.ShownGaps(s.deps.State, s.deps.Now())), s.deps.Now())
 	m.sendProblems(s.problems.Shown())
 	if _, known := s.deps.Node.Leader(); known { // without a leader, nobody knows which nodes are reachable
 		members := problems.CountMembers(s.deps.Node.Nodes())

@@ -188,7 +188,7 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	document := h.deps.Reporter.Status(r.Context())
 	data := newPageData(document, h.deps.Reporter.Past(), h.deps.Now(), r.FormValue("search"), r.FormValue("all") != "")
 	data.Base = linkBase(h.deps.Config().Web)
-	data.setGaps(api.NewGapList(h.deps.State.Gaps()))
+	data.setGaps(api.NewGapList(api.ShownGaps(h.deps.State, h.deps.Now())))
 	data.setTop(h.deps.Reporter.Meter.Top(nil, pageTopLines))
 	for _, d := range document.Destinations {
 		if document.Cluster.FeatureLevel >= fsm.Level3 {

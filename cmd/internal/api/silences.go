@@ -1,0 +1,26 @@
+package api
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// silenceShownAfter is how long a silence is at least in the state before it is shown. The leader writes it there after
+// 20 s, which a restart of Prometheus may take.
+const silenceShownAfter = 40 * time.Second
+
+// ShownGaps returns the gaps of the state, without the silences that are still too short to be a gap.
+func ShownGaps(state *fsm.FSM, now time.Time) (gaps []fsm.GapRecord, since int64) {
+	all, since := state.Gaps()
+	for i := range all {
+		g := &all[i]
+		isSilence := g.ID == 0 && g.To == 0
+		wait := max(silenceShownAfter, time.Duration(fsm.GapThreshold(g.Interval))*time.Millisecond)
+		age := now.Sub(time.UnixMilli(g.Found)).Abs() // the leader's clock may have been ahead
+		if !isSilence || age >= wait {
+			gaps = append(gaps, *g)
+		}
+	}
+	return gaps, since
+}
