@@ -74,6 +74,7 @@ type Egress struct {
 	deliveries map[backlog.Lane]*delivery // empty while this node does not lead
 	problems   map[string]string          // destinations that could not be registered, and why
 	leading    bool
+	awaiting   []chan struct{} // see AwaitChanges
 }
 
 // New returns an Egress without destinations. It does no I/O.
@@ -148,7 +149,9 @@ func (e *Egress) Lead(ctx context.Context) error {
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	for {
+		awaiting := e.takeAwaiting()
 		e.updateDeliveries(ctx)
+		closeAll(awaiting)
 		select {
 		case <-ticker.C:
 		case <-e.changed:
@@ -183,6 +186,8 @@ func (e *Egress) endLeading() {
 	defer e.mu.Unlock()
 	clear(e.deliveries)
 	e.leading = false
+	closeAll(e.awaiting)
+	e.awaiting = nil
 }
 
 func (e *Egress) currentDeliveries() map[backlog.Lane]*delivery {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -104,6 +105,17 @@ func (r *reloader) reload() error {
 	}
 	r.wanted = wanted
 	r.putIntoForce(&running)
+	r.awaitDelivery()
 	r.logger.Info("configuration reloaded", "file", r.options.ConfigFile, "config_hash", running.Hash())
 	return nil
+}
+
+// awaitDelivery waits until delivery follows the new configuration, so that a sample that is written after a reload is not
+// sent with the old URL or the old relabelling rules.
+func (r *reloader) awaitDelivery() {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if err := r.egress.AwaitChanges(ctx); err != nil {
+		r.logger.Warn("a reload takes effect late", "err", err)
+	}
 }

@@ -21,7 +21,6 @@ func TestGapOutlastsItsLeader(t *testing.T) {
 	r := harness.NewRig(t, 3).Start()
 	first := r.Leader()
 	waitGaps(t, first, "No gaps since")
-	r.Storage.Down() // a pause takes a moment
 	first.Must("destination", "pause", "lts")
 	r.Source("a").Burst(10)
 	first.Must("destination", "skip", "lts", "--yes")

@@ -110,6 +110,13 @@ func (h *adminHandler) forwardToLeader(next http.Handler) http.Handler {
 				p.Out.Header.Set(forwardedHeader, h.deps.Identity().Name)
 			},
 			Transport: h.deps.Node.RoundTripper(leader.UUID),
+			ModifyResponse: func(response *http.Response) error {
+				isCommand := !strings.HasPrefix(r.URL.Path, api.LatePath)
+				if isCommand && response.StatusCode == http.StatusOK {
+					h.catchUpWith(r.Context(), leader.Name, h.deps.Node.RoundTripper(leader.UUID))
+				}
+				return nil
+			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 				respondError(w, fmt.Errorf("%w: leader %s: %w", api.ErrUnavailable, leader.Name, err))
 			},
@@ -276,7 +283,10 @@ func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationC
 	default:
 		return effect, fmt.Errorf("%w: op %q: expected pause, resume, skip or forget", api.ErrBadInput, a.Op)
 	}
-	return effect, h.deps.Commit(ctx, &fsm.DestinationOp{Op: a.Op, Name: a.Name, Time: h.deps.Now().UnixMilli()})
+	if err := h.deps.Commit(ctx, &fsm.DestinationOp{Op: a.Op, Name: a.Name, Time: h.deps.Now().UnixMilli()}); err != nil {
+		return effect, err
+	}
+	return effect, h.deps.Egress.AwaitChanges(ctx)
 }
 
 func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {

@@ -1,0 +1,40 @@
+package egress
+
+import (
+	"context"
+	"fmt"
+)
+
+// AwaitChanges returns when delivery follows the state and the configuration as they are now. So a destination that is
+// paused or removed has no request in flight, and gets no more. On a node that does not lead it returns at once.
+func (e *Egress) AwaitChanges(ctx context.Context) error {
+	done := make(chan struct{})
+	e.mu.Lock()
+	if !e.leading {
+		e.mu.Unlock()
+		return nil
+	}
+	e.awaiting = append(e.awaiting, done)
+	e.mu.Unlock()
+	notify(e.changed)
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the change is recorded, but delivery does not follow it yet: %w", context.Cause(ctx))
+	}
+}
+
+func (e *Egress) takeAwaiting() []chan struct{} {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	awaiting := e.awaiting
+	e.awaiting = nil
+	return awaiting
+}
+
+func closeAll(list []chan struct{}) {
+	for _, c := range list {
+		close(c)
+	}
+}
