@@ -10,7 +10,13 @@ groups:
     rules:
       # highlander finds its problems itself, and every node shows the same ones. One alert for each kind.
       - alert: HighlanderCriticalProblem
-        expr: max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="critical"}) > 0
+        # A problem that comes and goes would restart `for` each time. It counts if it is there for a third of the time.
+        expr: |
+          max by (cluster, namespace, job, kind, severity) (
+            highlander_problem{severity="critical"} > 0
+            or avg_over_time(highlander_problem{severity="critical"}[15m]) > 1 / 3
+              and changes(highlander_problem{severity="critical"}[15m]) >= 5
+          )
         for: 2m
         annotations: &problem
           summary: "highlander has a problem: {{ $labels.kind }}"
@@ -19,7 +25,7 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
         expr: |
-          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_unconfigured|feature_level_held|group_gap|destination_gap"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap"}) > 0
           or (
             max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
             and on (cluster, namespace, job) (
@@ -29,6 +35,35 @@ groups:
           )
         for: 10m
         annotations: *problem
+      - alert: HighlanderProblemRecurs
+        # A node or a source in a crash loop: the problem never lasts long enough for the alerts above, and is never gone
+        # for ten minutes. A rolling restart is over before this fires.
+        expr: |
+          max by (cluster, namespace, job, kind) (
+            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap"}[10m])
+          ) > 0
+          unless on (cluster, namespace, job, kind)
+            last_over_time(ALERTS{alertname=~"HighlanderProblem|HighlanderCriticalProblem",alertstate="firing"}[10m])
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "highlander has a problem that keeps coming back: {{ $labels.kind }}"
+          description: "It may be gone when you look. The page of any node, and the leader's log, show when it began and ended."
+          runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
+      - alert: HighlanderDestinationBehind
+        # In place of the warning destination_behind, and whatever the cause: an outage, a link that comes and goes, or a slow
+        # storage. After a pause, the destination gets time to catch up.
+        expr: |
+          max by (cluster, namespace, job, destination) (max_over_time(highlander_destination_lag_seconds[5m])) > 300
+          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_paused[15m]) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "destination {{ $labels.destination }} is {{ $value | humanizeDuration }} behind"
+          description: >-
+            Queries and rules at the storage lack the samples that wait in the log. `highlander status` shows the cause and how
+            long the disk lasts, and `highlander destination history` the outages.
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-behind
       - alert: HighlanderGap
         # In place of the kinds group_gap and destination_gap: a gap is final when it is listed, and this names what lacks it.
         expr: max by (cluster, namespace, job, tenant, group, destination, cause) (highlander_gap_problems) > 0
@@ -42,7 +77,11 @@ groups:
 
       # What highlander cannot say itself.
       - alert: HighlanderDown
-        expr: max by (cluster, namespace, job) (up{job=~".*highlander.*"}) == 0
+        # The second part is for nodes that come and go, as in HighlanderCriticalProblem.
+        expr: |
+          max by (cluster, namespace, job) (up{job=~".*highlander.*"}) == 0
+          or avg_over_time(max by (cluster, namespace, job) (up{job=~".*highlander.*"})[15m:15s]) < 2 / 3
+            and changes(max by (cluster, namespace, job) (up{job=~".*highlander.*"})[15m:15s]) >= 5
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -127,3 +166,30 @@ groups:
             It does not follow the log: a slow disk (highlander_wal_fsync_duration_seconds), a slow network, or it is catching
             up with an empty disk, which ends by itself. Until then it protects nothing.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-behind
+      - alert: HighlanderNodeRestarts
+        # A node that is started again at once is hardly ever seen to be down.
+        expr: changes(process_start_time_seconds{job=~".*highlander.*"}[30m]) >= 4
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} keeps restarting"
+          description: "The end of its last log says why it has exited. If it says nothing, the node may have run out of memory."
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-restarts
+      - alert: HighlanderSampleRateJumped
+        # Three times the group's median rate, and 100 samples a second more. A source that catches up sends more too, but
+        # then its newest sample advances faster than the clock.
+        expr: |
+          max by (cluster, namespace, job, tenant, group) (rate(highlander_group_samples_accepted_total[10m]))
+            > 100 + 3 * quantile_over_time(0.5,
+              (max by (cluster, namespace, job, tenant, group) (rate(highlander_group_samples_accepted_total[10m])) > 0)[12h:10m]
+            )
+          unless on (cluster, namespace, job, tenant, group) (
+            delta(highlander_source_newest_sample_timestamp_seconds[10m]) > 1.5 * 600 and highlander_source_current == 1
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "group {{ $labels.group }} sends over three times its usual number of samples"
+          description: >-
+            The cardinality of an exporter may have exploded, and the disk now covers a much shorter outage. `highlander top`
+            shows the largest jobs and metrics.
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#cardinality-explosion

@@ -258,3 +258,185 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m
         exp_samples: []
+
+  - name: "the link is down for four minutes and up for 30 s, again and again"
+    interval: 30s
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_down",severity="warning"}', values: '1x7 0 1x7 0 1x7 0 1x7 0 1x7 0 1x7 0 1x7 0'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_behind",severity="warning"}', values: '0x7 1 0x7 1 0x7 1 0x7 1 0x7 1 0x7 1 0x7 1'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+25x62'}
+      - {series: 'highlander_destination_paused{job="highlander",instance="n1",destination="lts"}', values: '0x62'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind"}', value: 1}
+
+  - name: "a pause of an hour, and its catch-up"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_behind",severity="warning"}', values: '0x4 1x55 0x30'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x60 3000-300x10 0x20'}
+      - {series: 'highlander_destination_paused{job="highlander",instance="n1",destination="lts"}', values: '1x60 0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[90m]))
+        eval_time: 90m
+        exp_samples: []
+
+  - name: "samples wait for a batch_send_deadline of 15 minutes"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_destination_backlog_age_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x15 0+60x15 0+60x15 0+60x15'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[60m]))
+        eval_time: 60m
+        exp_samples: []
+
+  - name: "a node is in a crash loop for an hour"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="node_down",severity="warning"}', values: '1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblemRecurs"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 53m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblemRecurs"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+
+  - name: "a source is in a crash loop for an hour"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="group_without_standby",severity="warning"}', values: '1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 1x4 0 0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblemRecurs"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 53m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblemRecurs"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+
+  - name: "a problem that lasts is one alert, which ends with it"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="node_down",severity="warning"}', values: '1x60 0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 63m
+        exp_samples: []
+
+  - name: "the nodes are restarted one after the other"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="node_down",severity="warning"}', values: '1x1 0x5 1x1 0x5 1x1 0x5 0x60'}
+      - {series: 'process_start_time_seconds{job="highlander",instance="n1"}', values: '1 2x80'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[80m]))
+        eval_time: 80m
+        exp_samples: []
+
+  - name: "a node crashes every three minutes, and is back between two scrapes"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'process_start_time_seconds{job="highlander",instance="n1"}', values: '1x2 2x2 3x2 4x2 5x2 6x2 7x2'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HighlanderNodeRestarts"}', value: 1}
+
+  - name: "the majority is lost for two minutes out of three"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="no_majority",severity="critical"}', values: '1x1 0 1x1 0 1x1 0 1x1 0 1x1 0 1x1 0 1x1 0'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="HighlanderCriticalProblem"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="HighlanderCriticalProblem"}', value: 1}
+
+  - name: "the only node is down for two minutes out of three"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '0x1 1 0x1 1 0x1 1 0x1 1 0x1 1 0x1 1 0x1 1'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDown"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDown"}', value: 1}
+
+  - name: "writes are rejected for two minutes out of three"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="204"}', values: '0+200x20'}
+      - {series: 'highlander_ingest_request_duration_seconds_count{job="highlander",instance="n1",code="503"}', values: '0+100x2 200+100x2 400+100x2 600+100x2 800+100x2 1000+100x2'}
+      - {series: 'highlander_standby_buffer_full_total{job="highlander",instance="n1"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="HighlanderWritesRejected"}', value: 1}
+
+  - name: "an exporter explodes: twelve times the samples"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_source_current{job="highlander",instance="n1",tenant="",group="g",source="a"}', values: '1x300'}
+      - {series: 'highlander_group_samples_accepted_total{job="highlander",instance="n1",tenant="",group="g"}', values: '0+6000x119 720000+72000x60'}
+      - {series: 'highlander_source_newest_sample_timestamp_seconds{job="highlander",instance="n1",tenant="",group="g",source="a"}', values: '0+60x180'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[125m]))
+        eval_time: 125m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 145m
+        exp_samples:
+          - {labels: '{alertname="HighlanderSampleRateJumped"}', value: 1}
+
+  - name: "a source catches up on two hours, at five times its rate"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_source_current{job="highlander",instance="n1",tenant="",group="g",source="a"}', values: '1x300'}
+      - {series: 'highlander_group_samples_accepted_total{job="highlander",instance="n1",tenant="",group="g"}', values: '0+6000x89 540000x119 540000+30000x29 1440000+6000x60'}
+      - {series: 'highlander_source_newest_sample_timestamp_seconds{job="highlander",instance="n1",tenant="",group="g",source="a"}', values: '0+60x89 5400x119 5400+300x29 14400+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[300m]))
+        eval_time: 300m
+        exp_samples: []

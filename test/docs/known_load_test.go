@@ -35,6 +35,8 @@ var knownLoad = []struct{ series, ours, neighbour string }{
 	{`highlander_destination_backlog_samples{destination="old"}`, "700", "0"},
 	{`highlander_destination_backlog_bytes{destination="old"}`, "0+100", "0"},
 	{`highlander_destination_backlog_age_seconds{destination="lts"}`, "20", "90"},
+	{`highlander_destination_lag_seconds{destination="old"}`, "900", "900"},
+	{`highlander_destination_paused{destination="old"}`, "0", "1"},
 	{`highlander_destination_samples_delivered_total{destination="lts"}`, "0+15000", "0+900000"},
 	{`highlander_destination_samples_dropped_total{destination="lts",reason="too_old"}`, "0+600", "9"},
 	{`highlander_destination_samples_dropped_total{destination="lts",reason="full"}`, "late 480", ""},
@@ -55,6 +57,7 @@ var knownLoad = []struct{ series, ours, neighbour string }{
 
 	{`highlander_cluster_failures_tolerated{}`, "1", "2"},
 	{`highlander_cluster_node_reachable{node="n2"}`, "0", "1"},
+	{`process_start_time_seconds{}`, "1 | 1 | 1+60", "1"},
 	{`highlander_raft_leader{}`, "1 | 0 | 0", "0 | 1 | 0"},
 	{`highlander_raft_applied_index{}`, "0+100 | 0+100 | 50", "0+9000"},
 	{`highlander_storage_time_to_full_seconds{}`, "7200 | 3600 | 9000", "90"},
@@ -128,5 +131,9 @@ var alertValues = map[string]struct {
 	"HighlanderSamplesDropped": {whileRunning, result{
 		`destination="lts",reason="too_old"`: 9000, `destination="lts",reason="full"`: 480,
 	}},
-	"HighlanderNodeBehind": {whileRunning, result{`instance="n2"`: 50}},
+	"HighlanderProblemRecurs":     {whileRunning, result{`kind="disk_short"`: 1, `kind="source_silent"`: 2}},
+	"HighlanderDestinationBehind": {whileRunning, result{`destination="old"`: 900}},
+	"HighlanderSampleRateJumped":  {whileRunning, result{`tenant="a",group="exploding"`: 1000}},
+	"HighlanderNodeRestarts":      {whileRunning, result{`instance="n2"`: 30}},
+	"HighlanderNodeBehind":        {whileRunning, result{`instance="n2"`: 50}},
 }

@@ -161,6 +161,12 @@ func TestAlertsUnderAKnownLoad(t *testing.T) {
 	for name, setup := range setups {
 		t.Run(name, func(t *testing.T) {
 			p := newTestOfKnownLoad(setup.ours, setup.neighbour)
+			for node := range 3 { // knownLoad has only steady rates
+				const exploding = `highlander_group_samples_accepted_total{tenant="a",group="exploding"}`
+				p.Input = append(p.Input,
+					promtoolSeries{setup.ours.series(exploding, node), "0+600x19 12000+60000x10 stale"},
+					promtoolSeries{setup.neighbour.series(exploding, node), "0+90000x60"})
+			}
 			for _, a := range readAlerts(t) {
 				want, known := alertValues[a.Alert]
 				expect.Equal(t, a.Alert+" is in alertValues", known, true)
