@@ -1,6 +1,7 @@
 package cursor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -23,6 +24,8 @@ const (
 	doubtTime = 3 * time.Second
 	// doubtMax is the same for a lane that has other requests.
 	doubtMax = 30 * time.Second
+	// intervalMax is the longest scrape interval that is expected of a group whose own is not known.
+	intervalMax = 2 * time.Minute
 	// groupsApartMax is how many groups get a gap each from one drop.
 	groupsApartMax = 256
 )
@@ -36,6 +39,14 @@ type loss struct {
 	// unsettled counts its samples that were out of order, and that no command has yet.
 	unsettled uint64
 	grew      time.Time
+	series    *refusedSeries // nil unless the cause is outOfOrder
+}
+
+// lastDelivery is the newest sample time of a group that was delivered, with the number of samples up to that time
+// in the last batches.
+type lastDelivery struct {
+	newest  int64
+	samples uint64
 }
 
 // gapFinder follows the outcomes of a lane's batches, in the order of the log, and finds the periods that the destination
@@ -43,7 +54,7 @@ type loss struct {
 type gapFinder struct {
 	raft      Raft
 	lane      backlog.Lane
-	delivered map[fsm.GroupID]int64 // the newest sample time
+	delivered map[fsm.GroupID]lastDelivery
 	losses    map[fsm.GroupID]*loss
 	ended     []fsm.GapRecord // gaps that the list does not have yet
 	outdated  uint64          // the unsettled samples of these
@@ -53,7 +64,8 @@ type gapFinder struct {
 
 func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
 	return &gapFinder{
-		raft: r, lane: lane, delivered: map[fsm.GroupID]int64{}, losses: map[fsm.GroupID]*loss{}, goesOn: map[fsm.GroupID]int{},
+		raft: r, lane: lane, delivered: map[fsm.GroupID]lastDelivery{},
+		losses: map[fsm.GroupID]*loss{}, goesOn: map[fsm.GroupID]int{},
 	}
 }
 
@@ -70,49 +82,123 @@ func (f *gapFinder) note(a *payload.Account) {
 	switch f.lane.Purpose {
 	case backlog.Replay:
 		f.noteReplayed(a, cause == "" && a.Tally.Delivered > 0)
-		return
 	case backlog.Late:
 		f.noteLate(a.Group, lost, cause)
-		return
-	}
-	l := f.losses[a.Group]
-	mayBeRepeat := cause == outOfOrder && (l == nil || !l.isGap) && a.Tally.Delivered > 0
-	isLive := cause == outOfOrder && l == nil && f.raft.Now().UnixMilli()-a.Proposed < backlogAge.Milliseconds()
-	if cause != "" && !mayBeRepeat && !isLive {
-		f.noteLost(a, lost, cause)
-	}
-	if a.Tally.Delivered > 0 && (cause == "" || mayBeRepeat || lost.To < a.Period.To) {
-		f.delivered[a.Group] = max(f.delivered[a.Group], a.Period.To)
-		if l = f.losses[a.Group]; l != nil && a.Period.To >= l.From {
-			f.end(a.Group)
-		}
+	default:
+		f.followInOrder(a, lost, cause)
 	}
 }
 
-func (f *gapFinder) noteLost(a *payload.Account, p fsm.Period, cause string) {
-	newest := f.delivered[a.Group]
-	if p.To <= newest { // the group has other samples of that time
-		return
+// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their order.
+func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
+	isLost := f.isLoss(a, lost, cause)
+	if isLost {
+		f.extendLoss(a, lost, cause)
+	} else {
+		f.endBeforeBypass(a)
 	}
-	p.From = max(p.From, newest)
+	if l := f.losses[a.Group]; l != nil {
+		if l.series != nil {
+			l.unsettled += a.Tally.Dropped[outOfOrder]
+			l.series.add(a)
+		}
+		isOver := l.isEndedBy(a, lost, cause)
+		mayBeRepeats := l.cause == outOfOrder && (a.MayBeRepeat || isOver)
+		if isLost && !mayBeRepeats && f.isLongEnough(a.Group, l) {
+			l.isGap = true
+		}
+		if !isOver {
+			return
+		}
+		f.end(a.Group)
+	}
+	f.recordDelivery(a)
+}
+
+// isLoss says whether the samples that an account has lost may leave a period missing.
+func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
+	if cause == "" {
+		return false
+	}
+	last := f.delivered[a.Group]
+	if cause != outOfOrder {
+		// An exporter's own timestamps may be too old for the storage, which has the group's other samples of that time.
+		return lost.To > last.newest
+	}
+	// The same holds for a few series that are out of order, but not if it is the delivered ones that are few.
+	if lost.To <= last.newest && a.Tally.Dropped[outOfOrder] <= last.samples {
+		return false
+	}
+	hasWaited := f.raft.Now().UnixMilli()-a.Proposed >= backlogAge.Milliseconds()
+	if hasWaited {
+		return true
+	}
+	// What is refused as soon as it arrives has the series of another sender, unless it is the end of a refused backlog.
+	return f.losses[a.Group] != nil && (a.Tally.Delivered == 0 || a.MayBeRepeat)
+}
+
+// extendLoss adds a period to the loss of a group, or begins one.
+func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
+	p.From = min(max(p.From, f.delivered[a.Group].newest), p.To)
 	if l := f.losses[a.Group]; l != nil && l.cause != cause {
 		f.end(a.Group)
 	}
 	l := f.losses[a.Group]
 	if l == nil {
 		l = &loss{Period: p, cause: cause}
+		if cause == outOfOrder {
+			l.series = newRefusedSeries()
+		}
 		f.losses[a.Group] = l
 	}
 	l.Period = fsm.Period{From: min(l.From, p.From), To: max(l.To, p.To)}
 	l.isListed = false
 	l.grew = time.Now()
-	if cause == outOfOrder {
-		l.unsettled += a.Tally.Dropped[outOfOrder]
+}
+
+// endBeforeBypass ends a run of samples that were out of order, if the group's next ones are much newer. The servers have
+// written to the storage directly in between, and have come back. Repeats would have ended within a scrape interval.
+func (f *gapFinder) endBeforeBypass(next *payload.Account) {
+	l := f.losses[next.Group]
+	if l == nil || l.cause != outOfOrder {
+		return
 	}
-	watch, _ := f.raft.State.GapWatch(a.Group)
-	if l.To-l.From > fsm.GapThreshold(watch.Interval) && (cause != outOfOrder || !a.MayBeRepeat) {
+	watch, _ := f.raft.State.GapWatch(next.Group)
+	if next.Period.From-l.To <= fsm.GapThreshold(cmp.Or(watch.Interval, intervalMax.Milliseconds())) {
+		return
+	}
+	if f.isLongEnough(next.Group, l) {
 		l.isGap = true
 	}
+	f.end(next.Group)
+}
+
+func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
+	watch, _ := f.raft.State.GapWatch(id)
+	return l.To-l.From > fsm.GapThreshold(watch.Interval)
+}
+
+// isEndedBy says whether an account shows that the destination gets the group's samples again.
+func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
+	if a.Tally.Delivered == 0 || a.Period.To < l.From {
+		return false
+	}
+	if l.cause == outOfOrder {
+		return l.series.isGroupAccepted()
+	}
+	// Of a regrouped window, only the beginning may have been too old.
+	return cause == "" || lost.To < a.Period.To
+}
+
+func (f *gapFinder) recordDelivery(a *payload.Account) {
+	if a.Tally.Delivered == 0 {
+		return
+	}
+	last := f.delivered[a.Group]
+	if a.Period.From > last.newest {
+		last.samples = 0
+	}
+	f.delivered[a.Group] = lastDelivery{max(last.newest, a.Period.To), last.samples + a.Tally.Delivered}
 }
 
 // end ends the loss of a group.

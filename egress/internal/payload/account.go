@@ -74,6 +74,7 @@ type Account struct {
 	Letters   []Letter // its other samples, which become dead letters
 	Damage    error    // why samples were dropped as unsendable
 	cutBefore int64    // its samples before this time were dropped
+	answered  []answeredPiece
 }
 
 // Letter has refused samples of one job before they are stored.

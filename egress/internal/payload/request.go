@@ -130,6 +130,7 @@ func (r *Request) Count(delivered uint64, reason string) {
 		n := min(delivered, p.Counts.Samples())
 		delivered -= n
 		p.Account.count(n, p.Counts.Samples()-n, reason)
+		p.Account.keepAnswered(p, r.Protocol, n, reason)
 	}
 }
 
@@ -156,6 +157,7 @@ func (r *Request) reduce(needs func(*wire.Counts) bool, sel wire.Selection, reas
 		for c := range r.With(p).Decode() {
 			less := c.take(sel)
 			p.Account.count(0, p.Counts.Samples()-less.Counts.Samples(), reason)
+			p.Account.keepAnswered(p, r.Protocol, 0, reason)
 			p.Account.noteCut(sel.From)
 			if less.Counts.Samples() > 0 {
 				left = append(left, less)
