@@ -41,7 +41,4 @@
 // With --config.file, a command reads only storage.path of the file: `status` is needed most while the file has an error.
 //
 // `cluster init` keeps no state of its own. The folders that it has written tell it which nodes there are.
-//
-// The doctor sends real samples, of the series highlander_doctor. Some storages accept an empty request, but refuse each sample. Only an
-// old sample shows whether a storage accepts a backlog after an outage.
 package main

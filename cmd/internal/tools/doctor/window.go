@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"fmt"
@@ -60,7 +60,7 @@ func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.D
 		return
 	}
 	if refusal == nil {
-		d.addFinding(fine, fmt.Sprintf("%s accepts samples, including one that is %s old, as its out_of_order_time_window of %s says",
+		d.addFinding(Fine, fmt.Sprintf("%s accepts samples, including one that is %s old, as its out_of_order_time_window of %s says",
 			r.Name, exactly(age), exactly(window)), "")
 		return
 	}

@@ -1,0 +1,46 @@
+package doctor
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/config"
+)
+
+// checkConfig reads the configuration and checks it without the network.
+func (d *doctor) checkConfig() {
+	var err error
+	var warnings, more []config.Warning
+	running, _, errRunning := config.Parse([]byte(d.in.Config.InForce.YAML)) // the operator has not written this text, so its warnings are left out
+	if d.in.Config.LoadFile == nil {
+		d.config, err = running, errRunning
+	} else if d.config, warnings, err = d.in.Config.LoadFile(); err == nil {
+		d.addFlagsOfNode(&running)
+	}
+	if err == nil {
+		more, err = d.config.Check(d.in.Now)
+	}
+	for _, w := range append(warnings, more...) {
+		d.addFinding(api.Warning, w.String(), "")
+	}
+	if err == nil {
+		d.addFinding(Fine, "the configuration is valid: "+d.config.Summary(), "")
+		return
+	}
+	for text := range strings.SplitSeq(err.Error(), "\n") {
+		d.addFinding(api.Critical, text, "")
+	}
+}
+
+// addFlagsOfNode adds what the running node has from its flags, and what a file often lacks: its own address, and some destinations.
+func (d *doctor) addFlagsOfNode(running *config.Config) {
+	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
+	for _, r := range running.RemoteWrite {
+		isSame := func(other config.RemoteWrite) bool { return other.Name == r.Name }
+		if slices.Contains(d.byFlags, r.Name) && !slices.ContainsFunc(d.config.RemoteWrite, isSame) {
+			d.config.RemoteWrite = append(d.config.RemoteWrite, r)
+		}
+	}
+}

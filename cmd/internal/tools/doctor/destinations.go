@@ -1,0 +1,131 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+)
+
+// checkDestinations checks each destination. It must not be highlander itself, its clock must be right, and it must take a new and an old
+// sample.
+func (d *doctor) checkDestinations(tenant string) {
+	if len(d.config.RemoteWrite) == 0 {
+		d.addFinding(api.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")
+	}
+	for i := range d.config.RemoteWrite {
+		r := &d.config.RemoteWrite[i]
+		isHighlander := false
+		if u, err := url.Parse(r.URL); err == nil {
+			var date time.Time
+			date, isHighlander = d.askHealth(u.Scheme + "://" + u.Host)
+			if isHighlander && d.isOwnCluster(u.Scheme+"://"+u.Host) {
+				d.addFinding(api.Critical, r.Name+" is highlander itself: "+config.RedactURL(r.URL), "Give it the URL of the storage.")
+				continue
+			}
+			d.checkClock(r.Name, date)
+		}
+		switch {
+		case slices.Contains(d.byFlags, r.Name) && strings.Contains(r.URL, config.URLMask):
+			d.addFinding(api.Warning, r.Name+" is not tested: the node does not show the secret in its URL", "Put the destination into a file.")
+		case isHighlander: // a sample would make the doctor one of its sources
+			d.probeWithoutSamples(r, tenant, Finding{Fine, " is another highlander, and accepts requests; run doctor there too", ""})
+		case !d.mayWrite:
+			d.probeWithoutSamples(r, tenant, Finding{api.Warning, " accepts requests; no sample was sent, because no node says which ones wait",
+				"A new sample can make a storage refuse older ones. Run doctor on a running node, or, if none wait, add --write-samples."})
+		case d.backlogAge >= oldBacklog:
+			d.probeForBacklog(r, tenant)
+		default:
+			d.probeDestination(r, tenant)
+		}
+	}
+}
+
+// oldSample is the age of the old test sample. A storage that takes only recent samples refuses it.
+const oldSample = 2 * time.Hour
+
+// oldBacklog is the age of a backlog from which the doctor sends no sample with the present time. After that sample, a storage may
+// refuse the backlog as too old.
+const oldBacklog = 10 * time.Minute
+
+// probeWithoutSamples tests the URL and the credentials of a destination. success is the finding, without the name.
+func (d *doctor) probeWithoutSamples(r *config.RemoteWrite, tenant string, success Finding) {
+	if _, err := d.send(r, tenant, time.Time{}); err != nil {
+		d.reportFailedProbe(r, err)
+		return
+	}
+	d.addFinding(success.Severity, r.Name+success.Text, success.Action)
+}
+
+// probeForBacklog sends a destination one sample that is as old as the oldest backlog.
+func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
+	switch tooOld, err := d.sendSample(r, tenant, d.backlogAge); {
+	case tooOld:
+		d.addFinding(api.Warning, fmt.Sprintf("%s refuses a sample as old as those that are still to come: %s", r.Name, err), allowOldSamples)
+	case err != nil:
+		d.reportFailedProbe(r, err)
+	default:
+		d.addFinding(Fine, r.Name+" accepts a sample as old as those that are still to come; newer ones are not tested meanwhile", "")
+		if window := configuredWindow(r); window > 0 {
+			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
+				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again when that is delivered.")
+		}
+	}
+}
+
+// probeDestination sends a destination a new sample, and then an old one. An empty storage would accept a first sample of any age.
+func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
+	if _, err := d.sendSample(r, tenant, 0); err != nil {
+		d.reportFailedProbe(r, err)
+		return
+	}
+	if window := configuredWindow(r); window > 0 {
+		d.probeWindow(r, tenant, window)
+		return
+	}
+	switch tooOld, err := d.sendSample(r, tenant, oldSample); {
+	case tooOld:
+		d.addFinding(api.Warning, fmt.Sprintf("%s accepts samples, but none that are %s old: %s", r.Name, text.Duration(oldSample), err),
+			allowOldSamples+" Otherwise it refuses its backlog after a long outage.")
+	case err != nil:
+		d.addFinding(api.Warning, r.Name+" accepts samples, but fails intermittently: "+err.Error(), "")
+	default:
+		d.addFinding(Fine, r.Name+" accepts samples, including old ones; if it responds before it judges them, as vmagent does, "+
+			"its 2xx does not show what is stored", "")
+	}
+}
+
+const allowOldSamples = "Allow old samples there: out_of_order_time_window in Prometheus and Mimir."
+
+var errNoAnswer = errors.New("no response")
+
+func (d *doctor) sendSample(r *config.RemoteWrite, tenant string, age time.Duration) (tooOld bool, err error) {
+	return d.send(r, tenant, time.Now().Add(-age))
+}
+
+// send sends a sample with this timestamp, or none for the zero time.
+func (d *doctor) send(r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
+	ctx, cancel := context.WithTimeoutCause(d.ctx, 2*doctorTimeout, errNoAnswer)
+	defer cancel()
+	if tooOld, err = d.in.Probe(ctx, r, tenant, at); err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	return tooOld, err
+}
+
+func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
+	if errors.Is(err, errNoAnswer) {
+		d.addFinding(api.Critical, r.Name+" is not responding", "Check that it is running, and that this machine can reach "+config.RedactURL(r.URL)+".")
+		return
+	}
+	d.addFinding(api.Critical, r.Name+" is unreachable or refuses writes: "+err.Error(),
+		"Check that it is running, and that its url and credentials are correct. If it requires a tenant, name one: --tenant NAME")
+}

@@ -1,0 +1,34 @@
+package doctor
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+)
+
+// sourcesKeep is how long a silent source may still have samples that it has not sent.
+const sourcesKeep = 3 * time.Hour
+
+// ageOfPendingSamples returns the age of the oldest samples that are still to come: from a backlog, or from a group that
+// is behind. Their timestamps count, not when they were accepted. isKnown is false if the status does not tell.
+func ageOfPendingSamples(doc *api.Document, now time.Time) (age time.Duration, isKnown bool) {
+	isKnown = !doc.Stale
+	for i := range doc.Destinations {
+		backlog := &doc.Destinations[i].Backlog
+		age = max(age, time.Duration(backlog.OldestSeconds*float64(time.Second)))
+		if !backlog.OldestSampleAt.IsZero() {
+			age = max(age, now.Sub(backlog.OldestSampleAt))
+		} else if backlog.Samples > 0 {
+			isKnown = false
+		}
+	}
+	for i := range doc.Groups {
+		g := &doc.Groups[i]
+		behind := now.Sub(g.NewestSampleAt)
+		isSending := len(g.SendingSources(now)) > 0
+		if !g.NewestSampleAt.IsZero() && (isSending || behind < sourcesKeep) {
+			age = max(age, behind)
+		}
+	}
+	return age, isKnown
+}
