@@ -30,6 +30,9 @@ func (d *doctor) checkNodes() {
 		} else if errors.Is(err, errHandshake) {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s accepts connections, but %s", address, err),
 				"Compare cluster.tls on both nodes. The log of that node says more.")
+		} else if err != nil && d.isNoMember(address) {
+			d.addFinding(api.Critical, fmt.Sprintf("node %s is not a member of the cluster, and is unreachable: %s", address, err),
+				"If it was removed, remove it from cluster.join on every node, and reload. If it is a new node, start it.")
 		} else if _, isLookup := errors.AsType[*net.DNSError](err); isLookup {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s cannot be found: %s", address, err), "Fix the name in DNS, or in cluster.join.")
 		} else if err != nil {
@@ -51,6 +54,19 @@ func (d *doctor) checkNodes() {
 	}
 }
 
+// isNoMember says whether an address of cluster.join that does not respond is known to be of no node of the running cluster.
+// The list may have another name for a member than the cluster has, so every member that is down must be found in it.
+func (d *doctor) isNoMember(address string) bool {
+	members := d.in.Status.Cluster.Nodes
+	if len(members) == 0 || len(members) >= len(d.config.Cluster.Join) {
+		return false
+	}
+	return !slices.ContainsFunc(members, func(m api.MemberStatus) bool {
+		mayHaveOtherName := !m.Reachable && !slices.Contains(d.config.Cluster.Join, m.Address)
+		return m.Address == address || mayHaveOtherName
+	})
+}
+
 // isThisMachine says whether an address of cluster.join belongs to this node. It looks up a host name and compares its IP addresses with
 // those of this machine.
 func (d *doctor) isThisMachine(address string) bool {
@@ -59,10 +75,15 @@ func (d *doctor) isThisMachine(address string) bool {
 		return true
 	}
 	host, port, _ := net.SplitHostPort(address)
-	if _, ownPort, _ := net.SplitHostPort(own.BindAddress); port != ownPort {
+	ownHost, ownPort, _ := net.SplitHostPort(own.BindAddress)
+	if port != ownPort {
 		return false
 	}
-	ips, _ := net.DefaultResolver.LookupHost(d.ctx, host) // an unknown host name gives no IP address
+	ips, _ := net.DefaultResolver.LookupHost(d.ctx, host)       // an unknown host name gives no IP address
+	if ownHost != "" && !net.ParseIP(ownHost).IsUnspecified() { // another node may listen on another address of this machine
+		bound, _ := net.DefaultResolver.LookupHost(d.ctx, ownHost)
+		return slices.ContainsFunc(bound, func(ip string) bool { return slices.Contains(ips, ip) })
+	}
 	interfaces, _ := net.InterfaceAddrs()
 	return slices.ContainsFunc(interfaces, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
