@@ -2,6 +2,7 @@ package egress_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -195,4 +196,19 @@ func TestWindowIsNotCheckedAheadOfABacklog(t *testing.T) {
 		_, err := s.e.CheckLate(context.Background(), "lts", "", time.Now().Add(-time.Second))
 		expect.Error(t, err, nil, "must arrive first")
 	})
+}
+
+func TestFailedControlSampleConfirmsNoWindow(t *testing.T) {
+	for _, status := range []int{503, 429, 401} {
+		run(t, fmt.Sprint(status), func(t *testing.T) {
+			s := newLateSite(t, func(w *write) answer {
+				if time.Since(time.UnixMilli(w.samples[0].t)) > 24*time.Hour {
+					return answer{status: status}
+				}
+				return ok
+			})
+			_, err := s.e.CheckLate(t.Context(), "lts", "", time.Now().Add(-time.Hour))
+			expect.Error(t, err, nil, fmt.Sprint(status))
+		})
+	}
 }

@@ -163,6 +163,11 @@ func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string,
 	return egress.Probe(ctx, egressDestination(r), tenant, at)
 }
 
+// ProbeLate asks a destination whether it accepts a sample with the timestamp at behind a newer one. See egress.ProbeLate.
+func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error) {
+	return egress.ProbeLate(ctx, egressDestination(r), tenant, at)
+}
+
 // applicableConfig returns the configuration after a reload: now, with those values of next that a running node can change. The other
 // values stay as they are until a restart, for example the size of a segment.
 func applicableConfig(now *config.Config, next config.Config) config.Config {

@@ -246,7 +246,7 @@ func (c *Claim) noteRepeat(w witness, a client.Answer) bool {
 	case a.Outcome == client.WrongProtocol: // the witnesses cannot be sent any more
 		d.witnesses = nil
 		d.next.sample = nil
-	case a.Outcome != client.Refused && a.Outcome != client.Delivered: // a failure says nothing about the window
+	case ResultOf(a) == NoEvidence: // a failure says nothing about the window
 	case w.isHistogram: // a true window may cover only the floats
 		d.confirmed = 0
 		d.refused = time.Now()

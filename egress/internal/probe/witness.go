@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/internal/backlog"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -39,11 +38,6 @@ func (w *witness) isOfKind(s payload.Series) bool {
 		return s.IsHistogram()
 	}
 	return s.IsFloat()
-}
-
-// isAccepted says whether a response confirms a repeat.
-func isAccepted(a client.Answer) bool {
-	return a.Outcome == client.Delivered && (!a.Confirmed || a.Written > 0)
 }
 
 // notePiece chooses the sample from a delivered piece, or looks for its successor there.

@@ -13,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
 )
 
 // Input is what the checks start from.
@@ -27,6 +28,8 @@ type Input struct {
 
 	// Probe sends a destination one sample; see egress.Probe.
 	Probe func(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error)
+	// ProbeLate asks a destination whether it accepts a late sample; see egress.ProbeLate.
+	ProbeLate func(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error)
 }
 
 // Configuration is the configuration to check.

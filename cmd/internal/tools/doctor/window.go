@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -13,18 +14,8 @@ import (
 // youngestSample is the age at which the search for a storage's window ends.
 const youngestSample = time.Minute
 
-// controlAge is how much older than its window a sample is that a storage must refuse, if it judges samples at all.
-const controlAge = 365 * 24 * time.Hour
-
-// provesNothing explains the 2xx of a destination that accepts that sample.
+// provesNothing explains the 2xx of a destination that accepts samples of any age.
 const provesNothing = "it also confirms a sample that is over a year old, so its 2xx does not show what is stored"
-
-// confirmsAnyAge says whether a destination accepts the control sample. vmagent and Mimir with ingest storage respond
-// before the sample is judged, and VictoriaMetrics drops what is outside its retention in silence.
-func (d *doctor) confirmsAnyAge(r *config.RemoteWrite, tenant string) bool {
-	_, err := d.sendSample(r, tenant, configuredWindow(r)+controlAge)
-	return err == nil
-}
 
 // configuredWindow returns the out_of_order_time_window of a destination, or zero.
 func configuredWindow(r *config.RemoteWrite) time.Duration {
@@ -51,22 +42,24 @@ func exactly(d time.Duration) string {
 // and so at most one old sample is stored.
 func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.Duration) {
 	age := window - window/10
-	tooOld, refusal := d.sendSample(r, tenant, age)
-	if refusal == nil && d.confirmsAnyAge(r, tenant) {
+	ctx, cancel := context.WithTimeout(d.ctx, 4*doctorTimeout) // two samples
+	defer cancel()
+	check, err := d.in.ProbeLate(ctx, r, tenant, time.Now().Add(-age))
+	if err != nil {
+		d.addFinding(api.Warning, fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s",
+			r.Name, exactly(window), err), "")
+		return
+	}
+	if check.ConfirmsAnyAge {
 		d.addFinding(api.Warning,
 			fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s", r.Name, exactly(window), provesNothing),
 			"highlander relies on this value alone. Compare it with the storage's own setting: for a vmagent, that of the storage "+
 				"behind it; for Mimir with ingest storage, the tenant's limit; for VictoriaMetrics, its retention.")
 		return
 	}
-	if refusal == nil {
+	if check.Refusal == "" {
 		d.addFinding(Fine, fmt.Sprintf("%s accepts samples, including one that is %s old, as its out_of_order_time_window of %s says",
 			r.Name, exactly(age), exactly(window)), "")
-		return
-	}
-	if !tooOld {
-		d.addFinding(api.Warning, fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s",
-			r.Name, exactly(window), refusal), "")
 		return
 	}
 	accepted := "new samples"
@@ -85,6 +78,6 @@ func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.D
 		severity = api.Critical
 	}
 	d.addFinding(severity, fmt.Sprintf("%s accepts %s, but none that are %s old, although out_of_order_time_window is %s: %s",
-		r.Name, accepted, exactly(age), exactly(window), refusal),
+		r.Name, accepted, exactly(age), exactly(window), check.Refusal),
 		"Give the storage that window, or write the storage's own value under remote_write.")
 }

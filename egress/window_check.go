@@ -1,0 +1,113 @@
+package egress
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/probe"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// controlAge is how much older than the wanted time a sample is that a storage refuses, if it judges samples at all.
+const controlAge = 365 * 24 * time.Hour
+
+// LateCheck is what a destination has said to a late sample.
+type LateCheck struct {
+	Refusal string // the response, if the destination has refused the sample for its time
+	// ConfirmsAnyAge says that the destination accepts samples whether it stores them or not.
+	ConfirmsAnyAge bool
+}
+
+// CheckLate asks a destination whether it takes a tenant's sample of a time behind a newer one. It writes to the series
+// of Probe, and works on the leader only. An error means that there is no verdict.
+func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Time) (LateCheck, error) {
+	d := e.currentDelivery(backlog.CommonLane(name))
+	if d == nil || d.target == nil {
+		return LateCheck{}, errNotDelivering
+	}
+	if d.memory.repeats.IsVictoriaMetrics() {
+		return LateCheck{ConfirmsAnyAge: true}, nil
+	}
+	if err := e.checkProbeInTurn(ctx, name, at); err != nil {
+		return LateCheck{}, err
+	}
+	check := ageCheck{d.target.client, d.target.Protocol, tenant}
+	// A storage without a window takes an old sample of a new series, but not the one before it.
+	if refusal, err := check.offer(ctx, at.Add(time.Millisecond)); refusal != "" || err != nil {
+		return LateCheck{Refusal: refusal}, err
+	}
+	return check.run(ctx, at)
+}
+
+// ProbeLate is CheckLate without a cluster, for a destination that has accepted a newer sample from Probe.
+func ProbeLate(ctx context.Context, d Destination, tenant string, at time.Time) (LateCheck, error) {
+	c, err := d.newClient("highlander-doctor", nil, nil, nil)
+	if err != nil {
+		return LateCheck{}, err
+	}
+	defer c.Close()
+	return ageCheck{c, d.Protocol, tenant}.run(ctx, at)
+}
+
+// ageCheck finds out whether a storage accepts samples of some age behind a newer one.
+type ageCheck struct {
+	client   *client.Client
+	protocol wire.Protocol
+	tenant   string
+}
+
+// run confirms an age only if a sample of that age is accepted, and a far older control sample is refused. vmagent and Mimir
+// with ingest storage respond before they validate a sample, so they accept both. A request that fails is an error.
+func (c ageCheck) run(ctx context.Context, at time.Time) (LateCheck, error) {
+	if refusal, err := c.offer(ctx, at); refusal != "" || err != nil {
+		return LateCheck{Refusal: refusal}, err
+	}
+	control, err := sendProbe(ctx, c.client, c.protocol, c.tenant, at.Add(-controlAge))
+	if err != nil {
+		return LateCheck{}, err
+	}
+	result := probe.ResultOf(control)
+	if result == probe.NoEvidence {
+		return LateCheck{}, fmt.Errorf("the request with a control sample has failed: %s", control)
+	}
+	return LateCheck{ConfirmsAnyAge: result == probe.SampleAccepted}, nil
+}
+
+// offer sends one sample, and returns the response if that refuses it for its time.
+func (c ageCheck) offer(ctx context.Context, at time.Time) (refusal string, err error) {
+	a, err := sendProbe(ctx, c.client, c.protocol, c.tenant, at)
+	if err != nil {
+		return "", err
+	}
+	switch result := probe.ResultOf(a); {
+	case result == probe.SampleAccepted:
+		return "", nil
+	case result == probe.SampleRefused && a.Reason.AboutTime():
+		return a.String(), nil
+	}
+	return "", fmt.Errorf("a test sample was not accepted: %s", a)
+}
+
+// checkProbeInTurn returns an error if a sample of a time could move the storage's clock past samples that wait.
+func (e *Egress) checkProbeInTurn(ctx context.Context, name string, at time.Time) error {
+	dest, err := e.findDestination(name)
+	if err != nil {
+		return err
+	}
+	if dest.Paused {
+		return fmt.Errorf("destination %q is paused", name)
+	}
+	dest = dest.WithoutReplay()
+	_, lowest := backlog.Lowest(&dest)
+	first, err := e.firstBehind(ctx, lowest)
+	if err != nil {
+		return err
+	}
+	if first != nil && first.BelievedTime() < at.UnixMilli() {
+		return fmt.Errorf("the backlog of %q has older samples, which must arrive first", name)
+	}
+	return nil
+}
