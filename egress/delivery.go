@@ -43,11 +43,11 @@ type delivery struct {
 	survey  *backlog.Survey
 	inOrder atomic.Pointer[string] // why newest_first has no effect at present
 	// jumpedAt is when the cursor has jumped; zero once that backlog is through, or another outage has begun.
-	jumpedAt time.Time
-	ladder   *probe.Ladder // what the next jump has to confirm first; nil: nothing
-	// After failedClimbs in a row, no ladder is set before climbAgain: each one ends a session.
-	failedClimbs int
-	climbAgain   time.Time
+	jumpedAt   time.Time
+	windowTest *probe.WindowTest // what the next jump has to confirm first; nil: nothing
+	// After failedTests in a row, no window test starts before testAgain: each one ends a session.
+	failedTests int
+	testAgain   time.Time
 
 	// startOrStop and stop use these fields for the goroutine that delivers, or for the last one that did.
 	done        chan struct{}
@@ -78,7 +78,7 @@ func (e *Egress) newDelivery(lane backlog.Lane, m *memory, old *delivery) *deliv
 		return d
 	}
 	if old != nil && old.target != nil && old.target.URL != t.URL {
-		d.health.NoteNewURL()
+		d.health.RecordNewURL()
 	}
 	d.queue = m.gate.NewQueue(lane, d.health)
 	d.filter = &payload.Filter{
@@ -246,9 +246,9 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 // newSender returns a sender for the lane. The end of ctx cancels its requests in flight. lanes may be nil.
 func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sender {
 	log, m := d.egress.log, d.memory
-	var live *probe.Lookout
+	var live *probe.Finder
 	if d.lane.Purpose == backlog.Overtaken {
-		live = &probe.Lookout{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
+		live = &probe.Finder{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
 	}
 	refused := m.refused
 	if d.lane.Purpose == backlog.Late {
@@ -258,8 +258,8 @@ func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sen
 		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: refused,
 		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
 		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
-		Lookout:     &probe.Lookout{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: d.target.client.HasOwnTenant()},
-		LiveLookout: live,
+		Finder:     &probe.Finder{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: d.target.client.HasOwnTenant()},
+		LiveFinder: live,
 	})
 }
 

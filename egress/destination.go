@@ -53,15 +53,15 @@ const (
 
 // newRepeats returns what the configuration tells about repeats.
 func (d *Destination) newRepeats(claim *probe.Claim) *probe.Repeats {
-	r := &probe.Repeats{IsTold: true}
+	r := &probe.Repeats{IsConfigured: true}
 	switch {
 	case d.Repeats == RepeatsRefused, d.Repeats == RepeatsUnknown && d.OutOfOrderWindow < 0:
 	case claim != nil:
 		return &probe.Repeats{Claim: claim}
 	case d.Repeats == RepeatsAccepted:
-		r.Told = probe.SpanMax
+		r.ConfiguredSpan = probe.SpanMax
 	default:
-		r.IsTold = false
+		r.IsConfigured = false
 	}
 	return r
 }

@@ -14,7 +14,7 @@
 //	fixture  a log in memory, for the tests of the packages that follow
 //	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
 //	verdict  what follows a response, and what proves a refusal: pure functions, whose table tests list the rules
-//	probe    what the destination has shown, the six kinds of probe, and the ladder that confirms a window
+//	probe    what the destination has shown, the six kinds of probe, and the window test that confirms a window
 //	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //	plan     turns stretches of the log into tasks, and regroups a backlog by series
 //	send     carries out verdicts; it alone calls package client, which makes single attempts
@@ -43,7 +43,7 @@
 //   - EGR-11: a sample counts as delivered only after a 2xx for a request that had it, or by a number in the response.
 //   - EGR-12: no request is more than 30 minutes of sample time ahead of one that has not ended, or so far ahead that a Prometheus head
 //     would refuse that one. The exceptions are probes: to a destination that refuses everything, one in five minutes
-//     while a group has failed for that long, and the steps of a ladder, which stay within the confirmed window.
+//     while a group has failed for that long, and the steps of a window test, which stay within the confirmed window.
 //   - EGR-13: no sample is planned that is more than nine tenths of the storage's window ahead of an overtaken one. Overtaken parts
 //     are delivered one after the other, the oldest first. Where the storage can confirm a window, a jump needs no more than that.
 //   - EGR-14: a live request never waits at the gate for one of another lane, and the other lanes always have one between them.

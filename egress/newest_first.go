@@ -80,12 +80,12 @@ func (d *delivery) canConfirm() bool {
 func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error {
 	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
-		d.noteLag(ctx)
+		d.recordLag(ctx)
 		need, whyNot := d.planJump(ctx)
-		d.ladder = nil
+		d.windowTest = nil
 		if need != nil && d.canConfirm() {
 			var err error
-			need, whyNot, err = d.setLadder(ctx, sender, need)
+			need, whyNot, err = d.startWindowTest(ctx, sender, need)
 			if err != nil {
 				return err
 			}
@@ -98,20 +98,20 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 	return context.Cause(ctx)
 }
 
-// setLadder begins to confirm what a jump needs. Its results are those of planJump.
-func (d *delivery) setLadder(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
-	if time.Now().Before(d.climbAgain) {
+// startWindowTest begins to confirm what a jump needs. Its results are those of planJump.
+func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
+	if time.Now().Before(d.testAgain) {
 		return nil, probe.NotConfirmed, nil
 	}
-	d.ladder, whyNot, err = sender.SetLadder(ctx, *need)
-	if d.ladder == nil || err != nil {
+	d.windowTest, whyNot, err = sender.StartWindowTest(ctx, *need)
+	if d.windowTest == nil || err != nil {
 		return nil, whyNot, err
 	}
 	need, whyNot = d.planJump(ctx) // that has taken a while, in which a group may have failed
 	return need, whyNot, nil
 }
 
-// leadFor keeps stretches short for the sake of a ladder.
+// leadFor keeps stretches short for the sake of a window test.
 func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
 	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
 		return 0
@@ -130,8 +130,8 @@ func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duratio
 	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
 }
 
-// noteLag lets overtaken parts yield to live samples that are late, and allows the next jump after a new outage.
-func (d *delivery) noteLag(ctx context.Context) {
+// recordLag lets overtaken parts yield to live samples that are late, and allows the next jump after a new outage.
+func (d *delivery) recordLag(ctx context.Context) {
 	dest, _ := d.raft.State.Destination(d.lane.Destination)
 	lag, _ := d.lag(ctx, &dest)
 	d.memory.gate.SetLiveLate(lag > liveLate && d.health.IsAccepting())
@@ -216,7 +216,7 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 
 // overtake moves the cursor to the end of the log, between two sessions. After a failure the next session goes on in order.
 func (d *delivery) overtake(ctx context.Context) {
-	if d.ladder != nil && !d.climb(ctx) {
+	if d.windowTest != nil && !d.finishWindowTest(ctx) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, overtakeWithin)
@@ -232,24 +232,24 @@ func (d *delivery) overtake(ctx context.Context) {
 	notify(d.egress.changed)
 }
 
-// climb says whether the storage confirms the window that the jump needs.
-func (d *delivery) climb(ctx context.Context) bool {
+// finishWindowTest says whether the storage confirms the window that the jump needs.
+func (d *delivery) finishWindowTest(ctx context.Context) bool {
 	d.memory.gate.SetLiveLate(true) // so that no probe waits behind an overtaken part
 	defer d.memory.gate.SetLiveLate(false)
-	if d.newSender(ctx, nil).Climb(ctx, d.ladder) {
-		d.failedClimbs = 0
+	if d.newSender(ctx, nil).FinishWindowTest(ctx, d.windowTest) {
+		d.failedTests = 0
 		return true
 	}
-	d.failedClimbs++
+	d.failedTests++
 	pauses := flow.Limits{MinBackoff: 5 * time.Second, MaxBackoff: 5 * time.Minute}
-	d.climbAgain = time.Now().Add(pauses.Backoff(d.failedClimbs))
+	d.testAgain = time.Now().Add(pauses.Backoff(d.failedTests))
 	return false
 }
 
 // describeEvidence says what a jump rests on.
 func (d *delivery) describeEvidence() string {
 	switch {
-	case d.ladder != nil:
+	case d.windowTest != nil:
 		return "repeats were accepted"
 	case d.memory.claim != nil:
 		return "as configured; this destination accepts every sample, so it can confirm nothing"

@@ -142,14 +142,14 @@ func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 		a.Outcome = Cancelled
 	case errors.Is(cause, errTimeout) && e.hasBegun:
 		a.Outcome, a.Text = TimedOut, fmt.Sprintf("no response within %s", timeout)
-		if t.client.segments.noteStall(e) { // the timeout may be shorter than stallMax
+		if t.client.segments.recordStall(e) { // the timeout may be shorter than stallMax
 			a.addNote(mtuHint)
 		}
 	case errors.Is(cause, errTimeout):
 		a.Text = fmt.Sprintf("no connection within %s", timeout)
 	case errors.Is(cause, errStalled):
 		a.Text, a.Cut = cause.Error(), e.hasBegun
-		if t.client.segments.noteStall(e) {
+		if t.client.segments.recordStall(e) {
 			a.addNote(mtuHint)
 		}
 	case e.hasBegun:

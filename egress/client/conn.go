@@ -36,7 +36,7 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 	c := &conn{Conn: raw, began: *began.Load()}
 	c.setLinger(0)
 	if w := watchOf(ctx); w != nil {
-		w.noteDialed(c)
+		w.recordDialed(c)
 	}
 	return c, nil
 }

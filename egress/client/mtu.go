@@ -23,8 +23,8 @@ type segments struct {
 	smallUntil atomic.Int64 // Unix nanoseconds
 }
 
-// noteStall says whether the MTU may be the cause of a connection's stall. If so, the next ones get small segments.
-func (s *segments) noteStall(e exchange) bool {
+// recordStall says whether the MTU may be the cause of a connection's stall. If so, the next ones get small segments.
+func (s *segments) recordStall(e exchange) bool {
 	isAtFirstBytes := e.conn != nil && e.moved > 0 && e.moved < firstBytes
 	if s == nil || !isAtFirstBytes || e.awaitsResponse {
 		return false

@@ -129,7 +129,7 @@ func (p *pool) patience() time.Duration {
 	return connectPatience + 2*p.connectTook
 }
 
-func (p *pool) noteConnected(took time.Duration) {
+func (p *pool) recordConnected(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.connectTook = took
@@ -138,7 +138,7 @@ func (p *pool) noteConnected(took time.Duration) {
 	}
 }
 
-func (p *pool) noteFailedSuccessor() {
+func (p *pool) recordFailedSuccessor() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failed = time.Now()

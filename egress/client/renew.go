@@ -52,7 +52,7 @@ func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Respon
 	if working == nil {
 		return nil, err
 	}
-	p.noteFailedSuccessor()
+	p.recordFailedSuccessor()
 	if hasBegun { // the destination may have the request, so the caller decides about a repeat
 		p.putFree(working)
 		return nil, err
@@ -92,7 +92,7 @@ func (p *pool) send(l *line, req *http.Request, connected func()) (*http.Respons
 		}
 		l.conn = address.conn
 		if !info.Reused {
-			p.noteConnected(time.Since(l.conn.began))
+			p.recordConnected(time.Since(l.conn.began))
 		}
 	}}
 	resp, err := l.transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))

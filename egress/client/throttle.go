@@ -37,7 +37,7 @@ func (t *throttle) wait(ctx context.Context, n int) error {
 	if delay == 0 {
 		return nil
 	}
-	watchOf(ctx).noteThrottle(delay)
+	watchOf(ctx).recordThrottle(delay)
 	select {
 	case <-time.After(delay):
 	case <-ctx.Done():

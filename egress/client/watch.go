@@ -59,9 +59,9 @@ func startWatch(ctx context.Context, timeout, patience time.Duration) (context.C
 	defer w.mu.Unlock()
 	w.timer = time.AfterFunc(min(timeout, watchInterval), w.check)
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn:          w.noteConn,
-		WroteRequest:     w.noteWritten,
-		TLSHandshakeDone: w.noteHandshake,
+		GotConn:          w.recordConn,
+		WroteRequest:     w.recordWritten,
+		TLSHandshakeDone: w.recordHandshake,
 	}), w
 }
 
@@ -75,7 +75,7 @@ func (w *watch) stop() (throttled time.Duration) {
 	return w.throttled - max(time.Until(w.throttleEnd), 0)
 }
 
-func (w *watch) noteDialed(c *conn) {
+func (w *watch) recordDialed(c *conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.hasBegun { // otherwise another connection has become free in the meantime
@@ -83,13 +83,13 @@ func (w *watch) noteDialed(c *conn) {
 	}
 }
 
-func (w *watch) noteHandshake(_ tls.ConnectionState, err error) {
+func (w *watch) recordHandshake(_ tls.ConnectionState, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.hasTLSError = err != nil
 }
 
-func (w *watch) noteConn(info httptrace.GotConnInfo) {
+func (w *watch) recordConn(info httptrace.GotConnInfo) {
 	address, ok := info.Conn.LocalAddr().(connAddress)
 	if !ok { // the library for AWS fetches credentials with the context of the attempt
 		return
@@ -100,14 +100,14 @@ func (w *watch) noteConn(info httptrace.GotConnInfo) {
 	w.exchange = exchange{conn: address.conn, hasBegun: true, movedAt: time.Now()}
 }
 
-func (w *watch) noteWritten(httptrace.WroteRequestInfo) {
+func (w *watch) recordWritten(httptrace.WroteRequestInfo) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.isWritten = true
 }
 
-// noteThrottle takes a wait for bandwidth that begins now out of the attempt's time.
-func (w *watch) noteThrottle(wait time.Duration) {
+// recordThrottle takes a wait for bandwidth that begins now out of the attempt's time.
+func (w *watch) recordThrottle(wait time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deadline, w.throttled, w.throttleEnd = w.deadline.Add(wait), w.throttled+wait, time.Now().Add(wait)

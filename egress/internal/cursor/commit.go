@@ -111,7 +111,7 @@ func (c *Committer) Run(ctx context.Context) error {
 		case <-record.C:
 			c.recordWindows(ctx)
 		case <-due:
-			err = c.commitUnlessInDoubt(ctx)
+			err = c.commitOrAwaitEvidence(ctx)
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
@@ -171,7 +171,7 @@ func (c *Committer) recordWindows(ctx context.Context) {
 // addStep adds a step to the next command. The command that makes a lane's cursor puts it at the position from which it
 // moves. So it must not also pass earlier batches, whose samples of the lane are delivered already.
 func (c *Committer) addStep(ctx context.Context, st *Step) error {
-	c.lanes.leaveOutFollowers(st)
+	c.lanes.leaveLaterAccounts(st)
 	if slices.ContainsFunc(st.Accounts, c.beginsLane) {
 		if err := c.commit(ctx); err != nil {
 			return err
@@ -228,22 +228,22 @@ func (c *Committer) addAccounts(st *Step) error {
 				"index", a.Index, "samples", a.Tally.Dropped[payload.DroppedUnsendable], "err", a.Damage)
 		}
 		c.tally.Add(a.Tally)
-		c.gaps.note(a)
+		c.gaps.observe(a)
 		c.passed, c.letters = c.passed.Plus(a.Backlog), append(c.letters, a.Letters...)
 	}
 	c.to = st.To
 	return nil
 }
 
-// commitUnlessInDoubt lets the cursor wait a moment before it passes samples that the log may have to hold.
-func (c *Committer) commitUnlessInDoubt(ctx context.Context) error {
-	patience := doubtMax
+// commitOrAwaitEvidence lets the cursor wait a moment before it passes samples that the log may have to hold.
+func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
+	patience := busyWait
 	if c.weight >= UncommittedMax/2 {
 		patience = 0
 	} else if len(c.waiting) == 0 {
-		patience = doubtTime
+		patience = idleWait
 	}
-	if c.gaps.isInDoubt(patience) {
+	if c.gaps.awaitsEvidence(patience) {
 		c.due = time.After(CommitEvery)
 		return nil
 	}

@@ -124,7 +124,7 @@ func TestOnlyItsOwnDatabaseWaitsForALaggardAndNotForEver(t *testing.T) {
 			now := time.Now()
 			log.Write(bad, now.Add(-40*time.Minute), "a")
 			lanes.Separate(bad, false)
-			expect.NoError(t, lanes.AwaitLaggards(t.Context(), cursor.Advance{
+			expect.NoError(t, lanes.AwaitLaggingLanes(t.Context(), cursor.Advance{
 				Accounts: []*payload.Account{{Group: id}}, After: log.State.Applied(),
 				Begin: now.UnixMilli(), Newest: now.UnixMilli(),
 			}))

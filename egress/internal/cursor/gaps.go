@@ -19,11 +19,11 @@ const (
 	// backlogAge is how long a batch must have waited to be outdated. A younger one that is out of order has the series
 	// of another sender.
 	backlogAge = 10 * time.Second
-	// doubtTime is how long a lane must have had nothing to send until samples that were out of order are no repeats.
+	// idleWait is how long a lane must have had nothing to send until samples that were out of order are no repeats.
 	// Repeats end with the newest sample of each series, which a storage accepts again.
-	doubtTime = 3 * time.Second
-	// doubtMax is the same for a lane that has other requests.
-	doubtMax = 30 * time.Second
+	idleWait = 3 * time.Second
+	// busyWait is the same for a lane that has other requests.
+	busyWait = 30 * time.Second
 	// intervalMax is the longest scrape interval that is expected of a group whose own is not known.
 	intervalMax = 2 * time.Minute
 	// groupsApartMax is how many groups get a gap each from one drop.
@@ -36,10 +36,10 @@ type loss struct {
 	cause    string
 	isGap    bool // it is more than single series, and no repeat
 	isListed bool // the list has its whole period
-	// unsettled counts its samples that were out of order, and that no command has yet.
-	unsettled uint64
-	grew      time.Time
-	series    *refusedSeries // nil unless the cause is outOfOrder
+	// uncommitted counts its samples that were out of order, and that no command has yet.
+	uncommitted uint64
+	extendedAt  time.Time
+	series      *refusedSeries // nil unless the cause is outOfOrder
 }
 
 // lastDelivery is the newest sample time of a group that was delivered, with the number of samples up to that time
@@ -57,15 +57,15 @@ type gapFinder struct {
 	delivered map[fsm.GroupID]lastDelivery
 	losses    map[fsm.GroupID]*loss
 	ended     []fsm.GapRecord // gaps that the list does not have yet
-	outdated  uint64          // the unsettled samples of these
+	outdated  uint64          // the uncommitted samples of these
 	replayed  []fsm.GapRecord // periods that a replay has delivered
-	goesOn    map[fsm.GroupID]int
+	replayRun map[fsm.GroupID]int
 }
 
 func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
 	return &gapFinder{
 		raft: r, lane: lane, delivered: map[fsm.GroupID]lastDelivery{},
-		losses: map[fsm.GroupID]*loss{}, goesOn: map[fsm.GroupID]int{},
+		losses: map[fsm.GroupID]*loss{}, replayRun: map[fsm.GroupID]int{},
 	}
 }
 
@@ -73,17 +73,17 @@ func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRe
 	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
 }
 
-// note takes the next account of the lane.
-func (f *gapFinder) note(a *payload.Account) {
+// observe takes the next account of the lane.
+func (f *gapFinder) observe(a *payload.Account) {
 	if a.Backlog.Samples == 0 || f.raft.State.FeatureLevel() < fsm.Level5 {
 		return
 	}
 	lost, cause := a.Lost()
 	switch f.lane.Purpose {
 	case backlog.Replay:
-		f.noteReplayed(a, cause == "" && a.Tally.Delivered > 0)
+		f.recordReplayed(a, cause == "" && a.Tally.Delivered > 0)
 	case backlog.Late:
-		f.noteLate(a.Group, lost, cause)
+		f.listRefusedLate(a.Group, lost, cause)
 	default:
 		f.followInOrder(a, lost, cause)
 	}
@@ -99,7 +99,7 @@ func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause str
 	}
 	if l := f.losses[a.Group]; l != nil {
 		if l.series != nil {
-			l.unsettled += a.Tally.Dropped[outOfOrder]
+			l.uncommitted += a.Tally.Dropped[outOfOrder]
 			l.series.add(a)
 		}
 		isOver := l.isEndedBy(a, lost, cause)
@@ -153,7 +153,7 @@ func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
 	}
 	l.Period = fsm.Period{From: min(l.From, p.From), To: max(l.To, p.To)}
 	l.isListed = false
-	l.grew = time.Now()
+	l.extendedAt = time.Now()
 }
 
 // endBeforeBypass ends a run of samples that were out of order, if the group's next ones are much newer. The servers have
@@ -203,23 +203,23 @@ func (f *gapFinder) recordDelivery(a *payload.Account) {
 
 // end ends the loss of a group.
 func (f *gapFinder) end(id fsm.GroupID) {
-	f.take(id, f.losses[id])
+	f.queueGap(id, f.losses[id])
 	delete(f.losses, id)
 }
 
-// take hands what is new of a gap to the next command.
-func (f *gapFinder) take(id fsm.GroupID, l *loss) {
+// queueGap hands what is new of a gap to the next command.
+func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	if l.isGap && !l.isListed {
 		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
-		f.outdated += l.unsettled
+		f.outdated += l.uncommitted
 		l.From = l.To // what an operator has acknowledged meanwhile is not listed again
 		l.isListed = true
 	}
-	l.unsettled = 0
+	l.uncommitted = 0
 }
 
-// noteLate passes a gap on to the destination, if late batches have closed it for the group and are refused here.
-func (f *gapFinder) noteLate(id fsm.GroupID, lost fsm.Period, cause string) {
+// listRefusedLate passes a gap on to the destination, if late batches have closed it for the group and are refused here.
+func (f *gapFinder) listRefusedLate(id fsm.GroupID, lost fsm.Period, cause string) {
 	if cause == "" {
 		return
 	}
@@ -230,29 +230,29 @@ func (f *gapFinder) noteLate(id fsm.GroupID, lost fsm.Period, cause string) {
 	}
 }
 
-func (f *gapFinder) noteReplayed(a *payload.Account, isDelivered bool) {
-	i, goesOn := f.goesOn[a.Group]
+func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
+	i, continuesRun := f.replayRun[a.Group]
 	switch {
 	case !isDelivered:
-		delete(f.goesOn, a.Group)
-	case goesOn:
+		delete(f.replayRun, a.Group)
+	case continuesRun:
 		p := &f.replayed[i].Period
 		*p = fsm.Period{From: min(p.From, a.Period.From), To: max(p.To, a.Period.To)}
 	default:
-		f.goesOn[a.Group] = len(f.replayed)
+		f.replayRun[a.Group] = len(f.replayed)
 		stored := f.record(a.Group, a.Period, "")
 		stored.ClosedBy = fsm.ClosedByReplay
 		f.replayed = append(f.replayed, stored)
 	}
 }
 
-// isInDoubt says whether the cursor should wait, because samples that were out of order may yet turn out to be an
+// awaitsEvidence says whether the cursor should wait, because samples that were out of order may yet turn out to be an
 // outdated backlog, which the log must hold. They are one if the group has had no outcome for the given time.
-func (f *gapFinder) isInDoubt(patience time.Duration) (is bool) {
+func (f *gapFinder) awaitsEvidence(patience time.Duration) (is bool) {
 	for _, l := range f.losses {
 		switch {
-		case l.isGap || l.unsettled == 0:
-		case time.Since(l.grew) >= patience:
+		case l.isGap || l.uncommitted == 0:
+		case time.Since(l.extendedAt) >= patience:
 			l.isGap = true
 		default:
 			is = true
@@ -272,7 +272,7 @@ func isRefusedAsOutOfOrder(st *Step) bool {
 // cursor command that follows, so that the log holds them.
 func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	for id, l := range f.losses {
-		f.take(id, l)
+		f.queueGap(id, l)
 	}
 	if f.outdated > 0 {
 		tally.Drop(fsm.DroppedOutdated, f.outdated)
@@ -282,7 +282,7 @@ func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	}
 	ended, replayed := f.ended, f.replayed
 	f.ended, f.replayed, f.outdated = nil, nil, 0
-	clear(f.goesOn)
+	clear(f.replayRun)
 	if len(replayed) > 0 && f.hasOpenGap() {
 		return f.raft.commitGaps(ctx, fsm.OpClose, replayed)
 	}

@@ -53,7 +53,7 @@ type isolation struct {
 	upTo     uint64 // no planned batch of the lane is behind this index
 	hasBegun bool   // the cursor has left out one of its batches, so it must leave out all that follow
 
-	awaitedSince time.Time // since when the planner has waited for it in vain; see AwaitLaggards
+	awaitedSince time.Time // since when the planner has waited for it in vain; see AwaitLaggingLanes
 }
 
 // find returns the isolated lane of a group; the pointer is nil if there is none. The caller holds the lock.
@@ -85,9 +85,9 @@ func (l *Lanes) Takes(a *payload.Account) bool {
 	return true
 }
 
-// leaveOutFollowers leaves all accounts of a finished step to their lane if an earlier one was left to it, even if they
+// leaveLaterAccounts leaves all accounts of a finished step to their lane if an earlier one was left to it, even if they
 // were delivered: a lane has only one cursor.
-func (l *Lanes) leaveOutFollowers(st *Step) {
+func (l *Lanes) leaveLaterAccounts(st *Step) {
 	if l == nil {
 		return
 	}
@@ -185,9 +185,9 @@ func (l *Lanes) compareWithState() (isOneNear bool) {
 	return isOneNear
 }
 
-// Flood returns a group whose tenant fills so much of a stretch that other tenants without a lane wait for it. Size
+// DominantTenant returns a group whose tenant fills so much of a stretch that other tenants without a lane wait for it. Size
 // alone is no reason for more lanes than can be afforded.
-func (l *Lanes) Flood(accounts []*payload.Account) (id fsm.GroupID, isFound bool) {
+func (l *Lanes) DominantTenant(accounts []*payload.Account) (id fsm.GroupID, isFound bool) {
 	if l == nil {
 		return id, false
 	}
@@ -222,9 +222,9 @@ type Advance struct {
 	Begin, Newest int64
 }
 
-// AwaitLaggards waits while a stretch would make the backlog of an isolated lane too old, but not for a lane that has
+// AwaitLaggingLanes waits while a stretch would make the backlog of an isolated lane too old, but not for a lane that has
 // had nothing accepted for Patience.
-func (l *Lanes) AwaitLaggards(ctx context.Context, next Advance) error {
+func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 	if l == nil {
 		return nil
 	}
@@ -245,7 +245,7 @@ func (l *Lanes) AwaitLaggards(ctx context.Context, next Advance) error {
 			if !isAtRisk {
 				break
 			}
-			l.noteWait(isolated)
+			l.startWaitTimers(isolated)
 			if err := flow.Sleep(ctx, leadCheck); err != nil {
 				return err
 			}
@@ -254,8 +254,8 @@ func (l *Lanes) AwaitLaggards(ctx context.Context, next Advance) error {
 	return nil
 }
 
-// noteWait lets one wait count for all lanes, or the waits would add up.
-func (l *Lanes) noteWait(isolated map[backlog.Lane]*isolation) {
+// startWaitTimers lets one wait count for all lanes, or the waits would add up.
+func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	for lane, known := range isolated {
 		if known.awaitedSince.IsZero() || l.Delivers(lane) {
 			known.awaitedSince = time.Now()

@@ -50,7 +50,7 @@ func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error)
 	}
 	if stored < all {
 		c.tally.Drop(payload.DroppedRefused, all-stored)
-		c.raft.Drops.Note(payload.DroppedRefused, letters[len(letters)-1].Answer)
+		c.raft.Drops.Record(payload.DroppedRefused, letters[len(letters)-1].Answer)
 	}
 	return stored, nil
 }

@@ -42,7 +42,7 @@ func (p *Pace) burstOf(tenant string) *burst {
 	return b
 }
 
-func (b *burst) notePassed(samples int) {
+func (b *burst) recordPassed(samples int) {
 	if samples >= b.passed {
 		b.passed = samples
 		b.passedAt = time.Now()
@@ -53,7 +53,7 @@ func (b *burst) notePassed(samples int) {
 	}
 }
 
-func (p *Pace) noteLimited(tenant string) {
+func (p *Pace) recordLimited(tenant string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if b := p.burstOf(tenant); b.limitedSince.IsZero() {
@@ -69,8 +69,8 @@ func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Durat
 	return int(samples) <= b.passed || limitedFor < max(p.limits.MaxBackoff/limitedPart, b.waited)
 }
 
-// NoteTooMany limits the requests of a tenant to half of one for which waiting has not helped.
-func (p *Pace) NoteTooMany(tenant string, samples uint64) {
+// RecordTooMany limits the requests of a tenant to half of one for which waiting has not helped.
+func (p *Pace) RecordTooMany(tenant string, samples uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.burstOf(tenant)

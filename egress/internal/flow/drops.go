@@ -34,8 +34,8 @@ func NewDrops(log *slog.Logger, now func() time.Time) *Drops {
 	return &Drops{log: log, now: now, last: map[string]Drop{}}
 }
 
-// Note remembers the response for which samples are dropped. It logs only the first one of a streak.
-func (d *Drops) Note(reason string, a client.Answer) {
+// Record remembers the response for which samples are dropped. It logs only the first one of a streak.
+func (d *Drops) Record(reason string, a client.Answer) {
 	drop := Drop{Reason: reason, Answer: a.String(), Time: d.now()}
 	d.mu.Lock()
 	before, isKnown := d.last[reason]

@@ -41,7 +41,7 @@ func (e *Evidence) Now() Moment {
 	return e.clock
 }
 
-func (e *Evidence) noteAccepted(r *payload.Request, began Moment, isStored bool) {
+func (e *Evidence) recordAccepted(r *payload.Request, began Moment, isStored bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.groups) > fsm.GroupsMax {
@@ -61,8 +61,8 @@ func (e *Evidence) noteAccepted(r *payload.Request, began Moment, isStored bool)
 	}
 }
 
-// noteFailure returns the moment of the latest acceptance.
-func (e *Evidence) noteFailure(r *payload.Request) (accepted Moment) {
+// recordFailure returns the moment of the latest acceptance.
+func (e *Evidence) recordFailure(r *payload.Request) (accepted Moment) {
 	isOneGroup := r.Shape().IsOneGroup
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -79,14 +79,14 @@ func (e *Evidence) noteFailure(r *payload.Request) (accepted Moment) {
 	return e.accepted
 }
 
-// NoteDelivered notes that samples were stored that are not from the future.
-func (e *Evidence) NoteDelivered() {
+// RecordDelivered records that samples were stored that are not from the future.
+func (e *Evidence) RecordDelivered() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.deliveredAt = time.Now()
 }
 
-// SinceDelivery returns the time since NoteDelivered.
+// SinceDelivery returns the time since RecordDelivered.
 func (e *Evidence) SinceDelivery() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -84,7 +84,7 @@ func (v visitor) leave() { v.queue.Leave(<-v.admitted) }
 func (l lane) exchange(tenant string, samples uint32, a client.Answer) {
 	ticket, err := l.queue.Enter(l.t.Context(), l.request(tenant, samples))
 	expect.NoError(l.t, err)
-	l.queue.NoteAnswer(ticket, a)
+	l.queue.RecordAnswer(ticket, a)
 	l.queue.Leave(ticket)
 }
 
@@ -131,7 +131,7 @@ func TestFailingLaneSendsOneRequestAndPrefersGroupsThatHaveNotFailed(t *testing.
 		live := newDestination(t, 16).lane(common)
 		live.exchange("good", 1, delivered) // so it is not its turn
 		for _, tenant := range []string{"bad", "worse"} {
-			live.health.NoteFailure(live.request(tenant, 1), flow.Retrying, "500", false)
+			live.health.RecordFailure(live.request(tenant, 1), flow.Retrying, "500", false)
 		}
 		bad, worse, good := live.enter("bad"), live.enter("worse"), live.enter("good")
 		expect.Equal(t, "one at a time", bad.isIn() && !worse.isIn() && !good.isIn(), true)
@@ -157,16 +157,16 @@ func TestRetryAfterPausesOneTenantOfOneLane(t *testing.T) {
 func TestLanesShareEvidenceButNotHealth(t *testing.T) {
 	d := newDestination(t, 16)
 	live, failing := d.lane(common), d.lane(backlog.TenantLane("lts", "bad"))
-	fail := func() { failing.health.NoteFailure(d.request("bad", 1), flow.Retrying, "500", false) }
+	fail := func() { failing.health.RecordFailure(d.request("bad", 1), flow.Retrying, "500", false) }
 	earlier := d.evidence.Now()
 	fail()
 	refusedAt := d.evidence.Now()
 	fail()
 	expect.Equal(t, "failures alone, during an outage", failing.health.Report().FailedAlone, 0)
 
-	live.health.NoteAccepted(d.request("good", 1), earlier, true)
+	live.health.RecordAccepted(d.request("good", 1), earlier, true)
 	expect.Equal(t, "proof by an attempt that began earlier", d.evidence.HasProofAfter(refusedAt), false)
-	live.health.NoteAccepted(d.request("good", 1), d.evidence.Now(), true)
+	live.health.RecordAccepted(d.request("good", 1), d.evidence.Now(), true)
 	expect.Equal(t, "proof by a later one", d.evidence.HasProofAfter(refusedAt), true)
 	fail()
 	expect.Equal(t, "failures alone", failing.health.Report().FailedAlone, 1)
@@ -183,7 +183,7 @@ func TestLimitOfATenantIsWaitedForBeforeItsRequestsShrink(t *testing.T) {
 		expect.Equal(t, "after a second", d.pace.MayPassLater("a", 40_000, time.Second), false)
 		expect.Equal(t, "a size that has passed", d.pace.MayPassLater("a", 30_000, time.Hour), true)
 
-		d.pace.NoteTooMany("a", 40_000)
+		d.pace.RecordTooMany("a", 40_000)
 		expect.Equal(t, "parts of that size", d.pace.PartsFor(d.request("a", 40_000)), 2)
 		expect.Equal(t, "parts of the size that has passed", d.pace.PartsFor(d.request("a", 30_000)), 1)
 		expect.Equal(t, "parts for another tenant", d.pace.PartsFor(d.request("b", 40_000)), 1)
@@ -196,8 +196,8 @@ func TestTimeoutsOfAnIsolatedLaneDoNotSlowTheOthers(t *testing.T) {
 	d := newDestination(t, 16)
 	live, failing := d.lane(common), d.lane(backlog.TenantLane("lts", "bad"))
 	for range 2 {
-		live.health.NoteAccepted(d.request("good", 1), d.evidence.Now(), true)
-		failing.health.NoteFailure(d.request("bad", 1), flow.Retrying, "timeout", false)
+		live.health.RecordAccepted(d.request("good", 1), d.evidence.Now(), true)
+		failing.health.RecordFailure(d.request("bad", 1), flow.Retrying, "timeout", false)
 	}
 	before, timeout := d.pace.BytesInFlight(), client.Answer{Outcome: client.TimedOut}
 	failing.exchange("bad", 1, timeout)
@@ -212,7 +212,7 @@ func TestLongLinkThatLosesPacketsGetsMoreRequests(t *testing.T) {
 			d := newDestination(t, 16)
 			q := d.lane(backlog.CommonLane("lts")).queue
 			ticket := expect.Value(q.Enter(t.Context(), d.request("", 1)))
-			q.NoteAnswer(ticket, client.Answer{Outcome: client.Delivered, Took: roundTrip, HasLostPackets: true})
+			q.RecordAnswer(ticket, client.Answer{Outcome: client.Delivered, Took: roundTrip, HasLostPackets: true})
 			q.Leave(ticket)
 			expect.Equal(t, "requests", d.pace.BytesInFlight()/d.pace.Limit().Stored, wantParts)
 			time.Sleep(time.Minute)

@@ -75,9 +75,9 @@ func (h *Health) set(state, why string) {
 	h.report.Why = why
 }
 
-// NoteAccepted notes that the destination has let a request in. began is zero unless that proves that it takes samples.
-func (h *Health) NoteAccepted(r *payload.Request, began Moment, isStored bool) {
-	h.evidence.noteAccepted(r, began, isStored)
+// RecordAccepted records that the destination has let a request in. began is zero unless that proves that it takes samples.
+func (h *Health) RecordAccepted(r *payload.Request, began Moment, isStored bool) {
+	h.evidence.recordAccepted(r, began, isStored)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.wasAccepted = true
@@ -86,9 +86,9 @@ func (h *Health) NoteAccepted(r *payload.Request, began Moment, isStored bool) {
 	h.set(Up, "")
 }
 
-// NoteFailure notes that a request was not accepted. Any of its groups may be the cause.
-func (h *Health) NoteFailure(r *payload.Request, state, why string, isAboutTenant bool) {
-	accepted := h.evidence.noteFailure(r)
+// RecordFailure records that a request was not accepted. Any of its groups may be the cause.
+func (h *Health) RecordFailure(r *payload.Request, state, why string, isAboutTenant bool) {
+	accepted := h.evidence.recordFailure(r)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.report.State != Up && accepted != h.othersSeen {
@@ -100,8 +100,8 @@ func (h *Health) NoteFailure(r *payload.Request, state, why string, isAboutTenan
 	h.set(state, why)
 }
 
-// NoteNewURL notes that the responses so far have come from another address.
-func (h *Health) NoteNewURL() {
+// RecordNewURL records that the responses so far have come from another address.
+func (h *Health) RecordNewURL() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.report.IsTried = false

@@ -155,16 +155,16 @@ func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 	return departure{tenant, s, p.delivered, wasAlone}
 }
 
-// noteDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
+// recordDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
 // flight become what that speed carries in the time that a request should take. A quick request never lowers them: there
 // may have been little to send.
-func (p *Pace) noteDelivered(d departure, a client.Answer) {
+func (p *Pace) recordDelivered(d departure, a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.delivered.stored += int64(d.size.Stored)
 	p.delivered.sent += int64(a.Bytes)
 	p.delivered.samples += int64(d.size.Samples)
-	p.burstOf(d.tenant).notePassed(int(d.size.Samples))
+	p.burstOf(d.tenant).recordPassed(int(d.size.Samples))
 	took := max(a.Took, time.Microsecond)
 	if p.base == 0 || took < p.base || d.wasAlone { // wasAlone: the destination has become slow, whatever the size
 		p.base = took
@@ -198,8 +198,8 @@ func (p *Pace) noteDelivered(d departure, a client.Answer) {
 	}
 }
 
-// noteRoundTrip learns from a single sample. At a slow storage only that shows how much of a request's time is work.
-func (p *Pace) noteRoundTrip(took time.Duration) {
+// recordRoundTrip learns from a single sample. At a slow storage only that shows how much of a request's time is work.
+func (p *Pace) recordRoundTrip(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.base = min(p.base, max(took, time.Microsecond))
@@ -212,8 +212,8 @@ func average(of *float64, next float64) {
 	*of += (next - *of) / speedMemory
 }
 
-// noteFailure makes the next requests smaller after an attempt that may have been too much at once.
-func (p *Pace) noteFailure(a client.Answer) {
+// recordFailure makes the next requests smaller after an attempt that may have been too much at once.
+func (p *Pace) recordFailure(a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -226,16 +226,16 @@ func (p *Pace) noteFailure(a client.Answer) {
 	}
 }
 
-// NoteTooLarge limits requests to half the size of one that the destination has called too large.
-func (p *Pace) NoteTooLarge(s payload.Size) {
+// RecordTooLarge limits requests to half the size of one that the destination has called too large.
+func (p *Pace) RecordTooLarge(s payload.Size) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.decoded.lower(max(s.Decoded/2, 1<<10))
 }
 
-// NoteSmallerHelped notes a request that kept failing since a time, and whose parts were accepted. That also happens at
+// RecordSmallerHelped records a request that kept failing since a time, and whose parts were accepted. That also happens at
 // the end of an outage. So its payload.Size counts as too large only the second time.
-func (p *Pace) NoteSmallerHelped(s payload.Size, since time.Time) {
+func (p *Pace) RecordSmallerHelped(s payload.Size, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch isRecent := p.suspect.value > 0 && time.Since(p.suspect.at) < 2*limitDoubles; {

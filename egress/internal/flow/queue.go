@@ -132,22 +132,22 @@ func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
 	return q.gate.hasWaitedLonger(a, b)
 }
 
-// NoteAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
-func (q *Queue) NoteAnswer(t *Ticket, a client.Answer) {
+// RecordAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
+func (q *Queue) RecordAnswer(t *Ticket, a client.Answer) {
 	pace := q.gate.pace
 	switch {
 	case a.Outcome == client.Delivered && t.index == 0: // a row of single samples would look like a slow storage
-		pace.noteRoundTrip(a.Took)
+		pace.recordRoundTrip(a.Took)
 		return
 	case a.Outcome == client.Delivered:
-		pace.noteDelivered(t.departure, a)
+		pace.recordDelivered(t.departure, a)
 		return
 	case a.Outcome == client.Limited:
-		pace.noteLimited(t.group.Tenant)
+		pace.recordLimited(t.group.Tenant)
 	case (q.isIsolated || q.isLate) && q.health.Report().FailedAlone > 0:
 		// The lane fails while others are accepted, which says nothing about the link.
 	default:
-		pace.noteFailure(a)
+		pace.recordFailure(a)
 	}
 	if a.RetryAfter > 0 && a.Outcome != client.Refused {
 		q.gate.change(func() { q.pauseOf(t.group.Tenant).extend(a.RetryAfter) })
@@ -177,8 +177,8 @@ func (q *Queue) BackOff(tenant string, isAboutTenant bool) (inRow int) {
 	return p.failures
 }
 
-// NoteAccepted ends a series of failures.
-func (q *Queue) NoteAccepted(tenant string) {
+// RecordAccepted ends a series of failures.
+func (q *Queue) RecordAccepted(tenant string) {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
 	q.all.failures = 0

@@ -35,8 +35,8 @@ func (a *Account) Join(next *Account) {
 	}
 }
 
-// noteCut notes that the samples before a time are dropped.
-func (a *Account) noteCut(before int64) {
+// recordCut records that the samples before a time are dropped.
+func (a *Account) recordCut(before int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cutBefore = max(a.cutBefore, before)

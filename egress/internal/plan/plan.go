@@ -294,7 +294,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 		p.fullInRow = 0
 	}
 	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() {
-		if id, isFound := p.Lanes.Flood(next.accounts); isFound {
+		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
 			// A failing group gets its cursor first. Within its tenant's, it would hold up its siblings.
 			if err := p.waitUntil(ctx, func(bytes int) bool { return bytes == 0 }); err != nil {
 				return err
@@ -347,7 +347,7 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	if !backlog.IsLater(p.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait for a lane
 		return nil
 	}
-	return p.Lanes.AwaitLaggards(ctx, cursor.Advance{
+	return p.Lanes.AwaitLaggingLanes(ctx, cursor.Advance{
 		Accounts: next.accounts, After: next.after, Begin: next.begin, Newest: p.newest,
 	})
 }

@@ -39,7 +39,7 @@ func newSession(t *testing.T) *session {
 		Log: s.Log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: s.Filter(), Now: time.Now,
 		Pace:           flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
 		Health:         flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
-		Repeats:        &probe.Repeats{IsTold: true},
+		Repeats:        &probe.Repeats{IsConfigured: true},
 		IsSparing:      func() bool { return false },
 		MayOvertake:    func() bool { return false },
 		LeadFor:        func(*backlog.Batch) time.Duration { return 0 },
@@ -141,7 +141,7 @@ func TestBacklogIsRegroupedOnlyWhereRepeatsAreAccepted(t *testing.T) {
 	for span, want := range map[time.Duration]int{0: scrapes, probe.SpanMax: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSession(t)
-			s.deps.Repeats.Told = span
+			s.deps.Repeats.ConfiguredSpan = span
 			for range scrapes {
 				s.Write(group, time.Now(), "a", "b")
 				time.Sleep(time.Second)

@@ -102,14 +102,14 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 		return false
 	}
 	next.isLate = b.Late != nil
-	p.noteTimes(next, b)
+	p.recordTimes(next, b)
 	p.addBatch(next, b)
 	return true
 }
 
-// noteTimes limits how far later requests may overtake a batch: by the stretch's lead, and less if its samples are so late
+// recordTimes limits how far later requests may overtake a batch: by the stretch's lead, and less if its samples are so late
 // that this would make them too old. The storage may lack the configured window, so the head's limit counts beside it.
-func (p *planner) noteTimes(next *stretch, b *backlog.Batch) {
+func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
 	}

@@ -39,7 +39,7 @@ func (w *window) isFull() bool {
 // endAtRecordedWindow makes a stretch the window that an earlier leader began at the same index, or lets it end where the
 // next such window begins. It returns that end.
 func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
-	if p.Repeats.IsTold && p.Repeats.Told == 0 {
+	if p.Repeats.IsConfigured && p.Repeats.ConfiguredSpan == 0 {
 		return math.MaxUint64
 	}
 	for _, record := range p.Log.State.Windows(p.Lane.Destination, !p.Lane.IsCommon(), p.Lane.Key()) {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// witnessEvery is the most sample time between two new witnesses, and witnessesMax how many a database keeps.
-	witnessEvery, witnessesMax = 5 * time.Minute, 32
+	// referenceEvery is the most sample time between two new references, and referencesMax how many a database keeps.
+	referenceEvery, referencesMax = 5 * time.Minute, 32
 	// checkEvery is the least time between two checks of a database that no jump asks for.
 	checkEvery = 5 * time.Minute
 )
@@ -28,34 +28,34 @@ const (
 type Claim struct {
 	Window        time.Duration
 	IsOneDatabase bool // the destination does not separate tenants
-	// WithHistograms says that native histograms may be overtaken, so they need witnesses of their own.
+	// WithHistograms says that native histograms may be overtaken, so they need references of their own.
 	WithHistograms bool
 	Now            func() time.Time
 
 	mu        sync.Mutex
-	databases map[subject]*database
+	databases map[scope]*database
 	refusals  map[string]Refusal // by tenant: those that contradict the window
 
-	// A ladder has sent samples ahead of their turn, up to the time aheadTo. aheadBy was confirmed for them.
+	// A window test has sent samples ahead of their turn, up to the time aheadTo. aheadBy was confirmed for them.
 	aheadTo int64
 	aheadBy time.Duration
 }
 
-// subject is what a window is confirmed for: one kind of sample of one tenant.
-type subject struct {
+// scope is what a window is confirmed for: one kind of sample of one tenant.
+type scope struct {
 	tenant      string
 	isHistogram bool
 }
 
-// database has the witnesses of one subject.
+// database has the references of one scope.
 type database struct {
-	witnesses []witness // the oldest first; each has a successor
-	next      witness   // it waits for its successor
-	newest    int64     // of all delivered samples
+	references []reference // the oldest first; each has a successor
+	next       reference   // it waits for its successor
+	newest     int64       // of all delivered samples
 
-	confirmed  time.Duration // the highest age at which a ladder's repeat was accepted
-	refused    time.Time     // when one was last refused
-	isRecalled bool          // the log has been searched for an older witness
+	confirmed     time.Duration // the highest age at which a window test's repeat was accepted
+	refused       time.Time     // when one was last refused
+	isLogSearched bool          // the log has been searched for an older reference
 
 	isDue   bool
 	dueAge  time.Duration // of the sample that the check should repeat
@@ -65,8 +65,8 @@ type database struct {
 // Check is a probe that tests the window.
 type Check struct {
 	Request *payload.Request
-	// NoteAnswer learns from the response, and says whether the storage has accepted the probe.
-	NoteAnswer func(client.Answer) bool
+	// RecordAnswer learns from the response, and says whether the storage has accepted the probe.
+	RecordAnswer func(client.Answer) bool
 }
 
 // goingFirst takes the position in the log from a probe. Without one it goes first at the gate, where it would otherwise
@@ -98,8 +98,8 @@ func (c *Claim) isWithin(at int64) bool {
 	return !backlog.IsLater(c.Now().UnixMilli(), at, Reliable(c.Window))
 }
 
-// isBelieved says whether there is a window that the tenant's database has not contradicted.
-func (c *Claim) isBelieved(tenant string) bool {
+// isUncontradicted says whether there is a window that the tenant's database has not contradicted.
+func (c *Claim) isUncontradicted(tenant string) bool {
 	if c == nil {
 		return false
 	}
@@ -109,27 +109,27 @@ func (c *Claim) isBelieved(tenant string) bool {
 	return !isContradicted
 }
 
-// NoteDelivered looks for witnesses in a request that the destination has stored. It rarely decodes anything.
-func (c *Claim) NoteDelivered(r *payload.Request) {
+// RecordDelivered looks for references in a request that the destination has stored. It rarely decodes anything.
+func (c *Claim) RecordDelivered(r *payload.Request) {
 	if c == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.databases == nil || len(c.databases) > 2*fsm.GroupsMax {
-		c.databases = map[subject]*database{}
+		c.databases = map[scope]*database{}
 		c.refusals = map[string]Refusal{}
 	}
-	c.findWitnesses(subject{tenant: c.keyOf(r.Tenant)}, r)
+	c.findReferences(scope{tenant: c.keyOf(r.Tenant)}, r)
 	if c.WithHistograms {
-		c.findWitnesses(subject{tenant: c.keyOf(r.Tenant), isHistogram: true}, r)
+		c.findReferences(scope{tenant: c.keyOf(r.Tenant), isHistogram: true}, r)
 	}
 }
 
-func (c *Claim) findWitnesses(of subject, r *payload.Request) {
+func (c *Claim) findReferences(of scope, r *payload.Request) {
 	d := c.databases[of]
-	if d == nil { // the first check goes as soon as there is a witness
-		d = &database{newest: math.MinInt64, isDue: !of.isHistogram, next: witness{isHistogram: of.isHistogram}}
+	if d == nil { // the first check goes as soon as there is a reference
+		d = &database{newest: math.MinInt64, isDue: !of.isHistogram, next: reference{isHistogram: of.isHistogram}}
 		c.databases[of] = d
 	}
 	now := c.Now().UnixMilli()
@@ -138,73 +138,75 @@ func (c *Claim) findWitnesses(of subject, r *payload.Request) {
 			continue
 		}
 		d.newest = max(d.newest, p.Counts.MaxTime)
-		if d.covers(p.Counts.MinTime, min(witnessEvery, c.Window/4)) {
+		if d.covers(p.Counts.MinTime, min(referenceEvery, c.Window/4)) {
 			continue
 		}
-		d.next.notePiece(p, r)
+		d.next.observe(p, r)
 		if d.next.sample != nil && d.next.hasSuccessor {
 			d.keep(d.next)
-			d.next = witness{isHistogram: of.isHistogram}
+			d.next = reference{isHistogram: of.isHistogram}
 		}
 	}
 }
 
-// covers says whether a time lies among the witnesses, or within a gap of them. An overtaken part brings older ones.
+// covers says whether a time lies among the references, or within a gap of them. An overtaken part brings older ones.
 func (d *database) covers(at int64, gap time.Duration) bool {
-	n := len(d.witnesses)
-	return n > 0 && !backlog.IsLater(at, d.witnesses[n-1].at, gap) && !backlog.IsLater(d.witnesses[0].at, at, gap)
+	n := len(d.references)
+	return n > 0 && !backlog.IsLater(at, d.references[n-1].at, gap) && !backlog.IsLater(d.references[0].at, at, gap)
 }
 
-// keep adds a witness. If there are too many, it drops the one that leaves the smallest gap for
-// its age, so old witnesses lie further apart than young ones.
-func (d *database) keep(w witness) {
-	d.witnesses = append(d.witnesses, w)
-	slices.SortStableFunc(d.witnesses, func(a, b witness) int { return cmp.Compare(a.at, b.at) })
-	if len(d.witnesses) <= witnessesMax {
+// keep adds a reference. If there are too many, it drops the one that leaves the smallest gap for
+// its age, so old references lie further apart than young ones.
+func (d *database) keep(ref reference) {
+	d.references = append(d.references, ref)
+	slices.SortStableFunc(d.references, func(a, b reference) int { return cmp.Compare(a.at, b.at) })
+	if len(d.references) <= referencesMax {
 		return
 	}
 	gapWithout := func(i int) float64 {
-		return float64(d.witnesses[i+1].at-d.witnesses[i-1].at) / float64(d.newest-d.witnesses[i].at)
+		return float64(d.references[i+1].at-d.references[i-1].at) / float64(d.newest-d.references[i].at)
 	}
 	spare := 1
-	for i := 2; i < len(d.witnesses)-1; i++ {
+	for i := 2; i < len(d.references)-1; i++ {
 		if gapWithout(i) < gapWithout(spare) {
 			spare = i
 		}
 	}
-	d.witnesses = slices.Delete(d.witnesses, spare, spare+1)
+	d.references = slices.Delete(d.references, spare, spare+1)
 }
 
-// choose returns the youngest witness from a time on that is an age older than another time, or else the oldest one
+// choose returns the youngest reference from a time on that is an age older than another time, or else the oldest one
 // from that time on.
-func (d *database) choose(age time.Duration, than, from int64) (chosen witness, isFound bool) {
-	for _, w := range slices.Backward(d.witnesses) {
-		if w.at < from {
+func (d *database) choose(age time.Duration, than, from int64) (chosen reference, isFound bool) {
+	for _, ref := range slices.Backward(d.references) {
+		if ref.at < from {
 			break
 		}
-		chosen = w
-		if backlog.IsLater(than, w.at, age) {
+		chosen = ref
+		if backlog.IsLater(than, ref.at, age) {
 			break
 		}
 	}
 	return chosen, chosen.sample != nil
 }
 
-// repeatOf returns the check that repeats a witness.
-func (c *Claim) repeatOf(w witness) Check {
-	return Check{goingFirst(w.repeat()), func(a client.Answer) bool { return c.noteRepeat(w, a) }}
+// repeatOf returns the check that repeats a reference.
+func (c *Claim) repeatOf(ref reference) Check {
+	return Check{goingFirst(ref.repeat()), func(a client.Answer) bool { return c.recordRepeat(ref, a) }}
 }
 
-func (c *Claim) subjectOf(w witness) subject { return subject{c.keyOf(w.sample.Tenant), w.isHistogram} }
+func (c *Claim) scopeOf(ref reference) scope {
+	return scope{c.keyOf(ref.sample.Tenant), ref.isHistogram}
+}
 
-// Doubt asks for a check, because samples from a time on were refused for their time.
-func (c *Claim) Doubt(tenant string, oldest int64) {
+// RequestCheck asks for a check, because samples from a time on were refused for their time.
+func (c *Claim) RequestCheck(tenant string, oldest int64) {
 	if c == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if d := c.databases[subject{tenant: c.keyOf(tenant)}]; d != nil && c.isWithin(oldest) {
+	if d := c.databases[scope{tenant: c.keyOf(tenant)}]; d != nil && c.isWithin(oldest) {
 		d.isDue = true
 		d.dueAge = max(d.dueAge, c.Now().Sub(time.UnixMilli(oldest)))
 	}
@@ -220,38 +222,38 @@ func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 		if !d.isDue || time.Since(d.checked) < checkEvery {
 			continue
 		}
-		if w, isFound := d.choose(d.dueAge, d.newest, from); isFound {
+		if ref, isFound := d.choose(d.dueAge, d.newest, from); isFound {
 			d.checked = time.Now()
-			list = append(list, c.repeatOf(w))
+			list = append(list, c.repeatOf(ref))
 		}
 	}
 	return list
 }
 
-// noteRepeat learns from the response to a repeat, and says whether the storage has accepted it.
-func (c *Claim) noteRepeat(w witness, a client.Answer) bool {
+// recordRepeat learns from the response to a repeat, and says whether the storage has accepted it.
+func (c *Claim) recordRepeat(ref reference, a client.Answer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := c.keyOf(w.sample.Tenant)
-	d := c.databases[c.subjectOf(w)]
+	key := c.keyOf(ref.sample.Tenant)
+	d := c.databases[c.scopeOf(ref)]
 	switch {
 	case d == nil:
-	case isAccepted(a) && w.isHistogram:
+	case isAccepted(a) && ref.isHistogram:
 	case isAccepted(a):
-		if _, isContradicted := c.refusals[key]; !isContradicted || d.isOldest(w.at, c.isWithin) {
+		if _, isContradicted := c.refusals[key]; !isContradicted || d.isOldest(ref.at, c.isWithin) {
 			delete(c.refusals, key)
 			d.isDue = false
 			d.dueAge = 0
 		}
-	case a.Outcome == client.WrongProtocol: // the witnesses cannot be sent any more
-		d.witnesses = nil
+	case a.Outcome == client.WrongProtocol: // the references cannot be sent any more
+		d.references = nil
 		d.next.sample = nil
 	case ResultOf(a) == NoEvidence: // a failure says nothing about the window
-	case w.isHistogram: // a true window may cover only the floats
+	case ref.isHistogram: // a true window may cover only the floats
 		d.confirmed = 0
 		d.refused = time.Now()
-	case c.isWithin(w.at): // otherwise another site may have moved the window past it
-		c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(w.at)), 0), Answer: a.String()}
+	case c.isWithin(ref.at): // otherwise another site may have moved the window past it
+		c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(ref.at)), 0), Answer: a.String()}
 		d.confirmed = 0
 		d.isDue = true
 		d.dueAge = c.Window
@@ -260,9 +262,9 @@ func (c *Claim) noteRepeat(w witness, a client.Answer) bool {
 	return isAccepted(a)
 }
 
-// isOldest says whether no witness within the window is older than a time.
+// isOldest says whether no reference within the window is older than a time.
 func (d *database) isOldest(at int64, isWithin func(at int64) bool) bool {
-	return !slices.ContainsFunc(d.witnesses, func(w witness) bool { return w.at < at && isWithin(w.at) })
+	return !slices.ContainsFunc(d.references, func(ref reference) bool { return ref.at < at && isWithin(ref.at) })
 }
 
 // Contradiction returns a refusal that the window does not allow, unless the storage has been set right since.

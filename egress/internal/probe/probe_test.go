@@ -23,8 +23,8 @@ func contentsOf(r *payload.Request) *payload.Contents {
 	return expect.Value(r.Pieces[0].Decode(wire.V1))
 }
 
-func newLookout(log *fixture.Log) *probe.Lookout {
-	return &probe.Lookout{Log: log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: log.Filter()}
+func newLookout(log *fixture.Log) *probe.Finder {
+	return &probe.Finder{Log: log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: log.Filter()}
 }
 
 func TestNeighbourIsTheFirstSampleOfAnotherGroupAndFarOnlyOnRequest(t *testing.T) {
@@ -37,7 +37,7 @@ func TestNeighbourIsTheFirstSampleOfAnotherGroupAndFarOnlyOnRequest(t *testing.T
 		log.Write(group, begin, "a")
 		log.Write(sibling, begin.Add(tt.ahead), "b")
 		log.Write(sibling, begin.Add(2*time.Hour), "b")
-		q := probe.Question{Group: group, NearTo: begin.UnixMilli(), IsFar: tt.isFar}
+		q := probe.NeighbourQuery{Group: group, NearTo: begin.UnixMilli(), IsFar: tt.isFar}
 		got := expect.Value(newLookout(log).Neighbour(t.Context(), q))
 		expect.Equal(t, fmt.Sprintf("found with %+v", tt), got != nil, tt.isFound)
 		if got != nil {
@@ -113,11 +113,11 @@ func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
 		repeats := &probe.Repeats{}
 		begin := time.Now().Add(-time.Hour)
 		repeats.Want("t")
-		repeat, _ := repeats.NoteDelivered(log.Write(group, begin, "a"), client.Answer{})
+		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), client.Answer{})
 		expect.Equal(t, "a repeat without a successor", repeat != nil, false)
-		repeat, age := repeats.NoteDelivered(log.Write(group, begin.Add(time.Minute), "a"), client.Answer{})
+		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), client.Answer{})
 		expect.Equal(t, "the repeated time", repeat.Counts().MinTime, begin.UnixMilli())
-		repeats.NoteRepeat("t", age, client.Answer{Outcome: outcome, Status: 400})
+		repeats.RecordRepeat("t", age, client.Answer{Outcome: outcome, Status: 400})
 
 		span, isOpen := repeats.Span("t")
 		expect.Equal(t, "span", span, want)

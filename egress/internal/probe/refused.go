@@ -54,10 +54,10 @@ type (
 )
 
 type entry struct {
-	job            *job
-	came, searchAt time.Duration // since begin: when it was last refused, and when it is searched again
-	class          verdict.Class
-	costsOthers    bool // the destination stores nothing of a request with it
+	job                 *job
+	refusedAt, searchAt time.Duration // since begin: when it was last refused, and when it is searched again
+	class               verdict.Class
+	costsOthers         bool // the destination stores nothing of a request with it
 }
 
 type job struct {
@@ -75,7 +75,7 @@ type churn struct {
 	until         time.Duration // since Refused.begin: the end of the row, unless another batch follows
 }
 
-func (c *churn) note(index uint64, steps int, now time.Duration) {
+func (c *churn) addSearch(index uint64, steps int, now time.Duration) {
 	if now >= c.until {
 		*c = churn{}
 	}
@@ -144,7 +144,7 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 		hasNew := slices.ContainsFunc(list, func(s payload.Series) bool { return r.series[seriesKey{tenant, s.Hash}].job == nil })
 		isToBlame := len(jobs) == 1 || j.churns(now)
 		if hasNew && isToBlame && a.Partial && !a.Reason.AboutTime() {
-			j.churn.note(c.Account.Index, steps, now)
+			j.churn.addSearch(c.Account.Index, steps, now)
 		}
 		if j.churns(now) {
 			r.churnUntil = j.churn.until
@@ -167,7 +167,7 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 				e.class = class
 			}
 			e.job = j
-			e.came = now
+			e.refusedAt = now
 			e.costsOthers = !a.Partial
 			e.count(tenant, 1)
 			r.series[seriesKey{tenant, s.Hash}] = e
@@ -257,7 +257,7 @@ func (r *Refused) Jobs() (list []Job) {
 		r.forgot = time.Now()
 		now := r.now().Sub(r.begin)
 		for key, e := range r.series {
-			if now-e.came >= GoneAfter {
+			if now-e.refusedAt >= GoneAfter {
 				e.count(key.tenant, -1)
 				delete(r.series, key)
 			}

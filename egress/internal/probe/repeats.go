@@ -15,14 +15,14 @@ const (
 	// SpanMax bounds the time over which a request has samples of a series.
 	SpanMax = 15 * time.Minute
 	// How long a destination counts as accepting repeats, as refusing them, and as refusing them after no response at all.
-	yesMemory, noMemory, silenceMemory = time.Hour, 5 * time.Minute, 30 * time.Second
+	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
 )
 
 // Repeats knows for each tenant over how much time a request may have samples of a series, and still be sent twice.
 // That is told, or learned from the past: a sample that is delivered, and has a delivered successor, is sent again.
 type Repeats struct {
-	IsTold bool          // the configuration says it, so nothing is learned
-	Told   time.Duration // the span that it allows
+	IsConfigured   bool          // the configuration says it, so nothing is learned
+	ConfiguredSpan time.Duration // the span that it allows
 	// Claim is the window of the configuration. It saves the scout for samples that are within it at present. Older
 	// ones may be accepted in order, and refused as repeats, because another site has moved the storage's clock.
 	Claim *Claim
@@ -31,38 +31,40 @@ type Repeats struct {
 	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
 	product           client.Product
 	askAgain          time.Time // for the product
-	tenants           map[string]*lesson
+	tenants           map[string]*tenantRepeats
 }
 
-// lesson is what one tenant has shown: limits such as the out-of-order window may be set for each.
-type lesson struct {
-	accepted time.Duration // the highest age at which a repeat was accepted
-	isNo     bool
-	until    time.Time // the end of both
+// tenantRepeats is what one tenant has shown: limits such as the out-of-order window may be set for each.
+type tenantRepeats struct {
+	accepted  time.Duration // the highest age at which a repeat was accepted
+	isRefused bool
+	until     time.Time // the end of both
 
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
 
-	witness
+	reference
 }
 
-// lesson locks r, and returns a tenant's lesson without what has expired.
-func (r *Repeats) lesson(tenant string) *lesson {
+// lockTenant locks r, and returns a tenant's state without what has expired.
+func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	r.mu.Lock()
 	if r.tenants == nil || len(r.tenants) > fsm.GroupsMax {
-		r.tenants = map[string]*lesson{}
+		r.tenants = map[string]*tenantRepeats{}
 	}
 	if r.tenants[tenant] == nil {
-		r.tenants[tenant] = &lesson{}
+		r.tenants[tenant] = &tenantRepeats{}
 	}
-	l := r.tenants[tenant]
-	if time.Now().After(l.until) {
-		l.accepted, l.isNo = 0, false
+	t := r.tenants[tenant]
+	if time.Now().After(t.until) {
+		t.accepted, t.isRefused = 0, false
 	}
-	return l
+	return t
 }
 
-func (r *Repeats) mayLearn(l *lesson) bool { return !r.IsTold && !r.isVictoriaMetrics && !l.isNo }
+func (r *Repeats) mayLearn(t *tenantRepeats) bool {
+	return !r.IsConfigured && !r.isVictoriaMetrics && !t.isRefused
+}
 
 // takesAnyOrder says whether the destination needs no window. A vmagent passes samples on to a storage that may have none.
 func (r *Repeats) takesAnyOrder() bool { return r.isVictoriaMetrics && r.product != client.VMAgent }
@@ -79,81 +81,81 @@ func (r *Repeats) longest() time.Duration {
 // Span returns over how much time the samples of a series may be planned into one request. Zero means one sample. Once
 // any repeat was accepted it is the longest: Check holds back what has not been shown to be safe.
 func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
-	l := r.lesson(tenant)
+	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
 	switch {
-	case r.IsTold:
-		return min(r.Told, SpanMax), false
-	case !l.isNo && (r.takesAnyOrder() || l.accepted > 0 || r.Claim.isBelieved(tenant)):
+	case r.IsConfigured:
+		return min(r.ConfiguredSpan, SpanMax), false
+	case !t.isRefused && (r.takesAnyOrder() || t.accepted > 0 || r.Claim.isUncontradicted(tenant)):
 		return r.longest(), false
 	}
-	return 0, r.mayLearn(l)
+	return 0, r.mayLearn(t)
 }
 
 // Check says whether a request may be sent that spans a time, from its oldest sample to its newest. Two such
 // requests can be in flight, so a repeat of about twice that age is wanted. If that could show more, a scout is due.
 func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe, isScoutDue bool) {
-	l := r.lesson(tenant)
+	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
-	isClaimed := !l.isNo && r.Claim.isBelieved(tenant)
+	isClaimed := !t.isRefused && r.Claim.isUncontradicted(tenant)
 	if isClaimed && r.Claim.isWithin(oldest) {
 		return true, false
 	}
-	isSafe = r.IsTold || r.takesAnyOrder() && !l.isNo || span <= l.accepted*5/4
-	isScoutDue = r.mayLearn(l) && l.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, l.newest, span/2))
+	isSafe = r.IsConfigured || r.takesAnyOrder() && !t.isRefused || span <= t.accepted*5/4
+	isScoutDue = r.mayLearn(t) && t.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, t.newest, span/2))
 	return isSafe || isClaimed, isScoutDue
 }
 
 // Want asks for a repeat as soon as there is a sample for it.
 func (r *Repeats) Want(tenant string) {
-	l := r.lesson(tenant)
+	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
-	if !l.isWanted {
-		l.sample = nil
+	if !t.isWanted {
+		t.sample = nil
 	}
-	l.isWanted, l.dueAt = true, math.MinInt64
+	t.isWanted, t.dueAt = true, math.MinInt64
 }
 
 // WantAt asks for a repeat when a sample of a time is delivered. One that is much older than a span would ask too much.
 // So would one of another group, which may be far behind.
 func (r *Repeats) WantAt(id fsm.GroupID, at int64, span time.Duration) {
-	l := r.lesson(id.Tenant)
+	t := r.lockTenant(id.Tenant)
 	defer r.mu.Unlock()
-	if l.sample == nil || l.sample.Group() != id || !l.hasSuccessor || at < l.at || backlog.IsLater(at, l.at, 3*span) {
-		l.sample = nil
+	if t.sample == nil || t.sample.Group() != id || !t.hasSuccessor || at < t.at || backlog.IsLater(at, t.at, 3*span) {
+		t.sample = nil
 	}
-	l.isWanted, l.dueAt = true, at
+	t.isWanted, t.dueAt = true, at
 }
 
-// NoteDelivered learns from a request that the destination has stored. If a repeat is due, it returns that with its age.
-func (r *Repeats) NoteDelivered(request *payload.Request, a client.Answer) (repeat *payload.Request, age time.Duration) {
-	l := r.lesson(request.Tenant)
+// RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns that with its age.
+func (r *Repeats) RecordDelivered(request *payload.Request, a client.Answer) (repeat *payload.Request, age time.Duration) {
+	t := r.lockTenant(request.Tenant)
 	defer r.mu.Unlock()
 	r.isVictoriaMetrics = a.IsVictoriaMetrics
-	if !r.mayLearn(l) || !l.isWanted {
+	if !r.mayLearn(t) || !t.isWanted {
 		return nil, 0
 	}
 	for _, p := range request.Pieces {
-		l.notePiece(p, request)
-		if l.sample != nil && l.hasSuccessor && l.newest >= l.dueAt {
-			l.isWanted = false
-			return l.repeat(), time.Duration(min(uint64(l.newest-l.at), math.MaxInt32)) * time.Millisecond
+		t.observe(p, request)
+		if t.sample != nil && t.hasSuccessor && t.newest >= t.dueAt {
+			t.isWanted = false
+			return t.repeat(), time.Duration(min(uint64(t.newest-t.at), math.MaxInt32)) * time.Millisecond
 		}
 	}
 	return nil, 0
 }
 
-// NoteRepeat learns from the response to a repeated sample. Only a 2xx that confirms it means yes.
-func (r *Repeats) NoteRepeat(tenant string, age time.Duration, a client.Answer) {
-	l := r.lesson(tenant)
+// RecordRepeat learns from the response to a repeated sample. Only a 2xx that confirms it means yes.
+func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer) {
+	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
 	switch {
 	case isAccepted(a):
-		l.accepted, l.until = max(l.accepted, age), time.Now().Add(yesMemory)
+		t.accepted, t.until = max(t.accepted, age), time.Now().Add(acceptedTTL)
 	case a.Status == 0:
-		l.accepted, l.isNo, l.until = 0, true, time.Now().Add(silenceMemory)
+		t.accepted, t.isRefused, t.until = 0, true, time.Now().Add(noResponseTTL)
 	default:
-		l.accepted, l.isNo, l.until = 0, true, time.Now().Add(noMemory)
+		t.accepted, t.isRefused, t.until = 0, true, time.Now().Add(refusedTTL)
 	}
 }
 
@@ -161,19 +163,19 @@ func (r *Repeats) NoteRepeat(tenant string, age time.Duration, a client.Answer) 
 func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.IsTold {
-		return r.Told > 0, true
+	if r.IsConfigured {
+		return r.ConfiguredSpan > 0, true
 	}
 	if r.isVictoriaMetrics && !r.takesAnyOrder() {
 		return false, true
 	}
 	_, isContradicted := r.Claim.Contradiction()
 	isKnown = r.isVictoriaMetrics || r.Claim != nil && !isContradicted
-	for _, l := range r.tenants {
-		if l.isNo && time.Since(l.until) < noMemory {
+	for _, t := range r.tenants {
+		if t.isRefused && time.Since(t.until) < refusedTTL {
 			return false, true
 		}
-		isKnown = isKnown || l.accepted > 0
+		isKnown = isKnown || t.accepted > 0
 	}
 	return isKnown, isKnown
 }
@@ -185,23 +187,23 @@ func (r *Repeats) IsVictoriaMetrics() bool {
 	return r.isVictoriaMetrics
 }
 
-// TakeQuestion says whether the destination should be asked now which product it is. That matters only without a Claim.
-func (r *Repeats) TakeQuestion(a client.Answer) bool {
+// TakeProductQuery says whether the destination should be asked now which product it is. That matters only without a Claim.
+func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !a.IsVictoriaMetrics || r.Claim != nil || time.Now().Before(r.askAgain) {
 		return false
 	}
-	r.askAgain = time.Now().Add(silenceMemory)
+	r.askAgain = time.Now().Add(noResponseTTL)
 	return true
 }
 
-// NoteProduct keeps the response to that question.
-func (r *Repeats) NoteProduct(p client.Product) {
+// RecordProduct keeps the response to that question.
+func (r *Repeats) RecordProduct(p client.Product) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.product = p
-	r.askAgain = time.Now().Add(yesMemory)
+	r.askAgain = time.Now().Add(acceptedTTL)
 }
 
 // Product returns what the destination has said it is.

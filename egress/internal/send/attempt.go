@@ -57,12 +57,12 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 		}
 		return a, ErrOnlyV1
 	case !verdict.IsFailure(a) && samples > 0:
-		s.noteVerdict(p, a, began)
-		s.noteExemplars(r, a)
+		s.recordVerdict(p, a, began)
+		s.recordExemplars(r, a)
 	case verdict.IsFailure(a) && inRow != nil:
-		*inRow = s.noteFailure(p, a, began)
+		*inRow = s.recordFailure(p, a, began)
 	}
-	s.Queue.NoteAnswer(ticket, a)
+	s.Queue.RecordAnswer(ticket, a)
 	return a, nil
 }
 
@@ -95,8 +95,8 @@ func (s *Sender) patienceFor(p *part) time.Duration {
 	return max(patienceMin, 2*slowest)
 }
 
-// noteVerdict learns from a response that accepts or refuses samples.
-func (s *Sender) noteVerdict(p *part, a client.Answer, began flow.Moment) {
+// recordVerdict learns from a response that accepts or refuses samples.
+func (s *Sender) recordVerdict(p *part, a client.Answer, began flow.Moment) {
 	switch {
 	case a.Outcome == client.Delivered, a.Reason.AboutTime():
 	case a.Outcome == client.Refused && p.state.Class.WasRefused():
@@ -104,15 +104,15 @@ func (s *Sender) noteVerdict(p *part, a client.Answer, began flow.Moment) {
 	default:
 		return
 	}
-	s.Health.NoteAccepted(p.request, began, a.Outcome == client.Delivered)
-	s.Queue.NoteAccepted(p.request.Tenant)
+	s.Health.RecordAccepted(p.request, began, a.Outcome == client.Delivered)
+	s.Queue.RecordAccepted(p.request.Tenant)
 	if a.Outcome == client.Delivered && !s.isFuture(p.request) {
-		s.Evidence.NoteDelivered()
+		s.Evidence.RecordDelivered()
 	}
 }
 
-// noteFailure begins a pause after a failed attempt. It returns the number of failures in a row.
-func (s *Sender) noteFailure(p *part, a client.Answer, began flow.Moment) (inRow int) {
+// recordFailure begins a pause after a failed attempt. It returns the number of failures in a row.
+func (s *Sender) recordFailure(p *part, a client.Answer, began flow.Moment) (inRow int) {
 	r := p.request
 	p.state.Failures++
 	p.failingFrom, p.firstFailed = cmp.Or(p.failingFrom, time.Now()), cmp.Or(p.firstFailed, began)
@@ -150,6 +150,6 @@ func (s *Sender) noteFailure(p *part, a client.Answer, began flow.Moment) (inRow
 		why += fmt.Sprintf(" (it asks for a pause until %s; `highlander destination resume` ends the pause)",
 			s.Raft.Now().Add(a.RetryAfter).UTC().Format(time.TimeOnly+" MST"))
 	}
-	s.Health.NoteFailure(r, state, why, verdict.IsAboutTenant(a) || a.RetryAfter > 0)
+	s.Health.RecordFailure(r, state, why, verdict.IsAboutTenant(a) || a.RetryAfter > 0)
 	return inRow
 }

@@ -14,10 +14,10 @@ import (
 // checkAgainAfter is the pause after a check that has not confirmed the window.
 const checkAgainAfter = 5 * time.Second
 
-// SetLadder returns a ladder for a jump whose first repeats the storage has accepted, or the reason why there is none. It
+// StartWindowTest returns a window test for a jump whose first repeats the storage has accepted, or the reason why there is none. It
 // moves no clock, so it may run beside other requests.
-func (s *Sender) SetLadder(ctx context.Context, need probe.Need) (l *probe.Ladder, whyNot string, err error) {
-	l, whyNot = s.Claim.NewLadder(ctx, need, s.Lookout)
+func (s *Sender) StartWindowTest(ctx context.Context, need probe.Need) (l *probe.WindowTest, whyNot string, err error) {
+	l, whyNot = s.Claim.NewWindowTest(ctx, need, s.Finder)
 	if l == nil {
 		return nil, whyNot, context.Cause(ctx)
 	}
@@ -28,9 +28,9 @@ func (s *Sender) SetLadder(ctx context.Context, need probe.Need) (l *probe.Ladde
 	return nil, probe.NotConfirmed, flow.Sleep(ctx, checkAgainAfter)
 }
 
-// Climb sends steps and repeats in turn, and says whether they have confirmed what the jump needs. No other request of
+// FinishWindowTest sends steps and repeats in turn, and says whether they have confirmed what the jump needs. No other request of
 // the lane may be planned meanwhile: it could move the clock too far for the samples that a step has overtaken.
-func (s *Sender) Climb(ctx context.Context, l *probe.Ladder) bool {
+func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool {
 	for steps := l.Steps(ctx); len(steps) > 0; steps = l.Steps(ctx) {
 		if isAccepted, _ := s.sendRound(ctx, steps); !isAccepted {
 			return false
@@ -39,7 +39,7 @@ func (s *Sender) Climb(ctx context.Context, l *probe.Ladder) bool {
 			return false
 		}
 	}
-	return l.IsHighEnough()
+	return l.HasPassed()
 }
 
 // WatchClaim sends the checks of the window that become due, until ctx ends.
@@ -63,7 +63,7 @@ func (s *Sender) sendRound(ctx context.Context, checks []probe.Check) (bool, err
 	for _, check := range checks {
 		all.Go(func() error {
 			a, err := s.try(ctx, check.Request)
-			if check.NoteAnswer(a) {
+			if check.RecordAnswer(a) {
 				accepted.Add(1)
 			}
 			return err

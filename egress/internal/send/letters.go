@@ -19,8 +19,8 @@ func (s *Sender) RetryDeadLetters(ctx context.Context) error {
 	const checkInterval = 250 * time.Millisecond
 	for pause, failures := checkInterval, 0; flow.Sleep(ctx, pause) == nil; {
 		pause = checkInterval
-		for _, l := range s.Raft.State.DeadLettersToRetry(s.Lookout.Lane.Destination) {
-			if !s.Raft.Handles(s.Lookout.Lane, l.Group) {
+		for _, l := range s.Raft.State.DeadLettersToRetry(s.Finder.Lane.Destination) {
+			if !s.Raft.Handles(s.Finder.Lane, l.Group) {
 				continue
 			}
 			a, err := s.sendDeadLetter(ctx, &l)

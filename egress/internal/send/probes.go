@@ -99,7 +99,7 @@ func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole cl
 // tries a sample of one, and goes on looking while the part's tenant has to pause.
 func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
 	id, since, failures := p.request.Group(), cmp.Or(p.compared, p.firstFailed), p.state.Failures
-	q, hasOtherTenants := probe.Question{Group: id}, s.Lookout.HasOtherTenants(id.Tenant)
+	q, hasOtherTenants := probe.NeighbourQuery{Group: id}, s.Finder.HasOtherTenants(id.Tenant)
 	isAboutSize := failures <= verdict.FailuresUntilChange && !verdict.IsSlow(a) || a.Outcome == client.Limited
 	onlyTenants := isAboutSize || !f.Request.IsOneGroup || !f.HasGroupLanes
 	q.OfOtherTenant = onlyTenants || hasOtherTenants && failures%2 == 1
@@ -129,7 +129,7 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 			refused, err = s.tryNeighbour(ctx, q, isOverdue)
 		case a.RetryAfter > 0 && pause > 0:
 			err = flow.Sleep(ctx, min(pause, compareEvery))
-			q.OfOtherTenant, mayProbe = true, round%probeEvery == 0 && s.Lookout.HasOtherTenants(id.Tenant)
+			q.OfOtherTenant, mayProbe = true, round%probeEvery == 0 && s.Finder.HasOtherTenants(id.Tenant)
 		default:
 			return verdict.Alike, o, nil
 		}
@@ -140,21 +140,21 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 }
 
 // tryNeighbour tries a sample of another group, unless another part does that already. It returns the probe if it is refused.
-func (s *Sender) tryNeighbour(ctx context.Context, q probe.Question, isOverdue bool) (refused *payload.Request, err error) {
+func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOverdue bool) (refused *payload.Request, err error) {
 	if !s.comparing.TryLock() {
 		return nil, nil
 	}
 	defer s.comparing.Unlock()
 	// A sample far ahead would make the failing ones too old if the storage recovered just now. But without it, the
 	// failure of one group looks like an outage for ever. So it is tried rarely, and only after a long failure.
-	isOfSameDatabase := !q.OfOtherTenant || s.Lookout.SharesDatabase
+	isOfSameDatabase := !q.OfOtherTenant || s.Finder.SharesDatabase
 	q.IsFar = isOverdue && isOfSameDatabase && time.Since(s.lookedFar) >= cursor.Patience
 	if q.IsFar {
 		s.lookedFar = time.Now()
 	}
 	s.neighbours++
 	q.Rank = s.rankNeighbour
-	other, err := s.Lookout.Neighbour(ctx, q)
+	other, err := s.Finder.Neighbour(ctx, q)
 	if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
 		return nil, err
 	}
@@ -224,9 +224,9 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 		state = flow.Blocked
 	}
 	s.Metrics.retries.Inc()
-	s.Health.NoteFailure(p.request, state, "refuses all samples of a request: "+a.String(), true)
+	s.Health.RecordFailure(p.request, state, "refuses all samples of a request: "+a.String(), true)
 	s.Client.Close()
-	if isMore || !s.Lookout.Lane.IsCommon() {
+	if isMore || !s.Finder.Lane.IsCommon() {
 		return flow.Sleep(ctx, s.Limits.Backoff(s.rounds))
 	}
 	return s.awaitSamples(ctx, accepted, s.Limits.Backoff(s.rounds))
@@ -234,7 +234,7 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 
 // countAccepted returns how many samples the log has ever had for the destination.
 func (s *Sender) countAccepted() uint64 {
-	dest, _ := s.Raft.State.Destination(s.Lookout.Lane.Destination)
+	dest, _ := s.Raft.State.Destination(s.Finder.Lane.Destination)
 	return dest.Accepted
 }
 
@@ -320,10 +320,10 @@ func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.
 // tryLive tries a live sample for an overtaken part. The live samples may be waiting for that part, and then no request
 // of their own would ever give it proof.
 func (s *Sender) tryLive(ctx context.Context) error {
-	if s.LiveLookout == nil {
+	if s.LiveFinder == nil {
 		return nil
 	}
-	live, err := s.LiveLookout.Neighbour(ctx, probe.Question{OfAnyGroup: true, NearTo: math.MaxInt64})
+	live, err := s.LiveFinder.Neighbour(ctx, probe.NeighbourQuery{OfAnyGroup: true, NearTo: math.MaxInt64})
 	if err != nil || live == nil {
 		return err
 	}
@@ -337,7 +337,7 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 	since flow.Moment,
 ) (bool, error) {
 	id := c.Account.Group
-	q := probe.Question{Group: id, NearTo: c.Counts.MaxTime}
+	q := probe.NeighbourQuery{Group: id, NearTo: c.Counts.MaxTime}
 	if reach != probe.InTurn {
 		q.NearTo = math.MaxInt64
 	}
@@ -356,7 +356,7 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 		return a, err
 	}
 	tryOtherGroup := func() error {
-		other, err := s.Lookout.Neighbour(ctx, q)
+		other, err := s.Finder.Neighbour(ctx, q)
 		if err == nil && other != nil && s.Queue.PauseOf(other.Tenant) == 0 {
 			_, err = try(other)
 		}
@@ -371,7 +371,7 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 	if err != nil || s.Evidence.HasProofAfter(since) {
 		return false, err
 	}
-	isMore, errLog := s.Lookout.Ahead(ctx, c, of, reach, func(ahead *payload.Request, isSameSeries bool) bool {
+	isMore, errLog := s.Finder.Ahead(ctx, c, of, reach, func(ahead *payload.Request, isSameSeries bool) bool {
 		index := ahead.Pieces[0].Account.Index
 		var a client.Answer
 		a, err = try(ahead)

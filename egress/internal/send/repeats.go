@@ -101,17 +101,17 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 
 // repeatIfDue follows the delivery of a request. A repeat that keeps failing means no.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *payload.Request, a client.Answer) (err error) {
-	if s.Repeats.TakeQuestion(a) {
+	if s.Repeats.TakeProductQuery(a) {
 		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
-			s.Repeats.NoteProduct(product)
+			s.Repeats.RecordProduct(product)
 		}
 	}
-	s.Claim.NoteDelivered(delivered)
-	sample, age := s.Repeats.NoteDelivered(delivered, a)
+	s.Claim.RecordDelivered(delivered)
+	sample, age := s.Repeats.RecordDelivered(delivered, a)
 	for n := 1; sample != nil && err == nil; n++ {
 		a, err = s.try(ctx, sample)
 		if err == nil && (!verdict.IsFailure(a) || n == verdict.FailuresUntilChange) {
-			s.Repeats.NoteRepeat(sample.Tenant, age, a)
+			s.Repeats.RecordRepeat(sample.Tenant, age, a)
 			return nil
 		}
 		if err == nil {

@@ -34,22 +34,22 @@ var ErrOnlyV1 = errors.New("the waiting batches must be read again")
 
 // Deps are the parts that a Sender uses.
 type Deps struct {
-	Client      *client.Client
-	Limits      flow.Limits
-	Filter      *payload.Filter
-	Pace        *flow.Pace
-	Queue       *flow.Queue
-	Evidence    *flow.Evidence
-	Health      *flow.Health
-	Refused     *probe.Refused
-	Repeats     *probe.Repeats
-	Claim       *probe.Claim
-	Lookout     *probe.Lookout
-	LiveLookout *probe.Lookout // of an overtaken part: that of the common lane
-	Lanes       *cursor.Lanes
-	Raft        cursor.Raft
-	Metrics     *Metrics
-	Logger      *slog.Logger
+	Client     *client.Client
+	Limits     flow.Limits
+	Filter     *payload.Filter
+	Pace       *flow.Pace
+	Queue      *flow.Queue
+	Evidence   *flow.Evidence
+	Health     *flow.Health
+	Refused    *probe.Refused
+	Repeats    *probe.Repeats
+	Claim      *probe.Claim
+	Finder     *probe.Finder
+	LiveFinder *probe.Finder // of an overtaken part: that of the common lane
+	Lanes      *cursor.Lanes
+	Raft       cursor.Raft
+	Metrics    *Metrics
+	Logger     *slog.Logger
 }
 
 // Sender sends the requests of one session.
@@ -209,10 +209,10 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 		}
 		f.Request = in.Shape
 		if verdict.IsForWindow(a) {
-			s.Claim.Doubt(r.Tenant, r.Counts().MinTime)
+			s.Claim.RequestCheck(r.Tenant, r.Counts().MinTime)
 		}
 		if in.Shape.HasRepeats && r.Span() > 0 && p.state.IsUncertain && a.Reason.AboutTime() {
-			s.Repeats.NoteRepeat(r.Tenant, 0, a)
+			s.Repeats.RecordRepeat(r.Tenant, 0, a)
 		}
 	}
 	for err == nil {
@@ -265,9 +265,9 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 		return piece.Account.Index < s.provenUpTo[piece.Account.Group]
 	})
 	f.IsProven = proof.Holds(p.state)
-	f.IsBehindLive = s.Lookout.Lane.IsBehindLive()
-	f.IsLateBatch = s.Lookout.Lane.Purpose == backlog.Late
-	f.IsOwed = s.Lookout.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
+	f.IsBehindLive = s.Finder.Lane.IsBehindLive()
+	f.IsLateBatch = s.Finder.Lane.Purpose == backlog.Late
+	f.IsOwed = s.Finder.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
 }
 
 func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
@@ -312,13 +312,13 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 	case v.Action == verdict.SplitByTime:
 		return in.ByTime()
 	case v.Action == verdict.SplitByKind:
-		s.uncovered.histograms.Store(s.Lookout.Lane.IsBehindLive())
+		s.uncovered.histograms.Store(s.Finder.Lane.IsBehindLive())
 		return in.ByKind()
 	case v.Action == verdict.DropOlder:
-		s.Raft.Drops.Note(v.Reason, a)
+		s.Raft.Drops.Record(v.Reason, a)
 		return in.DropUpTo(p.refusedUpTo, v.Reason)
 	case v.Action == verdict.KeepNewest:
-		s.Raft.Drops.Note(v.Reason, a)
+		s.Raft.Drops.Record(v.Reason, a)
 		return in.KeepNewest(v.Reason)
 	case v.Action == verdict.SplitByJob:
 		p.state.Phase = verdict.Narrowed
@@ -335,9 +335,9 @@ func (s *Sender) learnSize(p *part, a client.Answer) {
 	isLarge := size.Samples > verdict.SamplesTiny
 	switch {
 	case a.Outcome == client.Limited:
-		s.Pace.NoteTooMany(r.Tenant, size.Samples)
+		s.Pace.RecordTooMany(r.Tenant, size.Samples)
 	case a.Outcome == client.TooLarge && (isLarge || len(r.Pieces) > 1):
-		s.Pace.NoteTooLarge(size)
+		s.Pace.RecordTooLarge(size)
 	case a.Status != 0 && isLarge: // it counts only if the parts are accepted
 		p.shrunkFrom = size
 	}
@@ -347,14 +347,14 @@ func (s *Sender) learnSize(p *part, a client.Answer) {
 func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 	r := p.request
 	if v.Reason != "" && !p.state.IsProbe && v.Delivered < r.Counts().Samples() {
-		s.Raft.Drops.Note(v.Reason, a)
+		s.Raft.Drops.Record(v.Reason, a)
 	}
 	if v.Action == verdict.Count {
 		r.Count(v.Delivered, v.Reason)
 		p.effort.delivered.Add(v.Delivered)
 	}
 	if a.Outcome == client.Delivered && p.shrunkFrom.Samples > 0 {
-		s.Pace.NoteSmallerHelped(p.shrunkFrom, p.failingFrom)
+		s.Pace.RecordSmallerHelped(p.shrunkFrom, p.failingFrom)
 	}
 	if v.Action == verdict.Count && (a.Outcome != client.Delivered || !p.state.Class.WasRefused()) {
 		return
@@ -365,7 +365,7 @@ func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 			continue
 		}
 		isFirst := s.Refused.Remember(c, v.Class, a, int(p.effort.splits.Load()))
-		if isFirst && !a.Reason.AboutTime() && s.Lookout.Lane.Purpose != backlog.Late {
+		if isFirst && !a.Reason.AboutTime() && s.Finder.Lane.Purpose != backlog.Late {
 			s.Logger.Warn("destination refuses series; they are sent apart from the others, and become dead letters",
 				"job", c.Series[0].Job, "err", a.String())
 		}

@@ -20,11 +20,11 @@ func (s *Sender) strip(r *payload.Request) {
 	r.RemoveExtras()
 }
 
-// noteExemplars learns from a response whether the storage refuses the lane's exemplars. That must be known before the
+// recordExemplars learns from a response whether the storage refuses the lane's exemplars. That must be known before the
 // request makes room for the next one.
-func (s *Sender) noteExemplars(r *payload.Request, a client.Answer) {
+func (s *Sender) recordExemplars(r *payload.Request, a client.Answer) {
 	isAboutExemplars := a.Outcome == client.Refused && strings.Contains(a.Text, "exemplar") && r.Counts().Exemplars > 0
-	if !isAboutExemplars || !s.Lookout.Lane.IsBehindLive() {
+	if !isAboutExemplars || !s.Finder.Lane.IsBehindLive() {
 		return
 	}
 	if wasKnown := s.uncovered.exemplars.Swap(true); !wasKnown {

@@ -75,7 +75,7 @@ func (l *Log) ProposeRequest(
 	}
 	b.Time = l.clock.BatchTime(b.Group).UnixMilli()
 	if l.isWatched(o) {
-		l.Watcher.NoteRequest(rq, b.Time)
+		l.Watcher.ObserveRequest(rq, b.Time)
 	}
 	for i, part := range parts {
 		b.Part, b.Counts, b.Body = uint32(i+1), part.Counts, part.Body
@@ -93,7 +93,7 @@ func (l *Log) ProposeExcerpt(o Origin, parts []wire.Part) (proposed Batches) {
 		b.Counts, b.Body = part.Counts, part.Body
 		b.Time = l.clock.BatchTime(b.Group).UnixMilli()
 		if l.isWatched(o) {
-			l.Watcher.NoteExcerpt(o, part, b.Time)
+			l.Watcher.ObserveExcerpt(o, part, b.Time)
 		}
 		proposed = append(proposed, l.node.Propose(b.Append(nil), proposeTimeout))
 	}

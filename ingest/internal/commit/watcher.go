@@ -8,8 +8,8 @@ import (
 
 // Watcher sees the samples that are proposed as the progress of their group. present is the time of their batch.
 type Watcher interface {
-	NoteRequest(rq *decode.Request, present int64)
-	NoteExcerpt(o Origin, part wire.Part, present int64)
+	ObserveRequest(rq *decode.Request, present int64)
+	ObserveExcerpt(o Origin, part wire.Part, present int64)
 }
 
 func (l *Log) isWatched(o Origin) bool {

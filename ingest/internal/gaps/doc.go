@@ -2,12 +2,12 @@
 // replicated list.
 //
 //	scrapes.go  reads the times of the scrapes from a request on its way into the log
-//	rhythm.go   learns a group's usual interval from a few of its series
-//	group.go    the holes between these times: provisional while shards may catch up, then final
+//	interval.go learns a group's usual interval from a few of its series
+//	group.go    the gaps between these times: provisional while shards may catch up, then final
 //	finder.go   all groups of one leadership, and the commands
 //
 // The times of `up` count where a group has it, because exporters' own timestamps would hide gaps. A sender without a
-// rhythm has no gaps.
+// regular interval has no gaps.
 //
 // The state has each group's interval and provisional gaps, so a healthy group costs no entry in the log. The next
 // leader begins with these, at the group's newest accepted sample.

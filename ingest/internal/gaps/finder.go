@@ -65,14 +65,14 @@ func New(d Deps) *Finder {
 	records, _ := d.State.Gaps()
 	for _, r := range records {
 		if r.ID != 0 && r.Destination == "" && r.Group != nil && f.groups[*r.Group] != nil {
-			f.groups[*r.Group].noteListed([]fsm.GapRecord{r})
+			f.groups[*r.Group].markListed([]fsm.GapRecord{r})
 		}
 	}
 	return f
 }
 
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
-	g := &group{id: known.ID, rhythm: rhythm{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
+	g := &group{id: known.ID, intervalEstimator: intervalEstimator{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
 	g.usualPause = time.Duration(w.Interval) * time.Millisecond
 	g.newest = max(known.NewestAccepted, known.NewestFilled)
 	for i := range known.Sources {
@@ -80,7 +80,7 @@ func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	}
 	for _, r := range w.Provisional {
 		if r.To != 0 {
-			g.holes = append(g.holes, hole{Period: r.Period, interval: r.Interval, cause: r.Cause, changed: now})
+			g.provisional = append(g.provisional, provisionalGap{Period: r.Period, interval: r.Interval, cause: r.Cause, changed: now})
 			continue
 		}
 		g.newest = r.From
@@ -112,22 +112,22 @@ func (f *Finder) findOrAdd(id fsm.GroupID) *group {
 	return g
 }
 
-// NoteRequest implements commit.Watcher.
-func (f *Finder) NoteRequest(rq *decode.Request, present int64) {
+// ObserveRequest implements commit.Watcher.
+func (f *Finder) ObserveRequest(rq *decode.Request, present int64) {
 	if rq.Scan.Counts.Samples() == 0 {
 		return
 	}
-	if f.findOrAdd(rq.Source.Group).noteRequest(rq.Source.Name, &rq.Scan.Request, rq.Labels, present, f.deps.Now()) {
-		select { // the next leader begins behind this request, so it must find the hole in the state
+	if f.findOrAdd(rq.Source.Group).observeRequest(rq.Source.Name, &rq.Scan.Request, rq.Labels, present, f.deps.Now()) {
+		select { // the next leader begins behind this request, so it must find the gap in the state
 		case f.wake <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// NoteExcerpt implements commit.Watcher.
-func (f *Finder) NoteExcerpt(o commit.Origin, part wire.Part, present int64) {
-	f.findOrAdd(o.Source.Group).noteExcerpt(part, o.Protocol, present, f.deps.Now())
+// ObserveExcerpt implements commit.Watcher.
+func (f *Finder) ObserveExcerpt(o commit.Origin, part wire.Part, present int64) {
+	f.findOrAdd(o.Source.Group).observeExcerpt(part, o.Protocol, present, f.deps.Now())
 }
 
 // Run keeps the state up to date until ctx ends.
@@ -146,7 +146,7 @@ func (f *Finder) Run(ctx context.Context) {
 	}
 }
 
-// Update notes that some time has passed, and commits what has changed. What fails is proposed again at the next call.
+// Update records that some time has passed, and commits what has changed. What fails is proposed again at the next call.
 func (f *Finder) Update(ctx context.Context, passed time.Duration) {
 	f.mu.RLock()
 	groups := slices.Collect(maps.Values(f.groups))
@@ -200,7 +200,7 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	}
 	var c change
 	if w := g.describe(now); differs(&w, &known) {
-		g.noteListed(w.Final)
+		g.markListed(w.Final)
 		c.watch = new(w)
 	}
 	if len(g.covered) > 0 {

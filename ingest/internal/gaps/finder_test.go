@@ -62,7 +62,7 @@ func (s *site) decode(series ...prompb.TimeSeries) *decode.Request {
 }
 
 func (s *site) send(series ...prompb.TimeSeries) {
-	s.NoteRequest(s.decode(series...), (start+s.now)*1000)
+	s.ObserveRequest(s.decode(series...), (start+s.now)*1000)
 }
 
 // scrape sends a metric at each step of a period, when its time has come.
@@ -142,7 +142,7 @@ func TestFinder(t *testing.T) {
 			s.scrape("up", 0, 60, 10)
 			for at := int64(70); at < 300; at += 10 {
 				s.waitUntil(at)
-				s.NoteRequest(s.decode(sample("up", at)), (start+at-3600)*1000)
+				s.ObserveRequest(s.decode(sample("up", at)), (start+at-3600)*1000)
 			}
 			s.scrape("up", 300, 400, 10)
 		}},
@@ -191,7 +191,7 @@ func BenchmarkRequest(b *testing.B) {
 	rq := s.decode(series...)
 	b.Run("find", func(b *testing.B) {
 		for b.Loop() {
-			s.NoteRequest(rq, start*1000)
+			s.ObserveRequest(rq, start*1000)
 		}
 	})
 	b.Run("decode", func(b *testing.B) {

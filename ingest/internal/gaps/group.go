@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// settleTime is how long no shard may have been behind a hole until it is final. A shard whose request hangs tries
+	// settleTime is how long no shard may have been behind a gap until it is final. A shard whose request hangs tries
 	// again after 30 s.
 	settleTime = 35 * time.Second
-	// laggingMax is how long requests with old samples keep a hole provisional without narrowing one. Exporters' own
+	// laggingMax is how long requests with old samples keep a gap provisional without narrowing one. Exporters' own
 	// timestamps may always be behind.
 	laggingMax = 2 * time.Minute
 	// silenceMin is how long a group must send nothing, while it could, until its silence is written into the state. That
@@ -24,14 +24,14 @@ const (
 	// upLostAfter is how long other samples must come without `up` until they count instead.
 	upLostAfter = 5 * time.Minute
 
-	holesMax  = 64
-	listedMax = 8
+	provisionalMax = 64
+	listedMax      = 8
 	// perCommand is how many final gaps one command has, and how many provisional ones.
 	perCommand = fsm.GapsPerCommand / 2
 )
 
-// hole is a provisional gap.
-type hole struct {
+// provisionalGap is a provisional gap.
+type provisionalGap struct {
 	fsm.Period
 	interval int64
 	cause    string
@@ -44,15 +44,15 @@ type group struct {
 	id fsm.GroupID
 
 	mu sync.Mutex
-	rhythm
-	newest  int64 // time of the newest scrape; 0 before the first
-	lastUp  int64
-	isAhead bool // since that scrape, only times have come that lie too far ahead to be believed
-	holes   []hole
-	listed  []fsm.Period // the latest final gaps
-	covered []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
+	intervalEstimator
+	newest      int64 // time of the newest scrape; 0 before the first
+	lastUp      int64
+	isAhead     bool // since that scrape, only times have come that lie too far ahead to be believed
+	provisional []provisionalGap
+	listed      []fsm.Period // the latest final gaps
+	covered     []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
 
-	// A hole that begins before one of these times has that cause.
+	// A gap that begins before one of these times has that cause.
 	awayUntil, rejectedUntil int64
 
 	quiet       time.Duration // for how long writes were accepted, and none came
@@ -61,14 +61,14 @@ type group struct {
 	silentSince int64         // when the silence was found; 0 without one
 }
 
-// noteRequest notes a request of the current source, and returns true if it has made the group's first hole.
-func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
+// observeRequest records a request of the current source, and returns true if it has made the group's first gap.
+func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
 	var fewScrapes [64]scrape
 	var fewTimes [64]int64
 	scrapes, rest := readScrapes(fewScrapes[:0], rq, labels, true)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	hadHoles := len(g.holes) > 0
+	hadGaps := len(g.provisional) > 0
 	counts := rq.Counts
 	times := fewTimes[:0]
 	switch {
@@ -79,13 +79,13 @@ func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels,
 		if age := present - counts.MaxTime; age >= 0 && age <= freshWithin.Milliseconds() {
 			times = append(times, counts.MaxTime)
 		}
-	case g.isLearning() || counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) || hadHoles:
+	case g.isLearning() || counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) || hadGaps:
 		scrapes, rest = readScrapes(scrapes, rq, labels, false)
 		times = timesOf(times, scrapes, rest)
 	default: // no gap fits between these two
 		times = append(times, counts.MinTime, counts.MaxTime)
 	}
-	g.cover(times, present, now)
+	g.addScrapes(times, present, now)
 	if len(scrapes) > 0 || rest.Samples() > 0 {
 		g.learn(source, scrapes, g.newest, now)
 		g.lastUp = g.newest
@@ -96,13 +96,13 @@ func (g *group) noteRequest(source string, rq *wire.Request, labels wire.Labels,
 	if len(times) > 0 && (len(scrapes) > 0 || !g.hasUp) {
 		g.span = time.Duration(min(times[len(times)-1]-times[0], spanMax.Milliseconds())) * time.Millisecond
 	}
-	for i := range g.holes {
-		if h := &g.holes[i]; counts.MaxTime < h.To {
+	for i := range g.provisional {
+		if h := &g.provisional[i]; counts.MaxTime < h.To {
 			h.lagged = now
 		}
 	}
 	g.endPause()
-	return !hadHoles && len(g.holes) > 0
+	return !hadGaps && len(g.provisional) > 0
 }
 
 // endPause learns from the time since the last request how long the group usually sends nothing. A long pause is
@@ -114,21 +114,21 @@ func (g *group) endPause() {
 	g.silentSince = 0
 }
 
-// noteExcerpt notes samples of a standby. They are decoded only if they can make a difference.
-func (g *group) noteExcerpt(part wire.Part, protocol wire.Protocol, present int64, now time.Time) {
+// observeExcerpt records samples of a standby. They are decoded only if they can make a difference.
+func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present int64, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.holes) == 0 && part.Counts.MaxTime <= g.newest {
+	if len(g.provisional) == 0 && part.Counts.MaxTime <= g.newest {
 		return
 	}
 	if rq := scanPart(part.Body, protocol); rq != nil {
 		scrapes, rest := readScrapes(nil, rq, wire.Labels{}, g.hasUp)
-		g.cover(timesOf(nil, scrapes, rest), present, now)
+		g.addScrapes(timesOf(nil, scrapes, rest), present, now)
 	}
 }
 
-// cover notes that the group has scrapes at some times, which ascend.
-func (g *group) cover(times []int64, present int64, now time.Time) {
+// addScrapes records that the group has scrapes at some times, which ascend.
+func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 	believed := present + fsm.FutureMax.Milliseconds()
 	if g.newest > believed+fsm.FutureMax.Milliseconds() { // the clocks were set back
 		g.newest = 0
@@ -161,11 +161,11 @@ func (g *group) advance(to int64, now time.Time) {
 	if !g.hasUp {
 		g.watched = nil // the interval may have changed, and such a group is only watched while it is learning
 	}
-	if len(g.holes) == holesMax {
-		g.holes[holesMax-1].To = to
+	if len(g.provisional) == provisionalMax {
+		g.provisional[provisionalMax-1].To = to
 		return
 	}
-	g.holes = append(g.holes, hole{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
+	g.provisional = append(g.provisional, provisionalGap{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
 }
 
 func (g *group) causeAt(from int64) string {
@@ -178,29 +178,29 @@ func (g *group) causeAt(from int64) string {
 	return fsm.CauseSilent
 }
 
-// narrow notes a scrape that is older than the newest.
+// narrow records a scrape that is older than the newest.
 func (g *group) narrow(t int64, now time.Time) {
 	isInside := func(p fsm.Period) bool { return p.From < t && t < p.To }
 	if slices.ContainsFunc(g.listed, isInside) {
-		g.noteCovered(t)
+		g.addCovered(t)
 	}
-	i := slices.IndexFunc(g.holes, func(h hole) bool { return isInside(h.Period) })
+	i := slices.IndexFunc(g.provisional, func(h provisionalGap) bool { return isInside(h.Period) })
 	if i < 0 {
 		return
 	}
-	for k := i; k < len(g.holes); k++ { // the shard that is behind has the later holes before it too
-		g.holes[k].changed = now
+	for k := i; k < len(g.provisional); k++ { // the shard that is behind has the later gaps before it too
+		g.provisional[k].changed = now
 	}
-	before, after := g.holes[i], g.holes[i]
+	before, after := g.provisional[i], g.provisional[i]
 	before.To = t
 	after.From = t
-	parts := slices.DeleteFunc([]hole{before, after}, func(h hole) bool { return h.To-h.From <= fsm.GapThreshold(h.interval) })
-	if len(g.holes)+len(parts) <= holesMax+1 {
-		g.holes = slices.Replace(g.holes, i, i+1, parts...)
+	parts := slices.DeleteFunc([]provisionalGap{before, after}, func(h provisionalGap) bool { return h.To-h.From <= fsm.GapThreshold(h.interval) })
+	if len(g.provisional)+len(parts) <= provisionalMax+1 {
+		g.provisional = slices.Replace(g.provisional, i, i+1, parts...)
 	}
 }
 
-func (g *group) noteCovered(t int64) {
+func (g *group) addCovered(t int64) {
 	near := fsm.GapThreshold(g.interval)
 	for i := range g.covered {
 		if p := &g.covered[i]; p.From-near <= t && t <= p.To+near {
@@ -213,15 +213,15 @@ func (g *group) noteCovered(t int64) {
 	}
 }
 
-// passTime notes that some time has passed, in which writes were rejected or not.
+// passTime records that some time has passed, in which writes were rejected or not.
 func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 	if isRejected {
 		if g.silentSince == 0 {
 			g.rejectedUntil = now.UnixMilli()
 		}
 		g.quiet = 0
-		for i := range g.holes { // no shard can catch up meanwhile
-			g.holes[i].changed = now
+		for i := range g.provisional { // no shard can catch up meanwhile
+			g.provisional[i].changed = now
 		}
 		return
 	}
@@ -235,7 +235,7 @@ func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 // describe returns the command that brings the state up to date.
 func (g *group) describe(now time.Time) fsm.GapWatch {
 	w := fsm.GapWatch{Group: g.id, Interval: g.interval, HasUp: g.hasUp, Time: now.UnixMilli()}
-	for _, h := range g.holes {
+	for _, h := range g.provisional {
 		record := fsm.GapRecord{Group: &g.id, Period: h.Period, Interval: h.interval, Cause: h.cause}
 		unchanged := now.Sub(h.changed)
 		isSettled := unchanged >= settleTime && (now.Sub(h.lagged) >= settleTime || unchanged >= laggingMax)
@@ -254,11 +254,11 @@ func (g *group) describe(now time.Time) fsm.GapWatch {
 	return w
 }
 
-// noteListed forgets the holes that are on their way into the list.
-func (g *group) noteListed(final []fsm.GapRecord) {
+// markListed forgets the gaps that are on their way into the list.
+func (g *group) markListed(final []fsm.GapRecord) {
 	for i := range final {
 		p := final[i].Period
-		g.holes = slices.DeleteFunc(g.holes, func(h hole) bool { return h.Period == p })
+		g.provisional = slices.DeleteFunc(g.provisional, func(h provisionalGap) bool { return h.Period == p })
 		g.listed = append(g.listed[max(0, len(g.listed)-listedMax+1):], p)
 	}
 }

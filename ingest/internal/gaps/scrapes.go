@@ -15,7 +15,7 @@ const freshWithin = 7 * time.Second
 // scrapesMax bounds the samples that are read of one request, because their memory is not charged.
 const scrapesMax = 4096
 
-// scrape is a sample of a series whose rhythm can be learned.
+// scrape is a sample of a series whose interval can be learned.
 type scrape struct {
 	series uint64
 	time   int64

@@ -18,9 +18,9 @@ type gap struct {
 	before, after samplePeriod
 }
 
-func (s *survey) noteGap(lost span) { s.lost = append(s.lost, gap{span: lost, before: s.newest}) }
+func (s *survey) recordGap(lost span) { s.lost = append(s.lost, gap{span: lost, before: s.newest}) }
 
-func (s *survey) noteBatch(b *fsm.Batch) {
+func (s *survey) recordBatch(b *fsm.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
 	}
@@ -38,9 +38,9 @@ type reach struct {
 	hasLanes bool
 }
 
-func (s *survey) noteMove(d *fsm.Destination, move *fsm.CursorMove) {
+func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 	if move.Apart || len(move.Deferred) > 0 {
-		s.noteLane(d)
+		s.recordLane(d)
 		return
 	}
 	r := s.reached[d.Name]
@@ -48,7 +48,7 @@ func (s *survey) noteMove(d *fsm.Destination, move *fsm.CursorMove) {
 	s.reached[d.Name] = r
 }
 
-func (s *survey) noteLane(d *fsm.Destination) { s.reached[d.Name] = reach{hasLanes: true} }
+func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = reach{hasLanes: true} }
 
 // deliveredTo returns the index up to which a lost entry is no loss for a destination.
 func (s *survey) deliveredTo(d *fsm.Destination) uint64 {

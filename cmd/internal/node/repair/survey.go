@@ -64,9 +64,9 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	first, last, err := wal.Salvage(s.logDir, func(e wal.Entry) error {
 		if firstWhole == 0 {
 			firstWhole = e.Index
-			s.noteGap(span{e.Index - 1, e.Index - 1}) // whether the log began here is known only at the end
+			s.recordGap(span{e.Index - 1, e.Index - 1}) // whether the log began here is known only at the end
 		} else if e.Index > s.last+1 {
-			s.noteGap(span{s.last, e.Index - 1})
+			s.recordGap(span{s.last, e.Index - 1})
 		}
 		if e.Index > max(s.last, s.snapshot)+1 {
 			s.leaveState()
@@ -97,7 +97,7 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	if firstWhole > first {
 		s.lost[0].from = first - 1
 	}
-	s.noteGap(span{max(s.last, first-1), max(last, s.snapshot)})
+	s.recordGap(span{max(s.last, first-1), max(last, s.snapshot)})
 	s.lost = slices.DeleteFunc(s.lost, func(g gap) bool { return g.from >= g.to })
 	return s, nil
 }
@@ -138,7 +138,7 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 		if !s.wasAccepted(e.Index, &b, response) {
 			s.notAccepted[e.Index] = true
 		} else {
-			s.noteBatch(&b)
+			s.recordBatch(&b)
 			s.tenants[strings.Clone(b.Group.Tenant)] = true
 		}
 		if b.IsZstd() || b.Flags&fsm.FlagFill != 0 {
@@ -155,11 +155,11 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	}
 	switch c := command.(type) {
 	case *fsm.CursorMove:
-		s.noteMove(s.destination(c.Destination), c)
+		s.recordMove(s.destination(c.Destination), c)
 	case *fsm.LateBatch:
 		s.level = max(s.level, fsm.Level5)
 	case *fsm.Overtake:
-		s.noteLane(s.destination(c.Destination))
+		s.recordLane(s.destination(c.Destination))
 	case *fsm.DestinationOp:
 		s.changeDestination(c)
 	}

@@ -80,10 +80,10 @@ func (f *Finder) Update() {
 	f.reporter.own.Store(problems.NodeReport{Problems: own, Hashes: l.Config.Hashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull)})
 	destinations := f.deps.State.Destinations()
 	f.reporter.history.AddPoints(destinations, now)
-	f.noteUnconfigured(destinations, now)
+	f.recordUnconfigured(destinations, now)
 	if l.Leaderless == nil { // a node that is not ready may still read old drops from its log, which are no news
 		f.drops = f.drops.Update(destinations, now)
-		f.noteFeatureLevel(l.FeatureLevel, now)
+		f.recordFeatureLevel(l.FeatureLevel, now)
 		groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 		f.reporter.flow.Store(f.flow.measure(f.reporter, groups, destinations, now))
 	}
@@ -114,7 +114,7 @@ func (f *Finder) Update() {
 // time since which that is so. Every node keeps these times, so a new leader knows them.
 func (f *Finder) UnconfiguredSince() map[string]time.Time { return f.unconfigured.Load() }
 
-func (f *Finder) noteUnconfigured(destinations []fsm.Destination, now time.Time) {
+func (f *Finder) recordUnconfigured(destinations []fsm.Destination, now time.Time) {
 	known, next := f.unconfigured.Load(), map[string]time.Time{}
 	for _, d := range destinations {
 		if !f.deps.Egress.Configured(d.Name) {
@@ -124,8 +124,8 @@ func (f *Finder) noteUnconfigured(destinations []fsm.Destination, now time.Time)
 	f.unconfigured.Store(next)
 }
 
-// noteFeatureLevel reports a rise of the level, which cannot be undone. The first level of a new cluster is none.
-func (f *Finder) noteFeatureLevel(level uint64, now time.Time) {
+// recordFeatureLevel reports a rise of the level, which cannot be undone. The first level of a new cluster is none.
+func (f *Finder) recordFeatureLevel(level uint64, now time.Time) {
 	before := f.level
 	f.level = &level
 	if before == nil || level <= *before || *before == 0 && !f.deps.State.HoldsBatches() {
@@ -171,7 +171,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.Fills = f.deps.Ingest.Fills()
 	l.Groups, l.Reports = f.reporter.groupStatus(groups, l.Fills), problems.ReadReports(l.Members)
 	view := newView(l.Groups, f.reporter.destinationStatus(), nil)
-	view.noteCounted(l.Fills)
+	view.recordCounted(l.Fills)
 	l.Deliveries = view.destinations
 	l.Split = f.deps.Node.Leadership().SplitNodes()
 	l.Registered = map[string]fsm.Destination{}

@@ -77,8 +77,8 @@ func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	return m
 }
 
-// noteCounted notes that the view's totals include what these tables have counted.
-func (v *leaderView) noteCounted(tables []ingest.FillStatus) {
+// recordCounted records that the view's totals include what these tables have counted.
+func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 	for i := range tables {
 		if m, isKnown := v.missed[tables[i].Group]; isKnown {
 			m.own = tables[i].MissedScrapes

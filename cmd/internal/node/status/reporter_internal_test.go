@@ -32,7 +32,7 @@ func TestMissedScrapesAddUpAcrossLeaders(t *testing.T) {
 		groups := r.groupStatus([]fsm.Group{{ID: id, Current: "a"}}, tables)
 		expect.Equal(t, "missed scrapes", groups[0].MissedScrapes, step.want)
 		view := newView(groups, nil, nil)
-		view.noteCounted(tables)
+		view.recordCounted(tables)
 		r.view.Store(view)
 	}
 }

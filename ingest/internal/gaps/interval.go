@@ -11,8 +11,8 @@ const (
 	watchedMax = 32
 	// A series has an interval after this many equal steps. That of `up` is regular by nature; others may be by chance.
 	stepsOfUp, stepsOfOthers = 2, 3
-	// patience is how long a series without an interval keeps its place.
-	patience = 20 * time.Minute
+	// irregularTTL is how long a series without an interval keeps its place.
+	irregularTTL = 20 * time.Minute
 )
 
 // watched is a series of one source. The scrapes of two sources have different offsets.
@@ -27,17 +27,17 @@ type watched struct {
 	interval int64 // 0 until it is known
 }
 
-// rhythm learns the usual interval of a group: the shortest at which one of its watched series comes.
-type rhythm struct {
+// intervalEstimator learns the usual interval of a group: the shortest at which one of its watched series comes.
+type intervalEstimator struct {
 	interval int64 // milliseconds; 0 for none
 	hasUp    bool
 	watched  []watched
 }
 
 // isLearning says whether no watched series has an interval. The one of the group is then an earlier one, or none.
-func (r *rhythm) isLearning() bool { return r.shortest() == 0 }
+func (r *intervalEstimator) isLearning() bool { return r.shortest() == 0 }
 
-func (r *rhythm) shortest() (interval int64) {
+func (r *intervalEstimator) shortest() (interval int64) {
 	for i := range r.watched {
 		if w := &r.watched[i]; w.interval > 0 && (interval == 0 || w.interval < interval) {
 			interval = w.interval
@@ -46,7 +46,7 @@ func (r *rhythm) shortest() (interval int64) {
 	return interval
 }
 
-func (r *rhythm) setHasUp(hasUp bool) {
+func (r *intervalEstimator) setHasUp(hasUp bool) {
 	if r.hasUp != hasUp {
 		r.hasUp = hasUp
 		r.watched = nil
@@ -54,7 +54,7 @@ func (r *rhythm) setHasUp(hasUp bool) {
 }
 
 // learn takes the samples of a request that has arrived now. newest is the time of the group's newest scrape.
-func (r *rhythm) learn(source string, scrapes []scrape, newest int64, now time.Time) {
+func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64, now time.Time) {
 	for _, s := range scrapes {
 		i := slices.IndexFunc(r.watched, func(w watched) bool { return w.series == s.series && w.source == source })
 		switch {
@@ -64,14 +64,14 @@ func (r *rhythm) learn(source string, scrapes []scrape, newest int64, now time.T
 			}
 			r.watched = slices.Delete(r.watched, i, i+1)
 		case i >= 0:
-			r.noteStep(&r.watched[i], s.time, now)
+			r.addSample(&r.watched[i], s.time, now)
 		case !s.isEnd && len(r.watched) < watchedMax:
 			r.watched = append(r.watched, watched{series: s.series, source: source, last: s.time, since: now})
 		}
 	}
 	r.watched = slices.DeleteFunc(r.watched, func(w watched) bool {
 		if w.interval == 0 {
-			return len(r.watched) == watchedMax && newest-w.last > patience.Milliseconds()
+			return len(r.watched) == watchedMax && newest-w.last > irregularTTL.Milliseconds()
 		}
 		return newest-w.last > fsm.GapThreshold(w.interval)
 	})
@@ -80,7 +80,7 @@ func (r *rhythm) learn(source string, scrapes []scrape, newest int64, now time.T
 	}
 }
 
-func (r *rhythm) noteStep(w *watched, at int64, now time.Time) {
+func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	step := at - w.last
 	if step <= 0 {
 		return

@@ -35,8 +35,8 @@ const (
 	repeatsTime = 2 * SpanMax
 )
 
-// Lookout finds probes in the part of the log that a cursor still has to deliver.
-type Lookout struct {
+// Finder finds probes in the part of the log that a cursor still has to deliver.
+type Finder struct {
 	Log    backlog.Log
 	Lane   backlog.Lane
 	Filter *payload.Filter
@@ -49,9 +49,9 @@ type Lookout struct {
 	newest map[fsm.GroupID]uint64
 }
 
-// look visits the batches with samples between two indexes, until visit returns false.
-func (l *Lookout) look(ctx context.Context, after, limit uint64, visit func(*backlog.Batch) bool) error {
-	for b, err := range l.Log.Read(ctx, l.Lane, after, limit) {
+// forEachBatch visits the batches with samples between two indexes, until visit returns false.
+func (f *Finder) forEachBatch(ctx context.Context, after, limit uint64, visit func(*backlog.Batch) bool) error {
+	for b, err := range f.Log.Read(ctx, f.Lane, after, limit) {
 		if err != nil || b.Kind == backlog.Accepted && b.Counts.Samples() > 0 && !visit(b) {
 			return err
 		}
@@ -61,24 +61,24 @@ func (l *Lookout) look(ctx context.Context, after, limit uint64, visit func(*bac
 
 // waiting returns the part of the log that waits, and which groups have earlier samples waiting at another cursor.
 // Those that are only about to get one, or have caught up, do not count: they wait for this cursor.
-func (l *Lookout) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool) {
-	cursor, limit, _ = l.Lane.Position(l.Log.State) // first, because the command that moves it may make a lane
-	dest, _ := l.Log.State.Destination(l.Lane.Destination)
+func (f *Finder) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool) {
+	cursor, limit, _ = f.Lane.Position(f.Log.State) // first, because the command that moves it may make a lane
+	dest, _ := f.Log.State.Destination(f.Lane.Destination)
 	return cursor, limit, func(id fsm.GroupID) bool {
-		return l.Lane.IsCommon() && backlog.LaneOf(&dest, id).IsIsolated()
+		return f.Lane.IsCommon() && backlog.LaneOf(&dest, id).IsIsolated()
 	}
 }
 
 // HasOtherTenants says whether other tenants may wait for the cursor.
-func (l *Lookout) HasOtherTenants(tenant string) bool {
-	_, _, isLeft := l.waiting()
-	return l.Lane.IsCommon() && slices.ContainsFunc(l.Log.State.Tenants(), func(other string) bool {
+func (f *Finder) HasOtherTenants(tenant string) bool {
+	_, _, isLeft := f.waiting()
+	return f.Lane.IsCommon() && slices.ContainsFunc(f.Log.State.Tenants(), func(other string) bool {
 		return other != tenant && !isLeft(fsm.GroupID{Tenant: other})
 	})
 }
 
-// Question says which neighbours of a group will do.
-type Question struct {
+// NeighbourQuery says which neighbours of a group will do.
+type NeighbourQuery struct {
 	Group         fsm.GroupID
 	OfOtherTenant bool // not one of the same tenant
 	OfAnyGroup    bool // Group itself will do too
@@ -88,64 +88,64 @@ type Question struct {
 	NearTo int64 // a sample for the same database must be near to this time
 }
 
-func (q Question) allows(id fsm.GroupID) bool {
+func (q NeighbourQuery) allows(id fsm.GroupID) bool {
 	if q.OfAnyGroup || id.Tenant != q.Group.Tenant {
 		return true
 	}
 	return id != q.Group && !q.OfOtherTenant
 }
 
-func (q Question) rankOf(id fsm.GroupID) int {
+func (q NeighbourQuery) rankOf(id fsm.GroupID) int {
 	if q.Rank == nil {
 		return 0
 	}
 	return q.Rank(id)
 }
 
-// lottery chooses one of the candidates that come one after the other. Those of the highest rank have the same chance.
-type lottery struct {
+// reservoir chooses one of the candidates that come one after the other. Those of the highest rank have the same chance.
+type reservoir struct {
 	rank, candidates int
 }
 
 // draw says whether the next candidate replaces the choice so far.
-func (l *lottery) draw(rank int) bool {
-	if rank < l.rank {
+func (f *reservoir) draw(rank int) bool {
+	if rank < f.rank {
 		return false
 	}
-	if rank > l.rank {
-		*l = lottery{rank: rank}
+	if rank > f.rank {
+		*f = reservoir{rank: rank}
 	}
-	l.candidates++
-	return rand.IntN(l.candidates) == 0
+	f.candidates++
+	return rand.IntN(f.candidates) == 0
 }
 
 // Neighbour returns the first waiting sample of a random other group, or nil. It returns nil while another call looks.
-func (l *Lookout) Neighbour(ctx context.Context, q Question) (probe *payload.Request, err error) {
-	if !l.mu.TryLock() {
+func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payload.Request, err error) {
+	if !f.mu.TryLock() {
 		return nil, nil
 	}
-	defer l.mu.Unlock()
-	cursor, limit, isLeft := l.waiting()
+	defer f.mu.Unlock()
+	cursor, limit, isLeft := f.waiting()
 	matches := func(id fsm.GroupID) bool { return !isLeft(id) && q.allows(id) }
-	if l.newest == nil {
-		l.newest = map[fsm.GroupID]uint64{}
+	if f.newest == nil {
+		f.newest = map[fsm.GroupID]uint64{}
 	}
-	maps.DeleteFunc(l.newest, func(_ fsm.GroupID, index uint64) bool { return index <= cursor })
-	after := max(l.readTo, cursor)
-	for id := range l.newest {
+	maps.DeleteFunc(f.newest, func(_ fsm.GroupID, index uint64) bool { return index <= cursor })
+	after := max(f.readTo, cursor)
+	for id := range f.newest {
 		if matches(id) {
 			after = cursor
 		}
 	}
-	hasOtherTenants := l.HasOtherTenants(q.Group.Tenant)
-	decoder, seen, stored := l.Filter.NewDecoder(), map[fsm.GroupID]bool{}, 0
-	var choice lottery
+	hasOtherTenants := f.HasOtherTenants(q.Group.Tenant)
+	decoder, seen, stored := f.Filter.NewDecoder(), map[fsm.GroupID]bool{}, 0
+	var choice reservoir
 	// Behind far batches, only another tenant can still have a near one.
-	endsAtFar := l.SharesDatabase || !hasOtherTenants || q.IsFar
-	err = l.look(ctx, after, limit, func(b *backlog.Batch) bool {
+	endsAtFar := f.SharesDatabase || !hasOtherTenants || q.IsFar
+	err = f.forEachBatch(ctx, after, limit, func(b *backlog.Batch) bool {
 		isFar := backlog.IsLater(min(b.Counts.MinTime, b.BelievedTime()), q.NearTo, nearTime) &&
-			(l.SharesDatabase || b.Group.Tenant == q.Group.Tenant)
-		l.readTo, l.newest[b.Group] = max(l.readTo, b.Index), max(l.newest[b.Group], b.Index)
+			(f.SharesDatabase || b.Group.Tenant == q.Group.Tenant)
+		f.readTo, f.newest[b.Group] = max(f.readTo, b.Index), max(f.newest[b.Group], b.Index)
 		isFuture := backlog.IsLater(b.Counts.MinTime, b.Time, fsm.FutureMax) // its refusal would say nothing
 		isFirst := !seen[b.Group] && !isFuture && matches(b.Group)
 		if isFirst && (q.IsFar || !isFar) { // a near group's later samples would overtake its first ones
@@ -180,10 +180,10 @@ const (
 // Ahead offers samples of the group of a refused piece to try, by their position in the log, until try returns false:
 // later ones of one series, at first one of the piece, and in turn also the first one of a series that it does not have.
 // isMore says that samples wait behind the piece.
-func (l *Lookout) Ahead(ctx context.Context, refused *payload.Contents, of payload.Series, reach Reach,
+func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payload.Series, reach Reach,
 	try func(probe *payload.Request, isSameSeries bool) bool,
 ) (isMore bool, err error) {
-	cursor, limit, isLeft := l.waiting()
+	cursor, limit, isLeft := f.waiting()
 	if isLeft(refused.Account.Group) {
 		return false, nil
 	}
@@ -192,8 +192,8 @@ func (l *Lookout) Ahead(ctx context.Context, refused *payload.Contents, of paylo
 		seen[refused.Identity(s)] = true
 	}
 	var other, last *payload.Request
-	decoder, stored, others, later, previous, goesOn := l.Filter.NewDecoder(), 0, 0, uint(0), of.Oldest, true
-	err = l.look(ctx, cursor, limit, func(b *backlog.Batch) bool {
+	decoder, stored, others, later, previous, goesOn := f.Filter.NewDecoder(), 0, 0, uint(0), of.Oldest, true
+	err = f.forEachBatch(ctx, cursor, limit, func(b *backlog.Batch) bool {
 		if b.Index > refused.Account.Index {
 			isMore, stored = true, stored+len(b.Body)
 		}

@@ -1,0 +1,266 @@
+package probe
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+)
+
+const (
+	// A reference must be older than the backlog by stepSizeMin, and by a stepsMax-th of the backlog's age. That step size is
+	// the height of each step.
+	stepSizeMin, stepsMax = 30 * time.Second, 32
+	// roundsMax bounds the steps of a window test: each is lower than the step size by up to a scrape interval.
+	roundsMax = 3 * stepsMax
+)
+
+// Reasons for which there is no jump.
+const (
+	NotConfirmed      = "the storage has not confirmed its window yet"
+	noHistogram       = "the backlog has native histograms, and none was delivered yet by which their window could be checked"
+	refusesHistograms = "the backlog has native histograms, and the storage refuses late ones"
+)
+
+// Need is what a jump demands of the storage: a window from the oldest waiting sample to the present.
+type Need struct {
+	backlog.Extent
+	After  uint64          // the waiting samples lie behind this index
+	Survey *backlog.Survey // of these
+	Wanted time.Duration   // the window with a margin for the time that the backlog takes
+}
+
+func (n *Need) span() time.Duration { return between(n.Oldest, n.Newest) }
+
+// between returns the time from one sample time to another, or zero.
+func between(from, to int64) time.Duration {
+	if to <= from {
+		return 0
+	}
+	return time.Duration(min(uint64(to-from), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
+}
+
+// WindowTest confirms a window that is longer than the time that was delivered. A storage measures the window from its
+// newest sample, so an accepted repeat shows only the time from the reference to that. But the clock may then move as far
+// beyond the oldest waiting sample: a step does that, with a later sample of the reference's series, and the next repeat
+// shows more. Whichever repeat is refused, all waiting samples are still within the window.
+//
+// Steps and repeats keep to one series, because each ingester of a storage has a clock of its own.
+type WindowTest struct {
+	claim  *Claim
+	need   Need
+	finder *Finder
+	series []*testSeries
+	rounds int
+}
+
+// testSeries is the series by which one scope is confirmed. Its reference knows the newest sample that the storage has of it.
+type testSeries struct {
+	reference
+	confirmed time.Duration
+	step      *payload.Request // the next one; nil: none
+	stepAt    int64
+}
+
+// scopesOf lists what the samples of a part of the log need a window for.
+func (c *Claim) scopesOf(e backlog.Extent) map[scope]bool {
+	scopes := map[scope]bool{}
+	for _, id := range e.Groups {
+		scopes[scope{tenant: c.keyOf(id.Tenant)}] = true
+	}
+	for _, id := range e.WithHistograms {
+		if c.WithHistograms {
+			scopes[scope{tenant: c.keyOf(id.Tenant), isHistogram: true}] = true
+		}
+	}
+	return scopes
+}
+
+// Confirmed returns the window that window tests have confirmed for all samples of a part of the log.
+func (c *Claim) Confirmed(e backlog.Extent) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	least := c.Window
+	for of := range c.scopesOf(e) {
+		if c.databases[of] == nil {
+			return 0
+		}
+		least = min(least, c.databases[of].confirmed)
+	}
+	return least
+}
+
+// LeadFor returns how much sample time a stretch may span that begins with a batch; zero means no bound. A cursor moves
+// only at the end of a regrouped stretch, so one that may be overtaken ends with the step size. And until the cursor has
+// passed the steps of a window test, no request may get further ahead of their series than was confirmed.
+func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, at := first.TimeRange()
+	if at <= c.aheadTo && c.aheadBy > 0 {
+		return c.aheadBy
+	}
+	wanted := 2 * stepSizeFor(between(at, c.Now().UnixMilli())) // steps are lower than their step size
+	d := c.databases[scope{tenant: c.keyOf(first.Group.Tenant)}]
+	hasOldReference := d != nil && len(d.references) > 0 && between(d.references[0].at, at) >= wanted
+	if !mayBeOvertaken || hasOldReference {
+		return 0
+	}
+	return wanted
+}
+
+func stepSizeFor(span time.Duration) time.Duration { return max(span/stepsMax, stepSizeMin) }
+
+// NewWindowTest returns a window test, or the reason why there is none yet. It sends nothing.
+func (c *Claim) NewWindowTest(ctx context.Context, need Need, finder *Finder) (_ *WindowTest, whyNot string) {
+	t := &WindowTest{claim: c, need: need, finder: finder}
+	whyNot, lacking := t.chooseSeries()
+	if len(lacking) > 0 {
+		t.findOlderReferences(ctx, lacking)
+		whyNot, _ = t.chooseSeries()
+	}
+	if whyNot != "" {
+		return nil, whyNot
+	}
+	// The first step of a series that is behind the backlog is its first waiting sample, which overtakes nothing.
+	behind := slices.DeleteFunc(slices.Clone(t.series), func(r *testSeries) bool { return r.newest >= need.Oldest })
+	ended, err := t.findFirstSteps(ctx, behind)
+	if err != nil {
+		return nil, NotConfirmed
+	}
+	for _, r := range ended {
+		c.forget(r.reference)
+	}
+	if len(ended) > 0 {
+		return nil, NotConfirmed
+	}
+	return t, ""
+}
+
+// oldestReference returns the time before which a repeat would ask for more than the configured window.
+func (t *WindowTest) oldestReference() int64 {
+	return max(t.finder.Filter.OldestAllowed(), t.need.Newest-Reliable(t.claim.Window).Milliseconds())
+}
+
+// chooseSeries chooses a reference for each scope. lacking has those that are too young, and were not looked for in the log.
+func (t *WindowTest) chooseSeries() (whyNot string, lacking []*testSeries) {
+	c, from := t.claim, t.oldestReference()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t.series = nil
+	for of := range c.scopesOf(t.need.Extent) {
+		d := c.databases[of]
+		if d == nil {
+			return NotConfirmed, nil
+		}
+		ref, isFound := d.choose(t.need.Wanted, t.need.Oldest, from)
+		switch {
+		case time.Since(d.refused) < checkEvery:
+			return refusesHistograms, nil
+		case !isFound && of.isHistogram:
+			return noHistogram, nil
+		case !isFound:
+			return NotConfirmed, nil
+		case between(ref.at, t.need.Oldest) >= stepSizeFor(t.need.span()):
+			t.series = append(t.series, &testSeries{reference: ref})
+			continue
+		case !d.isLogSearched:
+			lacking = append(lacking, &testSeries{reference: ref})
+		}
+		whyNot = NotConfirmed
+	}
+	return whyNot, lacking
+}
+
+// forget gives up a reference whose series has ended, or is refused.
+func (c *Claim) forget(ref reference) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := c.databases[c.scopeOf(ref)]; d != nil {
+		d.references = slices.DeleteFunc(d.references, func(other reference) bool { return other.sample == ref.sample })
+	}
+}
+
+// Repeats returns the repeats that can show more than was confirmed.
+func (t *WindowTest) Repeats() (list []Check) {
+	for _, r := range t.series {
+		age := between(r.at, r.newest)
+		if age <= r.confirmed {
+			continue
+		}
+		repeat := t.claim.repeatOf(r.reference)
+		list = append(list, Check{repeat.Request, func(a client.Answer) bool {
+			if !repeat.RecordAnswer(a) {
+				return false
+			}
+			r.confirmed = age
+			t.claim.recordConfirmed(r.reference, age)
+			return true
+		}})
+	}
+	return list
+}
+
+func (c *Claim) recordConfirmed(ref reference, age time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := c.databases[c.scopeOf(ref)]; d != nil {
+		d.confirmed = max(d.confirmed, age)
+	}
+}
+
+// confirmed returns the window that all scopes have confirmed. They may share a database, and so its clock.
+func (t *WindowTest) confirmed() time.Duration {
+	least := time.Duration(math.MaxInt64)
+	for _, r := range t.series {
+		least = min(least, r.confirmed)
+	}
+	return least
+}
+
+// HasPassed says whether the oldest waiting sample is within the confirmed window of the present.
+func (t *WindowTest) HasPassed() bool { return t.confirmed() >= t.need.span() }
+
+// Steps returns the next steps. There are none once the wanted window is confirmed, or the log has no later samples.
+func (t *WindowTest) Steps(ctx context.Context) (list []Check) {
+	confirmed := t.confirmed()
+	t.rounds++
+	if confirmed >= t.need.Wanted || t.rounds > roundsMax {
+		return nil
+	}
+	upTo := min(t.need.Oldest+confirmed.Milliseconds(), t.need.Newest)
+	unconfirmed := slices.DeleteFunc(slices.Clone(t.series), func(r *testSeries) bool { return r.confirmed >= t.need.Wanted })
+	if t.findSteps(ctx, unconfirmed, upTo) != nil {
+		return nil
+	}
+	for _, r := range unconfirmed {
+		if r.step != nil {
+			list = append(list, t.takeStep(r, confirmed))
+		} else if backlog.IsLater(upTo, r.newest, successorWithin) {
+			t.claim.forget(r.reference)
+		}
+	}
+	return list
+}
+
+func (t *WindowTest) takeStep(r *testSeries, confirmed time.Duration) Check {
+	step, at := r.step, r.stepAt
+	r.step = nil
+	c := t.claim
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.aheadTo = max(c.aheadTo, at) // before the response, which may get lost
+	c.aheadBy = max(c.aheadBy, confirmed)
+	return Check{goingFirst(step), func(a client.Answer) bool {
+		if isAccepted(a) {
+			r.newest = at
+		} else if a.Outcome == client.Refused {
+			c.forget(r.reference)
+		}
+		return isAccepted(a)
+	}}
+}

@@ -1,0 +1,168 @@
+package probe
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// lookBackFirst is the sample time in which a step is looked for at first: most series have a sample in it.
+	lookBackFirst = 16 * time.Second
+	// logSearchBytes bounds the bodies that are decoded to find references which an earlier leader has delivered.
+	logSearchBytes = 64 << 20
+)
+
+// search finds the samples of some series in batches.
+type search struct {
+	decoder *payload.Decoder
+	series  map[fsm.GroupID][]*testSeries
+}
+
+func (t *WindowTest) newSearch(series []*testSeries) *search {
+	s := &search{decoder: t.finder.Filter.NewDecoder(), series: map[fsm.GroupID][]*testSeries{}}
+	for _, r := range series {
+		id := r.sample.Group()
+		s.series[id] = append(s.series[id], r)
+	}
+	return s
+}
+
+// visit calls found for each sample of a batch that belongs to a series. If that returns true, the series is done.
+func (s *search) visit(b *backlog.Batch, found func(r *testSeries, at int64, sample func() *payload.Request) (isDone bool)) {
+	wanted := s.series[b.Group]
+	if b.Kind != backlog.Accepted || len(wanted) == 0 {
+		return
+	}
+	c := s.decoder.Contents(b)
+	for _, series := range c.Series {
+		identity := c.Identity(series)
+		wanted = slices.DeleteFunc(wanted, func(r *testSeries) bool {
+			if r.identity != identity || !r.isOfKind(series) {
+				return false
+			}
+			for _, at := range c.Times(series) {
+				if found(r, at, func() *payload.Request { return c.Single(series, at) }) {
+					return true
+				}
+			}
+			return false
+		})
+	}
+	s.series[b.Group] = wanted
+	if len(wanted) == 0 {
+		delete(s.series, b.Group)
+	}
+}
+
+// left returns the series that are not done.
+func (s *search) left() (list []*testSeries) {
+	for _, series := range s.series {
+		list = append(list, series...)
+	}
+	return list
+}
+
+// findOlderReferences looks in the delivered part of the log for older samples of some series, and makes them references. So a
+// new leader need not deliver a step size first, as far as the log still has what the last one delivered.
+func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
+	log, from := t.finder.Log, t.oldestReference()
+	length := min(log.State.Applied()-t.need.After, t.need.After) // as much as the backlog has saves all steps but one
+	s, decoded := t.newSearch(series), 0
+	for b, err := range log.Delivered(ctx, t.finder.Lane.Destination, t.need.After-length, t.need.After) {
+		if err != nil || len(s.series) == 0 || decoded > logSearchBytes { // the log may have been cut meanwhile
+			break
+		}
+		if b.Counts.MaxTime < from {
+			continue
+		}
+		decoded += len(b.Body)
+		s.visit(b, func(r *testSeries, at int64, sample func() *payload.Request) bool {
+			if at < from || at >= r.at {
+				return false
+			}
+			r.sample = sample()
+			r.at = at
+			return true
+		})
+	}
+	t.claim.keepFoundInLog(series, s.left())
+}
+
+func (c *Claim) keepFoundInLog(series, notFound []*testSeries) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range series {
+		d := c.databases[c.scopeOf(r.reference)]
+		if d == nil {
+			continue
+		}
+		d.isLogSearched = true
+		if !slices.Contains(notFound, r) {
+			d.keep(r.reference)
+		}
+	}
+}
+
+// findFirstSteps gives each series the first waiting sample of its series as its step. It returns those that have none at
+// the beginning of the backlog.
+func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (ended []*testSeries, err error) {
+	upTo := t.need.Oldest + successorWithin.Milliseconds()
+	_, limit := t.need.Survey.Locate(t.need.Oldest, upTo)
+	s := t.newSearch(series)
+	err = t.finder.forEachBatch(ctx, t.need.After, limit, func(b *backlog.Batch) bool {
+		s.visit(b, func(r *testSeries, at int64, sample func() *payload.Request) bool {
+			if at > r.newest && at <= upTo {
+				r.step = sample()
+				r.stepAt = at
+			}
+			return at <= upTo
+		})
+		return len(s.series) > 0
+	})
+	return s.left(), err
+}
+
+// findSteps gives each series the newest sample of its series up to a time as its step, if the storage has none so new.
+func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo int64) error {
+	to := upTo
+	for back := lookBackFirst; back < 4*successorWithin; back *= 4 {
+		series = slices.DeleteFunc(slices.Clone(series), func(r *testSeries) bool { return r.reached() >= to })
+		if len(series) == 0 {
+			break
+		}
+		from := upTo - back.Milliseconds()
+		after, limit := t.need.Survey.Locate(from, to)
+		s := t.newSearch(series)
+		err := t.finder.forEachBatch(ctx, max(after, t.need.After), limit, func(b *backlog.Batch) bool {
+			if b.Counts.MaxTime < from || b.Counts.MinTime > to {
+				return true
+			}
+			s.visit(b, func(r *testSeries, at int64, sample func() *payload.Request) bool {
+				if at > r.reached() && at <= upTo {
+					r.step = sample()
+					r.stepAt = at
+				}
+				return false
+			})
+			return true
+		})
+		if err != nil {
+			return err
+		}
+		to = from
+	}
+	return nil
+}
+
+// reached returns the time that the series has at the storage after the next step.
+func (r *testSeries) reached() int64 {
+	if r.step != nil {
+		return r.stepAt
+	}
+	return r.newest
+}

@@ -1,0 +1,73 @@
+package probe
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+// successorWithin is after how much sample time another sample is chosen, if the series of one has had no newer one.
+const successorWithin = 5 * time.Minute
+
+// reference is a delivered sample that can be repeated. Once a newer sample of its series is delivered too, only a storage
+// with an out-of-order window accepts the repeat.
+type reference struct {
+	isHistogram  bool             // otherwise a plain float. Only that shows a window: a storage may drop others with a 2xx
+	sample       *payload.Request // nil until one is chosen
+	hash         uint64
+	identity     uint64 // finds the series in the log
+	at, newest   int64  // the times of the sample, and of the newest delivered one
+	hasSuccessor bool
+}
+
+// repeat returns a request with the sample, which the sender may change.
+func (ref *reference) repeat() *payload.Request {
+	return ref.sample.With(slices.Clone(ref.sample.Pieces)...)
+}
+
+func (ref *reference) mayBeIn(c wire.Counts) bool {
+	if ref.isHistogram {
+		return c.Histograms > 0
+	}
+	return c.Floats > 0
+}
+
+func (ref *reference) isOfKind(s payload.Series) bool {
+	if ref.isHistogram {
+		return s.IsHistogram()
+	}
+	return s.IsFloat()
+}
+
+// observe chooses the sample from a delivered piece, or looks for its successor there.
+func (ref *reference) observe(p payload.Piece, of *payload.Request) {
+	if ref.sample != nil && !ref.hasSuccessor && backlog.IsLater(p.Counts.MinTime, ref.at, successorWithin) {
+		ref.sample = nil
+	}
+	switch {
+	case !ref.mayBeIn(p.Counts), ref.sample != nil && (p.Account.Group != ref.sample.Group() || p.Counts.MaxTime <= ref.at):
+		return
+	case ref.sample != nil && ref.hasSuccessor:
+		ref.newest = max(ref.newest, p.Counts.MaxTime)
+		return
+	case ref.sample != nil && p.Hashes != nil && !slices.Contains(p.Hashes, ref.hash):
+		return
+	}
+	c, err := p.Decode(of.Protocol)
+	if err != nil {
+		return
+	}
+	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return ref.isOfKind(s) && (ref.sample == nil || s.Hash == ref.hash) })
+	if i < 0 {
+		return
+	}
+	s := c.Series[i]
+	if ref.sample == nil {
+		ref.sample, ref.hash, ref.at = c.Single(s, s.Oldest), s.Hash, s.Oldest
+		ref.identity = c.Identity(s)
+	}
+	ref.newest, ref.hasSuccessor = s.Newest, s.Newest > ref.at
+}
