@@ -142,7 +142,7 @@ func (c *Claim) findReferences(of scope, r *payload.Request) {
 			continue
 		}
 		d.next.observe(p, r)
-		if d.next.sample != nil && d.next.hasSuccessor {
+		if d.next.isUsable() {
 			d.keep(d.next)
 			d.next = reference{isHistogram: of.isHistogram}
 		}
@@ -175,8 +175,8 @@ func (d *database) keep(ref reference) {
 	d.references = slices.Delete(d.references, spare, spare+1)
 }
 
-// choose returns the youngest reference from a time on that is an age older than another time, or else the oldest one
-// from that time on.
+// choose returns the youngest reference that is at least age older than the time than. If there is none, it returns the
+// oldest one. It leaves out those before the time from.
 func (d *database) choose(age time.Duration, than, from int64) (chosen reference, isFound bool) {
 	for _, ref := range slices.Backward(d.references) {
 		if ref.at < from {
@@ -212,7 +212,7 @@ func (c *Claim) RequestCheck(tenant string, oldest int64) {
 	}
 }
 
-// TakeDue returns the checks that are due without a jump: the first one, one after a doubt, and those that show when a
+// TakeDue returns the checks that are due without a jump: the first one, one after RequestCheck, and those that show when a
 // storage has been set right. No sample is older than notBefore.
 func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 	c.mu.Lock()
@@ -234,32 +234,54 @@ func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 func (c *Claim) recordRepeat(ref reference, a client.Answer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := c.keyOf(ref.sample.Tenant)
-	d := c.databases[c.scopeOf(ref)]
-	switch {
-	case d == nil:
-	case isAccepted(a) && ref.isHistogram:
-	case isAccepted(a):
-		if _, isContradicted := c.refusals[key]; !isContradicted || d.isOldest(ref.at, c.isWithin) {
-			delete(c.refusals, key)
-			d.isDue = false
-			d.dueAge = 0
-		}
+	result := ResultOf(a)
+	switch d := c.databases[c.scopeOf(ref)]; {
+	case d == nil: // it was forgotten while the request was in flight
+	case result == SampleAccepted:
+		c.recordAccepted(d, ref)
+	case result == SampleRefused:
+		c.recordRefused(d, ref, a)
 	case a.Outcome == client.WrongProtocol: // the references cannot be sent any more
 		d.references = nil
 		d.next.sample = nil
-	case ResultOf(a) == NoEvidence: // a failure says nothing about the window
-	case ref.isHistogram: // a true window may cover only the floats
+	}
+	return result == SampleAccepted
+}
+
+// recordAccepted ends the checks of a database, and a contradiction once an operator has given the storage its window.
+func (c *Claim) recordAccepted(d *database, ref reference) {
+	if ref.isHistogram {
+		return
+	}
+	// The file says 12h, and the storage has 1h. That it accepts a sample of ten minutes ago does not show a change.
+	key := c.keyOf(ref.sample.Tenant)
+	_, isContradicted := c.refusals[key]
+	if isContradicted && !d.isOldest(ref.at, c.isWithin) {
+		return
+	}
+	delete(c.refusals, key)
+	d.isDue = false
+	d.dueAge = 0
+}
+
+// recordRefused withdraws what was confirmed, because the storage lacks the window that the file names.
+func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
+	// The window of some storages covers only floats. The file is right then, but histograms must stay in order.
+	if ref.isHistogram {
 		d.confirmed = 0
 		d.refused = time.Now()
-	case c.isWithin(ref.at): // otherwise another site may have moved the window past it
-		c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(ref.at)), 0), Answer: a.String()}
-		d.confirmed = 0
-		d.isDue = true
-		d.dueAge = c.Window
-		d.checked = time.Now()
+		return
 	}
-	return isAccepted(a)
+	// Another site may write to the same tenant, and have moved the window past so old a sample.
+	if !c.isWithin(ref.at) {
+		return
+	}
+	key := c.keyOf(ref.sample.Tenant)
+	c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(ref.at)), 0), Answer: a.String()}
+	d.confirmed = 0
+	d.isDue = true
+	d.dueAge = c.Window
+	d.checked = time.Now()
 }
 
 // isOldest says whether no reference within the window is older than a time.

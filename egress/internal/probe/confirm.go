@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// A reference must be older than the backlog by stepSizeMin, and by a stepsMax-th of the backlog's age. That step size is
-	// the height of each step.
+	// A reference must be older than the backlog by stepSizeMin, and by a stepsMax-th of the backlog's age. Each
+	// step confirms that much more of the window.
 	stepSizeMin, stepsMax = 30 * time.Second, 32
-	// roundsMax bounds the steps of a window test: each is lower than the step size by up to a scrape interval.
+	// roundsMax bounds the steps of a window test: each falls short of the step size by up to a scrape interval.
 	roundsMax = 3 * stepsMax
 )
 
@@ -49,6 +49,9 @@ func between(from, to int64) time.Duration {
 // beyond the oldest waiting sample: a step does that, with a later sample of the reference's series, and the next repeat
 // shows more. Whichever repeat is refused, all waiting samples are still within the window.
 //
+// For example, the reference is of 09:55, and the backlog begins at 10:00. Its repeat confirms five minutes, so a step may
+// send the sample of 10:05. The same repeat then confirms ten minutes, and so on.
+//
 // Steps and repeats keep to one series, because each ingester of a storage has a clock of its own.
 type WindowTest struct {
 	claim  *Claim
@@ -58,7 +61,7 @@ type WindowTest struct {
 	rounds int
 }
 
-// testSeries is the series by which one scope is confirmed. Its reference knows the newest sample that the storage has of it.
+// testSeries is the series by which the window of one scope is confirmed. Its reference knows the newest sample that the storage has of it.
 type testSeries struct {
 	reference
 	confirmed time.Duration
@@ -95,7 +98,8 @@ func (c *Claim) Confirmed(e backlog.Extent) time.Duration {
 }
 
 // LeadFor returns how much sample time a stretch may span that begins with a batch; zero means no bound. A cursor moves
-// only at the end of a regrouped stretch, so one that may be overtaken ends with the step size. And until the cursor has
+// only at the end of a regrouped stretch, so one that may be overtaken ends as soon as it has delivered a
+// reference that is old enough. And until the cursor has
 // passed the steps of a window test, no request may get further ahead of their series than was confirmed.
 func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration {
 	c.mu.Lock()
@@ -104,7 +108,7 @@ func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration
 	if at <= c.aheadTo && c.aheadBy > 0 {
 		return c.aheadBy
 	}
-	wanted := 2 * stepSizeFor(between(at, c.Now().UnixMilli())) // steps are lower than their step size
+	wanted := 2 * stepSizeFor(between(at, c.Now().UnixMilli())) // a step gains less than its full size
 	d := c.databases[scope{tenant: c.keyOf(first.Group.Tenant)}]
 	hasOldReference := d != nil && len(d.references) > 0 && between(d.references[0].at, at) >= wanted
 	if !mayBeOvertaken || hasOldReference {

@@ -32,7 +32,7 @@ func (t *WindowTest) newSearch(series []*testSeries) *search {
 	return s
 }
 
-// visit calls found for each sample of a batch that belongs to a series. If that returns true, the series is done.
+// visit calls found for each sample of a batch that belongs to a wanted series. If that returns true, the series is done.
 func (s *search) visit(b *backlog.Batch, found func(r *testSeries, at int64, sample func() *payload.Request) (isDone bool)) {
 	wanted := s.series[b.Group]
 	if b.Kind != backlog.Accepted || len(wanted) == 0 {
@@ -68,7 +68,7 @@ func (s *search) left() (list []*testSeries) {
 }
 
 // findOlderReferences looks in the delivered part of the log for older samples of some series, and makes them references. So a
-// new leader need not deliver a step size first, as far as the log still has what the last one delivered.
+// new leader need not deliver a part of the backlog first, as far as the log still has what the last one delivered.
 func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
 	log, from := t.finder.Log, t.oldestReference()
 	length := min(log.State.Applied()-t.need.After, t.need.After) // as much as the backlog has saves all steps but one
@@ -108,7 +108,7 @@ func (c *Claim) keepFoundInLog(series, notFound []*testSeries) {
 	}
 }
 
-// findFirstSteps gives each series the first waiting sample of its series as its step. It returns those that have none at
+// findFirstSteps gives each series its first waiting sample as its step. It returns those that have none at
 // the beginning of the backlog.
 func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (ended []*testSeries, err error) {
 	upTo := t.need.Oldest + successorWithin.Milliseconds()
@@ -127,7 +127,7 @@ func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (
 	return s.left(), err
 }
 
-// findSteps gives each series the newest sample of its series up to a time as its step, if the storage has none so new.
+// findSteps gives each series its newest sample up to a time as its step, if the storage has none so new.
 func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo int64) error {
 	to := upTo
 	for back := lookBackFirst; back < 4*successorWithin; back *= 4 {

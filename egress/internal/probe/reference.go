@@ -44,30 +44,62 @@ func (ref *reference) isOfKind(s payload.Series) bool {
 
 // observe chooses the sample from a delivered piece, or looks for its successor there.
 func (ref *reference) observe(p payload.Piece, of *payload.Request) {
-	if ref.sample != nil && !ref.hasSuccessor && backlog.IsLater(p.Counts.MinTime, ref.at, successorWithin) {
-		ref.sample = nil
+	if !ref.hasSuccessor && backlog.IsLater(p.Counts.MinTime, ref.at, successorWithin) {
+		ref.sample = nil // its series has ended, as when a pod is deleted
 	}
-	switch {
-	case !ref.mayBeIn(p.Counts), ref.sample != nil && (p.Account.Group != ref.sample.Group() || p.Counts.MaxTime <= ref.at):
+	if !ref.mayBeIn(p.Counts) {
 		return
-	case ref.sample != nil && ref.hasSuccessor:
+	}
+	if ref.sample == nil {
+		ref.chooseFrom(p, of.Protocol)
+		return
+	}
+	if p.Account.Group != ref.sample.Group() || p.Counts.MaxTime <= ref.at {
+		return
+	}
+	if ref.hasSuccessor { // the header is enough from now on, so nothing is decoded
 		ref.newest = max(ref.newest, p.Counts.MaxTime)
 		return
-	case ref.sample != nil && p.Hashes != nil && !slices.Contains(p.Hashes, ref.hash):
-		return
 	}
-	c, err := p.Decode(of.Protocol)
+	ref.findSuccessor(p, of.Protocol)
+}
+
+// chooseFrom takes the oldest sample of a piece's first suitable series.
+func (ref *reference) chooseFrom(p payload.Piece, protocol wire.Protocol) {
+	c, err := p.Decode(protocol)
 	if err != nil {
 		return
 	}
-	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return ref.isOfKind(s) && (ref.sample == nil || s.Hash == ref.hash) })
+	i := slices.IndexFunc(c.Series, ref.isOfKind)
 	if i < 0 {
 		return
 	}
 	s := c.Series[i]
-	if ref.sample == nil {
-		ref.sample, ref.hash, ref.at = c.Single(s, s.Oldest), s.Hash, s.Oldest
-		ref.identity = c.Identity(s)
-	}
-	ref.newest, ref.hasSuccessor = s.Newest, s.Newest > ref.at
+	ref.sample = c.Single(s, s.Oldest)
+	ref.hash = s.Hash
+	ref.identity = c.Identity(s)
+	ref.at = s.Oldest
+	ref.setNewest(s.Newest)
 }
+
+func (ref *reference) findSuccessor(p payload.Piece, protocol wire.Protocol) {
+	if p.Hashes != nil && !slices.Contains(p.Hashes, ref.hash) {
+		return
+	}
+	c, err := p.Decode(protocol)
+	if err != nil {
+		return
+	}
+	i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.Hash == ref.hash && ref.isOfKind(s) })
+	if i >= 0 {
+		ref.setNewest(c.Series[i].Newest)
+	}
+}
+
+func (ref *reference) setNewest(at int64) {
+	ref.newest = at
+	ref.hasSuccessor = at > ref.at
+}
+
+// isUsable says whether a repeat of the sample would be out of order, and so would test the window.
+func (ref *reference) isUsable() bool { return ref.sample != nil && ref.hasSuccessor }

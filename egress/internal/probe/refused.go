@@ -128,7 +128,7 @@ func (r *Refused) findOrAdd(key jobKey) *job {
 
 func (r *Refused) tenant(name string) *job { return r.jobs[jobKey{tenant: name, isTenant: true}] }
 
-// Remember notes that all series of a piece are refused, after a search of so many steps. It returns true if none
+// Remember records that all series of a piece are refused, after a search of so many steps. It returns true if none
 // was before.
 func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.Answer, steps int) (isFirst bool) {
 	jobs, name := c.Jobs(), c.Account.Group.Tenant
@@ -143,37 +143,40 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 		}
 		hasNew := slices.ContainsFunc(list, func(s payload.Series) bool { return r.series[seriesKey{tenant, s.Hash}].job == nil })
 		isToBlame := len(jobs) == 1 || j.churns(now)
-		if hasNew && isToBlame && a.Partial && !a.Reason.AboutTime() {
+		isLikeSeriesLimit := a.Partial && !a.Reason.AboutTime()
+		if hasNew && isToBlame && isLikeSeriesLimit {
 			j.churn.addSearch(c.Account.Index, steps, now)
 		}
 		if j.churns(now) {
 			r.churnUntil = j.churn.until
 		}
+		refusal := entry{job: j, refusedAt: now, searchAt: now + searchAgain, class: class, costsOthers: !a.Partial}
 		for _, s := range list {
-			e, known := r.series[seriesKey{tenant, s.Hash}]
-			switch {
-			case known:
-				e.count(tenant, -1)
-			case len(r.series) >= refusedMax:
-				continue
-			default:
-				r.version++
-			}
-			if !known || now >= e.searchAt && !j.churns(now) {
-				e.searchAt = now + searchAgain
-			}
-			// A job that churns is not searched, so its refusal says nothing new about a known series.
-			if !known || !j.churns(now) {
-				e.class = class
-			}
-			e.job = j
-			e.refusedAt = now
-			e.costsOthers = !a.Partial
-			e.count(tenant, 1)
-			r.series[seriesKey{tenant, s.Hash}] = e
+			r.rememberSeries(seriesKey{tenant, s.Hash}, refusal)
 		}
 	}
 	return isFirst
+}
+
+// rememberSeries stores the latest refusal of a series. The caller holds the lock.
+func (r *Refused) rememberSeries(key seriesKey, e entry) {
+	old, isKnown := r.series[key]
+	switch {
+	case !isKnown && len(r.series) >= refusedMax:
+		return
+	case !isKnown:
+		r.version++
+	case e.job.churns(e.refusedAt): // such a job is not searched, so its refusal says nothing new about this series
+		e.class = old.class
+		e.searchAt = old.searchAt
+	case e.refusedAt < old.searchAt: // a refusal at each scrape must not postpone the next search for ever
+		e.searchAt = old.searchAt
+	}
+	if isKnown {
+		old.count(key.tenant, -1)
+	}
+	e.count(key.tenant, 1)
+	r.series[key] = e
 }
 
 // Of returns a number that changes with each new refused series, or zero if the tenant has none. isCrowded says that

@@ -19,11 +19,11 @@ const (
 )
 
 // Repeats knows for each tenant over how much time a request may have samples of a series, and still be sent twice.
-// That is told, or learned from the past: a sample that is delivered, and has a delivered successor, is sent again.
+// That is configured, or learned from the past: a sample that is delivered, and has a delivered successor, is sent again.
 type Repeats struct {
 	IsConfigured   bool          // the configuration says it, so nothing is learned
 	ConfiguredSpan time.Duration // the span that it allows
-	// Claim is the window of the configuration. It saves the scout for samples that are within it at present. Older
+	// Claim is the window of the configuration. It saves that test for samples that are within it at present. Older
 	// ones may be accepted in order, and refused as repeats, because another site has moved the storage's clock.
 	Claim *Claim
 
@@ -57,7 +57,8 @@ func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	}
 	t := r.tenants[tenant]
 	if time.Now().After(t.until) {
-		t.accepted, t.isRefused = 0, false
+		t.accepted = 0
+		t.isRefused = false
 	}
 	return t
 }
@@ -86,7 +87,9 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	switch {
 	case r.IsConfigured:
 		return min(r.ConfiguredSpan, SpanMax), false
-	case !t.isRefused && (r.takesAnyOrder() || t.accepted > 0 || r.Claim.isUncontradicted(tenant)):
+	case t.isRefused:
+		return 0, false
+	case r.takesAnyOrder(), t.accepted > 0, r.Claim.isUncontradicted(tenant):
 		return r.longest(), false
 	}
 	return 0, r.mayLearn(t)
@@ -101,9 +104,34 @@ func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64)
 	if isClaimed && r.Claim.isWithin(oldest) {
 		return true, false
 	}
-	isSafe = r.IsConfigured || r.takesAnyOrder() && !t.isRefused || span <= t.accepted*5/4
-	isScoutDue = r.mayLearn(t) && t.accepted < span*9/5 && (!isSafe || backlog.IsLater(newest, t.newest, span/2))
-	return isSafe || isClaimed, isScoutDue
+	isShown := r.isShownSafe(t, span)
+	return isShown || isClaimed, r.needsScout(t, span, newest, isShown)
+}
+
+// isShownSafe says whether a request that spans a time can be repeated, without relying on a configured window.
+func (r *Repeats) isShownSafe(t *tenantRepeats, span time.Duration) bool {
+	if r.IsConfigured {
+		return true
+	}
+	if r.takesAnyOrder() && !t.isRefused {
+		return true
+	}
+	return span <= t.accepted*5/4 // the requests of one backlog differ a little in their spans
+}
+
+// needsScout says whether one series should be sent ahead of its request, so that one of its samples can be repeated.
+func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isShownSafe bool) bool {
+	if !r.mayLearn(t) {
+		return false
+	}
+	if t.accepted >= span*9/5 { // enough for two requests in flight
+		return false
+	}
+	if !isShownSafe {
+		return true
+	}
+	// Another repeat shows more only once delivery has moved on.
+	return backlog.IsLater(newest, t.newest, span/2)
 }
 
 // Want asks for a repeat as soon as there is a sample for it.
@@ -113,7 +141,8 @@ func (r *Repeats) Want(tenant string) {
 	if !t.isWanted {
 		t.sample = nil
 	}
-	t.isWanted, t.dueAt = true, math.MinInt64
+	t.isWanted = true
+	t.dueAt = math.MinInt64
 }
 
 // WantAt asks for a repeat when a sample of a time is delivered. One that is much older than a span would ask too much.
@@ -121,10 +150,13 @@ func (r *Repeats) Want(tenant string) {
 func (r *Repeats) WantAt(id fsm.GroupID, at int64, span time.Duration) {
 	t := r.lockTenant(id.Tenant)
 	defer r.mu.Unlock()
-	if t.sample == nil || t.sample.Group() != id || !t.hasSuccessor || at < t.at || backlog.IsLater(at, t.at, 3*span) {
+	isOfGroup := t.isUsable() && t.sample.Group() == id
+	hasRightAge := t.at <= at && !backlog.IsLater(at, t.at, 3*span)
+	if !isOfGroup || !hasRightAge {
 		t.sample = nil
 	}
-	t.isWanted, t.dueAt = true, at
+	t.isWanted = true
+	t.dueAt = at
 }
 
 // RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns that with its age.
@@ -137,7 +169,7 @@ func (r *Repeats) RecordDelivered(request *payload.Request, a client.Answer) (re
 	}
 	for _, p := range request.Pieces {
 		t.observe(p, request)
-		if t.sample != nil && t.hasSuccessor && t.newest >= t.dueAt {
+		if t.isUsable() && t.newest >= t.dueAt {
 			t.isWanted = false
 			return t.repeat(), time.Duration(min(uint64(t.newest-t.at), math.MaxInt32)) * time.Millisecond
 		}
@@ -151,12 +183,19 @@ func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer
 	defer r.mu.Unlock()
 	switch {
 	case isAccepted(a):
-		t.accepted, t.until = max(t.accepted, age), time.Now().Add(acceptedTTL)
+		t.accepted = max(t.accepted, age)
+		t.until = time.Now().Add(acceptedTTL)
 	case a.Status == 0:
-		t.accepted, t.isRefused, t.until = 0, true, time.Now().Add(noResponseTTL)
+		t.refuseFor(noResponseTTL)
 	default:
-		t.accepted, t.isRefused, t.until = 0, true, time.Now().Add(refusedTTL)
+		t.refuseFor(refusedTTL)
 	}
+}
+
+func (t *tenantRepeats) refuseFor(ttl time.Duration) {
+	t.accepted = 0
+	t.isRefused = true
+	t.until = time.Now().Add(ttl)
 }
 
 // Summary says whether all tenants of which it is known accept repeats.

@@ -1,0 +1,162 @@
+package probe
+
+import (
+	"context"
+	"math/bits"
+	"math/rand/v2"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+)
+
+// Reach says which later samples of a refused series may be tried.
+type Reach uint8
+
+// The reaches.
+const (
+	InTurn   Reach = iota // only one that is older: the refused sample may lie in the future
+	Doubling              // the 1st, 2nd, 4th and so on, and the last: the beginning of the backlog may be too old
+	Stepping              // like Doubling, but first each one that an earlier leader may have delivered
+)
+
+// Ahead is for a destination that refuses everything in words that highlander does not know. Either it is broken, or only
+// these samples are bad, and only a sample that it accepts can tell. So Ahead offers other samples of the refused piece's
+// group, by their position in the log, until try returns false. They are later ones of the series of, and with InTurn also
+// the first one of a series that the piece does not have. isMore says that samples wait behind the piece.
+func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payload.Series, reach Reach,
+	try func(probe *payload.Request, isSameSeries bool) bool,
+) (isMore bool, err error) {
+	cursor, limit, isLeft := f.waiting()
+	if isLeft(refused.Account.Group) {
+		return false, nil
+	}
+	s := &aheadSearch{
+		refused: refused, refusedAt: of.Oldest, reach: reach, try: try, decoder: f.Filter.NewDecoder(),
+		followed: refused.Identity(of), previous: of.Oldest, seen: map[uint64]bool{},
+	}
+	for _, series := range refused.Series {
+		s.seen[refused.Identity(series)] = true
+	}
+	err = f.forEachBatch(ctx, cursor, limit, s.visit)
+	switch {
+	case err != nil, s.isDone:
+	case s.other != nil:
+		try(s.other, false)
+	case s.untried != nil:
+		try(s.untried, true)
+	}
+	return s.isBehindPiece, err
+}
+
+// aheadSearch is one call of Ahead.
+type aheadSearch struct {
+	refused   *payload.Contents
+	refusedAt int64 // time of the refused sample
+	reach     Reach
+	try       func(probe *payload.Request, isSameSeries bool) bool
+	decoder   *payload.Decoder
+
+	isBehindPiece bool // the search has passed the refused piece
+	bytesRead     int  // since then
+	isDone        bool // try has returned false
+
+	followed   uint64 // the series whose later samples are the candidates
+	candidates uint
+	previous   int64            // time of the last candidate
+	untried    *payload.Request // the last candidate, unless it was tried
+
+	seen   map[uint64]bool
+	others int              // series that the piece does not have
+	other  *payload.Request // the first sample of a random one of these
+}
+
+// visit takes the next waiting batch, and says whether the search goes on.
+func (s *aheadSearch) visit(b *backlog.Batch) bool {
+	if b.Index > s.refused.Account.Index {
+		s.isBehindPiece = true
+		s.bytesRead += len(b.Body)
+	}
+	isNear := s.bytesRead < nearBytes && !backlog.IsLater(b.BelievedTime(), s.refused.Counts.MaxTime, nearTime)
+	if s.reach == InTurn && !isNear {
+		return false
+	}
+	if b.Group != s.refused.Account.Group {
+		return true
+	}
+	c := s.decoder.Contents(b)
+	if s.mayHaveEnded(b) {
+		for _, series := range c.Random(1) {
+			s.followed = c.Identity(series)
+		}
+	}
+	for _, series := range c.Series {
+		id := c.Identity(series)
+		if s.reach == InTurn {
+			s.considerOther(c, series, id)
+		}
+		if id == s.followed {
+			s.offerSamples(c, series)
+		}
+	}
+	return !s.isDone && s.others < othersEnough
+}
+
+// mayHaveEnded says whether a batch is so far from the followed series' last sample that another series should be followed.
+func (s *aheadSearch) mayHaveEnded(b *backlog.Batch) bool {
+	if backlog.IsLater(b.Counts.MinTime, s.previous, nearTime) {
+		return true
+	}
+	return s.isFirstOlder(b.Counts.MaxTime) && backlog.IsLater(s.refusedAt, b.Counts.MaxTime, nearTime)
+}
+
+// isFirstOlder says whether the source's clock was set back just before a sample. The refused one was in the future then.
+func (s *aheadSearch) isFirstOlder(at int64) bool {
+	return s.isBehindPiece && at < s.refusedAt && s.previous >= s.refusedAt
+}
+
+// considerOther gives each series that the refused piece does not have the same chance to be chosen.
+func (s *aheadSearch) considerOther(c *payload.Contents, series payload.Series, id uint64) {
+	if s.seen[id] || series.Samples == 0 {
+		return
+	}
+	s.seen[id] = true
+	s.others++
+	if rand.IntN(s.others) == 0 {
+		s.other = c.Single(series, series.Oldest)
+	}
+}
+
+func (s *aheadSearch) offerSamples(c *payload.Contents, series payload.Series) {
+	for _, at := range c.Times(series) {
+		if s.isDone {
+			return
+		}
+		mayGoAhead := s.reach != InTurn && at > s.refusedAt
+		if !mayGoAhead && !s.isFirstOlder(at) {
+			continue
+		}
+		s.candidates++
+		s.untried = c.Single(series, at)
+		if s.isWorthTrying(at) {
+			s.isDone = !s.try(s.untried, true)
+			s.untried = nil
+		}
+		s.previous = at
+	}
+}
+
+// isWorthTrying chooses among the candidates. Each costs a round trip, and a backlog may have thousands.
+func (s *aheadSearch) isWorthTrying(at int64) bool {
+	if s.isFirstOlder(at) {
+		return true
+	}
+	// An earlier leader may have delivered up to any of these samples. To skip some would leave a hole in the series.
+	if s.reach == Stepping && !backlog.IsLater(at, s.refusedAt, repeatsTime) {
+		return true
+	}
+	// The first sample after a long pause of the source may be the first that is young enough.
+	if backlog.IsLater(at, s.previous, nearTime) {
+		return true
+	}
+	return bits.OnesCount(s.candidates) == 1 // the 1st, 2nd, 4th and so on
+}

@@ -1,0 +1,140 @@
+package probe
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+
+	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// NeighbourQuery says which neighbours of a group will do.
+type NeighbourQuery struct {
+	Group         fsm.GroupID
+	OfOtherTenant bool // not one of the same tenant
+	OfAnyGroup    bool // Group itself will do too
+	IsFar         bool // only one that is not near will do, see NearTo
+	// Rank may say which groups are chosen before others: those with the highest number.
+	Rank   func(fsm.GroupID) int
+	NearTo int64 // a sample for the same database must be near to this time
+}
+
+func (q NeighbourQuery) allows(id fsm.GroupID) bool {
+	if q.OfAnyGroup || id.Tenant != q.Group.Tenant {
+		return true
+	}
+	return id != q.Group && !q.OfOtherTenant
+}
+
+func (q NeighbourQuery) rankOf(id fsm.GroupID) int {
+	if q.Rank == nil {
+		return 0
+	}
+	return q.Rank(id)
+}
+
+// reservoir chooses one of the candidates that come one after the other. Those of the highest rank have the same chance.
+type reservoir struct {
+	rank, candidates int
+}
+
+// draw says whether the next candidate replaces the choice so far.
+func (r *reservoir) draw(rank int) bool {
+	if rank < r.rank {
+		return false
+	}
+	if rank > r.rank {
+		*r = reservoir{rank: rank}
+	}
+	r.candidates++
+	return rand.IntN(r.candidates) == 0
+}
+
+// Neighbour returns the first waiting sample of a random other group, or nil. If the requests of one group fail and this
+// sample is accepted, the storage is not down. It returns nil while another call looks.
+func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payload.Request, err error) {
+	if !f.mu.TryLock() {
+		return nil, nil
+	}
+	defer f.mu.Unlock()
+	cursor, limit, isLeft := f.waiting()
+	matches := func(id fsm.GroupID) bool { return !isLeft(id) && q.allows(id) }
+	after := f.searchStart(cursor, matches)
+	// Behind far batches, only another tenant can still have a near one.
+	endsAtFar := f.SharesDatabase || q.IsFar || !f.HasOtherTenants(q.Group.Tenant)
+	choice := neighbourChoice{query: q, decoder: f.Filter.NewDecoder(), seen: map[fsm.GroupID]bool{}}
+	extraBytes := 0 // read since a probe was found, or since there is little hope of one
+	err = f.forEachBatch(ctx, after, limit, func(b *backlog.Batch) bool {
+		f.readTo = max(f.readTo, b.Index)
+		f.newest[b.Group] = max(f.newest[b.Group], b.Index)
+		isFar := f.isFar(b, q)
+		if matches(b.Group) {
+			choice.consider(b, isFar)
+		}
+		isPastNear := isFar && endsAtFar && !isLeft(b.Group)
+		if choice.probe != nil || isPastNear {
+			extraBytes += len(b.Body)
+		}
+		return extraBytes < nearBytes
+	})
+	return choice.probe, err
+}
+
+// searchStart returns the index behind which to read. It skips what earlier searches have read, unless a matching group
+// has a batch there.
+func (f *Finder) searchStart(cursor uint64, matches func(fsm.GroupID) bool) uint64 {
+	if f.newest == nil {
+		f.newest = map[fsm.GroupID]uint64{}
+	}
+	maps.DeleteFunc(f.newest, func(_ fsm.GroupID, index uint64) bool { return index <= cursor })
+	for id := range f.newest {
+		if matches(id) {
+			return cursor
+		}
+	}
+	return max(f.readTo, cursor)
+}
+
+// isFar says whether a sample of a batch could make the storage refuse the failing group's backlog as too old.
+func (f *Finder) isFar(b *backlog.Batch, q NeighbourQuery) bool {
+	if !f.SharesDatabase && b.Group.Tenant != q.Group.Tenant {
+		return false
+	}
+	return backlog.IsLater(min(b.Counts.MinTime, b.BelievedTime()), q.NearTo, nearTime)
+}
+
+// neighbourChoice chooses among the first batches of the groups. A later one would overtake samples of its own series.
+type neighbourChoice struct {
+	query     NeighbourQuery
+	decoder   *payload.Decoder
+	seen      map[fsm.GroupID]bool
+	reservoir reservoir
+	probe     *payload.Request
+}
+
+func (n *neighbourChoice) consider(b *backlog.Batch, isFar bool) {
+	if n.seen[b.Group] {
+		return
+	}
+	// The source's clock is ahead, so the refusal of its sample would say nothing about the storage.
+	if backlog.IsLater(b.Counts.MinTime, b.Time, fsm.FutureMax) {
+		return
+	}
+	if isFar && !n.query.IsFar { // another shard of the group may still bring a near batch
+		return
+	}
+	n.seen[b.Group] = true
+	if isFar != n.query.IsFar {
+		return
+	}
+	isChosen := n.reservoir.draw(n.query.rankOf(b.Group))
+	if !isChosen {
+		return
+	}
+	c := n.decoder.Contents(b)
+	for _, s := range c.Random(1) {
+		n.probe = c.Single(s, s.Oldest)
+	}
+}
