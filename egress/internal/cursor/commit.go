@@ -89,7 +89,7 @@ func (c *Committer) Run(ctx context.Context) error {
 	for planned := c.planned; planned != nil || len(c.waiting) > 0; {
 		var err error
 		due := c.due
-		if len(planned) > 0 || len(c.waiting) > 0 && (len(c.waiting[0].Tasks) == 0 || !c.waiting[0].Tasks[0].IsOpen()) {
+		if len(planned) > 0 || c.canAdvance() {
 			due = nil // one command takes all that has ended
 		}
 		select {
@@ -101,7 +101,8 @@ func (c *Committer) Run(ctx context.Context) error {
 		case <-c.nextEnd():
 			first := c.waiting[0]
 			if len(first.Tasks) == 0 {
-				c.waiting[0], c.waiting = nil, c.waiting[1:]
+				c.waiting[0] = nil
+				c.waiting = c.waiting[1:]
 				err = c.addStep(ctx, first)
 			} else if first.Tasks[0].Err == nil {
 				first.Tasks = first.Tasks[1:]
@@ -122,6 +123,15 @@ func (c *Committer) Run(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
+// canAdvance says whether the first waiting step can go on without waiting for a request.
+func (c *Committer) canAdvance() bool {
+	if len(c.waiting) == 0 {
+		return false
+	}
+	tasks := c.waiting[0].Tasks
+	return len(tasks) == 0 || !tasks[0].IsOpen()
+}
+
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // nextEnd returns a channel that is closed when the first waiting step can go on; nil if none waits.
@@ -139,8 +149,11 @@ func (c *Committer) nextEnd() <-chan struct{} {
 func (c *Committer) commitLast(ctx context.Context) error {
 	err := c.commit(ctx)
 	for _, st := range c.waiting {
-		for i := 0; st.Progress != nil && i < len(st.Tasks); i++ {
-			_ = st.Tasks[i].Await(ctx) // the session has the error
+		if st.Progress == nil { // only a regrouped window can be recorded in part
+			continue
+		}
+		for _, task := range st.Tasks {
+			_ = task.Await(ctx) // the session has the error
 		}
 	}
 	c.recordWindows(ctx)
@@ -154,7 +167,10 @@ func (c *Committer) recordWindows(ctx context.Context) {
 		return
 	}
 	for _, st := range c.waiting {
-		hasChanged := st.Progress != nil && st.Progress.update()
+		if st.Progress == nil {
+			continue
+		}
+		hasChanged := st.Progress.update()
 		if !hasChanged {
 			continue
 		}
@@ -197,6 +213,7 @@ func (c *Committer) addStep(ctx context.Context, st *Step) error {
 	return nil
 }
 
+// beginsLane says whether an account is the first that is left to a lane which has no cursor yet.
 func (c *Committer) beginsLane(a *payload.Account) bool {
 	if _, isInCommand := c.deferred[a.LeftTo.Key()]; !a.IsLeft() || isInCommand {
 		return false
@@ -229,7 +246,8 @@ func (c *Committer) addAccounts(st *Step) error {
 		}
 		c.tally.Add(a.Tally)
 		c.gaps.observe(a)
-		c.passed, c.letters = c.passed.Plus(a.Backlog), append(c.letters, a.Letters...)
+		c.passed = c.passed.Plus(a.Backlog)
+		c.letters = append(c.letters, a.Letters...)
 	}
 	c.to = st.To
 	return nil
@@ -238,12 +256,13 @@ func (c *Committer) addAccounts(st *Step) error {
 // commitOrAwaitEvidence lets the cursor wait a moment before it passes samples that the log may have to hold.
 func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
 	patience := busyWait
-	if c.weight >= UncommittedMax/2 {
+	if c.weight >= UncommittedMax/2 { // delivery stands still until the next command
 		patience = 0
 	} else if len(c.waiting) == 0 {
 		patience = idleWait
 	}
-	if c.gaps.awaitsEvidence(patience) {
+	c.gaps.declareOutdated(patience)
+	if c.gaps.awaitsEvidence() {
 		c.due = time.After(CommitEvery)
 		return nil
 	}
@@ -272,7 +291,11 @@ func (c *Committer) commit(ctx context.Context) error {
 		return err
 	}
 	c.uncommitted.Release(c.weight)
-	c.from, c.passed, c.tally, c.weight, c.due = c.to, fsm.Backlog{}, payload.Tally{}, 0, nil
+	c.from = c.to
+	c.passed = fsm.Backlog{}
+	c.tally = payload.Tally{}
+	c.weight = 0
+	c.due = nil
 	clear(c.deferred)
 	return nil
 }
@@ -284,9 +307,15 @@ func (r Raft) moveCursor(ctx context.Context, lane backlog.Lane, m *fsm.CursorMo
 	m.Tenant = lane.Key()
 	m.Time = r.Now().UnixMilli()
 	err := r.Commit(ctx, m)
-	at, _, exists := lane.Position(r.State)
-	if isApplied := exists && at == m.To || !exists && !lane.IsCommon(); err != nil && !isApplied {
-		return fmt.Errorf("move cursor of %q from %d to %d: %w", lane.Destination, m.From, m.To, err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	at, _, exists := lane.Position(r.State)
+	if exists && at == m.To { // an earlier proposal was committed, although its outcome was not known
+		return nil
+	}
+	if !exists && !lane.IsCommon() { // the lane has caught up, and has ended
+		return nil
+	}
+	return fmt.Errorf("move cursor of %q from %d to %d: %w", lane.Destination, m.From, m.To, err)
 }

@@ -2,6 +2,7 @@ package cursor
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -140,4 +141,33 @@ func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error 
 		From: m.from, To: m.to, Entries: m.passed.Entries, Samples: m.passed.Samples, Bytes: m.passed.Bytes,
 		Dropped: tally.Dropped,
 	})
+}
+
+// droppedPeriods has the sample times of the batches that a drop passes, by group.
+type droppedPeriods map[fsm.GroupID]fsm.Period
+
+func (d droppedPeriods) add(b *backlog.Batch) {
+	if b.Counts.Samples() == 0 {
+		return
+	}
+	p := payload.PeriodOf(b)
+	if known, isKnown := d[b.Group]; isKnown {
+		p = fsm.Period{From: min(p.From, known.From), To: max(p.To, known.To)}
+	}
+	d[b.Group] = p
+}
+
+// gaps returns a gap for each group, or one for all if they are very many.
+func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
+	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
+		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})
+	}
+	if len(gaps) <= groupsApartMax {
+		return gaps
+	}
+	all := fsm.GapRecord{Destination: destination, Period: gaps[0].Period, Cause: cause}
+	for _, p := range d {
+		all.Period = fsm.Period{From: min(p.From, all.From), To: max(p.To, all.To)}
+	}
+	return []fsm.GapRecord{all}
 }

@@ -1,10 +1,8 @@
 package cursor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -56,10 +54,10 @@ type gapFinder struct {
 	lane      backlog.Lane
 	delivered map[fsm.GroupID]lastDelivery
 	losses    map[fsm.GroupID]*loss
-	ended     []fsm.GapRecord // gaps that the list does not have yet
-	outdated  uint64          // the uncommitted samples of these
-	replayed  []fsm.GapRecord // periods that a replay has delivered
-	replayRun map[fsm.GroupID]int
+	ended     []fsm.GapRecord     // gaps that the list does not have yet
+	outdated  uint64              // the uncommitted samples of these
+	replayed  []fsm.GapRecord     // periods that a replay has delivered
+	replayRun map[fsm.GroupID]int // the entry of replayed that the group's next delivered batch extends
 }
 
 func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
@@ -87,118 +85,6 @@ func (f *gapFinder) observe(a *payload.Account) {
 	default:
 		f.followInOrder(a, lost, cause)
 	}
-}
-
-// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their order.
-func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
-	isLost := f.isLoss(a, lost, cause)
-	if isLost {
-		f.extendLoss(a, lost, cause)
-	} else {
-		f.endBeforeBypass(a)
-	}
-	if l := f.losses[a.Group]; l != nil {
-		if l.series != nil {
-			l.uncommitted += a.Tally.Dropped[outOfOrder]
-			l.series.add(a)
-		}
-		isOver := l.isEndedBy(a, lost, cause)
-		mayBeRepeats := l.cause == outOfOrder && (a.MayBeRepeat || isOver)
-		if isLost && !mayBeRepeats && f.isLongEnough(a.Group, l) {
-			l.isGap = true
-		}
-		if !isOver {
-			return
-		}
-		f.end(a.Group)
-	}
-	f.recordDelivery(a)
-}
-
-// isLoss says whether the samples that an account has lost may leave a period missing.
-func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
-	if cause == "" {
-		return false
-	}
-	last := f.delivered[a.Group]
-	if cause != outOfOrder {
-		// An exporter's own timestamps may be too old for the storage, which has the group's other samples of that time.
-		return lost.To > last.newest
-	}
-	// The same holds for a few series that are out of order, but not if it is the delivered ones that are few.
-	if lost.To <= last.newest && a.Tally.Dropped[outOfOrder] <= last.samples {
-		return false
-	}
-	hasWaited := f.raft.Now().UnixMilli()-a.Proposed >= backlogAge.Milliseconds()
-	if hasWaited {
-		return true
-	}
-	// What is refused as soon as it arrives has the series of another sender, unless it is the end of a refused backlog.
-	return f.losses[a.Group] != nil && (a.Tally.Delivered == 0 || a.MayBeRepeat)
-}
-
-// extendLoss adds a period to the loss of a group, or begins one.
-func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
-	p.From = min(max(p.From, f.delivered[a.Group].newest), p.To)
-	if l := f.losses[a.Group]; l != nil && l.cause != cause {
-		f.end(a.Group)
-	}
-	l := f.losses[a.Group]
-	if l == nil {
-		l = &loss{Period: p, cause: cause}
-		if cause == outOfOrder {
-			l.series = newRefusedSeries()
-		}
-		f.losses[a.Group] = l
-	}
-	l.Period = fsm.Period{From: min(l.From, p.From), To: max(l.To, p.To)}
-	l.isListed = false
-	l.extendedAt = time.Now()
-}
-
-// endBeforeBypass ends a run of samples that were out of order, if the group's next ones are much newer. The servers have
-// written to the storage directly in between, and have come back. Repeats would have ended within a scrape interval.
-func (f *gapFinder) endBeforeBypass(next *payload.Account) {
-	l := f.losses[next.Group]
-	if l == nil || l.cause != outOfOrder {
-		return
-	}
-	watch, _ := f.raft.State.GapWatch(next.Group)
-	if next.Period.From-l.To <= fsm.GapThreshold(cmp.Or(watch.Interval, intervalMax.Milliseconds())) {
-		return
-	}
-	if f.isLongEnough(next.Group, l) {
-		l.isGap = true
-	}
-	f.end(next.Group)
-}
-
-func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
-	watch, _ := f.raft.State.GapWatch(id)
-	return l.To-l.From > fsm.GapThreshold(watch.Interval)
-}
-
-// isEndedBy says whether an account shows that the destination gets the group's samples again.
-func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
-	if a.Tally.Delivered == 0 || a.Period.To < l.From {
-		return false
-	}
-	if l.cause == outOfOrder {
-		return l.series.isGroupAccepted()
-	}
-	// Of a regrouped window, only the beginning may have been too old.
-	return cause == "" || lost.To < a.Period.To
-}
-
-func (f *gapFinder) recordDelivery(a *payload.Account) {
-	if a.Tally.Delivered == 0 {
-		return
-	}
-	last := f.delivered[a.Group]
-	if a.Period.From > last.newest {
-		last.samples = 0
-	}
-	f.delivered[a.Group] = lastDelivery{max(last.newest, a.Period.To), last.samples + a.Tally.Delivered}
 }
 
 // end ends the loss of a group.
@@ -230,6 +116,8 @@ func (f *gapFinder) listRefusedLate(id fsm.GroupID, lost fsm.Period, cause strin
 	}
 }
 
+// recordReplayed collects the periods that a replay has delivered. A batch that is refused again ends such a period, so
+// that its part of the gap stays open.
 func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
 	i, continuesRun := f.replayRun[a.Group]
 	switch {
@@ -246,19 +134,26 @@ func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
 	}
 }
 
-// awaitsEvidence says whether the cursor should wait, because samples that were out of order may yet turn out to be an
-// outdated backlog, which the log must hold. They are one if the group has had no outcome for the given time.
-func (f *gapFinder) awaitsEvidence(patience time.Duration) (is bool) {
+// isUndecided says whether samples that were out of order may be either repeats or an outdated backlog.
+func (l *loss) isUndecided() bool { return !l.isGap && l.uncommitted > 0 }
+
+// declareOutdated takes undecided samples for an outdated backlog, if their series have not resumed within a time.
+func (f *gapFinder) declareOutdated(after time.Duration) {
 	for _, l := range f.losses {
-		switch {
-		case l.isGap || l.uncommitted == 0:
-		case time.Since(l.extendedAt) >= patience:
+		if l.isUndecided() && time.Since(l.extendedAt) >= after {
 			l.isGap = true
-		default:
-			is = true
 		}
 	}
-	return is
+}
+
+// awaitsEvidence says whether the cursor should wait. Once it has passed undecided samples, the log cannot hold them.
+func (f *gapFinder) awaitsEvidence() bool {
+	for _, l := range f.losses {
+		if l.isUndecided() {
+			return true
+		}
+	}
+	return false
 }
 
 // isRefusedAsOutOfOrder says whether the destination has nothing new from a step, so that it cannot be repeated either.
@@ -276,12 +171,15 @@ func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	}
 	if f.outdated > 0 {
 		tally.Drop(fsm.DroppedOutdated, f.outdated)
-		if tally.Dropped[outOfOrder] -= f.outdated; tally.Dropped[outOfOrder] == 0 {
+		tally.Dropped[outOfOrder] -= f.outdated
+		if tally.Dropped[outOfOrder] == 0 {
 			delete(tally.Dropped, outOfOrder)
 		}
 	}
 	ended, replayed := f.ended, f.replayed
-	f.ended, f.replayed, f.outdated = nil, nil, 0
+	f.ended = nil
+	f.replayed = nil
+	f.outdated = 0
 	clear(f.replayRun)
 	if len(replayed) > 0 && f.hasOpenGap() {
 		return f.raft.commitGaps(ctx, fsm.OpClose, replayed)
@@ -309,33 +207,4 @@ func (r Raft) commitGaps(ctx context.Context, op string, gaps []fsm.GapRecord) e
 		}
 	}
 	return nil
-}
-
-// droppedPeriods has the sample times of the batches that a drop passes, by group.
-type droppedPeriods map[fsm.GroupID]fsm.Period
-
-func (d droppedPeriods) add(b *backlog.Batch) {
-	if b.Counts.Samples() == 0 {
-		return
-	}
-	p := payload.PeriodOf(b)
-	if known, isKnown := d[b.Group]; isKnown {
-		p = fsm.Period{From: min(p.From, known.From), To: max(p.To, known.To)}
-	}
-	d[b.Group] = p
-}
-
-// gaps returns a gap for each group, or one for all if they are very many.
-func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
-	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
-		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})
-	}
-	if len(gaps) <= groupsApartMax {
-		return gaps
-	}
-	all := fsm.GapRecord{Destination: destination, Period: gaps[0].Period, Cause: cause}
-	for _, p := range d {
-		all.Period = fsm.Period{From: min(p.From, all.From), To: max(p.To, all.To)}
-	}
-	return []fsm.GapRecord{all}
 }

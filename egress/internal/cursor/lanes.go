@@ -237,7 +237,7 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 		if !slices.ContainsFunc(next.Accounts, waits) {
 			continue
 		}
-		for known.awaitedSince.IsZero() || time.Since(known.awaitedSince) < Patience || l.Delivers(lane) {
+		for l.isWorthAwaiting(lane, known) {
 			isAtRisk, err := l.isAtRisk(ctx, lane, next)
 			if err != nil {
 				return err
@@ -252,6 +252,15 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 		}
 	}
 	return nil
+}
+
+// isWorthAwaiting says whether a lane may still catch up. One whose ingester restarts does so within Patience, but one that
+// fails for good must not hold up the others.
+func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
+	if known.awaitedSince.IsZero() || time.Since(known.awaitedSince) < Patience {
+		return true
+	}
+	return l.Delivers(lane)
 }
 
 // startWaitTimers lets one wait count for all lanes, or the waits would add up.

@@ -32,7 +32,8 @@ func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error)
 		if same[k] == nil {
 			keys = append(keys, k)
 		}
-		same[k], all = append(same[k], l), all+l.Counts.Samples()
+		same[k] = append(same[k], l)
+		all += l.Counts.Samples()
 	}
 	letters := c.letters
 	c.letters = nil

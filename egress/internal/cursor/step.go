@@ -63,12 +63,21 @@ type Carried struct {
 	Task *Task
 }
 
+func (c Carried) isDelivered() bool {
+	if c.Task == nil {
+		return true
+	}
+	return !c.Task.IsOpen() && c.Task.IsDelivered
+}
+
 // update brings the record up to date, and says whether it has changed.
 func (p *Progress) update() bool {
 	var done []fsm.SeriesRange
 	for _, c := range p.Carried {
+		if !c.isDelivered() {
+			continue
+		}
 		switch last := len(done) - 1; {
-		case c.Task != nil && (c.Task.IsOpen() || !c.Task.IsDelivered):
 		case last >= 0 && done[last].To == c.From:
 			done[last].To = c.To
 		case len(done) < fsm.WindowRangesMax:
@@ -111,7 +120,10 @@ func (r Raft) Commit(ctx context.Context, command any) error {
 		if no, isError := response.(error); err == nil && isError {
 			return declined{no}
 		}
-		if err == nil || r.Node.Lease() != nil || flow.Sleep(ctx, pauses.Backoff(failures)) != nil {
+		if err == nil || r.Node.Lease() != nil {
+			return err
+		}
+		if interrupted := flow.Sleep(ctx, pauses.Backoff(failures)); interrupted != nil {
 			return err
 		}
 	}

@@ -1,0 +1,123 @@
+package cursor
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// This file finds the runs of lost batches, of which gaps.go makes the gaps of a destination.
+
+// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their order.
+func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
+	isLost := f.isLoss(a, lost, cause)
+	if isLost {
+		f.extendLoss(a, lost, cause)
+	} else {
+		f.endBeforeBypass(a)
+	}
+	if l := f.losses[a.Group]; l != nil {
+		if l.series != nil {
+			l.uncommitted += a.Tally.Dropped[outOfOrder]
+			l.series.add(a)
+		}
+		isOver := l.isEndedBy(a, lost, cause)
+		mayBeRepeats := l.cause == outOfOrder && (a.MayBeRepeat || isOver)
+		if isLost && !mayBeRepeats && f.isLongEnough(a.Group, l) {
+			l.isGap = true
+		}
+		if !isOver {
+			return
+		}
+		f.end(a.Group)
+	}
+	f.recordDelivery(a)
+}
+
+// isLoss says whether the samples that an account has lost may leave a period missing.
+func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
+	if cause == "" {
+		return false
+	}
+	last := f.delivered[a.Group]
+	if cause != outOfOrder {
+		// An exporter's own timestamps may be too old for the storage, which has the group's other samples of that time.
+		return lost.To > last.newest
+	}
+	// The same holds for a few series that are out of order, but not if it is the delivered ones that are few.
+	if lost.To <= last.newest && a.Tally.Dropped[outOfOrder] <= last.samples {
+		return false
+	}
+	hasWaited := f.raft.Now().UnixMilli()-a.Proposed >= backlogAge.Milliseconds()
+	if hasWaited {
+		return true
+	}
+	// What is refused as soon as it arrives has the series of another sender, unless it is the end of a refused backlog.
+	return f.losses[a.Group] != nil && (a.Tally.Delivered == 0 || a.MayBeRepeat)
+}
+
+// extendLoss adds a period to the loss of a group, or begins one.
+func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
+	p.From = min(max(p.From, f.delivered[a.Group].newest), p.To)
+	if l := f.losses[a.Group]; l != nil && l.cause != cause {
+		f.end(a.Group)
+	}
+	l := f.losses[a.Group]
+	if l == nil {
+		l = &loss{Period: p, cause: cause}
+		if cause == outOfOrder {
+			l.series = newRefusedSeries()
+		}
+		f.losses[a.Group] = l
+	}
+	l.Period = fsm.Period{From: min(l.From, p.From), To: max(l.To, p.To)}
+	l.isListed = false
+	l.extendedAt = time.Now()
+}
+
+// endBeforeBypass ends a run of samples that were out of order, if the group's next ones are much newer. The servers have
+// written to the storage directly in between, and have come back. Repeats would have ended within a scrape interval.
+func (f *gapFinder) endBeforeBypass(next *payload.Account) {
+	l := f.losses[next.Group]
+	if l == nil || l.cause != outOfOrder {
+		return
+	}
+	watch, _ := f.raft.State.GapWatch(next.Group)
+	if next.Period.From-l.To <= fsm.GapThreshold(cmp.Or(watch.Interval, intervalMax.Milliseconds())) {
+		return
+	}
+	if f.isLongEnough(next.Group, l) {
+		l.isGap = true
+	}
+	f.end(next.Group)
+}
+
+func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
+	watch, _ := f.raft.State.GapWatch(id)
+	return l.To-l.From > fsm.GapThreshold(watch.Interval)
+}
+
+// isEndedBy says whether an account shows that the destination gets the group's samples again.
+func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
+	if a.Tally.Delivered == 0 || a.Period.To < l.From {
+		return false
+	}
+	if l.cause == outOfOrder {
+		return l.series.isGroupAccepted()
+	}
+	// Of a regrouped window, only the beginning may have been too old.
+	return cause == "" || lost.To < a.Period.To
+}
+
+func (f *gapFinder) recordDelivery(a *payload.Account) {
+	if a.Tally.Delivered == 0 {
+		return
+	}
+	last := f.delivered[a.Group]
+	if a.Period.From > last.newest {
+		last.samples = 0
+	}
+	f.delivered[a.Group] = lastDelivery{max(last.newest, a.Period.To), last.samples + a.Tally.Delivered}
+}
