@@ -64,13 +64,18 @@ func New(d Deps) *Finder {
 	}
 	records, _ := d.State.Gaps()
 	for _, r := range records {
-		if r.ID != 0 && r.Destination == "" && r.Group != nil && f.groups[*r.Group] != nil {
-			f.groups[*r.Group].markListed([]fsm.GapRecord{r})
+		isOfGroup := r.Group != nil && r.Destination == ""
+		if r.ID == 0 || !isOfGroup {
+			continue
+		}
+		if g := f.groups[*r.Group]; g != nil {
+			g.markListed([]fsm.GapRecord{r})
 		}
 	}
 	return f
 }
 
+// inherit returns a group as the last leader has left it in the state.
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	g := &group{id: known.ID, intervalEstimator: intervalEstimator{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
 	g.usualPause = time.Duration(w.Interval) * time.Millisecond
@@ -83,6 +88,7 @@ func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 			g.provisional = append(g.provisional, provisionalGap{Period: r.Period, interval: r.Interval, cause: r.Cause, changed: now})
 			continue
 		}
+		// The group was silent before this election, which is therefore not the cause.
 		g.newest = r.From
 		g.silentSince = r.Found
 		if r.Cause != fsm.CauseAway {
@@ -117,7 +123,9 @@ func (f *Finder) ObserveRequest(rq *decode.Request, present int64) {
 	if rq.Scan.Counts.Samples() == 0 {
 		return
 	}
-	if f.findOrAdd(rq.Source.Group).observeRequest(rq.Source.Name, &rq.Scan.Request, rq.Labels, present, f.deps.Now()) {
+	g := f.findOrAdd(rq.Source.Group)
+	isFirstGap := g.observeRequest(rq.Source.Name, &rq.Scan.Request, rq.Labels, present, f.deps.Now())
+	if isFirstGap {
 		select { // the next leader begins behind this request, so it must find the gap in the state
 		case f.wake <- struct{}{}:
 		default:
@@ -215,8 +223,12 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	}
 }
 
+// differs says whether a command would tell the state something new.
 func differs(w, known *fsm.GapWatch) bool {
-	if w.Interval != known.Interval || w.Interval > 0 && w.HasUp != known.HasUp || len(w.Final) > 0 {
+	if w.Interval != known.Interval || len(w.Final) > 0 {
+		return true
+	}
+	if w.Interval > 0 && w.HasUp != known.HasUp {
 		return true
 	}
 	return !slices.EqualFunc(w.Provisional, known.Provisional, func(a, b fsm.GapRecord) bool { return a.Period == b.Period })

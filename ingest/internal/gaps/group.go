@@ -30,13 +30,27 @@ const (
 	perCommand = fsm.GapsPerCommand / 2
 )
 
-// provisionalGap is a provisional gap.
+// provisionalGap is a period without scrapes, which a shard that is behind may still send.
 type provisionalGap struct {
 	fsm.Period
 	interval int64
 	cause    string
 	changed  time.Time // when it arose, or an earlier one was narrowed
 	lagged   time.Time // when a request last ended before it did
+}
+
+// isFinal says whether no shard can be expected to send the period any more. After an outage, one shard of a Prometheus may
+// reach the present minutes before another.
+func (p *provisionalGap) isFinal(now time.Time) bool {
+	unchanged := now.Sub(p.changed)
+	if unchanged < settleTime {
+		return false
+	}
+	if now.Sub(p.lagged) >= settleTime {
+		return true
+	}
+	// Old samples still come, but none falls into the gap: they have an exporter's own timestamps.
+	return unchanged >= laggingMax
 }
 
 // group is what a leader knows of the sample times of one group.
@@ -72,14 +86,15 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 	counts := rq.Counts
 	times := fewTimes[:0]
 	switch {
-	case len(scrapes) > 0 || rest.Samples() > 0:
+	case len(scrapes) > 0 || rest.Samples() > 0: // the request has samples of `up`
 		g.setHasUp(true)
 		times = timesOf(times, scrapes, rest)
 	case g.hasUp:
+		// `up` is in another shard. A fresh sample shows a scrape too, but an old one may have an exporter's own timestamp.
 		if age := present - counts.MaxTime; age >= 0 && age <= freshWithin.Milliseconds() {
 			times = append(times, counts.MaxTime)
 		}
-	case g.isLearning() || counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) || hadGaps:
+	case g.needsAllTimes(counts):
 		scrapes, rest = readScrapes(scrapes, rq, labels, false)
 		times = timesOf(times, scrapes, rest)
 	default: // no gap fits between these two
@@ -90,6 +105,7 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 		g.learn(source, scrapes, g.newest, now)
 		g.lastUp = g.newest
 	}
+	// A new allow-list has removed `up`, so the other series count from now on.
 	if g.hasUp && g.newest-g.lastUp > max(upLostAfter.Milliseconds(), fsm.GapThreshold(g.interval)) {
 		g.setHasUp(false)
 	}
@@ -103,6 +119,17 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 	}
 	g.endPause()
 	return !hadGaps && len(g.provisional) > 0
+}
+
+// needsAllTimes says whether each sample of a request must be read, in a group without `up`.
+func (g *group) needsAllTimes(counts wire.Counts) bool {
+	if g.isLearning() {
+		return true
+	}
+	if len(g.provisional) > 0 { // any of them may narrow a gap
+		return true
+	}
+	return counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) // a gap may lie within the request
 }
 
 // endPause learns from the time since the last request how long the group usually sends nothing. A long pause is
@@ -129,16 +156,16 @@ func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present i
 
 // addScrapes records that the group has scrapes at some times, which ascend.
 func (g *group) addScrapes(times []int64, present int64, now time.Time) {
-	believed := present + fsm.FutureMax.Milliseconds()
-	if g.newest > believed+fsm.FutureMax.Milliseconds() { // the clocks were set back
+	latestValid := present + fsm.FutureMax.Milliseconds()
+	if g.newest > latestValid+fsm.FutureMax.Milliseconds() { // the clocks were set back
 		g.newest = 0
 	}
-	if len(times) > 0 && times[0] > believed {
+	if len(times) > 0 && times[0] > latestValid {
 		g.isAhead = true
 	}
 	for _, t := range times {
 		switch {
-		case t > believed:
+		case t > latestValid: // a clock is wrong
 		case t > g.newest:
 			g.advance(t, now)
 		default:
@@ -147,6 +174,7 @@ func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 	}
 }
 
+// advance records a scrape that is newer than all others. If it is much newer, the time between them is a gap.
 func (g *group) advance(to int64, now time.Time) {
 	p := fsm.Period{From: g.newest, To: to}
 	g.newest = to
@@ -154,7 +182,13 @@ func (g *group) advance(to int64, now time.Time) {
 		g.isAhead = false
 		return
 	}
-	if p.From == 0 || g.interval == 0 || p.To-p.From <= fsm.GapThreshold(g.interval) {
+	if p.From == 0 { // the first scrape
+		return
+	}
+	if g.interval == 0 { // a job that pushes now and then has no gaps
+		return
+	}
+	if p.To-p.From <= fsm.GapThreshold(g.interval) {
 		return
 	}
 	g.lastUp = to
@@ -168,6 +202,8 @@ func (g *group) advance(to int64, now time.Time) {
 	g.provisional = append(g.provisional, provisionalGap{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
 }
 
+// causeAt returns the cause of a gap that begins at a time. highlander is to blame if it was away, or rejected writes, before
+// it had seen the group fall silent.
 func (g *group) causeAt(from int64) string {
 	switch {
 	case from < g.awayUntil:
@@ -200,6 +236,7 @@ func (g *group) narrow(t int64, now time.Time) {
 	}
 }
 
+// addCovered records a scrape within a gap that is listed already, as from a shard that was stuck for minutes.
 func (g *group) addCovered(t int64) {
 	near := fsm.GapThreshold(g.interval)
 	for i := range g.covered {
@@ -227,7 +264,8 @@ func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 	}
 	g.quiet += passed
 	usual := max(silenceMin, g.usualPause+freshWithin)
-	if g.silentSince == 0 && g.interval > 0 && g.newest > 0 && g.quiet > usual {
+	isExpectedToSend := g.interval > 0 && g.newest > 0
+	if isExpectedToSend && g.quiet > usual && g.silentSince == 0 {
 		g.silentSince = now.UnixMilli()
 	}
 }
@@ -237,9 +275,7 @@ func (g *group) describe(now time.Time) fsm.GapWatch {
 	w := fsm.GapWatch{Group: g.id, Interval: g.interval, HasUp: g.hasUp, Time: now.UnixMilli()}
 	for _, h := range g.provisional {
 		record := fsm.GapRecord{Group: &g.id, Period: h.Period, Interval: h.interval, Cause: h.cause}
-		unchanged := now.Sub(h.changed)
-		isSettled := unchanged >= settleTime && (now.Sub(h.lagged) >= settleTime || unchanged >= laggingMax)
-		if isSettled && len(w.Final) < perCommand {
+		if h.isFinal(now) && len(w.Final) < perCommand {
 			record.Found = w.Time
 			w.Final = append(w.Final, record)
 		} else if len(w.Provisional) < perCommand-1 {

@@ -69,6 +69,7 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 			r.watched = append(r.watched, watched{series: s.series, source: source, last: s.time, since: now})
 		}
 	}
+	// A series that has stopped without a stale marker, as after a switchover, makes room for another.
 	r.watched = slices.DeleteFunc(r.watched, func(w watched) bool {
 		if w.interval == 0 {
 			return len(r.watched) == watchedMax && newest-w.last > irregularTTL.Milliseconds()
@@ -80,6 +81,7 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 	}
 }
 
+// addSample gives a series an interval once its samples have come at equal distances.
 func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	step := at - w.last
 	if step <= 0 {
@@ -96,7 +98,8 @@ func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	if r.hasUp {
 		needed = stepsOfUp
 	}
-	if w.steps >= needed && now.Sub(w.since).Milliseconds() >= step/2 {
+	isImport := now.Sub(w.since).Milliseconds() < step/2
+	if w.steps >= needed && !isImport {
 		w.interval = step
 	}
 }

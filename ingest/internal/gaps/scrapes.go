@@ -28,7 +28,10 @@ func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyU
 	var few [8]wire.Sample
 	for i := range rq.Series {
 		s := &rq.Series[i]
-		if isOnlyUp && !s.IsUp() || s.Reason != "" {
+		if isOnlyUp && !s.IsUp() {
+			continue
+		}
+		if s.Reason != "" { // the series is rejected
 			continue
 		}
 		if uint64(len(scrapes))+s.Counts.Samples() > scrapesMax {
