@@ -62,3 +62,27 @@ func TestRepeatsAreNotHeldIfNothingFollowsThem(t *testing.T) {
 		expect.Equal(t, "gaps", r.missing(), "")
 	})
 }
+
+// A second queue of the same server sends minutes that are delivered already, in larger requests.
+func TestPeriodThatIsSentTwiceIsNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newGapRig(t, nil)
+		d := to("lts")
+		d.Queue.MinBackoff, d.Queue.MaxBackoff = time.Second, time.Second
+		r.lead(r.egress(d))
+		r.scrape(20, names("s", 20)...)
+		r.scrape(1, "small")
+		r.drained(t, "lts")
+
+		r.storage.program(func(*write) answer { return answer{status: 503} })
+		newest := time.Now().UnixMilli()
+		for i := range int64(20) {
+			r.batch("", r.began.UnixMilli()+10_000*(i+1), names("s", 20)...)
+		}
+		r.scrape(3, names("s", 20)...)
+		r.storage.program(refusesIf(func(p point) bool { return p.t < newest }))
+		got := r.drained(t, "lts")
+		expect.Equal(t, "held", got.Held().Samples, 0)
+		expect.Equal(t, "gaps", r.missing(), "")
+	})
+}

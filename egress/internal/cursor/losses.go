@@ -46,7 +46,11 @@ func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bo
 		// An exporter's own timestamps may be too old for the storage, which has the group's other samples of that time.
 		return lost.To > last.newest
 	}
-	// The same holds for a few series that are out of order, but not if it is the delivered ones that are few.
+	// A server sends a period a second time, as one with a queue for each node does.
+	if last.newest-lost.To > fsm.GapThreshold(0) {
+		return false
+	}
+	// A few series of a delivered scrape are out of order. It is another matter if the delivered ones are the few.
 	if lost.To <= last.newest && a.Tally.Dropped[outOfOrder] <= last.samples {
 		return false
 	}
