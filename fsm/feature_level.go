@@ -20,9 +20,13 @@ const Level4 = 4
 // says so.
 const Level5 = 5
 
+// Level6 is the feature level of everything that release 1.4.0 cannot read, or would misread: late batches that do not
+// narrow their gap.
+const Level6 = 6
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level5
+var FeatureLevel uint64 = Level6
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.

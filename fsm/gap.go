@@ -81,8 +81,16 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 // IsClosed says whether nothing of a listed gap is missing any more.
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
-// TakesLate returns the times, both included, of which a source's samples may enter the gap as late batches: half an
-// interval away from both edges. A gap that late batches have closed still takes them, because shards arrive unevenly.
+// Reach returns the times, both included, at which samples of a group's gap may be missing. The gap has the edges of the
+// whole group, and each target has its own, up to an interval further out. A late sample keeps half an interval from those.
+func (g *GapRecord) Reach() Period { return Period{g.From - g.Interval/2, g.To + g.Interval/2} }
+
+// Reaches says whether some samples of a period may belong to the gap.
+func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }
+
+// TakesLate says whether a source's samples may enter the gap as late batches. LateBatch.Closes must lie in within to name
+// this gap; the samples themselves lie in Reach. A gap that late batches have closed still takes them, because shards
+// arrive unevenly.
 func (g *GapRecord) TakesLate(source string) (within Period, takes bool) {
 	isOfGroup := g.ID != 0 && g.Group != nil && g.Destination == ""
 	if !isOfGroup || g.Sealed || g.Source != "" && g.Source != source {

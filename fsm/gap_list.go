@@ -111,7 +111,7 @@ func (g *GapRecord) merge(o *GapRecord) {
 	g.absorb(o, 0)
 }
 
-// takeLate records that a late batch of a source has samples of a period, and narrows the gap that it lies in. It
+// takeLate records that a late batch of a source has samples of the gap that a period lies in. It
 // returns false, and changes nothing, if no gap of the group takes that period from that source.
 func (s *state) takeLate(id GroupID, source string, samples uint64, p Period) bool {
 	for i := range slices.Backward(s.gaps.list) {
@@ -124,7 +124,9 @@ func (s *state) takeLate(id GroupID, source string, samples uint64, p Period) bo
 			g.Source = strings.Clone(source)
 		}
 		g.Taken += samples
-		g.narrow(p, ClosedByLate)
+		if s.featureLevel < Level6 { // from then on the leader closes what is complete, with a GapOp
+			g.narrow(p, ClosedByLate)
+		}
 		return true
 	}
 	return false

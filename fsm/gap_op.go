@@ -86,6 +86,7 @@ func (s *state) acknowledgeGaps(selection *GapRecord) {
 // had: that closes the gap of the group, and leaves it to the other destinations.
 func (s *state) closeGaps(stored *GapRecord, now int64) {
 	selection := GapRecord{Group: stored.Group, Destination: stored.Destination}
+	isByOwnSource := stored.ClosedBy == ClosedByLate && s.featureLevel >= Level6 // which may still bring the rest
 	var passedOn []GapRecord
 	for i := range s.gaps.list {
 		g := &s.gaps.list[i]
@@ -95,7 +96,7 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 			continue
 		}
 		for _, part := range g.narrow(stored.Period, stored.ClosedBy) {
-			g.Sealed = true
+			g.Sealed = g.Sealed || !isByOwnSource
 			if !isOwn {
 				passedOn = append(passedOn, GapRecord{
 					Group: g.Group, Period: part, Interval: g.Interval, Cause: g.Cause, Found: g.Found, Acknowledged: g.Acknowledged,

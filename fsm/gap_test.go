@@ -73,6 +73,18 @@ func TestLateBatchesOfOneSourceCloseGap(t *testing.T) {
 	expect.Equal(t, "gap", fmt.Sprint(g.IsClosed(), g.Taken, " ", g.Source, " ", g.ClosedBy), "true 20 b late_batches")
 }
 
+func TestFromLevel6OnlyTheLeaderClosesAGap(t *testing.T) {
+	m := readyForGaps(t)
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level6})
+	m.must(gapOp(fsm.OpAdd, gapOfProd(100, 400)))
+	expect.Equal(t, "takes two samples", m.TakeLate(prod, "b", 2, seconds(110, 390)), true)
+	expect.Equal(t, "after them", m.describeGaps(), "#1 : 100-400;")
+	m.must(gapOp(fsm.OpClose, fsm.GapRecord{Group: &prod, Period: seconds(110, 200), ClosedBy: fsm.ClosedByLate}))
+	expect.Equal(t, "after the leader's command", m.describeGaps(), "#1 : 200-400;")
+	expect.Equal(t, "takes a second source", m.TakeLate(prod, "c", 1, seconds(210, 390)), false)
+	expect.Equal(t, "takes the rest", m.TakeLate(prod, "b", 1, seconds(210, 390)), true)
+}
+
 func TestRefillLeavesGapToOtherDestinations(t *testing.T) {
 	m := readyForGaps(t)
 	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "far"})

@@ -14,7 +14,8 @@ const LateLane = "\x01late"
 type LateBatch struct {
 	Destination string `json:"destination,omitempty"` // the only one that gets the samples; empty: all do
 	// Closes is the part of a gap of the group that the samples stand for; nil for other samples. A gap takes samples of
-	// one source only.
+	// one source only. Below Level6, that part is then no longer missing. From Level6 on it only names the gap, because a
+	// batch may have a single series.
 	Closes *Period `json:"closes,omitempty"`
 	Batch  `json:"-"`
 }
@@ -34,7 +35,7 @@ func (l *LateBatch) applyTo(s *state, index uint64) error {
 	err := l.check(s)
 	isDuplicate := s.requests.hasPart(l.RequestID, l.Part)
 	if err == nil && !isDuplicate {
-		err = l.narrowGap(s)
+		err = l.enterGap(s)
 	}
 	if err != nil || isDuplicate {
 		s.notAccepted = append(s.notAccepted, index)
@@ -65,7 +66,7 @@ func (l *LateBatch) check(s *state) error {
 	return nil
 }
 
-func (l *LateBatch) narrowGap(s *state) error {
+func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
 		return nil
 	}

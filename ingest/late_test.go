@@ -14,11 +14,17 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// runLate is runFills at the feature level of late batches.
+// runLate is runFills at each feature level with late batches.
 func runLate(t *testing.T, name string, test func(c *cluster, a, b *scraper)) {
 	t.Helper()
+	runLateAt(t, fsm.Level5, name+", at level 5", test)
+	runLateAt(t, fsm.Level6, name, test)
+}
+
+func runLateAt(t *testing.T, level uint64, name string, test func(c *cluster, a, b *scraper)) {
+	t.Helper()
 	runFills(t, name, 3, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level5})
+		c.commit(&fsm.ClusterOp{FeatureLevel: level})
 		a, b := c.newScrapers()
 		a.metrics = []string{"requests_total", "native"}
 		b.metrics = a.metrics
@@ -119,6 +125,20 @@ func TestLateStandbyClosesGap(t *testing.T) {
 		c.scrape(10*time.Second, a, b)
 		c.expectGapClosed(a.interval)
 		c.scrape(time.Minute, a, b)
+		expect.Equal(c, "the buffer is released", c.group("g").Standby.Buffered < 200, true)
+	})
+	runLateAt(t, fsm.Level6, "a shard that comes too late leaves the gap open", func(c *cluster, a, b *scraper) {
+		c.leaveGap(210*time.Second, a, b)
+		c.scrape(45*time.Second, a, b)
+		b.cut, b.shards[1].isStuck = false, true
+		c.scrape(4*time.Minute, a, b)
+		b.shards[1].isStuck = false
+		c.scrape(4*time.Minute, a, b)
+		late, _ := c.lateSamples()
+		for _, metric := range a.metrics {
+			expect.Equal(c, "late samples of "+metric+", beside those of up", len(late[metric+"/t0"]), len(late["up/t0"]))
+		}
+		expect.Equal(c, "the gap is closed", c.GapsOf(fsm.GroupID{Name: "g"})[0].IsClosed(), false)
 		expect.Equal(c, "the buffer is released", c.group("g").Standby.Buffered < 200, true)
 	})
 	runLate(t, "a pinned group gets nothing", func(c *cluster, a, b *scraper) {

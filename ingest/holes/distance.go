@@ -17,7 +17,7 @@ func IsClearHole(distance, interval int64) bool { return distance > interval*7/4
 func IsSameRound(distance, interval int64) bool { return distance < interval/2 }
 
 // Covers says whether a stored sample leaves no hole at a time that is so far before or after it.
-func Covers(distance, interval int64) bool { return 4*max(distance, -distance) <= 3*interval }
+func Covers(distance, interval int64) bool { return max(distance, -distance) <= interval*3/4 }
 
 // A sample that mends a hole keeps about half an interval away from its neighbours. If the servers scrape half an
 // interval apart, the standby has two scrapes in the hole of one, each just at that distance from an edge. So that jitter

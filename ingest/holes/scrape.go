@@ -1,6 +1,11 @@
 package holes
 
-import "github.com/zeebo/xxh3"
+import (
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+)
 
 // Arrival says how much of a good scrape has come. A server spreads the series of a scrape over its shards, and each
 // shard may be late or lost. A part of a scrape is never stored: its sums and histograms would be false.
@@ -36,6 +41,13 @@ func (a Address) Hash() uint64 { return xxh3.HashStringSeed(a.Instance, xxh3.Has
 // IsOfTarget says whether a series with this address may have been scraped. A server gives both labels to each scraped
 // series, and a recording rule usually aggregates the instance away.
 func (a Address) IsOfTarget() bool { return a.Job != "" && a.Instance != "" }
+
+// IsLocal says whether the instance is the server's own machine. Two servers then scrape different things under one name.
+func (a Address) IsLocal() bool {
+	return slices.ContainsFunc([]string{"localhost:", "127.0.0.1:", "[::1]:"}, func(host string) bool {
+		return strings.HasPrefix(a.Instance, host)
+	})
+}
 
 // HaveSameMetrics says whether two targets with the same instance are one target under two sets of labels, as after a
 // change of relabelling that has reached only one server. They are if they have half of their metric names in common.

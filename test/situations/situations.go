@@ -103,9 +103,22 @@ var All = []Situation{
 	{
 		Name: "a target's only counter is a sum, and the first fill would fall",
 		Prepare: func(s *Site) *Series {
-			return s.both(app, "x_sum", rising(0), rising(-20))
+			sum := s.both(app, "x_sum", rising(0), rising(0))
+			for i := range sum.Samples {
+				if sum.Samples[i].Timestamp < From+2*Interval {
+					sum.Samples[i].Value -= 20
+				}
+			}
+			return sum
 		},
 		Taken: Taken{3, 3, 3},
+	},
+	{
+		Name:    "a target's only counter is a sum, which is always 20 s behind at the standby",
+		Prepare: func(s *Site) *Series { return s.both(app, "x_sum", rising(0), rising(-20)) },
+		Taken:   Taken{3, 0, 3},
+		Reason: "the log may have lost the value before a gap, so late also compares the servers after it, and distrusts " +
+			"a counter that is a round behind there",
 	},
 	{
 		Name:    "a constant rule",

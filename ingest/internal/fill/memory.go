@@ -16,6 +16,24 @@ func (m *Memory) SetMax(bytes int64) { m.max.Store(bytes) }
 // Used returns the bytes that all tables take.
 func (m *Memory) Used() int64 { return m.used.Load() }
 
+// Reserve takes memory for work beside the tables, if there is room. It leaves a sixteenth to them: live fills go first.
+func (m *Memory) Reserve(bytes int64) (hasRoom bool) {
+	limit := m.max.Load()
+	return m.take(bytes, limit-limit/16)
+}
+
+// Release gives back what Reserve has taken.
+func (m *Memory) Release(bytes int64) { m.used.Add(-bytes) }
+
+func (m *Memory) take(bytes, limit int64) (hasRoom bool) {
+	used := m.used.Add(bytes)
+	if bytes > 0 && used > limit {
+		m.used.Add(-bytes)
+		return false
+	}
+	return true
+}
+
 const (
 	rowBytes    = int64(unsafe.Sizeof(row{})) + indexPerRow*4
 	heldBytes   = int64(unsafe.Sizeof(held{}))
@@ -27,8 +45,8 @@ const (
 
 // charge adds bytes to the table's memory, or gives them back if they are negative. It says whether there was room.
 func (t *Table) charge(bytes int64) bool {
-	if t.memory.used.Add(bytes) > t.memory.max.Load() && bytes > 0 {
-		t.memory.used.Add(-bytes)
+	hasRoom := t.memory.take(bytes, t.memory.max.Load())
+	if !hasRoom {
 		t.full = true
 		return false
 	}

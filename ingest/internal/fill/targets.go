@@ -85,14 +85,11 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 	if !t.charge(targetBytes) {
 		return 0, false
 	}
-	isLocal := slices.ContainsFunc([]string{"localhost:", "127.0.0.1:", "[::1]:"}, func(host string) bool {
-		return strings.HasPrefix(at.Instance, host)
-	})
 	g := blankTarget
 	g.address = at.hash
 	g.job = keptLabel(at.Job)
 	g.instance = keptLabel(at.Instance)
-	g.isLocal = isLocal
+	g.isLocal = at.IsLocal()
 	g.isNamed = at.IsOfTarget()
 	g.isUsed = true
 	return t.targets.add(g), true

@@ -1,8 +1,13 @@
 // Package late decides which samples of a standby are stored behind newer ones of their group. It reads scanned bodies
 // and returns decisions; package merge reads the standby buffer and the log for it. It has no lock, no clock and no I/O.
 //
-//	gap.go      Closer: what a standby has of a period that its whole group lacks
-//	series.go   what the log and the standby show of one series, and the rules for its samples
+//	gap.go      Closer: the passes over what a standby has of a period that its whole group lacks
+//	series.go   what the log and the standby show of one series
+//	targets.go  to which target and scrape a sample belongs
+//	whole.go    whether all shards have sent their part of a scrape
+//	judge.go    the rules for one sample; counters.go has that for counters
+//	closed.go   which parts of the gap are no longer missing
+//	memory.go   the limit of memory
 //	imports.go  Imports: old samples of series that the group does not have
 //
 // # Invariants
@@ -11,7 +16,8 @@
 //     that are newer than the log's, so the two never write the same sample.
 //   - LAT-2: a late sample keeps half of its series' interval away from the log's samples on both sides.
 //   - LAT-3: a counter does not fall at an edge of a gap, unless it was reset there.
-//   - LAT-4: a verdict is about a time, which all series of a scrape share. So a scrape is taken whole or not at all.
+//   - LAT-4: a scrape with an `up` is taken whole or not at all, and so is each histogram.
+//   - LAT-5: a period is closed only if no target that the log has on both sides lacks it.
 package late
 
 import "github.com/highlander-io/highlander/fsm/wire"

@@ -1,48 +1,61 @@
 package late
 
 import (
-	"github.com/zeebo/xxh3"
+	"iter"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // stepMax is the longest interval of a series, in milliseconds.
 const stepMax = 5 * 60_000
 
-// Gap is the time between the last scrape of any target that a group has in the log, and the next one. All its numbers
-// are milliseconds.
-type Gap struct{ From, To, Interval int64 }
-
-// Reach returns the times between which samples may be missing. Each target has edges of its own, up to an interval
-// outside those of the group.
-func (g Gap) Reach() (from, to int64) { return g.From - g.Interval/2, g.To + g.Interval/2 }
-
-func (g Gap) middle() int64 { return g.From + (g.To-g.From)/2 }
-
-// Closer chooses the samples of one standby that close a gap. It must see the log's batches with NoteLogged, and then the
-// standby's requests three times in their order: with Survey, Judge and Take.
+// Closer chooses the samples of one standby that close a gap. Its caller goes through these steps:
+//
+//  1. AddLogged, for the log's batches around the gap;
+//  2. Survey, for the standby's requests around the gap, and then EndSurvey;
+//  3. Judge, for the same requests, and then EndJudging;
+//  4. Take, for those that reach the gap;
+//  5. Closed, once all that was taken is in the log;
+//  6. Release, also after an error.
+//
+// Requests come in the order of their arrival each time.
 type Closer struct {
-	gap     Gap
+	gap     *fsm.GapRecord
 	resumed int64 // the first time after the gap that the log still has
-	index   map[uint64]int32
-	series  []series
+	memory  reservation
 
-	forbidden map[int64]bool  // times of scrapes
-	partial   map[uint64]bool // histograms of which the standby has a bucket that the log lacks
+	index  map[uint64]int32 // by hash, positions in series
+	series []series
+	targets
+	histograms map[uint64]histogram
 
+	hasUp        bool // the log has the metric `up`
+	hasAddresses bool // it has series with a job and an instance
+	hasFirstEdge bool // it still has samples from before the gap
+
+	scraped, lacking periodSet // see Closed
+
+	// Memory that each call uses again.
 	readings []wire.Reading
 	labels   []wire.Label
 	times    []int64
 }
 
 // NewCloser returns a Closer that has seen nothing.
-func NewCloser(gap Gap) *Closer {
+func NewCloser(gap *fsm.GapRecord, budget Budget) *Closer {
 	return &Closer{
-		gap: gap, resumed: never, index: map[uint64]int32{}, forbidden: map[int64]bool{}, partial: map[uint64]bool{},
+		gap:        gap,
+		resumed:    never,
+		memory:     reservation{budget: budget},
+		index:      map[uint64]int32{},
+		targets:    newTargets(),
+		histograms: map[uint64]histogram{},
 	}
 }
 
-// WantsLogged says whether NoteLogged needs a batch. It must be asked in the order of the log.
+// WantsLogged says whether AddLogged needs a batch. It must be asked in the order of the log.
 func (c *Closer) WantsLogged(counts wire.Counts) bool {
 	if counts.Samples() == 0 || counts.MaxTime < c.gap.From-stepMax {
 		return false
@@ -53,111 +66,97 @@ func (c *Closer) WantsLogged(counts wire.Counts) bool {
 	return c.resumed == never || counts.MinTime <= c.resumed+stepMax
 }
 
-// NoteLogged notes a batch of the group.
-func (c *Closer) NoteLogged(b Body) {
-	for i := range b.Series {
-		if !b.hasSamples(i) {
-			continue
-		}
-		at, isKnown := c.index[b.Hashes[i]]
-		if !isKnown {
-			at = int32(len(c.series))
-			c.index[b.Hashes[i]] = at
-			c.series = append(c.series, newSeries())
-		}
+// AddLogged learns from a batch of the group where each series stopped and resumed.
+func (c *Closer) AddLogged(b Body) {
+	middle := c.gap.From + (c.gap.To-c.gap.From)/2
+	for i, s := range c.seriesOf(b) {
 		for _, r := range c.read(b, i) {
-			c.series[at].noteLogged(point{r.Time, r.Value}, c.gap.middle())
+			s.addLogged(r, middle)
+			if s.is(holes.Up) {
+				c.addMoment(c.loggedAt, r.Time, s.target)
+			}
 		}
+		c.hasUp = c.hasUp || s.is(holes.Up)
+		c.hasAddresses = c.hasAddresses || s.hasAddress
+		c.hasFirstEdge = c.hasFirstEdge || s.before.exists()
 	}
 }
 
-// read returns the samples of series i. The list is valid until the next call.
-func (c *Closer) read(b Body, i int) []wire.Reading {
-	c.readings = b.AppendReadings(c.readings[:0], i)
-	return c.readings
-}
-
-// find returns nil unless the log has series i after the gap. The current source decides what exists.
-func (c *Closer) find(b Body, i int) *series {
-	at, isKnown := c.index[b.Hashes[i]]
-	if !isKnown || !b.hasSamples(i) || !c.series[at].after.exists() {
-		return nil
-	}
-	return &c.series[at]
-}
-
-// WantsSurveyed says whether Survey needs a request with samples between two times. Those around the gap show resets, and
+// WantsSurveyed says whether Survey needs a request with samples of a period. Those around the gap show resets, and
 // whether both servers read the same counters.
-func (c *Closer) WantsSurveyed(oldest, newest int64) bool {
+func (c *Closer) WantsSurveyed(samples fsm.Period) bool {
 	around := 2 * c.gap.Interval
-	return newest >= c.gap.From-around && oldest <= max(c.gap.To, c.resumed)+around
+	return samples.To >= c.gap.From-around && samples.From <= max(c.gap.To, c.resumed)+around
 }
 
-// Survey learns how the standby's series run.
+// Survey learns when the standby has scraped, and how its series run.
 func (c *Closer) Survey(b Body) {
-	for i := range b.Series {
-		s := c.find(b, i)
-		if s == nil {
-			if b.hasSamples(i) && isBucket(b.MetricName(i)) {
-				c.partial[c.histogramOf(b, i)] = true
-			}
-			continue
-		}
-		if !s.isSurveyed {
-			s.isSurveyed = true
-			s.kind = kindOf(b.MetricName(i), b.Series[i].Counts.Histograms > 0)
-		}
-		for _, r := range c.read(b, i) {
+	for i, s := range c.seriesOf(b) {
+		for r := range s.newSamples(c.read(b, i)) {
 			s.survey(r, c.gap.Interval)
-		}
-	}
-}
-
-// histogramOf returns a hash that all buckets of a histogram share.
-func (c *Closer) histogramOf(b Body, i int) (hash uint64) {
-	c.labels = b.Labels(i, c.labels[:0])
-	for _, l := range c.labels {
-		if l.Name != "le" {
-			hash += xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name))
-		}
-	}
-	return hash
-}
-
-func (c *Closer) reaches(at int64) bool {
-	from, to := c.gap.Reach()
-	return from <= at && at <= to
-}
-
-// Judge finds the scrapes of a request that must not be stored.
-func (c *Closer) Judge(b Body) {
-	for i := range b.Series {
-		s := c.find(b, i)
-		if s == nil {
-			continue
-		}
-		for _, r := range c.read(b, i) {
-			if c.reaches(r.Time) && s.forbids(r, c.gap) {
-				c.forbidden[r.Time] = true
+			if s.is(holes.Up) {
+				c.addUp(s, r)
 			}
 		}
 	}
+}
+
+// EndSurvey finds the target of each series.
+func (c *Closer) EndSurvey() {
+	for i := range c.series {
+		s := &c.series[i]
+		if !s.is(holes.Up) {
+			s.target = c.findTarget(s)
+		}
+		if s.is(holes.Bucket) {
+			c.addBucket(s)
+		}
+		s.rewind(c.expectedFrom(s))
+	}
+}
+
+// Judge finds the scrapes that must not be stored, and those that have not come whole.
+func (c *Closer) Judge(b Body) {
+	for i, s := range c.seriesOf(b) {
+		if s.target == nil {
+			continue
+		}
+		for r := range s.newSamples(c.read(b, i)) {
+			c.markScrapesWithout(s, r.Time)
+			s.expectAfter(r)
+			sc := c.scrapeAt(s.target, r.Time)
+			sc.count(s, r)
+			if s.after.exists() {
+				sc.objection = max(sc.objection, s.objectionTo(r, c.gap))
+			}
+		}
+	}
+}
+
+// EndJudging completes the verdicts. It returns ErrNoMemory if the Closer has not seen everything, and must not go on.
+func (c *Closer) EndJudging() error {
+	for i := range c.series {
+		s := &c.series[i]
+		c.markScrapesWithout(s, forever)
+		s.rewind(c.expectedFrom(s))
+	}
+	return c.memory.err
 }
 
 // Take returns the series of a request that have samples to store, and leaves them only those, by wire.Request.KeepOnly.
-// It takes no sample that an earlier request had too.
-func (c *Closer) Take(b Body) (pick []int32) {
-	for i := range b.Series {
-		s := c.find(b, i)
-		if s == nil || c.isOfPartialHistogram(b, i) {
-			continue
-		}
+// It takes no sample that an earlier request had too. lacksShard says that it would take more if the rest of the
+// request's scrapes had come.
+func (c *Closer) Take(b Body) (pick []int32, lacksShard bool) {
+	for i, s := range c.seriesOf(b) {
 		c.times = c.times[:0]
-		for _, r := range c.read(b, i) {
-			isFree := c.reaches(r.Time) && !c.forbidden[r.Time] && r.Time > s.taken
-			if isFree && s.allows(r, c.gap) {
-				s.taken = r.Time
+		for r := range s.newSamples(c.read(b, i)) {
+			why := c.judgeSample(s, r)
+			c.recordOutcome(s, r, why)
+			switch why {
+			case noObjection:
 				c.times = append(c.times, r.Time)
+			case shardIsMissing:
+				lacksShard = true
 			}
 		}
 		if len(c.times) > 0 {
@@ -165,10 +164,49 @@ func (c *Closer) Take(b Body) (pick []int32) {
 			pick = append(pick, int32(i))
 		}
 	}
-	return pick
+	return pick, lacksShard
 }
 
-// isOfPartialHistogram is true for the buckets that two servers name alike, if they name others differently.
-func (c *Closer) isOfPartialHistogram(b Body, i int) bool {
-	return len(c.partial) > 0 && isBucket(b.MetricName(i)) && c.partial[c.histogramOf(b, i)]
+// seriesOf yields the series of a body that have samples, by their index in it. It adds those that are new.
+func (c *Closer) seriesOf(b Body) iter.Seq2[int, *series] {
+	return func(yield func(int, *series) bool) {
+		for i := range b.Series {
+			if !b.hasSamples(i) {
+				continue
+			}
+			s := c.findOrAddSeries(b, i)
+			if s != nil && !yield(i, s) {
+				return
+			}
+		}
+	}
+}
+
+// findOrAddSeries returns nil if there is no memory. The pointer is valid until the next call.
+func (c *Closer) findOrAddSeries(b Body, i int) *series {
+	if at, isKnown := c.index[b.Hashes[i]]; isKnown {
+		return &c.series[at]
+	}
+	hasRoom := c.memory.take(seriesBytes)
+	if !hasRoom {
+		return nil
+	}
+	c.labels = b.Labels(i, c.labels[:0])
+	metric, address := holes.Describe(&b.Series[i], c.labels)
+	s := newSeries(metric.Traits(), address)
+	switch {
+	case s.is(holes.Up):
+		s.target = c.newTarget(address)
+	case s.is(holes.Bucket):
+		s.histogram = hashHistogram(c.labels)
+	}
+	c.index[b.Hashes[i]] = int32(len(c.series))
+	c.series = append(c.series, s)
+	return &c.series[len(c.series)-1]
+}
+
+// read returns the samples of series i. The list is valid until the next call.
+func (c *Closer) read(b Body, i int) []wire.Reading {
+	c.readings = b.AppendReadings(c.readings[:0], i)
+	return c.readings
 }

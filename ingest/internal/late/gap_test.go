@@ -10,13 +10,16 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/fixture"
 	"github.com/highlander-io/highlander/ingest/internal/late"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// run is a series with a sample every ten seconds. Its name may have a bucket's bound behind a space.
+// run is a series with a sample every ten seconds. Its name may have a bucket's bound behind a space, and an
+// instance behind an @.
 type run struct {
 	name   string
 	from   int64 // seconds
@@ -28,9 +31,10 @@ func runOf(name string, from int64, values ...float64) run { return run{name, fr
 func bodyOf(t *testing.T, runs ...run) late.Body {
 	var list []prompb.TimeSeries
 	for _, r := range runs {
-		metric, le, _ := strings.Cut(r.name, " ")
+		name, instance, _ := strings.Cut(r.name, "@")
+		metric, le, _ := strings.Cut(name, " ")
 		for i, v := range r.values {
-			s := fixture.Series(metric, (r.from+10*int64(i))*1000, "le", le)
+			s := fixture.Series(metric, (r.from+10*int64(i))*1000, "instance", instance, "job", "j", "le", le)
 			s.Samples[0].Value = v
 			list = append(list, s)
 		}
@@ -39,22 +43,40 @@ func bodyOf(t *testing.T, runs ...run) late.Body {
 	return late.Body{Request: scan, Hashes: scan.AppendHashes(nil, wire.Labels{})}
 }
 
-// closeGap returns the times that each series gets in a gap from 100 to 150 s. Each run of the standby is a request of
-// its own, as if from another shard.
-func closeGap(t *testing.T, logged, standby []run) string {
-	c := late.NewCloser(late.Gap{From: 100_000, To: 150_000, Interval: 10_000})
-	c.NoteLogged(bodyOf(t, logged...))
+func newCloser(t *testing.T, from, to, interval int64) *late.Closer {
+	var memory fill.Memory
+	memory.SetMax(1 << 20)
+	c := late.NewCloser(&fsm.GapRecord{Period: fsm.Period{From: from, To: to}, Interval: interval}, &memory)
+	t.Cleanup(func() {
+		c.Release()
+		expect.Equal(t, "bytes after Release", memory.Used(), 0)
+	})
+	return c
+}
+
+func judge(t *testing.T, c *late.Closer, logged, standby []run) error {
+	c.AddLogged(bodyOf(t, logged...))
 	for _, r := range standby {
 		c.Survey(bodyOf(t, r))
 	}
+	c.EndSurvey()
 	for _, r := range standby {
 		c.Judge(bodyOf(t, r))
 	}
+	return c.EndJudging()
+}
+
+// closeGap returns the times that each series gets in a gap from 100 to 150 s. Each run of the standby is a request of
+// its own, as if from another shard.
+func closeGap(t *testing.T, logged, standby []run) string {
+	c := newCloser(t, 100_000, 150_000, 10_000)
+	expect.NoError(t, judge(t, c, logged, standby))
 	var taken []string
 	for _, r := range standby {
 		b := bodyOf(t, r)
 		var times []int64
-		for _, i := range c.Take(b) {
+		pick, _ := c.Take(b)
+		for _, i := range pick {
 			for _, s := range b.AppendSamples(nil, int(i)) {
 				times = append(times, s.Time/1000)
 			}
@@ -65,6 +87,7 @@ func closeGap(t *testing.T, logged, standby []run) string {
 }
 
 func TestWhatClosesAGap(t *testing.T) {
+	const size = "scrape_samples_post_metric_relabeling"
 	stale := math.Float64frombits(value.StaleNaN)
 	edges := func(name string, before, after float64) []run {
 		return []run{runOf(name, 100, before), runOf(name, 150, after)}
@@ -141,6 +164,32 @@ func TestWhatClosesAGap(t *testing.T) {
 			slices.Concat(edges("h_bucket 1", 1, 1), edges("h_bucket +Inf", 1, 1), edges("h_count", 1, 1)),
 			[]run{runOf("h_bucket +Inf", 113, 1), runOf("h_bucket 1.0", 113, 1), runOf("h_count", 113, 1)},
 			"h_bucket +Inf[] h_bucket 1.0[] h_count[113]",
+		},
+		{
+			"a shard stops within the gap",
+			slices.Concat(up, edges("m", 1, 1)), []run{upOfStandby, runOf("m", 103, 1, 1, 1)}, "up[113 123] m[113 123]",
+		},
+		{"the shard of up is lost", slices.Concat(up, edges("m", 1, 1)), []run{runOf("m", 103, 1, 1, 1)}, "m[]"},
+		{
+			"the size shows that the standby never has a series",
+			slices.Concat(up, edges("m", 1, 1), edges("newer", 1, 1), edges(size, 2, 2)),
+			[]run{runOf("up", 113, 1), runOf("m", 113, 1), runOf(size, 113, 1)}, "up[113] m[113] " + size + "[113]",
+		},
+		{
+			"without up, a bucket is lost",
+			slices.Concat(edges("h_bucket 1", 1, 1), edges("h_bucket +Inf", 1, 1)),
+			[]run{runOf("h_bucket 1", 113, 1, 1, 1), runOf("h_bucket +Inf", 113, 1)}, "h_bucket 1[113] h_bucket +Inf[113]",
+		},
+		{
+			"without up, a bucket is lost for one scrape, and its shard comes first",
+			slices.Concat(edges("h_bucket 1", 1, 1), edges("h_bucket +Inf", 1, 1)),
+			[]run{runOf("h_bucket +Inf", 123, 1, 1), runOf("h_bucket 1", 113, 1, 1, 1)},
+			"h_bucket +Inf[123 133] h_bucket 1[123 133]",
+		},
+		{
+			"the exporter sets timestamps, and one happens to be that of a scrape",
+			slices.Concat(edges("up@x", 1, 1), edges("m@x", 1, 1)),
+			[]run{runOf("up@x", 113, 1, 1), runOf("m@x", 111, 5, 6)}, "up@x[113 123] m@x[111 121]",
 		},
 		{
 			"alerts and rules",

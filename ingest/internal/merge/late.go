@@ -53,10 +53,12 @@ type lateSource struct {
 
 // lateRequest is a buffered request with samples. Once it is listed, only the background work reads and changes it.
 type lateRequest struct {
-	item           *standby.Item
-	oldest, newest int64  // sample times
-	isSuspect      bool   // it may be an import, and has not been examined
-	lastGap        uint64 // the ID of the last gap for which it was examined
+	item      *standby.Item
+	samples   fsm.Period // the times of its oldest and its newest sample
+	isSuspect bool       // it may be an import, and has not been examined
+	// The IDs of the last gap for which the request was examined, for which it was found to need another shard's
+	// requests, and for which it has stopped waiting for those.
+	lastGap, lacksShardFor, gaveUpFor uint64
 }
 
 // noteRead lists a buffered request. A table that starts over reads it again.
@@ -80,7 +82,7 @@ func (l *lateRequests) noteRead(rq *decode.Request, item *standby.Item, believed
 	if isListed {
 		return
 	}
-	request := &lateRequest{item: item, oldest: body.Counts.MinTime, newest: min(body.Counts.MaxTime, believed)}
+	request := &lateRequest{item: item, samples: fsm.Period{From: body.Counts.MinTime, To: min(body.Counts.MaxTime, believed)}}
 	request.isSuspect = s.imports.Suspects(body, believed)
 	s.requests = slices.Insert(s.requests, at, request)
 	s.neededFrom = min(s.neededFrom, item.Arrived)
@@ -160,15 +162,27 @@ func (r *lateRound) begin() (isDue bool) {
 		return false
 	}
 	r.gaps = r.gapsWithin(s.requests)
-	first := slices.IndexFunc(s.requests, func(q *lateRequest) bool {
-		return q.isSuspect || slices.ContainsFunc(r.gaps, func(g fsm.GapRecord) bool { return q.awaits(&g) })
-	})
+	first := r.firstNeeded(s.requests)
 	if first < 0 {
 		return false
 	}
 	s.neededFrom = s.requests[first].item.Arrived
 	r.requests = slices.Clone(s.requests)
 	return !r.deps.Now().Before(s.restsUntil) && isClosed(r.deps.Ready)
+}
+
+// firstNeeded returns the position of the first request that must stay in the buffer, or -1. One that is written already
+// stays while it shares scrapes with one that waits: without it, those would not look whole.
+func (r *lateRound) firstNeeded(requests []*lateRequest) int {
+	waitingFrom := int64(math.MaxInt64)
+	for _, q := range requests {
+		for i := range r.gaps {
+			if g := &r.gaps[i]; q.awaits(g) {
+				waitingFrom = min(waitingFrom, max(q.samples.From, g.Reach().From))
+			}
+		}
+	}
+	return slices.IndexFunc(requests, func(q *lateRequest) bool { return q.isSuspect || q.samples.To >= waitingFrom })
 }
 
 func (r *lateRound) run(ctx context.Context) {

@@ -3,6 +3,7 @@ package merge
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 
 const (
 	// A standby's shards bring a gap unevenly. They have all done so when the source is past it, and none has brought
-	// more for gapSettled, which is above the usual batch_send_deadline. After gapPatience, what has come is taken.
+	// more for gapSettled, which is above the usual batch_send_deadline. After gapPatience, the scrapes that have come
+	// whole are taken.
 	gapSettled  = 6 * time.Second
 	gapPatience = 2 * time.Minute
 	// gapNear is how far the newest sample of a request may lie behind a gap. A later request spans it only by the old
@@ -25,12 +27,9 @@ const (
 	gapNear = time.Hour
 )
 
-func gapOf(g *fsm.GapRecord) late.Gap { return late.Gap{From: g.From, To: g.To, Interval: g.Interval} }
-
 // reaches says whether the request may have samples of a gap.
 func (q *lateRequest) reaches(g *fsm.GapRecord) bool {
-	from, to := gapOf(g).Reach()
-	return q.newest >= from && q.oldest <= to && q.newest <= to+gapNear.Milliseconds()
+	return g.Reaches(q.samples) && q.samples.To <= g.Reach().To+gapNear.Milliseconds()
 }
 
 // awaits says whether the request has still to be examined for a gap, which may be provisional.
@@ -43,9 +42,9 @@ func (r *lateRound) gapsWithin(requests []*lateRequest) (gaps []fsm.GapRecord) {
 	if len(r.gaps) == 0 || len(requests) == 0 {
 		return nil
 	}
-	earliest := requests[0].newest
+	earliest := requests[0].samples.To
 	for _, q := range requests {
-		earliest = min(earliest, q.newest)
+		earliest = min(earliest, q.samples.To)
 	}
 	for _, g := range r.gaps {
 		isOpenToSource := g.Source == "" || g.Source == r.source.Name
@@ -67,39 +66,101 @@ func (r *lateRound) closeGap(ctx context.Context) error {
 		if !r.hasSettled(g, waiting) {
 			return nil
 		}
-		return r.takeGap(ctx, g)
+		return r.takeGap(ctx, g, waiting)
 	}
 	return nil
 }
 
+// hasSettled says whether it is time to examine the requests that wait for a gap.
 func (r *lateRound) hasSettled(g *fsm.GapRecord, waiting []*lateRequest) bool {
-	isPast := slices.ContainsFunc(r.requests, func(q *lateRequest) bool { return q.newest >= g.To+2*g.Interval })
-	isQuiet := r.tables.ageOf(waiting[len(waiting)-1].item) >= gapSettled
-	return isPast && isQuiet || r.tables.ageOf(waiting[0].item) >= gapPatience
+	if r.tables.ageOf(waiting[0].item) >= gapPatience {
+		return true
+	}
+	newest := waiting[len(waiting)-1]
+	if newest.lacksShardFor == g.ID { // nothing has come since the last look
+		return false
+	}
+	isPast := slices.ContainsFunc(r.requests, func(q *lateRequest) bool { return q.samples.To >= g.To+2*g.Interval })
+	return isPast && r.tables.ageOf(newest.item) >= gapSettled
 }
 
-// takeGap judges all buffered requests around a gap, also those that an earlier round has written, and writes the others.
-func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord) error {
-	closer := late.NewCloser(gapOf(g))
-	wants := func(e *recent.Entry) bool { return closer.WantsLogged(e.Counts) }
-	if err := r.readLog(ctx, wants, closer.NoteLogged); err != nil {
+// takeGap writes the waiting requests of a gap, and closes what is complete then.
+func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*lateRequest) error {
+	closer := late.NewCloser(g, &r.tables.memory)
+	defer closer.Release()
+	within, err := r.judgeGap(ctx, g, closer)
+	if errors.Is(err, late.ErrNoMemory) {
+		r.logger().Warn("a standby's samples of a gap are not stored; `highlander refill` can close it", "gap", g.ID, "err", err)
+		giveUp(waiting, g)
+		return nil
+	}
+	if err != nil {
 		return err
+	}
+	isDone, err := r.writeGap(ctx, g, closer, within)
+	if err != nil || !isDone {
+		return err
+	}
+	if err := r.closePeriods(ctx, g, closer.Closed()); err != nil {
+		waiting[len(waiting)-1].lastGap = 0 // so that there is another round; the log recognises the request's batches
+		return err
+	}
+	giveUp(slices.DeleteFunc(waiting, func(q *lateRequest) bool { return q.lacksShardFor != g.ID }), g)
+	return nil
+}
+
+// giveUp hides requests from later rounds. If the missing shard came after all, its scrapes would look whole, and only
+// its own part of them would be written.
+func giveUp(requests []*lateRequest, g *fsm.GapRecord) {
+	for _, q := range requests {
+		q.lastGap = g.ID
+		q.gaveUpFor = g.ID
+	}
+}
+
+// judgeGap shows the closer the log and the buffered requests around a gap, also those that an earlier round has written.
+// It returns the requests that reach the gap.
+func (r *lateRound) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Closer) ([]*lateRequest, error) {
+	wants := func(e *recent.Entry) bool { return closer.WantsLogged(e.Counts) }
+	if err := r.readLog(ctx, wants, closer.AddLogged); err != nil {
+		return nil, err
 	}
 	around := slices.DeleteFunc(slices.Clone(r.requests), func(q *lateRequest) bool {
-		return !closer.WantsSurveyed(q.oldest, q.newest)
+		return q.gaveUpFor == g.ID || !closer.WantsSurveyed(q.samples)
 	})
-	within := slices.DeleteFunc(slices.Clone(around), func(q *lateRequest) bool { return !q.reaches(g) })
 	if err := r.showBuffered(ctx, around, closer.Survey); err != nil {
-		return err
+		return nil, err
 	}
-	if err := r.showBuffered(ctx, within, closer.Judge); err != nil {
-		return err
+	closer.EndSurvey()
+	if err := r.showBuffered(ctx, around, closer.Judge); err != nil {
+		return nil, err
 	}
+	within := slices.DeleteFunc(around, func(q *lateRequest) bool { return !q.reaches(g) })
+	return within, closer.EndJudging()
+}
+
+// writeGap writes what the closer takes of the waiting requests. A request is written only once for a gap. So one that
+// shares a scrape with a late shard goes on waiting, until the oldest such request has waited for gapPatience.
+func (r *lateRound) writeGap(
+	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*lateRequest,
+) (isDone bool, err error) {
 	var stored uint64
-	for _, q := range within {
+	isDone = true
+	isPatient := true
+	for _, q := range requests {
+		keepsWaiting := false
 		err := r.readBuffered(q, func(rq *decode.Request, body late.Body) error {
-			pick := closer.Take(body)
-			if len(pick) == 0 || !q.awaits(g) {
+			pick, lacksShard := closer.Take(body)
+			if !q.awaits(g) {
+				return nil
+			}
+			q.lacksShardFor = 0
+			if lacksShard {
+				q.lacksShardFor = g.ID
+				isPatient = isPatient && r.tables.ageOf(q.item) < gapPatience
+				keepsWaiting = isPatient
+			}
+			if keepsWaiting || len(pick) == 0 {
 				return nil
 			}
 			samples, err := r.writeForGap(ctx, g, rq, pick)
@@ -107,13 +168,34 @@ func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord) error {
 			stored += samples
 			return err
 		})
-		if err != nil {
-			return err
+		switch {
+		case err != nil:
+			return false, err
+		case keepsWaiting:
+			isDone = false
+		default:
+			q.lastGap = max(q.lastGap, g.ID)
 		}
-		q.lastGap = max(q.lastGap, g.ID)
 	}
 	if stored > 0 {
 		r.logger().Info("a standby's samples of a gap are stored as late batches", "gap", g.ID, "samples", stored)
+	}
+	return isDone, nil
+}
+
+// closePeriods takes periods out of what a gap is missing. Below fsm.Level6 the late batches have done that themselves.
+func (r *lateRound) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
+	if r.state.FeatureLevel() < fsm.Level6 {
+		return nil
+	}
+	for some := range slices.Chunk(periods, fsm.GapsPerCommand) {
+		op := &fsm.GapOp{Op: fsm.OpClose, Time: r.deps.Now().UnixMilli()}
+		for _, p := range some {
+			op.Gaps = append(op.Gaps, fsm.GapRecord{Group: g.Group, Period: p, ClosedBy: fsm.ClosedByLate})
+		}
+		if err := commit.Command(ctx, r.deps.Log, op); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -1,0 +1,106 @@
+package late
+
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// Closed returns the parts of the gap that are no longer missing once the taken samples are stored. What stays open is
+// left to `refill`, which can also read the current source.
+func (c *Closer) Closed() []fsm.Period {
+	own := c.findOwnTargets()
+	for i := range c.series {
+		if s := &c.series[i]; c.standsForTarget(s) && !own[s.target] {
+			c.recordLack(s, forever)
+		}
+	}
+	return holes.Closed(holes.Join(c.scraped.list, fsm.GapThreshold(c.gap.Interval)), c.lacking.list)
+}
+
+// standsForTarget says whether the gap stays open where a series lacks samples. A scrape is taken only whole, so its `up`
+// speaks for it. In a group without `up`, each scraped series counts.
+func (c *Closer) standsForTarget(s *series) bool {
+	if s.target == nil || !s.after.exists() {
+		return false
+	}
+	return s.is(holes.Up) || !c.hasUp
+}
+
+// recordOutcome records what the verdict on a sample means for the gap.
+func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
+	if !c.standsForTarget(s) {
+		return
+	}
+	switch {
+	case why == noObjection:
+		c.scraped.add(fsm.Period{From: r.Time, To: r.Time}, c.gap.Interval)
+	case why == notInGap:
+		// The log has this round already, as for a target that only the standby scrapes: fills have stored it.
+	case why == counterWouldFall && s.target.isLocal:
+		// Nearly every server scrapes itself, which no other one can do for it. That must not keep each gap open.
+	default:
+		if s.expectedSince == forever { // it began within the gap, and lacks from here on
+			s.expectAfter(r)
+		}
+		return
+	}
+	c.recordLack(s, r.Time)
+	s.expectAfter(r)
+}
+
+// recordLack records that a series has no sample up to a time, if that is long enough for a gap.
+func (c *Closer) recordLack(s *series, until int64) {
+	lack := fsm.Period{From: max(s.expectedSince, c.gap.From), To: min(until, c.gap.To)}
+	interval := max(c.gap.Interval, int64(cmp.Or(s.loggedStep, s.step)))
+	if lack.To-lack.From > fsm.GapThreshold(interval) {
+		c.lacking.add(lack, 0)
+	}
+}
+
+// findOwnTargets returns the targets that only the current source can have. Where each server scrapes itself under its
+// host name, each has exactly one target in that job that the other has not.
+func (c *Closer) findOwnTargets() map[*target]bool {
+	onlyLogged := map[uint64][]*target{}
+	onlyOfStandby := map[uint64]int{}
+	for i := range c.series {
+		s := &c.series[i]
+		switch {
+		case !s.is(holes.Up):
+		case !s.isOfStandby() && s.after.exists():
+			onlyLogged[s.target.job] = append(onlyLogged[s.target.job], s.target)
+		case c.isOnlyScrapedByStandby(s):
+			onlyOfStandby[s.target.job]++
+		}
+	}
+	own := map[*target]bool{}
+	for job, list := range onlyLogged {
+		if len(list) == 1 && onlyOfStandby[job] == 1 {
+			own[list[0]] = true
+		}
+	}
+	return own
+}
+
+// isOnlyScrapedByStandby says whether the log has an `up` after the gap only from the standby's fills, if at all.
+func (c *Closer) isOnlyScrapedByStandby(up *series) bool {
+	_, isFill := up.target.search(up.after.time)
+	return up.isOfStandby() && (isFill || !up.after.exists())
+}
+
+// periodSet collects millions of periods, most of which overlap, in little memory.
+type periodSet struct {
+	list   []fsm.Period
+	joined int // the length of the list when it was last joined
+}
+
+// add adds a period. Those that are at most distance apart may become one.
+func (set *periodSet) add(p fsm.Period, distance int64) {
+	set.list = append(set.list, p)
+	if len(set.list) > 2*set.joined+256 {
+		set.list = holes.Join(set.list, distance)
+		set.joined = len(set.list)
+	}
+}

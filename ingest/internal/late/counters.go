@@ -1,0 +1,69 @@
+package late
+
+import (
+	"math"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// counterValues is what the standby's samples show of a counter.
+type counterValues struct {
+	first, last         float64 // the oldest one after the log's sample before the gap, and the newest one
+	firstFall, lastFall int64   // times of samples that are lower than the one before them
+	// isBehindLog says that the standby has a lower value after the log's, without a reset. Then the clocks differ, or
+	// each server has a counter of its own under this name.
+	isBehindLog bool
+}
+
+var noValues = counterValues{first: math.NaN(), last: math.NaN(), firstFall: never, lastFall: never}
+
+func (s *series) surveyCounter(r wire.Reading, interval int64) {
+	v := &s.values
+	if holes.ShowsGauge(v.last, r.Value) {
+		s.traits &^= holes.Counter
+		return
+	}
+	isAfterFirstEdge := r.Time > s.before.time
+	if r.Value < v.last {
+		v.lastFall = r.Time
+		if v.firstFall == never && isAfterFirstEdge {
+			v.firstFall = r.Time
+		}
+	}
+	v.last = r.Value
+	if math.IsNaN(v.first) && isAfterFirstEdge {
+		v.first = r.Value
+	}
+
+	isAfterLog := !holes.IsSameRound(r.Time-s.after.time, interval)
+	hasReset := v.lastFall >= s.after.time-interval
+	if isAfterLog && !hasReset && r.Value < s.after.value {
+		v.isBehindLog = true
+	}
+}
+
+// wouldFall says whether storing a sample would make the counter fall without a reset. rate() would take that for a
+// restart of the target, and show a spike as high as the whole counter.
+func (s *series) wouldFall(r wire.Reading) bool {
+	return s.values.isBehindLog || s.fallsAtFirstEdge(r) || s.fallsAtLastEdge(r)
+}
+
+// fallsAtFirstEdge says whether the sample is lower than the log's before the gap, and no reset lies between them.
+func (s *series) fallsAtFirstEdge(r wire.Reading) bool {
+	hasFallen := s.values.firstFall != never
+	switch {
+	case holes.LooksLikeReset(s.before.value, s.values.first): // the target restarted before the standby's first sample
+		return false
+	case hasFallen && s.values.firstFall <= r.Time: // the standby shows the reset itself
+		return false
+	case !hasFallen && s.after.value < s.before.value: // the log shows a reset, and there is no other place for it
+		return false
+	}
+	return r.Value < s.before.value
+}
+
+// fallsAtLastEdge says whether the sample is higher than the log's after the gap, and the standby shows no later reset.
+func (s *series) fallsAtLastEdge(r wire.Reading) bool {
+	return r.Value > s.after.value && s.values.lastFall <= r.Time
+}

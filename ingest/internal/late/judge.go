@@ -1,0 +1,84 @@
+package late
+
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// objection says why a standby's sample is not stored.
+type objection uint8
+
+const (
+	noObjection      objection = iota
+	notInGap                   // the log has its round, or does not continue its series
+	counterWouldFall           // in its own series, or in another one of its scrape
+	neverReached               // it reports a failure that may be the standby's own
+	shardIsMissing             // its scrape or its histogram has not come whole
+	bucketsDiffer              // the servers name the buckets of its histogram differently
+	notPlausible               // see holes.IsPlausible
+)
+
+// judgeSample is the rule for one sample of the standby, once all scrapes have their verdicts.
+func (c *Closer) judgeSample(s *series, r wire.Reading) objection {
+	// If the log has no later sample, as for a pod that ended in the gap, the table of fills can store this one in order.
+	if !s.after.exists() {
+		return notInGap
+	}
+	if reach := c.gap.Reach(); r.Time < reach.From || r.Time > reach.To {
+		return notInGap
+	}
+	if s.target == nil {
+		return s.judgeRuleResult(r, c.gap)
+	}
+	sc := c.scrapeAt(s.target, r.Time)
+	histogram := c.histograms[s.histogram]
+	switch {
+	case sc.objection != noObjection:
+		return sc.objection
+	case histogram.hasOtherBuckets:
+		return bucketsDiffer
+	case histogram.lacksBucket, !s.target.isWhole(sc):
+		return shardIsMissing
+	}
+	return noObjection
+}
+
+func (s *series) judgeRuleResult(r wire.Reading, gap *fsm.GapRecord) objection {
+	if !s.hasRoomAt(r.Time, gap) {
+		return notInGap
+	}
+	if !holes.IsPlausible(s.traits, r.Value, s.before.value, s.after.value) {
+		return notPlausible
+	}
+	return noObjection
+}
+
+// objectionTo says what a series has against one of its samples. That keeps the sample's whole scrape out.
+func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
+	if !s.hasRoomAt(r.Time, gap) {
+		return notInGap
+	}
+	if s.is(holes.Counter) && s.wouldFall(r) {
+		return counterWouldFall
+	}
+	// A firewall may keep the standby from a target that the current source reaches. Its `up` = 0 is then no outage.
+	isUpInLog := s.after.value != 0
+	if r.Kind == wire.TargetDown && isUpInLog && !s.wasReached {
+		return neverReached
+	}
+	return noObjection
+}
+
+// hasRoomAt says whether a time is in another round than the log's samples on both sides. Where the log no longer has
+// the one before the gap, the beginning of the gap stands for it.
+func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
+	before := s.before.time
+	if !s.before.exists() {
+		before = gap.From
+	}
+	interval := cmp.Or(int64(s.step), gap.Interval)
+	return !holes.IsSameRound(at-before, interval) && !holes.IsSameRound(s.after.time-at, interval)
+}

@@ -1,0 +1,145 @@
+package late
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// targets says which targets were scraped at a time, by their `up`. Among thousands, some share a millisecond.
+type targets struct {
+	loggedAt, standbyAt map[int64][]*target
+	withoutUp           map[uint64]*target // by the hash of an address or a histogram
+}
+
+func newTargets() targets {
+	return targets{loggedAt: map[int64][]*target{}, standbyAt: map[int64][]*target{}, withoutUp: map[uint64]*target{}}
+}
+
+// target has the standby's scrapes of one series `up`.
+//
+// Some scraped series have no `up` at their times: relabelling has dropped it, or the exporter sets the timestamps. The
+// series of one address then stand for a target, and so do the buckets of one histogram.
+type target struct {
+	scrapes      []scrape // in order of time
+	address, job uint64   // hashes
+	step         int32    // that of its `up`
+	buckets      int32
+	hasUp        bool
+	isLocal      bool
+}
+
+// scrape is what the standby has of one target at one time.
+type scrape struct {
+	time int64
+	holes.Arrival
+	hasFailed   bool
+	lacksSeries bool // one that the standby has not ended
+	objection   objection
+}
+
+func (c *Closer) newTarget(address holes.Address) *target {
+	c.memory.take(targetBytes)
+	return &target{address: address.Hash(), job: xxh3.HashString(address.Job), hasUp: true, isLocal: address.IsLocal()}
+}
+
+func (c *Closer) addMoment(scrapedAt map[int64][]*target, at int64, g *target) {
+	if slices.Contains(scrapedAt[at], g) {
+		return
+	}
+	hasRoom := c.memory.take(momentBytes)
+	if hasRoom {
+		scrapedAt[at] = append(scrapedAt[at], g)
+	}
+}
+
+// addUp records a scrape of the standby.
+func (c *Closer) addUp(up *series, r wire.Reading) {
+	c.addMoment(c.standbyAt, r.Time, up.target)
+	up.target.step = up.step
+	sc := c.scrapeAt(up.target, r.Time)
+	sc.HasUp = true
+	sc.hasFailed = r.Kind != wire.Scraped
+}
+
+// search returns the position of the first scrape that is not before a time, and whether it has that time.
+func (g *target) search(at int64) (int, bool) {
+	return slices.BinarySearchFunc(g.scrapes, at, func(sc scrape, at int64) int { return cmp.Compare(sc.time, at) })
+}
+
+// scrapeAt returns the scrape at a time, and adds it if it is new. The pointer is valid until the next call.
+func (c *Closer) scrapeAt(g *target, at int64) *scrape {
+	i, isKnown := g.search(at)
+	if isKnown {
+		return &g.scrapes[i]
+	}
+	hasRoom := c.memory.take(scrapeBytes)
+	if !hasRoom {
+		return &scrape{time: at, objection: shardIsMissing}
+	}
+	g.scrapes = slices.Insert(g.scrapes, i, scrape{time: at})
+	return &g.scrapes[i]
+}
+
+// findTarget returns the target whose scrapes bring a series, or nil for the result of a rule.
+func (c *Closer) findTarget(s *series) *target {
+	if s.is(holes.Rule | holes.Alert) {
+		return nil
+	}
+	if g := c.findTargetByTime(s); g != nil {
+		return g
+	}
+	// Not every rule has a colon in its name. It then differs from a scraped series by its times and by its labels.
+	canTellRules := c.hasUp || c.hasAddresses
+	if canTellRules && !s.hasAddress {
+		return nil
+	}
+	key := cmp.Or(s.histogram, s.address)
+	if c.withoutUp[key] == nil {
+		c.memory.take(targetBytes)
+		c.withoutUp[key] = new(target)
+	}
+	return c.withoutUp[key]
+}
+
+// findTargetByTime returns the target whose `up` has the times of a series, or nil. A server stamps all samples of a
+// scrape alike, which also tells the three paths of a kubelet apart.
+func (c *Closer) findTargetByTime(s *series) *target {
+	ofStandby := c.standbyAt[s.first]
+	candidates := ofStandby
+	if s.after.exists() {
+		candidates = c.loggedAt[s.after.time]
+	}
+	for _, g := range candidates {
+		if g.address == s.address && !g.isScrapedBeside(s.first, c.gap.Interval) {
+			return g
+		}
+	}
+	if !s.after.exists() {
+		return nil
+	}
+	// With honor_labels, a series has another address than its target. One time in common may be chance, but not the
+	// times of both servers.
+	for _, g := range candidates {
+		if slices.Contains(ofStandby, g) {
+			return g
+		}
+	}
+	return nil
+}
+
+// isScrapedBeside says whether the standby's scrape of a round has another time than a sample. It is false if the `up`
+// of that round has not come.
+func (g *target) isScrapedBeside(at, usualInterval int64) bool {
+	i, isExact := g.search(at)
+	if isExact {
+		return false
+	}
+	interval := cmp.Or(int64(g.step), usualInterval)
+	neighbours := g.scrapes[max(0, i-1):min(len(g.scrapes), i+1)]
+	return slices.ContainsFunc(neighbours, func(sc scrape) bool { return holes.Covers(sc.time-at, interval) })
+}

@@ -1,0 +1,101 @@
+package late
+
+import (
+	"math"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// This file finds out whether all shards of the standby have sent their part of a scrape. A series that really ends has
+// a stale marker. One that just stops, or never comes, is in a shard that is late or lost.
+
+// expectedFrom returns the time after which the standby must have a series by the evidence of the log, or forever.
+func (c *Closer) expectedFrom(s *series) int64 {
+	switch {
+	case !s.after.exists():
+		return forever
+	case s.wasLive: // the log has it on both sides
+		return s.before.time
+	case c.hasFirstEdge, s.isOfStandby(): // it has begun within the gap or later, and counts from its first sample
+		return forever
+	}
+	// After a long outage, the log no longer has the time before the gap. Its first round after the gap says what exists.
+	if s.after.time <= max(c.gap.To, c.resumed)+c.gap.Interval {
+		return c.gap.Reach().From
+	}
+	return forever
+}
+
+// markScrapesWithout marks the scrapes before a time that should have had a series.
+func (c *Closer) markScrapesWithout(s *series, until int64) {
+	g := s.target
+	switch {
+	case g == nil, !s.after.exists():
+		return
+	case !g.hasUp: // with the exporter's timestamps, each series may have times of its own
+		return
+	case c.histograms[s.histogram].hasOtherBuckets: // the standby has it under another name
+		return
+	}
+	first, _ := g.search(s.expectedSince + 1)
+	for i := first; i < len(g.scrapes) && g.scrapes[i].time < until; i++ {
+		g.scrapes[i].lacksSeries = true
+	}
+}
+
+// count records a sample of the scrape.
+func (sc *scrape) count(s *series, r wire.Reading) {
+	if r.Kind != wire.Scraped {
+		return
+	}
+	if s.is(holes.Size) && r.Value >= 0 {
+		sc.Size = int32(min(r.Value, math.MaxInt32))
+		sc.HasSize = true
+	}
+	if !s.is(holes.Up | holes.Report) {
+		sc.Samples++
+	}
+}
+
+func (g *target) isWhole(sc *scrape) bool {
+	if !g.hasUp {
+		return sc.Samples == 0 || sc.Samples >= g.buckets // without samples, it has the stale markers
+	}
+	return sc.hasFailed || sc.IsWhole(func() bool { return sc.lacksSeries })
+}
+
+// histogram says how the standby's buckets differ from the log's. Quantiles from a part of the buckets are false.
+type histogram struct {
+	hasOtherBuckets bool // as when Prometheus 2 writes le="1", and Prometheus 3 le="1.0"
+	lacksBucket     bool
+}
+
+// hashHistogram returns a hash that all buckets of a histogram share.
+func hashHistogram(labels []wire.Label) (hash uint64) {
+	for _, l := range labels {
+		if l.Name != "le" {
+			hash += xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name))
+		}
+	}
+	return hash
+}
+
+// addBucket records which of the two sides has a bucket.
+func (c *Closer) addBucket(s *series) {
+	if s.target != nil {
+		s.target.buckets++
+	}
+	if s.isOfStandby() == s.after.exists() {
+		return
+	}
+	h := c.histograms[s.histogram]
+	if s.isOfStandby() {
+		h.hasOtherBuckets = true
+	} else {
+		h.lacksBucket = true
+	}
+	c.histograms[s.histogram] = h
+}
