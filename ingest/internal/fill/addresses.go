@@ -16,9 +16,9 @@ type split struct {
 // splits counts the scrapes that a source has split with the current one.
 type splits struct{ complementary, repeated uint8 }
 
-// noteAddress notes a sample of the current source or a standby, before its series does.
-func (t *Table) noteAddress(r *row, from sourceID, at int64) {
-	g := &t.targets.list[r.target]
+// detectSplitScrape records a sample of the current source or a standby, before its series does.
+func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
+	g := t.targetOf(r)
 	if g.split.source != 0 && at > g.split.time { // all its shards have had their time
 		t.source(g.split.source).splits.add(g.split.hasRepeats)
 		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(g.split.source)
@@ -86,10 +86,10 @@ func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
 	if s.Time <= r.last {
 		return r.lastBy == a.current && s.Time == r.last
 	}
-	g := &a.targets.list[r.target]
+	g := a.targetOf(r)
 	if sc := g.find(a.current, s.Time); sc != nil && s.Kind == wire.Scraped {
 		a.take(g, sc, false)
 	}
-	r.noteLogged(g, a.current, s.Reading)
+	r.recordLogged(g, a.current, s.Reading)
 	return true
 }

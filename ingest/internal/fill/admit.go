@@ -12,7 +12,7 @@ import (
 type inspected struct {
 	wire.Reading
 	row, series int32
-	fate        fate
+	handling    handling
 }
 
 // inspectedLists serves all tables, of which few admit a request at the same time.
@@ -24,15 +24,15 @@ func (t *Table) freeInspected() {
 	t.inspected, t.pooled = nil, nil
 }
 
-type fate uint8
+type handling uint8
 
 const (
-	stays fate = iota
+	stays handling = iota
 	isLeftOut
 	isMoved // it is written before the request, among the fills
 )
 
-// Inspect prepares a request of the current source for Admit, and notes what it says about its scrapes. It says whether
+// Inspect prepares a request of the current source for Admit, and records what it says about its scrapes. It says whether
 // the request has anything but the next good samples of known series. Then the caller should show the table the standbys'
 // requests up to the same time first.
 func (t *Table) Inspect(b Body) (needsStandbys bool) {
@@ -46,7 +46,7 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 	for i := range b.Series {
 		at := t.findRow(b, i)
 		if at < 0 {
-			t.noteUntracked(b, i)
+			t.recordUntracked(b, i)
 			continue
 		}
 		r := &t.rows[at]
@@ -57,16 +57,16 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 				continue
 			}
 			if looksForAddresses {
-				t.noteAddress(r, t.current, s.Time)
+				t.detectSplitScrape(r, t.current, s.Time)
 			}
-			if t.noteScrape(r, t.current, s); r.has(isCounter) && s.Kind == wire.Scraped {
+			if t.recordScrape(r, t.current, s); r.has(isCounter) && s.Kind == wire.Scraped {
 				t.compareValues(r, t.current, s)
 				if r.has(mayBeGauge) && r.hasValueOf(t.current) && s.Time > r.last && s.Value < r.value {
-					r.noteSeenFall(r.value, s.Value) // before the hole that this sample ends is judged
+					r.recordSeenFall(r.value, s.Value) // before the hole that this sample ends is judged
 				}
 			}
 			isNext := s.Kind == wire.Scraped && r.isLive() && r.lastBy == t.current && !holes.IsHole(s.Time-r.last, t.intervalOf(r)) &&
-				r.last >= t.targets.list[r.target].newestForeign
+				r.last >= t.targetOf(r).newestOfOthers
 			needsStandbys = needsStandbys || !isNext
 		}
 	}
@@ -74,10 +74,10 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 }
 
 func (t *Table) intervalOf(r *row) int64 {
-	if r.has(isLoose) {
+	if r.has(hasOwnTimes) {
 		return int64(r.step) * 100
 	}
-	return t.targets.list[r.target].step.interval()
+	return t.targetOf(r).step.interval()
 }
 
 // Admitted is the result of Admit.
@@ -102,7 +102,7 @@ func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 	isChanged := false
 	for a.at = range t.inspected {
 		if s := &t.inspected[a.at]; !a.admitSample(&t.rows[s.row], s) {
-			s.fate, isChanged = isLeftOut, true
+			s.handling, isChanged = isLeftOut, true
 		}
 	}
 	if err := a.copyOwn(); err != nil {
@@ -111,7 +111,7 @@ func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 	if isChanged || a.own != nil {
 		result = t.cutRequest(b)
 	}
-	t.noteClock(b)
+	t.advanceClock(b)
 	result.Postponed = a.postponed
 	result.Fills, result.IsCut = t.fills, isChanged || a.own != nil
 	return result, nil
@@ -122,7 +122,7 @@ func (t *Table) cutRequest(b Body) (result Admitted) {
 	for rest := t.inspected; len(rest) > 0; {
 		n := 0
 		for t.kept = t.kept[:0]; n < len(rest) && rest[n].series == rest[0].series; n++ {
-			switch rest[n].fate {
+			switch rest[n].handling {
 			case stays:
 				t.kept = append(t.kept, rest[n].Time)
 			case isLeftOut:
@@ -140,20 +140,20 @@ func (t *Table) cutRequest(b Body) (result Admitted) {
 	return result
 }
 
-func (t *Table) noteClock(b Body) {
+func (t *Table) advanceClock(b Body) {
 	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && b.Counts.Samples() > 0 {
 		if t.clock == never {
 			t.since = max(t.since, newest)
 		}
 		t.clock = max(t.clock, newest)
 		if t.current != 0 {
-			t.noteRequest(t.current, newest, newest)
+			t.recordRequest(t.current, newest, newest)
 		}
 	}
 }
 
-// noteUntracked notes that the log has a series without a row, so that no older sample is filled once it has one.
-func (t *Table) noteUntracked(b Body, i int) {
+// recordUntracked records that the log has a series without a row, so that no older sample is filled once it has one.
+func (t *Table) recordUntracked(b Body, i int) {
 	if s := &b.Series[i]; isTracked(s) {
 		t.unknownUpTo = max(t.unknownUpTo, min(s.Counts.MaxTime, b.Believed))
 	}
@@ -177,7 +177,7 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 	if s.Time > a.body.Believed || s.Time <= never {
 		return true
 	}
-	g := &a.targets.list[r.target]
+	g := a.targetOf(r)
 	var sc *scrape
 	if r.has(isScraped) {
 		if sc = g.find(a.current, s.Time); sc != nil {
@@ -187,8 +187,8 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 	if s.Kind != wire.StaleMarker {
 		r.flags = r.flags&^isOnlyOfStandby | isOfCurrent
 	}
-	a.noteMetricOfCurrent(r, s.Sample)
-	a.noteShared(r, a.current)
+	a.recordMetricOfCurrent(r, s.Sample)
+	a.joinIfShared(r, a.current)
 	if a.hasAddresses {
 		return a.admitBesideAddresses(r, s)
 	}
@@ -201,8 +201,8 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		}
 	case !a.isFilling:
 		a.judgeWithoutStandbys(g, sc)
-	case !a.mayHideScrapes(r, sc):
-		a.judgeOwn(g, sc)
+	case !a.mayHaveUnseenScrapes(r, sc):
+		a.judgeCurrent(g, sc)
 	}
 	switch isBad := s.Kind != wire.Scraped; {
 	case sc == nil:
@@ -213,33 +213,33 @@ func (a *admission) admitSample(r *row, s *inspected) bool {
 		sc.flags |= hasMarker
 	case s.Kind == wire.StaleMarker && sc.state == failed && g.leavesOpen(r, a.current):
 	case s.Kind == wire.StaleMarker && r.has(isBucket) && g.bucketsDiffer(s.Time): // no fill will follow
-	case isBad && sc.verdict == passed && sc.state != good:
+	case isBad && sc.verdict == skipped && sc.state != good:
 		if sc.state == unknown || s.Kind == wire.StaleMarker && s.Time > r.last { // the series may have ended all the same
 			a.postpone(r, sc, s)
 		}
 		return false
-	case sc.verdict == passed && sc.state == good && (isBad || !g.isTooSoon(r, sc)):
-		upTo = a.endOfStandIns(g, sc)
+	case sc.verdict == skipped && sc.state == good && (isBad || !g.isTooSoon(r, sc)):
+		upTo = a.replacedUntil(g, sc)
 	}
 	if r.held != 0 {
 		a.applyHeld(r, upTo, &s.Reading, a)
 	}
 	if sc == nil {
-		if first := g.find(a.current, s.Time); first != nil && r.last == never && !r.has(isLoose) { // it has come before its `up`
+		if first := g.find(a.current, s.Time); first != nil && r.last == never && !r.has(hasOwnTimes) { // it has come before its `up`
 			g.count(first, r, s.Kind)
 		}
 		return a.followsLog(r, g, s.Reading)
 	}
-	if s.Time > r.last || sc.verdict == passed {
+	if s.Time > r.last || sc.verdict == skipped {
 		g.count(sc, r, s.Kind)
 	}
-	return (sc.verdict != passed || s.Kind == wire.StaleMarker || a.standsIn(r, sc)) && a.followsLog(r, g, s.Reading)
+	return (sc.verdict != skipped || s.Kind == wire.StaleMarker || a.needsSkippedScrape(r, sc)) && a.followsLog(r, g, s.Reading)
 }
 
 // endsHoleAsReport says whether a sample is a scrape_… one that follows a hole, for which its series has held samples.
 func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 	followsHole := r.isLive() && holes.IsHole(s.Time-r.last, t.intervalOf(r))
-	return r.has(isReport) && s.Kind == wire.Scraped && r.held != 0 && followsHole && !t.mayHideScrapes(r, own)
+	return r.has(isReport) && s.Kind == wire.Scraped && r.held != 0 && followsHole && !t.mayHaveUnseenScrapes(r, own)
 }
 
 // judgeBeforeReport judges the scrapes in the hole that a scrape of the current source ends, of which only reports have
@@ -250,14 +250,14 @@ func (t *Table) judgeBeforeReport(g *target, own *scrape) {
 	own.state = unknown
 }
 
-// standsIn says whether a series may need its sample of a scrape that is passed, because another source has lost one.
+// needsSkippedScrape says whether a series may need its sample of a scrape that is skipped, because another source has lost one.
 // Such a scrape begins no series that later scrapes lack.
-func (t *Table) standsIn(r *row, own *scrape) bool {
-	g := &t.targets.list[r.target]
+func (t *Table) needsSkippedScrape(r *row, own *scrape) bool {
+	g := t.targetOf(r)
 	if lacked := g.after(r.last+1, isTakenAndGood); lacked != nil && r.isLive() {
 		return lacked.source != t.current && !g.isTooSoon(r, own)
 	}
-	return !r.isLive() && own.time >= g.newestForeign
+	return !r.isLive() && own.time >= g.newestOfOthers
 }
 
 // isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
@@ -265,19 +265,19 @@ func (g *target) isTooSoon(r *row, sc *scrape) bool {
 	return r.isLive() && holes.IsSameRound(sc.time-r.last, g.interval())
 }
 
-// endOfStandIns returns the time before which other sources' scrapes stand for one of the current source that is passed.
-func (t *Table) endOfStandIns(g *target, own *scrape) int64 {
-	end := max(own.time, g.newestForeign+1)
+// replacedUntil returns the time before which other sources' scrapes stand for one of the current source that is skipped.
+func (t *Table) replacedUntil(g *target, own *scrape) int64 {
+	end := max(own.time, g.newestOfOthers+1)
 	if next := g.after(own.time+1, func(sc *scrape) bool { return sc.source == t.current && sc.verdict == taken }); next != nil {
 		return min(end, next.time)
 	}
 	return end
 }
 
-// mayHideScrapes says whether something is not known of the current source's scrapes before one, and a series is no
+// mayHaveUnseenScrapes says whether something is not known of the current source's scrapes before one, and a series is no
 // evidence for that time: it has begun since, and its shard may have had no series of the target before.
-func (t *Table) mayHideScrapes(r *row, own *scrape) bool {
-	g := &t.targets.list[r.target]
+func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
+	g := t.targetOf(r)
 	last := g.before(own.time, isTaken)
 	if last == nil {
 		return t.hasSeriesAheadOfUp(g, own)
@@ -309,9 +309,9 @@ func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
 }
 
-// judgeWithoutStandbys is judgeOwn for a group that gets no fills at the moment.
+// judgeWithoutStandbys is judgeCurrent for a group that gets no fills at the moment.
 func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
-	if sc.verdict = passed; !t.isSuperseded(g, sc) {
+	if sc.verdict = skipped; !t.isSuperseded(g, sc) {
 		t.take(g, sc, false)
 	}
 }
@@ -319,15 +319,15 @@ func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
 // needsEvidence says whether a standby may contradict a scrape of the current source, or may have a fill before it.
 func (t *Table) needsEvidence(g *target, own *scrape) bool {
 	last := g.before(own.time, func(sc *scrape) bool { return sc.verdict == taken || sc.verdict == open && sc.state == good })
-	return !own.has(hasMarker) && last != nil && last.verdict == open || t.findWitness(g, own) != uncontradicted
+	return !own.has(hasMarker) && last != nil && last.verdict == open || t.crossCheck(g, own) != uncontradicted
 }
 
-// followsLog says whether a sample of the current source may follow the newest one of its series, and notes it if so.
+// followsLog says whether a sample of the current source may follow the newest one of its series, and records it if so.
 func (a *admission) followsLog(r *row, g *target, s wire.Reading) bool {
 	switch {
 	case r.lastBy == a.current && s.Time <= r.last:
 		// It is a retry, or the source's own disorder. That is for the storage to judge, unless a fill lies in between.
-		return s.Time > g.newestForeign || s.Time == r.last
+		return s.Time > g.newestOfOthers || s.Time == r.last
 	case r.hasValueOf(a.current) || r.last == never:
 	case r.lastBy == a.current:
 		if a.wouldFall(r, a.current, s) && a.isDisordered(g, s.Time) { // otherwise the target has restarted
@@ -336,14 +336,14 @@ func (a *admission) followsLog(r *row, g *target, s wire.Reading) bool {
 	case s.Time <= r.last, s.Kind == wire.StaleMarker && r.has(isEnded), a.wouldFall(r, a.current, s):
 		return false
 	case s.Kind == wire.Scraped && r.has(isScraped):
-		if last := g.find(r.lastBy, r.last); last != nil && s.Time <= a.floorOf(g, last) {
+		if last := g.find(r.lastBy, r.last); last != nil && s.Time <= a.coveredUntil(g, last) {
 			return false
 		}
 	}
 	if r.has(isUp) && r.isLive() && g.step.isConfirmed() && s.Kind != wire.StaleMarker {
 		a.missed += uint64(max(0, (s.Time-r.last+g.interval()/4)/g.interval()-1))
 	}
-	r.noteLogged(g, a.current, s)
+	r.recordLogged(g, a.current, s)
 	g.newestOwn = max(g.newestOwn, s.Time)
 	for r.held != 0 && a.held.sourceOf(a.held.oldest(r)) != a.current && a.isCovered(r, a.held.oldest(r).reading().Sample) {
 		a.settle(r, drop(logIsNear), nil)
@@ -358,31 +358,31 @@ func (a *admission) moveEarlierSamples(r *row) {
 		return
 	}
 	for i := range a.inspected[:a.at] {
-		if s := &a.inspected[i]; s.row == a.inspected[a.at].row && s.fate == stays && s.Time <= a.body.Believed {
-			s.fate = isMoved
+		if s := &a.inspected[i]; s.row == a.inspected[a.at].row && s.handling == stays && s.Time <= a.body.Believed {
+			s.handling = isMoved
 			a.addFill(r, a.ownRequest(s.series), uint32(s.series), s.Time)
 		}
 	}
 }
 
-// noteLogged notes the newest sample of a series in the log.
-func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
+// recordLogged records the newest sample of a series in the log.
+func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	if s.Kind != wire.StaleMarker {
-		if from == r.lastBy && r.has(isLoose) && r.isLive() {
-			r.noteStep(s.Time - r.last)
+		if from == r.lastBy && r.has(hasOwnTimes) && r.isLive() {
+			r.setStep(s.Time - r.last)
 		}
 		if s.Value < r.value && r.has(isCounter) {
 			if r.hasValueOf(from) {
-				r.noteFall(r.value, s.Value)
-				g.noteReset(r.last, s.Time) // a new table learns it only here
+				r.recordFall(r.value, s.Value)
+				g.recordReset(r.last, s.Time) // a new table learns it only here
 			}
 			resetFrom := g.resetFrom(r.last, s.Time)
 			if r.has(isScraped) && (g.resetLogged < resetFrom && resetFrom != forever || g.resetLogged < s.Time-skewMax) {
 				g.resetLogged = s.Time
 			}
 		}
-		if r.doubt > 0 && s.Value >= r.value {
-			r.doubt--
+		if r.distrustFor > 0 && s.Value >= r.value {
+			r.distrustFor--
 		}
 		r.value = s.Value
 	}
@@ -393,4 +393,4 @@ func (r *row) noteLogged(g *target, from sourceID, s wire.Reading) {
 	r.set(isEnded, s.Kind == wire.StaleMarker)
 }
 
-func (r *row) noteStep(distance int64) { r.step = uint16(min(distance, stepMax) / 100) }
+func (r *row) setStep(distance int64) { r.step = uint16(min(distance, stepMax) / 100) }

@@ -38,11 +38,11 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 
 // judgeHeld is the rule for a held sample. It never waits.
 func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	g, from := t.targetOf(r), t.held.sourceOf(h)
 	switch {
 	case t.hasAddresses && t.isAddressOfCurrent(from):
 		return either(h.time > r.last, isOfSameServer, logIsAhead)
-	case next != nil && from != t.current && h.time > g.newestForeign && !holes.IsHole(next.Time-r.last, t.intervalOf(r)):
+	case next != nil && from != t.current && h.time > g.newestOfOthers && !holes.IsHole(next.Time-r.last, t.intervalOf(r)):
 		return drop(noHole)
 	case r.has(isAlert):
 		return drop(alertOfStandby)
@@ -54,7 +54,7 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	case r.has(isScraped):
 	case next != nil && t.precedesHandover(r, h, *next):
 		return write(targetIsLacked)
-	default: // the hole of a loose series must lie between two samples of the current source
+	default: // the hole of a series with its own times must lie between two samples of the current source
 		return either(next != nil && r.lastBy == t.current && t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 	}
 	sc := g.find(from, h.time)
@@ -62,7 +62,7 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	case h.kind == wire.StaleMarker:
 		return either(t.judgeEnd(r, h, sc, next) == trueEnd, endsSeries, seriesGoesOn)
 	case from == t.current:
-		return either(t.isOwnNeeded(r, sc), failureIsTrue, failureIsContradicted)
+		return either(t.isPostponedNeeded(r, sc), failureIsTrue, failureIsContradicted)
 	case sc == nil:
 		return drop(scrapeIsUnknown)
 	case t.risksFall(r, h, sc, next):
@@ -71,15 +71,15 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 		isSecondReport := r.has(isReport) && r.lastBy != from && holes.IsSameRound(h.time-r.last, g.interval())
 		return either(!isSecondReport, scrapeIsTaken, reportOfFailureStays)
 	}
-	return either(h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next), replacesLost, scrapeIsPassed)
+	return either(h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next), replacesLost, scrapeIsSkipped)
 }
 
-// isOwnNeeded says whether a postponed sample of the current source is written after all.
-func (t *Table) isOwnNeeded(r *row, sc *scrape) bool {
-	if sc != nil && sc.verdict == open && !t.mayHideScrapes(r, sc) { // a later scrape had its verdict first
-		t.judgeBefore(&t.targets.list[r.target], sc.time+1)
+// isPostponedNeeded says whether a postponed sample of the current source is written after all.
+func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
+	if sc != nil && sc.verdict == open && !t.mayHaveUnseenScrapes(r, sc) { // a later scrape had its verdict first
+		t.judgeBefore(t.targetOf(r), sc.time+1)
 	}
-	return sc == nil || sc.verdict != passed || sc.state == good
+	return sc == nil || sc.verdict != skipped || sc.state == good
 }
 
 // lacks says whether a scrape is taken, and a series has no sample of it: neither in the log nor held.
@@ -91,7 +91,7 @@ func (t *Table) lacks(r *row, sc *scrape) bool {
 // replacesLostSample says whether a series needs a scrape that its target does not: the source that sent the rest of
 // that time has lost this series' part, as when it died between two shards. Only a later sample shows that.
 func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	last := g.find(r.lastBy, r.last)
 	lost := g.after(max(r.last+1, sc.time-g.interval()), isTakenAndGood)
 	if !r.isLive() || last == nil || lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
@@ -108,7 +108,7 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	return lost.time < until && until != forever && t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
 }
 
-// precedesHandover says whether a standby's sample of a loose series is its last before the current source takes the
+// precedesHandover says whether a standby's sample of a series with its own times is its last before the current source takes the
 // target over.
 func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	from := t.held.sourceOf(h)
@@ -116,18 +116,18 @@ func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	return fits && r.isLive() && r.lastBy == from && r.has(isFilled) && !r.has(isRule)
 }
 
-// liesBetween is the rule for a loose series. Nothing says when its values were read, or from what a rule has made them.
+// liesBetween is the rule for a series with its own times. Nothing says when its values were read, or from what a rule has made them.
 // So a sample is filled only between two of the current source, and only if its value lies between theirs. Buckets are
 // never filled, because nothing says whether all of them have come.
 func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
-	g, step := &t.targets.list[r.target], t.intervalOf(r)
+	g, step := t.targetOf(r), t.intervalOf(r)
 	if h.kind != wire.Scraped || next.Kind != wire.Scraped || !r.isLive() || step == 0 {
 		return false
 	}
 	if r.has(isRule) && r.last < t.since { // another source was current in between, and its results count
 		return false
 	}
-	if g.hasScrapes() && !r.has(isRule) && g.newestForeign < r.last { // irregular timestamps are no hole
+	if g.hasScrapes() && !r.has(isRule) && g.newestOfOthers < r.last { // irregular timestamps are no hole
 		return false
 	}
 	isInHole := holes.IsClearHole(next.Time-r.last, step) && !holes.IsSameRound(h.time-r.last, step) && next.Time-h.time >= t.distanceBefore(step)

@@ -49,7 +49,7 @@ func (t *Table) JudgeWait(p Patience) Wait {
 }
 
 func (t *Table) awaitsCatchUp() bool {
-	resumed, all, isOwed := 0, 0, false
+	resumed, all, standbyMayYetSend := 0, 0, false
 	counted := make(map[*target]bool)
 	for next := range t.nextScrapes() {
 		if counted[next.target] {
@@ -59,10 +59,10 @@ func (t *Table) awaitsCatchUp() bool {
 		all++
 		if holes.IsHole(next.own.time-next.last.time, next.target.interval()) {
 			resumed++
-			isOwed = isOwed || next.own.verdict == open && t.isOwed(next.target, next.last.time, next.own.time)
+			standbyMayYetSend = standbyMayYetSend || next.own.verdict == open && t.standbyMayYetSend(next.target, next.last.time, next.own.time)
 		}
 	}
-	return isOwed && 2*resumed > all
+	return standbyMayYetSend && 2*resumed > all
 }
 
 func (t *Table) expectsScrape() bool {
@@ -74,7 +74,7 @@ func (t *Table) expectsScrape() bool {
 		isOnTime := func(p presence) bool {
 			return p.source != t.current && !p.hasLeft && p.newest() >= own.time-2*g.interval()-t.Delay.Milliseconds()
 		}
-		if slices.ContainsFunc(g.sources, isOnTime) && t.isOwed(g, next.last.time, own.time) {
+		if slices.ContainsFunc(g.sources, isOnTime) && t.standbyMayYetSend(g, next.last.time, own.time) {
 			return true
 		}
 	}
@@ -105,7 +105,7 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 				continue
 			}
 			seen[key{r.target, s.Time}] = true
-			g := &t.targets.list[r.target]
+			g := t.targetOf(r)
 			next := nextScrape{g, g.find(t.current, s.Time), g.before(s.Time, isKept)}
 			if next.own != nil && next.last != nil && g.step.interval() > 0 && !yield(next) {
 				return
@@ -114,8 +114,8 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 	}
 }
 
-// isOwed says whether a standby may yet send what a hole in a target needs, and none has done so.
-func (t *Table) isOwed(g *target, from, until int64) (isOwed bool) {
+// standbyMayYetSend says whether a standby may yet send what a hole in a target needs, and none has done so.
+func (t *Table) standbyMayYetSend(g *target, from, until int64) (standbyMayYetSend bool) {
 	// The last scrape that can be filled is less than one and a half intervals before the end of the hole. A failed scrape
 	// of the current source needs the standby's next one.
 	interval := g.interval()
@@ -135,17 +135,17 @@ func (t *Table) isOwed(g *target, from, until int64) (isOwed bool) {
 			return false
 		}
 		wasAlive := newest >= from-interval-t.Delay.Milliseconds()
-		isOwed = isOwed || wasAlive && !g.presenceOf(source).hasLeft
+		standbyMayYetSend = standbyMayYetSend || wasAlive && !g.presenceOf(source).hasLeft
 	}
-	return isOwed || !isHeard
+	return standbyMayYetSend || !isHeard
 }
 
 func (t *Table) awaitsFormer(name string) bool {
 	former := t.sourceID(name)
 	for i := range t.inspected {
 		r := &t.rows[t.inspected[i].row]
-		g := &t.targets.list[r.target]
-		if r.last == never || r.last >= g.newestForeign || !r.has(isScraped) || r.has(isReport) {
+		g := t.targetOf(r)
+		if r.last == never || r.last >= g.newestOfOthers || !r.has(isScraped) || r.has(isReport) {
 			continue
 		}
 		if end := g.find(r.lastBy, r.last); r.has(isEnded) && (end == nil || end.state == good) {

@@ -8,21 +8,21 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Kinship says what a standby is to the current source.
-type Kinship uint8
+// Role says what a standby is to the current source.
+type Role uint8
 
 // The kinds of standby.
 const (
-	Undecided  Kinship = iota // it has not been compared for long enough
-	Replica                   // it overlaps with the current source
-	Stranger                  // it does not, so all that it sends is stored
-	SameServer                // it is the current source under another address
+	Undecided  Role = iota // it has not been compared for long enough
+	Replica                // it overlaps with the current source
+	Unrelated              // it does not, so all that it sends is stored
+	SameServer             // it is the current source under another address
 )
 
 // Comparison compares a standby with the current source. The switchover rule and the status both read it.
 type Comparison struct {
 	Standby string
-	Kinship Kinship
+	Kinship Role // the name is released, through ingest.FillStatus
 	// IsBehind says that the standby is silent or lags, so that it seems to lack what it has not sent yet.
 	IsBehind bool
 
@@ -97,7 +97,7 @@ type unsharedOfJob struct{ ofCurrent, ofStandby []*target }
 func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overlap) {
 	s := t.source(standby)
 	c := comparing{Table: t, standby: standby, horizon: horizon, failingFrom: forever, unshared: map[string]*unsharedOfJob{}}
-	c.Comparison = Comparison{Standby: s.name, Kinship: t.kinshipOf(standby)}
+	c.Comparison = Comparison{Standby: s.name, Kinship: t.roleOf(standby)}
 	if c.Kinship == SameServer {
 		c.IsBehind = s.buffered < horizon-runPause
 		return c.Comparison, c.overlap
@@ -136,7 +136,7 @@ func (c *comparing) sortTarget(g *target) {
 	case standbyHas && c.relationOf(g, c.standby, ofStandby.newest()) == renamed:
 		c.hasCommon = true
 		c.Renamed.add(g.job, 0)
-	case currentHas && c.Kinship == Replica && c.findTwin(g, c.current, c.standby, ofCurrent.newest()) != nil:
+	case currentHas && c.Kinship == Replica && c.findRenamed(g, c.current, c.standby, ofCurrent.newest()) != nil:
 	case currentHas:
 		targets := c.unsharedOf(g.job)
 		targets.ofCurrent = append(targets.ofCurrent, g)
@@ -148,7 +148,7 @@ func (c *comparing) sortTarget(g *target) {
 
 // isScraping says whether a source has a target at the horizon, whether or not its scrapes succeed.
 func (c *comparing) isScraping(g *target, p presence) bool {
-	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.pace))
+	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.lastDistance))
 }
 
 func (c *comparing) unsharedOf(job string) *unsharedOfJob {
@@ -236,7 +236,7 @@ func (t *Table) sinceResumed(p presence) presence {
 func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, isLacked bool) {
 	from, interval := max(own.good, other.since), g.interval()
 	if own.good > own.failed {
-		interval = max(interval, own.pace) // it may have a longer interval
+		interval = max(interval, own.lastDistance) // it may have a longer interval
 	}
 	missedUpTo := max(own.failed, horizon-max(own.took, other.took)-interval/2)
 	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !holes.IsHole(horizon-other.good, interval)

@@ -62,7 +62,7 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 	case !r.has(isScraped):
 		return standby.TooOld
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	sc := g.find(from, s.Time)
 	if sc != nil && sc.has(isInNoHole) {
 		return standby.Covered
@@ -107,9 +107,9 @@ type Withheld struct {
 
 const withheldShareMin = 0.01
 
-// noteOutcome notes the outcome of a sample for the status. The first one in a row that is withheld does not count:
+// countForStatus records the outcome of a sample for the status. The first one in a row that is withheld does not count:
 // wherever a series begins or ends, one server sees it for a moment longer.
-func (t *Table) noteOutcome(r *row, o standby.Outcome) {
+func (t *Table) countForStatus(r *row, o standby.Outcome) {
 	isFirst := o.IsWithheld() && !r.has(wasWithheld)
 	r.set(wasWithheld, o.IsWithheld())
 	if isFirst {
@@ -117,7 +117,7 @@ func (t *Table) noteOutcome(r *row, o standby.Outcome) {
 	}
 	t.withheld.now[o]++
 	if o.IsWithheld() {
-		t.targets.list[r.target].withheld++
+		t.targetOf(r).withheld++
 		t.metrics.list[r.metric].withheld++
 	}
 }

@@ -12,15 +12,15 @@ import (
 type end uint8
 
 const (
-	falseEnd  end = iota // the series goes on, or has ended already
-	endAtLast            // it is true unless something goes on with the series before the marker is overdue
+	falseEnd            end = iota // the series goes on, or has ended already
+	trueUnlessContinued            // it is true unless something goes on with the series before the marker is overdue
 	trueEnd
 )
 
 // judgeEnd judges the oldest held sample of a series that belongs to scrapes. sc is its scrape, and next the current
 // source's next sample; both may be nil.
 func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	g, from := t.targetOf(r), t.held.sourceOf(h)
 	isTrue, isOwn := false, from == t.current
 	switch {
 	case t.judgeOrder(r, h).isDecided():
@@ -29,7 +29,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	case g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from:
 		isTrue = !t.hasTakenEnd(r, h, next)
 	case isOwn:
-		isTrue = t.isOwnNeeded(r, sc) || g.staysUnfilled(h) || r.has(isBucket) && g.bucketsDiffer(h.time)
+		isTrue = t.isPostponedNeeded(r, sc) || g.staysUnfilled(h) || r.has(isBucket) && g.bucketsDiffer(h.time)
 	default:
 		isTrue = sc != nil && sc.verdict == taken
 	}
@@ -41,7 +41,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 		return trueEnd
 	case isOwn && (t.isGone(r) || t.held.samples[r.held].time == h.time), // neither a fill nor the source itself goes on
 		!isOwn && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from) && !t.hasTakenEnd(r, h, nil)):
-		return endAtLast
+		return trueUnlessContinued
 	}
 	return falseEnd
 }
@@ -49,7 +49,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 // endsUnfollowed says whether the current source has ended a target with a marker, and no good scrape of a standby will
 // follow that. One may have contradicted it just before the target stopped responding, or before its new labels showed.
 func (t *Table) endsUnfollowed(g *target, h *held) bool {
-	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be passed too
+	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be skipped too
 	mayFollow := func(sc *scrape) bool {
 		return isTakenAndGood(sc) || sc.state == good && sc.verdict == open && !isRenamed
 	}
@@ -58,7 +58,7 @@ func (t *Table) endsUnfollowed(g *target, h *held) bool {
 
 // isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.
 func (t *Table) isGone(r *row) bool {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	next := g.after(r.last+1, isTakenAndGood)
 	isOfNext := func(h *held) bool { return h.time == next.time && h.kind == wire.Scraped }
 	return next != nil && r.isLive() && !r.has(isUp|isReport) && !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
@@ -101,7 +101,7 @@ func (g *target) leavesOpen(r *row, from sourceID) bool {
 
 // hasTakenEnd says whether another scrape's marker ends a series in the place of a held one, together with its other shards.
 func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {
 		return false
 	}

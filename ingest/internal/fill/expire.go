@@ -86,7 +86,7 @@ func (t *Table) ageRows() (isDone bool) {
 			r.falls--
 		}
 		if r.held != 0 {
-			g := &t.targets.list[r.target]
+			g := t.targetOf(r)
 			g.oldestHeld = min(g.oldestHeld, t.held.oldest(r).time)
 		}
 	}
@@ -121,7 +121,7 @@ func (t *Table) compactRows() (isDone bool) {
 			*r = vacantRow
 			continue
 		}
-		t.targets.list[r.target].isUsed = true
+		t.targetOf(r).isUsed = true
 		if e.kept < e.next {
 			t.index.slots[t.slotOf(e.next)] = uint32(e.kept + 1)
 			t.rows[e.kept] = *r

@@ -44,7 +44,7 @@ func (t *Table) fallFromLog(r *row, s wire.Reading) fall {
 	if !r.has(isCounter) || s.Kind != wire.Scraped || !isLower(s.Value, r.value) || s.Time-r.last > skewMax {
 		return noFall
 	}
-	g, usedReset := &t.targets.list[r.target], int64(never)
+	g, usedReset := t.targetOf(r), int64(never)
 	if g.isLocal {
 		return noFall
 	}
@@ -60,7 +60,7 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 		return false
 	}
 	verdict := t.fallFromLog(r, s)
-	return verdict == fallUnexplained || verdict == fallNearReset && t.isDisordered(&t.targets.list[r.target], s.Time)
+	return verdict == fallUnexplained || verdict == fallNearReset && t.isDisordered(t.targetOf(r), s.Time)
 }
 
 // risksFall says whether a fill could make a counter fall, before it or to the current source's next sample, if that has come.
@@ -71,8 +71,8 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 	if next == nil || next.Time <= h.time || !r.has(isCounter) || !isLower(next.Value, h.value) {
 		return false
 	}
-	g, usedReset := &t.targets.list[r.target], int64(never)
-	if own := g.find(t.current, next.Time); sc.verdict == taken && !sc.has(isFill) || own != nil && own.verdict == passed {
+	g, usedReset := t.targetOf(r), int64(never)
+	if own := g.find(t.current, next.Time); sc.verdict == taken && !sc.has(isFill) || own != nil && own.verdict == skipped {
 		return false // the rest of a former source's scrape goes first; the next sample follows only if it does not fall
 	}
 	if h.value < r.value {

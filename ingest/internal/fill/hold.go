@@ -89,7 +89,7 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	t.hasSeen = true
 	sender := t.source(from)
 	sender.buffered = max(sender.buffered, newest)
-	t.noteRequest(from, newest, of.scraped)
+	t.recordRequest(from, newest, of.scraped)
 	of.scraped, of.holds = max(of.scraped, newest), 1
 	rq := t.held.addRequest(of)
 	defer t.held.releaseRequest(rq)
@@ -109,13 +109,13 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 			o, isHeld := standby.UnsafeFill, false
 			if s.Time <= b.Believed && s.Time > never {
 				if mayBeAddress {
-					t.noteAddress(r, from, s.Time)
+					t.detectSplitScrape(r, from, s.Time)
 				}
 				o, isHeld = t.holdSample(r, from, held{time: s.Time, value: s.Value, request: rq, series: uint32(i), kind: s.Kind})
 			}
 			if !isHeld {
 				settled[o]++
-				t.noteOutcome(r, o)
+				t.countForStatus(r, o)
 			}
 		}
 	}
@@ -132,28 +132,28 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 	case s.Time == r.seen && from == r.seenBy: // it has had its outcome
 		return standby.Covered, false
 	}
-	t.noteSeen(r, from, s)
+	t.recordOfStandby(r, from, s)
 	if s.Time <= r.last || !isAddress && t.isCovered(r, s.Sample) {
 		return t.outcomeOfPast(r, from, s.Sample), false
 	}
 	return standby.TableFull, t.insertHeld(r, h)
 }
 
-// noteSeen notes a sample of a standby.
-func (t *Table) noteSeen(r *row, from sourceID, s wire.Reading) {
+// recordOfStandby records a sample of a standby.
+func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	isLogged := s.Time <= r.last // a former current source repeats a request
-	sc := t.noteScrape(r, from, s)
+	sc := t.recordScrape(r, from, s)
 	if sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
-		t.targets.list[r.target].count(sc, r, s.Kind)
+		t.targetOf(r).count(sc, r, s.Kind)
 	}
-	t.noteShared(r, from)
+	t.joinIfShared(r, from)
 	if r.has(isRule|isEnded) || r.lastBy != t.current {
-		t.noteMetricOfStandby(r, from, s.Sample)
+		t.recordMetricOfStandby(r, from, s.Sample)
 	}
 	switch {
 	case !r.has(isOnlyOfStandby):
 	case s.Kind != wire.StaleMarker:
-		t.noteOnlyOfStandby(r, s.Time)
+		t.recordOnlyOfStandby(r, s.Time)
 	case sc != nil && sc.state == good: // if it begins again, both may have it
 		r.set(isOnlyOfStandby, false)
 	}
@@ -162,11 +162,11 @@ func (t *Table) noteSeen(r *row, from sourceID, s wire.Reading) {
 	} else if r.has(isCounter) {
 		t.compareValues(r, from, s)
 		if from == r.seenBy && s.Time > r.seen && s.Value < r.seenValue {
-			r.noteSeenFall(r.seenValue, s.Value)
+			r.recordSeenFall(r.seenValue, s.Value)
 		}
 	}
-	if r.has(isLoose) && !r.has(isOfCurrent|isSeenEnded) && from == r.seenBy && s.Time > r.seen {
-		r.noteStep(s.Time - r.seen)
+	if r.has(hasOwnTimes) && !r.has(isOfCurrent|isSeenEnded) && from == r.seenBy && s.Time > r.seen {
+		r.setStep(s.Time - r.seen)
 	}
 	if s.Time > r.seen || from != r.seenBy {
 		r.seen, r.seenBy, r.seenValue = s.Time, from, s.Value
@@ -179,10 +179,10 @@ func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	if s.Time <= r.last {
 		return true
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	isDown := r.has(isUp) && r.value == 0
 	isNear := g.step.isConfirmed() && holes.IsSameRound(s.Time-r.last, int64(g.step.usual))
-	return isNear && s.Kind == wire.Scraped && r.has(isScraped) && r.isLive() && !isDown && s.Time > g.newestForeign
+	return isNear && s.Kind == wire.Scraped && r.has(isScraped) && r.isLive() && !isDown && s.Time > g.newestOfOthers
 }
 
 func (h *heldSamples) addRequest(rq request) uint32 {

@@ -17,14 +17,14 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 		case sc.source == t.current && sc.state == good:
 			isNeeded = !t.isSuperseded(g, sc)
 		case sc.source == t.current:
-			isNeeded = t.isTrueAtLast(g, sc)
+			isNeeded = t.isFailureTrue(g, sc)
 		case g.after(sc.time, isInLog) == sc: // an earlier table has written a part of its markers
 			isNeeded = g.after(sc.time+1, isInLog) == nil
 		case g.after(sc.time, isInLog) != nil:
 		default:
 			isNeeded = t.judgeStandby(g, sc)
 		}
-		if sc.verdict = passed; isNeeded {
+		if sc.verdict = skipped; isNeeded {
 			t.take(g, sc, sc.source != t.current)
 		}
 		t.own.hasEvidence = t.own.hasEvidence || sc.has(hasPostponed)
@@ -44,13 +44,13 @@ func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 		if g.bucketsDiffer(sc.time) {
 			sc.flags |= lacksBuckets // those that both have would not fit the others
 		}
-		return t.closesHole(g, sc) && !t.hasBetter(g, sc)
+		return t.closesHole(g, sc) && !t.hasBetterFill(g, sc)
 	case relation == extra && t.isReplica(sc.source): // the target may have been deleted, so this only ends its series
 		sc.flags |= isExtraFailure
 		last := g.before(sc.time, isTaken)
-		return last != nil && last.source == sc.source && last.state == good && t.isOnlyWitness(g, sc)
+		return last != nil && last.source == sc.source && last.state == good && t.needsFailureOfStandby(g, sc)
 	}
-	return t.isOnlyWitness(g, sc)
+	return t.needsFailureOfStandby(g, sc)
 }
 
 func (t *Table) take(g *target, sc *scrape, asFill bool) {
@@ -58,24 +58,24 @@ func (t *Table) take(g *target, sc *scrape, asFill bool) {
 		sc.flags |= isFill
 	}
 	if sc.source != t.current {
-		g.newestForeign = max(g.newestForeign, sc.time)
+		g.newestOfOthers = max(g.newestOfOthers, sc.time)
 	}
 }
 
-// judgeOwn gives a verdict to a scrape of the current source, if the evidence for one has come.
-func (t *Table) judgeOwn(g *target, sc *scrape) {
+// judgeCurrent gives a verdict to a scrape of the current source, if the evidence for one has come.
+func (t *Table) judgeCurrent(g *target, sc *scrape) {
 	if sc.verdict != open || sc.state == unknown {
 		return
 	}
 	w := uncontradicted
 	if sc.state == failed {
-		w = t.findWitness(g, sc)
+		w = t.crossCheck(g, sc)
 	}
 	switch w {
 	case uncontradicted:
 		t.judgeBefore(g, sc.time+1)
 	case contradicted: // the standbys' scrapes before it may take their time to come whole
-		sc.verdict = passed
+		sc.verdict = skipped
 	}
 }
 
@@ -85,8 +85,8 @@ func (t *Table) distanceBefore(interval int64) int64 {
 	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
 
-// floorOf returns the time up to which a scrape that is taken stands for those of other sources.
-func (t *Table) floorOf(g *target, sc *scrape) int64 {
+// coveredUntil returns the time up to which a scrape that is taken stands for those of other sources.
+func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 	if sc.state != good {
 		return sc.time
 	}
@@ -100,14 +100,14 @@ func (t *Table) floorOf(g *target, sc *scrape) int64 {
 // isSuperseded says whether another scrape stands for one of the current source: a fill, or one from before
 // a switchover.
 func (t *Table) isSuperseded(g *target, own *scrape) bool {
-	if g.newestForeign < own.time-stepMax {
+	if g.newestOfOthers < own.time-stepMax {
 		return false
 	}
 	return g.after(own.time-stepMax, func(sc *scrape) bool {
 		if sc.source == own.source {
 			return sc.has(isFill) && sc.time > own.time
 		}
-		return sc.verdict == taken && t.floorOf(g, sc) >= own.time
+		return sc.verdict == taken && t.coveredUntil(g, sc) >= own.time
 	}) != nil
 }
 
@@ -143,7 +143,7 @@ func (t *Table) closesHole(g *target, sc *scrape) bool {
 // source's last two is its new interval.
 func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
 	own := g.presenceOf(t.current)
-	return own.good > own.failed && holes.IsHole(own.pace, g.interval()) && sc.time > own.good && sc.time < own.good+own.pace
+	return own.good > own.failed && holes.IsHole(own.lastDistance, g.interval()) && sc.time > own.good && sc.time < own.good+own.lastDistance
 }
 
 // mayBeEnding says whether a standby's good scrape follows the last one of the current source, and may be the standby's
@@ -163,8 +163,8 @@ func (t *Table) awaitsNextScrape(g *target, sc *scrape) bool {
 	return sc.state == good && g.presenceOf(sc.source).newest() <= sc.time && t.mayBeEnding(g, sc)
 }
 
-// hasBetter says whether another standby has a later scrape that keeps the rhythm of the target better.
-func (t *Table) hasBetter(g *target, sc *scrape) bool {
+// hasBetterFill says whether another standby has a later scrape that keeps the rhythm of the target better.
+func (t *Table) hasBetterFill(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	if last == nil {
 		return false
@@ -176,9 +176,9 @@ func (t *Table) hasBetter(g *target, sc *scrape) bool {
 	return other != nil
 }
 
-// isOnlyWitness says whether the log needs a standby's failed scrape: to end the series that its fills have continued, or
+// needsFailureOfStandby says whether the log needs a standby's failed scrape: to end the series that its fills have continued, or
 // because no other source scrapes the target. A standby that cannot reach a target at all is no witness.
-func (t *Table) isOnlyWitness(g *target, sc *scrape) bool {
+func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
 	interval := g.interval()
 	isNear := func(fits func(*scrape) bool) bool {
 		other := g.after(sc.time-interval, func(other *scrape) bool { return other.source != sc.source && fits(other) })
@@ -201,16 +201,16 @@ func (t *Table) isOnlyWitness(g *target, sc *scrape) bool {
 	return last == nil || last.source == sc.source || previous != nil && previous.state == good && g.isWhole(previous)
 }
 
-// witness says what the standbys know about a failed scrape of the current source.
-type witness uint8
+// crossCheckResult says what the standbys know about a failed scrape of the current source.
+type crossCheckResult uint8
 
 const (
-	uncontradicted witness = iota // each standby has failed around that time too, or was not there
-	undecided                     // a standby has scraped well before, and its next scrape has not come
-	contradicted                  // a standby has scraped well before and after
+	uncontradicted crossCheckResult = iota // each standby has failed around that time too, or was not there
+	undecided                              // a standby has scraped well before, and its next scrape has not come
+	contradicted                           // a standby has scraped well before and after
 )
 
-func (t *Table) findWitness(g *target, own *scrape) (w witness) {
+func (t *Table) crossCheck(g *target, own *scrape) (w crossCheckResult) {
 	if own.has(hasMarker) || t.isDisordered(g, own.time) {
 		return uncontradicted
 	}
@@ -231,15 +231,15 @@ func (t *Table) findWitness(g *target, own *scrape) (w witness) {
 	return w
 }
 
-// isTrueAtLast decides about a failed scrape of the current source, with whatever evidence has come.
-func (t *Table) isTrueAtLast(g *target, own *scrape) bool {
+// isFailureTrue decides about a failed scrape of the current source, with whatever evidence has come.
+func (t *Table) isFailureTrue(g *target, own *scrape) bool {
 	if own.has(hasMarker) {
 		return true
 	}
 	logged := g.before(own.time, isTaken)
 	isStillDown := logged != nil && logged.source == own.source && logged.state != good
-	if own.state == unknown && !own.has(hasPostponed) || g.newestForeign >= own.time && !isStillDown {
+	if own.state == unknown && !own.has(hasPostponed) || g.newestOfOthers >= own.time && !isStillDown {
 		return false
 	}
-	return t.findWitness(g, own) != contradicted // a witness that has not come in time contradicts nothing
+	return t.crossCheck(g, own) != contradicted // a witness that has not come in time contradicts nothing
 }

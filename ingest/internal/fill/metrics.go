@@ -69,8 +69,8 @@ func (t *Table) findMetric(name string) uint16 {
 	return at
 }
 
-// noteMetricOfCurrent notes a sample of the current source.
-func (t *Table) noteMetricOfCurrent(r *row, s wire.Sample) {
+// recordMetricOfCurrent records a sample of the current source.
+func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	switch {
 	case s.Time <= m.ofCurrent.until:
@@ -85,15 +85,15 @@ func (t *Table) noteMetricOfCurrent(r *row, s wire.Sample) {
 	m.ofCurrent.until = s.Time
 }
 
-// noteMetricOfStandby notes a standby's sample of a rule, or of a series that the current source is not sending.
-func (t *Table) noteMetricOfStandby(r *row, from sourceID, s wire.Sample) {
+// recordMetricOfStandby records a standby's sample of a rule, or of a series that the current source is not sending.
+func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	if m.isRule {
 		m.standbys.add(from)
 		m.idle = 0
 		return
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	own := g.presenceOf(t.current)
 	isLeftOut := own.good > m.ofCurrent.until && own.good > own.failed && !holes.IsHole(s.Time-own.good, g.interval())
 	if !isLeftOut || s.Kind != wire.Scraped || s.Time <= r.last || !r.has(isScraped) || r.has(isUp|isReport) {
@@ -142,12 +142,12 @@ func (t *Table) ageMetrics() {
 // nameSketch is a fair sample of the names of a target's metrics: of those that fall into each place, the smallest hash.
 type nameSketch [16]uint16
 
-// noteName notes that a series belongs to its target.
-func (t *Table) noteName(r *row) {
+// addToSketch records that a series belongs to its target.
+func (t *Table) addToSketch(r *row) {
 	if r.has(isUp|isReport|isRule|isAlert) || r.metric == 0 {
 		return
 	}
-	names := &t.targets.list[r.target].names
+	names := &t.targetOf(r).names
 	hash := t.metrics.list[r.metric].hash
 	place := &names[hash%uint32(len(names))]
 	if value := uint16(hash>>16) | 1; *place == 0 || value < *place {

@@ -28,7 +28,7 @@ const (
 	notDue          reason = iota + 1 // the current source may still send its scrape in time
 	mayBeReplica                      // its source has not been compared with the current one for long enough
 	evidenceMayCome                   // see lacksEvidence
-	shardIsLate                       // see isLate
+	shardIsLate                       // see hasLateShard
 	mayBeGaugeSpike                   // see mayProveGauge
 	seriesMayGoOn                     // the current source's next sample of the series will decide
 	waitReasons
@@ -36,14 +36,14 @@ const (
 
 // Reasons to write a sample.
 const (
-	scrapeIsTaken     = iota + waitReasons // its scrape closes a hole
-	replacesLost                           // see replacesLostSample
-	betweenNeighbours                      // see liesBetween
-	targetIsLacked                         // its series is loose, and the current source lacks the whole target
-	hasNoRival                             // no other source can have its series
-	isOfSameServer                         // the current source has sent it from another address
-	endsSeries                             // it is a true stale marker
-	failureIsTrue                          // it was postponed, and no standby has contradicted it
+	scrapeIsTaken      = iota + waitReasons // its scrape closes a hole
+	replacesLost                            // see replacesLostSample
+	betweenNeighbours                       // see liesBetween
+	targetIsLacked                          // its series has its own times, and the current source lacks the whole target
+	sourceHasNoReplica                      // no other source can have its series
+	isOfSameServer                          // the current source has sent it from another address
+	endsSeries                              // it is a true stale marker
+	failureIsTrue                           // it was postponed, and no standby has contradicted it
 	writeReasons
 )
 
@@ -52,13 +52,13 @@ const (
 	noHole                = iota + writeReasons // the current source's samples around it are an interval apart
 	logIsAhead                                  // the log has a sample of its series that is not older
 	logIsNear                                   // see isCovered
-	scrapeIsPassed                              // its scrape is not needed, or cannot be trusted
+	scrapeIsSkipped                             // its scrape is not needed, or cannot be trusted
 	scrapeIsUnknown                             // the table had no room for its scrape, or has forgotten it
 	olderThanTable                              // the log may have the series at that time without the table knowing
 	counterWouldFall                            // see judgeFall
 	alertOfStandby                              // alerts are never filled
 	notBetweenNeighbours                        // see liesBetween
-	looseOfSharedTarget                         // its series is loose, and the current source has not gone on with it
+	targetIsNotLacked                           // its series has its own times, and the current source has not gone on with it
 	reportOfFailureStays                        // the scrape_… series of a failed scrape stay those of the current source
 	hasEndedAlready                             // it is a stale marker of a series that is not live in the log
 	seriesGoesOn                                // it is a false stale marker
@@ -92,7 +92,7 @@ func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	h := t.held.oldest(r)
 	t.countOutcome(r, h, o, a)
 	if o.reason == seriesOnlyOfStandby {
-		t.noteOnlyOfStandby(r, h.time)
+		t.recordOnlyOfStandby(r, h.time)
 	}
 	if o.action == endsInstead {
 		h.kind = wire.StaleMarker
@@ -123,14 +123,14 @@ func (t *Table) countOutcome(r *row, h *held, o outcome, a *admission) {
 		counted = t.outcomeOfDropped(r, h, o.reason, next)
 	}
 	item.Tally.Add(counted, 1)
-	t.noteOutcome(r, counted)
+	t.countForStatus(r, counted)
 }
 
 func (t *Table) fillOldest(r *row, why reason) {
 	h := t.held.oldest(r)
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	g, from := t.targetOf(r), t.held.sourceOf(h)
 	if sc := g.find(from, h.time); sc != nil {
-		if why == hasNoRival && sc.has(isReal) { // no rule has judged its scrape
+		if why == sourceHasNoReplica && sc.has(isReal) { // no rule has judged its scrape
 			t.take(g, sc, true)
 		}
 		if h.kind == wire.StaleMarker && sc.state == failed && r.has(isBucket) && g.leavesOpen(r, from) {
@@ -138,7 +138,7 @@ func (t *Table) fillOldest(r *row, why reason) {
 		}
 	}
 	t.addFill(r, h.request, h.series, h.time)
-	r.noteLogged(g, from, h.reading())
+	r.recordLogged(g, from, h.reading())
 	r.flags |= isFilled
 }
 

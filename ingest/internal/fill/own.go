@@ -52,7 +52,7 @@ func (t *Table) Postpone(b Body, of *Own) error {
 	for i := range t.inspected {
 		s := &t.inspected[i]
 		r := &t.rows[s.row]
-		if sc := t.targets.list[r.target].find(t.current, s.Time); s.Kind != wire.Scraped && s.Time > r.last && sc != nil {
+		if sc := t.targetOf(r).find(t.current, s.Time); s.Kind != wire.Scraped && s.Time > r.last && sc != nil {
 			a.postpone(r, sc, s)
 		}
 	}
@@ -60,7 +60,7 @@ func (t *Table) Postpone(b Body, of *Own) error {
 	return a.copyOwn()
 }
 
-// ownRequest notes that a series of the admitted request is needed apart from it. It returns the position of that
+// ownRequest records that a series of the admitted request is needed apart from it. It returns the position of that
 // request among those with held samples.
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
@@ -127,20 +127,20 @@ func (t *Table) settlePostponed() {
 			return true
 		}
 		r := &t.rows[at]
-		g, upTo, isDone := &t.targets.list[r.target], int64(never), true
+		g, upTo, isDone := t.targetOf(r), int64(never), true
 		t.held.contains(r, forever, func(h *held) (stops bool) {
 			if t.held.sourceOf(h) != t.current {
 				return false
 			}
 			if sc := g.find(t.current, h.time); sc != nil {
-				if !t.mayHideScrapes(r, sc) {
-					t.judgeOwn(g, sc)
+				if !t.mayHaveUnseenScrapes(r, sc) {
+					t.judgeCurrent(g, sc)
 				}
 				if sc.verdict == open && sc.state != good {
 					isDone = false
 					return true
 				}
-				if sc.verdict == passed && sc.state != good {
+				if sc.verdict == skipped && sc.state != good {
 					isDone = isDone && sc.state == failed
 					return false // Release drops it, when it is the oldest
 				}

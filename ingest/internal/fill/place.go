@@ -135,7 +135,7 @@ func countShared(a, b []uint64) (shared int) {
 
 // placeAgain moves a known series to a target that has been added at its address, if its labels fit that one better.
 func (t *Table) placeAgain(r *row, b Body, i int) {
-	r.siblings = t.targets.list[r.target].siblings
+	r.siblings = t.targetOf(r).siblings
 	if r.has(isUp) {
 		return
 	}
@@ -155,8 +155,8 @@ type moment struct {
 // is common for two to share a millisecond, and rare for three.
 type scrapedAt [2]uint32
 
-// noteMoment notes that the `up` of a target has come.
-func (ts *targets) noteMoment(position uint32, at moment) {
+// recordMoment records that the `up` of a target has come.
+func (ts *targets) recordMoment(position uint32, at moment) {
 	if ts.byMoment == nil {
 		ts.byMoment = make(map[moment]scrapedAt)
 	}
@@ -173,7 +173,7 @@ func (ts *targets) indexMoments() {
 	for position := range ts.list {
 		for _, sc := range ts.list[position].scrapes {
 			if sc.has(hasUp) {
-				ts.noteMoment(uint32(position), moment{sc.time, sc.source})
+				ts.recordMoment(uint32(position), moment{sc.time, sc.source})
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func (g *target) hasUpAt(at moment) bool {
 // placeByTime moves a series to the one target whose scrapes have the times of its samples, unless its own target's do.
 // now is the moment of its next sample.
 func (t *Table) placeByTime(r *row, now moment) {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	mayBeElsewhere := g.siblings > 0 || g.labels == nil
 	if r.has(isUp|isRule|isAlert) || !mayBeElsewhere || len(t.targets.byMoment) == 0 || g.hasUpAt(now) {
 		return
@@ -236,14 +236,14 @@ func (t *Table) moveRow(r *row, position uint32) {
 	if position == r.target {
 		return
 	}
-	from := &t.targets.list[r.target]
+	from := t.targetOf(r)
 	to := &t.targets.list[position]
 	r.target = position
 	to.isUsed = true
-	t.noteName(r)
+	t.addToSketch(r)
 	r.siblings = to.siblings
 	r.step = 0
-	r.flags &^= isScraped | isLoose
+	r.flags &^= isScraped | hasOwnTimes
 	move := func(source sourceID, s wire.Reading) {
 		sc := to.find(source, s.Time)
 		if sc == nil {
@@ -253,7 +253,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 		if was := from.find(source, s.Time); was != nil && s.Kind == wire.Scraped && !r.has(isReport) {
 			was.samples = max(0, was.samples-1)
 		}
-		t.noteSample(to, sc, r, source, s)
+		t.recordSample(to, sc, r, source, s)
 		to.count(sc, r, s.Kind)
 	}
 	if r.isLive() {

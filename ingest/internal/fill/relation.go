@@ -24,7 +24,7 @@ func (t *Table) relationOf(g *target, standby sourceID, at int64) relation {
 	switch {
 	case own.first <= at && own.scraped > at:
 		return shared
-	case t.isReplica(standby) && t.findTwin(g, standby, t.current, at) != nil:
+	case t.isReplica(standby) && t.findRenamed(g, standby, t.current, at) != nil:
 		return renamed
 	case own.first > at, own.hasLeft, t.hasReturnedWithout(g, own):
 		return extra
@@ -38,17 +38,17 @@ func (t *Table) hasReturnedWithout(g *target, own presence) bool {
 	return t.clock-max(own.newest(), t.source(own.source).resumed) > 3*g.interval()+t.Delay.Milliseconds()
 }
 
-// twinsMax bounds the targets of one instance that are compared.
-const twinsMax = 64
+// renamedCandidatesMax bounds the targets of one instance that are compared.
+const renamedCandidatesMax = 64
 
-// findTwin returns the target under whose labels one source scrapes what another has as g, or nil. It has the same
+// findRenamed returns the target under whose labels one source scrapes what another has as g, or nil. It has the same
 // instance and mostly the same metrics, and the source that has g lacks it.
-func (t *Table) findTwin(g *target, hasOriginal, hasTwin sourceID, at int64) *target {
+func (t *Table) findRenamed(g *target, hasOriginal, hasTwin sourceID, at int64) *target {
 	if g.instance == "" {
 		return nil
 	}
 	candidates := t.targets.byInstance[g.instance]
-	for _, position := range candidates[max(0, len(candidates)-twinsMax):] {
+	for _, position := range candidates[max(0, len(candidates)-renamedCandidatesMax):] {
 		twin := &t.targets.list[position]
 		p := twin.presenceOf(hasTwin)
 		isScraped := !holes.IsHole(p.first-at, twin.interval()) && !holes.IsHole(at-p.good, twin.interval())
@@ -69,7 +69,7 @@ func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 // judgeByRelation is the rule for a standby's held sample that the current source has not failed to get: it does not
 // exist there, or has another name. It is undecided for all others. next is the current source's next sample, or nil.
 func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	g, from := t.targetOf(r), t.held.sourceOf(h)
 	if from == t.current || h.kind == wire.StaleMarker || h.time <= r.last {
 		return outcome{}
 	}
@@ -103,7 +103,7 @@ func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 
 // isLeftOutAround says whether the current source's scrapes on both sides of a time have come whole, and lack a series.
 func (t *Table) isLeftOutAround(r *row, at int64) bool {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	isOwn := func(sc *scrape) bool { return sc.source == t.current && isTakenAndGood(sc) }
 	before, after := g.before(at+1, isOwn), g.after(at, isOwn)
 	if before == nil || after == nil || holes.IsHole(after.time-before.time, g.interval()) {
@@ -117,10 +117,10 @@ func (g *target) bucketsDiffer(at int64) bool {
 	return !holes.IsHole(at-g.bucketsDifferAt, g.interval())
 }
 
-// noteOnlyOfStandby notes a sample of a series that the current source has been seen to leave out.
-func (t *Table) noteOnlyOfStandby(r *row, at int64) {
+// recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out.
+func (t *Table) recordOnlyOfStandby(r *row, at int64) {
 	r.flags |= isOnlyOfStandby
-	if g := &t.targets.list[r.target]; r.has(isBucket) {
+	if g := t.targetOf(r); r.has(isBucket) {
 		g.bucketsDifferAt = max(g.bucketsDifferAt, at)
 	}
 }

@@ -29,7 +29,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.freeOwn()
 	t.settlePostponed()
 	mayBeDue := func(rq request) bool {
-		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.isUnrivalled(rq.source) || t.isAddressOfCurrent(rq.source))
+		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source))
 	}
 	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
@@ -54,7 +54,7 @@ type delay struct {
 }
 
 func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	d := delay{interval: g.interval()}
 	if !g.hasScrapes() {
 		d.interval = cmp.Or(t.intervalOf(r), d.interval)
@@ -75,8 +75,8 @@ func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 		return either(h.time > r.last, isOfSameServer, logIsAhead)
 	case r.has(isRule|isAlert) && t.mayBeStarting(from):
 		return wait(mayBeReplica)
-	case t.isUnrivalled(from) && !r.has(isOfCurrent):
-		return either(h.time > r.last, hasNoRival, logIsAhead)
+	case t.hasNoReplica(from) && !r.has(isOfCurrent):
+		return either(h.time > r.last, sourceHasNoReplica, logIsAhead)
 	}
 	d := t.delayOf(r, h, horizon)
 	if o := t.judgeDelay(r, h, d); o.isDecided() {
@@ -84,19 +84,19 @@ func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 	}
 	sc := t.placeHeld(r, h)
 	if sc == nil {
-		return t.judgeLoose(r, h, d)
+		return t.judgeWithoutScrape(r, h, d)
 	}
 	if sc.verdict == open {
 		if d.mayWait && t.lacksEvidence(r, sc, d) {
 			return wait(evidenceMayCome)
 		}
-		t.judgeBefore(&t.targets.list[r.target], h.time+1)
+		t.judgeBefore(t.targetOf(r), h.time+1)
 	}
 	if next := t.openAfterEnd(r, h); next != nil { // its verdict says whether the marker is true
 		if d.mayWait && t.lacksEvidence(r, next, d) {
 			return wait(evidenceMayCome)
 		}
-		t.judgeBefore(&t.targets.list[r.target], next.time+1)
+		t.judgeBefore(t.targetOf(r), next.time+1)
 	}
 	return t.judgeOverdue(r, h, sc, d)
 }
@@ -104,11 +104,11 @@ func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 // openAfterEnd returns the standby's good scrape that follows a marker with which the current source has ended a target,
 // if it has no verdict yet.
 func (t *Table) openAfterEnd(r *row, h *held) *scrape {
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	if h.kind != wire.StaleMarker || t.held.sourceOf(h) != t.current || !g.presenceOf(t.current).hasLeft {
 		return nil
 	}
-	next := g.after(h.time, func(sc *scrape) bool { return sc.state == good && sc.verdict != passed })
+	next := g.after(h.time, func(sc *scrape) bool { return sc.state == good && sc.verdict != skipped })
 	if next == nil || next.verdict != open || next.time > h.time+g.interval() {
 		return nil
 	}
@@ -117,28 +117,28 @@ func (t *Table) openAfterEnd(r *row, h *held) *scrape {
 
 // judgeDelay says why it is too early for a held sample, or is undecided.
 func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
+	g, from := t.targetOf(r), t.held.sourceOf(h)
 	sc := g.find(from, h.time)
 	followsOtherShards := sc != nil && sc.verdict != open && (h.time <= d.due || t.isOvertakenEnd(g, sc, h))
 	if d.overdue < 0 && !followsOtherShards {
 		return wait(notDue)
 	}
-	isTooEarlyToTell := t.kinshipOf(from) == Undecided
+	isTooEarlyToTell := t.roleOf(from) == Undecided
 	// Without `up` that takes a minute, whatever the interval. A target that only this source has is filled either way.
-	if isTooEarlyToTell && (t.HasTargets() || !t.isLooseTargetLacked(r, h)) {
+	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h)) {
 		return wait(mayBeReplica)
 	}
 	return outcome{}
 }
 
-// placeHeld returns the scrape of a held sample, or nil if its series is loose. The `up` of a series that seemed loose may
+// placeHeld returns the scrape of a held sample, or nil if its series has its own times. The `up` of a series that seemed to have its own times may
 // have come since.
 func (t *Table) placeHeld(r *row, h *held) *scrape {
 	from := t.held.sourceOf(h)
 	if !r.has(isScraped) {
 		t.placeByTime(r, moment{h.time, from})
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	sc := g.find(from, h.time)
 	if !r.has(isScraped) && sc != nil {
 		g.classify(r, from, sc, h.time)
@@ -154,7 +154,7 @@ func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 	if sc.source == t.current {
 		return d.overdue < d.interval || sc.state == unknown
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	return g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc)
 }
 
@@ -164,14 +164,14 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	switch {
 	case !mayWait || isOwn:
 	case sc.has(isRenamed), r.has(isOnlyOfStandby):
-	case t.isLate(r, sc):
+	case t.hasLateShard(r, sc):
 		return wait(shardIsLate)
 	case t.mayProveGauge(r, h, sc):
 		return wait(mayBeGaugeSpike)
 	}
 	o := t.judgeHeld(r, h, nil)
 	switch {
-	case o.action != isDropped || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != endAtLast:
+	case o.action != isDropped || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != trueUnlessContinued:
 		return o
 	case mayWait && isOwn:
 		return wait(seriesMayGoOn)
@@ -184,10 +184,10 @@ func (t *Table) awaitsFirstUp(g *target, sc *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && g.newestOwn >= sc.time-g.interval() && g.before(sc.time, isTaken) == nil
 }
 
-// isLate says whether the log lacks a sample of a series from another source's scrape around a held one, and has the rest
+// hasLateShard says whether the log lacks a sample of a series from another source's scrape around a held one, and has the rest
 // of that scrape. One late series is a shard that will retry.
-func (t *Table) isLate(r *row, held *scrape) bool {
-	g, until := &t.targets.list[r.target], held.time
+func (t *Table) hasLateShard(r *row, held *scrape) bool {
+	g, until := t.targetOf(r), held.time
 	switch {
 	case held.verdict == taken:
 	case held.state == good:
@@ -206,20 +206,20 @@ func (t *Table) isLate(r *row, held *scrape) bool {
 	return lacked != nil && lacked.time < until
 }
 
-// judgeLoose is judgeOverdue for a loose series. It is filled while the current source lacks its whole target. Otherwise
+// judgeWithoutScrape is judgeOverdue for a series with its own times. It is filled while the current source lacks its whole target. Otherwise
 // its sample waits for the current source's next one.
-func (t *Table) judgeLoose(r *row, h *held, d delay) outcome {
+func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	from := t.held.sourceOf(h)
 	if o := t.judgeByRelation(r, h, nil); o.isDecided() {
 		return o
 	}
-	o := drop(looseOfSharedTarget)
+	o := drop(targetIsNotLacked)
 	switch {
 	case h.kind == wire.StaleMarker && r.lastBy == from:
 		o = write(endsSeries)
 	case from == t.current:
 		o = write(failureIsTrue)
-	case t.isLooseTargetLacked(r, h):
+	case t.isTargetLacked(r, h):
 		o = write(targetIsLacked)
 	}
 	if o.action == isWritten {
@@ -231,9 +231,9 @@ func (t *Table) judgeLoose(r *row, h *held, d delay) outcome {
 	return o
 }
 
-func (t *Table) isLooseTargetLacked(r *row, h *held) bool {
-	g, from := &t.targets.list[r.target], t.held.sourceOf(h)
-	if t.isStranger(from) && !r.has(isOfCurrent) {
+func (t *Table) isTargetLacked(r *row, h *held) bool {
+	g, from := t.targetOf(r), t.held.sourceOf(h)
+	if t.isUnrelated(from) && !r.has(isOfCurrent) {
 		return t.continuesSeries(r, h)
 	}
 	if r.has(isRule | isAlert) {

@@ -23,7 +23,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 	for i := range b.Series {
 		at := t.findRow(b, i)
 		if at < 0 {
-			t.noteUntracked(b, i)
+			t.recordUntracked(b, i)
 			continue
 		}
 		r := &t.rows[at]
@@ -32,9 +32,9 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			if s.Time > b.Believed || s.Time <= r.last {
 				continue
 			}
-			sc := t.noteScrape(r, from, s)
-			g := &t.targets.list[r.target]
-			t.noteShared(r, from)
+			sc := t.recordScrape(r, from, s)
+			g := t.targetOf(r)
+			t.joinIfShared(r, from)
 			if sc != nil && origin != FromFill {
 				g.count(sc, r, s.Kind)
 			}
@@ -48,15 +48,15 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			if origin != FromFill {
 				g.newestOwn = max(g.newestOwn, s.Time)
 			}
-			if r.noteLogged(g, from, s); origin == FromCurrent {
+			if r.recordLogged(g, from, s); origin == FromCurrent {
 				r.flags |= isOfCurrent
-				t.noteMetricOfCurrent(r, s.Sample)
+				t.recordMetricOfCurrent(r, s.Sample)
 			}
 			r.set(isFilled, origin == FromFill)
 		}
 	}
 	if origin == FromCurrent {
-		t.noteClock(b)
+		t.advanceClock(b)
 	} else if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && origin == FromEarlierEpoch {
 		t.since = max(t.since, newest)
 	}

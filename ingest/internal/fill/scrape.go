@@ -39,13 +39,13 @@ type verdict uint8
 const (
 	open verdict = iota
 	taken
-	passed
+	skipped
 )
 
 type scrapeFlags uint16
 
 const (
-	isReal         scrapeFlags = 1 << iota // without it, the time may be that of a loose series
+	isReal         scrapeFlags = 1 << iota // without it, the time may be that of a series with its own times
 	hasUp                                  // its sample of `up` has come
 	hasDuration                            // its duration has come
 	hasSize                                // its size has come
@@ -54,7 +54,7 @@ const (
 	isFill                                 // it was taken from a standby
 	endsTarget                             // its markers of buckets have gone into the log, whatever its verdict
 	wasWhole                               // it had come whole when its count of samples began again
-	isRenamed                              // it is passed, because the current source has its target under other labels
+	isRenamed                              // it is skipped, because the current source has its target under other labels
 	isExtraFailure                         // it has failed, and the current source does not have its target
 	lacksBuckets                           // it is taken without the buckets of its histograms
 	isInNoHole                             // the log has a good scrape close to it
@@ -152,20 +152,20 @@ func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	return &g.scrapes[g.found]
 }
 
-// noteScrape notes what a sample says about its scrape, and returns that. It returns nil for a loose series. To note a
+// recordScrape records what a sample says about its scrape, and returns that. It returns nil for a series with its own times. To record a
 // sample twice changes nothing.
-func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
-	if !r.has(isScraped) || t.targets.list[r.target].hasLeft {
+func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
+	if !r.has(isScraped) || t.targetOf(r).hasLeft {
 		t.placeByTime(r, moment{s.Time, from})
 	}
-	g := &t.targets.list[r.target]
+	g := t.targetOf(r)
 	if r.has(isUp) {
-		t.noteSourceUp(g, from, s.Time)
-		g.noteUp(from, t.current, s.Sample)
+		t.recordSourceUp(g, from, s.Time)
+		g.recordUp(from, t.current, s.Sample)
 	}
 	sc := g.find(from, s.Time)
 	if !r.has(isScraped) {
-		if g.classify(r, from, sc, s.Time); r.has(isLoose) {
+		if g.classify(r, from, sc, s.Time); r.has(hasOwnTimes) {
 			return nil
 		}
 	}
@@ -175,14 +175,14 @@ func (t *Table) noteScrape(r *row, from sourceID, s wire.Reading) *scrape {
 		}
 	}
 	if r.has(isUp) && !sc.has(hasUp) {
-		t.targets.noteMoment(r.target, moment{s.Time, from})
+		t.targets.recordMoment(r.target, moment{s.Time, from})
 	}
-	t.noteSample(g, sc, r, from, s)
+	t.recordSample(g, sc, r, from, s)
 	return sc
 }
 
-// noteSample notes what a sample says about the scrape to which it belongs.
-func (t *Table) noteSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
+// recordSample records what a sample says about the scrape to which it belongs.
+func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
 	before := sc.state
 	if sc.idle = 0; r.has(isScraped) {
 		sc.flags |= isReal
@@ -198,13 +198,13 @@ func (t *Table) noteSample(g *target, sc *scrape, r *row, from sourceID, s wire.
 	case r.has(isDuration):
 		sc.took, sc.flags = toInt32(math.Ceil(s.Value*1000), stepMax), sc.flags|hasDuration
 		g.changePresence(from).took = int64(sc.took)
-		g.noteDuration(sc)
+		g.extendResets(sc)
 	case r.has(isSize):
 		sc.size, sc.flags = toInt32(s.Value, math.MaxInt32), sc.flags|hasSize
 	}
-	// It was judged before its `up` had come. A failure stays passed once markers of it have followed that verdict.
+	// It was judged before its `up` had come. A failure stays skipped once markers of it have followed that verdict.
 	isNews := before == unknown && (sc.state == good || sc.state == failed && !sc.has(hasPostponed))
-	if isNews && sc.verdict == passed && from == t.current {
+	if isNews && sc.verdict == skipped && from == t.current {
 		sc.verdict = open
 	}
 	t.own.hasEvidence = t.own.hasEvidence || sc.state != before && sc.has(hasPostponed)
@@ -231,10 +231,10 @@ func (g *target) classify(r *row, from sourceID, sc *scrape, at int64) {
 	switch {
 	case r.has(isAlert):
 	case isTwice, r.step == 0 && (now || logged || seen):
-		r.flags = r.flags&^isLoose | isScraped
-	case !r.has(isRule|isLoose) && g.isUpBehind(from, at):
+		r.flags = r.flags&^hasOwnTimes | isScraped
+	case !r.has(isRule|hasOwnTimes) && g.isUpBehind(from, at):
 	case r.last != never && r.last != at || r.seen != never && r.seen != at:
-		r.flags |= isLoose
+		r.flags |= hasOwnTimes
 	}
 }
 
@@ -246,17 +246,17 @@ func (g *target) isUpBehind(source sourceID, at int64) bool {
 
 // reopen prepares the scrapes for another current source. Those of its own that were not needed may be needed now.
 func (g *target) reopen(current sourceID) {
-	g.newestForeign = never
+	g.newestOfOthers = never
 	for i := range g.scrapes {
 		sc := &g.scrapes[i]
 		switch sc.flags &^= hasPostponed | isRenamed | isExtraFailure; {
-		case sc.source == current && sc.verdict == passed:
+		case sc.source == current && sc.verdict == skipped:
 			// The standby buffer may have dropped a part of one that was too close to the log's.
 			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !holes.IsSameRound(sc.time-last.time, g.interval()) {
 				sc.verdict = open
 			}
 		case sc.source != current && (sc.verdict == taken || sc.has(hasMarker)):
-			sc.verdict, g.newestForeign = taken, sc.time
+			sc.verdict, g.newestOfOthers = taken, sc.time
 		}
 	}
 }

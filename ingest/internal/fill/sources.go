@@ -18,8 +18,8 @@ const someSource sourceID = math.MaxUint8
 // source is what a table knows about a source as a whole. Its times are sample times.
 type source struct {
 	name string
-	// family is the same for sources that have shared a target, directly or through others. Only those are replicas.
-	family        int
+	// replicaSet is the same for sources that have shared a target, directly or through others. Only those are replicas.
+	replicaSet    int
 	first, newest int64 // of all its requests
 	heard         int64 // the current source's time when the first of them came
 	// overlapped is the current source's time when the two last had a target in common, or one of them had no good one.
@@ -45,7 +45,7 @@ func (t *Table) sourceID(name string) sourceID {
 	id := sourceID(len(t.sources) + 1)
 	_, err := netip.ParseAddr(name)
 	t.sources = append(t.sources, source{
-		name: name, family: t.newFamily(), isUnnamed: err == nil,
+		name: name, replicaSet: t.newReplicaSet(), isUnnamed: err == nil,
 		first: forever, heard: forever, newest: never, buffered: never, newestUp: never, resumed: never, overlapped: never,
 	})
 	return id
@@ -56,19 +56,19 @@ const sourcesMax = int(someSource) - 1
 // HasRoomForSources says whether the table can tell many more sources from those that it knows.
 func (t *Table) HasRoomForSources() bool { return len(t.sources) < sourcesMax*3/4 }
 
-func (t *Table) newFamily() int {
-	t.families++
-	t.lastFamily++
-	return t.lastFamily
+func (t *Table) newReplicaSet() int {
+	t.replicaSets++
+	t.lastReplicaSet++
+	return t.lastReplicaSet
 }
 
 // resumeEvery bounds how often a pause in a source's requests counts as a start. A source that has lost its fast targets
 // pauses all the time.
 const resumeEvery = 3 * 60_000
 
-// noteRequest notes the newest sample time of a request. A server that starts may send rules before its first `up`.
+// recordRequest records the newest sample time of a request. A server that starts may send rules before its first `up`.
 // heard is the current source's time when the request came, or before never if there is none yet.
-func (t *Table) noteRequest(from sourceID, newest, heard int64) {
+func (t *Table) recordRequest(from sourceID, newest, heard int64) {
 	s := t.source(from)
 	hasPaused := newest-s.newest > cmp.Or(s.round, holes.PresumedInterval)*9/8+t.Delay.Milliseconds()
 	if hasPaused && newest-s.resumed > resumeEvery {
@@ -79,8 +79,8 @@ func (t *Table) noteRequest(from sourceID, newest, heard int64) {
 	s.newest = max(s.newest, newest)
 }
 
-// noteSourceUp notes what a sample of `up` says about its source, before the target notes it.
-func (t *Table) noteSourceUp(g *target, from sourceID, at int64) {
+// recordSourceUp records what a sample of `up` says about its source, before the target records it.
+func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 	if from == 0 {
 		return
 	}
@@ -95,55 +95,55 @@ func (t *Table) noteSourceUp(g *target, from sourceID, at int64) {
 			if distance > 0 && distance <= stepMax {
 				s.round = min(distance, cmp.Or(s.round, distance))
 			}
-		case t.families == 1:
-		case !t.areApart(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !holes.IsHole(distance, g.interval()):
+		case t.replicaSets == 1:
+		case !t.areKnownUnrelated(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !holes.IsHole(distance, g.interval()):
 			t.join(from, p.source)
 		}
 	}
 }
 
-// areApart says whether two sources have been compared for long enough, and share nothing. A target that moves from one
+// areKnownUnrelated says whether two sources have been compared for long enough, and share nothing. A target that moves from one
 // to the other does not change that: both must go on scraping it.
-func (t *Table) areApart(a, b sourceID) bool {
-	isSettled := func(id sourceID) bool { return id != 0 && (id == t.current || t.isStranger(id)) }
+func (t *Table) areKnownUnrelated(a, b sourceID) bool {
+	isSettled := func(id sourceID) bool { return id != 0 && (id == t.current || t.isUnrelated(id)) }
 	return isSettled(a) && isSettled(b)
 }
 
-// noteShared notes that a source has a series, which another one may have had before. Where there are targets, a rule
+// joinIfShared records that a source has a series, which another one may have had before. Where there are targets, a rule
 // proves nothing: unrelated servers may have one with the same labels, such as a watchdog.
-func (t *Table) noteShared(r *row, from sourceID) {
-	if t.families == 1 || r.has(isAlert) || r.has(isRule) && len(t.targets.byMoment) > 0 {
+func (t *Table) joinIfShared(r *row, from sourceID) {
+	if t.replicaSets == 1 || r.has(isAlert) || r.has(isRule) && len(t.targets.byMoment) > 0 {
 		return
 	}
 	for _, other := range [...]sourceID{r.lastBy, r.seenBy} {
-		if other != from && (!t.targets.list[r.target].hasScrapes() || !t.areApart(from, other)) {
+		if other != from && (!t.targetOf(r).hasScrapes() || !t.areKnownUnrelated(from, other)) {
 			t.join(from, other)
 		}
 	}
 }
 
 func (t *Table) join(a, b sourceID) {
-	if a == 0 || b == 0 || t.source(a).family == t.source(b).family {
+	if a == 0 || b == 0 || t.source(a).replicaSet == t.source(b).replicaSet {
 		return
 	}
-	kept := t.source(a).family
-	ended := t.source(b).family
+	kept := t.source(a).replicaSet
+	ended := t.source(b).replicaSet
 	for i := range t.sources {
-		if t.sources[i].family == ended {
-			t.sources[i].family = kept
+		if t.sources[i].replicaSet == ended {
+			t.sources[i].replicaSet = kept
 		}
 	}
-	t.families--
+	t.replicaSets--
 }
 
 // isReplica says whether a source has been seen to overlap with the current one.
 func (t *Table) isReplica(id sourceID) bool {
-	return t.current == 0 || t.source(id).family == t.source(t.current).family
+	return t.current == 0 || t.source(id).replicaSet == t.source(t.current).replicaSet
 }
 
-// isStranger says whether a source has shared nothing while the current one went through two rounds of scrapes, however
+// isUnrelated says whether a source has shared nothing while the current one went through two rounds of scrapes, however
 // little it has sent. All that such a source sends is filled.
-func (t *Table) isStranger(id sourceID) bool {
+func (t *Table) isUnrelated(id sourceID) bool {
 	if t.isReplica(id) {
 		return false
 	}
@@ -153,14 +153,14 @@ func (t *Table) isStranger(id sourceID) bool {
 	return current.newest-max(s.heard, current.first) >= 2*round
 }
 
-func (t *Table) kinshipOf(id sourceID) Kinship {
+func (t *Table) roleOf(id sourceID) Role {
 	switch {
 	case t.isAddressOfCurrent(id):
 		return SameServer
 	case t.isReplica(id):
 		return Replica
-	case t.isStranger(id):
-		return Stranger
+	case t.isUnrelated(id):
+		return Unrelated
 	}
 	return Undecided
 }
@@ -195,22 +195,22 @@ func (t *Table) reviewReplica(id sourceID, o overlap) {
 	case o.hasCommon, !o.currentScrapes, !o.standbyScrapes, !t.isReplica(id), s.overlapped == never:
 		s.overlapped = t.clock
 	case t.clock-s.overlapped >= overlapMemory && t.current != 0:
-		s.family = t.newFamily()
+		s.replicaSet = t.newReplicaSet()
 	}
 }
 
 // isAlone says whether no other source overlaps with one.
 func (t *Table) isAlone(id sourceID) bool {
 	for i := range t.sources {
-		if sourceID(i+1) != id && t.sources[i].family == t.source(id).family {
+		if sourceID(i+1) != id && t.sources[i].replicaSet == t.source(id).replicaSet {
 			return false
 		}
 	}
 	return true
 }
 
-// isUnrivalled says whether a source is a stranger whose samples no other source can stand for, so that they need no wait.
-func (t *Table) isUnrivalled(id sourceID) bool { return t.isStranger(id) && t.isAlone(id) }
+// hasNoReplica says whether a source shares no target with any other, so that its samples need no wait.
+func (t *Table) hasNoReplica(id sourceID) bool { return t.isUnrelated(id) && t.isAlone(id) }
 
 // LooksScraped says whether most series have a job and an instance, and are no results of rules.
 func (t *Table) LooksScraped() bool { return t.ofTargets > 0 }

@@ -34,8 +34,8 @@ func (s step) interval() int64 {
 
 func isAbout(d, usual int32) bool { return max(d-usual, usual-d) <= usual/8 }
 
-// note learns from the distance between two samples of one source.
-func (s *step) note(distance int64) {
+// record learns from the distance between two samples of one source.
+func (s *step) record(distance int64) {
 	d := int32(min(distance, stepMax))
 	switch {
 	case isAbout(d, s.usual):

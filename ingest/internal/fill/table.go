@@ -67,11 +67,11 @@ type Table struct {
 	expiry  expiry
 	hasSeen bool // some row knows a sample of a standby
 
-	sources              []source // a sourceID is a position in this list plus one
-	families, lastFamily int      // the number of families, and the last one that was made; see source.family
-	current              sourceID
-	since                int64 // the first value of clock, or the last one of the source before if that is later
-	clock                int64 // newest sample time of the current source
+	sources                     []source // a sourceID is a position in this list plus one
+	replicaSets, lastReplicaSet int      // the number of replicaSets, and the last one that was made; see source.replicaSet
+	current                     sourceID
+	since                       int64 // the first value of clock, or the last one of the source before if that is later
+	clock                       int64 // newest sample time of the current source
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
 	unknownUpTo  int64
 	hasReplayed  bool
@@ -95,22 +95,22 @@ type Table struct {
 
 // row is what the table knows about one series. It takes 64 bytes.
 type row struct {
-	hash      uint64
-	last      int64   // time of the newest sample in the log
-	value     float64 // value of the newest sample in the log that is no stale marker
-	seen      int64   // time of the newest sample of a standby
-	seenValue float64
-	held      uint32 // the newest held sample of the series; 0: none
-	target    uint32 // position in targets.list
-	flags     rowFlags
-	step      uint16   // for a loose series, the distance between the last two samples of one source, in tenths of a second
-	lastBy    sourceID // the source of the sample at last
-	seenBy    sourceID
-	idle      uint8  // calls of Expire since the last sample of any source
-	falls     uint8  // see fallsMax
-	doubt     uint8  // so many more samples must not fall until the series may speak against a clock; see values.go
-	siblings  uint16 // target.siblings when the series was placed by its labels
-	metric    uint16 // position in metrics.list
+	hash        uint64
+	last        int64   // time of the newest sample in the log
+	value       float64 // value of the newest sample in the log that is no stale marker
+	seen        int64   // time of the newest sample of a standby
+	seenValue   float64
+	held        uint32 // the newest held sample of the series; 0: none
+	target      uint32 // position in targets.list
+	flags       rowFlags
+	step        uint16   // for a series with its own times, the distance between the last two samples of one source, in tenths of a second
+	lastBy      sourceID // the source of the sample at last
+	seenBy      sourceID
+	idle        uint8  // calls of Expire since the last sample of any source
+	falls       uint8  // see fallsMax
+	distrustFor uint8  // so many more samples must not fall until the series may speak against a clock; see values.go
+	siblings    uint16 // target.siblings when the series was placed by its labels
+	metric      uint16 // position in metrics.list
 }
 
 type rowFlags uint32
@@ -131,7 +131,7 @@ const (
 // The upper half has what its samples have shown.
 const (
 	isScraped       rowFlags = 1 << (16 + iota) // its samples have the times of its target's scrapes
-	isLoose                                     // they have other times: a rule has made them, or the target has set them
+	hasOwnTimes                                 // they have other times: a rule has made them, or the target has set them
 	isOfCurrent                                 // the current source sends the series
 	isEnded                                     // the sample at last is a stale marker
 	isSeenEnded                                 // the same for the sample at seen
@@ -166,7 +166,7 @@ func flagsOf(traits holes.Traits) rowFlags {
 	case traits.Has(holes.Up):
 		return rowFlags(traits) | isScraped
 	case traits.Has(holes.Alert):
-		return rowFlags(traits) | isLoose
+		return rowFlags(traits) | hasOwnTimes
 	}
 	return rowFlags(traits)
 }
@@ -244,6 +244,8 @@ func (t *Table) MissedScrapes() uint64 {
 	return missed
 }
 
+func (t *Table) targetOf(r *row) *target { return &t.targets.list[r.target] }
+
 // findRow returns the position of the row for series i of a body, and adds the row if the series is new. It returns -1
 // for a series without samples, and if there is no memory.
 func (t *Table) findRow(b Body, i int) int {
@@ -263,7 +265,7 @@ func (t *Table) findRow(b Body, i int) int {
 	t.lastRow = at
 	r := &t.rows[at]
 	r.idle = 0
-	if r.siblings != t.targets.list[r.target].siblings {
+	if r.siblings != t.targetOf(r).siblings {
 		t.placeAgain(r, b, i)
 	}
 	return at
@@ -295,7 +297,7 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
 	r.flags = flagsOf(at.metric.Traits())
 	r.metric = t.findMetric(at.metric.Name)
-	t.noteName(&r)
+	t.addToSketch(&r)
 	if t.targets.list[target].isNamed && !r.has(isRule|isAlert) {
 		t.ofTargets++
 	} else {

@@ -33,7 +33,7 @@ type target struct {
 	split    split
 	// bucketsDifferAt is the time of the newest sample of a bucket that only a standby has.
 	bucketsDifferAt int64
-	renamedAt       int64 // time of the newest scrape that was passed as renamed
+	renamedAt       int64 // time of the newest scrape that was skipped as renamed
 	isLocal         bool  // the instance is localhost
 	isNamed         bool  // it has a job and an instance
 	hasLeft         bool  // some source has ended its `up`
@@ -48,8 +48,8 @@ type target struct {
 	scrapes  []scrape // in order of time
 	fullness fullness
 	found    int // position of the scrape that was found last
-	// newestForeign is the time of the newest scrape that is taken and is not the current source's.
-	newestForeign int64
+	// newestOfOthers is the time of the newest scrape that is taken and is not the current source's.
+	newestOfOthers int64
 
 	resets       []period // in which the counters were last reset
 	resetLogged  int64    // time of the first sample in the log that shows the last reset
@@ -58,17 +58,17 @@ type target struct {
 
 // presence says when one source has scraped one target, by the metric `up`.
 type presence struct {
-	source   sourceID
-	shortFor uint8 // calls of Expire since its first scrape, or the last one that was as full as any source's
-	age      uint8 // calls of Expire since the first scrape
-	hasLeft  bool  // the newest sample is a stale marker
-	first    int64 // time of the first scrape since the source has the target; forever: it has never had it
-	pace     int64 // distance between the last two scrapes
-	scraped  int64 // time of the last scrape, good or failed
-	good     int64 // time of the last good scrape
-	since    int64 // time of the first good scrape after the last hole
-	failed   int64 // time of the last `up` = 0, or stale marker of `up`
-	took     int64 // duration of the last scrape
+	source       sourceID
+	shortFor     uint8 // calls of Expire since its first scrape, or the last one that was as full as any source's
+	age          uint8 // calls of Expire since the first scrape
+	hasLeft      bool  // the newest sample is a stale marker
+	first        int64 // time of the first scrape since the source has the target; forever: it has never had it
+	lastDistance int64 // distance between the last two scrapes
+	scraped      int64 // time of the last scrape, good or failed
+	good         int64 // time of the last good scrape
+	since        int64 // time of the first good scrape after the last hole
+	failed       int64 // time of the last `up` = 0, or stale marker of `up`
+	took         int64 // duration of the last scrape
 }
 
 func (p presence) newest() int64 { return max(p.good, p.failed) }
@@ -97,7 +97,7 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 
 // blankTarget knows nothing. It also stands at the unused positions of the list, where no rule finds anything.
 var blankTarget = target{
-	longUntil: never, newestOwn: never, newestForeign: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
+	longUntil: never, newestOwn: never, newestOfOthers: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
 	bucketsDifferAt: never, renamedAt: never, split: split{time: never},
 }
 
@@ -168,8 +168,8 @@ func (g *target) changePresence(source sourceID) *presence {
 	return &g.sources[i]
 }
 
-// noteUp notes a sample of the metric `up`. While the current source has the target, it decides what the interval is.
-func (g *target) noteUp(from, current sourceID, s wire.Sample) {
+// recordUp records a sample of the metric `up`. While the current source has the target, it decides what the interval is.
+func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	own := g.presenceOf(current)
 	setsStep := from == current || !g.step.isConfirmed() || own.hasLeft || own.newest() == never
 	p := g.changePresence(from)
@@ -183,11 +183,11 @@ func (g *target) noteUp(from, current sourceID, s wire.Sample) {
 	case s.Kind == wire.StaleMarker:
 	case last == never || p.hasLeft:
 		p.first = s.Time
-		p.pace = 0
+		p.lastDistance = 0
 	default:
-		p.pace = min(s.Time-last, stepMax)
+		p.lastDistance = min(s.Time-last, stepMax)
 		if setsStep && (!isLong || last >= g.longUntil) {
-			if g.step.note(s.Time - last); isLong {
+			if g.step.record(s.Time - last); isLong {
 				g.longUntil = s.Time
 			}
 		}

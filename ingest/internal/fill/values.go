@@ -14,28 +14,28 @@ const (
 	// A series whose falls weigh fallsMax counts as a gauge with the name of a counter. A fall that looks like a reset
 	// weighs 1, and that much is forgiven after fallMemory calls of Expire.
 	fallsMax, smallFall, fallMemory = 12, 4, 5
-	// doubtMax is how many samples of a series must not fall after a small fall, until its values say anything about clocks.
-	doubtMax = 4
+	// distrustSamples is how many samples of a series must not fall after a small fall, until its values say anything about clocks.
+	distrustSamples = 4
 	// disorderMemory is how long a target gets no fills after its counters have contradicted its timestamps.
 	disorderMemory = 5 * 60_000
 	// skewMax is the largest difference between two clocks that are both believed.
 	skewMax = 60_000
 )
 
-// noteFall notes that the log has a lower value of a counter than before, from one source.
-func (r *row) noteFall(from, to float64) {
+// recordFall records that the log has a lower value of a counter than before, from one source.
+func (r *row) recordFall(from, to float64) {
 	r.falls++
 	if !holes.LooksLikeReset(from, to) || r.has(mayBeGauge) {
 		r.falls += smallFall - 1
 	}
 	r.set(isCounter, r.falls < fallsMax)
-	r.noteSeenFall(from, to)
+	r.recordSeenFall(from, to)
 }
 
-// noteSeenFall notes that any source has a lower value of a counter than before. That is how a gauge shows.
-func (r *row) noteSeenFall(from, to float64) {
+// recordSeenFall records that any source has a lower value of a counter than before. That is how a gauge shows.
+func (r *row) recordSeenFall(from, to float64) {
 	if !holes.LooksLikeReset(from, to) {
-		r.doubt = doubtMax
+		r.distrustFor = distrustSamples
 	}
 	if r.has(mayBeGauge) && !holes.LooksLikeReset(from, to) {
 		r.set(isCounter, false)
@@ -49,7 +49,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	if isAfterLast && isAfterSeen {
 		return // the usual case
 	}
-	g, knowsOwn, readUntil := &t.targets.list[r.target], false, s.Time
+	g, knowsOwn, readUntil := t.targetOf(r), false, s.Time
 	if sc := g.find(from, s.Time); sc != nil {
 		readUntil += int64(sc.took)
 	}
@@ -65,7 +65,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	for _, o := range others {
 		if o.source == from && o.time < s.Time {
 			if knowsOwn = knowsOwn || !o.isOlder; s.Value < o.value {
-				g.noteReset(o.time, readUntil)
+				g.recordReset(o.time, readUntil)
 			}
 		}
 	}
@@ -73,13 +73,13 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 		switch {
 		case o.source == from || o.source == 0:
 		case o.time < s.Time && holes.LooksLikeReset(o.value, s.Value) && !knowsOwn:
-			g.noteReset(o.time, readUntil) // no clock makes a counter so much smaller
-		case r.doubt > 0, r.has(mayBeGauge):
+			g.recordReset(o.time, readUntil) // no clock makes a counter so much smaller
+		case r.distrustFor > 0, r.has(mayBeGauge):
 		case o.isOlder: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
-			t.noteReadAfter(g, o.source, o.time, s.Time)
+			t.recordReadAfter(g, o.source, o.time, s.Time)
 		case o.time > s.Time && s.Value > o.value:
-			t.noteReadAfter(g, from, s.Time, o.time)
+			t.recordReadAfter(g, from, s.Time, o.time)
 		}
 	}
 }
@@ -92,8 +92,8 @@ func (p period) contains(other period) bool { return p.from <= other.from && p.u
 // resetsMax is how many periods with a reset a target remembers. Each source sees one of its own for the same reset.
 const resetsMax = 8
 
-// noteReset notes that a counter of the target was reset between two times.
-func (g *target) noteReset(from, until int64) {
+// recordReset records that a counter of the target was reset between two times.
+func (g *target) recordReset(from, until int64) {
 	seen := period{from, until}
 	if slices.ContainsFunc(g.resets, seen.contains) {
 		return
@@ -107,8 +107,8 @@ func (g *target) noteReset(from, until int64) {
 	}
 }
 
-// noteDuration lets the resets that a scrape has shown last until it had ended.
-func (g *target) noteDuration(sc *scrape) {
+// extendResets lets the resets that a scrape has shown last until it had ended.
+func (g *target) extendResets(sc *scrape) {
 	for i := range g.resets {
 		if p := &g.resets[i]; p.until == sc.time {
 			p.until += int64(sc.took)
@@ -129,9 +129,9 @@ func (g *target) resetFrom(from, until int64) (earliest int64) {
 
 func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
-// noteReadAfter notes that a scrape has a higher value than another source had at a later time. If that
+// recordReadAfter records that a scrape has a higher value than another source had at a later time. If that
 // is later than any clock explains, there was a reset that no source could see.
-func (t *Table) noteReadAfter(g *target, source sourceID, at, later int64) {
+func (t *Table) recordReadAfter(g *target, source sourceID, at, later int64) {
 	if sc := g.find(source, at); sc != nil && sc.has(isReal) && !g.wasReset(at, later) && later-at <= skewMax+int64(sc.took) {
 		sc.late = max(sc.late, int32(min(later-at, stepMax)))
 		if !g.isLocal && g.step.isConfirmed() && later-at > g.interval()+t.Guard.Milliseconds() {

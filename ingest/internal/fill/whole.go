@@ -27,7 +27,7 @@ func (f *fullest) add(other fullest) {
 	f.samples = max(f.samples, other.samples)
 }
 
-func (f *fullness) note(sc *scrape) {
+func (f *fullness) record(sc *scrape) {
 	f.now.add(fullest{sc.samples, max(0, sc.size-sc.samples), sc.has(hasSize) && sc.size > 0})
 }
 
@@ -70,7 +70,7 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 		sc.ended++
 	}
 	if sc.has(isReal) { // until then its samples may be those of another target at this address
-		g.fullness.note(sc)
+		g.fullness.record(sc)
 	}
 }
 

@@ -217,9 +217,9 @@ func TestWhatMayBeAnImport(t *testing.T) {
 	shard, rule := bodyOf(t, runOf("m", 100, 1), runOf("ended", 100, 1)), bodyOf(t, runOf("rule", 100, 1))
 	search.Add(shard)
 	search.Add(rule)
-	search.NoteLogged(bodyOf(t, runOf("m", now, 1)))
+	search.AddLogged(bodyOf(t, runOf("m", now, 1)))
 	expect.Equal(t, "a late shard is an import", search.IsImport(shard), false)
 	expect.Equal(t, "the rule is an import", search.IsImport(rule), true)
-	imports.NoteKnown(search.Found())
+	imports.AddKnown(search.Found())
 	expect.Equal(t, "the shard's next request", suspects(runOf("m", 110, 1)), false)
 }

@@ -71,8 +71,8 @@ func hasAlerts(b Body) bool {
 	return false
 }
 
-// NoteKnown notes series of suspects that the log has. Later requests with one of them are no suspects.
-func (m *Imports) NoteKnown(hashes []uint64) { m.known = remember(m.known, hashes) }
+// AddKnown records series of suspects that the log has. Later requests with one of them are no suspects.
+func (m *Imports) AddKnown(hashes []uint64) { m.known = remember(m.known, hashes) }
 
 func remember(set map[uint64]bool, hashes []uint64) map[uint64]bool {
 	if set == nil || len(set) > rememberedMax {
@@ -103,8 +103,8 @@ func (s *Search) Add(b Body) (hasRoom bool) {
 	return len(s.isLogged) < rememberedMax
 }
 
-// NoteLogged notes a batch of the group.
-func (s *Search) NoteLogged(b Body) {
+// AddLogged records a batch of the group.
+func (s *Search) AddLogged(b Body) {
 	for _, hash := range b.Hashes {
 		if isLogged, isWanted := s.isLogged[hash]; isWanted && !isLogged {
 			s.isLogged[hash] = true

@@ -22,7 +22,7 @@ func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 		return nil
 	})
 	if err == nil {
-		m.tables.noteBuffered(ctx, rq)
+		m.tables.showToTable(ctx, rq)
 	}
 	return err
 }

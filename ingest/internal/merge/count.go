@@ -5,7 +5,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A standby's samples are counted when their request leaves the buffer. The table has noted their outcomes in the
+// A standby's samples are counted when their request leaves the buffer. The table has recorded their outcomes in the
 // request's tally by then. A request that no table has read is unexamined, and its number of samples is an estimate.
 
 // countDropped counts the samples of requests that were dropped from the buffer.

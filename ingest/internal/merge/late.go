@@ -61,8 +61,8 @@ type lateRequest struct {
 	lastGap, lacksShardFor, gaveUpFor uint64
 }
 
-// noteRead lists a buffered request. A table that starts over reads it again.
-func (l *lateRequests) noteRead(rq *decode.Request, item *standby.Item, believed int64) {
+// add lists a buffered request. A table that starts over reads it again.
+func (l *lateRequests) add(rq *decode.Request, item *standby.Item, believed int64) {
 	source, body := rq.Source, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()}
 	if body.Counts.Samples() == 0 {
 		return
@@ -143,7 +143,7 @@ func gapsByGroup(state lateState) map[fsm.GroupID][]fsm.GapRecord {
 	return byGroup
 }
 
-// begin forgets the requests that have left the buffer, notes which ones must stay, and says whether there is work.
+// begin forgets the requests that have left the buffer, records which ones must stay, and says whether there is work.
 func (r *lateRound) begin() (isDue bool) {
 	oldest, isBuffered := r.deps.Standbys.OldestArrival(r.source)
 	current, _, _ := r.deps.State.Current(r.source.Group)

@@ -17,7 +17,7 @@ func (r *lateRound) storeImports(ctx context.Context) error {
 	if err != nil || len(suspects) == 0 {
 		return err
 	}
-	r.withSource(func(s *lateSource) { s.imports.NoteKnown(search.Found()) })
+	r.withSource(func(s *lateSource) { s.imports.AddKnown(search.Found()) })
 	var stored uint64
 	for _, q := range suspects {
 		err := r.readBuffered(q, func(rq *decode.Request, body late.Body) error {
@@ -60,12 +60,12 @@ func (r *lateRound) searchSuspects(ctx context.Context) (suspects []*lateRequest
 	if len(suspects) == 0 {
 		return nil, nil, nil
 	}
-	return suspects, search, r.readLog(ctx, func(*recent.Entry) bool { return true }, search.NoteLogged)
+	return suspects, search, r.readLog(ctx, func(*recent.Entry) bool { return true }, search.AddLogged)
 }
 
 // writeImport writes a whole request, with the id that its backfill would have.
 func (r *lateRound) writeImport(ctx context.Context, rq *decode.Request) (uint64, error) {
-	if r.isStranger() { // the table writes what such a source sends
+	if r.isUnrelated() { // the table writes what such a source sends
 		return 0, nil
 	}
 	if r.state.FeatureLevel() < fsm.Level5 {
@@ -82,7 +82,7 @@ func (r *lateRound) writeImport(ctx context.Context, rq *decode.Request) (uint64
 	return r.storeLate(ctx, rq, commit.Late{Parts: parts, ID: r.deps.Log.ImportID(rq, parts)})
 }
 
-func (r *lateRound) isStranger() bool {
+func (r *lateRound) isUnrelated() bool {
 	r.tables.mu.Lock()
 	defer r.tables.mu.Unlock()
 	g := r.tables.groups[r.source.Group]

@@ -42,7 +42,7 @@ func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 // leader calls it twice a second.
 func (m *Merger) TidyBuffer() {
 	buffered, latest := m.deps.Standbys.Sources(), m.deps.Standbys.LatestArrival().UnixMicro()
-	m.tables.noteStandbys(buffered)
+	m.tables.openForStandbys(buffered)
 	forgotten := m.deps.Tracker.TakeForgotten()
 	for _, s := range buffered {
 		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}

@@ -166,10 +166,10 @@ func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epo
 	}
 }
 
-// noteLiveRequest notes the newest sample of a live request, for the end of the cutoffs. It says whether the request must
+// recordLiveRequest records the newest sample of a live request, for the end of the cutoffs. It says whether the request must
 // go through them: because they may drop a sample, or because the first sample of each series shows its gap. After the
 // margin no more first samples are awaited, because some series may have ended.
-func (s *switchover) noteLiveRequest(c wire.Counts, now time.Time) (needsCutoffs bool) {
+func (s *switchover) recordLiveRequest(c wire.Counts, now time.Time) (needsCutoffs bool) {
 	if c.MaxTime <= s.cutoffs.Highest() {
 		s.needed.Store(&now)
 	} else {

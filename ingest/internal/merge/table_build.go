@@ -161,7 +161,7 @@ func (f *tables) install(g *groupTable, b *tableBuilder) (isFirst bool) {
 	defer g.release()
 	close(g.built)
 	if b.epoch != g.epoch {
-		f.noteSwitchover(g)
+		f.rememberFormer(g)
 	}
 	g.table, g.current, g.epoch, g.built = b.table, b.current, b.epoch, nil
 	g.clockJumps = b.clock.Jumps

@@ -84,7 +84,7 @@ func (r *unreadRequest) release() {
 func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	at := readPosition{arrived: next.item.Arrived}
 	if next.rq != nil {
-		f.late.noteRead(next.rq, next.item, next.body.Believed)
+		f.late.add(next.rq, next.item, next.body.Believed)
 		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
 		if newest, isBelieved := next.body.Counts.BelievedTime(next.body.Believed); isBelieved {
 			at.newest = newest

@@ -144,7 +144,7 @@ func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 		case c.IsBehind, c.Kinship == fill.Undecided:
 		case c.Kinship == fill.SameServer:
 			status.Addresses = append(status.Addresses, c.Standby)
-		case c.Kinship == fill.Stranger:
+		case c.Kinship == fill.Unrelated:
 			status.Strangers = append(status.Strangers, c.Standby)
 		case hasChanged:
 			changed = append(changed, c)

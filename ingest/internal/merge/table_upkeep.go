@@ -155,7 +155,7 @@ func (u *upkeep) expire() (again bool) {
 	return !isDone
 }
 
-// tidy brings the table's settings up to date, and notes which buffered requests it still needs.
+// tidy brings the table's settings up to date, and records which buffered requests it still needs.
 func (u *upkeep) tidy() {
 	g := u.g
 	u.configure(g.id, g.table)

@@ -47,8 +47,8 @@ type groupTable struct {
 	id       fsm.GroupID
 	isBroken atomic.Bool // a proposal has failed, so the table may know samples that the log lacks
 	// unconfirmed counts the requests that have gone through the table, and whose outcome is not known yet.
-	unconfirmed atomic.Int32
-	doubt       atomic.Pointer[doubt] // the last such request that gave up before its outcome was known
+	unconfirmed    atomic.Int32
+	unknownOutcome atomic.Pointer[unknownOutcome] // the last such request that gave up before its outcome was known
 
 	// lock guards the next fields. Batches of the group are proposed under it, so the log has the table's order.
 	lock       chan struct{}
@@ -77,7 +77,7 @@ type groupTable struct {
 	status       FillStatus
 }
 
-type doubt struct {
+type unknownOutcome struct {
 	epoch uint64
 	at    time.Time
 }
@@ -93,7 +93,7 @@ func newTables(d *Deps) *tables {
 			f.openGroup(g.ID)
 		}
 	}
-	f.noteStandbys(d.Standbys.Sources())
+	f.openForStandbys(d.Standbys.Sources())
 	return f
 }
 
@@ -102,8 +102,8 @@ func (f *tables) isEnabled(id fsm.GroupID) bool {
 	return f.state != nil && f.state.FeatureLevel() >= fsm.Level2 && f.deps.Tracker.Policy(id).Fill
 }
 
-// noteStandbys gives a table to each group in which a standby has buffered requests.
-func (f *tables) noteStandbys(buffered []standby.Source) {
+// openForStandbys gives a table to each group in which a standby has buffered requests.
+func (f *tables) openForStandbys(buffered []standby.Source) {
 	f.memory.SetMax(f.deps.Options().FillBytes)
 	byGroup := make(map[fsm.GroupID][]string)
 	for _, s := range buffered {
@@ -122,9 +122,9 @@ func (f *tables) noteStandbys(buffered []standby.Source) {
 	}
 }
 
-// noteBuffered lets a table read a standby's first request before noteStandbys has found it, and each one that is scanned
+// showToTable lets a table read a standby's first request before openForStandbys has found it, and each one that is scanned
 // already while its scan is there.
-func (f *tables) noteBuffered(ctx context.Context, rq *decode.Request) {
+func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 	f.mu.Lock()
 	g := f.groups[rq.Source.Group]
 	if g != nil && !slices.Contains(g.standbys, rq.Source.Name) {
@@ -136,7 +136,7 @@ func (f *tables) noteBuffered(ctx context.Context, rq *decode.Request) {
 	}
 }
 
-// openGroup returns the fills of a group, and notes that it needs them. The caller holds mu.
+// openGroup returns the fills of a group, and records that it needs them. The caller holds mu.
 func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	g := f.groups[id]
 	if g == nil {
@@ -199,7 +199,7 @@ func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error)
 		return nil, err
 	}
 	if isBroken := g.isBroken.Swap(false); g.table != nil && (isBroken || f.mayHaveLostBatch(g)) {
-		g.doubt.Store(nil)
+		g.unknownOutcome.Store(nil)
 		g.postponed = g.table.Postponed()
 		g.dropTable()
 		f.mu.Lock()
@@ -217,12 +217,12 @@ func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error)
 // mayHaveLostBatch says whether the group has switched over while the outcome of a batch was not known. The caller holds
 // g.lock.
 func (f *tables) mayHaveLostBatch(g *groupTable) bool {
-	last := g.doubt.Load()
+	last := g.unknownOutcome.Load()
 	if last == nil {
 		return false
 	}
 	_, epoch, _ := f.deps.State.Current(g.id)
-	return epoch != last.epoch && f.deps.Now().Sub(last.at) < doubtMemory
+	return epoch != last.epoch && f.deps.Now().Sub(last.at) < unknownOutcomeMemory
 }
 
 // acquireTable is tryTable for callers that hold no decoded body of their own. It waits while the table is built.
@@ -243,12 +243,12 @@ func (f *tables) followSwitchover(g *groupTable) {
 	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
 		g.current, g.epoch, g.clocks, g.read = current, epoch, nil, nil
 		g.table.SetCurrent(current)
-		f.noteSwitchover(g)
+		f.rememberFormer(g)
 	}
 }
 
-// noteSwitchover notes the group's last switchover, if it is not over yet.
-func (f *tables) noteSwitchover(g *groupTable) {
+// rememberFormer records the group's last switchover, if it is not over yet.
+func (f *tables) rememberFormer(g *groupTable) {
 	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil {
 		g.former, g.switchedAt = state.History[len(state.History)-1].From, f.deps.Now()
 	}
@@ -285,8 +285,8 @@ func (g *groupTable) dropTable() {
 const (
 	// confirmWait is how long a switchover waits for the outcome of the old source's last batches, in steps of confirmStep.
 	confirmWait, confirmStep = time.Second, 5 * time.Millisecond
-	// doubtMemory is how long a batch with an unknown outcome may show in a table.
-	doubtMemory = 20 * time.Minute
+	// unknownOutcomeMemory is how long a batch with an unknown outcome may show in a table.
+	unknownOutcomeMemory = 20 * time.Minute
 )
 
 // lendIfEqualToLog calls use with the table of a group that has switched over to an epoch, and with the index from which it

@@ -93,7 +93,7 @@ func (m *Merger) deduplicate(w *write) {
 	s, scan := w.switchover, w.Scan
 	needsCutoffs := s != nil && scan.Counts.Samples() > 0
 	if needsCutoffs && !w.isBackfill() {
-		needsCutoffs = s.noteLiveRequest(scan.Counts, m.deps.Now())
+		needsCutoffs = s.recordLiveRequest(scan.Counts, m.deps.Now())
 	}
 	if !needsCutoffs {
 		w.deduplicated = scan.DropUpTo(w.Labels, nil, nil) // drops nothing, and forgets what an earlier attempt has dropped
@@ -166,7 +166,7 @@ func (m *Merger) await(ctx context.Context, w *write) (accepted int, err error) 
 	case ctx.Err() == nil:
 		w.table.isBroken.Store(true)
 	default: // the batches are still on their way, and will be accepted unless the group switches over
-		w.table.doubt.Store(&doubt{w.epoch, m.deps.Now()})
+		w.table.unknownOutcome.Store(&unknownOutcome{w.epoch, m.deps.Now()})
 	}
 	w.table.unconfirmed.Add(-1)
 	return accepted, err
