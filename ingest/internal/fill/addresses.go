@@ -16,28 +16,35 @@ type split struct {
 // splits counts the scrapes that a source has split with the current one.
 type splits struct{ complementary, repeated uint8 }
 
-// detectSplitScrape records a sample of the current source or a standby, before its series does.
+// detectSplitScrape looks whether another address has sent a part of the same scrape as this sample. It must see the
+// sample before its row does.
 func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 	g := t.targetOf(r)
-	if g.split.source != 0 && at > g.split.time { // all its shards have had their time
+	if g.split.source != 0 && at > g.split.time { // the next scrape has begun, so all shards of the last have had their time
 		t.source(g.split.source).splits.add(g.split.hasRepeats)
 		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(g.split.source)
 		g.split.source = 0
 	}
 	for i := g.search(at); i < len(g.scrapes) && g.scrapes[i].time == at; i++ {
 		other := g.scrapes[i].source
+		if (from == t.current) == (other == t.current) { // exactly one of the two must be the current source
+			continue
+		}
 		standby := from
 		if from == t.current {
 			standby = other
 		}
-		if other == from || other != t.current && from != t.current || !t.source(standby).isUnnamed {
+		if !t.source(standby).isUnnamed {
 			continue
 		}
 		if at > g.split.time {
 			g.split = split{time: at, source: standby}
 		}
-		isRepeat := r.last == at && r.lastBy == other || r.seen == at && r.seenBy == other
-		g.split.hasRepeats = g.split.hasRepeats || isRepeat && at == g.split.time
+		ofOther := moment{at, other}
+		isRepeat := r.loggedMoment() == ofOther || r.seenMoment() == ofOther
+		if isRepeat && at == g.split.time {
+			g.split.hasRepeats = true
+		}
 	}
 }
 

@@ -1,8 +1,6 @@
 package fill
 
 import (
-	"cmp"
-
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
@@ -38,25 +36,40 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 
 // judgeHeld is the rule for a held sample. It never waits.
 func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
-	g, from := t.targetOf(r), t.held.sourceOf(h)
+	from := t.held.sourceOf(h)
 	switch {
 	case t.hasAddresses && t.isAddressOfCurrent(from):
 		return either(h.time > r.last, isOfSameServer, logIsAhead)
-	case next != nil && from != t.current && h.time > g.newestOfOthers && !holes.IsHole(next.Time-r.last, t.intervalOf(r)):
+	case next != nil && t.leavesNoHole(r, h, next):
 		return drop(noHole)
 	case r.has(isAlert):
 		return drop(alertOfStandby)
 	}
-	if o := cmp.Or(t.judgeByRelation(r, h, next), t.judgeOrder(r, h)); o.isDecided() {
+	if o := t.judgeByRelation(r, h, next); o.isDecided() {
 		return o
 	}
-	switch {
-	case r.has(isScraped):
-	case next != nil && t.precedesHandover(r, h, *next):
-		return write(targetIsLacked)
-	default: // the hole of a series with its own times must lie between two samples of the current source
-		return either(next != nil && r.lastBy == t.current && t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
+	if o := t.judgeOrder(r, h); o.isDecided() {
+		return o
 	}
+	if r.has(isScraped) {
+		return t.judgeByScrape(r, h, next)
+	}
+	return t.judgeByNeighbours(r, h, next)
+}
+
+// leavesNoHole is the case of a healthy pair: the current source's next sample follows its last one after an interval, and
+// no other series of the target has taken the standby's scrape in between.
+func (t *Table) leavesNoHole(r *row, h *held, next *wire.Reading) bool {
+	if t.held.sourceOf(h) == t.current || h.time <= t.targetOf(r).newestOfOthers {
+		return false
+	}
+	return !holes.IsHole(next.Time-r.last, t.intervalOf(r))
+}
+
+// judgeByScrape lets a held sample follow the verdict on its scrape.
+func (t *Table) judgeByScrape(r *row, h *held, next *wire.Reading) outcome {
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
 	sc := g.find(from, h.time)
 	switch {
 	case h.kind == wire.StaleMarker:
@@ -68,10 +81,25 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	case t.risksFall(r, h, sc, next):
 		return drop(counterWouldFall)
 	case sc.verdict == taken:
+		// The current source writes scrape_duration_seconds for its failed scrape too, so this round has one already.
 		isSecondReport := r.has(isReport) && r.lastBy != from && holes.IsSameRound(h.time-r.last, g.interval())
 		return either(!isSecondReport, scrapeIsTaken, reportOfFailureStays)
+	case h.kind != wire.Scraped, sc.state != good:
+		return drop(scrapeIsSkipped)
 	}
-	return either(h.kind == wire.Scraped && sc.state == good && t.replacesLostSample(r, sc, next), replacesLost, scrapeIsSkipped)
+	return either(t.replacesLostSample(r, sc, next), replacesLost, scrapeIsSkipped)
+}
+
+// judgeByNeighbours is the rule for a held sample that has no scrape: the result of a rule, or one with the exporter's
+// timestamp.
+func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
+	if next == nil {
+		return drop(notBetweenNeighbours)
+	}
+	if t.precedesHandover(r, h, *next) {
+		return write(targetIsLacked)
+	}
+	return either(t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 }
 
 // isPostponedNeeded says whether a postponed sample of the current source is written after all.
@@ -88,48 +116,77 @@ func (t *Table) lacks(r *row, sc *scrape) bool {
 	return sc.verdict == taken && sc.time > r.last && !t.held.contains(r, sc.time, isOfScrape)
 }
 
-// replacesLostSample says whether a series needs a scrape that its target does not: the source that sent the rest of
-// that time has lost this series' part, as when it died between two shards. Only a later sample shows that.
+// replacesLostSample says whether one series needs a standby's scrape that the rest of its target does not.
+//
+// The current source restarts between two shards. The log has its scrape of 10:00:00, so the standby's of 10:00:03 is
+// skipped. But the series of the unsent shard have a hole there, which only their next sample shows.
 func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	last := g.find(r.lastBy, r.last)
-	lost := g.after(max(r.last+1, sc.time-g.interval()), isTakenAndGood)
-	if !r.isLive() || last == nil || lost == nil || lost.has(isFill) || lost.time > sc.time+g.interval() || !t.lacks(r, lost) {
+	if last == nil || !r.isLive() {
 		return false
 	}
+	lost := g.after(max(r.last+1, sc.time-g.interval()), isTakenAndGood)
+	if lost == nil || lost.time > sc.time+g.interval() {
+		return false
+	}
+	if lost.has(isFill) || !t.lacks(r, lost) { // a fill had come whole, so it has lost nothing
+		return false
+	}
+	until := t.endOfHole(g, max(sc.time, lost.time), next)
+	if until == forever || until <= lost.time { // the shard may only be late
+		return false
+	}
+	return t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
+}
+
+// endOfHole returns when a series goes on after a time: with the current source's next sample, with another source's
+// scrape, or with a failure. It returns forever if that is not known yet.
+func (t *Table) endOfHole(g *target, after int64, next *wire.Reading) int64 {
 	until := int64(forever)
 	if next != nil {
 		until = next.Time
 	}
 	endsHole := func(sc *scrape) bool { return sc.verdict == taken && (sc.source != t.current || sc.state == failed) }
-	if end := g.after(max(sc.time, lost.time)+1, endsHole); end != nil {
+	if end := g.after(after+1, endsHole); end != nil {
 		until = min(until, end.time)
 	}
-	return lost.time < until && until != forever && t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
+	return until
 }
 
-// precedesHandover says whether a standby's sample of a series with its own times is its last before the current source takes the
-// target over.
+// precedesHandover says whether a held sample with the exporter's timestamp is the last of a run of fills.
+//
+// While the current source lacked cAdvisor, the standby's samples were filled. Now the current source is back with next.
+// The standby's last sample was not due yet, and would be a hole.
 func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
-	from := t.held.sourceOf(h)
-	fits := next.Time-h.time >= t.distanceBefore(t.intervalOf(r)) && (!r.has(isCounter) || !isLower(next.Value, h.value))
-	return fits && r.isLive() && r.lastBy == from && r.has(isFilled) && !r.has(isRule)
+	isBeingFilled := r.isLiveBy(t.held.sourceOf(h)) && r.has(isFilled)
+	if !isBeingFilled || r.has(isRule) {
+		return false
+	}
+	if r.has(isCounter) && isLower(next.Value, h.value) {
+		return false
+	}
+	return next.Time-h.time >= t.distanceBefore(t.intervalOf(r))
 }
 
-// liesBetween is the rule for a series with its own times. Nothing says when its values were read, or from what a rule has made them.
-// So a sample is filled only between two of the current source, and only if its value lies between theirs. Buckets are
-// never filled, because nothing says whether all of them have come.
+// liesBetween says whether a held sample without a scrape fits between two of the current source, by its time and by its
+// value. The current source may have skipped an evaluation of its rules, for example.
 func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
-	g, step := t.targetOf(r), t.intervalOf(r)
-	if h.kind != wire.Scraped || next.Kind != wire.Scraped || !r.isLive() || step == 0 {
+	g := t.targetOf(r)
+	step := t.intervalOf(r)
+	switch {
+	case h.kind != wire.Scraped, next.Kind != wire.Scraped:
+		return false
+	case !r.isLiveBy(t.current), step == 0:
+		return false
+	case r.has(isRule) && r.last < t.since: // another source was current in between, and its results count
+		return false
+	case !r.has(isRule) && g.hasScrapes() && g.newestOfOthers < r.last:
+		return false // no scrape was missed: the exporter's timestamps are merely irregular
+	case !holes.IsClearHole(next.Time-r.last, step):
+		return false
+	case holes.IsSameRound(h.time-r.last, step), next.Time-h.time < t.distanceBefore(step):
 		return false
 	}
-	if r.has(isRule) && r.last < t.since { // another source was current in between, and its results count
-		return false
-	}
-	if g.hasScrapes() && !r.has(isRule) && g.newestOfOthers < r.last { // irregular timestamps are no hole
-		return false
-	}
-	isInHole := holes.IsClearHole(next.Time-r.last, step) && !holes.IsSameRound(h.time-r.last, step) && next.Time-h.time >= t.distanceBefore(step)
-	return isInHole && holes.IsPlausible(r.traits(), h.value, r.value, next.Value)
+	return holes.IsPlausible(r.traits(), h.value, r.value, next.Value)
 }

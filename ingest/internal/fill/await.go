@@ -48,8 +48,10 @@ func (t *Table) JudgeWait(p Patience) Wait {
 	return NoWait
 }
 
+// awaitsCatchUp is the rule for ForCatchUp.
 func (t *Table) awaitsCatchUp() bool {
-	resumed, all, standbyMayYetSend := 0, 0, false
+	var resumed, all int
+	isExpected := false
 	counted := make(map[*target]bool)
 	for next := range t.nextScrapes() {
 		if counted[next.target] {
@@ -59,15 +61,19 @@ func (t *Table) awaitsCatchUp() bool {
 		all++
 		if holes.IsHole(next.own.time-next.last.time, next.target.interval()) {
 			resumed++
-			standbyMayYetSend = standbyMayYetSend || next.own.verdict == open && t.standbyMayYetSend(next.target, next.last.time, next.own.time)
+			if !isExpected && next.own.verdict == open {
+				isExpected = t.standbyMayYetSend(next.target, next.last.time, next.own.time)
+			}
 		}
 	}
-	return standbyMayYetSend && 2*resumed > all
+	return isExpected && 2*resumed > all
 }
 
+// expectsScrape is the rule for ForScrape.
 func (t *Table) expectsScrape() bool {
 	for next := range t.nextScrapes() {
-		g, own := next.target, next.own
+		g := next.target
+		own := next.own
 		if own.verdict != open || !holes.IsHole(own.time-next.last.time, g.interval()) {
 			continue
 		}
@@ -96,18 +102,22 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 		}
 		seen := make(map[key]bool)
 		isKept := func(sc *scrape) bool {
-			return isTakenAndGood(sc) || sc.source == t.current && sc.state == good && sc.verdict == open
+			return isTakenAndGood(sc) || sc.source == t.current && isOpenAndGood(sc)
 		}
 		for i := range t.inspected {
 			s := &t.inspected[i]
 			r := &t.rows[s.row]
-			if !r.has(isScraped) || r.has(isReport) || s.Kind != wire.Scraped || seen[key{r.target, s.Time}] {
+			provesGoodScrape := r.has(isScraped) && !r.has(isReport) && s.Kind == wire.Scraped
+			if !provesGoodScrape || seen[key{r.target, s.Time}] {
 				continue
 			}
 			seen[key{r.target, s.Time}] = true
 			g := t.targetOf(r)
 			next := nextScrape{g, g.find(t.current, s.Time), g.before(s.Time, isKept)}
-			if next.own != nil && next.last != nil && g.step.interval() > 0 && !yield(next) {
+			if next.own == nil || next.last == nil || g.step.interval() == 0 {
+				continue
+			}
+			if !yield(next) {
 				return
 			}
 		}
@@ -115,7 +125,7 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 }
 
 // standbyMayYetSend says whether a standby may yet send what a hole in a target needs, and none has done so.
-func (t *Table) standbyMayYetSend(g *target, from, until int64) (standbyMayYetSend bool) {
+func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool) {
 	// The last scrape that can be filled is less than one and a half intervals before the end of the hole. A failed scrape
 	// of the current source needs the standby's next one.
 	interval := g.interval()
@@ -125,7 +135,8 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (standbyMayYetSe
 	}
 	isHeard := false
 	for i := range t.sources {
-		source, newest := sourceID(i+1), t.sources[i].buffered
+		source := sourceID(i + 1)
+		newest := t.sources[i].buffered
 		if source == t.current || newest == never {
 			continue
 		}
@@ -135,30 +146,45 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (standbyMayYetSe
 			return false
 		}
 		wasAlive := newest >= from-interval-t.Delay.Milliseconds()
-		standbyMayYetSend = standbyMayYetSend || wasAlive && !g.presenceOf(source).hasLeft
+		if wasAlive && !g.presenceOf(source).hasLeft {
+			isExpected = true
+		}
 	}
-	return standbyMayYetSend || !isHeard
+	return isExpected || !isHeard // after a restart of highlander, no standby has got through yet
 }
 
+// awaitsFormer says whether the inspected request would overtake the rest of the former source's last scrape.
+//
+// An operator promotes b while a has sent two of its four shards. If b's next samples went first, a's other two shards
+// would be out of order, and a histogram would mix both servers.
 func (t *Table) awaitsFormer(name string) bool {
 	former := t.sourceID(name)
-	for i := range t.inspected {
-		r := &t.rows[t.inspected[i].row]
-		g := t.targetOf(r)
-		if r.last == never || r.last >= g.newestOfOthers || !r.has(isScraped) || r.has(isReport) {
-			continue
-		}
-		if end := g.find(r.lastBy, r.last); r.has(isEnded) && (end == nil || end.state == good) {
-			continue
-		}
-		last := g.before(forever, func(sc *scrape) bool { return sc.source == former && sc.verdict == taken })
-		if last == nil || !t.lacks(r, last) {
-			continue
-		}
-		hasMovedOn := t.held.contains(r, forever, func(h *held) bool { return h.time > last.time && t.held.sourceOf(h) == former })
-		if !hasMovedOn && (last.state == good && !g.isSurelyWhole(last) || last.state != good && r.lastBy == former) {
-			return true
-		}
+	return slices.ContainsFunc(t.inspected, func(s inspected) bool { return t.expectsSampleOf(former, &t.rows[s.row]) })
+}
+
+func (t *Table) expectsSampleOf(former sourceID, r *row) bool {
+	g := t.targetOf(r)
+	if !r.has(isScraped) || r.has(isReport) {
+		return false
 	}
-	return false
+	if r.last == never || r.last >= g.newestOfOthers {
+		return false
+	}
+	end := g.find(r.lastBy, r.last)
+	endedWithTarget := end != nil && end.state != good
+	if r.has(isEnded) && !endedWithTarget { // it will not come back
+		return false
+	}
+	last := g.before(forever, func(sc *scrape) bool { return sc.source == former && sc.verdict == taken })
+	if last == nil || !t.lacks(r, last) {
+		return false
+	}
+	isLater := func(h *held) bool { return h.time > last.time && t.held.sourceOf(h) == former }
+	if t.held.contains(r, forever, isLater) { // its shard is past that scrape
+		return false
+	}
+	if last.state == good {
+		return !g.isSurelyWhole(last)
+	}
+	return r.lastBy == former // a failed scrape has a stale marker for each series that its source had
 }

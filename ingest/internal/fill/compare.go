@@ -123,12 +123,20 @@ func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overla
 
 // sortTarget compares a shared target at once, and puts an unshared one aside.
 func (c *comparing) sortTarget(g *target) {
-	ofCurrent, ofStandby := g.presenceOf(c.current), g.presenceOf(c.standby)
+	ofCurrent := g.presenceOf(c.current)
+	ofStandby := g.presenceOf(c.standby)
 	c.longest = max(c.longest, g.step.interval())
-	currentHas, standbyHas := c.isScraping(g, ofCurrent), c.isScraping(g, ofStandby)
-	c.currentScrapes = c.currentScrapes || currentHas && ofCurrent.good > ofCurrent.failed
-	c.standbyScrapes = c.standbyScrapes || standbyHas && ofStandby.good > ofStandby.failed
-	c.BucketsDiffer = c.BucketsDiffer || standbyHas && g.bucketsDifferAt > max(never, c.horizon-stepMax)
+	currentHas := c.isScraping(g, ofCurrent)
+	standbyHas := c.isScraping(g, ofStandby)
+	if currentHas && ofCurrent.isUp() {
+		c.currentScrapes = true
+	}
+	if standbyHas && ofStandby.isUp() {
+		c.standbyScrapes = true
+	}
+	if standbyHas && g.bucketsDifferAt > max(never, c.horizon-stepMax) {
+		c.BucketsDiffer = true
+	}
 	switch {
 	case currentHas == standbyHas:
 		c.hasCommon = c.hasCommon || currentHas
@@ -137,6 +145,7 @@ func (c *comparing) sortTarget(g *target) {
 		c.hasCommon = true
 		c.Renamed.add(g.job, 0)
 	case currentHas && c.Kinship == Replica && c.findRenamed(g, c.current, c.standby, ofCurrent.newest()) != nil:
+		// It is counted under the standby's labels.
 	case currentHas:
 		targets := c.unsharedOf(g.job)
 		targets.ofCurrent = append(targets.ofCurrent, g)
@@ -193,7 +202,8 @@ func onlyUnknownTo(source sourceID, list []*target) (only *target) {
 
 // countLacks counts a target for the source that lacks it, if one does.
 func (c *comparing) countLacks(g *target) {
-	ofCurrent, ofStandby := g.presenceOf(c.current), g.presenceOf(c.standby)
+	ofCurrent := g.presenceOf(c.current)
+	ofStandby := g.presenceOf(c.standby)
 	if ofStandby.newest() == never && !ofCurrent.hasLeft && ofCurrent.good > max(never, c.horizon-stepMax) {
 		c.IsSmaller = true
 	}
@@ -232,15 +242,20 @@ func (t *Table) sinceResumed(p presence) presence {
 }
 
 // lackOf says whether one source has missed two scrapes of a target in a row, and the other one has had both and still
-// scrapes it. So a target that ends is not lacked. A scrape is missed if it has failed, or should have ended by the horizon.
+// scrapes it. A scrape is missed if it has failed, or should have ended by the horizon. A deleted pod is not lacked,
+// although one server scrapes it a little longer.
 func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, isLacked bool) {
-	from, interval := max(own.good, other.since), g.interval()
-	if own.good > own.failed {
+	interval := g.interval()
+	if own.isUp() {
 		interval = max(interval, own.lastDistance) // it may have a longer interval
 	}
+	if other.hasLeft || holes.IsHole(horizon-other.good, interval) {
+		return 0, false
+	}
+	from := max(own.good, other.since)
+	otherHasTwo := other.good-from > 2*interval-interval/8
 	missedUpTo := max(own.failed, horizon-max(own.took, other.took)-interval/2)
-	goesOn := other.good-from > 2*interval-interval/8 && !other.hasLeft && !holes.IsHole(horizon-other.good, interval)
-	if !goesOn || !holes.IsHole(missedUpTo-from, interval) {
+	if !otherHasTwo || !holes.IsHole(missedUpTo-from, interval) {
 		return 0, false
 	}
 	return min(now, other.good+interval) - max(own.good+interval, other.since), true
@@ -251,11 +266,11 @@ func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, i
 func (c *comparing) compareMetrics() {
 	for i := range c.metrics.list[1:] {
 		m := &c.metrics.list[i+1]
-		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.from+runPause < c.failingFrom {
-			c.LackedRules.add(m.name, run.until-run.from)
+		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.From+runPause < c.failingFrom {
+			c.LackedRules.add(m.name, run.To-run.From)
 		}
 		if run, ok := m.stoppedRun(c.standby, c.clock); ok {
-			c.StoppedMetrics.add(m.name, run.until-run.from)
+			c.StoppedMetrics.add(m.name, run.To-run.From)
 		}
 	}
 }

@@ -46,7 +46,8 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 
 // outcomeOfPast returns the outcome of a sample for which isCovered is true.
 func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outcome {
-	interval, age := t.usualIntervalOf(r), r.last-s.Time
+	interval := t.usualIntervalOf(r)
+	age := r.last - s.Time
 	isRecent := holes.Covers(max(0, age-interval), interval) // the sample before the last one is within reach
 	switch {
 	case s.Kind == wire.StaleMarker, age == 0:
@@ -83,7 +84,9 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 // outcomeOfAlert returns the outcome of a replica's alert, which is never held.
 func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
 	reach := cmp.Or(2*t.intervalOf(r), holes.PresumedInterval) // the current source's next result may be on its way
-	if r.isLive() && holes.Covers(s.Time-r.last, reach) || !r.isLive() && s.Kind == wire.StaleMarker {
+	bothFire := r.isLive() && holes.Covers(s.Time-r.last, reach)
+	bothHaveResolved := !r.isLive() && s.Kind == wire.StaleMarker
+	if bothFire || bothHaveResolved {
 		return standby.Covered
 	}
 	return standby.RuleOrAlert

@@ -6,7 +6,11 @@
 //	                                              └▶ Release: the current source is overdue
 //
 // There are two levels. Each scrape of a target gets one verdict. Each series follows the verdicts when its own turn comes,
-// because the series of a scrape arrive in several shards.
+// because the series of a scrape arrive in several shards. Package holes says what a counter, a hole and a whole scrape are.
+//
+// A scrape is taken (stored) or skipped. A standby's sample is held until that is known, and a stale marker or `up` = 0 of
+// the current source is postponed. "Own" means the current source's. A report is a scrape_… series. In all files, t is the
+// table, g a target, sc a scrape, r the row of a series, and h a held sample.
 //
 //	table.go     Table, and the rows of its series; index.go finds them
 //	sources.go   the sources as wholes: which of them are replicas; addresses.go finds one that has several addresses
@@ -15,12 +19,13 @@
 //	place.go     to which target a series belongs
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go says whether one has come whole
 //	values.go    counters check the timestamps
-//	judge.go     the rules for scrapes
+//	judge.go     the rules for scrapes; failures.go has those for failed ones
 //	apply.go     the rules for one held sample; falls.go has that for counters, and ends.go that for stale markers
 //	outcome.go   what becomes of a held sample, and why; settle is the one place that acts on it
 //	count.go     what each sample of a standby counts as
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
+//	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
 //	await.go     when a request waits for another source
 //	release.go   Release

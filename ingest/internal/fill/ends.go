@@ -20,30 +20,63 @@ const (
 // judgeEnd judges the oldest held sample of a series that belongs to scrapes. sc is its scrape, and next the current
 // source's next sample; both may be nil.
 func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
-	g, from := t.targetOf(r), t.held.sourceOf(h)
-	isTrue, isOwn := false, from == t.current
 	switch {
 	case t.judgeOrder(r, h).isDecided():
 		return falseEnd
-	case r.has(isAlert):
-	case g.leavesOpen(r, from) || sc != nil && sc.has(endsTarget) && r.lastBy == from:
-		isTrue = !t.hasTakenEnd(r, h, next)
-	case isOwn:
-		isTrue = t.isPostponedNeeded(r, sc) || g.staysUnfilled(h) || r.has(isBucket) && g.bucketsDiffer(h.time)
-	default:
-		isTrue = sc != nil && sc.verdict == taken
+	case t.endsByVerdict(r, h, sc, next):
+		return trueEnd
+	case next != nil, sc == nil: // the current source goes on with the series, or nothing more can be learned
+		return falseEnd
+	case t.held.sourceOf(h) == t.current:
+		return t.judgeSkippedEndOfCurrent(r, h)
 	}
+	return t.judgeSkippedEndOfStandby(r, h, sc)
+}
+
+// endsByVerdict says whether the verdicts on the target's scrapes make a held stale marker true.
+func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) bool {
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
+	followsItsBuckets := sc != nil && sc.has(endsTarget) && r.lastBy == from
 	switch {
-	case isTrue:
+	case r.has(isAlert):
+		return false
+	case g.leavesOpen(r, from), followsItsBuckets: // the log has the target as down
+		return !t.hasTakenEnd(r, h, next)
+	case from != t.current:
+		return sc != nil && sc.verdict == taken
+	case t.isPostponedNeeded(r, sc):
+		return true
+	}
+	// A standby has contradicted the failure. That helps only if its samples really continue the series.
+	return g.staysUnfilled(h) || g.getsNoFillsAsBucket(r, h.time)
+}
+
+// judgeSkippedEndOfCurrent judges a marker of a failed scrape that a standby has contradicted. The target was up, but
+// this series may have ended just then, as build_info does at a deployment. The source sends no second marker.
+func (t *Table) judgeSkippedEndOfCurrent(r *row, h *held) end {
+	if t.endsUnfollowed(t.targetOf(r), h) {
 		return trueEnd
-	case next != nil || sc == nil:
-	case isOwn && t.endsUnfollowed(g, h):
-		return trueEnd
-	case isOwn && (t.isGone(r) || t.held.samples[r.held].time == h.time), // neither a fill nor the source itself goes on
-		!isOwn && t.hasEnded(g, sc, h) && (sc.state == good || !t.holdsOwnEnd(r, from) && !t.hasTakenEnd(r, h, nil)):
+	}
+	isNewestHeld := t.held.samples[r.held].time == h.time
+	if isNewestHeld || t.isGone(r) {
 		return trueUnlessContinued
 	}
 	return falseEnd
+}
+
+// judgeSkippedEndOfStandby judges a standby's marker whose scrape is not stored. If a series ends while the current source
+// restarts, that one never writes a marker for it, and queries would show it for five more minutes.
+func (t *Table) judgeSkippedEndOfStandby(r *row, h *held, sc *scrape) end {
+	switch {
+	case !t.hasEnded(t.targetOf(r), sc, h):
+		return falseEnd
+	case sc.state == good:
+		return trueUnlessContinued
+	case t.holdsOwnEnd(r, t.held.sourceOf(h)), t.hasTakenEnd(r, h, nil): // there is a better marker than that of a failure
+		return falseEnd
+	}
+	return trueUnlessContinued
 }
 
 // endsUnfollowed says whether the current source has ended a target with a marker, and no good scrape of a standby will
@@ -51,28 +84,42 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 func (t *Table) endsUnfollowed(g *target, h *held) bool {
 	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be skipped too
 	mayFollow := func(sc *scrape) bool {
-		return isTakenAndGood(sc) || sc.state == good && sc.verdict == open && !isRenamed
+		return isTakenAndGood(sc) || isOpenAndGood(sc) && !isRenamed
 	}
 	return g.presenceOf(t.current).hasLeft && g.after(h.time, mayFollow) == nil
 }
 
 // isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.
 func (t *Table) isGone(r *row) bool {
+	if !r.isLive() || r.has(isUp|isReport) { // the size of a scrape does not count these
+		return false
+	}
 	g := t.targetOf(r)
 	next := g.after(r.last+1, isTakenAndGood)
+	if next == nil {
+		return false
+	}
 	isOfNext := func(h *held) bool { return h.time == next.time && h.kind == wire.Scraped }
-	return next != nil && r.isLive() && !r.has(isUp|isReport) && !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
+	return !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
 }
 
-// hasEnded says whether a standby's stale marker is true, although its scrape is not taken. The current source has not
-// sent the series since, and has no marker for it if only fills had it, or if it has restarted. A marker that its source
-// sent while it was current needs only that nothing has followed.
+// hasEnded says whether a standby's stale marker means that the series has ended, and not merely that the standby could
+// not reach the target.
 func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
-	if t.held.requests[h.request].own != nil && g.after(sc.time, func(next *scrape) bool { return next.state == good }) == nil {
+	if sc.state == good {
+		return true
+	}
+	// A marker that its source sent while it was current needs only that nothing has followed.
+	wasPostponed := t.held.requests[h.request].own != nil
+	if wasPostponed && g.after(sc.time, isGood) == nil {
 		return true
 	}
 	last := g.before(forever, isTaken)
-	return sc.state == good || last != nil && (last.state == failed || last.source == t.current && last.time > sc.time)
+	if last == nil {
+		return false
+	}
+	currentWentOnWithout := last.source == t.current && last.time > sc.time
+	return last.state == failed || currentWentOnWithout
 }
 
 // holdsOwnEnd says whether the source that wrote a series last has a marker for it too, unless that is the given source.
@@ -89,25 +136,36 @@ func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 		return false
 	}
 	next := g.after(sc.time, isTaken)
-	return next != nil && next.has(isFill) && (next == sc || sc.source == t.current)
+	if next == nil || !next.has(isFill) {
+		return false
+	}
+	return next == sc || sc.source == t.current
 }
 
 // leavesOpen says whether the log has a target as down, and one of its series as alive that a source wrote last. The
 // failed scrape is another source's, which may never have had the series. So only this source's marker can end it.
 func (g *target) leavesOpen(r *row, from sourceID) bool {
-	return r.lastBy == from && r.isLive() && !r.has(isUp|isReport) &&
-		g.after(r.last+1, isTaken) != nil && g.after(r.last+1, isTakenAndGood) == nil
+	if !r.isLiveBy(from) || r.has(isUp|isReport) {
+		return false
+	}
+	return g.after(r.last+1, isTaken) != nil && g.after(r.last+1, isTakenAndGood) == nil
 }
 
 // hasTakenEnd says whether another scrape's marker ends a series in the place of a held one, together with its other shards.
 func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {
-		return false
+		return false // other buckets have ended with this scrape already
 	}
-	return next != nil && next.Kind == wire.StaleMarker || t.held.contains(r, h.time+g.interval(), func(other *held) bool {
+	if next != nil && next.Kind == wire.StaleMarker {
+		return true
+	}
+	return t.held.contains(r, h.time+g.interval(), func(other *held) bool {
+		if other == h || other.kind != wire.StaleMarker {
+			return false
+		}
 		sc := g.find(t.held.sourceOf(other), other.time)
-		return other != h && other.kind == wire.StaleMarker && sc != nil && sc.verdict == taken
+		return sc != nil && sc.verdict == taken
 	})
 }
 

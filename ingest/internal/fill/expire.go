@@ -10,7 +10,8 @@ const (
 	// ExpireInterval is how often Expire should be called.
 	ExpireInterval = time.Minute
 	// A series is forgotten after so many calls of Expire without a sample.
-	idleMax, idleMaxEnded = 15, 3
+	idleMax      = 15
+	idleMaxEnded = 3
 	// rowsPerStep is how many rows one call of the table walks over. Requests come in between two calls.
 	rowsPerStep = 32 << 10
 )
@@ -38,7 +39,13 @@ var vacantRow = row{last: never, seen: never, idle: idleMax + 2}
 func (r *row) isVacant() bool { return r.idle == vacantRow.idle }
 
 func (r *row) isExpired() bool {
-	return r.held == 0 && (r.idle > idleMax || r.idle > idleMaxEnded && r.has(isEnded))
+	switch {
+	case r.held != 0:
+		return false
+	case r.has(isEnded):
+		return r.idle > idleMaxEnded
+	}
+	return r.idle > idleMax
 }
 
 // Expire forgets the series that no source has sent for a while. It leaves them until they are worth moving the other
@@ -48,14 +55,18 @@ func (t *Table) Expire() (isDone bool) {
 	if e.phase == notBegun {
 		t.beginPeriod()
 	}
-	if e.phase == ageing && t.ageRows() {
-		t.ageTargets()
+	if e.phase == ageing {
+		if hasAged := t.ageRows(); hasAged {
+			t.ageTargets()
+		}
 	}
-	if e.phase == compacting && t.continueIndex(rowsPerStep) && t.compactRows() {
-		t.endCompaction()
+	if e.phase == compacting {
+		t.continueCompaction()
 	}
-	if e.phase == reindexing && t.continueIndex(rowsPerStep) {
-		e.phase = notBegun
+	if e.phase == reindexing {
+		if isIndexed := t.continueIndex(rowsPerStep); isIndexed {
+			e.phase = notBegun
+		}
 	}
 	return e.phase == notBegun
 }
@@ -79,7 +90,8 @@ func (t *Table) ageRows() (isDone bool) {
 	e := &t.expiry
 	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
 		r := &t.rows[e.next]
-		if r.idle = min(r.idle, idleMax) + 1; r.isExpired() {
+		r.idle = min(r.idle, idleMax) + 1
+		if r.isExpired() {
 			e.expired++
 		}
 		if r.falls > 0 && t.periods%fallMemory == 0 {
@@ -107,6 +119,15 @@ func (t *Table) ageTargets() {
 		t.expiry = expiry{phase: compacting}
 	} else {
 		t.expiry = expiry{phase: reindexing} // the rows may have grown lately
+	}
+}
+
+func (t *Table) continueCompaction() {
+	if isIndexed := t.continueIndex(rowsPerStep); !isIndexed { // rows can move only within one index
+		return
+	}
+	if isCompact := t.compactRows(); isCompact {
+		t.endCompaction()
 	}
 }
 
@@ -159,7 +180,8 @@ func (t *Table) compactHeld() {
 	t.memory.used.Add(bytes)
 	t.charged += bytes
 	offheap.Free(t.mapped, t.held.samples)
-	t.held.samples, t.held.free = samples, 0
+	t.held.samples = samples
+	t.held.free = 0
 }
 
 // appendRing appends the held samples of one series to dst, as a ring whose newest sample is the last one.

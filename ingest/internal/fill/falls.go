@@ -28,7 +28,8 @@ func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 		return noFall
 	}
 	reset := g.resetFrom(from.Time, to.Time)
-	isSmall, isUsed := !holes.LooksLikeReset(from.Value, to.Value), usedReset >= reset-skewMax
+	isSmall := !holes.LooksLikeReset(from.Value, to.Value)
+	isUsed := usedReset >= reset-skewMax
 	switch {
 	case reset == forever, isSmall && isUsed:
 		return fallUnexplained
@@ -38,29 +39,36 @@ func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 	return fallByReset
 }
 
-// fallFromLog judges the step from the newest sample of a series in the log. After a long time no clock can be the cause
-// of a fall, and on localhost one cannot be avoided.
+// fallFromLog judges the step from the newest sample of a series in the log.
 func (t *Table) fallFromLog(r *row, s wire.Reading) fall {
-	if !r.has(isCounter) || s.Kind != wire.Scraped || !isLower(s.Value, r.value) || s.Time-r.last > skewMax {
+	if !r.has(isCounter) || s.Kind != wire.Scraped || !isLower(s.Value, r.value) {
 		return noFall
 	}
-	g, usedReset := t.targetOf(r), int64(never)
-	if g.isLocal {
+	if s.Time-r.last > skewMax { // after so long, no clock can be the cause
 		return noFall
 	}
+	g := t.targetOf(r)
+	if g.isLocal { // each server counts for itself, so a switchover cannot avoid the fall
+		return noFall
+	}
+	usedReset := int64(never)
 	if g.resetLogged <= r.last {
 		usedReset = g.resetLogged
 	}
 	return g.judgeFall(wire.Reading{Sample: wire.Sample{Time: r.last}, Value: r.value}, s, usedReset)
 }
 
-// wouldFall is the backstop for any sample that follows another source's.
+// wouldFall says whether a counter would fall only because its next sample is another source's. If b's clock is 5 s ahead,
+// its sample of 10:00:03 was read before a's of 10:00:00. rate() would take the lower value for a reset, and show a spike.
 func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 	if r.hasValueOf(from) {
 		return false
 	}
 	verdict := t.fallFromLog(r, s)
-	return verdict == fallUnexplained || verdict == fallNearReset && t.isDisordered(t.targetOf(r), s.Time)
+	if verdict == fallNearReset {
+		return t.isDisordered(t.targetOf(r), s.Time)
+	}
+	return verdict == fallUnexplained
 }
 
 // risksFall says whether a fill could make a counter fall, before it or to the current source's next sample, if that has come.
@@ -68,14 +76,22 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 	if t.held.sourceOf(h) != r.lastBy && t.fallFromLog(r, h.reading()) > fallByReset {
 		return true
 	}
-	if next == nil || next.Time <= h.time || !r.has(isCounter) || !isLower(next.Value, h.value) {
+	if next == nil || next.Time <= h.time {
 		return false
 	}
-	g, usedReset := t.targetOf(r), int64(never)
-	if own := g.find(t.current, next.Time); sc.verdict == taken && !sc.has(isFill) || own != nil && own.verdict == skipped {
-		return false // the rest of a former source's scrape goes first; the next sample follows only if it does not fall
+	if !r.has(isCounter) || !isLower(next.Value, h.value) {
+		return false
 	}
-	if h.value < r.value {
+	// The rest of a former source's scrape goes first. The next sample then follows only if it does not fall.
+	if sc.verdict == taken && !sc.has(isFill) {
+		return false
+	}
+	g := t.targetOf(r)
+	if own := g.find(t.current, next.Time); own != nil && own.verdict == skipped {
+		return false
+	}
+	usedReset := int64(never)
+	if h.value < r.value { // one reset cannot explain a fall on both sides of the fill
 		usedReset = forever
 	}
 	return g.judgeFall(h.reading(), *next, usedReset) > fallByReset
@@ -84,5 +100,8 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 // mayProveGauge says whether a held sample of a taken scrape would fall, in a series that may be a gauge. The sample
 // before it may have been a spike, which the current source's next one will show.
 func (t *Table) mayProveGauge(r *row, h *held, sc *scrape) bool {
-	return r.has(mayBeGauge) && sc.verdict == taken && r.hasValueOf(t.current) && t.fallFromLog(r, h.reading()) > fallByReset
+	if !r.has(mayBeGauge) || sc.verdict != taken {
+		return false
+	}
+	return r.hasValueOf(t.current) && t.fallFromLog(r, h.reading()) > fallByReset
 }

@@ -1,6 +1,7 @@
 package fill
 
 import (
+	"iter"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -90,7 +91,8 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	sender := t.source(from)
 	sender.buffered = max(sender.buffered, newest)
 	t.recordRequest(from, newest, of.scraped)
-	of.scraped, of.holds = max(of.scraped, newest), 1
+	of.scraped = max(of.scraped, newest)
+	of.holds = 1
 	rq := t.held.addRequest(of)
 	defer t.held.releaseRequest(rq)
 	t.findTargets(b)
@@ -106,7 +108,8 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 		r := &t.rows[at]
 		t.readings = b.AppendReadings(t.readings[:0], i)
 		for _, s := range t.readings {
-			o, isHeld := standby.UnsafeFill, false
+			o := standby.UnsafeFill
+			isHeld := false
 			if s.Time <= b.Believed && s.Time > never {
 				if mayBeAddress {
 					t.detectSplitScrape(r, from, s.Time)
@@ -141,9 +144,8 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 
 // recordOfStandby records a sample of a standby.
 func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
-	isLogged := s.Time <= r.last // a former current source repeats a request
 	sc := t.recordScrape(r, from, s)
-	if sc != nil && (!isLogged || sc.has(isFill) || sc.verdict != taken) {
+	if sc != nil && !isRepeatOfLogged(r, sc) {
 		t.targetOf(r).count(sc, r, s.Kind)
 	}
 	t.joinIfShared(r, from)
@@ -157,38 +159,55 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	case sc != nil && sc.state == good: // if it begins again, both may have it
 		r.set(isOnlyOfStandby, false)
 	}
+	followsOwn := from == r.seenBy && s.Time > r.seen
 	if s.Kind == wire.StaleMarker {
 		s.Value = r.seenValue
 	} else if r.has(isCounter) {
 		t.compareValues(r, from, s)
-		if from == r.seenBy && s.Time > r.seen && s.Value < r.seenValue {
+		if followsOwn && s.Value < r.seenValue {
 			r.recordSeenFall(r.seenValue, s.Value)
 		}
 	}
-	if r.has(hasOwnTimes) && !r.has(isOfCurrent|isSeenEnded) && from == r.seenBy && s.Time > r.seen {
+	if followsOwn && r.has(hasOwnTimes) && !r.has(isOfCurrent|isSeenEnded) {
 		r.setStep(s.Time - r.seen)
 	}
 	if s.Time > r.seen || from != r.seenBy {
-		r.seen, r.seenBy, r.seenValue = s.Time, from, s.Value
+		r.seen = s.Time
+		r.seenBy = from
+		r.seenValue = s.Value
 		r.set(isSeenEnded, s.Kind == wire.StaleMarker)
 	}
 }
 
-// isCovered says whether the log has a sample that stands for a standby's sample.
+// isRepeatOfLogged says whether a standby sends a sample again that it had sent while it was current.
+func isRepeatOfLogged(r *row, sc *scrape) bool {
+	return sc.time <= r.last && sc.verdict == taken && !sc.has(isFill)
+}
+
+// isCovered says whether the log has a sample that stands for a standby's sample, so that it need not be held. In a healthy
+// pair, that is each sample which follows the current source's by less than half an interval.
 func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	if s.Time <= r.last {
 		return true
 	}
+	if s.Kind != wire.Scraped || !r.has(isScraped) || !r.isLive() {
+		return false
+	}
+	if r.has(isUp) && r.value == 0 { // a failure does not stand for a good scrape
+		return false
+	}
 	g := t.targetOf(r)
-	isDown := r.has(isUp) && r.value == 0
-	isNear := g.step.isConfirmed() && holes.IsSameRound(s.Time-r.last, int64(g.step.usual))
-	return isNear && s.Kind == wire.Scraped && r.has(isScraped) && r.isLive() && !isDown && s.Time > g.newestOfOthers
+	if s.Time <= g.newestOfOthers { // other series of the target may have taken its scrape
+		return false
+	}
+	return g.step.isConfirmed() && holes.IsSameRound(s.Time-r.last, int64(g.step.usual))
 }
 
 func (h *heldSamples) addRequest(rq request) uint32 {
 	if last := len(h.unused) - 1; last >= 0 {
 		at := h.unused[last]
-		h.unused, h.requests[at] = h.unused[:last], rq
+		h.unused = h.unused[:last]
+		h.requests[at] = rq
 		return at
 	}
 	h.requests = append(h.requests, rq)
@@ -197,8 +216,11 @@ func (h *heldSamples) addRequest(rq request) uint32 {
 
 func (h *heldSamples) releaseRequest(at uint32) {
 	rq := &h.requests[at]
-	if rq.holds--; rq.holds == 0 {
-		rq.item, rq.own, h.unused = nil, nil, append(h.unused, at)
+	rq.holds--
+	if rq.holds == 0 {
+		rq.item = nil
+		rq.own = nil
+		h.unused = append(h.unused, at)
 	}
 }
 
@@ -206,7 +228,8 @@ func (h *heldSamples) releaseRequest(at uint32) {
 // false if there is no room.
 func (t *Table) insertHeld(r *row, s held) bool {
 	h := &t.held
-	before, isNewest := r.held, r.held == 0 || h.samples[r.held].time <= s.time
+	before := r.held
+	isNewest := r.held == 0 || h.samples[r.held].time <= s.time
 	if isNewest && r.held != 0 && h.isSame(&h.samples[r.held], &s) {
 		return true
 	}
@@ -224,8 +247,10 @@ func (t *Table) insertHeld(r *row, s held) bool {
 	if at == 0 {
 		return false
 	}
-	if s.next = at; before != 0 {
-		s.next, h.samples[before].next = h.samples[before].next, at
+	s.next = at
+	if before != 0 {
+		s.next = h.samples[before].next
+		h.samples[before].next = at
 	}
 	h.samples[at] = s
 	h.requests[s.request].holds++
@@ -269,8 +294,16 @@ func (h *heldSamples) removeOldest(r *row) {
 		h.samples[r.held].next = s.next
 	}
 	h.releaseRequest(s.request)
-	s.next, h.free = h.free, at
+	s.next = h.free
+	h.free = at
 	h.count--
+}
+
+// all yields the held samples of a series, from the oldest on.
+func (h *heldSamples) all(r *row) iter.Seq[*held] {
+	return func(yield func(*held) bool) {
+		h.contains(r, forever, func(s *held) bool { return !yield(s) })
+	}
 }
 
 // contains says whether fits is true for a held sample of a series, up to a time.
@@ -300,7 +333,8 @@ func (t *Table) forgetHeld(logged sourceID) {
 	for i := 0; t.hasSeen && i < len(t.rows); i++ {
 		r := &t.rows[i]
 		if r.seenBy != t.current {
-			r.seen, r.seenBy = never, 0
+			r.seen = never
+			r.seenBy = 0
 		}
 		var postponed []held
 		for r.held != 0 {
@@ -318,7 +352,8 @@ func (t *Table) forgetHeld(logged sourceID) {
 	for i := range t.targets.list {
 		t.targets.list[i].countAgain(logged)
 	}
-	if t.freeOwn(); t.held.count == 0 {
+	t.freeOwn()
+	if t.held.count == 0 {
 		t.charge(-int64(cap(t.held.samples)) * heldBytes)
 		offheap.Free(t.mapped, t.held.samples)
 		t.held = heldSamples{}

@@ -106,7 +106,8 @@ func (t *Table) slotOf(at int) int {
 
 // removeFromIndex empties the slot of a row. Later slots move up if a search would not reach them any more.
 func (t *Table) removeFromIndex(at int) {
-	slots, empty := t.index.slots, t.slotOf(at)
+	slots := t.index.slots
+	empty := t.slotOf(at)
 	distance := func(from, to int) int { return (to - from + len(slots)) % len(slots) }
 	for p := nextProbe(slots, empty); slots[p] != 0; p = nextProbe(slots, p) {
 		if first := firstProbe(slots, t.rows[slots[p]-1].hash); distance(first, p) >= distance(empty, p) {

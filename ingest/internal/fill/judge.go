@@ -12,49 +12,66 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 		if sc.verdict != open || !sc.has(isReal) {
 			continue
 		}
-		var isNeeded bool
-		switch {
-		case sc.source == t.current && sc.state == good:
-			isNeeded = !t.isSuperseded(g, sc)
-		case sc.source == t.current:
-			isNeeded = t.isFailureTrue(g, sc)
-		case g.after(sc.time, isInLog) == sc: // an earlier table has written a part of its markers
-			isNeeded = g.after(sc.time+1, isInLog) == nil
-		case g.after(sc.time, isInLog) != nil:
-		default:
-			isNeeded = t.judgeStandby(g, sc)
-		}
-		if sc.verdict = skipped; isNeeded {
+		isNeeded := t.judgeScrape(g, sc)
+		if isNeeded {
 			t.take(g, sc, sc.source != t.current)
+		} else {
+			sc.verdict = skipped
 		}
-		t.own.hasEvidence = t.own.hasEvidence || sc.has(hasPostponed)
+		if sc.has(hasPostponed) {
+			t.own.hasEvidence = true
+		}
 	}
+}
+
+// judgeScrape says whether the log needs a scrape.
+func (t *Table) judgeScrape(g *target, sc *scrape) (isNeeded bool) {
+	if sc.source == t.current {
+		if sc.state == good {
+			return !t.isSuperseded(g, sc)
+		}
+		return t.isFailureTrue(g, sc)
+	}
+	switch g.after(sc.time, isInLog) {
+	case nil:
+		return t.judgeStandby(g, sc)
+	case sc: // an earlier table has written a part of its markers, and the rest follows if it still can
+		return g.after(sc.time+1, isInLog) == nil
+	}
+	return false // the log has a later scrape, so this one would be out of order
 }
 
 // judgeStandby says whether the log needs a standby's scrape, and marks what its series must know beside that.
 func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
-	switch relation := t.relationOf(g, sc.source, sc.time); {
-	case t.isAddressOfCurrent(sc.source), sc.state == unknown:
+	if t.isAddressOfCurrent(sc.source) || sc.state == unknown {
 		return false
-	case relation == renamed:
+	}
+	relation := t.relationOf(g, sc.source, sc.time)
+	if relation == renamed { // storing it too would double every sum
 		sc.flags |= isRenamed
 		g.renamedAt = max(g.renamedAt, sc.time)
 		return false
-	case sc.state == good:
+	}
+	if sc.state == good {
 		if g.bucketsDiffer(sc.time) {
 			sc.flags |= lacksBuckets // those that both have would not fit the others
 		}
 		return t.closesHole(g, sc) && !t.hasBetterFill(g, sc)
-	case relation == extra && t.isReplica(sc.source): // the target may have been deleted, so this only ends its series
+	}
+	// A standby that has missed a reload still scrapes a machine that was switched off on purpose. Its `up` = 0 would fire
+	// an alert. So the failure of a target that the current source does not have only ends the series of earlier fills.
+	if relation == extra && t.isReplica(sc.source) {
 		sc.flags |= isExtraFailure
-		last := g.before(sc.time, isTaken)
-		return last != nil && last.source == sc.source && last.state == good && t.needsFailureOfStandby(g, sc)
+		if !g.followsOwnGoodScrape(sc) {
+			return false
+		}
 	}
 	return t.needsFailureOfStandby(g, sc)
 }
 
 func (t *Table) take(g *target, sc *scrape, asFill bool) {
-	if sc.verdict = taken; asFill {
+	sc.verdict = taken
+	if asFill {
 		sc.flags |= isFill
 	}
 	if sc.source != t.current {
@@ -79,22 +96,22 @@ func (t *Table) judgeCurrent(g *target, sc *scrape) {
 	}
 }
 
-// distanceBefore is the least distance from a fill to the next sample of the current source. It is below half an
-// interval, so that jitter cannot rule out both of a standby's scrapes in a hole.
+// distanceBefore is the least distance from a fill to the next sample of the current source.
 func (t *Table) distanceBefore(interval int64) int64 {
 	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
 
-// coveredUntil returns the time up to which a scrape that is taken stands for those of other sources.
+// coveredUntil returns the time up to which a scrape that is taken stands for those of other sources. One that takes 8 s may
+// have read its values at their end, so a scrape that began in between may have lower counters.
 func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 	if sc.state != good {
 		return sc.time
 	}
-	floor := sc.time + int64(sc.took) + t.Guard.Milliseconds()
+	until := sc.time + int64(sc.took) + t.Guard.Milliseconds()
 	if sc.has(isFill) && g.step.isConfirmed() { // an interval that is guessed too long would cost good samples
-		floor = max(floor, sc.time+t.distanceBefore(g.interval())-1)
+		until = max(until, sc.time+t.distanceBefore(g.interval())-1)
 	}
-	return floor
+	return until
 }
 
 // isSuperseded says whether another scrape stands for one of the current source: a fill, or one from before
@@ -121,41 +138,68 @@ func (t *Table) nextOfCurrent(g *target, at int64) int64 {
 
 // fitsBetween says whether a standby's scrape lies in a hole, and was read after the scrape before it and before the next.
 func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
-	interval, guard := g.interval(), t.Guard.Milliseconds()
-	if next-sc.time < t.distanceBefore(interval) || next <= sc.readUntil()+guard {
+	interval := g.interval()
+	guard := t.Guard.Milliseconds()
+	switch {
+	case next-sc.time < t.distanceBefore(interval):
+		return false
+	case next <= sc.readUntil()+guard: // it may have been read after the next one
+		return false
+	case last == nil:
+		// One of two servers is always the first to scrape a new pod. That is no hole if the other follows within an interval.
+		isNew := g.before(sc.time, isTaken) == nil
+		return !isNew || next-sc.time > interval+interval/10
+	case sc.source != last.source && sc.time <= last.readUntil()+guard: // it may have been read before the last one
 		return false
 	}
-	if last == nil { // the current source would have the target an interval later, if it is new
-		return next-sc.time > interval+interval/10 || g.before(sc.time, isTaken) != nil
-	}
-	isReadLater := sc.source == last.source || sc.time > last.readUntil()+guard
-	return isReadLater && holes.IsHole(next-last.time, interval) && !holes.IsSameRound(sc.time-last.time, interval)
+	return holes.IsHole(next-last.time, interval) && !holes.IsSameRound(sc.time-last.time, interval)
 }
 
 // closesHole says whether a standby's good scrape is needed and can be trusted.
 func (t *Table) closesHole(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
-	return t.fitsBetween(g, last, sc, t.nextOfCurrent(g, sc.time)) && g.isWhole(sc) && !t.isDisordered(g, sc.time) &&
-		!t.awaitsFirstUp(g, sc) && !t.mayBeEnding(g, sc) && !t.mayHaveSlowed(g, sc)
+	switch {
+	case !t.fitsBetween(g, last, sc, t.nextOfCurrent(g, sc.time)):
+		return false
+	case !g.isWhole(sc): // its sums and histograms would be false
+		return false
+	case t.isDisordered(g, sc.time): // its counters would fall
+		return false
+	case t.awaitsFirstUp(g, sc), t.mayBeEnding(g, sc), t.mayHaveSlowed(g, sc): // it may only look like a hole
+		return false
+	}
+	return true
 }
 
-// mayHaveSlowed says whether a standby's scrape lies before the current source's next one, if the distance between that
-// source's last two is its new interval.
+// mayHaveSlowed says whether the current source may have got a longer scrape interval, and so misses nothing.
+//
+// An operator changes the interval from 15 s to 60 s, and the current source is reloaded first. Its first long distance
+// looks like a hole. After that, its next scrape is expected just as late, and the standby's before then are not filled.
 func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
 	own := g.presenceOf(t.current)
-	return own.good > own.failed && holes.IsHole(own.lastDistance, g.interval()) && sc.time > own.good && sc.time < own.good+own.lastDistance
+	if !own.isUp() || !holes.IsHole(own.lastDistance, g.interval()) {
+		return false
+	}
+	return own.good < sc.time && sc.time < own.good+own.lastDistance
 }
 
-// mayBeEnding says whether a standby's good scrape follows the last one of the current source, and may be the standby's
-// last too. Servers learn at different moments that a target is gone, which makes no hole.
+// mayBeEnding says whether a standby's good scrape may be the last one of a target that is gone.
+//
+// Each server learns by itself that a pod is deleted, so one of them scrapes it once more than the other. The current
+// source has not missed that scrape, and storing it would revive the pod after its stale markers.
 func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	if last == nil || last.source != t.current || holes.IsHole(sc.time-last.time, g.interval()) {
 		return false
 	}
 	own := g.presenceOf(t.current)
-	hasStopped := own.good <= last.time && (own.hasLeft || own.failed < last.time)
-	return hasStopped && t.nextOfCurrent(g, sc.time) == forever && g.presenceOf(sc.source).good <= sc.time
+	switch {
+	case own.good > last.time, t.nextOfCurrent(g, sc.time) != forever: // the current source goes on with the target
+		return false
+	case own.failed >= last.time && !own.hasLeft: // it still has the target, and fails to reach it
+		return false
+	}
+	return g.presenceOf(sc.source).good <= sc.time
 }
 
 // awaitsNextScrape says whether only the standby's next scrape can tell if its target has ended.
@@ -163,83 +207,19 @@ func (t *Table) awaitsNextScrape(g *target, sc *scrape) bool {
 	return sc.state == good && g.presenceOf(sc.source).newest() <= sc.time && t.mayBeEnding(g, sc)
 }
 
-// hasBetterFill says whether another standby has a later scrape that keeps the rhythm of the target better.
+// hasBetterFill chooses among several standbys. It says whether a later scrape is nearer to the time at which the missing
+// one was due, so that the stored samples stay evenly spaced.
 func (t *Table) hasBetterFill(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	if last == nil {
 		return false
 	}
 	due := last.time + g.interval()
-	other := g.after(sc.time+1, func(other *scrape) bool {
-		return other.source != t.current && other.state == good && other.time-due < due-sc.time && t.closesHole(g, other)
-	})
-	return other != nil
-}
-
-// needsFailureOfStandby says whether the log needs a standby's failed scrape: to end the series that its fills have continued, or
-// because no other source scrapes the target. A standby that cannot reach a target at all is no witness.
-func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
-	interval := g.interval()
-	isNear := func(fits func(*scrape) bool) bool {
-		other := g.after(sc.time-interval, func(other *scrape) bool { return other.source != sc.source && fits(other) })
-		return other != nil && other.time <= sc.time+interval
-	}
-	last, previous := g.before(sc.time, isTaken), g.before(sc.time, isOf(sc.source))
-	if last != nil && last.source == sc.source && last.state == good {
-		own, next := g.before(sc.time, isOf(t.current)), g.after(sc.time, isOf(t.current))
-		if own != nil && own.state == good && next != nil && next.time <= sc.time+interval {
-			return false // the current source goes on, or has markers of its own
+	isBetter := func(other *scrape) bool {
+		if other.source == t.current || other.state != good {
+			return false
 		}
-		goesOn := g.after(sc.time-interval/2, func(other *scrape) bool { return other.source != sc.source && other.state == good })
-		return goesOn == nil || holes.IsHole(goesOn.time-sc.time, interval)
+		return other.time-due < due-sc.time && t.closesHole(g, other)
 	}
-	if isNear(func(other *scrape) bool {
-		return other.state == good || other.source == t.current || other.verdict == taken
-	}) {
-		return false
-	}
-	return last == nil || last.source == sc.source || previous != nil && previous.state == good && g.isWhole(previous)
-}
-
-// crossCheckResult says what the standbys know about a failed scrape of the current source.
-type crossCheckResult uint8
-
-const (
-	uncontradicted crossCheckResult = iota // each standby has failed around that time too, or was not there
-	undecided                              // a standby has scraped well before, and its next scrape has not come
-	contradicted                           // a standby has scraped well before and after
-)
-
-func (t *Table) crossCheck(g *target, own *scrape) (w crossCheckResult) {
-	if own.has(hasMarker) || t.isDisordered(g, own.time) {
-		return uncontradicted
-	}
-	for _, p := range g.sources {
-		before := g.before(own.time+1, isOf(p.source))
-		if p.source == own.source || before == nil || before.state == failed || t.relationOf(g, p.source, own.time) == renamed {
-			continue
-		}
-		switch after := g.after(own.time+1, isOf(p.source)); {
-		case after == nil && holes.IsHole(own.time-before.time-t.Delay.Milliseconds(), g.interval()):
-		case after != nil && holes.IsHole(after.time-before.time, g.interval()):
-		case after == nil || after.state == unknown || before.state == unknown:
-			w = undecided
-		case after.state == good:
-			return contradicted
-		}
-	}
-	return w
-}
-
-// isFailureTrue decides about a failed scrape of the current source, with whatever evidence has come.
-func (t *Table) isFailureTrue(g *target, own *scrape) bool {
-	if own.has(hasMarker) {
-		return true
-	}
-	logged := g.before(own.time, isTaken)
-	isStillDown := logged != nil && logged.source == own.source && logged.state != good
-	if own.state == unknown && !own.has(hasPostponed) || g.newestOfOthers >= own.time && !isStillDown {
-		return false
-	}
-	return t.crossCheck(g, own) != contradicted // a witness that has not come in time contradicts nothing
+	return g.after(sc.time+1, isBetter) != nil
 }

@@ -59,7 +59,8 @@ func (t *Table) charge(bytes int64) bool {
 func grow[T row | held](t *Table, list *[]T, itemBytes int64) bool {
 	size := cap(*list)
 	more := max(16, min(size, 4096), size/8)
-	if !t.charge(int64(more) * itemBytes) {
+	hasRoom := t.charge(int64(more) * itemBytes)
+	if !hasRoom {
 		return false
 	}
 	*list = offheap.Resize(t.mapped, *list, size+more)
@@ -72,6 +73,8 @@ func (t *Table) IsFull() bool { return t.full || t.wasFull }
 // Close gives the table's memory back. The table must not be used afterwards.
 func (t *Table) Close() {
 	t.charge(-t.charged)
-	t.rows, t.index, t.held = nil, index{}, heldSamples{}
+	t.rows = nil
+	t.index = index{}
+	t.held = heldSamples{}
 	t.mapped.FreeAll()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
@@ -22,9 +23,9 @@ type metrics struct {
 
 // metric is a name, with the sample times at which the sources have sent it.
 type metric struct {
-	ofCurrent period // its last run
+	ofCurrent fsm.Period // its last run
 	// onlyOfStandbys is the last run in which standbys have had it in targets that the current source scraped without it.
-	onlyOfStandbys period
+	onlyOfStandbys fsm.Period
 	// standbys has those that have sent it lately, if it is a rule. Otherwise it has those of onlyOfStandbys.
 	standbys sourceSet
 	name     string
@@ -40,7 +41,7 @@ type sourceSet [4]uint64
 func (s *sourceSet) add(id sourceID)      { s[id/64] |= 1 << (id % 64) }
 func (s *sourceSet) has(id sourceID) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
-var noPeriod = period{never, never}
+var noPeriod = fsm.Period{From: never, To: never}
 
 const (
 	nameBytesMax = 128
@@ -56,7 +57,11 @@ func (t *Table) findMetric(name string) uint16 {
 		return m.found
 	}
 	at, isKnown := m.byName[name]
-	if !isKnown && len(m.list) <= math.MaxUint16 && t.charge(metricBytes+int64(len(name))) {
+	isAdded := false
+	if !isKnown && len(m.list) <= math.MaxUint16 {
+		isAdded = t.charge(metricBytes + int64(len(name)))
+	}
+	if isAdded {
 		at = uint16(len(m.list))
 		name = strings.Clone(name)
 		m.list = append(m.list, metric{
@@ -73,16 +78,16 @@ func (t *Table) findMetric(name string) uint16 {
 func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	switch {
-	case s.Time <= m.ofCurrent.until:
+	case s.Time <= m.ofCurrent.To:
 		return
 	case s.Kind == wire.StaleMarker:
 		m.isEnded = m.isRule
 		return
-	case m.isEnded || s.Time-m.ofCurrent.until > runPause:
-		m.ofCurrent.from = s.Time
+	case m.isEnded || s.Time-m.ofCurrent.To > runPause:
+		m.ofCurrent.From = s.Time
 		m.isEnded = false
 	}
-	m.ofCurrent.until = s.Time
+	m.ofCurrent.To = s.Time
 }
 
 // recordMetricOfStandby records a standby's sample of a rule, or of a series that the current source is not sending.
@@ -93,29 +98,37 @@ func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 		m.idle = 0
 		return
 	}
-	g := t.targetOf(r)
-	own := g.presenceOf(t.current)
-	isLeftOut := own.good > m.ofCurrent.until && own.good > own.failed && !holes.IsHole(s.Time-own.good, g.interval())
-	if !isLeftOut || s.Kind != wire.Scraped || s.Time <= r.last || !r.has(isScraped) || r.has(isUp|isReport) {
+	isExposed := r.has(isScraped) && !r.has(isUp|isReport)
+	if !isExposed || s.Kind != wire.Scraped || s.Time <= r.last {
 		return
 	}
-	if m.onlyOfStandbys.from <= m.ofCurrent.until || s.Time-m.onlyOfStandbys.until > runPause {
-		m.onlyOfStandbys.from = s.Time
+	// A new metric_relabel_config drops the metric, and the standby has missed that reload. The current source then scrapes
+	// the target well in the same round, and has sent the metric for no target since.
+	g := t.targetOf(r)
+	own := g.presenceOf(t.current)
+	isScrapedWell := own.isUp() && !holes.IsHole(s.Time-own.good, g.interval())
+	if !isScrapedWell || own.good <= m.ofCurrent.To {
+		return
+	}
+	if m.onlyOfStandbys.From <= m.ofCurrent.To || s.Time-m.onlyOfStandbys.To > runPause {
+		m.onlyOfStandbys.From = s.Time
 		m.standbys = sourceSet{}
 	}
-	m.onlyOfStandbys.until = max(m.onlyOfStandbys.until, s.Time)
+	m.onlyOfStandbys.To = max(m.onlyOfStandbys.To, s.Time)
 	m.standbys.add(from)
 }
 
 // lackedRun returns the run of a rule that the current source has and a standby has not sent. It must go on at now.
-func (m *metric) lackedRun(standby sourceID, now int64) (run period, ok bool) {
-	return m.ofCurrent, m.isRule && !m.isEnded && !m.standbys.has(standby) && now-m.ofCurrent.until <= runPause
+func (m *metric) lackedRun(standby sourceID, now int64) (run fsm.Period, ok bool) {
+	goesOn := !m.isEnded && now-m.ofCurrent.To <= runPause
+	return m.ofCurrent, goesOn && m.isRule && !m.standbys.has(standby)
 }
 
 // stoppedRun returns the run in which a standby has had a metric of shared targets, and the current source has not.
-func (m *metric) stoppedRun(standby sourceID, now int64) (run period, ok bool) {
+func (m *metric) stoppedRun(standby sourceID, now int64) (run fsm.Period, ok bool) {
 	run = m.onlyOfStandbys
-	return run, !m.isRule && m.standbys.has(standby) && run.from > m.ofCurrent.until && now-run.until <= runPause
+	goesOn := run.From > m.ofCurrent.To && now-run.To <= runPause
+	return run, goesOn && !m.isRule && m.standbys.has(standby)
 }
 
 // forgetRoles prepares a metric for another current source.

@@ -23,6 +23,8 @@ const (
 
 type reason uint8
 
+const noReason reason = 0
+
 // Reasons to wait.
 const (
 	notDue          reason = iota + 1 // the current source may still send its scrape in time
@@ -128,12 +130,14 @@ func (t *Table) countOutcome(r *row, h *held, o outcome, a *admission) {
 
 func (t *Table) fillOldest(r *row, why reason) {
 	h := t.held.oldest(r)
-	g, from := t.targetOf(r), t.held.sourceOf(h)
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
 	if sc := g.find(from, h.time); sc != nil {
 		if why == sourceHasNoReplica && sc.has(isReal) { // no rule has judged its scrape
 			t.take(g, sc, true)
 		}
-		if h.kind == wire.StaleMarker && sc.state == failed && r.has(isBucket) && g.leavesOpen(r, from) {
+		endsBucket := h.kind == wire.StaleMarker && r.has(isBucket)
+		if endsBucket && sc.state == failed && g.leavesOpen(r, from) { // the other buckets must end at the same time
 			sc.flags |= endsTarget
 		}
 	}

@@ -103,7 +103,8 @@ func (t *Table) keepOwn(own *Own) {
 // chargeOwn is charge for memory that is taken already.
 func (t *Table) chargeOwn(bytes int64) {
 	t.memory.used.Add(bytes)
-	t.charged, t.own.bytes = t.charged+bytes, t.own.bytes+bytes
+	t.charged = t.charged + bytes
+	t.own.bytes = t.own.bytes + bytes
 }
 
 // postpone holds a sample of the admitted request. It returns false if there is no memory.
@@ -112,7 +113,8 @@ func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 		return false
 	}
 	a.hasPostponed = true
-	if sc.flags |= hasPostponed; !r.has(isPostponed) {
+	sc.flags |= hasPostponed
+	if !r.has(isPostponed) {
 		r.flags |= isPostponed
 		a.Table.own.series = append(a.Table.own.series, r.hash)
 	}
@@ -127,32 +129,39 @@ func (t *Table) settlePostponed() {
 			return true
 		}
 		r := &t.rows[at]
-		g, upTo, isDone := t.targetOf(r), int64(never), true
-		t.held.contains(r, forever, func(h *held) (stops bool) {
-			if t.held.sourceOf(h) != t.current {
-				return false
-			}
-			if sc := g.find(t.current, h.time); sc != nil {
-				if !t.mayHaveUnseenScrapes(r, sc) {
-					t.judgeCurrent(g, sc)
-				}
-				if sc.verdict == open && sc.state != good {
-					isDone = false
-					return true
-				}
-				if sc.verdict == skipped && sc.state != good {
-					isDone = isDone && sc.state == failed
-					return false // Release drops it, when it is the oldest
-				}
-			}
-			upTo = h.time + 1
-			return false
-		})
+		upTo, isDone := t.judgePostponed(r)
 		t.applyHeld(r, upTo, nil, nil)
 		r.set(isPostponed, !isDone)
 		return isDone
 	})
 	t.own.hasEvidence = false
+}
+
+// judgePostponed returns the time before which the held samples of a series can be settled now, because a postponed one
+// has proved true. isDone says that none waits for more evidence.
+func (t *Table) judgePostponed(r *row) (upTo int64, isDone bool) {
+	g := t.targetOf(r)
+	upTo = never
+	isDone = true
+	for h := range t.held.all(r) {
+		if t.held.sourceOf(h) != t.current {
+			continue
+		}
+		sc := g.find(t.current, h.time)
+		if sc != nil && !t.mayHaveUnseenScrapes(r, sc) {
+			t.judgeCurrent(g, sc)
+		}
+		switch {
+		case sc == nil, sc.state == good, sc.verdict == taken:
+			upTo = h.time + 1
+		case sc.verdict == open: // the later ones wait behind it
+			return upTo, false
+		case sc.state == unknown: // it is skipped, but its scrape may yet turn out to be a good one
+			isDone = false
+		default: // a standby has contradicted it, and Release drops it when it is the oldest
+		}
+	}
+	return upTo, isDone
 }
 
 // freeOwn frees the requests of which no sample is held any more.
@@ -180,7 +189,8 @@ const ownIdleMax = 3
 func (t *Table) ageOwn() {
 	for i := range t.held.requests {
 		if rq := &t.held.requests[i]; rq.own != nil {
-			if rq.own.idle++; rq.own.idle >= ownIdleMax {
+			rq.own.idle++
+			if rq.own.idle >= ownIdleMax {
 				rq.scraped = never
 			}
 		}

@@ -57,7 +57,8 @@ func (t *Table) placeNew(b Body, i int, at address) (position uint32, ok bool) {
 		return only[0], true
 	}
 	t.hashLabels(b)
-	if position, _, ok = t.closestTarget(at); ok {
+	position, _, ok = t.closestTarget(at)
+	if ok {
 		return position, true
 	}
 	for _, position := range t.targets.byAddress[at.hash] {
@@ -76,7 +77,8 @@ func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
 			return position, true
 		}
 	}
-	if !t.charge(int64(len(t.labelHashes)) * labelBytes) {
+	hasRoom := t.charge(int64(len(t.labelHashes)) * labelBytes)
+	if !hasRoom {
 		return 0, false
 	}
 	if len(siblings) == 1 && t.targets.list[siblings[0]].labels == nil {
@@ -85,7 +87,8 @@ func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
 		for _, sibling := range siblings {
 			t.targets.list[sibling].siblings++
 		}
-		if position, ok = t.addTarget(at); !ok {
+		position, ok = t.addTarget(at)
+		if !ok {
 			return 0, false
 		}
 		t.targets.list[position].siblings = uint16(len(siblings))
@@ -140,7 +143,7 @@ func (t *Table) placeAgain(r *row, b Body, i int) {
 		return
 	}
 	position, isExact, ok := t.closestTarget(t.readLabels(b, i))
-	if ok && position != r.target && (isExact || !r.has(isScraped)) {
+	if ok && (isExact || !r.has(isScraped)) {
 		t.moveRow(r, position)
 	}
 }
@@ -150,6 +153,9 @@ type moment struct {
 	time   int64
 	source sourceID
 }
+
+func (r *row) loggedMoment() moment { return moment{r.last, r.lastBy} }
+func (r *row) seenMoment() moment   { return moment{r.seen, r.seenBy} }
 
 // scrapedAt has the positions, plus one, of the targets that were scraped at a moment. Among thousands of targets it
 // is common for two to share a millisecond, and rare for three.
@@ -189,11 +195,14 @@ func (g *target) hasUpAt(at moment) bool {
 func (t *Table) placeByTime(r *row, now moment) {
 	g := t.targetOf(r)
 	mayBeElsewhere := g.siblings > 0 || g.labels == nil
-	if r.has(isUp|isRule|isAlert) || !mayBeElsewhere || len(t.targets.byMoment) == 0 || g.hasUpAt(now) {
+	if !mayBeElsewhere || r.has(isUp|isRule|isAlert) {
 		return
 	}
-	logged := moment{r.last, r.lastBy}
-	seen := moment{r.seen, r.seenBy}
+	if len(t.targets.byMoment) == 0 || g.hasUpAt(now) {
+		return
+	}
+	logged := r.loggedMoment()
+	seen := r.seenMoment()
 	// Among the few targets of an address, one time in common is enough, until the series has a rhythm of its own.
 	for _, at := range [...]moment{now, logged, seen} {
 		if r.step != 0 || r.has(isScraped) && at != now {
@@ -205,7 +214,8 @@ func (t *Table) placeByTime(r *row, now moment) {
 		}
 	}
 	// Among all targets it may be chance, and stay so in each interval. Two servers scrape at unrelated times.
-	if r.has(isScraped) || logged == seen || logged.source == seen.source && seen.source == t.current {
+	areBothOfCurrent := logged.source == t.current && seen.source == t.current
+	if r.has(isScraped) || logged == seen || areBothOfCurrent {
 		return
 	}
 	fitsSeen := func(other *target) bool {
@@ -260,12 +270,12 @@ func (t *Table) moveRow(r *row, position uint32) {
 		move(r.lastBy, wire.Reading{Sample: wire.Sample{Time: r.last, Kind: wire.Scraped}, Value: r.value})
 	}
 	isSeenHeld := false
-	t.held.contains(r, forever, func(h *held) (stops bool) {
+	for h := range t.held.all(r) {
 		move(t.held.sourceOf(h), h.reading())
 		isSeenHeld = isSeenHeld || h.time == r.seen
-		return false
-	})
-	if r.seenBy != 0 && !isSeenHeld && !r.has(isSeenEnded) && (r.seen != r.last || r.seenBy != r.lastBy) {
+	}
+	isSeenMoved := isSeenHeld || r.seenMoment() == r.loggedMoment()
+	if r.seenBy != 0 && !r.has(isSeenEnded) && !isSeenMoved {
 		move(r.seenBy, wire.Reading{Sample: wire.Sample{Time: r.seen, Kind: wire.Scraped}, Value: r.seenValue})
 	}
 }

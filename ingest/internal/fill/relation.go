@@ -41,19 +41,27 @@ func (t *Table) hasReturnedWithout(g *target, own presence) bool {
 // renamedCandidatesMax bounds the targets of one instance that are compared.
 const renamedCandidatesMax = 64
 
-// findRenamed returns the target under whose labels one source scrapes what another has as g, or nil. It has the same
-// instance and mostly the same metrics, and the source that has g lacks it.
-func (t *Table) findRenamed(g *target, hasOriginal, hasTwin sourceID, at int64) *target {
+// findRenamed returns the target under whose labels one source scrapes what another has as g, or nil.
+//
+// A reload that adds a label to all targets reaches one server first. Each then has a target that the other lacks, with the
+// same instance and mostly the same metrics.
+func (t *Table) findRenamed(g *target, hasOriginal, hasRenamed sourceID, at int64) *target {
 	if g.instance == "" {
 		return nil
 	}
 	candidates := t.targets.byInstance[g.instance]
 	for _, position := range candidates[max(0, len(candidates)-renamedCandidatesMax):] {
-		twin := &t.targets.list[position]
-		p := twin.presenceOf(hasTwin)
-		isScraped := !holes.IsHole(p.first-at, twin.interval()) && !holes.IsHole(at-p.good, twin.interval())
-		if twin != g && isScraped && !t.goesOnWith(twin, hasOriginal, at) && twin.names.isMostlyLike(&g.names) {
-			return twin
+		other := &t.targets.list[position]
+		p := other.presenceOf(hasRenamed)
+		isScrapedThen := !holes.IsHole(p.first-at, other.interval()) && !holes.IsHole(at-p.good, other.interval())
+		if other == g || !isScrapedThen {
+			continue
+		}
+		if t.goesOnWith(other, hasOriginal, at) { // one server has both, as with two modules of a blackbox exporter
+			continue
+		}
+		if other.names.isMostlyLike(&g.names) {
+			return other
 		}
 	}
 	return nil
@@ -62,59 +70,86 @@ func (t *Table) findRenamed(g *target, hasOriginal, hasTwin sourceID, at int64) 
 // goesOnWith says whether a source has scraped a target before a time, and after it too, unless that scrape is not due.
 func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 	p := g.presenceOf(source)
+	if p.first > at {
+		return false
+	}
+	if p.scraped > at {
+		return true
+	}
 	isDue := t.clock-t.Delay.Milliseconds() > p.newest()+g.interval()+p.took
-	return p.first <= at && (p.scraped > at || !p.hasLeft && !isDue)
+	return !p.hasLeft && !isDue
 }
 
 // judgeByRelation is the rule for a standby's held sample that the current source has not failed to get: it does not
 // exist there, or has another name. It is undecided for all others. next is the current source's next sample, or nil.
 func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
-	g, from := t.targetOf(r), t.held.sourceOf(h)
+	from := t.held.sourceOf(h)
 	if from == t.current || h.kind == wire.StaleMarker || h.time <= r.last {
 		return outcome{}
 	}
-	sc := g.find(from, h.time)
-	var why reason
-	switch {
-	case !r.has(isScraped):
-		if r.has(isRule|isAlert) || !g.hasScrapes() || t.relationOf(g, from, t.held.requests[h.request].scraped) != renamed {
-			return outcome{}
-		}
-		why = targetIsRenamed
-	case sc == nil:
-		return outcome{}
-	case sc.has(isRenamed):
-		why = targetIsRenamed
-	case sc.has(isExtraFailure):
-		why = failureOfExtra
-	case next == nil && (r.has(isOnlyOfStandby) || t.isLeftOutAround(r, h.time)):
-		why = seriesOnlyOfStandby
-	case r.has(isBucket) && sc.has(lacksBuckets):
-		return drop(bucketsAreUnlike)
-	default:
+	why := t.whyCurrentHasNot(r, h, next)
+	if why == noReason {
 		return outcome{}
 	}
-	isLeftOpen := r.isLive() && r.lastBy == from && (r.has(isFilled) || why == failureOfExtra)
-	if isLeftOpen && next == nil { // nobody else will end it
+	if why == bucketsAreUnlike || next != nil {
+		return drop(why)
+	}
+	// If this standby wrote the series last, nobody will end it: the standby goes on with it, and the current source's own
+	// marker is older than the fills.
+	if r.isLiveBy(from) && (r.has(isFilled) || why == failureOfExtra) {
 		return outcome{endsInstead, why}
 	}
 	return drop(why)
+}
+
+// whyCurrentHasNot returns the difference between the servers' configurations that explains a held sample, or noReason.
+func (t *Table) whyCurrentHasNot(r *row, h *held, next *wire.Reading) reason {
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
+	if !r.has(isScraped) {
+		isOfTarget := g.hasScrapes() && !r.has(isRule|isAlert)
+		if isOfTarget && t.relationOf(g, from, t.held.requests[h.request].scraped) == renamed {
+			return targetIsRenamed
+		}
+		return noReason
+	}
+	switch sc := g.find(from, h.time); {
+	case sc == nil:
+		return noReason
+	case sc.has(isRenamed):
+		return targetIsRenamed
+	case sc.has(isExtraFailure):
+		return failureOfExtra
+	case next == nil && (r.has(isOnlyOfStandby) || t.isLeftOutAround(r, h.time)):
+		return seriesOnlyOfStandby
+	case r.has(isBucket) && sc.has(lacksBuckets):
+		return bucketsAreUnlike
+	}
+	return noReason
 }
 
 // isLeftOutAround says whether the current source's scrapes on both sides of a time have come whole, and lack a series.
 func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	g := t.targetOf(r)
 	isOwn := func(sc *scrape) bool { return sc.source == t.current && isTakenAndGood(sc) }
-	before, after := g.before(at+1, isOwn), g.after(at, isOwn)
+	before := g.before(at+1, isOwn)
+	after := g.after(at, isOwn)
 	if before == nil || after == nil || holes.IsHole(after.time-before.time, g.interval()) {
 		return false
 	}
-	return (r.last < before.time || !r.isLive()) && g.isWhole(before) && g.isWhole(after)
+	isAbsent := r.last < before.time || !r.isLive()
+	return isAbsent && g.isWhole(before) && g.isWhole(after)
 }
 
 // bucketsDiffer says whether a standby has had a bucket of the target around a time that the current source has not.
 func (g *target) bucketsDiffer(at int64) bool {
 	return !holes.IsHole(at-g.bucketsDifferAt, g.interval())
+}
+
+// getsNoFillsAsBucket says whether a series is a bucket of a target whose buckets the servers name differently: Prometheus 2
+// writes le="1", and Prometheus 3 le="1.0".
+func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
+	return r.has(isBucket) && g.bucketsDiffer(at)
 }
 
 // recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out.

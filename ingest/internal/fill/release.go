@@ -29,7 +29,10 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.freeOwn()
 	t.settlePostponed()
 	mayBeDue := func(rq request) bool {
-		return rq.holds > 0 && (rq.scraped < horizon.Usual || t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source))
+		if rq.holds == 0 {
+			return false
+		}
+		return rq.scraped < horizon.Usual || t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source)
 	}
 	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
@@ -38,7 +41,11 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 		if len(t.fills) >= releaseMax || t.sweepAt == until {
 			return t.fills, false
 		}
-		for r := &t.rows[t.sweepAt]; r.held != 0 && t.settle(r, t.judgeOldest(r, horizon), nil); {
+		for r := &t.rows[t.sweepAt]; r.held != 0; {
+			isRemoved := t.settle(r, t.judgeOldest(r, horizon), nil)
+			if !isRemoved {
+				break
+			}
 		}
 	}
 	t.sweepAt = 0
@@ -117,9 +124,12 @@ func (t *Table) openAfterEnd(r *row, h *held) *scrape {
 
 // judgeDelay says why it is too early for a held sample, or is undecided.
 func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
-	g, from := t.targetOf(r), t.held.sourceOf(h)
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
 	sc := g.find(from, h.time)
-	followsOtherShards := sc != nil && sc.verdict != open && (h.time <= d.due || t.isOvertakenEnd(g, sc, h))
+	// A series in a late shard of the standby need not wait again if the rest of its scrape has been judged.
+	hasVerdict := sc != nil && sc.verdict != open
+	followsOtherShards := hasVerdict && (h.time <= d.due || t.isOvertakenEnd(g, sc, h))
 	if d.overdue < 0 && !followsOtherShards {
 		return wait(notDue)
 	}
@@ -160,20 +170,23 @@ func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 
 // judgeOverdue is the rule for a held sample that is due, and whose scrape has had its turn for a verdict.
 func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
-	mayWait, isOwn := d.mayWait && !t.isGone(r), sc.source == t.current
-	switch {
-	case !mayWait || isOwn:
-	case sc.has(isRenamed), r.has(isOnlyOfStandby):
-	case t.hasLateShard(r, sc):
-		return wait(shardIsLate)
-	case t.mayProveGauge(r, h, sc):
-		return wait(mayBeGaugeSpike)
+	mayWait := d.mayWait && !t.isGone(r)
+	isOfCurrent := sc.source == t.current
+	mayBeFill := !isOfCurrent && !sc.has(isRenamed) && !r.has(isOnlyOfStandby)
+	if mayWait && mayBeFill {
+		if t.hasLateShard(r, sc) {
+			return wait(shardIsLate)
+		}
+		if t.mayProveGauge(r, h, sc) {
+			return wait(mayBeGaugeSpike)
+		}
 	}
 	o := t.judgeHeld(r, h, nil)
-	switch {
-	case o.action != isDropped || h.kind != wire.StaleMarker || t.judgeEnd(r, h, sc, nil) != trueUnlessContinued:
+	isDroppedMarker := o.action == isDropped && h.kind == wire.StaleMarker
+	if !isDroppedMarker || t.judgeEnd(r, h, sc, nil) != trueUnlessContinued {
 		return o
-	case mayWait && isOwn:
+	}
+	if mayWait && isOfCurrent {
 		return wait(seriesMayGoOn)
 	}
 	return write(endsSeries)
@@ -184,14 +197,18 @@ func (t *Table) awaitsFirstUp(g *target, sc *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && g.newestOwn >= sc.time-g.interval() && g.before(sc.time, isTaken) == nil
 }
 
-// hasLateShard says whether the log lacks a sample of a series from another source's scrape around a held one, and has the rest
-// of that scrape. One late series is a shard that will retry.
+// hasLateShard says whether the log has another source's scrape around a held one, except for this series.
+//
+// One request of the current source has timed out, and comes again after 30 s. Its series have no hole, and a fill would
+// put their retried samples out of order.
 func (t *Table) hasLateShard(r *row, held *scrape) bool {
-	g, until := t.targetOf(r), held.time
+	g := t.targetOf(r)
+	var until int64
 	switch {
 	case held.verdict == taken:
-	case held.state == good:
-		until += g.interval()
+		until = held.time
+	case held.state == good: // it could replace the lost part of the next scrape too
+		until = held.time + g.interval()
 	default: // its markers end only what all later scrapes lack
 		until = forever
 	}
@@ -199,11 +216,24 @@ func (t *Table) hasLateShard(r *row, held *scrape) bool {
 	if r.last == never { // a new series may be in the part of a scrape that has not come
 		from = held.time - g.interval()
 	}
-	lacked := g.after(from, func(sc *scrape) bool {
-		wouldHave := sc.state == good || r.isLive() && r.lastBy == sc.source // a failed scrape has a marker for it
-		return sc.time >= until || sc.source != held.source && wouldHave && t.lacks(r, sc) && (r.isLive() || !g.isWhole(sc))
-	})
-	return lacked != nil && lacked.time < until
+	for i := g.search(from); i < len(g.scrapes) && g.scrapes[i].time < until; i++ {
+		sc := &g.scrapes[i]
+		if sc.has(isReal) && sc.source != held.source && t.shouldHave(sc, r) {
+			return true
+		}
+	}
+	return false
+}
+
+// shouldHave says whether a scrape that is taken lacks a series, and probably has it in a request that has not come.
+func (t *Table) shouldHave(sc *scrape, r *row) bool {
+	if !t.lacks(r, sc) {
+		return false
+	}
+	if sc.state != good { // a failed scrape has a stale marker for each series that its source had
+		return r.isLiveBy(sc.source)
+	}
+	return r.isLive() || !t.targetOf(r).isWhole(sc)
 }
 
 // judgeWithoutScrape is judgeOverdue for a series with its own times. It is filled while the current source lacks its whole target. Otherwise
@@ -225,29 +255,34 @@ func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	if o.action == isWritten {
 		o = cmp.Or(t.judgeOrder(r, h), o)
 	}
-	if o.action == isDropped && d.mayWait && r.isLive() && r.lastBy == t.current {
+	if o.action == isDropped && d.mayWait && r.isLiveBy(t.current) {
 		return wait(seriesMayGoOn)
 	}
 	return o
 }
 
+// isTargetLacked says whether the current source lacks the whole target of a held sample that has no scrape. cAdvisor sets
+// its own timestamps, so its series cannot follow a verdict. They are filled for as long as their target's scrapes are.
 func (t *Table) isTargetLacked(r *row, h *held) bool {
-	g, from := t.targetOf(r), t.held.sourceOf(h)
-	if t.isUnrelated(from) && !r.has(isOfCurrent) {
+	g := t.targetOf(r)
+	from := t.held.sourceOf(h)
+	switch {
+	case t.isUnrelated(from) && !r.has(isOfCurrent):
 		return t.continuesSeries(r, h)
-	}
-	if r.has(isRule | isAlert) {
+	case r.has(isRule | isAlert):
+		return false
+	case !g.hasScrapes():
+		// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
+		isSilent := !holes.IsSameRound(h.time-g.newestOwn, t.usualIntervalOf(r))
+		return g.isNamed && isSilent && t.continuesSeries(r, h)
+	case t.isLongExtra(g, from, t.held.requests[h.request].scraped):
+		return t.continuesSeries(r, h)
+	case r.has(isBucket): // nothing says whether the other buckets have come
 		return false
 	}
-	if g.hasScrapes() && t.isLongExtra(g, from, t.held.requests[h.request].scraped) {
-		return t.continuesSeries(r, h)
-	}
-	if g.hasScrapes() {
-		last := g.before(forever, isTakenAndGood)
-		return last != nil && last.source == from && t.nextOfCurrent(g, h.time-g.interval()/2) == forever && !r.has(isBucket)
-	}
-	// Relabelling has dropped the target's `up`, or a label of the target has put its series into another group.
-	return g.isNamed && !holes.IsSameRound(h.time-g.newestOwn, cmp.Or(t.intervalOf(r), holes.PresumedInterval)) && t.continuesSeries(r, h)
+	last := g.before(forever, isTakenAndGood)
+	isBeingFilled := last != nil && last.source == from
+	return isBeingFilled && t.nextOfCurrent(g, h.time-g.interval()/2) == forever
 }
 
 // isLongExtra says whether only standbys have a target at a time, and the current source does not begin it in that round.

@@ -48,7 +48,8 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 			if origin != FromFill {
 				g.newestOwn = max(g.newestOwn, s.Time)
 			}
-			if r.recordLogged(g, from, s); origin == FromCurrent {
+			r.recordLogged(g, from, s)
+			if origin == FromCurrent {
 				r.flags |= isOfCurrent
 				t.recordMetricOfCurrent(r, s.Sample)
 			}

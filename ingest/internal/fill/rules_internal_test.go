@@ -4,17 +4,18 @@ import (
 	"math"
 	"testing"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 func TestVerdictsOnFalls(t *testing.T) {
 	const before, after = 1_000_000, 1_015_000
-	during, earlier := []period{{before + 1000, after + 5000}}, []period{{before - 30_000, before - 15_000}}
+	during, earlier := []fsm.Period{{From: before + 1000, To: after + 5000}}, []fsm.Period{{From: before - 30_000, To: before - 15_000}}
 	for _, tt := range []struct {
 		name      string
 		to        float64 // from 100
-		resets    []period
+		resets    []fsm.Period
 		usedReset int64
 		want      fall
 	}{

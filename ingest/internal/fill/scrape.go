@@ -134,6 +134,10 @@ func isInLog(sc *scrape) bool { return sc.verdict == taken || sc.state == failed
 
 func isTakenAndGood(sc *scrape) bool { return sc.verdict == taken && sc.state == good }
 
+func isOpenAndGood(sc *scrape) bool { return sc.verdict == open && sc.state == good }
+
+func isGood(sc *scrape) bool { return sc.state == good }
+
 func isOf(source sourceID) func(*scrape) bool {
 	return func(sc *scrape) bool { return sc.source == source }
 }
@@ -142,7 +146,11 @@ func isOf(source sourceID) func(*scrape) bool {
 func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	if size := cap(g.scrapes); len(g.scrapes) == size {
 		more := max(4, size/4)
-		if size >= scrapesMax || !t.charge(int64(more)*scrapeBytes) {
+		if size >= scrapesMax {
+			return nil
+		}
+		hasRoom := t.charge(int64(more) * scrapeBytes)
+		if !hasRoom {
 			return nil
 		}
 		g.scrapes = append(make([]scrape, 0, size+more), g.scrapes...)
@@ -165,12 +173,14 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	}
 	sc := g.find(from, s.Time)
 	if !r.has(isScraped) {
-		if g.classify(r, from, sc, s.Time); r.has(hasOwnTimes) {
+		g.classify(r, from, sc, s.Time)
+		if r.has(hasOwnTimes) {
 			return nil
 		}
 	}
 	if sc == nil {
-		if sc = t.addScrape(g, from, s.Time); sc == nil {
+		sc = t.addScrape(g, from, s.Time)
+		if sc == nil {
 			return nil
 		}
 	}
@@ -184,30 +194,41 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 // recordSample records what a sample says about the scrape to which it belongs.
 func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
 	before := sc.state
-	if sc.idle = 0; r.has(isScraped) {
+	sc.idle = 0
+	if r.has(isScraped) {
 		sc.flags |= isReal
 	}
 	switch {
 	case r.has(isUp) && s.Kind != wire.Scraped:
-		sc.state, sc.flags = failed, sc.flags|hasUp
+		sc.state = failed
+		sc.flags = sc.flags | hasUp
 	case r.has(isUp):
-		sc.state, sc.flags = good, sc.flags|hasUp
-	case s.Kind != wire.Scraped:
-	case !r.has(isReport):
+		sc.state = good
+		sc.flags = sc.flags | hasUp
+	case s.Kind != wire.Scraped: // good scrapes have stale markers too
+	case !r.has(isReport): // any sample of the target proves a good scrape, while `up` may be in another shard
 		sc.state = max(sc.state, good)
 	case r.has(isDuration):
-		sc.took, sc.flags = toInt32(math.Ceil(s.Value*1000), stepMax), sc.flags|hasDuration
+		sc.took = toInt32(math.Ceil(s.Value*1000), stepMax)
+		sc.flags = sc.flags | hasDuration
 		g.changePresence(from).took = int64(sc.took)
 		g.extendResets(sc)
 	case r.has(isSize):
-		sc.size, sc.flags = toInt32(s.Value, math.MaxInt32), sc.flags|hasSize
+		sc.size = toInt32(s.Value, math.MaxInt32)
+		sc.flags = sc.flags | hasSize
 	}
-	// It was judged before its `up` had come. A failure stays skipped once markers of it have followed that verdict.
-	isNews := before == unknown && (sc.state == good || sc.state == failed && !sc.has(hasPostponed))
-	if isNews && sc.verdict == skipped && from == t.current {
+	if sc.state == before {
+		return
+	}
+	if sc.has(hasPostponed) {
+		t.own.hasEvidence = true
+	}
+	// A scrape of the current source that was skipped before its `up` had come is judged again. A failure stays skipped once
+	// markers of it have followed that verdict.
+	wasSkippedUnseen := from == t.current && before == unknown && sc.verdict == skipped
+	if wasSkippedUnseen && (sc.state == good || !sc.has(hasPostponed)) {
 		sc.verdict = open
 	}
-	t.own.hasEvidence = t.own.hasEvidence || sc.state != before && sc.has(hasPostponed)
 }
 
 func toInt32(v, most float64) int32 {
@@ -217,25 +238,45 @@ func toInt32(v, most float64) int32 {
 	return 0
 }
 
-// classify finds out whether a series has the times of its target's scrapes. sc is the scrape at the time of its next
-// sample, or nil. The first sample of a series may come before its `up`, and leaves the question open. So do
-// those of a shard that has caught up before that of `up`.
+// classify finds out whether a series has the times of its target's scrapes, or times of its own. sc is the scrape at the
+// time of its next sample, or nil.
 func (g *target) classify(r *row, from sourceID, sc *scrape, at int64) {
-	wasAt := func(source sourceID, earlier int64) bool {
-		sc := g.find(source, earlier)
-		return sc != nil && sc.has(isReal)
+	if r.has(isAlert) {
+		return
 	}
-	now, logged, seen := sc != nil && sc.has(isReal), wasAt(r.lastBy, r.last), wasAt(r.seenBy, r.seen)
-	// Once a series has a rhythm of its own, one time in common with a scrape may be chance.
-	isTwice := now && (logged && r.last != at || seen && r.seen != at) || logged && seen && r.last != r.seen
-	switch {
-	case r.has(isAlert):
-	case isTwice, r.step == 0 && (now || logged || seen):
+	if g.sharesTimesWith(r, sc, at) {
 		r.flags = r.flags&^hasOwnTimes | isScraped
-	case !r.has(isRule|hasOwnTimes) && g.isUpBehind(from, at):
-	case r.last != never && r.last != at || r.seen != never && r.seen != at:
+		return
+	}
+	if !r.has(isRule|hasOwnTimes) && g.isUpBehind(from, at) {
+		return // its shard has caught up before that of `up`
+	}
+	// The first sample of a series may come before its `up`, so only a second one decides.
+	wasLogged := r.last != never && r.last != at
+	wasSeen := r.seen != never && r.seen != at
+	if wasLogged || wasSeen {
 		r.flags |= hasOwnTimes
 	}
+}
+
+// sharesTimesWith says whether enough of a series' known samples have the time of a scrape: its next one, its last one in
+// the log, and its last one from a standby.
+func (g *target) sharesTimesWith(r *row, sc *scrape, at int64) bool {
+	isScrape := func(sc *scrape) bool { return sc != nil && sc.has(isReal) }
+	next := isScrape(sc)
+	logged := isScrape(g.find(r.lastBy, r.last))
+	seen := isScrape(g.find(r.seenBy, r.seen))
+	if r.step == 0 {
+		return next || logged || seen
+	}
+	// Once a series has an interval of its own, one time in common with a scrape may be chance.
+	switch {
+	case next && logged && at != r.last:
+		return true
+	case next && seen && at != r.seen:
+		return true
+	}
+	return logged && seen && r.last != r.seen
 }
 
 // isUpBehind says whether a target is scraped, and a source has not sent its `up` for a time yet.
@@ -249,16 +290,27 @@ func (g *target) reopen(current sourceID) {
 	g.newestOfOthers = never
 	for i := range g.scrapes {
 		sc := &g.scrapes[i]
-		switch sc.flags &^= hasPostponed | isRenamed | isExtraFailure; {
-		case sc.source == current && sc.verdict == skipped:
-			// The standby buffer may have dropped a part of one that was too close to the log's.
-			if last := g.before(sc.time, isTakenAndGood); last == nil || sc.state != good || sc.idle == 0 || !holes.IsSameRound(sc.time-last.time, g.interval()) {
+		sc.flags &^= hasPostponed | isRenamed | isExtraFailure
+		switch {
+		case sc.source == current:
+			if sc.verdict == skipped && !g.mayHaveLeftBuffer(sc) {
 				sc.verdict = open
 			}
-		case sc.source != current && (sc.verdict == taken || sc.has(hasMarker)):
-			sc.verdict, g.newestOfOthers = taken, sc.time
+		case sc.verdict == taken, sc.has(hasMarker):
+			sc.verdict = taken
+			g.newestOfOthers = sc.time
 		}
 	}
+}
+
+// mayHaveLeftBuffer says whether the standby buffer may have dropped a part of a scrape, which is not recent and was
+// covered by the log's. A backfill would then store only the rest of it.
+func (g *target) mayHaveLeftBuffer(sc *scrape) bool {
+	if sc.state != good || sc.idle == 0 {
+		return false
+	}
+	last := g.before(sc.time, isTakenAndGood)
+	return last != nil && holes.IsSameRound(sc.time-last.time, g.interval())
 }
 
 // forgetOldScrapes forgets the scrapes that have had no sample for a minute or two, if both the log and the target's
@@ -266,10 +318,13 @@ func (g *target) reopen(current sourceID) {
 func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	for i := range g.sources {
 		p := &g.sources[i]
-		p.age, p.shortFor = min(p.age, idleMax)+1, min(p.shortFor, idleMax)+1
-		if g.before(forever, func(sc *scrape) bool {
-			return sc.source == p.source && sc.idle == 0 && sc.state == good && !g.isShort(sc)
-		}) != nil {
+		p.age = min(p.age, idleMax) + 1
+		p.shortFor = min(p.shortFor, idleMax) + 1
+		isRecentAndFull := func(sc *scrape) bool {
+			isRecent := sc.source == p.source && sc.idle == 0
+			return isRecent && sc.state == good && !g.isShort(sc)
+		}
+		if g.before(forever, isRecentAndFull) != nil {
 			p.shortFor = 0
 		}
 	}
@@ -282,14 +337,16 @@ func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	kept := g.scrapes[:0]
 	for _, sc := range g.scrapes {
 		sc.idle++
+		isNeeded := sc.idle <= idleMax && sc.has(isReal) && sc.time >= needed
 		switch {
-		case sc.idle <= 1, sc.idle <= idleMax && sc.has(isReal) && sc.time >= needed:
+		case sc.idle <= 1, isNeeded:
 			kept = append(kept, sc)
 		case isDisordered && t.isReadLate(g, &sc):
 			g.disorderedAt = max(g.disorderedAt, sc.time)
 		}
 	}
-	if g.scrapes = kept; cap(kept) > 4*len(kept)+16 {
+	g.scrapes = kept
+	if cap(kept) > 4*len(kept)+16 {
 		g.scrapes = append(make([]scrape, 0, 2*len(kept)), kept...)
 		t.charge(int64(cap(g.scrapes)-cap(kept)) * scrapeBytes)
 	}

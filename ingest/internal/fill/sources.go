@@ -95,9 +95,11 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 			if distance > 0 && distance <= stepMax {
 				s.round = min(distance, cmp.Or(s.round, distance))
 			}
-		case t.replicaSets == 1:
-		case !t.areKnownUnrelated(from, p.source), p.scraped-g.presenceOf(from).first >= g.interval() && !holes.IsHole(distance, g.interval()):
+		case t.replicaSets == 1: // all are replicas already
+		case !t.areKnownUnrelated(from, p.source):
 			t.join(from, p.source)
+		case p.scraped-g.presenceOf(from).first >= g.interval() && !holes.IsHole(distance, g.interval()):
+			t.join(from, p.source) // both have gone on scraping it for an interval, so it has not merely moved
 		}
 	}
 }
@@ -112,7 +114,10 @@ func (t *Table) areKnownUnrelated(a, b sourceID) bool {
 // joinIfShared records that a source has a series, which another one may have had before. Where there are targets, a rule
 // proves nothing: unrelated servers may have one with the same labels, such as a watchdog.
 func (t *Table) joinIfShared(r *row, from sourceID) {
-	if t.replicaSets == 1 || r.has(isAlert) || r.has(isRule) && len(t.targets.byMoment) > 0 {
+	if t.replicaSets == 1 || r.has(isAlert) {
+		return
+	}
+	if r.has(isRule) && len(t.targets.byMoment) > 0 {
 		return
 	}
 	for _, other := range [...]sourceID{r.lastBy, r.seenBy} {
@@ -191,8 +196,9 @@ const overlapMemory = 3 * 60_000
 // moves. A new external label does not end it, because it only renames.
 func (t *Table) reviewReplica(id sourceID, o overlap) {
 	s := t.source(id)
+	areDisjoint := o.currentScrapes && o.standbyScrapes && !o.hasCommon
 	switch {
-	case o.hasCommon, !o.currentScrapes, !o.standbyScrapes, !t.isReplica(id), s.overlapped == never:
+	case !areDisjoint, !t.isReplica(id), s.overlapped == never:
 		s.overlapped = t.clock
 	case t.clock-s.overlapped >= overlapMemory && t.current != 0:
 		s.replicaSet = t.newReplicaSet()

@@ -4,7 +4,8 @@ const (
 	stepMax = 10 * 60_000
 	// A confirmed interval is replaced by a distance that comes so often in a row. Until a longer one is
 	// known, a standby's scrapes are stored between those of the current source. Two holes of one length are rare.
-	repeatsToShorten, repeatsToLengthen = 3, 2
+	repeatsToShorten  = 3
+	repeatsToLengthen = 2
 )
 
 // step learns the interval of a target from the distances between the scrapes of a source. Neither a late scrape
@@ -42,15 +43,21 @@ func (s *step) record(distance int64) {
 		s.other = confirmedBit
 		return
 	case !s.isConfirmed():
-		s.usual, s.other = d, s.usual<<otherShift
+		s.other = s.usual << otherShift
+		s.usual = d
 		return
 	}
 	repeats := int32(1)
 	if isAbout(d, s.other>>otherShift) {
 		repeats += s.other & repeatsMask
 	}
-	if repeats >= repeatsToLengthen && d > s.usual || repeats >= repeatsToShorten && d < s.usual {
-		s.usual, s.other = d, confirmedBit
+	needed := int32(repeatsToShorten)
+	if d > s.usual {
+		needed = repeatsToLengthen
+	}
+	if repeats >= needed {
+		s.usual = d
+		s.other = confirmedBit
 		return
 	}
 	s.other = d<<otherShift | confirmedBit | repeats

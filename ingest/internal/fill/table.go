@@ -146,7 +146,8 @@ const (
 func (r *row) has(f rowFlags) bool { return r.flags&f != 0 }
 
 func (r *row) set(f rowFlags, on bool) {
-	if r.flags &^= f; on {
+	r.flags &^= f
+	if on {
 		r.flags |= f
 	}
 }
@@ -156,6 +157,9 @@ func (r *row) hasValueOf(source sourceID) bool { return r.lastBy == source && !r
 
 // isLive says whether the log has the series, and has not ended it.
 func (r *row) isLive() bool { return r.last != never && !r.has(isEnded) }
+
+// isLiveBy says whether the series is live, and a source has written it last.
+func (r *row) isLiveBy(source sourceID) bool { return r.lastBy == source && r.isLive() }
 
 // traits returns the lower half of the flags.
 func (r *row) traits() holes.Traits { return holes.Traits(r.flags) }
@@ -174,7 +178,10 @@ func flagsOf(traits holes.Traits) rowFlags {
 // New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
-	t := &Table{memory: memory, mapped: new(offheap.Lists), clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo, rounds: map[*row]int{}}
+	t := &Table{
+		memory: memory, mapped: new(offheap.Lists), rounds: map[*row]int{},
+		clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo,
+	}
 	t.metrics = metrics{list: make([]metric, 1), byName: map[string]uint16{}}
 	runtime.AddCleanup(t, (*offheap.Lists).FreeAll, t.mapped) // a node that stops leading just drops its tables
 	t.current = t.sourceID(current)
@@ -185,7 +192,9 @@ func New(memory *Memory, current string, unknownUpTo int64) *Table {
 // standbys again.
 func (t *Table) SetCurrent(source string) {
 	former := t.current
-	t.current, t.clock, t.since = t.sourceID(source), never, t.clock
+	t.current = t.sourceID(source)
+	t.since = t.clock
+	t.clock = never
 	t.forgetHeld(former)
 	for i := range t.rows {
 		t.rows[i].set(isOfCurrent|isOnlyOfStandby, false)
@@ -256,8 +265,10 @@ func (t *Table) findRow(b Body, i int) int {
 	// Series mostly come in the order of their first scrape, which saves the jump into the index.
 	at := t.lastRow + 1
 	if at >= len(t.rows) || t.rows[at].hash != hash {
-		if at = t.lookUp(hash); at < 0 {
-			if at = t.addRow(b, i, hash); at < 0 {
+		at = t.lookUp(hash)
+		if at < 0 {
+			at = t.addRow(b, i, hash)
+			if at < 0 {
 				return -1
 			}
 		}
@@ -282,7 +293,8 @@ func (t *Table) findTargets(b Body) {
 
 func (t *Table) addRow(b Body, i int, hash uint64) int {
 	if len(t.rows) == cap(t.rows) {
-		if !grow(t, &t.rows, rowBytes) {
+		hasRoom := grow(t, &t.rows, rowBytes)
+		if !hasRoom {
 			return -1
 		}
 		if t.index.isTooSmallFor(cap(t.rows)) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
@@ -51,9 +52,9 @@ type target struct {
 	// newestOfOthers is the time of the newest scrape that is taken and is not the current source's.
 	newestOfOthers int64
 
-	resets       []period // in which the counters were last reset
-	resetLogged  int64    // time of the first sample in the log that shows the last reset
-	disorderedAt int64    // time of the last forgotten scrape that was read later than its times say
+	resets       []fsm.Period // in which the counters were last reset
+	resetLogged  int64        // time of the first sample in the log that shows the last reset
+	disorderedAt int64        // time of the last forgotten scrape that was read later than its times say
 }
 
 // presence says when one source has scraped one target, by the metric `up`.
@@ -73,6 +74,9 @@ type presence struct {
 
 func (p presence) newest() int64 { return max(p.good, p.failed) }
 
+// isUp says whether the source's last scrape was a good one.
+func (p presence) isUp() bool { return p.good > p.failed }
+
 const labelBytesMax = 128
 
 // keptLabel returns a label value as a target keeps it.
@@ -82,7 +86,8 @@ func keptLabel(value string) string {
 
 // addTarget adds a target without labels, if there is memory.
 func (t *Table) addTarget(at address) (position uint32, ok bool) {
-	if !t.charge(targetBytes) {
+	hasRoom := t.charge(targetBytes)
+	if !hasRoom {
 		return 0, false
 	}
 	g := blankTarget
@@ -108,7 +113,8 @@ func (ts *targets) add(g target) uint32 {
 	}
 	at := uint32(len(ts.list))
 	if last := len(ts.unused) - 1; last >= 0 {
-		at, ts.unused = ts.unused[last], ts.unused[:last]
+		at = ts.unused[last]
+		ts.unused = ts.unused[:last]
 		ts.list[at] = g
 	} else {
 		ts.list = append(ts.list, g)
@@ -138,7 +144,8 @@ func (t *Table) removeUnusedTargets() {
 			ts.unused = append(ts.unused, at)
 			return true
 		})
-		if ts.byAddress[address] = positions; len(positions) == 0 {
+		ts.byAddress[address] = positions
+		if len(positions) == 0 {
 			delete(ts.byAddress, address)
 		}
 	}
@@ -163,7 +170,8 @@ func (g *target) presenceOf(source sourceID) presence {
 func (g *target) changePresence(source sourceID) *presence {
 	i := slices.IndexFunc(g.sources, func(p presence) bool { return p.source == source })
 	if i < 0 {
-		i, g.sources = len(g.sources), append(g.sources, g.presenceOf(source))
+		i = len(g.sources)
+		g.sources = append(g.sources, g.presenceOf(source))
 	}
 	return &g.sources[i]
 }
@@ -171,7 +179,8 @@ func (g *target) changePresence(source sourceID) *presence {
 // recordUp records a sample of the metric `up`. While the current source has the target, it decides what the interval is.
 func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	own := g.presenceOf(current)
-	setsStep := from == current || !g.step.isConfirmed() || own.hasLeft || own.newest() == never
+	currentHasIt := own.newest() != never && !own.hasLeft
+	setsStep := from == current || !currentHasIt || !g.step.isConfirmed()
 	p := g.changePresence(from)
 	last := p.newest()
 	if s.Time <= last {
@@ -187,7 +196,8 @@ func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	default:
 		p.lastDistance = min(s.Time-last, stepMax)
 		if setsStep && (!isLong || last >= g.longUntil) {
-			if g.step.record(s.Time - last); isLong {
+			g.step.record(s.Time - last)
+			if isLong {
 				g.longUntil = s.Time
 			}
 		}

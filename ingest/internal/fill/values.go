@@ -3,6 +3,7 @@ package fill
 import (
 	"slices"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
@@ -13,7 +14,9 @@ import (
 const (
 	// A series whose falls weigh fallsMax counts as a gauge with the name of a counter. A fall that looks like a reset
 	// weighs 1, and that much is forgiven after fallMemory calls of Expire.
-	fallsMax, smallFall, fallMemory = 12, 4, 5
+	fallsMax   = 12
+	smallFall  = 4
+	fallMemory = 5
 	// distrustSamples is how many samples of a series must not fall after a small fall, until its values say anything about clocks.
 	distrustSamples = 4
 	// disorderMemory is how long a target gets no fills after its counters have contradicted its timestamps.
@@ -34,48 +37,47 @@ func (r *row) recordFall(from, to float64) {
 
 // recordSeenFall records that any source has a lower value of a counter than before. That is how a gauge shows.
 func (r *row) recordSeenFall(from, to float64) {
-	if !holes.LooksLikeReset(from, to) {
-		r.distrustFor = distrustSamples
+	if !holes.ShowsGauge(from, to) {
+		return
 	}
-	if r.has(mayBeGauge) && !holes.LooksLikeReset(from, to) {
+	r.distrustFor = distrustSamples
+	if r.has(mayBeGauge) {
 		r.set(isCounter, false)
 	}
 }
 
-// compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby.
+// compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby. A fall
+// within one source is a reset. A fall from one source to another means that they read the target in another order than
+// their timestamps say.
 func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	isAfterLast := s.Time > r.last && s.Value >= r.value
 	isAfterSeen := r.seenBy == 0 || s.Time > r.seen && s.Value >= r.seenValue
 	if isAfterLast && isAfterSeen {
 		return // the usual case
 	}
-	g, knowsOwn, readUntil := t.targetOf(r), false, s.Time
+	g := t.targetOf(r)
+	readUntil := s.Time
 	if sc := g.find(from, s.Time); sc != nil {
 		readUntil += int64(sc.took)
 	}
-	others := [...]struct {
-		source  sourceID
-		time    int64
-		value   float64
-		isOlder bool // the value is from before the time, which is that of a stale marker
-	}{{r.lastBy, r.last, r.value, r.has(isEnded)}, {r.seenBy, r.seen, r.seenValue, r.has(isSeenEnded)}}
-	if r.has(hasOthersValue) {
-		others[0].source = someSource
-	}
-	for _, o := range others {
-		if o.source == from && o.time < s.Time {
-			if knowsOwn = knowsOwn || !o.isOlder; s.Value < o.value {
-				g.recordReset(o.time, readUntil)
-			}
+	known := r.knownValues()
+	wouldShowReset := false // the source's own last sample is known
+	for _, o := range known {
+		if o.source != from || o.time >= s.Time {
+			continue
+		}
+		wouldShowReset = wouldShowReset || !o.isEnded
+		if s.Value < o.value {
+			g.recordReset(o.time, readUntil)
 		}
 	}
-	for _, o := range others {
+	for _, o := range known {
 		switch {
-		case o.source == from || o.source == 0:
-		case o.time < s.Time && holes.LooksLikeReset(o.value, s.Value) && !knowsOwn:
+		case o.source == from, o.source == 0:
+		case o.time < s.Time && holes.LooksLikeReset(o.value, s.Value) && !wouldShowReset:
 			g.recordReset(o.time, readUntil) // no clock makes a counter so much smaller
-		case r.distrustFor > 0, r.has(mayBeGauge):
-		case o.isOlder: // the target has failed, and may have restarted
+		case r.distrustFor > 0, r.has(mayBeGauge): // a gauge says nothing about clocks
+		case o.isEnded: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
 			t.recordReadAfter(g, o.source, o.time, s.Time)
 		case o.time > s.Time && s.Value > o.value:
@@ -84,21 +86,33 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	}
 }
 
-// period is a range of sample times.
-type period struct{ from, until int64 }
+// knownValue is one of the two values that a row keeps.
+type knownValue struct {
+	moment
+	value   float64
+	isEnded bool // the time is that of a stale marker, and the value is from before it
+}
 
-func (p period) contains(other period) bool { return p.from <= other.from && p.until >= other.until }
+func (r *row) knownValues() [2]knownValue {
+	logged := knownValue{r.loggedMoment(), r.value, r.has(isEnded)}
+	if r.has(hasOthersValue) {
+		logged.source = someSource
+	}
+	return [2]knownValue{logged, {r.seenMoment(), r.seenValue, r.has(isSeenEnded)}}
+}
+
+func encloses(outer, inner fsm.Period) bool { return outer.From <= inner.From && outer.To >= inner.To }
 
 // resetsMax is how many periods with a reset a target remembers. Each source sees one of its own for the same reset.
 const resetsMax = 8
 
 // recordReset records that a counter of the target was reset between two times.
 func (g *target) recordReset(from, until int64) {
-	seen := period{from, until}
-	if slices.ContainsFunc(g.resets, seen.contains) {
+	seen := fsm.Period{From: from, To: until}
+	if slices.ContainsFunc(g.resets, func(p fsm.Period) bool { return encloses(seen, p) }) {
 		return
 	}
-	g.resets = slices.DeleteFunc(g.resets, func(p period) bool { return p.contains(seen) })
+	g.resets = slices.DeleteFunc(g.resets, func(p fsm.Period) bool { return encloses(p, seen) })
 	g.resets = append(g.resets[max(0, len(g.resets)+1-resetsMax):], seen)
 	for i := range g.scrapes {
 		if sc := &g.scrapes[i]; sc.late > 0 && g.wasReset(sc.time, sc.readUntil()) {
@@ -110,8 +124,8 @@ func (g *target) recordReset(from, until int64) {
 // extendResets lets the resets that a scrape has shown last until it had ended.
 func (g *target) extendResets(sc *scrape) {
 	for i := range g.resets {
-		if p := &g.resets[i]; p.until == sc.time {
-			p.until += int64(sc.took)
+		if p := &g.resets[i]; p.To == sc.time {
+			p.To += int64(sc.took)
 		}
 	}
 }
@@ -120,8 +134,8 @@ func (g *target) extendResets(sc *scrape) {
 func (g *target) resetFrom(from, until int64) (earliest int64) {
 	earliest = forever
 	for _, p := range g.resets {
-		if from <= p.until && until >= p.from {
-			earliest = min(earliest, max(p.from, p.until-stepMax))
+		if from <= p.To && until >= p.From {
+			earliest = min(earliest, max(p.From, p.To-stepMax))
 		}
 	}
 	return earliest
@@ -129,14 +143,22 @@ func (g *target) resetFrom(from, until int64) (earliest int64) {
 
 func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
-// recordReadAfter records that a scrape has a higher value than another source had at a later time. If that
-// is later than any clock explains, there was a reset that no source could see.
+// recordReadAfter records that a scrape has a higher value than another source had at a later time. So it was read after
+// that time: the target responded slowly, or a clock is wrong.
 func (t *Table) recordReadAfter(g *target, source sourceID, at, later int64) {
-	if sc := g.find(source, at); sc != nil && sc.has(isReal) && !g.wasReset(at, later) && later-at <= skewMax+int64(sc.took) {
-		sc.late = max(sc.late, int32(min(later-at, stepMax)))
-		if !g.isLocal && g.step.isConfirmed() && later-at > g.interval()+t.Guard.Milliseconds() {
-			t.skewSeenAt = max(t.skewSeenAt, at)
-		}
+	sc := g.find(source, at)
+	if sc == nil || !sc.has(isReal) || g.wasReset(at, later) {
+		return
+	}
+	late := later - at
+	if late > skewMax+int64(sc.took) { // no clock explains that, so there was a reset that no source could see
+		return
+	}
+	sc.late = max(sc.late, int32(min(late, stepMax)))
+	// No scrape takes longer than its interval.
+	isClock := g.step.isConfirmed() && late > g.interval()+t.Guard.Milliseconds()
+	if isClock && !g.isLocal {
+		t.skewSeenAt = max(t.skewSeenAt, at)
 	}
 }
 

@@ -22,7 +22,8 @@ type fullest struct {
 
 func (f *fullest) add(other fullest) {
 	if other.hasSize && (!f.hasSize || other.lack < f.lack) {
-		f.lack, f.hasSize = other.lack, true
+		f.lack = other.lack
+		f.hasSize = true
 	}
 	f.samples = max(f.samples, other.samples)
 }
@@ -33,14 +34,16 @@ func (f *fullness) record(sc *scrape) {
 
 func (f *fullness) endPeriod() {
 	if f.now != (fullest{}) {
-		f.before, f.now = f.now, fullest{}
+		f.before = f.now
+		f.now = fullest{}
 	}
 }
 
 // isShort says whether any source has lately had a fuller scrape of the target.
 func (g *target) isShort(sc *scrape) bool {
 	all := g.fullness.before
-	if all.add(g.fullness.now); all.hasSize {
+	all.add(g.fullness.now)
+	if all.hasSize {
 		return !sc.has(hasSize) || sc.size-sc.samples > all.lack
 	}
 	// Without sizes, only stale markers tell a scrape that has shrunk from a part of one.
@@ -78,7 +81,9 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 // may not be.
 func (g *target) countAgain(besides sourceID) {
 	for i := range g.scrapes {
-		if sc := &g.scrapes[i]; sc.source != besides && isTakenAndGood(sc) && !sc.has(isFill) && g.isSurelyWhole(sc) {
+		sc := &g.scrapes[i]
+		wasWrittenLive := isTakenAndGood(sc) && !sc.has(isFill)
+		if sc.source != besides && wasWrittenLive && g.isSurelyWhole(sc) {
 			sc.flags |= wasWhole
 		}
 	}
@@ -101,40 +106,67 @@ func (g *target) isWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || arrival.IsWhole(func() bool { return !g.isAsFullAsOthers(sc) })
 }
 
-// isAsFullAsOthers says whether a scrape lacks no more of its size than its source's other scrapes do. If that differs or
-// is not known, it must have as many samples as the scrapes before it.
+// isAsFullAsOthers compares a scrape with the others of its target, where its size does not prove it whole.
+//
+// If write_relabel_configs drop 40 of a target's 100 series, each whole scrape lacks 40 of its size. One that lacks 55 is
+// still waiting for a shard.
 func (g *target) isAsFullAsOthers(sc *scrape) bool {
-	var previous *scrape
-	var continued int32 // series of the scrapes before it that have no stale marker
-	most, lacksMore, isAlone, from := int32(0), false, g.fullness.before == fullest{}, g.search(sc.time)
-	for i := max(0, from-neighboursMax); i < min(len(g.scrapes), from+neighboursMax); i++ {
-		other := &g.scrapes[i]
-		if other.source == sc.source && other.state == failed && other.time < sc.time {
-			continued = 0 // a failed scrape ends all series, and not all of them need come back
-		}
-		if other == sc || other.state != good || !other.has(isReal) {
-			continue
-		}
-		if isAlone = false; other.source != sc.source || other.samples == 0 {
-			continue
-		}
-		if other.time < sc.time {
-			previous, most = other, max(most, other.samples)
-			continued = max(continued-int32(other.ended), other.samples)
-		}
-		lacksMore = lacksMore || other.has(hasSize) && (!sc.has(hasSize) || sc.size-sc.samples > other.size-other.samples)
+	n := g.neighboursOf(sc)
+	isFirstEver := !n.hasAny && g.fullness.before == fullest{}
+	if isFirstEver && sc.has(hasSize) { // nothing says yet how much relabelling drops
+		return false
 	}
 	// The source is no measure for itself while it is new to the table: a shard may have been late from the start.
 	// Nor is it while it may still catch up after it could not send.
 	p := g.presenceOf(sc.source)
-	isNew, hasShrunk := previous == nil || p.age <= 1, p.shortFor <= 1 && sc.samples < max(g.fullness.now.samples, g.fullness.before.samples)
-	switch {
-	case isAlone && sc.has(hasSize), (isNew || hasShrunk) && g.isShort(sc):
+	isNew := n.previous == nil || p.age <= 1
+	hasJustShrunk := p.shortFor <= 1 && sc.samples < max(g.fullness.now.samples, g.fullness.before.samples)
+	if (isNew || hasJustShrunk) && g.isShort(sc) {
 		return false
-	case !sc.has(hasSize):
-		return !lacksMore && sc.samples+int32(sc.ended) >= continued
 	}
-	return !lacksMore || previous != nil && sc.samples == previous.samples && sc.samples >= most
+	if !sc.has(hasSize) { // each series of the scrapes before it must have a sample or a stale marker
+		return !n.oneLacksLess && sc.samples+int32(sc.ended) >= n.liveSeries
+	}
+	if !n.oneLacksLess {
+		return true
+	}
+	// The target may have gained only series that relabelling drops.
+	return n.previous != nil && sc.samples == n.previous.samples && sc.samples >= n.mostSamples
+}
+
+// neighbours describes the good scrapes around one. All but hasAny is about those of the same source.
+type neighbours struct {
+	hasAny       bool
+	oneLacksLess bool // of its size
+	previous     *scrape
+	mostSamples  int32 // of the earlier ones
+	liveSeries   int32 // series of the earlier ones that have had no stale marker
+}
+
+func (g *target) neighboursOf(sc *scrape) (n neighbours) {
+	at := g.search(sc.time)
+	for i := max(0, at-neighboursMax); i < min(len(g.scrapes), at+neighboursMax); i++ {
+		other := &g.scrapes[i]
+		if other.source == sc.source && other.state == failed && other.time < sc.time {
+			n.liveSeries = 0 // a failed scrape ends all series, and not all of them need come back
+		}
+		if other == sc || other.state != good || !other.has(isReal) {
+			continue
+		}
+		n.hasAny = true
+		if other.source != sc.source || other.samples == 0 {
+			continue
+		}
+		if other.time < sc.time {
+			n.previous = other
+			n.mostSamples = max(n.mostSamples, other.samples)
+			n.liveSeries = max(n.liveSeries-int32(other.ended), other.samples)
+		}
+		if other.has(hasSize) && (!sc.has(hasSize) || sc.size-sc.samples > other.size-other.samples) {
+			n.oneLacksLess = true
+		}
+	}
+	return n
 }
 
 // mayBecomeWhole says whether a shard may yet bring the rest of a standby's scrape. Each shard sends in order.

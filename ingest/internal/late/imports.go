@@ -38,7 +38,9 @@ func (m *Imports) Suspects(b Body, believed int64) bool {
 	if b.Counts.Samples() == 0 || b.Counts.MinTime >= sourceNewest-farBehind && m.importing == nil {
 		return false
 	}
-	far, following, all := 0, 0, 0
+	far := 0
+	following := 0
+	all := 0
 	for i := range b.Series {
 		switch {
 		case !b.hasSamples(i):

@@ -117,14 +117,17 @@ func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 		}
 		r.bytes += b.Scan.Reserved()
 	}
-	b.counts, b.stored = b.unwritten(), b.write.stored()
+	b.counts = b.unwritten()
+	b.stored = b.write.stored()
 	if r.series == nil {
 		r.series = make(map[uint64]struct{})
 	}
 	for _, hash := range b.passed {
 		r.series[hash] = struct{}{}
 	}
-	b.Body, b.parts, b.passed = nil, nil, nil
+	b.Body = nil
+	b.parts = nil
+	b.passed = nil
 	r.requests = append(r.requests, b)
 	return nil
 }
@@ -174,7 +177,8 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			r.m.countBackfilled(b)
 		}
 	}
-	r.requests, r.bytes = nil, 0
+	r.requests = nil
+	r.bytes = 0
 	clear(r.series)
 	return err
 }

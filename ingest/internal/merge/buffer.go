@@ -45,7 +45,10 @@ func (m *Merger) BufferBehindBackfill(ctx context.Context, rq *decode.Request) e
 	r := bufferedFrom(rq)
 	r.JoinsBackfill = true
 	return m.deps.Standbys.Add(ctx, r, func() error {
-		if s == nil || s.source != rq.Source || isClosed(s.backfilled) || isClosed(s.replaced) {
+		if s == nil || s.source != rq.Source {
+			return commit.ErrCurrentChanged
+		}
+		if isClosed(s.backfilled) || isClosed(s.replaced) {
 			return commit.ErrCurrentChanged
 		}
 		return nil

@@ -14,7 +14,8 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 		return
 	}
 	var sum standby.Outcomes
-	perByte, rest := m.deps.Tracker.SamplesPerByte(s.Group, s.Name), m.whyUnexamined(s.Group)
+	perByte := m.deps.Tracker.SamplesPerByte(s.Group, s.Name)
+	rest := m.whyUnexamined(s.Group)
 	for _, it := range items {
 		for o, samples := range it.Tally.Close(it.EstimateSamples(perByte), rest) {
 			sum[o] += samples
@@ -25,7 +26,8 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 
 // countBackfilled counts the samples of a request that a backfill has taken out of the buffer.
 func (m *Merger) countBackfilled(b *backfilled) {
-	id, samples := b.Source.Group, b.stored+b.deduplicated
+	id := b.Source.Group
+	samples := b.stored + b.deduplicated
 	b.item.Tally.AddStoredApart(b.stored)
 	outcomes := b.item.Tally.Close(samples, m.whyUnexamined(id))
 	filled := outcomes[standby.Stored] - min(b.stored, outcomes[standby.Stored])

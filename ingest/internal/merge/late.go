@@ -63,7 +63,8 @@ type lateRequest struct {
 
 // add lists a buffered request. A table that starts over reads it again.
 func (l *lateRequests) add(rq *decode.Request, item *standby.Item, believed int64) {
-	source, body := rq.Source, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()}
+	source := rq.Source
+	body := late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()}
 	if body.Counts.Samples() == 0 {
 		return
 	}
@@ -136,7 +137,9 @@ func gapsByGroup(state lateState) map[fsm.GroupID][]fsm.GapRecord {
 	all, _ := state.Gaps()
 	byGroup := map[fsm.GroupID][]fsm.GapRecord{}
 	for _, g := range all {
-		if g.Group != nil && g.Destination == "" && g.To != 0 && !g.Sealed {
+		isOfGroup := g.Group != nil && g.Destination == ""
+		hasEnded := g.To != 0
+		if isOfGroup && hasEnded && !g.Sealed {
 			byGroup[*g.Group] = append(byGroup[*g.Group], g)
 		}
 	}

@@ -41,13 +41,15 @@ func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 // TidyBuffer gives a table to each group with a standby, and drops the buffered requests that are no longer needed. The
 // leader calls it twice a second.
 func (m *Merger) TidyBuffer() {
-	buffered, latest := m.deps.Standbys.Sources(), m.deps.Standbys.LatestArrival().UnixMicro()
+	buffered := m.deps.Standbys.Sources()
+	latest := m.deps.Standbys.LatestArrival().UnixMicro()
 	m.tables.openForStandbys(buffered)
 	forgotten := m.deps.Tracker.TakeForgotten()
 	for _, s := range buffered {
 		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}
 		n.tableFrom = min(n.tableFrom, m.tables.late.oldestNeeded(s))
-		if n.isForgotten = forgotten.Has(s.Group, s.Name); n.isForgotten {
+		n.isForgotten = forgotten.Has(s.Group, s.Name)
+		if n.isForgotten {
 			n.isBackfilling = m.switchovers.backfilling(s.Group) != nil
 		}
 		n.delivered, _ = m.deps.Tracker.DeliveredBefore(s.Group, s.Name)

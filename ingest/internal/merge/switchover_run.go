@@ -29,7 +29,10 @@ const (
 // runSwitchover carries out a switchover, and returns when it is no longer open.
 func (m *Merger) runSwitchover(ctx context.Context, s *switchover) {
 	s.margin = m.deps.Options().Margin
-	if m.buildCutoffs(ctx, s) && m.backfillSource(ctx, s) {
+	if isNeeded := m.buildCutoffs(ctx, s); !isNeeded {
+		return
+	}
+	if isCurrent := m.backfillSource(ctx, s); isCurrent {
 		m.endCutoffs(ctx, s)
 	}
 }
@@ -56,7 +59,8 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 
 // readCutoffs takes the cutoffs from the group's table, and from the log as far as no table has them.
 func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoffs, error) {
-	id, options := s.source.Group, m.deps.Options()
+	id := s.source.Group
+	options := m.deps.Options()
 	g, _ := m.deps.State.Group(id)
 	newest := max(g.NewestAccepted, g.NewestFilled)
 	b := cutoff.NewBuilder(cutoff.Switchover{
@@ -101,8 +105,12 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 		slots <- struct{}{} // one attempt only: a group whose backfill always fails must not block other groups
 		err := m.backfill(ctx, s, m.deps.Standbys.List(s.source))
 		<-slots
+		isLive := false
+		if err == nil {
+			isLive = m.deps.Standbys.CallIfEmpty(s.source, admitLiveRequests)
+		}
 		switch {
-		case err == nil && m.deps.Standbys.CallIfEmpty(s.source, admitLiveRequests):
+		case isLive:
 			m.deps.Metrics.SwitchoverSeconds.Observe(time.Since(s.found).Seconds())
 			m.logSwitchover(s)
 			return true
@@ -146,7 +154,8 @@ func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 			_ = commit.Command(ctx, m.deps.Log, end)
 		case open.HoldsLog() && now.Sub(s.liveAt) >= holdMargins*s.margin:
 			// The new source may never send again. The log would fill the disks if it were kept for the cutoffs.
-			end.LogOnly, end.Boundary = true, s.cutoffs.Newest()
+			end.LogOnly = true
+			end.Boundary = s.cutoffs.Newest()
 			_ = commit.Command(ctx, m.deps.Log, end)
 		}
 		select {

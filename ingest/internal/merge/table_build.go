@@ -102,7 +102,8 @@ func (f *tables) beginBuild(g *groupTable) *tableBuilder {
 
 // finishBuild waits for a table and installs it. After the group's first one it goes on as its upkeep.
 func (f *tables) finishBuild(ctx context.Context, b *tableBuilder) {
-	g, err := b.g, f.deps.Recent.Wait(ctx, &b.job)
+	g := b.g
+	err := f.deps.Recent.Wait(ctx, &b.job)
 	if b.table == nil {
 		f.makeTable(b, f.deps.Now().UnixMilli())
 	}
@@ -163,7 +164,10 @@ func (f *tables) install(g *groupTable, b *tableBuilder) (isFirst bool) {
 	if b.epoch != g.epoch {
 		f.rememberFormer(g)
 	}
-	g.table, g.current, g.epoch, g.built = b.table, b.current, b.epoch, nil
+	g.table = b.table
+	g.current = b.current
+	g.epoch = b.epoch
+	g.built = nil
 	g.clockJumps = b.clock.Jumps
 	g.builtFrom = b.from
 	g.labels = b.options.Labels
@@ -171,6 +175,7 @@ func (f *tables) install(g *groupTable, b *tableBuilder) (isFirst bool) {
 		g.postponed = b.postponed
 	}
 	f.restorePostponed(g)
-	isFirst, g.hasUpkeep = !g.hasUpkeep, true
+	isFirst = !g.hasUpkeep
+	g.hasUpkeep = true
 	return isFirst
 }

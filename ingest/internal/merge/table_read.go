@@ -46,12 +46,15 @@ func (f *tables) standbysOf(g *groupTable) []string {
 func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	for _, name := range f.standbysOf(g) {
 		at := g.read[name]
-		if name == g.current || g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds() {
+		// While the current source lags, the standby's newer requests stay on disk, and take no memory in the table.
+		isFarEnough := g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds()
+		if name == g.current || isFarEnough {
 			continue
 		}
 		it := f.deps.Standbys.After(standby.Source{Group: g.id, Name: name}, at.arrived)
 		if it != nil && (next.item == nil || it.Arrived < next.item.Arrived) {
-			next.item, next.source = it, name
+			next.item = it
+			next.source = name
 		}
 	}
 	return next
@@ -64,7 +67,8 @@ func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	}
 	rq, err := f.decode(g.id, next.source, next.item)
 	if err == nil { // an unreadable request has no fills; a backfill would report it
-		next.rq, next.body = rq, f.bodyOf(rq)
+		next.rq = rq
+		next.body = f.bodyOf(rq)
 		f.deps.Tracker.NoteBuffered(g.id, next.source, rq.Scan.Counts.Samples(), next.item.Size(), f.ageOf(next.item))
 	}
 	return !errors.Is(err, decode.ErrOverloaded)
@@ -127,7 +131,8 @@ func (f *tables) readScanned(ctx context.Context, g *groupTable, rq *decode.Requ
 		clock, _ := g.table.Clock()
 		next := f.findUnread(g, clock)
 		if next.item != nil && next.item.ID == rq.ID() && next.source == rq.Source.Name {
-			next.rq, next.body = rq, body
+			next.rq = rq
+			next.body = body
 			f.hold(g, &next)
 			return
 		}
@@ -143,7 +148,10 @@ func (f *tables) readScanned(ctx context.Context, g *groupTable, rq *decode.Requ
 // locked, so that live requests wait only for the table itself.
 func (u *upkeep) readStandbys(ctx context.Context) {
 	var next unreadRequest
-	for n := 0; n < stepsMax && ctx.Err() == nil && u.acquireTable(ctx, u.g) == nil; n++ {
+	for n := 0; n < stepsMax && ctx.Err() == nil; n++ {
+		if err := u.acquireTable(ctx, u.g); err != nil {
+			break
+		}
 		// Meanwhile a live request may have read it, or the table may have started over.
 		if next.item != nil && u.findUnreadNow().item == next.item {
 			u.hold(u.g, &next)

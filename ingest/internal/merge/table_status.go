@@ -72,7 +72,8 @@ func (m *Merger) TableBytes() int64 { return m.tables.memory.Used() }
 
 // compare compares the sources of the group, for the switchover rule and for the status.
 func (u *upkeep) compare() {
-	g, now := u.g, u.deps.Now()
+	g := u.g
+	now := u.deps.Now()
 	status := FillStatus{Series: g.table.Series(), IsFull: g.table.IsFull()}
 	horizon, hasHorizon := u.horizon()
 	switch {
@@ -91,13 +92,16 @@ func (u *upkeep) compare() {
 		u.deps.Tracker.NoteTargets(g.id, g.epoch, forSwitchovers(comparisons))
 		u.describe(comparisons, &status)
 		disordered := g.table.Disordered(horizon.Usual)
-		status.DisorderedTargets, status.DisorderedJobs = disordered.Count, disordered.Names
+		status.DisorderedTargets = disordered.Count
+		status.DisorderedJobs = disordered.Names
 	}
 	missed := g.table.MissedScrapes()
 	u.deps.Metrics.MissedScrapes.Add(float64(missed))
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if status.MissedScrapes, status.LastMissed = g.status.MissedScrapes+missed, g.status.LastMissed; missed > 0 {
+	status.MissedScrapes = g.status.MissedScrapes + missed
+	status.LastMissed = g.status.LastMissed
+	if missed > 0 {
 		status.LastMissed = now
 	}
 	g.status = status
@@ -131,14 +135,20 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 
 // describe adds to a status what the comparisons say. Each standby is described in one way only.
 func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
-	g, now, maxLag := u.g, u.deps.Now(), u.deps.Tracker.Policy(u.g.id).MaxLag
+	g := u.g
+	now := u.deps.Now()
+	maxLag := u.deps.Tracker.Policy(u.g.id).MaxLag
 	isLasting := func(d fill.Difference) bool { return d.Count > 0 && d.For >= maxLag/2 }
 	var ofStandbys []LackingSource
 	var changed []fill.Comparison
 	differs := false
 	for _, c := range list {
-		currentLacks, standbyLacks := isLasting(c.CurrentLacks), isLasting(c.StandbyLacks)
-		hasChanged := c.Renamed.Count > 0 || isLasting(c.LackedRules) || isLasting(c.StoppedMetrics) || currentLacks && c.LooksOlder()
+		currentLacks := isLasting(c.CurrentLacks)
+		standbyLacks := isLasting(c.StandbyLacks)
+		// A standby that has missed a reload has old labels, other rules or metrics, or targets that were removed since.
+		hasOtherMetrics := isLasting(c.LackedRules) || isLasting(c.StoppedMetrics)
+		hasRemovedTargets := currentLacks && c.LooksOlder()
+		hasChanged := c.Renamed.Count > 0 || hasOtherMetrics || hasRemovedTargets
 		status.OwnTargets = append(status.OwnTargets, c.OwnTargets...)
 		switch {
 		case c.IsBehind, c.Kinship == fill.Undecided:

@@ -37,7 +37,8 @@ func (f *tables) patience(id fsm.GroupID) time.Duration {
 func (f *tables) delay(id fsm.GroupID) time.Duration { return min(f.patience(id)/2, delayMax) }
 
 func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
-	t.Guard, t.Delay = f.deps.Options().ClockSkewGuard, f.delay(id)
+	t.Guard = f.deps.Options().ClockSkewGuard
+	t.Delay = f.delay(id)
 }
 
 // upkeep is the background work for one group.
@@ -89,9 +90,15 @@ const stepsMax = 2000
 
 // repeat calls step with the group locked, for as long as it returns true.
 func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
-	for n, again := 0, true; again && n < stepsMax && ctx.Err() == nil && u.acquireTable(ctx, u.g) == nil; n++ {
-		again = step()
+	for n := 0; n < stepsMax && ctx.Err() == nil; n++ {
+		if err := u.acquireTable(ctx, u.g); err != nil {
+			return
+		}
+		again := step()
 		u.g.release()
+		if !again {
+			return
+		}
 	}
 }
 
@@ -99,7 +106,9 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 // moments, so that is its clock less the patience, and no later than the clock was that long ago: a source that catches
 // up moves its clock on with the first shard.
 func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
-	g, now, patience := u.g, u.deps.Now(), u.patience(u.g.id)
+	g := u.g
+	now := u.deps.Now()
+	patience := u.patience(u.g.id)
 	clock, ok := g.table.Clock()
 	if !ok {
 		return h, false
@@ -181,13 +190,15 @@ func (u *upkeep) tidy() {
 
 // closeIfUnneeded frees the table of a group that has had no standby for a while.
 func (u *upkeep) closeIfUnneeded() bool {
-	g, linger := u.g, u.deps.Options().Margin
+	g := u.g
+	linger := u.deps.Options().Margin
 	if g.hasFilled || len(g.table.Postponed()) > 0 {
 		linger = filledLinger
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if g.isClosed = u.deps.Now().Sub(g.neededAt) >= linger; g.isClosed {
+	g.isClosed = u.deps.Now().Sub(g.neededAt) >= linger
+	if g.isClosed {
 		delete(u.groups, g.id)
 		g.dropTable()
 	}

@@ -34,7 +34,8 @@ var (
 // judgeWait returns what keeps an inspected request from being written now: an obstacle for a short wait, or an error for
 // a long one, during which its source keeps the request. The caller holds g.lock.
 func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
-	now, timeout := f.deps.Now(), f.deps.Tracker.Policy(g.id).FailoverTimeout
+	now := f.deps.Now()
+	timeout := f.deps.Tracker.Policy(g.id).FailoverTimeout
 	if w.pausesUntil.IsZero() {
 		w.pausesUntil = now.Add(f.delay(g.id) + pauseSlack)
 	}

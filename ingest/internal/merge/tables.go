@@ -77,6 +77,7 @@ type groupTable struct {
 	status       FillStatus
 }
 
+// unknownOutcome is a batch that was proposed in an epoch, and that the log may or may not have accepted.
 type unknownOutcome struct {
 	epoch uint64
 	at    time.Time
@@ -150,14 +151,17 @@ func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 
 // requestBuild asks for a table for a group that has none. The caller holds mu, and g.lock unless g is new.
 func (f *tables) requestBuild(g *groupTable) {
-	g.built, g.oldestNeeded, f.unbuilt = make(chan struct{}), 0, append(f.unbuilt, g)
+	g.built = make(chan struct{})
+	g.oldestNeeded = 0
+	f.unbuilt = append(f.unbuilt, g)
 	signal(f.changed)
 }
 
 // enter returns the fills of a request's group. If the group needs no table it returns nil, and the caller calls leave
 // when it has proposed the request.
 func (f *tables) enter(rq *decode.Request) *groupTable {
-	id, mayPrecedeFill := rq.Source.Group, false
+	id := rq.Source.Group
+	mayPrecedeFill := false
 	if newest := f.state.NewestFilled(id); newest != 0 {
 		mayPrecedeFill = rq.Scan.Counts.MinTime <= newest+f.deps.Options().ClockSkewGuard.Milliseconds()
 	}
@@ -176,7 +180,8 @@ func (f *tables) enter(rq *decode.Request) *groupTable {
 func (f *tables) leave(id fsm.GroupID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.bypassing[id]--; f.bypassing[id] == 0 {
+	f.bypassing[id]--
+	if f.bypassing[id] == 0 {
 		delete(f.bypassing, id)
 	}
 }
@@ -241,7 +246,10 @@ func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
 // followSwitchover tells the table if another source is current by now.
 func (f *tables) followSwitchover(g *groupTable) {
 	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
-		g.current, g.epoch, g.clocks, g.read = current, epoch, nil, nil
+		g.current = current
+		g.epoch = epoch
+		g.clocks = nil
+		g.read = nil
 		g.table.SetCurrent(current)
 		f.rememberFormer(g)
 	}
@@ -250,7 +258,8 @@ func (f *tables) followSwitchover(g *groupTable) {
 // rememberFormer records the group's last switchover, if it is not over yet.
 func (f *tables) rememberFormer(g *groupTable) {
 	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil {
-		g.former, g.switchedAt = state.History[len(state.History)-1].From, f.deps.Now()
+		g.former = state.History[len(state.History)-1].From
+		g.switchedAt = f.deps.Now()
 	}
 }
 
@@ -279,12 +288,15 @@ func (f *tables) restorePostponed(g *groupTable) {
 
 func (g *groupTable) dropTable() {
 	g.table.Close()
-	g.table, g.clocks, g.read = nil, nil, nil
+	g.table = nil
+	g.clocks = nil
+	g.read = nil
 }
 
 const (
 	// confirmWait is how long a switchover waits for the outcome of the old source's last batches, in steps of confirmStep.
-	confirmWait, confirmStep = time.Second, 5 * time.Millisecond
+	confirmWait = time.Second
+	confirmStep = 5 * time.Millisecond
 	// unknownOutcomeMemory is how long a batch with an unknown outcome may show in a table.
 	unknownOutcomeMemory = 20 * time.Minute
 )
@@ -296,8 +308,11 @@ func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uin
 	f.mu.Lock()
 	g := f.groups[id]
 	f.mu.Unlock()
+	if g == nil {
+		return
+	}
 	for range confirmWait / confirmStep {
-		if g == nil || f.acquireTable(ctx, g) != nil {
+		if err := f.acquireTable(ctx, g); err != nil {
 			return
 		}
 		isSettled := g.unconfirmed.Load() == 0 && !g.isBroken.Load() && !f.mayHaveLostBatch(g)

@@ -90,7 +90,8 @@ func (m *Merger) prepare(w *write) (err error) {
 
 // deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover.
 func (m *Merger) deduplicate(w *write) {
-	s, scan := w.switchover, w.Scan
+	s := w.switchover
+	scan := w.Scan
 	needsCutoffs := s != nil && scan.Counts.Samples() > 0
 	if needsCutoffs && !w.isBackfill() {
 		needsCutoffs = s.recordLiveRequest(scan.Counts, m.deps.Now())

@@ -1,0 +1,254 @@
+package fill
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// This file has the rules for one sample of the current source.
+
+// admitSample says whether a sample of the current source stays in its request. Before that, it settles the held samples
+// that precede it in its series.
+func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
+	if s.Time > a.body.Believed || s.Time <= never {
+		return true // its clock is wrong, and the storage will judge it
+	}
+	g := a.targetOf(r)
+	var sc *scrape
+	if r.has(isScraped) {
+		sc = g.find(a.current, s.Time)
+	}
+	if sc != nil {
+		sc.flags |= isReal // a standby's request may have shown that since Inspect
+	}
+	if s.Kind != wire.StaleMarker {
+		r.flags = r.flags&^isOnlyOfStandby | isOfCurrent
+	}
+	a.recordMetricOfCurrent(r, s.Sample)
+	a.joinIfShared(r, a.current)
+	switch {
+	case a.hasAddresses:
+		return a.admitBesideAddresses(r, s)
+	case sc == nil:
+		return a.admitWithoutScrape(r, g, s)
+	}
+	return a.admitOfScrape(r, g, sc, s)
+}
+
+func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept bool) {
+	a.applyHeld(r, s.Time, &s.Reading, a)
+	// The first sample of a series may come before its `up`, and still counts towards the size of that scrape.
+	if r.last == never && !r.has(hasOwnTimes) {
+		if first := g.find(a.current, s.Time); first != nil {
+			g.count(first, r, s.Kind)
+		}
+	}
+	return a.appendIfInOrder(r, g, s.Reading)
+}
+
+func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
+	if sc.verdict == open {
+		a.judgeIfPossible(r, g, sc, s)
+	}
+	if s.Kind != wire.Scraped && sc.state != good {
+		isKept = a.admitFailure(r, g, sc, s)
+		if !isKept {
+			return false
+		}
+	}
+	if r.held != 0 {
+		a.applyHeld(r, a.settlesUpTo(r, g, sc, s), &s.Reading, a)
+	}
+	if s.Time > r.last || sc.verdict == skipped { // otherwise it is a retry, and is counted already
+		g.count(sc, r, s.Kind)
+	}
+	isReplaced := sc.verdict == skipped && s.Kind != wire.StaleMarker
+	if isReplaced && !a.needsSkippedScrape(r, sc) {
+		return false
+	}
+	return a.appendIfInOrder(r, g, s.Reading)
+}
+
+// judgeIfPossible gives a scrape of the current source its verdict, if this sample is evidence enough for one.
+func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected) {
+	switch {
+	case sc.state == unknown:
+		if a.isFilling && a.endsHoleAsReport(r, sc, s) {
+			a.judgeBeforeReport(g, sc)
+		}
+	case !a.isFilling:
+		a.judgeWithoutStandbys(g, sc)
+	case !a.mayHaveUnseenScrapes(r, sc):
+		a.judgeCurrent(g, sc)
+	}
+}
+
+// admitFailure is the rule for `up` = 0 or a stale marker of a scrape that has failed, or may have. If only the current
+// source cannot reach the target, storing them would show an outage that there was not.
+func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
+	switch sc.verdict {
+	case taken:
+		return true
+	case open:
+		isHeld := false
+		if a.isFilling && s.Time > r.last && a.needsEvidence(g, sc) {
+			isHeld = a.postpone(r, sc, s)
+		}
+		if !isHeld {
+			sc.flags |= hasMarker
+		}
+		return !isHeld
+	}
+	// The scrape is skipped. Its marker stays only where nothing else will continue the series, or end it.
+	isMarker := s.Kind == wire.StaleMarker
+	if isMarker && sc.state == failed && g.leavesOpen(r, a.current) {
+		return true
+	}
+	if isMarker && g.getsNoFillsAsBucket(r, s.Time) {
+		return true
+	}
+	// The series may have ended in just that scrape, and the source sends no second marker.
+	mayBeTrueEnd := isMarker && s.Time > r.last
+	if mayBeTrueEnd || sc.state == unknown {
+		a.postpone(r, sc, s)
+	}
+	return false
+}
+
+// settlesUpTo returns the time before which a sample of the current source settles the held ones of its series. Usually
+// that is its own time. If it comes so late that fills have replaced its scrape, the series takes those fills too.
+func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int64 {
+	switch {
+	case sc.verdict != skipped, sc.state != good:
+		return s.Time
+	case s.Kind == wire.StaleMarker && g.getsNoFillsAsBucket(r, s.Time):
+		return s.Time
+	case s.Kind == wire.Scraped && g.isTooSoon(r, sc):
+		return s.Time
+	}
+	return a.replacedUntil(g, sc)
+}
+
+// endsHoleAsReport says whether a sample is a scrape_… one that follows a hole, for which its series has held samples.
+func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
+	if !r.has(isReport) || s.Kind != wire.Scraped || r.held == 0 {
+		return false
+	}
+	endsHole := r.isLive() && holes.IsHole(s.Time-r.last, t.intervalOf(r))
+	return endsHole && !t.mayHaveUnseenScrapes(r, own)
+}
+
+// judgeBeforeReport judges the scrapes in the hole that a scrape of the current source ends, of which only reports have
+// come. Their series cannot wait for the shard that says whether it is good. That matters only for scrapes close to it.
+func (t *Table) judgeBeforeReport(g *target, own *scrape) {
+	own.state = good
+	t.judgeBefore(g, own.time-t.distanceBefore(g.interval())+1)
+	own.state = unknown
+}
+
+// needsSkippedScrape says whether a series needs its sample of a scrape that another source's has replaced.
+//
+// Server a dies between two shards, so half of its last scrape is in the log. After the switchover, b's scrape of that
+// round is skipped, except for the series whose part a never sent.
+func (t *Table) needsSkippedScrape(r *row, own *scrape) bool {
+	g := t.targetOf(r)
+	if !r.isLive() { // it must not begin a series that later scrapes in the log lack
+		return own.time >= g.newestOfOthers
+	}
+	lacked := g.after(r.last+1, isTakenAndGood)
+	return lacked != nil && lacked.source != t.current && !g.isTooSoon(r, own)
+}
+
+// isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
+func (g *target) isTooSoon(r *row, sc *scrape) bool {
+	return r.isLive() && holes.IsSameRound(sc.time-r.last, g.interval())
+}
+
+// replacedUntil returns the time before which other sources' scrapes stand for one of the current source that is skipped.
+func (t *Table) replacedUntil(g *target, own *scrape) int64 {
+	end := max(own.time, g.newestOfOthers+1)
+	if next := g.after(own.time+1, func(sc *scrape) bool { return sc.source == t.current && sc.verdict == taken }); next != nil {
+		return min(end, next.time)
+	}
+	return end
+}
+
+// mayHaveUnseenScrapes says whether the current source may have scrapes before this one that are still in other shards.
+//
+// While a server catches up after an outage, its shards are minutes apart. A series that began at 10:05 may be the first
+// that its shard sends of the target. It then says nothing about 10:00 to 10:05, and that time must not be filled yet.
+func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
+	g := t.targetOf(r)
+	last := g.before(own.time, isTaken)
+	switch {
+	case last == nil:
+		return t.hasSeriesAheadOfUp(g, own)
+	case last.state != good:
+		return false
+	case r.isLive() && r.last <= last.time: // the series has been there all along, and its shard sends in order
+		return false
+	case t.isSuperseded(g, own):
+		return false
+	}
+	return !t.knowsAllScrapes(g, last.time, t.evidenceSince(r, own))
+}
+
+// evidenceSince returns the time from which a series would have been in each scrape of its target, up to this one.
+func (t *Table) evidenceSince(r *row, own *scrape) int64 {
+	since := own.time
+	end := t.targetOf(r).find(r.lastBy, r.last)
+	endedWithTarget := end != nil && end.state != good
+	if r.isLive() || endedWithTarget {
+		since = min(since, r.last)
+	}
+	if r.held != 0 {
+		since = min(since, t.held.oldest(r).time)
+	}
+	return since
+}
+
+// knowsAllScrapes says whether the current source's scrapes between two times leave no hole, and have more than reports.
+func (t *Table) knowsAllScrapes(g *target, from, until int64) bool {
+	for at := from; at < until; {
+		next := g.after(at+1, isOf(t.current))
+		if next == nil || holes.IsHole(min(until, next.time)-at, g.interval()) {
+			return false
+		}
+		hasOnlyReports := next.state == unknown && !next.has(hasPostponed|hasMarker)
+		if hasOnlyReports && next.time < until {
+			return false
+		}
+		at = next.time
+	}
+	return true
+}
+
+// hasSeriesAheadOfUp says whether the current source has sent samples of a new target from before a scrape, but no `up`
+// yet. The shard of `up` will show to which scrapes they belong.
+func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
+	isUnplaced := func(sc scrape) bool { return sc.source == t.current && !sc.has(isReal) }
+	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
+}
+
+// judgeWithoutStandbys is judgeCurrent for a group that gets no fills at the moment.
+func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
+	if t.isSuperseded(g, sc) {
+		sc.verdict = skipped
+		return
+	}
+	t.take(g, sc, false)
+}
+
+// needsEvidence says whether a standby may contradict a scrape of the current source, or may have a fill before it.
+func (t *Table) needsEvidence(g *target, own *scrape) bool {
+	if own.has(hasMarker) { // a part of the failure is in the log already
+		return false
+	}
+	mayBeStored := func(sc *scrape) bool { return sc.verdict == taken || isOpenAndGood(sc) }
+	if last := g.before(own.time, mayBeStored); last != nil && last.verdict == open {
+		return true
+	}
+	return t.crossCheck(g, own) != uncontradicted
+}

@@ -1,0 +1,117 @@
+package fill
+
+import "github.com/highlander-io/highlander/ingest/holes"
+
+// This file has the rules for failed scrapes: was the target down, or could only one server not reach it?
+
+// needsFailureOfStandby says whether the log needs a standby's failed scrape. If a target goes down while the current
+// source restarts, only the standby can report that. But a standby that never reaches the target proves no outage.
+func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
+	if g.followsOwnGoodScrape(sc) {
+		return t.mustEndItsFills(g, sc)
+	}
+	knowsBetter := func(other *scrape) bool {
+		if other.source == sc.source {
+			return false
+		}
+		return other.state == good || other.source == t.current || other.verdict == taken
+	}
+	if other := g.after(sc.time-g.interval(), knowsBetter); other != nil && other.time <= sc.time+g.interval() {
+		return false
+	}
+	if last := g.before(sc.time, isTaken); last == nil || last.source == sc.source {
+		return true // the log has the target from this standby alone
+	}
+	previous := g.before(sc.time, isOf(sc.source))
+	return previous != nil && previous.state == good && g.isWhole(previous)
+}
+
+// followsOwnGoodScrape says whether the log's last scrape before this one is a good one of the same source.
+func (g *target) followsOwnGoodScrape(sc *scrape) bool {
+	last := g.before(sc.time, isTaken)
+	return last != nil && last.source == sc.source && last.state == good
+}
+
+// mustEndItsFills says whether a standby's failed scrape must end the series that its fills have continued, because no
+// other source takes them over.
+func (t *Table) mustEndItsFills(g *target, sc *scrape) bool {
+	interval := g.interval()
+	own := g.before(sc.time, isOf(t.current))
+	next := g.after(sc.time, isOf(t.current))
+	hadTheSeries := own != nil && own.state == good
+	isBackInTime := next != nil && next.time <= sc.time+interval
+	if hadTheSeries && isBackInTime {
+		return false // the current source goes on, or has markers of its own
+	}
+	goesOn := g.after(sc.time-interval/2, func(other *scrape) bool { return other.source != sc.source && other.state == good })
+	return goesOn == nil || holes.IsHole(goesOn.time-sc.time, interval)
+}
+
+// crossCheckResult says what the standbys know about a failed scrape of the current source.
+type crossCheckResult uint8
+
+const (
+	uncontradicted crossCheckResult = iota // each standby has failed around that time too, or was not there
+	undecided                              // a standby has scraped well before, and its next scrape has not come
+	contradicted                           // a standby has scraped well before and after
+)
+
+// crossCheck asks the standbys whether a target was really down when the current source failed to scrape it.
+func (t *Table) crossCheck(g *target, own *scrape) crossCheckResult {
+	if own.has(hasMarker) || t.isDisordered(g, own.time) { // it is too late, or no fill could replace the failure
+		return uncontradicted
+	}
+	result := uncontradicted
+	for _, p := range g.sources {
+		if p.source != own.source {
+			result = max(result, t.crossCheckWith(p.source, g, own))
+		}
+	}
+	return result
+}
+
+// crossCheckWith needs a good scrape of the standby on both sides of the failure. An outage of one interval hits each
+// server once, at different moments, so the standby's nearest scrape alone would often hide it.
+func (t *Table) crossCheckWith(standby sourceID, g *target, own *scrape) crossCheckResult {
+	before := g.before(own.time+1, isOf(standby))
+	if before == nil || before.state == failed {
+		return uncontradicted
+	}
+	if t.relationOf(g, standby, own.time) == renamed { // the current source has ended the old labels on purpose
+		return uncontradicted
+	}
+	after := g.after(own.time+1, isOf(standby))
+	if after == nil {
+		isSilent := holes.IsHole(own.time-before.time-t.Delay.Milliseconds(), g.interval())
+		if isSilent {
+			return uncontradicted
+		}
+		return undecided
+	}
+	switch {
+	case holes.IsHole(after.time-before.time, g.interval()): // the standby was not looking
+		return uncontradicted
+	case before.state == unknown, after.state == unknown:
+		return undecided
+	case after.state == good:
+		return contradicted
+	}
+	return uncontradicted
+}
+
+// isFailureTrue decides about a failed scrape of the current source that cannot wait any longer. A standby's scrape that has
+// not come in time contradicts nothing: without highlander, the failure would be stored too.
+func (t *Table) isFailureTrue(g *target, own *scrape) bool {
+	if own.has(hasMarker) { // a part of it is in the log already
+		return true
+	}
+	if own.state == unknown && !own.has(hasPostponed) { // only its reports have come, so it may be a good one
+		return false
+	}
+	logged := g.before(own.time, isTaken)
+	isStillDown := logged != nil && logged.source == own.source && logged.state != good
+	if g.newestOfOthers >= own.time && !isStillDown { // fills have gone past it
+		return false
+	}
+	return t.crossCheck(g, own) != contradicted
+}

@@ -1,0 +1,114 @@
+package fill
+
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// This file keeps each series in order where the current source's samples meet those of another source.
+
+// appendIfInOrder says whether a sample of the current source may follow the newest one of its series, and records it if so.
+func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept bool) {
+	if r.lastBy == a.current && s.Time <= r.last {
+		// It is a retry, or the source's own disorder. That is for the storage to judge, unless a fill lies in between.
+		return s.Time > g.newestOfOthers || s.Time == r.last
+	}
+	followsOther := r.last != never && !r.hasValueOf(a.current)
+	if followsOther && a.conflictsWithOther(r, g, s) {
+		return false
+	}
+	if r.has(isUp) {
+		a.countMissedScrapes(r, g, s)
+	}
+	r.recordLogged(g, a.current, s)
+	g.newestOwn = max(g.newestOwn, s.Time)
+	for r.held != 0 {
+		h := a.held.oldest(r)
+		if a.held.sourceOf(h) == a.current || !a.isCovered(r, h.reading().Sample) {
+			break
+		}
+		a.settle(r, drop(logIsNear), nil)
+	}
+	return true
+}
+
+// conflictsWithOther says whether a sample of the current source cannot follow another source's value, which a fill or the
+// source before a switchover has stored.
+func (t *Table) conflictsWithOther(r *row, g *target, s wire.Reading) bool {
+	switch {
+	case r.lastBy == t.current:
+		// Its own stale marker lies in between. The target was down, so a fall is a restart unless the clocks differ.
+		return t.wouldFall(r, t.current, s) && t.isDisordered(g, s.Time)
+	case s.Time <= r.last:
+		return true
+	case s.Kind == wire.StaleMarker:
+		return r.has(isEnded)
+	case t.wouldFall(r, t.current, s):
+		return true
+	case s.Kind != wire.Scraped, !r.has(isScraped):
+		return false
+	}
+	last := g.find(r.lastBy, r.last)
+	return last != nil && s.Time <= t.coveredUntil(g, last)
+}
+
+// countMissedScrapes counts the scrapes that the log lacks before a sample of `up`.
+func (t *Table) countMissedScrapes(up *row, g *target, s wire.Reading) {
+	if up.isLive() && g.step.isConfirmed() && s.Kind != wire.StaleMarker {
+		intervals := (s.Time - up.last + g.interval()/4) / g.interval()
+		t.missed += uint64(max(0, intervals-1))
+	}
+}
+
+// moveEarlierSamples makes fills of the samples that a series has in the admitted request so far. The next fill must
+// follow them, and is committed before the request.
+func (a *admission) moveEarlierSamples(r *row) {
+	if r.lastBy != a.current || r.last < a.body.Counts.MinTime {
+		return
+	}
+	for i := range a.inspected[:a.at] {
+		if s := &a.inspected[i]; s.row == a.inspected[a.at].row && s.handling == stays && s.Time <= a.body.Believed {
+			s.handling = isMoved
+			a.addFill(r, a.ownRequest(s.series), uint32(s.series), s.Time)
+		}
+	}
+}
+
+// recordLogged records the newest sample of a series in the log.
+func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
+	if s.Kind != wire.StaleMarker {
+		if from == r.lastBy && r.has(hasOwnTimes) && r.isLive() {
+			r.setStep(s.Time - r.last)
+		}
+		if s.Value < r.value && r.has(isCounter) {
+			r.recordLoggedFall(g, from, s)
+		}
+		if r.distrustFor > 0 && s.Value >= r.value {
+			r.distrustFor--
+		}
+		r.value = s.Value
+	}
+	r.set(followsHole, !r.isLive() || holes.IsHole(s.Time-r.last, max(int64(g.step.usual), int64(r.step)*100)))
+	r.set(hasOthersValue, s.Kind == wire.StaleMarker && !r.hasValueOf(from))
+	r.last = s.Time
+	r.lastBy = from
+	r.set(isFilled, false)
+	r.set(isEnded, s.Kind == wire.StaleMarker)
+}
+
+// recordLoggedFall records that a counter falls in the log. A reset explains only one fall of each series, so the target
+// remembers when the log first showed it.
+func (r *row) recordLoggedFall(g *target, from sourceID, s wire.Reading) {
+	if r.hasValueOf(from) {
+		r.recordFall(r.value, s.Value)
+		g.recordReset(r.last, s.Time) // a new table learns it only here
+	}
+	reset := g.resetFrom(r.last, s.Time)
+	isNewReset := reset != forever && reset > g.resetLogged
+	isLongAfterLast := s.Time > g.resetLogged+skewMax
+	if r.has(isScraped) && (isNewReset || isLongAfterLast) {
+		g.resetLogged = s.Time
+	}
+}
+
+func (r *row) setStep(distance int64) { r.step = uint16(min(distance, stepMax) / 100) }
