@@ -82,8 +82,8 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
 // Reach returns the times, both included, at which samples of a group's gap may be missing. The gap has the edges of the
-// whole group, and each target has its own, up to an interval further out. A late sample keeps half an interval from those.
-func (g *GapRecord) Reach() Period { return Period{g.From - g.Interval/2, g.To + g.Interval/2} }
+// whole group, and each target has its own, up to an interval further out.
+func (g *GapRecord) Reach() Period { return Period{g.From - g.Interval, g.To + g.Interval} }
 
 // Reaches says whether some samples of a period may belong to the gap.
 func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }

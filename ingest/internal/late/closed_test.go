@@ -57,6 +57,9 @@ func TestWhenAGapIsClosed(t *testing.T) {
 		"the counters of a shared target contradict": {
 			onBothSides("up@x", "up@y", "c_total@y"), []run{x, throughout("up@y", 1), throughout("c_total@y", 9)}, nothing,
 		},
+		"one of two targets, and the log has only the end of the first edge": {
+			[]run{runOf("up@x", 100, 1), runOf("up@x", 400, 1), runOf("up@y", 400, 1)}, []run{x}, nothing,
+		},
 		"one of two targets, and the log has lost the first edge": {
 			[]run{runOf("up@x", 400, 1), runOf("up@y", 400, 1)}, []run{x}, nothing,
 		},
@@ -65,7 +68,7 @@ func TestWhenAGapIsClosed(t *testing.T) {
 			c := newCloser(t, 100_000, 400_000, 10_000)
 			expect.NoError(t, judge(t, c, tt.logged, tt.standby))
 			for _, r := range tt.standby {
-				c.Take(bodyOf(t, r))
+				c.Take(bodyOf(t, r), late.Verdicts{})
 			}
 			expect.Equal(t, "closed", fmt.Sprint(c.Closed()), tt.want)
 		})
@@ -75,4 +78,15 @@ func TestWhenAGapIsClosed(t *testing.T) {
 func TestCloserStaysWithinItsBudget(t *testing.T) {
 	err := judge(t, newCloser(t, 100_000, 400_000, 10_000), onBothSides(metrics(10_000)...), nil)
 	expect.Equal(t, "10,000 series are too many for a megabyte", errors.Is(err, late.ErrNoMemory), true)
+}
+
+func TestWaitingRequestKeepsItsVerdictsWhenTheLogLosesTheFirstEdge(t *testing.T) {
+	request := runOf("up", 103, 1)
+	verdicts := late.Verdicts{}
+	for _, logged := range [][]run{{runOf("up", 92, 1), runOf("up", 400, 1)}, {runOf("up", 400, 1)}} {
+		c := newCloser(t, 100_000, 400_000, 10_000)
+		expect.NoError(t, judge(t, c, logged, []run{request}))
+		pick, _ := c.Take(bodyOf(t, request), verdicts)
+		expect.Equal(t, "series taken", len(pick), 1)
+	}
 }

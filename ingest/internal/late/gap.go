@@ -33,7 +33,7 @@ type Closer struct {
 
 	hasUp        bool // the log has the metric `up`
 	hasAddresses bool // it has series with a job and an instance
-	hasFirstEdge bool // it still has samples from before the gap
+	hasFirstEdge bool // it still has the whole last round before the gap
 
 	scraped, lacking periodSet // see Closed
 
@@ -74,11 +74,11 @@ func (c *Closer) AddLogged(b Body) {
 			s.addLogged(r, middle)
 			if s.is(holes.Up) {
 				c.addMoment(c.loggedAt, r.Time, s.target)
+				c.hasFirstEdge = c.hasFirstEdge || r.Time <= c.gap.From-c.gap.Interval
 			}
 		}
 		c.hasUp = c.hasUp || s.is(holes.Up)
 		c.hasAddresses = c.hasAddresses || s.hasAddress
-		c.hasFirstEdge = c.hasFirstEdge || s.before.exists()
 	}
 }
 
@@ -145,12 +145,12 @@ func (c *Closer) EndJudging() error {
 
 // Take returns the series of a request that have samples to store, and leaves them only those, by wire.Request.KeepOnly.
 // It takes no sample that an earlier request had too. lacksShard says that it would take more if the rest of the
-// request's scrapes had come.
-func (c *Closer) Take(b Body) (pick []int32, lacksShard bool) {
+// request's scrapes had come. The caller then keeps the request's verdicts for its next attempt.
+func (c *Closer) Take(b Body, verdicts Verdicts) (pick []int32, lacksShard bool) {
 	for i, s := range c.seriesOf(b) {
 		c.times = c.times[:0]
 		for r := range s.newSamples(c.read(b, i)) {
-			why := c.judgeSample(s, r)
+			why := c.judgeSample(s, r, verdicts)
 			c.recordOutcome(s, r, why)
 			switch why {
 			case noObjection:
@@ -196,7 +196,7 @@ func (c *Closer) findOrAddSeries(b Body, i int) *series {
 	s := newSeries(metric.Traits(), address)
 	switch {
 	case s.is(holes.Up):
-		s.target = c.newTarget(address)
+		s.target = c.newTarget(b.Hashes[i], address)
 	case s.is(holes.Bucket):
 		s.histogram = hashHistogram(c.labels)
 	}

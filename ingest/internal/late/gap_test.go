@@ -75,7 +75,7 @@ func closeGap(t *testing.T, logged, standby []run) string {
 	for _, r := range standby {
 		b := bodyOf(t, r)
 		var times []int64
-		pick, _ := c.Take(b)
+		pick, _ := c.Take(b, late.Verdicts{})
 		for _, i := range pick {
 			for _, s := range b.AppendSamples(nil, int(i)) {
 				times = append(times, s.Time/1000)
@@ -190,6 +190,12 @@ func TestWhatClosesAGap(t *testing.T) {
 			"the exporter sets timestamps, and one happens to be that of a scrape",
 			slices.Concat(edges("up@x", 1, 1), edges("m@x", 1, 1)),
 			[]run{runOf("up@x", 113, 1, 1), runOf("m@x", 111, 5, 6)}, "up@x[113 123] m@x[111 121]",
+		},
+		{
+			"the log has lost the first edge, and the standby the first sample of a bucket",
+			[]run{runOf("up", 150, 1), runOf("h_bucket 1", 150, 1), runOf("h_bucket +Inf", 150, 1)},
+			[]run{runOf("up", 113, 1, 1), runOf("h_bucket 1", 113, 1, 1), runOf("h_bucket +Inf", 123, 1)},
+			"up[113 123] h_bucket 1[123] h_bucket +Inf[123]",
 		},
 		{
 			"alerts and rules",

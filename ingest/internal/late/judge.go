@@ -22,7 +22,7 @@ const (
 )
 
 // judgeSample is the rule for one sample of the standby, once all scrapes have their verdicts.
-func (c *Closer) judgeSample(s *series, r wire.Reading) objection {
+func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objection {
 	// If the log has no later sample, as for a pod that ended in the gap, the table of fills can store this one in order.
 	if !s.after.exists() {
 		return notInGap
@@ -33,17 +33,39 @@ func (c *Closer) judgeSample(s *series, r wire.Reading) objection {
 	if s.target == nil {
 		return s.judgeRuleResult(r, c.gap)
 	}
-	sc := c.scrapeAt(s.target, r.Time)
+	why := c.judgeScrape(s, r.Time, verdicts)
 	histogram := c.histograms[s.histogram]
 	switch {
-	case sc.objection != noObjection:
-		return sc.objection
+	case why != noObjection:
+		return why
 	case histogram.hasOtherBuckets:
 		return bucketsDiffer
-	case histogram.lacksBucket, !s.target.isWhole(sc):
+	case r.Time < histogram.completeFrom:
 		return shardIsMissing
 	}
 	return noObjection
+}
+
+// Verdicts has the final verdicts on the scrapes of one request. While the request waits for the rest of one scrape, other
+// requests write their part of the others. The next Closer must agree with that, although the log may have moved on.
+type Verdicts map[scrapeID]objection
+
+type scrapeID struct {
+	target uint64
+	time   int64
+}
+
+func (c *Closer) judgeScrape(s *series, at int64, verdicts Verdicts) objection {
+	id := scrapeID{s.target.id, at}
+	if why, isFinal := verdicts[id]; isFinal {
+		return why
+	}
+	sc := c.scrapeAt(s.target, at)
+	if sc.objection == noObjection && !s.target.isWhole(sc) {
+		return shardIsMissing
+	}
+	verdicts[id] = sc.objection
+	return sc.objection
 }
 
 func (s *series) judgeRuleResult(r wire.Reading, gap *fsm.GapRecord) objection {
@@ -80,5 +102,8 @@ func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
 		before = gap.From
 	}
 	interval := cmp.Or(int64(s.step), gap.Interval)
+	if !holes.IsHole(s.after.time-before, interval) { // a target with a long interval may have missed nothing
+		return false
+	}
 	return !holes.IsSameRound(at-before, interval) && !holes.IsSameRound(s.after.time-at, interval)
 }

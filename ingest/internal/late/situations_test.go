@@ -32,7 +32,7 @@ func TestSharedSituations(t *testing.T) {
 			expect.NoError(t, c.EndJudging())
 			taken := 0
 			show(site.Standby, func(b late.Body) {
-				pick, _ := c.Take(b)
+				pick, _ := c.Take(b, late.Verdicts{})
 				for _, i := range pick {
 					if situations.HasLabels(request[i], counted) {
 						taken++

@@ -26,6 +26,7 @@ func newTargets() targets {
 // series of one address then stand for a target, and so do the buckets of one histogram.
 type target struct {
 	scrapes      []scrape // in order of time
+	id           uint64   // the hash of its `up`, or its key in withoutUp
 	address, job uint64   // hashes
 	step         int32    // that of its `up`
 	buckets      int32
@@ -42,9 +43,9 @@ type scrape struct {
 	objection   objection
 }
 
-func (c *Closer) newTarget(address holes.Address) *target {
+func (c *Closer) newTarget(id uint64, address holes.Address) *target {
 	c.memory.take(targetBytes)
-	return &target{address: address.Hash(), job: xxh3.HashString(address.Job), hasUp: true, isLocal: address.IsLocal()}
+	return &target{id: id, address: address.Hash(), job: xxh3.HashString(address.Job), hasUp: true, isLocal: address.IsLocal()}
 }
 
 func (c *Closer) addMoment(scrapedAt map[int64][]*target, at int64, g *target) {
@@ -101,7 +102,7 @@ func (c *Closer) findTarget(s *series) *target {
 	key := cmp.Or(s.histogram, s.address)
 	if c.withoutUp[key] == nil {
 		c.memory.take(targetBytes)
-		c.withoutUp[key] = new(target)
+		c.withoutUp[key] = &target{id: key}
 	}
 	return c.withoutUp[key]
 }

@@ -69,8 +69,8 @@ func (g *target) isWhole(sc *scrape) bool {
 
 // histogram says how the standby's buckets differ from the log's. Quantiles from a part of the buckets are false.
 type histogram struct {
-	hasOtherBuckets bool // as when Prometheus 2 writes le="1", and Prometheus 3 le="1.0"
-	lacksBucket     bool
+	hasOtherBuckets bool  // as when Prometheus 2 writes le="1", and Prometheus 3 le="1.0"
+	completeFrom    int64 // the time from which the standby has all buckets; forever: it lacks one
 }
 
 // hashHistogram returns a hash that all buckets of a histogram share.
@@ -88,14 +88,17 @@ func (c *Closer) addBucket(s *series) {
 	if s.target != nil {
 		s.target.buckets++
 	}
-	if s.isOfStandby() == s.after.exists() {
-		return
+	h, isKnown := c.histograms[s.histogram]
+	if !isKnown {
+		c.memory.take(histogramBytes)
 	}
-	h := c.histograms[s.histogram]
-	if s.isOfStandby() {
-		h.hasOtherBuckets = true
-	} else {
-		h.lacksBucket = true
+	switch {
+	case !s.after.exists():
+		h.hasOtherBuckets = h.hasOtherBuckets || s.isOfStandby()
+	case s.isOfStandby():
+		h.completeFrom = max(h.completeFrom, s.first)
+	default:
+		h.completeFrom = forever
 	}
 	c.histograms[s.histogram] = h
 }

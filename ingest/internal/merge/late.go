@@ -59,6 +59,7 @@ type lateRequest struct {
 	// The IDs of the last gap for which the request was examined, for which it was found to need another shard's
 	// requests, and for which it has stopped waiting for those.
 	lastGap, lacksShardFor, gaveUpFor uint64
+	verdicts                          late.Verdicts // while it waits for those
 }
 
 // add lists a buffered request. A table that starts over reads it again.

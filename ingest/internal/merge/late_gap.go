@@ -73,15 +73,31 @@ func (r *lateRound) closeGap(ctx context.Context) error {
 
 // hasSettled says whether it is time to examine the requests that wait for a gap.
 func (r *lateRound) hasSettled(g *fsm.GapRecord, waiting []*lateRequest) bool {
-	if r.tables.ageOf(waiting[0].item) >= gapPatience {
+	firstNew := slices.IndexFunc(waiting, func(q *lateRequest) bool { return q.lacksShardFor != g.ID })
+	if firstNew < 0 { // nothing has come since the last look
+		return !r.awaitsShards(g, waiting)
+	}
+	if r.tables.ageOf(waiting[firstNew].item) >= gapPatience { // a long gap is written in parts, to free the buffer
 		return true
 	}
-	newest := waiting[len(waiting)-1]
-	if newest.lacksShardFor == g.ID { // nothing has come since the last look
-		return false
+	_, isPast := r.pastFor(g)
+	return isPast && r.tables.ageOf(waiting[len(waiting)-1].item) >= gapSettled
+}
+
+// awaitsShards says whether a shard that lacks its part of the gap may still bring it. It is given up once another shard has
+// been past the gap for gapPatience, and nothing of the gap has come for as long.
+func (r *lateRound) awaitsShards(g *fsm.GapRecord, waiting []*lateRequest) bool {
+	pastFor, _ := r.pastFor(g)
+	return min(pastFor, r.tables.ageOf(waiting[len(waiting)-1].item)) < gapPatience
+}
+
+// pastFor returns for how long some shard of the source has been past a gap, as far as its buffered requests show.
+func (r *lateRound) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
+	first := slices.IndexFunc(r.requests, func(q *lateRequest) bool { return q.samples.To >= g.To+2*g.Interval })
+	if first < 0 {
+		return 0, false
 	}
-	isPast := slices.ContainsFunc(r.requests, func(q *lateRequest) bool { return q.samples.To >= g.To+2*g.Interval })
-	return isPast && r.tables.ageOf(newest.item) >= gapSettled
+	return r.tables.ageOf(r.requests[first].item), true
 }
 
 // takeGap writes the waiting requests of a gap, and closes what is complete then.
@@ -97,7 +113,7 @@ func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*la
 	if err != nil {
 		return err
 	}
-	isDone, err := r.writeGap(ctx, g, closer, within)
+	isDone, err := r.writeGap(ctx, g, closer, within, r.awaitsShards(g, waiting))
 	if err != nil || !isDone {
 		return err
 	}
@@ -140,25 +156,26 @@ func (r *lateRound) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late
 }
 
 // writeGap writes what the closer takes of the waiting requests. A request is written only once for a gap. So one that
-// shares a scrape with a late shard goes on waiting, until the oldest such request has waited for gapPatience.
+// shares a scrape with a late shard goes on waiting, while awaitsShards is true.
 func (r *lateRound) writeGap(
-	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*lateRequest,
+	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*lateRequest, awaitsShards bool,
 ) (isDone bool, err error) {
 	var stored uint64
 	isDone = true
-	isPatient := true
 	for _, q := range requests {
 		keepsWaiting := false
 		err := r.readBuffered(q, func(rq *decode.Request, body late.Body) error {
-			pick, lacksShard := closer.Take(body)
+			if q.verdicts == nil {
+				q.verdicts = late.Verdicts{}
+			}
+			pick, lacksShard := closer.Take(body, q.verdicts)
 			if !q.awaits(g) {
 				return nil
 			}
 			q.lacksShardFor = 0
 			if lacksShard {
 				q.lacksShardFor = g.ID
-				isPatient = isPatient && r.tables.ageOf(q.item) < gapPatience
-				keepsWaiting = isPatient
+				keepsWaiting = awaitsShards
 			}
 			if keepsWaiting || len(pick) == 0 {
 				return nil
@@ -175,6 +192,7 @@ func (r *lateRound) writeGap(
 			isDone = false
 		default:
 			q.lastGap = max(q.lastGap, g.ID)
+			q.verdicts = nil
 		}
 	}
 	if stored > 0 {
