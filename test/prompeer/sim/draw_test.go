@@ -27,6 +27,9 @@ var (
 // isOrdinarySeed says whether the world of a seed has no fault, or one.
 func isOrdinarySeed(seed uint64) bool { return seed%2 == 0 }
 
+// lateStandbyEvery is the distance between the seeds that may have a late standby as their one fault.
+const lateStandbyEvery = 20
+
 // drawWorld draws a world. Nothing runs yet.
 func drawWorld(t testing.TB, seed uint64) *world {
 	w := newEmptyWorld(t, seed)
@@ -43,6 +46,8 @@ func drawWorld(t testing.TB, seed uint64) *world {
 		mayLackFills = true
 	case w.oneIn(4):
 		w.lasting = w.drawLastingFault(k)
+	case seed%lateStandbyEvery == 0:
+		w.script = w.causeLateStandby
 	default:
 		w.script = w.causeOneFault
 	}

@@ -2,6 +2,8 @@ package sim
 
 import (
 	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // knownFault is a fault of the product that is not fixed yet. Its failures are counted, and do not fail a test.
@@ -34,6 +36,18 @@ func (f failure) is(kinds ...string) bool { return slices.Contains(kinds, f.kind
 
 // known has the faults. Of several that explain a failure, the first one counts.
 var known = []knownFault{
+	{
+		// Late batches may leave out a target's first scrape of a gap. Either the log has a part of the current source's
+		// scrape of that round, or it no longer has the target's last scrape, which may then be as late as the gap's edge.
+		name: "first-scrape-of-a-gap", issue: 65,
+		seed: 1081180,
+		explains: func(v *view, f failure) bool {
+			return f.is(kindHole) && slices.ContainsFunc(v.gaps, func(gap fsm.GapRecord) bool {
+				hasLateBatches := gap.Taken > 0 && *gap.Group == v.group.id
+				return hasLateBatches && (momentOf(gap.From)-f.at).Abs() <= f.target.interval
+			})
+		},
+	},
 	{
 		// The alerts and rules of a new source begin at the switchover, by the leader's clock and not by its own.
 		name: "rules-of-a-clock-behind", issue: 43,

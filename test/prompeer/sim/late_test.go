@@ -2,26 +2,56 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// runLateStandby runs a world whose current source restarts while highlander is away. The standby has that period, and
-// gets through only after the current source has resumed.
+// leaveGapToStandby restarts a group's current source while highlander is away. The standbys have that period, and get
+// through only a while after the current source has resumed.
+func (w *world) leaveGapToStandby(g *group, interval, delay time.Duration, outage func(away time.Duration)) {
+	current := w.currentOf(g)
+	away := max(90*time.Second, 6*interval)
+	outage(away)
+	for _, s := range g.servers {
+		if s != current {
+			w.cutOff(s, away+interval+delay)
+		}
+	}
+	time.Sleep(away - 5*time.Second)
+	w.restartServer(current, time.Second)
+	time.Sleep(delay + 144*time.Second + 4*interval)
+}
+
+// causeLateStandby is the one fault of some ordinary worlds: after an outage, machines come back one by one. The nodes keep
+// their standby buffer: its loss would be a second fault.
+func (w *world) causeLateStandby() {
+	pair := slices.IndexFunc(w.groups, func(g *group) bool { return len(g.servers) > 1 && !g.isNoPair })
+	if pair < 0 || w.storage.failsDuplicates {
+		w.causeOneFault()
+		return
+	}
+	g := w.groups[pair]
+	_, interval := g.intervals()
+	time.Sleep(4*interval + w.between(time.Second, time.Minute))
+	w.leaveGapToStandby(g, interval, w.between(36*time.Second, 2*time.Minute), w.loseMajority)
+}
+
+// hasRefusedLateBatches says whether the log has late batches of a group for a storage without an out-of-order window.
+func (o *outcome) hasRefusedLateBatches(g *group) bool {
+	return o.storage.window == 0 && slices.ContainsFunc(o.gaps, func(gap fsm.GapRecord) bool {
+		return gap.Taken > 0 && gap.Group != nil && *gap.Group == g.id
+	})
+}
+
 func runLateStandby(t *testing.T, seed uint64, storage storageKind, interval time.Duration) *outcome {
 	w := newEmptyWorld(t, seed)
 	g := w.addPair(1<<(seed%3), apps(3, interval)...)
 	w.script = func() {
 		time.Sleep(6 * interval)
-		current, standby := w.currentOf(g), w.standbyOf(g)
-		away := max(90*time.Second, 6*interval)
-		w.cutPower(away)
-		w.cutOff(standby, away+interval+36*time.Second)
-		time.Sleep(away - 5*time.Second)
-		w.restartServer(current, time.Second)
-		time.Sleep(3*time.Minute + 4*interval)
+		w.leaveGapToStandby(g, interval, 36*time.Second, w.cutPower)
 	}
 	w.build(setup{storage: storage, nodes: 1})
 	return w.run()

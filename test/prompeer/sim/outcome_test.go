@@ -117,6 +117,8 @@ func (o *outcome) check() []failure {
 		// What delivery has lost or held back is reported once, and not again as a fault of the sources.
 		d := o.stored
 		switch isWhole := o.checkDelivered(g); {
+		case o.isOrdinary && o.hasRefusedLateBatches(g): // checkGaps demands that the destination's gap is listed
+			d = o.loggedDatabase()
 		case isWhole:
 		case o.hadWrongClock(g): // a storage may refuse good samples with those of the wrong clock
 			d = o.loggedDatabase()

@@ -116,6 +116,17 @@ func (w *world) cutPower(away time.Duration) {
 	w.strike(eventPower, event{}, func() { w.changeCluster(eventBufferLost, func() { w.cluster.restart(away) }) })
 }
 
+// loseMajority leaves the cluster without a leader for a while. Its nodes keep running.
+func (w *world) loseMajority(away time.Duration) {
+	w.strike(eventElection, event{}, func() {
+		w.changeCluster(eventLeader, func() {
+			leader := w.cluster.depose()
+			time.Sleep(away)
+			w.cluster.elect(leader)
+		})
+	})
+}
+
 func (w *world) failProposals() {
 	w.strike(eventLogFails, event{until: proposalsFailFor}, w.cluster.failProposals)
 }
