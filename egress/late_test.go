@@ -212,3 +212,22 @@ func TestFailedControlSampleConfirmsNoWindow(t *testing.T) {
 		})
 	}
 }
+
+// The last target of a gap has a late sample 3 s after the first one has resumed.
+func TestRefusedLateBatchBeyondTheEdgeOfItsGapIsListed(t *testing.T) {
+	run(t, "without a window", func(t *testing.T) {
+		s := newLateSite(t, nil)
+		period := fsm.Period{From: s.began - 600_000, To: s.began - 303_000}
+		closed := fsm.GapRecord{ID: 1, Group: &fsm.GroupID{Name: "g"}, Period: period, Interval: 15_000, Source: "b", Taken: 20}
+		s.operate(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{closed}})
+		s.onLate(answer{status: 400, body: "out of order sample"})
+		s.late("", 5)
+		for range 5 {
+			s.live()
+		}
+		s.drained(t, "lts")
+		gaps, _ := s.state.Gaps()
+		isOpen := func(g fsm.GapRecord) bool { return g.Destination == "lts" && !g.IsClosed() }
+		expect.Equal(t, "the destination has an open gap", slices.ContainsFunc(gaps, isOpen), true)
+	})
+}

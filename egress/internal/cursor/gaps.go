@@ -110,7 +110,7 @@ func (f *gapFinder) listRefusedLate(id fsm.GroupID, lost fsm.Period, cause strin
 		return
 	}
 	for _, g := range f.raft.State.GapsOf(id) {
-		if g.Taken > 0 && g.From <= lost.From && lost.To <= g.To {
+		if g.Taken > 0 && g.Reaches(lost) {
 			f.ended = append(f.ended, f.record(id, lost, cause))
 		}
 	}
