@@ -178,9 +178,18 @@ func (h *Handler) commitLastCounters(ctx context.Context, l *leadership) {
 	}
 }
 
+type levelState interface{ FeatureLevel() uint64 }
+
+// State is released and cannot grow, so newer features look for their methods at run time. Each such interface is checked
+// against the real state, or a changed signature would turn its feature off in silence.
+var (
+	_ levelState = (*fsm.FSM)(nil)
+	_ gaps.State = (*fsm.FSM)(nil)
+)
+
 // featureLevel returns the cluster's feature level. A State that does not tell has the first one.
 func (h *Handler) featureLevel() uint64 {
-	if state, tells := h.state.(interface{ FeatureLevel() uint64 }); tells {
+	if state, tells := h.state.(levelState); tells {
 		return state.FeatureLevel()
 	}
 	return 1

@@ -27,6 +27,8 @@ type backlogState interface {
 	OldestBacklog() (entries uint64, age time.Duration)
 }
 
+var _ backlogState = (*fsm.FSM)(nil)
+
 // compression decides how the bodies of batches are stored.
 type compression struct {
 	state backlogState // may be nil

@@ -19,6 +19,8 @@ type clockState interface {
 	LogClock() int64
 }
 
+var _ clockState = (*fsm.FSM)(nil)
+
 // SetClocksBack takes times out of the state that lie ahead of all who still send. The tracker has heard the witnesses. A
 // command that fails is proposed again at the next call.
 func (e *Elector) SetClocksBack(ctx context.Context) {

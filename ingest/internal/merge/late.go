@@ -36,6 +36,8 @@ type lateState interface {
 	RecentStart(span time.Duration) uint64
 }
 
+var _ lateState = (*fsm.FSM)(nil)
+
 // lateRequests has the buffered requests that the tables have read.
 type lateRequests struct {
 	mu      sync.Mutex

@@ -27,6 +27,8 @@ type fillState interface {
 	IsPinned(id fsm.GroupID) bool
 }
 
+var _ fillState = (*fsm.FSM)(nil)
+
 // tables has the tables of all groups while this node leads.
 type tables struct {
 	deps      *Deps
