@@ -25,6 +25,8 @@ type gapsView struct {
 	Rows  []gapRow
 	Last  []api.Gap // the newest first
 	Older int       // gaps that Last leaves out
+	// RecordedSince explains the empty part of the timelines. It is empty if the whole week is recorded.
+	RecordedSince string
 }
 
 // gapDay is a label of the time axis.
@@ -47,6 +49,9 @@ func (d *pageData) setGaps(list api.GapList) {
 		return
 	}
 	view := &gapsView{}
+	if d.Now.Sub(list.Since) < gapSpan {
+		view.RecordedSince = list.Since.UTC().Format("Jan 2 15:04")
+	}
 	for _, midnight := range midnightsOfWeek(d.Now) {
 		if noon := midnight.Add(12 * time.Hour); noon.Before(d.Now) && d.Now.Sub(noon) < gapSpan {
 			view.Days = append(view.Days, gapDay{noon.Format("Mon"), 100 * plotX(noon, d.Now, gapSpan) / plotWidth})

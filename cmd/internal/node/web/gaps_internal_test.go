@@ -32,3 +32,14 @@ func TestTimelineShowsEachGapInItsRow(t *testing.T) {
 	expect.Equal(t, "the page has a name as markup", strings.Contains(out.String(), "<prod>"), false)
 	expect.Equal(t, "the page names the older gap", strings.Contains(out.String(), "has 1 more gap"), true)
 }
+
+func TestTimelineOfAYoungClusterIsExplained(t *testing.T) {
+	now := time.Now()
+	for age, want := range map[time.Duration]bool{time.Hour: true, 2 * gapSpan: false} {
+		data := newPageData(healthyDocument(1), problems.Past{}, now, "", false)
+		data.setGaps(api.GapList{Since: now.Add(-age)})
+		var out strings.Builder
+		expect.NoError(t, page.Execute(&out, data))
+		expect.Equal(t, "a legend after "+age.String(), strings.Contains(out.String(), "Grey means not recorded"), want)
+	}
+}
