@@ -31,7 +31,9 @@ func (m scrape) sendStandbySamples(g *fsm.Group) {
 	s := &g.StandbySamples
 	m.counter("group_standby_samples_stored_total", "Samples of standbys that were stored as fills, in backfills or in late batches.", s.Stored)
 	m.counter("group_standby_samples_covered_total", "Samples of standbys that were discarded because their series has no hole there.", s.Covered)
-	for reason, count := range s.Withheld {
+	withheld := map[string]uint64{"unsafe_fill": 0} // so that a healthy pair has the metric too
+	maps.Copy(withheld, s.Withheld)
+	for reason, count := range withheld {
 		m.withLabel("reason", reason).counter("group_standby_samples_withheld_total",
 			"Samples of standbys that the log lacks, and that were discarded because they could be false.", count)
 	}
