@@ -158,7 +158,7 @@ func showSwitchovers(c *invocation) error {
 }
 
 func printSwitchovers(out *printer, history []api.Switchover) {
-	t := newTable("WHEN", "AT (UTC)", "FROM", "TO", "REASON", "BACKFILLED", "LARGEST GAP", "+EPOCH", "+DEDUPLICATED", "+DELIVERED UP TO")
+	t := newTable("WHEN", "AT (UTC)", "FROM", "TO", "REASON", "BACKFILLED", "LONGEST INTERVAL", "+EPOCH", "+DEDUPLICATED", "+DELIVERED UP TO")
 	for _, s := range history {
 		boundary, gap := "", "none"
 		if !s.BoundaryAt.IsZero() {
