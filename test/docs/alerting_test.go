@@ -123,7 +123,10 @@ func startAlertingPair(t *testing.T, change ...string) *alertingPair {
 
 // startPrometheus starts a Prometheus server with this configuration file.
 func startPrometheus(t *testing.T, name, config string, args ...string) *harness.Process {
-	address := harness.Address(harness.FreePort())
+	return startPrometheusAt(t, harness.Address(harness.FreePort()), name, config, args...)
+}
+
+func startPrometheusAt(t *testing.T, address, name, config string, args ...string) *harness.Process {
 	return harness.StartServer(t, "prometheus-"+name, "http://"+address+"/-/ready", nil, harness.Debian(t, "prometheus", "prometheus"), append(args,
 		"--config.file="+writeTempFile(t, "prometheus.yml", config), "--storage.tsdb.path="+t.TempDir(), "--web.listen-address="+address)...)
 }
