@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -16,8 +15,6 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
-
-	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/test/expect"
@@ -319,25 +316,6 @@ func TestHistoryAndDeadLetterTables(t *testing.T) {
 		golden(t, name+".golden", out)
 	}
 	a.check(t, "source history prod", exitFailed, "expected one of: prod --tenant team")
-}
-
-// If a node cannot be reached, the error says what is wrong and what to do.
-func TestConnectionErrorsAreExplained(t *testing.T) {
-	a := &nodeClient{command: cli.NewContext(nil, nil, nil), where: "/d/admin.sock"}
-	for _, tt := range []struct {
-		err  error
-		want string
-	}{
-		{syscall.ENOENT, "no node runs here: there is no socket /d/admin.sock"},
-		{syscall.ECONNREFUSED, "the node that used the socket /d/admin.sock has exited"},
-		{syscall.EACCES, "you may not use the socket /d/admin.sock"},
-		{context.DeadlineExceeded, "/d/admin.sock is not responding"},
-		{io.ErrUnexpectedEOF, "/d/admin.sock: dial: unexpected EOF"},
-	} {
-		if got := a.explainError(fmt.Errorf("dial: %w", tt.err)).Error(); !strings.Contains(got, tt.want) {
-			t.Errorf("%v: got %q, want %q", tt.err, got, tt.want)
-		}
-	}
 }
 
 // A command that drops samples says how many, and does nothing until the operator confirms it.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -119,13 +118,8 @@ func (p *printer) sinceText(t time.Time) string {
 	return fmt.Sprintf("(since %s, %s)", t.UTC().Format(layout), text.Duration(max(age, 0)))
 }
 
-// printable quotes a text with characters that cannot be printed, because they could control the terminal (CLI-4).
-func printable(s string) string {
-	if utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0 {
-		return s
-	}
-	return strconv.Quote(s)
-}
+// printable quotes a text that could control the terminal (CLI-4).
+func printable(s string) string { return text.Printable(s) }
 
 // escapeUnprintable writes the characters that could control a terminal, or turn its text round, as \uXXXX (CLI-4).
 // Line breaks stay. In JSON the result means the same.

@@ -116,7 +116,7 @@ func (r *comparison) verify(period compare.Period, patience time.Duration) (*ver
 		return nil, err
 	}
 	if scope.Backlog != nil {
-		if err := r.pause(patience); err != nil {
+		if err := fetch.Pause(r.ctx, patience); err != nil {
 			return nil, err
 		}
 	}

@@ -3,9 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -39,12 +37,12 @@ func (r *comparison) readNode() (*verify.Node, error) {
 	case !slices.Contains(names, r.destination):
 		return nil, fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(names))
 	}
-	client := r.nodeClient()
-	if r.lacksRules = client.web; r.lacksRules {
+	node := r.nodeClient()
+	if r.lacksRules = node.IsWeb(); r.lacksRules {
 		return verify.DefaultNode(r.destination), nil
 	}
 	var inForce api.ConfigInForce
-	if err := client.get("/v1/config", &inForce); err != nil {
+	if err := node.get("/v1/config", &inForce); err != nil {
 		return nil, err
 	}
 	return verify.ParseNode(inForce.YAML, r.destination)
@@ -59,39 +57,8 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 	}
 	doc, err := r.readReplicatedState()
 	now := r.now()
-	scope.Backlog = func(tenant, group string) []compare.Period { return backlogOf(&doc, r.destination, tenant, group, now) }
+	scope.Backlog = func(tenant, group string) []compare.Period {
+		return verify.BacklogOf(&doc, r.destination, tenant, group, now)
+	}
 	return scope, err
-}
-
-// backlogOf returns the periods of a group that a destination or a source still has to send.
-func backlogOf(doc *api.Document, destination, tenant, group string, now time.Time) (periods []compare.Period) {
-	since := func(t time.Time) compare.Period {
-		return compare.Period{From: t.UnixMilli() - compare.ShardsApart, To: math.MaxInt64}
-	}
-	d := findDestination(doc, destination)
-	oldest := d.Backlog.OldestSampleAt
-	if oldest.IsZero() {
-		oldest = now.Add(-time.Duration(d.Backlog.OldestSeconds * float64(time.Second)))
-	}
-	if d.Backlog.Samples > 0 {
-		periods = append(periods, since(oldest))
-	}
-	if o := d.Overtaken; o != nil {
-		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
-		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
-	}
-	if g := groupIn(doc, tenant, group); len(g.SendingSources(now)) > 0 && !g.NewestSampleAt.IsZero() {
-		periods = append(periods, since(g.NewestSampleAt))
-	}
-	return periods
-}
-
-// groupIn returns the status of a group. It is empty if the cluster does not know the group.
-func groupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
-	for i := range doc.Groups {
-		if g := &doc.Groups[i]; g.Tenant == tenant && g.Name == group {
-			return g
-		}
-	}
-	return &api.GroupStatus{}
 }

@@ -1,6 +1,7 @@
-package main
+package refill
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -64,4 +65,42 @@ func describePartlyRead(plan *verify.Plan, sources []string) string {
 	return fmt.Sprintf("The gaps of group %s stay open: it has the sources %s, and this run has read only %s. The others may have "+
 		"other targets, so name each with --prometheus. If one cannot be read, `highlander gap acknowledge` ends the problem.",
 		text.Name(plan.Group), text.Names(sources), text.Count(plan.Servers, "server"))
+}
+
+// closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
+// read may have other targets, so the gaps of its group stay open.
+func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return err
+	}
+	doc, err := r.cluster.readStatus(ctx)
+	if err != nil {
+		return err
+	}
+	for _, plan := range plans {
+		own := gapsOf(gaps, r.Destination, plan.Tenant, plan.Group)
+		if sending := verify.GroupIn(doc, plan.Tenant, plan.Group).SendingSources(r.Now()); len(sending) > plan.Servers {
+			if len(missingIn(own)) > 0 {
+				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, describePartlyRead(plan, sending))
+			}
+			continue
+		}
+		for _, p := range plan.Refilled() {
+			if r.Outcome.After.Lacks(plan.Tenant, plan.Group, p) {
+				continue
+			}
+			closable, cutsGap := closablePart(p, r.Period, own)
+			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
+			if closable.From >= closable.To {
+				continue
+			}
+			closed, err := r.cluster.closeGap(ctx, plan.Tenant, plan.Group, closable)
+			if err != nil {
+				return err
+			}
+			r.Outcome.ClosedGaps += closed
+		}
+	}
+	return nil
 }
