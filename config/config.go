@@ -19,6 +19,7 @@ type Config struct {
 	Sources     Sources       `yaml:"sources"`
 	Standby     Standby       `yaml:"standby"`
 	RemoteWrite []RemoteWrite `yaml:"remote_write"`
+	Verify      Verify        `yaml:"verify,omitempty"`
 
 	// origins says where each value came from, for errors. Copies of a Config share this map. So a change replaces the map, and never
 	// changes it.

@@ -64,6 +64,15 @@ standby:
   margin: 90s                       # more than the longest scrape interval and the remote_timeout of sources
   clock_skew_guard: 500ms           # how far the clocks of two sources may differ
 
+verify:                             # for `highlander verify` and `refill`; the node itself calls none of these URLs
+  prometheus: []                    # all servers, such as [http://a:9090, http://b:9090]
+  prometheus_http_config: ""        # a file with basic_auth, authorization or tls_config for them
+  query_url: ""                     # the storage's query API, as Grafana has it
+  query_http_config: ""             # a file with the same keys, or sigv4, for the storage
+  destination: ""                   # the one that writes to that storage, if there are several
+  remote_write: ""                  # the servers' entry that leads to highlander, if they have several
+  tenant: ""                        # for queries; empty: the one that the samples are written with
+
 remote_write: []
 #  - name: lts                      # required: the destination's place in the log belongs to its name
 #    url: http://lts.example/api/v1/write

@@ -24,6 +24,7 @@ func TestDefaultFileIsTheDefault(t *testing.T) {
 	}
 	c.RemoteWrite, c.Cluster.Join = nil, nil // an empty list and none mean the same
 	c.Sources.Overrides, c.Web.Permissions = nil, nil
+	c.Verify.Prometheus = nil
 	if want := config.Default(); !sameValues(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}
@@ -42,7 +43,7 @@ var commented = regexp.MustCompile(`(?m)^#(  .*)$`)
 // The example destination in the comments of the default file is valid, and shows the default values.
 func TestExampleDestinationInDefaultFileIsValid(t *testing.T) {
 	text := strings.Replace(config.DefaultFile(), "remote_write: []", "remote_write:", 1)
-	_, section, _ := strings.Cut(text, "remote_write:")
+	_, section, _ := strings.Cut(text, "\nremote_write:")
 	section = commented.ReplaceAllString(section, "$1")
 	c := validConfig(t, "remote_write:"+section)
 	want := config.DefaultRemoteWrite()

@@ -167,7 +167,10 @@ func (d *decoder) boundQueueConfig(q *QueueConfig, key string) {
 // setDirectory makes relative paths relative to dir, the directory of the configuration file. storage.path is left out: it is relative
 // to the working directory.
 func (c *Config) setDirectory(dir string) {
-	for _, path := range []*string{&c.Web.ConfigFile, &c.Cluster.TLS.CAFile, &c.Cluster.TLS.CertFile, &c.Cluster.TLS.KeyFile} {
+	for _, path := range []*string{
+		&c.Web.ConfigFile, &c.Cluster.TLS.CAFile, &c.Cluster.TLS.CertFile, &c.Cluster.TLS.KeyFile,
+		&c.Verify.PrometheusHTTPConfig, &c.Verify.QueryHTTPConfig,
+	} {
 		*path = promconfig.JoinDir(dir, *path)
 	}
 	for i := range c.RemoteWrite {

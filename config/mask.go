@@ -16,7 +16,9 @@ func (c *Config) Marshal() ([]byte, error) {
 	masked.RemoteWrite = make([]RemoteWrite, len(c.RemoteWrite))
 	for i, r := range c.RemoteWrite {
 		masked.RemoteWrite[i] = r.masked()
+		c.showTenant(&masked.RemoteWrite[i], &r)
 	}
+	masked.Verify = c.Verify.withAbsolutePaths()
 	return yaml.Marshal(&masked)
 }
 

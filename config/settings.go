@@ -101,6 +101,14 @@ var settings = []Setting{
 	{Key: "standby.buffer_bytes", Usage: "`SIZE` disk for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
 	{Key: "standby.margin", Usage: "`TIME` how long delivered samples stay in the log for a switchover; more than the longest scrape interval and the sources' remote_timeout"},
 	{Key: "standby.clock_skew_guard", Usage: "`TIME` how far the clocks of two sources may differ"},
+
+	{Key: "verify.prometheus", Local: true, Usage: "`URLS` the servers that verify and refill read; separated by commas, repeatable"},
+	{Key: "verify.prometheus_http_config", Local: true, Usage: "`FILE` credentials and TLS for those servers"},
+	{Key: "verify.query_url", Local: true, Usage: "`URL` the storage's query API, as Grafana has it"},
+	{Key: "verify.query_http_config", Local: true, Usage: "`FILE` credentials and TLS for that API"},
+	{Key: "verify.destination", Local: true, Usage: "`NAME` the destination that writes to that storage, if there are several"},
+	{Key: "verify.remote_write", Local: true, Usage: "`NAME` the servers' entry of remote_write, if they have several"},
+	{Key: "verify.tenant", Local: true, Usage: "`NAME` the tenant for queries (default: the one that the samples are written with)"},
 }
 
 // Settings returns all settings, in the order of the file.

@@ -57,6 +57,9 @@ func TestSettingsKeepTheirValues(t *testing.T) {
 	// The hash of full is fixed, so keys that are newer than that hash are added here.
 	file := strings.NewReplacer("password: p", "password_file: /p", "max_share:", "retention: 2d, max_share:",
 		"request_weight:", "tenant_headers: [X-Team]\n  request_weight:").Replace(full)
+	file += `
+verify: {prometheus: ["a:9090"], prometheus_http_config: /p.yml, query_url: "lts:8428", query_http_config: /q.yml,
+  destination: lts, remote_write: highlander, tenant: team}`
 	c := mustParse(t, file)
 	out, err := c.Marshal()
 	expect.NoError(t, err)

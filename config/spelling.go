@@ -173,3 +173,6 @@ func (d *decoder) findFalseSpaces(data []byte) (found []*Error) {
 	}
 	return found
 }
+
+// ParseDuration reads a duration in every spelling that the file accepts.
+func ParseDuration(text string) (_ Duration, isValid bool) { return readDuration(text) }

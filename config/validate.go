@@ -32,6 +32,7 @@ var rules = []func(*checker){
 	validateStandby,
 	validateDestinationNames,
 	validateDestinations,
+	validateVerify,
 }
 
 // Validate checks all values, and whether they contradict each other. It returns all errors, each an *Error.

@@ -104,6 +104,8 @@ var sample = map[string]string{
 	"standby.clock_skew_guard": "1s", "web.external_url": "https://ops.example/h", "web.route_prefix": "/p",
 	"web.deprecated_names": "false", "cluster.max_feature_level": "1", "sources.tenant_headers": "X-A,X-B",
 	"sources.fill": "false", "sources.fill_max_bytes": "1GiB",
+	"verify.prometheus": "a:1,b:2", "verify.prometheus_http_config": "/p", "verify.query_url": "lts:3", "verify.query_http_config": "/q",
+	"verify.destination": "lts", "verify.remote_write": "highlander", "verify.tenant": "team",
 }
 
 // tlsKeys have to be set together.

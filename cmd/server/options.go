@@ -178,6 +178,7 @@ func applicableConfig(now *config.Config, next config.Config) config.Config {
 		running.Web.Permissions = next.Web.Permissions
 	}
 	running.Web.DeprecatedNames, running.Cluster.MaxFeatureLevel = next.Web.DeprecatedNames, next.Cluster.MaxFeatureLevel
+	running.Verify = next.Verify
 	running.Cluster.Join = next.Cluster.Join // a running node uses cluster.join to report missing nodes
 	return running
 }

@@ -1,0 +1,83 @@
+package config
+
+import (
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Verify has defaults for the flags of the commands verify and refill. The node only shows them to those commands, and
+// calls none of these URLs itself.
+type Verify struct {
+	Prometheus           []string `yaml:"prometheus,flow"`
+	PrometheusHTTPConfig string   `yaml:"prometheus_http_config"` // path of a file
+	QueryURL             string   `yaml:"query_url"`
+	QueryHTTPConfig      string   `yaml:"query_http_config"` // path of a file
+	Destination          string   `yaml:"destination"`
+	RemoteWrite          string   `yaml:"remote_write"`
+	Tenant               string   `yaml:"tenant"`
+}
+
+func validateVerify(c *checker) {
+	v := c.Verify
+	for i, address := range v.Prometheus {
+		c.validateShownURL("verify.prometheus", address, "http://a:9090", "verify.prometheus_http_config")
+		if slices.Contains(v.Prometheus[:i], address) {
+			c.fail("verify.prometheus", "expected each server once, got %q twice", RedactURL(address))
+		}
+	}
+	if v.QueryURL != "" {
+		c.validateShownURL("verify.query_url", v.QueryURL, "http://lts:8428", "verify.query_http_config")
+	}
+	isNamed := func(r RemoteWrite) bool { return r.Name == v.Destination }
+	if v.Destination != "" && len(c.RemoteWrite) > 0 && !slices.ContainsFunc(c.RemoteWrite, isNamed) {
+		c.fail("verify.destination", "expected the name of an entry of remote_write, got %q", v.Destination)
+	}
+}
+
+// validateShownURL checks a URL that the commands get from the node, which shows no secrets.
+func (c *checker) validateShownURL(key, raw, example, fileKey string) {
+	if !strings.Contains(raw, "://") {
+		raw = "http://" + raw
+	}
+	u, err := url.Parse(raw)
+	switch {
+	case err != nil, u.Host == "", u.Scheme != "http" && u.Scheme != "https":
+		c.fail(key, "expected a URL such as %s, got %q", example, RedactURL(raw))
+	case RedactURL(raw) != u.String():
+		c.fail(key, "expected a URL without credentials, got %q; they belong in the file of %s", RedactURL(raw), fileKey)
+	}
+}
+
+// withAbsolutePaths returns the section for a command that runs in another directory.
+func (v Verify) withAbsolutePaths() Verify {
+	for _, path := range []*string{&v.PrometheusHTTPConfig, &v.QueryHTTPConfig} {
+		if absolute, err := filepath.Abs(*path); err == nil && *path != "" {
+			*path = absolute
+		}
+	}
+	return v
+}
+
+// showTenant puts the headers that name a destination's tenant back into its masked copy, so that `verify` reads that
+// tenant. Hash goes on masking them, because earlier releases must compute the same one.
+func (c *Config) showTenant(masked, plain *RemoteWrite) {
+	names := append([]string{plain.TenantHeader, "THANOS-TENANT", "AccountID", "ProjectID"}, c.Sources.TenantHeaders...)
+	namesTenant := func(header string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, header) })
+	}
+	for name, value := range plain.Headers {
+		if namesTenant(name) {
+			masked.Headers[name] = value
+		}
+	}
+	if plain.HTTP.HTTPHeaders == nil {
+		return
+	}
+	for name, header := range plain.HTTP.HTTPHeaders.Headers {
+		if namesTenant(name) {
+			masked.HTTP.HTTPHeaders.Headers[name] = header
+		}
+	}
+}
