@@ -14,9 +14,8 @@ import (
 
 const (
 	// joinTimeout bounds `cluster join`, which waits until the new node has the whole log.
-	joinTimeout    = 11 * time.Minute
-	joinPath       = "/v1/cluster/join"
-	answerBytesMax = client.AnswerBytesMax
+	joinTimeout = 11 * time.Minute
+	joinPath    = "/v1/cluster/join"
 )
 
 // nodeClient is the client of the node that a command's flags name.

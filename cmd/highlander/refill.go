@@ -1,18 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/refill"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 func refillCommand(p *program) *cli.Command {
@@ -21,27 +24,32 @@ func refillCommand(p *program) *cli.Command {
 		Description: "Run it on a node. It compares as verify does, and asks. Then it reads all series of the missing periods, and\n" +
 			"hands what fills their holes to the cluster, which delivers it like a backlog. The storage must accept samples\n" +
 			"of that age. After an interruption, run it again: it sends nothing twice.",
-		Flags: adminFlags(append(comparisonFlags(), yesFlag(), wideFlag(), &cli.BoolFlag{
-			Name: "rules-unchanged", Usage: "also send the series that the storage never had, although it has their scrapes",
-		})...),
+		Flags: adminFlags(append(comparisonFlags(), yesFlag(), wideFlag(),
+			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", in place of --since and --until"},
+			&cli.BoolFlag{Name: "only-matching", Usage: "send only the series of --match, and close no gap"},
+			&cli.BoolFlag{Name: "rules-unchanged", Usage: "also send the series that the storage never had, although it has their job"},
+		)...),
 		Action: p.action(refillStorage),
 	}
 }
 
 // refilling is a run of that command.
 type refilling struct {
-	comparison
-	period compare.Period
+	*comparison
+	gap    uint64 // 0 without --gap
 	result *refill.Outcome
 }
 
 func refillStorage(c *invocation) error {
-	options, period, err := c.readComparisonFlags()
+	common, err := newComparison(c)
 	if err != nil {
 		return err
 	}
-	r := &refilling{comparison: comparison{invocation: c}, period: period}
-	if err := r.run(options); err != nil {
+	r := &refilling{comparison: common}
+	if err := r.readFlags(); err != nil {
+		return err
+	}
+	if err := r.run(); err != nil {
 		return c.printFailure(err)
 	}
 	if err := c.out.print(r.result, r.printResult); err != nil || r.result.Result == verify.Complete {
@@ -50,12 +58,66 @@ func refillStorage(c *invocation) error {
 	return errPrinted
 }
 
-func (r *refilling) run(options verify.Options) (err error) {
-	if err := r.open(options, true); err != nil {
+func (r *refilling) readFlags() (err error) {
+	r.options.AreRulesUnchanged = r.Bool("rules-unchanged")
+	r.options.SendsOnlyMatching = r.Bool("only-matching")
+	if r.options.SendsOnlyMatching && !r.IsSet("match") {
+		return usageErrorf(r.Context, "--only-matching: expected --match too")
+	}
+	if !r.IsSet("gap") {
+		return nil
+	}
+	if r.gap, err = strconv.ParseUint(r.String("gap"), 10, 64); err != nil || r.gap == 0 {
+		return usageErrorf(r.Context, "--gap: expected a number from \"highlander gap list\", got %q", r.String("gap"))
+	}
+	return nil
+}
+
+// aimAtGap takes the period, the group and the destination from the gap of --gap. --since and --until replace its edges.
+func (r *refilling) aimAtGap() error {
+	var list api.GapList
+	if err := r.nodeClient().get(api.GapsPath, &list); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(list.Gaps, func(gap api.Gap) bool { return gap.ID == r.gap })
+	if i < 0 {
+		return fmt.Errorf("there is no gap %d; `highlander gap list` shows all", r.gap)
+	}
+	gap := &list.Gaps[i]
+	if !gap.Concerns(api.GapChange{Destination: r.destination}) {
+		return fmt.Errorf("gap %d is one of %s, and not of %s", r.gap, text.Name(gap.Destination), text.Name(r.destination))
+	}
+	r.destination = cmp.Or(gap.Destination, r.destination)
+	if gap.Group != "" {
+		r.options.Group = &fsm.GroupID{Tenant: gap.Tenant, Name: gap.Group}
+	}
+	around := refill.PeriodAround(gap, r.now())
+	if !r.IsSet("since") {
+		r.period.From = around.From
+	}
+	if !r.IsSet("until") {
+		r.period.To = around.To
+	}
+	switch {
+	case r.period.From == 0:
+		return fmt.Errorf("it is not known when gap %d began: add --since", r.gap)
+	case !r.period.Overlaps(around):
+		return fmt.Errorf("--since and --until leave nothing of gap %d, which is %s", r.gap, gap.PeriodText())
+	}
+	return nil
+}
+
+func (r *refilling) run() (err error) {
+	if r.gap != 0 {
+		if err := r.aimAtGap(); err != nil {
+			return err
+		}
+	}
+	if err := r.open(true); err != nil {
 		return err
 	}
 	work := refill.New(refill.Options{
-		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination,
+		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination, Gap: r.gap,
 		Now: r.now, Tick: r.watchInterval, ShowingTime: r.showingTime(), Waiting: r.waitingPrinter(), Progress: r.progressPrinter,
 	})
 	r.result = &work.Outcome
@@ -86,21 +148,35 @@ func (r *refilling) run(options verify.Options) (err error) {
 
 // confirmPlans says what would be sent, and asks.
 func (r *refilling) confirmPlans(plans []*verify.Plan) error {
+	if yes, err := r.flagIsOn("yes"); yes || err != nil {
+		return err
+	}
 	var length time.Duration
 	periods, estimate := 0, 0
 	for _, plan := range plans {
 		for _, p := range plan.Periods {
-			length += time.Duration(p.To-p.From) * time.Millisecond
+			length += time.Duration(p.Length()) * time.Millisecond
 		}
 		periods += len(plan.Periods)
 		estimate += plan.Estimate
+	}
+	series, remark := "all series", ""
+	if r.options.SendsOnlyMatching {
+		series = "the matching series"
+	} else if r.IsSet("match") {
+		remark = fmt.Sprintf(" --match only finds the periods; to send just the %s that it has found, add --only-matching.",
+			text.Count(estimate, "sample"))
+		var err error
+		if estimate, err = verify.EstimateAll(r.ctx, plans); err != nil {
+			return err
+		}
 	}
 	amount := "about " + text.Count(estimate, "sample")
 	if estimate == 0 {
 		amount = "what the storage lacks of the cluster's gaps"
 	}
-	return r.confirm("This reads all series of %s (%s in all), and sends %s to %s.", text.Count(periods, "period"),
-		text.Duration(length), amount, r.destination)
+	return r.confirm("This reads %s of %s (%s in all), and sends %s to %s.%s", series, text.Count(periods, "period"),
+		text.Duration(length), amount, r.destination, remark)
 }
 
 func (r *refilling) printResult() {
@@ -115,12 +191,15 @@ func (r *refilling) printResult() {
 		r.say("Did not send %s of series that the storage never had, such as %s: the rules seem to have changed since. If "+
 			"they have not, add --rules-unchanged.", text.Count(result.Absent, "sample"), result.AbsentExample)
 	}
+	if result.UnderOtherLabels > 0 {
+		r.say("Did not send %s of periods that are stored under other labels.", text.Count(result.UnderOtherLabels, "sample"))
+	}
 	fmt.Fprintln(r.out)
 	r.printReport(result.After)
 	if result.CutsGap {
 		r.say("A gap reaches beyond --since or --until, so its rest stays in the cluster's list.")
 	} else if result.ClosedGaps > 0 && len(result.PartlyRead) == 0 {
-		r.say("The cluster's list of gaps no longer has these periods.")
+		r.say("The cluster's list of gaps no longer has the periods that are complete.")
 	}
 	for _, sentence := range result.PartlyRead {
 		r.say("%s", sentence)

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/config"
 )
 
 // namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to
@@ -19,33 +23,66 @@ func (c *invocation) namesNode() bool {
 	})
 }
 
-// readNode chooses the destination, and returns what the node does to samples on their way there.
-func (r *comparison) readNode() (*verify.Node, error) {
+// readNode learns what the node does to samples on their way to the storage, and what its configuration says to compare.
+func (r *comparison) readNode() error {
 	doc, err := r.readReplicatedState()
-	if err != nil {
-		return nil, err
+	if err != nil && !r.namesNode() {
+		return errors.Join(r.readEndpoints(config.Verify{}), err)
 	}
+	if err != nil {
+		return err
+	}
+	var inForce api.ConfigInForce
+	node := r.nodeClient()
+	r.lacksRules = node.IsWeb()
+	if !r.lacksRules {
+		if err := node.get("/v1/config", &inForce); err != nil {
+			return err
+		}
+	}
+	var shown struct{ Verify config.Verify }
+	if err := yaml.Unmarshal([]byte(inForce.YAML), &shown); err != nil {
+		return fmt.Errorf("the configuration of the node: %w", err)
+	}
+	if err := r.readEndpoints(shown.Verify); err != nil {
+		return err
+	}
+	if err := r.chooseDestination(&doc, shown.Verify); err != nil {
+		return err
+	}
+	r.options.Node = verify.DefaultNode(r.destination)
+	if !r.lacksRules {
+		if r.options.Node, err = verify.ParseNode(inForce.YAML, r.destination); err != nil {
+			return err
+		}
+	}
+	for i := range doc.Groups {
+		r.options.Node.Groups = append(r.options.Node.Groups, doc.Groups[i].ID())
+	}
+	return nil
+}
+
+func (r *comparison) chooseDestination(doc *api.Document, configured config.Verify) error {
 	var names []string
 	for i := range doc.Destinations {
 		names = append(names, doc.Destinations[i].Name)
 	}
-	switch r.destination = r.flagValue("destination"); {
+	if r.options.Storage.URL == configured.QueryURL {
+		r.destination = cmp.Or(r.destination, configured.Destination)
+	}
+	switch {
 	case len(names) == 0:
-		return nil, errors.New("the node has no destination")
+		return errors.New("the node has no destination")
 	case r.destination == "" && len(names) == 1:
 		r.destination = names[0]
 	case !slices.Contains(names, r.destination):
-		return nil, fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(names))
+		return fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(names))
+	case len(names) > 1 && !r.IsSet("query-url") && r.destination != configured.Destination:
+		// Another destination's storage would show the samples, and this one's gaps would be closed.
+		return fmt.Errorf("verify.query_url is not known to read what %s writes: name its storage with --query-url, or set "+
+			"verify.destination", text.Name(r.destination))
 	}
-	node := r.nodeClient()
-	if r.lacksRules = node.IsWeb(); r.lacksRules {
-		return verify.DefaultNode(r.destination), nil
-	}
-	var inForce api.ConfigInForce
-	if err := node.get("/v1/config", &inForce); err != nil {
-		return nil, err
-	}
-	return verify.ParseNode(inForce.YAML, r.destination)
+	return nil
 }
 
 // scopeOf asks the node, if there is one, what is on its way. That must come before the storage is read: what is

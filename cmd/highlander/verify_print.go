@@ -21,6 +21,8 @@ var kindTexts = map[compare.Kind]string{
 	compare.Twice:      "stored twice",
 	compare.FalseReset: "false reset",
 
+	compare.MissingUnderOtherLabels: "missing, old labels",
+
 	compare.StandbyRules:  "of a standby's alerts and rules",
 	compare.StandbySeries: "of series that only a standby had",
 	compare.Renamed:       "of targets that a standby labels differently",
@@ -28,6 +30,8 @@ var kindTexts = map[compare.Kind]string{
 	compare.FailedScrape:  "from scrapes that failed for only one server",
 	compare.TargetEdge:    "from just when a target began, ended or failed",
 	compare.OtherValues:   "of targets whose counters differ between the servers",
+	compare.OtherLabels:   "that are stored under the labels that they had then",
+	compare.Deduplicated:  "that the storage's deduplication has thinned out",
 	compare.Repeated:      "that the storage shows more than once, with one time and value",
 }
 
@@ -85,7 +89,8 @@ func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupRepor
 	case checked.IsEverySeries:
 		sentences = fmt.Sprintf("%s, and all other series: %s.", ups, others)
 	default:
-		sentences = fmt.Sprintf("%s, and a sample of the other series: %s. --match checks all that match.", ups, others)
+		sentences = fmt.Sprintf("%s, and at least one series of each metric of each job: %s, %s.", ups,
+			text.Count(checked.Metrics, "metric"), others)
 	}
 	const unremarkable = 5 * time.Minute
 	if !checked.From.IsZero() && (checked.From.Sub(report.From) > unremarkable || report.To.Sub(checked.To) > unremarkable) {
@@ -105,6 +110,9 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	add(g.DifferingLabels, "The servers differ in external labels that are not removed: %s. If one names the replica, "+
 		"add --replica-label.")
 	add(g.ReadingServers, "There is a remote_read in %s. Samples that come from this storage that way prove nothing.")
+	if g.StoredInstead != "" {
+		notes = append(notes, fmt.Sprintf("Labels have changed. The storage has earlier samples in series such as %s.", g.StoredInstead))
+	}
 	if r.lacksRules {
 		notes = append(notes, "The web port does not show the node's relabelling and replica labels. To apply them, run this on a node.")
 	}
@@ -153,7 +161,7 @@ func shortSeries(f verify.Finding) string {
 // printAdvice ends the output with what the findings mean, and what to do.
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
-		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete."))
+		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeReach(report))
 		return
 	}
 	has := func(kind compare.Kind) bool {
@@ -170,7 +178,10 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		r.say("At a false reset, rate() shows a spike. Usually two servers wrote the series in turn, or their clocks differ.")
 	}
 	if has(compare.Absent) {
-		r.say("%s", r.explainAbsent(report))
+		r.say("%s", r.explainAbsent())
+	}
+	if has(compare.MissingUnderOtherLabels) {
+		r.say("%s", underOtherLabels)
 	}
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")
@@ -178,12 +189,23 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	}
 }
 
-func (r *comparison) explainAbsent(report *verify.Report) string {
-	sentences := "The storage has scrapes without the series that are never stored, so the rules seem to have changed since. " +
-		"refill sends nothing for them. If the storage has refused or lost them instead, give it --rules-unchanged."
-	if i := slices.IndexFunc(report.Groups, func(g *verify.GroupReport) bool { return g.StoredInstead != "" }); i >= 0 {
-		sentences += fmt.Sprintf(" Some are there under other labels, such as %s.", report.Groups[i].StoredInstead)
+// describeReach says how far "complete" goes.
+func (r *comparison) describeReach(report *verify.Report) string {
+	if r.IsSet("match") {
+		return "That covers the series that match."
 	}
+	if slices.ContainsFunc(report.Groups, func(g *verify.GroupReport) bool { return !g.Checked.IsEverySeries }) {
+		return "That covers every up and every metric of every job, but not every series."
+	}
+	return "That covers every series."
+}
+
+const underOtherLabels = "Samples are missing in or beside a period that is stored under other labels. The servers no longer " +
+	"show those labels, so refill leaves these holes."
+
+func (r *comparison) explainAbsent() string {
+	sentences := "The storage has the jobs of the series that are never stored, so the rules seem to have changed since. " +
+		"refill sends nothing for them. If the storage has refused or lost them instead, give it --rules-unchanged."
 	if r.destination == "" {
 		sentences += " If a node drops them, name it with --storage.path."
 	}
@@ -201,7 +223,9 @@ func (c *invocation) refillCommandFor(report *verify.Report) string {
 	for _, server := range c.StringSlice("prometheus") {
 		add("prometheus", withoutSecrets(server))
 	}
-	add("query-url", withoutSecrets(c.String("query-url")))
+	if c.IsSet("query-url") {
+		add("query-url", withoutSecrets(c.String("query-url")))
+	}
 	span = span.Widen(verify.RefillMargin)
 	add("since", time.UnixMilli(max(span.From, report.From.UnixMilli())).UTC().Format(time.RFC3339))
 	add("until", time.UnixMilli(min(span.To, report.To.UnixMilli()+999)).UTC().Format(time.RFC3339))

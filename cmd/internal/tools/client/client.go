@@ -27,8 +27,8 @@ const (
 	// Timeout bounds the wait for a node's answer. It is longer than the node's own limit for a command, because the
 	// node's error says more than a timeout.
 	Timeout = 45 * time.Second
-	// AnswerBytesMax bounds how much of an answer is read.
-	AnswerBytesMax = 64 << 20
+	// answerBytesMax bounds how much of an answer is read.
+	answerBytesMax = 64 << 20
 )
 
 // Client talks to one node.
@@ -100,7 +100,7 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 		return &Error{error: c.explainError(err)}
 	}
 	defer response.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(response.Body, AnswerBytesMax))
+	content, err := io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
 	if err != nil {
 		return &Error{error: c.explainError(err)}
 	}

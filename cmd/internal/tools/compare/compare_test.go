@@ -186,15 +186,16 @@ var situations = []struct {
 		w.store(a, 0, 600)
 		w.store(a, 660, end)
 		w.expose(a, "allowed_since", "instance=x", 0, end)
+		w.judge(named("allowed_since", "instance=x"), compare.Absent)
 	}, "absent 80, fills of a 36, missing 36"},
 	{"a rule result that the rules dropped then, evaluated between the scrapes", func(w *world) {
 		w.store(a, 0, end)
 		w.each(a, 0, end, func(t float64) { w.servers[a].add(named("job:rule", ""), t+8, 1) })
+		w.judge(named("job:rule", ""), compare.Absent)
 	}, "absent 80"},
 	{"a series that was never stored, if the rules are said to be unchanged", func(w *world) {
 		w.store(a, 0, end)
 		w.expose(a, "refused", "instance=x", 0, end)
-		w.view.AreRulesUnchanged = true
 	}, "fills of a 80, missing 80"},
 	{"the storage has a target under older labels", func(w *world) {
 		w.scrape(a, "instance=r env=old", 0, end)
@@ -202,7 +203,27 @@ var situations = []struct {
 		w.stored.remove(600, 660, "old")
 		w.servers[a].remove(0, end, "old")
 		w.scrape(a, "instance=r env=new", 0, end)
-	}, "absent 240"},
+		for _, name := range []string{"up", "work_total", "temperature"} {
+			today, old := named(name, "instance=r env=new"), w.stored[named(name, "instance=r env=old").String()]
+			w.view.Substitutes = append(w.view.Substitutes, compare.Series{Labels: today, Samples: old.Samples})
+			w.judge(today, compare.MissingUnderOtherLabels)
+		}
+	}, "missing_under_other_labels 12, other_labels 228"},
+	{"the only job is renamed on the standby", func(w *world) {
+		w.store(a, 0, end)
+		w.servers[b].remove(0, end)
+		w.scrape(b, "instance=x job=new", 0, end)
+	}, "renamed 240"},
+	{"a restarts, and then b", func(w *world) {
+		w.servers[a].remove(600, 630)
+		w.servers[b].remove(630, 700)
+		w.store(a, 0, end)
+	}, "fills of b 18, missing 18"},
+	{"a standby's alert, after the current server has lost its disk", func(w *world) {
+		w.store(a, 0, end)
+		w.servers[a].remove(0, 1200)
+		w.expose(b, "ALERTS", "instance=x", 600, 660)
+	}, "standby_rules 4"},
 
 	{"both servers are stored", func(w *world) { w.store(a, 0, end); w.store(b, 600, 660) }, "twice 36"},
 	{"a sample is repeated", func(w *world) { w.store(a, 0, end); w.store(a, 600, 601) }, "repeated 9"},

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -40,10 +41,13 @@ func (v *version) showsFall(from, to int64) bool {
 	return false
 }
 
-// withholdFalls withholds each scrape with a sample that would make a counter fall. That gives other samples new
+// withholdFalls is for servers whose clocks differ: a later sample of b can be lower than one of a, which rate() takes
+// for a reset. It withholds each scrape with a sample that would make a counter fall. That gives other samples new
 // neighbours, so it goes on until nothing changes. Each round withholds at least one scrape.
 func (c *comparison) withholdFalls() {
-	counters := slices.DeleteFunc(slices.Clone(c.series), func(x *series) bool { return len(x.fills) == 0 || !x.isCounter() })
+	counters := slices.DeleteFunc(slices.Clone(c.series), func(x *series) bool {
+		return len(x.fills) == 0 || !x.isCounter() || x.hasOwnValues()
+	})
 	var kept []fill
 	for isChanged := true; isChanged; {
 		isChanged = false
@@ -70,27 +74,33 @@ func (c *comparison) withholdFalls() {
 	}
 }
 
+func (f fill) isStored() bool { return f.version == nil }
+
 // keepRising appends a sample to those before it. If the counter would fall, it withholds the fills that are to blame.
-// A sample without a version is a stored one.
 func (c *comparison) keepRising(kept []fill, next fill) (_ []fill, hasWithheld bool) {
 	for len(kept) > 0 {
 		last := kept[len(kept)-1]
-		if !isLower(next.V, last.V) || last.version == nil && next.version == nil {
+		if !isLower(next.V, last.V) {
 			break
 		}
-		isLastToBlame := next.version == nil || last.version != nil && !c.decides(last.version.server, last.T)
+		if last.isStored() && next.isStored() {
+			break
+		}
+		isLastOfStandby := !last.isStored() && !c.isAuthoritative(last.version.server, last.T)
+		isLastToBlame := next.isStored() || isLastOfStandby
 		culprit := next
 		if isLastToBlame {
 			culprit = last
 		}
-		if culprit.version.showsFall(last.T, next.T) {
+		if culprit.version.showsFall(last.T, next.T) { // the target has restarted
 			break
 		}
 		culprit.scrape.withheld = OtherValues
 		if !isLastToBlame {
 			return kept, true
 		}
-		kept, hasWithheld = kept[:len(kept)-1], true
+		kept = kept[:len(kept)-1]
+		hasWithheld = true
 	}
 	return append(kept, next), hasWithheld
 }
@@ -108,11 +118,12 @@ func (c *comparison) findFalseResets(x *series) {
 		}
 		isCounter = true
 		if kind := c.judgeFall(x, before, now); kind != "" {
-			c.note(kind, x.versions[0], now.T)
+			c.report(kind, x.versions[0], now.T)
 		}
 	}
 }
 
+// judgeFall says what a fall between two stored samples is. It returns no kind for a reset that is or may be true.
 func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 	isWatched := false
 	for _, v := range x.versions {
@@ -121,24 +132,81 @@ func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 		}
 		isWatched = isWatched || len(around(v.Samples, now.T, c.longest)) > 0
 	}
-	if !isWatched { // the sample may be of a server that was not named
+	p := x.versions[0].plan
+	isUnread := func(s Sample) bool { return p != nil && hasTime(p.scrapes[c.unread], s.T) }
+	if !isWatched || isUnread(before) && isUnread(now) { // only a server that cannot be read has seen it
 		return ""
 	}
-	// If the first server was ahead of the second by a whole interval, no order of their scrapes explains the fall.
-	// They count different things, as when each scrapes itself.
-	isOfServer := slices.ContainsFunc(x.versions, func(v *version) bool { return v.indexOf(now) >= 0 })
+	isOfServer := func(s Sample) bool { return isUnread(s) || x.isAllOfOneServer(s) }
+	if !isOfServer(before) || !isOfServer(now) {
+		return FalseReset
+	}
+	// Where each server scrapes itself, every switchover changes the counter that the series shows.
+	if x.hasOwnValues() || p != nil && p.target.IsLocal() {
+		return OtherValues
+	}
+	// The same holds if a server was further from the other one's value than any order of their scrapes explains.
 	for _, v := range x.versions {
-		if i := v.indexOf(before); isOfServer && i > 0 && isLower(now.V, v.Samples[i-1].V) {
+		if compareWithCounter(v.Samples, before, 1) == outside || compareWithCounter(v.Samples, now, 1) == outside {
 			return OtherValues
 		}
 	}
 	return FalseReset
 }
 
-// indexOf returns the index of a stored sample among the server's, or -1.
-func (v *version) indexOf(s Sample) int {
-	if i, found := search(v.Samples, s.T); found && !isLower(s.V, v.Samples[i].V) && !isLower(v.Samples[i].V, s.V) {
-		return i
+func (x *series) hasOwnValues() bool {
+	p := x.versions[0].plan
+	return p != nil && p.hasOwnValues
+}
+
+// countersDiffer says whether two servers have values of one of the target's counters that are more than two scrapes
+// apart. Neither slow scrapes nor ordinary clocks explain that.
+func (p *plan) countersDiffer() bool {
+	const tries, slack = 8, 2
+	for _, list := range p.series {
+		for _, x := range list {
+			if len(x.versions) < 2 || !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {
+				continue
+			}
+			first, second := x.versions[0].Samples, x.versions[1].Samples
+			apart := 0
+			for i := 0; i < len(second); i += len(second)/tries + 1 {
+				if compareWithCounter(first, second[i], slack) == outside {
+					apart++
+				}
+			}
+			if apart > 1 && x.isCounter() {
+				return true
+			}
+		}
 	}
-	return -1
+	return false
+}
+
+// position is where a value lies, compared with a server's values of a counter at about the same time.
+type position int
+
+const (
+	incomparable position = iota // the server has no samples around it, or a reset
+	inside
+	outside
+)
+
+// compareWithCounter compares a sample with its two neighbours in a counter, and with slack more samples on each side.
+func compareWithCounter(counter []Sample, s Sample, slack int) position {
+	i, _ := search(counter, s.T)
+	if i == 0 || i == len(counter) {
+		return incomparable
+	}
+	near := counter[max(i-1-slack, 0):min(i+1+slack, len(counter))]
+	if !slices.IsSortedFunc(near, func(a, b Sample) int { return cmp.Compare(a.V, b.V) }) {
+		return incomparable
+	}
+	if holes.IsHole(counter[i].T-counter[i-1].T, 2*intervalNear(counter, i)) { // it may hide a reset
+		return incomparable
+	}
+	if isLower(s.V, near[0].V) || isLower(near[len(near)-1].V, s.V) {
+		return outside
+	}
+	return inside
 }

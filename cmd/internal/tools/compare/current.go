@@ -27,87 +27,103 @@ func (l *timeline) stepOf(t int64) int {
 	return int(min(max((t-l.from)/step, 0), int64(len(l.current)-1)))
 }
 
-// hasStored says whether the storage has any scrape between two times.
-func (l *timeline) hasStored(from, to int64) bool {
-	return slices.Contains(l.isStored[l.stepOf(from):l.stepOf(to)+1], true)
+// isInGap says whether the storage has no scrape of any target within an interval of a time.
+func (l *timeline) isInGap(t, interval int64) bool {
+	return !slices.Contains(l.isStored[l.stepOf(t-interval):l.stepOf(t+interval)+1], true)
 }
 
-// newTimeline finds the current server of each step. Where two servers have reached an instance, the storage has the
-// scrape of the current one. Any other scrape may be a fill, and says nothing. Through a gap the server stays current
-// that was so before, for as long as it scrapes.
+// newTimeline finds the current server of each step.
 func (s *Site) newTimeline(p Period, current int) timeline {
-	steps := int((p.To-p.From)/step) + 1
+	steps := int(p.Length()/step) + 1
 	l := timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
-	votes, isScraping := make([][]int, steps), make([][]bool, s.servers)
-	for i := range votes {
-		votes[i] = make([]int, s.servers)
-	}
-	stored := make([]int, s.servers)
-	for server := range s.servers {
-		isScraping[server] = make([]bool, steps)
-		for _, g := range s.targets {
-			scrapes := g.scrapes[server]
-			for _, scrape := range scrapes {
-				isScraping[server][l.stepOf(scrape.T)] = true
-			}
-			forCommonTimes(scrapes, g.witnessed(), func(i int) {
-				stored[server]++
-				l.isStored[l.stepOf(scrapes[i].T)] = true
-				if isGood(scrapes[i]) && s.isContested(g, server, scrapes[i].T) {
-					votes[l.stepOf(scrapes[i].T)][server]++
-				}
-			})
-		}
-	}
-	l.scraping = isScraping
+	votes, stored := s.countVotes(&l)
 	if current == Unknown {
 		current = firstWinner(votes, slices.Index(stored, slices.Max(stored)))
 	}
-	silence := int(max(silenceMax, 2*s.interval) / step)
 	for i := range steps {
-		isAlive := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, steps)], true) }
 		current = winner(votes[i], current)
-		l.current[i] = current
-		if other := slices.IndexFunc(isScraping, isAlive); other >= 0 && !isAlive(isScraping[current]) {
-			l.current[i] = other
-		}
-		if l.isStored[i] { // within a gap, the other server only stands in
+		l.current[i] = s.serverInCharge(&l, i, current)
+		// Within a gap there was no switchover, so another server only stands in until the current one is back.
+		if l.isStored[i] {
 			current = l.current[i]
 		}
 	}
 	return l
 }
 
-// witnessed returns the samples of the storage that show which scrapes of the target it has.
-func (g *target) witnessed() []Sample {
-	if len(g.foreign) == 0 {
-		return g.stored
+// countVotes marks the steps that have scrapes. It returns the votes for each server in each step, and the number of each
+// server's stored scrapes.
+//
+// Where a and b have both reached a target, the storage has the scrape of the current one, and that is a vote. A scrape
+// that only b has may be a fill, and does not make b current.
+func (s *Site) countVotes(l *timeline) (votes [][]int, stored []int) {
+	votes = make([][]int, len(l.current))
+	for i := range votes {
+		votes[i] = make([]int, s.servers)
 	}
-	return slices.Concat(g.foreign, g.stored)
+	stored = make([]int, s.servers)
+	for server := range s.servers {
+		l.scraping = append(l.scraping, make([]bool, len(l.current)))
+		for _, g := range s.targets {
+			scrapes := g.scrapes[server]
+			for _, scrape := range scrapes {
+				l.scraping[server][l.stepOf(scrape.T)] = true
+			}
+			forCommonTimes(scrapes, g.stored, func(i int) {
+				stored[server]++
+				l.isStored[l.stepOf(scrapes[i].T)] = true
+				if isGood(scrapes[i]) && s.wasScrapedByOther(g, server, scrapes[i].T) {
+					votes[l.stepOf(scrapes[i].T)][server]++
+				}
+			})
+		}
+	}
+	return votes, stored
 }
 
-// isContested says whether another server has reached the instance of a target just before and just after t.
-func (s *Site) isContested(g *target, server int, t int64) bool {
+// serverInCharge returns the current server of a step, or another one that scrapes if the current one has stopped.
+func (s *Site) serverInCharge(l *timeline, i, current int) int {
+	silence := int(max(silenceMax, 2*s.interval) / step)
+	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
+	// Of the unread server only the stored scrapes are known, so it has nothing for a gap.
+	hasNothing := current == s.unread && l.isInGap(l.from+int64(i)*step, s.interval)
+	if isRunning(l.scraping[current]) && !hasNothing {
+		return current
+	}
+	if other := slices.IndexFunc(l.scraping, isRunning); other >= 0 {
+		return other
+	}
+	return current
+}
+
+// wasScrapedByOther says whether another server has reached the instance of a target just before and just after t.
+func (s *Site) wasScrapedByOther(g *target, server int, t int64) bool {
 	for other := range s.servers {
 		if other == server {
 			continue
 		}
-		rivals := []*target{g}
+		candidates := []*target{g}
 		if len(around(g.scrapes[other], t, s.longest)) == 0 {
-			rivals = s.byInstance[g.instance] // it may have the target under another name
+			candidates = s.byInstance[g.Instance] // it may have the target under another name
 		}
-		for _, rival := range rivals {
-			scrapes := rival.scrapes[other]
-			i, _ := search(scrapes, t)
-			if i == 0 || i == len(scrapes) || !isGood(scrapes[i-1]) || !isGood(scrapes[i]) {
-				continue
-			}
-			if !holes.IsHole(scrapes[i].T-scrapes[i-1].T, intervalNear(scrapes, i)) {
+		for _, candidate := range candidates {
+			scrapes := candidate.scrapes[other]
+			i, isBetween := betweenGoodScrapes(scrapes, t)
+			if isBetween && !holes.IsHole(scrapes[i].T-scrapes[i-1].T, intervalNear(scrapes, i)) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// betweenGoodScrapes returns the index of the first scrape from a time on, and whether it and the one before are good.
+func betweenGoodScrapes(scrapes []Sample, t int64) (next int, isBetween bool) {
+	next, _ = search(scrapes, t)
+	if next == 0 || next == len(scrapes) {
+		return next, false
+	}
+	return next, isGood(scrapes[next-1]) && isGood(scrapes[next])
 }
 
 // winner returns the server with the most votes. A tie changes nothing.
@@ -134,7 +150,7 @@ func (s *Site) CurrentAt(t int64) int { return s.timeline.current[s.timeline.ste
 func (s *Site) Scraped() (periods []Period) {
 	l := &s.timeline
 	for i := range l.current {
-		if !slices.ContainsFunc(l.scraping, func(at []bool) bool { return at[i] }) {
+		if !slices.ContainsFunc(l.scraping[:s.unread], func(at []bool) bool { return at[i] }) {
 			continue
 		}
 		from := l.from + int64(i)*step
@@ -148,10 +164,30 @@ func (s *Site) Scraped() (periods []Period) {
 	return periods
 }
 
-// decides says whether all that a server had at a time belongs in the storage: no replica of it was current then, or
-// may have been.
-func (s *Site) decides(server int, t int64) bool {
+// isAuthoritative says whether all that a server had at a time belongs in the storage, its alerts and rules too. That
+// holds unless one of its replicas was current then, or may have been.
+func (s *Site) isAuthoritative(server int, t int64) bool {
+	isReplica := s.areReplica[server]
+	if current := s.CurrentAt(t); isReplica[current] {
+		return current == s.unread && s.timeline.isInGap(t, s.interval) // that server has nothing for a gap
+	}
 	blur := switchoverBlur + s.interval
-	replicas := s.areReplica[server]
-	return !replicas[s.CurrentAt(t-blur)] && !replicas[s.CurrentAt(t)] && !replicas[s.CurrentAt(t+blur)]
+	isNearSwitchover := isReplica[s.CurrentAt(t-blur)] || isReplica[s.CurrentAt(t+blur)]
+	// In a gap any one server will do, because no other server's scrapes are stored beside its alerts.
+	return !isNearSwitchover || s.timeline.isInGap(t, s.interval)
+}
+
+// hasPause says whether a server has scraped no target at all for an interval within a period, as when it restarts.
+func (l *timeline) hasPause(server int, p Period, interval int64) bool {
+	silence := int64(0)
+	for _, isScraping := range l.scraping[server][l.stepOf(p.From):l.stepOf(p.To)] {
+		silence += step
+		if isScraping {
+			silence = 0
+		}
+		if silence >= interval {
+			return true
+		}
+	}
+	return false
 }

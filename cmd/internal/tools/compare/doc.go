@@ -14,7 +14,13 @@
 //	scrapes.go  which scrapes of a target the storage should have
 //	missing.go  which samples of a series it should have
 //	counters.go falls that a refill would cause, and those that are stored
+//	fills.go    what becomes of those samples: findings, fills and absences
+//	markers.go  the stale markers that go with them
 //	twice.go    intervals that are stored twice
+//
+// One view cannot show whether an absent series had other labels, or was filtered. The caller finds that out, with the
+// rules in substitute.go, and compares again with its substitutes and verdicts. What a counter, a hole and a replica are
+// is decided in package holes.
 //
 // # Invariants
 //

@@ -1,11 +1,6 @@
 package compare
 
-import (
-	"slices"
-	"sync"
-
-	"github.com/prometheus/prometheus/model/labels"
-)
+import "slices"
 
 // Kind says in what the storage differs from a server.
 type Kind string
@@ -14,11 +9,14 @@ type Kind string
 const (
 	Missing Kind = "missing" // a server has samples where the storage has a hole
 	Waiting Kind = "waiting" // the same, in a period that is still in a backlog
-	// Absent are series that the storage lacks from their start, although it has their scrapes. Either the rules were
+	// Absent are series that the storage lacks from their start, although it has their job. Either the rules were
 	// others then, or it has refused them.
-	Absent     Kind = "absent"
-	Twice      Kind = "twice"       // an interval has samples of two senders
-	FalseReset Kind = "false_reset" // a counter falls, and no server saw that
+	Absent Kind = "absent"
+	// MissingUnderOtherLabels is a hole in or beside a period that is stored under other labels. It is not known which
+	// labels its samples had, so it stays.
+	MissingUnderOtherLabels Kind = "missing_under_other_labels"
+	Twice                   Kind = "twice"       // an interval has samples of two senders
+	FalseReset              Kind = "false_reset" // a counter falls, and no server saw that
 )
 
 // The differences that are no fault.
@@ -30,12 +28,14 @@ const (
 	FailedScrape  Kind = "failed_scrape"  // up = 0 and its like, of a server that alone failed
 	TargetEdge    Kind = "target_edge"    // a standby's scrapes just as a target begins, ends or fails
 	OtherValues   Kind = "other_values"   // the servers have different values of a counter
+	OtherLabels   Kind = "other_labels"   // the storage has the samples under the labels that they had then
+	Deduplicated  Kind = "deduplicated"   // the storage keeps one sample of each interval, and has kept another one
 	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once
 )
 
 // IsFault says whether a storage with such a finding is incomplete or wrong.
 func (k Kind) IsFault() bool {
-	return slices.Contains([]Kind{Missing, Waiting, Absent, Twice, FalseReset}, k)
+	return slices.Contains([]Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset}, k)
 }
 
 // Finding is a run of samples of one series, all of one kind.
@@ -59,8 +59,39 @@ type Fill struct {
 type Result struct {
 	Findings []Finding
 	Fills    []Fill
+	Absences []Absence // in which the fills lie
+	Ends     []End
 	Checked  []Checked
-	Samples  int // of all that were checked
+	// Withheld has the scrapes that would mend a hole, and must not.
+	Withheld map[Scrape]Kind
+}
+
+// Absence is a stretch in which the storage has no sample of a series under today's labels, and a server has some that
+// would mend it.
+type Absence struct {
+	Series   *Series // of Server
+	Server   int
+	Versions []*Series // of all servers
+	Stored   []Sample  // all that are in view, under today's labels
+	Period   Period    // from the first to the last sample that a server has in the stretch
+	Lacking  Period    // from the first to the last one that would mend it
+	// IsStoredBefore and IsStoredAfter say whether the view shows the ends of the stretch.
+	IsStoredBefore, IsStoredAfter bool
+	HasSubstitute                 bool // a part of it is stored under other labels
+}
+
+// End is a stale marker that belongs after a stored sample. Raw samples do not show whether the storage has it.
+type End struct {
+	Series *Series
+	Marker Sample
+	Until  int64 // the time of the next sample, or one far ahead
+}
+
+// Scrape names one scrape of a site.
+type Scrape struct {
+	target *target
+	server int
+	time   int64
 }
 
 // Checked is a series that has samples in the period.
@@ -73,8 +104,8 @@ type Checked struct {
 // runBreak is the pause after which a finding of a series is a new one.
 const runBreak = minute
 
-// note adds a sample to the findings.
-func (r *Result) note(kind Kind, series *Series, t int64, isDoubtful bool) {
+// addFinding adds a sample to the findings.
+func (r *Result) addFinding(kind Kind, series *Series, t int64, isDoubtful bool) {
 	if n := len(r.Findings); n > 0 {
 		last := &r.Findings[n-1]
 		if last.Kind == kind && last.Series == series && last.Period.Widen(runBreak).Has(t) {
@@ -85,33 +116,4 @@ func (r *Result) note(kind Kind, series *Series, t int64, isDoubtful bool) {
 		}
 	}
 	r.Findings = append(r.Findings, Finding{kind, series, Period{t, t + 1}, 1, isDoubtful})
-}
-
-// Memory carries from one period to the next whether a series is absent. The middle of a long hole does not show that.
-// The zero value is ready, and several comparisons may use it at once.
-type Memory struct {
-	mu          sync.Mutex
-	now, before map[uint64]bool
-}
-
-// Turn begins the next period, and forgets all but the last one.
-func (m *Memory) Turn() { m.before, m.now = m.now, nil }
-
-func (m *Memory) recall(series labels.Labels) (isAbsent, isKnown bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if isAbsent, isKnown = m.now[series.Hash()]; isKnown {
-		return isAbsent, true
-	}
-	isAbsent, isKnown = m.before[series.Hash()]
-	return isAbsent, isKnown
-}
-
-func (m *Memory) keep(series labels.Labels, isAbsent bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.now == nil {
-		m.now = map[uint64]bool{}
-	}
-	m.now[series.Hash()] = isAbsent
 }

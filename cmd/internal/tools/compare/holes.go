@@ -31,10 +31,11 @@ func (p place) isHole(interval int64) bool {
 // those that were accepted. An accepted sample is a neighbour of the next one.
 func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) []int64 {
 	all := make([]int64, 0, max(len(have), len(own)))
-	next := 0
+	next := 0 // the index in have of the neighbour after the sample
 	lastOwn := int64(-never)
 	filled := int64(0)
-	lookedUp, isNextOwn := -1, false
+	isNextOwn := false
+	lookedUp := -1 // the value of next for which isNextOwn holds
 	for i, s := range own {
 		for next < len(have) && have[next] <= s.T {
 			all = append(all, have[next])
@@ -44,7 +45,8 @@ func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) [
 		at := place{before: never, after: never, filled: filled, isAmongOwn: true}
 		if len(all) > 0 {
 			last := all[len(all)-1]
-			at.before, at.isAmongOwn = s.T-last, last == lastOwn
+			at.before = s.T - last
+			at.isAmongOwn = last == lastOwn
 		}
 		if at.before == 0 {
 			lastOwn = s.T
@@ -53,7 +55,8 @@ func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) [
 		if next < len(have) {
 			at.after = have[next] - s.T
 			if at.isAmongOwn && lookedUp != next {
-				lookedUp, isNextOwn = next, hasTime(own[i:], have[next])
+				lookedUp = next
+				isNextOwn = hasTime(own[i:], have[next])
 			}
 			at.isAmongOwn = at.isAmongOwn && isNextOwn
 		}

@@ -31,6 +31,20 @@ type Series struct {
 	Histograms map[int64][]byte
 }
 
+// Job returns the job of a server's series.
+func (s *Series) Job() string { return s.Own.Get(model.JobLabel) }
+
+// Instance returns the instance of a server's series.
+func (s *Series) Instance() string { return s.Own.Get(model.InstanceLabel) }
+
+// Metric returns the name of a server's series.
+func (s *Series) Metric() string { return s.Own.Get(model.MetricNameLabel) }
+
+// Interval returns the usual distance of the samples.
+func (s *Series) Interval() int64 {
+	return cmp.Or(intervalNear(s.Samples, len(s.Samples)/2), usualInterval)
+}
+
 // traits returns what the server's own labels say about the series.
 func (s *Series) traits() holes.Traits {
 	return holes.Metric{
@@ -49,6 +63,28 @@ func (p Period) Has(t int64) bool { return p.From <= t && t < p.To }
 // Overlaps says whether two periods have a time in common.
 func (p Period) Overlaps(other Period) bool { return p.From < other.To && other.From < p.To }
 
+// Contains says whether all of another period is in this one.
+func (p Period) Contains(other Period) bool { return p.From <= other.From && other.To <= p.To }
+
+// Length returns the milliseconds of the period.
+func (p Period) Length() int64 { return p.To - p.From }
+
+// Union returns the shortest period that contains both. The zero value stands for none.
+func (p Period) Union(other Period) Period {
+	if p == (Period{}) || other == (Period{}) {
+		return cmp.Or(p, other)
+	}
+	return Period{min(p.From, other.From), max(p.To, other.To)}
+}
+
+// SpanOf returns the period from the first sample to the last, or the zero value.
+func SpanOf(samples []Sample) Period {
+	if len(samples) == 0 {
+		return Period{}
+	}
+	return Period{samples[0].T, samples[len(samples)-1].T + 1}
+}
+
 // Widen returns the period with a margin on both sides.
 func (p Period) Widen(margin int64) Period { return Period{p.From - margin, p.To + margin} }
 
@@ -62,7 +98,25 @@ const (
 
 // search returns the index of the first sample at or after t, and whether that is at t.
 func search(samples []Sample, t int64) (int, bool) {
-	return slices.BinarySearchFunc(samples, t, func(s Sample, t int64) int { return cmp.Compare(s.T, t) })
+	// This runs several times for each sample, and the calls of slices.BinarySearchFunc cost more than the search.
+	low, high := 0, len(samples)
+	for low < high {
+		if middle := (low + high) / 2; samples[middle].T < t {
+			low = middle + 1
+		} else {
+			high = middle
+		}
+	}
+	return low, low < len(samples) && samples[low].T == t
+}
+
+// indexOf returns the index of a stored sample among a server's, or -1.
+func indexOf(samples []Sample, s Sample) int {
+	i, found := search(samples, s.T)
+	if !found || isLower(s.V, samples[i].V) || isLower(samples[i].V, s.V) {
+		return -1
+	}
+	return i
 }
 
 func hasTime(samples []Sample, t int64) bool {
@@ -123,5 +177,18 @@ func forCommonTimes(a, b []Sample, found func(i int)) {
 
 // SortByTime puts samples in the order that Series needs.
 func SortByTime(samples []Sample) {
-	slices.SortStableFunc(samples, func(a, b Sample) int { return cmp.Compare(a.T, b.T) })
+	for i := 1; i < len(samples); i++ {
+		if samples[i].T < samples[i-1].T { // they are nearly always in order
+			slices.SortStableFunc(samples, func(a, b Sample) int { return cmp.Compare(a.T, b.T) })
+			return
+		}
+	}
+}
+
+// shortestDistance returns the least distance of two samples, or limit if that is less.
+func shortestDistance(samples []Sample, limit int64) int64 {
+	for i := 1; i < len(samples); i++ {
+		limit = min(limit, samples[i].T-samples[i-1].T)
+	}
+	return limit
 }

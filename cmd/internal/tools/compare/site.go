@@ -15,9 +15,9 @@ import (
 type Ups struct {
 	Period  Period
 	Servers [][]Series // by server; also those that a rule drops
-	Stored  []Series
-	// Foreign are series of the storage with labels that no server would give them today.
-	Foreign []Series
+	// Others has some more series of each server, or is nil. They show the stored scrapes where `up` is not stored.
+	Others [][]Series
+	Stored []Series // of both, with their substitutes
 	// Current is the server that was current before the period, or Unknown.
 	Current int
 }
@@ -28,7 +28,10 @@ const Unknown = -1
 // Site knows the targets of a group over a period, their scrapes, and which server was current. It does not change,
 // so several comparisons may use it at once.
 type Site struct {
-	servers    int
+	servers int // with the unread one
+	// unread is the index of one more server, which has the stored scrapes that none of the others has. It stands for a
+	// server whose disk was emptied, or that was not named. Without it, its standby would seem to have been current.
+	unread     int
 	targets    []*target
 	byInstance map[string][]*target
 	areReplica [][]bool // by two servers
@@ -41,18 +44,16 @@ type Site struct {
 
 // target is one label set of `up`.
 type target struct {
-	job      string
-	instance string
-	own      []labels.Labels // by server, without the name
-	scrapes  [][]Sample      // by server
-	isSent   bool            // no rule drops its `up`
-	stored   []Sample        // its `up` in the storage
-	foreign  []Sample        // its scrapes that the storage has under other labels
+	holes.Address
+	own     []labels.Labels // by server, without the name
+	scrapes [][]Sample      // by server
+	stored  []Sample        // its scrapes in the storage
 }
 
 // NewSite finds the targets and the current servers.
 func NewSite(ups Ups) *Site {
-	s := &Site{servers: len(ups.Servers), byInstance: map[string][]*target{}}
+	s := &Site{servers: len(ups.Servers) + 1, unread: len(ups.Servers), byInstance: map[string][]*target{}}
+	s.scrapedAt = sync.OnceValue(s.indexByTime)
 	byLabels := map[uint64]*target{}
 	for server, list := range ups.Servers {
 		for i := range list {
@@ -61,19 +62,65 @@ func NewSite(ups Ups) *Site {
 	}
 	for _, up := range ups.Stored {
 		if g := byLabels[up.Labels.Hash()]; g != nil {
-			g.stored = up.Samples
+			g.addStored(up.Samples)
 		}
 	}
-	for _, up := range ups.Foreign {
-		for _, g := range s.byInstance[up.Labels.Get(model.InstanceLabel)] {
-			g.adopt(up.Samples)
-		}
-	}
+	s.addStoredByOthers(ups)
 	s.findIntervals()
-	s.findReplicas()
+	for _, g := range s.targets {
+		g.scrapes[s.unread] = g.storedOfNoServer()
+	}
+	s.findReplicas(ups.Others)
 	s.timeline = s.newTimeline(ups.Period, ups.Current)
-	s.scrapedAt = sync.OnceValue(s.indexByTime)
 	return s
+}
+
+// addStored records scrapes that the storage has. Of two at one time, the one that was added first counts.
+func (g *target) addStored(scrapes []Sample) {
+	g.stored = append(g.stored, scrapes...)
+	SortByTime(g.stored)
+	g.stored = slices.CompactFunc(g.stored, func(a, b Sample) bool { return a.T == b.T })
+}
+
+// addStoredByOthers is for a site whose allow-list drops `up`. Any other series with the times of its target's scrapes
+// shows just as well whose scrapes are stored.
+func (s *Site) addStoredByOthers(ups Ups) {
+	targets := map[uint64]*target{}
+	for server, list := range ups.Others {
+		for i := range list {
+			if g := s.targetOf(server, &list[i]); g != nil && g.hasTimesOf(server, &list[i]) {
+				targets[list[i].Labels.Hash()] = g
+			}
+		}
+	}
+	for _, series := range ups.Stored {
+		g := targets[series.Labels.Hash()]
+		if g == nil {
+			continue
+		}
+		var more []Sample
+		for _, sample := range series.Samples {
+			if !hasTime(g.stored, sample.T) {
+				more = append(more, Sample{sample.T, 1})
+			}
+		}
+		g.addStored(more)
+	}
+}
+
+// hasTimesOf says whether a series has the times of the target's scrapes, and not timestamps of the exporter.
+func (g *target) hasTimesOf(server int, series *Series) bool {
+	span := SpanOf(series.Samples)
+	return hasTime(g.scrapes[server], span.From) && hasTime(g.scrapes[server], span.To-1)
+}
+
+func (g *target) storedOfNoServer() (scrapes []Sample) {
+	for _, scrape := range g.stored {
+		if !slices.ContainsFunc(g.scrapes, func(own []Sample) bool { return hasTime(own, scrape.T) }) {
+			scrapes = append(scrapes, scrape)
+		}
+	}
+	return scrapes
 }
 
 func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
@@ -84,12 +131,12 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 	g := byLabels[key]
 	if g == nil {
 		g = &target{
-			job: up.Own.Get(model.JobLabel), instance: up.Own.Get(model.InstanceLabel), isSent: !up.Labels.IsEmpty(),
-			own: make([]labels.Labels, s.servers), scrapes: make([][]Sample, s.servers),
+			Address: holes.Address{Job: up.Job(), Instance: up.Instance()},
+			own:     make([]labels.Labels, s.servers), scrapes: make([][]Sample, s.servers),
 		}
 		byLabels[key] = g
 		s.targets = append(s.targets, g)
-		s.byInstance[g.instance] = append(s.byInstance[g.instance], g)
+		s.byInstance[g.Instance] = append(s.byInstance[g.Instance], g)
 	}
 	g.own[server] = labels.NewBuilder(up.Own).Del(model.MetricNameLabel).Labels()
 	if g.scrapes[server] == nil {
@@ -102,21 +149,6 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 
 // evidenceMin is the number of scrapes from which a coincidence is ruled out.
 const evidenceMin = 3
-
-// adopt takes a foreign `up` for this target's, if it has the times of its scrapes.
-func (g *target) adopt(foreign []Sample) {
-	common := 0
-	for _, scrapes := range g.scrapes {
-		forCommonTimes(foreign, scrapes, func(int) { common++ })
-	}
-	if common < max(evidenceMin, len(foreign)/2) {
-		return
-	}
-	if len(g.stored) > 0 { // from then on today's labels hold, and the other series is a copy by another path
-		foreign = Within(foreign, Period{-never, g.stored[0].T})
-	}
-	g.foreign = foreign
-}
 
 func (s *Site) findIntervals() {
 	var intervals []int64
@@ -136,30 +168,45 @@ func (s *Site) findIntervals() {
 }
 
 // findReplicas takes servers for replicas if they have a job and instance in common. Whole label sets would not do,
-// because a new external label changes all of them.
-func (s *Site) findReplicas() {
-	byAddress := map[holes.Address][]*target{}
-	for _, g := range s.targets {
-		address := holes.Address{Job: g.job, Instance: g.instance}
-		byAddress[address] = append(byAddress[address], g)
+// because a new external label changes all of them. If a site's only job was renamed on one server, its metrics show
+// that it is the same job.
+func (s *Site) findReplicas(others [][]Series) {
+	metrics := map[string]map[string]bool{} // by job
+	for _, series := range slices.Concat(others...) {
+		if series.traits().Has(holes.Up | holes.Report) {
+			continue
+		}
+		if metrics[series.Job()] == nil {
+			metrics[series.Job()] = map[string]bool{}
+		}
+		metrics[series.Job()][series.Metric()] = true
 	}
+	isSameJob := func(a, b string) bool { return a == b || len(metrics[a]) > 0 && areMostlySame(metrics[a], metrics[b]) }
 	s.areReplica = make([][]bool, s.servers)
 	for a := range s.servers {
 		s.areReplica[a] = make([]bool, s.servers)
 		for b := range s.servers {
-			for _, targets := range byAddress {
-				if a != b && isScrapedBy(targets, a) && isScrapedBy(targets, b) {
-					s.areReplica[a][b] = true
-					break
-				}
-			}
+			s.areReplica[a][b] = a != b && s.haveCommonTarget(a, b, isSameJob)
 		}
 	}
 }
 
-func isScrapedBy(targets []*target, server int) bool {
-	return slices.ContainsFunc(targets, func(g *target) bool { return len(g.scrapes[server]) > 0 })
+func (s *Site) haveCommonTarget(a, b int, isSameJob func(a, b string) bool) bool {
+	for _, g := range s.targets {
+		if len(g.scrapes[a]) == 0 {
+			continue
+		}
+		for _, other := range s.byInstance[g.Instance] {
+			if len(other.scrapes[b]) > 0 && isSameJob(g.Job, other.Job) {
+				return true
+			}
+		}
+	}
+	return false
 }
+
+// Interval returns the longest scrape interval.
+func (s *Site) Interval() int64 { return s.longest }
 
 // MarginMax is the largest Margin.
 const MarginMax = 5 * minute
@@ -169,7 +216,7 @@ func (s *Site) Margin() int64 { return min(max(5*s.longest, minute), MarginMax) 
 
 // intervalAt returns the scrape interval of a target at a time. If the servers differ, the longest counts.
 func (s *Site) intervalAt(g *target, t int64) (interval int64) {
-	for _, scrapes := range g.scrapes {
+	for _, scrapes := range g.scrapes[:s.unread] {
 		i, _ := search(scrapes, t)
 		isBetween := i > 0 && i < len(scrapes)
 		if isBetween || len(around(scrapes, t, s.longest)) > 0 {
@@ -219,7 +266,7 @@ func hasAll(set, part labels.Labels) bool {
 }
 
 func (s *Site) indexByTime() []map[int64]*target {
-	index := make([]map[int64]*target, s.servers)
+	index := make([]map[int64]*target, s.unread)
 	for server := range index {
 		index[server] = map[int64]*target{}
 		for _, g := range s.targets {

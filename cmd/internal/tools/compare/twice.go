@@ -7,7 +7,7 @@ import "slices"
 func (c *comparison) findTwice(x *series) {
 	var surplus []int64
 	for _, v := range x.versions {
-		if found := c.findBetween(x.stored, v); len(found) > len(surplus) {
+		if found := c.findBetween(x, v); len(found) > len(surplus) {
 			surplus = found
 		}
 	}
@@ -15,38 +15,66 @@ func (c *comparison) findTwice(x *series) {
 		switch before, now := x.stored[i-1], x.stored[i]; {
 		case before.T != now.T:
 		case before.V == now.V:
-			c.note(Repeated, x.versions[0], now.T)
+			c.report(Repeated, x.versions[0], now.T)
 		default:
 			surplus = append(surplus, now.T)
 		}
 	}
 	slices.Sort(surplus)
 	for _, t := range surplus {
-		c.note(Twice, x.versions[0], t)
+		c.report(Twice, x.versions[0], t)
 	}
 }
 
-func (c *comparison) findBetween(stored []Sample, v *version) (times []int64) {
-	last, next := -2, 0 // the server's last sample that is stored, and the stored sample after it
-	forCommonTimes(v.Samples, stored, func(i int) {
+// findBetween returns the times of the stored samples that lie between two consecutive ones of a server.
+func (c *comparison) findBetween(x *series, v *version) (times []int64) {
+	previous := -2 // the index of the server's last sample that is stored
+	next := 0      // the index of the stored sample after that one
+	forCommonTimes(v.Samples, x.stored, func(i int) {
 		from := next
-		for stored[next].T < v.Samples[i].T {
+		for x.stored[next].T < v.Samples[i].T {
 			next++
 		}
-		if next > from && last == i-1 && c.areConsecutive(v, i) {
-			times = append(times, timesOf(stored[from:next])...)
+		isEnclosed := next > from && previous == i-1
+		if isEnclosed && c.areConsecutive(v, i) && x.isOfTwoSenders(v, x.stored[from-1:next+1]) {
+			times = append(times, timesOf(x.stored[from:next])...)
 		}
-		for next < len(stored) && stored[next].T == v.Samples[i].T {
+		for next < len(x.stored) && x.stored[next].T == v.Samples[i].T {
 			next++
 		}
-		last = i
+		previous = i
 	})
+	// With an exporter's timestamps, the servers have most samples in common. Each change of server can leave one of a
+	// between two of b.
+	if !v.hasScrapeTimes && len(times) < evidenceMin {
+		return nil
+	}
 	return times
+}
+
+// isOfTwoSenders says whether a stretch of stored samples, which begins and ends with one of v, cannot be one server's.
+//
+// An alert that flaps, or an exporter that sets timestamps, gives a the times 0, 8 and 16, and b only 0 and 16. All three
+// are then a's. If no server has the one in the middle, they may all be of a server whose disk was emptied.
+func (x *series) isOfTwoSenders(v *version, stretch []Sample) bool {
+	if x.isAllOfOneServer(stretch...) {
+		return false
+	}
+	return v.hasScrapeTimes || x.isAllOfOneServer(stretch[1])
+}
+
+func (x *series) isAllOfOneServer(stored ...Sample) bool {
+	return slices.ContainsFunc(x.versions, func(v *version) bool {
+		return !slices.ContainsFunc(stored, func(s Sample) bool { return indexOf(v.Samples, s) < 0 })
+	})
 }
 
 // areConsecutive says whether a sample and the one before it leave nothing to fill.
 func (c *comparison) areConsecutive(v *version, i int) bool {
 	from, to := v.Samples[i-1].T, v.Samples[i].T
+	if len(Within(v.NaNs, Period{from, to})) > 0 { // the series had ended in between
+		return false
+	}
 	interval := c.intervalOf(v, i)
 	if v.plan != nil {
 		// Also with timestamps of the exporter, the scrapes that brought the two must be good, and none missed.
@@ -60,13 +88,20 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 
 func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
-// makesTwice says whether a scrape at its place would put another server's between two consecutive ones of its own.
+// makesTwice is for servers that scrape half an interval apart, so that b has room on both sides of a scrape of a. It
+// says whether a scrape at its place would put another server's between two consecutive ones of its own.
 func (p *plan) makesTwice(have []int64, server, i int, at place) bool {
-	scrapes, fates := p.scrapes[server], p.fates[server]
+	scrapes, choices := p.scrapes[server], p.choices[server]
 	encloses := func(k int, toNeighbour int64) bool {
 		distance := max(scrapes[k].T-scrapes[i].T, scrapes[i].T-scrapes[k].T)
 		_, isThere := slices.BinarySearch(have, scrapes[k].T)
-		return (isThere || fates[k].isChosen) && toNeighbour < distance && isOneInterval(distance, fates[i].interval)
+		if !isThere && !choices[k].isChosen {
+			return false
+		}
+		return toNeighbour < distance && isOneInterval(distance, choices[i].interval)
 	}
-	return i > 0 && encloses(i-1, at.before) || i+1 < len(scrapes) && encloses(i+1, at.after)
+	if i > 0 && encloses(i-1, at.before) {
+		return true
+	}
+	return i+1 < len(scrapes) && encloses(i+1, at.after)
 }

@@ -9,24 +9,35 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// View has some series of the servers and of the storage. It should have all series of an instance, or none.
+// View has some series of the servers and of the storage. A scrape is judged by those of its series that are in view.
 type View struct {
 	Period  Period     // what is judged
 	Seen    Period     // what was read: Period with the site's Margin
 	Servers [][]Series // by server
 	Stored  []Series
+	// Substitutes are stored under other labels, and have the labels of today here.
+	Substitutes []Series
 	// Backlog has the periods whose samples may still be on their way. Each begins ShardsApart early, for the shards that
 	// are late.
 	Backlog []Period
-	// AreRulesUnchanged makes absent series missing ones.
-	AreRulesUnchanged bool
+	// DedupInterval is the time of which the storage keeps one sample, or 0 if none is known.
+	DedupInterval int64
+	// Withheld has the scrapes that other series of the same targets forbid.
+	Withheld map[Scrape]Kind
+	// Verdicts has the absences that must not be filled, by the hash of their series' Labels.
+	Verdicts map[uint64][]Verdict
+}
+
+// Verdict says what an Absence is, if it is not Missing.
+type Verdict struct {
+	Period Period
+	Kind   Kind
 }
 
 // comparison is the work on one view.
 type comparison struct {
 	*Site
 	view   View
-	memory *Memory
 	series []*series
 	plans  map[*target]*plan
 	result Result
@@ -34,12 +45,13 @@ type comparison struct {
 
 // series is one label set of the storage.
 type series struct {
-	labels   labels.Labels
-	name     string
-	traits   holes.Traits
-	versions []*version // the current server's first
-	stored   []Sample
-	fills    []fill // by time
+	labels      labels.Labels
+	name        string
+	traits      holes.Traits
+	versions    []*version // the current server's first
+	stored      []Sample   // under any labels
+	storedToday []Sample   // under the labels of today
+	fills       []fill     // by time
 }
 
 // version is what one server has of a series.
@@ -47,11 +59,13 @@ type version struct {
 	*Series
 	server int
 	plan   *plan // of its target; nil if it has none
+	// hasScrapeTimes is false for rules and alerts, and for a series whose exporter sets the timestamps.
+	hasScrapeTimes bool
 }
 
 // Compare compares the series of a view, which must lie in the site's period.
-func (s *Site) Compare(view View, memory *Memory) Result {
-	c := &comparison{Site: s, view: view, memory: memory, plans: map[*target]*plan{}}
+func (s *Site) Compare(view View) Result {
+	c := &comparison{Site: s, view: view, plans: map[*target]*plan{}}
 	c.collect()
 	for _, p := range c.plans {
 		c.chooseScrapes(p)
@@ -60,9 +74,12 @@ func (s *Site) Compare(view View, memory *Memory) Result {
 		c.findFills(x)
 	}
 	c.withholdFalls()
+	c.shareWithheld()
 	for _, x := range c.series {
 		c.count(x)
 		c.reportFills(x)
+		c.reportAbsences(x)
+		c.reportSubstitutes(x)
 		c.findTwice(x)
 		c.findFalseResets(x)
 	}
@@ -73,8 +90,8 @@ func (s *Site) Compare(view View, memory *Memory) Result {
 func (c *comparison) collect() {
 	byLabels := map[uint64]*series{}
 	current := c.CurrentAt((c.view.Period.From + c.view.Period.To) / 2)
-	for n := range c.servers {
-		server := (current + n) % c.servers
+	for n := range c.unread {
+		server := (current + n) % c.unread
 		for i := range c.view.Servers[server] {
 			own := &c.view.Servers[server][i]
 			if own.Labels.IsEmpty() {
@@ -91,12 +108,19 @@ func (c *comparison) collect() {
 			x.versions = append(x.versions, v)
 			if v.plan != nil {
 				v.plan.add(x, server)
+				v.hasScrapeTimes = v.plan.target.hasTimesOf(server, own)
 			}
 		}
 	}
 	for _, stored := range c.view.Stored {
 		if x := byLabels[stored.Labels.Hash()]; x != nil {
 			x.stored = stored.Samples
+			x.storedToday = stored.Samples
+		}
+	}
+	for _, substitute := range c.view.Substitutes {
+		if x := byLabels[substitute.Labels.Hash()]; x != nil {
+			x.addSubstitute(substitute.Samples)
 		}
 	}
 }
@@ -109,14 +133,13 @@ func (c *comparison) count(x *series) {
 	if most == 0 {
 		return
 	}
-	c.result.Checked = append(c.result.Checked, Checked{x.versions[0].Series, most, len(x.stored) > 0})
-	c.result.Samples += most
+	c.result.Checked = append(c.result.Checked, Checked{x.versions[0].Series, most, len(x.storedToday) > 0})
 }
 
-// note reports a sample, unless it is in the margin.
-func (c *comparison) note(kind Kind, v *version, t int64) {
+// report adds a sample to the findings, unless it is in the margin.
+func (c *comparison) report(kind Kind, v *version, t int64) {
 	if c.view.Period.Has(t) {
-		c.result.note(kind, v.Series, t, kind == Missing && !c.decides(v.server, t))
+		c.result.addFinding(kind, v.Series, t, kind == Missing && !c.isAuthoritative(v.server, t))
 	}
 }
 
@@ -132,6 +155,8 @@ func (c *comparison) intervalOf(v *version, i int) int64 {
 		return c.intervalAt(v.plan.target, t)
 	case v.plan != nil: // the exporter sets the timestamps
 		return max(own, c.intervalAt(v.plan.target, t))
+	case own > 0 && v.traits().Has(holes.Alert): // the pauses of an alert that flaps are no interval
+		return shortestDistance(around(v.Samples, t, MarginMax), own)
 	case own > 0:
 		return own
 	}

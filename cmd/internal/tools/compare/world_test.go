@@ -138,19 +138,16 @@ func (d database) remove(from, to float64, parts ...string) {
 func (w *world) compare() compare.Result {
 	isUp := func(set labels.Labels) bool { return set.Get("__name__") == "up" }
 	all := func(labels.Labels) bool { return true }
-	isForeign := func(set labels.Labels) bool {
-		return isUp(set) && w.servers[a][set.String()] == nil && w.servers[b][set.String()] == nil
-	}
 	seen := compare.Period{From: 0, To: end * 1000}
 	site := compare.NewSite(compare.Ups{
 		Period: seen, Servers: [][]compare.Series{w.servers[a].list(isUp), w.servers[b].list(isUp)},
-		Stored: w.stored.list(isUp), Foreign: w.stored.list(isForeign), Current: compare.Unknown,
+		Others: [][]compare.Series{w.servers[a].list(all), w.servers[b].list(all)}, Stored: w.stored.list(all), Current: compare.Unknown,
 	})
 	view := w.view
 	view.Period, view.Seen = judged, seen
 	view.Servers = [][]compare.Series{w.servers[a].list(all), w.servers[b].list(all)}
 	view.Stored = w.stored.list(all)
-	return site.Compare(view, &compare.Memory{})
+	return site.Compare(view)
 }
 
 func (w *world) refill(result compare.Result) {
@@ -175,4 +172,12 @@ func summary(result compare.Result) string {
 		parts = append(parts, fmt.Sprint(name, " ", counts[name]))
 	}
 	return strings.Join(parts, ", ")
+}
+
+// judge says what the absences of a series are.
+func (w *world) judge(set labels.Labels, kind compare.Kind) {
+	if w.view.Verdicts == nil {
+		w.view.Verdicts = map[uint64][]compare.Verdict{}
+	}
+	w.view.Verdicts[set.Hash()] = []compare.Verdict{{Period: compare.Period{To: end * 1000}, Kind: kind}}
 }

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"bytes"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -15,10 +16,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
 	promconfig "github.com/prometheus/common/config"
+	"github.com/prometheus/sigv4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/config"
 )
@@ -26,7 +30,7 @@ import (
 // Endpoint says where a server or a storage is.
 type Endpoint struct {
 	URL string
-	// ConfigFile has Prometheus' HTTP client configuration, such as basic_auth and tls_config. It may be empty.
+	// ConfigFile has Prometheus' HTTP client configuration, such as basic_auth, sigv4 and tls_config. It may be empty.
 	ConfigFile string
 	// URLFlag and ConfigFlag are the flags that set the two, for messages.
 	URLFlag, ConfigFlag string
@@ -35,7 +39,6 @@ type Endpoint struct {
 const (
 	// requestTimeout is longer than the usual limit of a query, so that the storage's own error comes first.
 	requestTimeout = 5 * time.Minute
-	attemptsMax    = 4
 	errorBytesMax  = 4 << 10
 )
 
@@ -46,7 +49,8 @@ type client struct {
 	name string // the URL without secrets
 	http *http.Client
 	// ownHeaders are those that the file sets.
-	ownHeaders map[string]bool
+	ownHeaders   map[string]bool
+	hasResponded atomic.Bool
 }
 
 // Parse returns the URL below which the API is.
@@ -63,15 +67,16 @@ func (e Endpoint) Parse() (*url.URL, error) {
 	return base, nil
 }
 
-func newClient(e Endpoint) (*client, error) {
+func newClient(ctx context.Context, e Endpoint) (*client, error) {
 	base, err := e.Parse()
 	if err != nil {
 		return nil, err
 	}
 	c := &client{Endpoint: e, base: base, name: config.RedactURL(base.String()), ownHeaders: map[string]bool{}}
 	settings := &promconfig.DefaultHTTPClientConfig
+	var signing *sigv4.SigV4Config
 	if e.ConfigFile != "" {
-		if settings, err = loadHTTPConfig(e.ConfigFile); err != nil {
+		if settings, signing, err = loadHTTPConfig(e.ConfigFile); err != nil {
 			return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
 		}
 	}
@@ -83,22 +88,43 @@ func newClient(e Endpoint) (*client, error) {
 	if c.http, err = promconfig.NewClientFromConfig(*settings, "highlander"); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
 	}
+	if signing != nil {
+		if c.http.Transport, err = sigv4.NewSigV4RoundTripper(signing, c.http.Transport, sigv4.WithContext(ctx)); err != nil {
+			return nil, fmt.Errorf("%s %s: sigv4: %w", e.ConfigFlag, e.ConfigFile, err)
+		}
+	}
 	c.http.Timeout = requestTimeout
 	return c, nil
 }
 
-// loadHTTPConfig reads a file whose relative paths start at its own directory.
-func loadHTTPConfig(file string) (*promconfig.HTTPClientConfig, error) {
+// loadHTTPConfig reads a file whose relative paths start at its own directory. As in an entry of remote_write, sigv4
+// stands beside the keys of the HTTP client.
+func loadHTTPConfig(file string) (*promconfig.HTTPClientConfig, *sigv4.SigV4Config, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return nil, errors.Unwrap(err)
+		return nil, nil, errors.Unwrap(err)
 	}
-	settings, err := promconfig.LoadHTTPConfig(string(content))
-	if err != nil {
-		return nil, err
+	type plain promconfig.HTTPClientConfig // without the method that would decode the whole file
+	type httpConfig struct {
+		HTTP  plain              `yaml:",inline"`
+		SigV4 *sigv4.SigV4Config `yaml:"sigv4"`
+	}
+	parsed := httpConfig{HTTP: plain(promconfig.DefaultHTTPClientConfig)}
+	decoder := yaml.NewDecoder(bytes.NewReader(content))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&parsed); err != nil && !errors.Is(err, io.EOF) {
+		return nil, nil, err
+	}
+	settings := promconfig.HTTPClientConfig(parsed.HTTP)
+	if err := settings.Validate(); err != nil {
+		return nil, nil, err
+	}
+	hasLogin := settings.BasicAuth != nil || settings.Authorization != nil || settings.OAuth2 != nil
+	if hasLogin && parsed.SigV4 != nil {
+		return nil, nil, errors.New("expected one way to authenticate, got sigv4 and another one")
 	}
 	settings.SetDirectory(filepath.Dir(file))
-	return settings, nil
+	return &settings, parsed.SigV4, nil
 }
 
 // request is a GET, or a POST if it has a body.
@@ -111,29 +137,51 @@ type request struct {
 
 // statusError is a response with another status than 200.
 type statusError struct {
-	status int
-	text   string
+	status     int
+	text       string
+	retryAfter time.Duration // zero if the response does not say
 }
 
 func (e *statusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text), ": ")
 }
 
-// do returns a response with the status 200. It waits a little for a server that is busy.
+// do returns a response with the status 200. It repeats a request whose failure may pass.
 func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
-	for attempt := 1; ; attempt++ {
+	var waited time.Duration
+	for backoff := 250 * time.Millisecond; ; backoff = min(2*backoff, 10*time.Second) {
 		response, err := c.doOnce(ctx, r)
+		wait := backoff
 		var refused *statusError
-		isBusy := errors.As(err, &refused) && refused.status == http.StatusTooManyRequests
-		if !isBusy || attempt == attemptsMax {
+		if errors.As(err, &refused) {
+			wait = max(wait, refused.retryAfter)
+		}
+		waited += wait
+		if waited > c.patienceWith(err) {
 			return response, err
 		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(time.Duration(attempt) * time.Second):
+		if err := Pause(ctx, wait); err != nil {
+			return nil, err
 		}
 	}
+}
+
+// patienceWith returns for how long a request is repeated after an error.
+func (c *client) patienceWith(err error) time.Duration {
+	var failed *url.Error
+	switch {
+	case IsLimit(err): // a smaller query is more likely to succeed
+		return 0
+	case hasStatus(err, http.StatusTooManyRequests):
+		return 3 * time.Minute
+	case hasStatus(err, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout):
+		return time.Minute // enough for a restart behind a proxy
+	case hasStatus(err, http.StatusInternalServerError):
+		return time.Second
+	case errors.As(err, &failed) && !failed.Timeout() && c.hasResponded.Load(): // a wrong address fails at once
+		return time.Minute
+	}
+	return 0
 }
 
 func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) {
@@ -154,6 +202,7 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	if err != nil {
 		return nil, err
 	}
+	c.hasResponded.Store(true)
 	if response.StatusCode == http.StatusOK {
 		return response, nil
 	}
@@ -162,7 +211,8 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	if body, err := decompress(response); err == nil {
 		text, _ = io.ReadAll(io.LimitReader(body, errorBytesMax)) // the status alone will do
 	}
-	return nil, &statusError{response.StatusCode, errorText(text)}
+	retryAfter, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date counts as no advice
+	return nil, &statusError{response.StatusCode, errorText(text), time.Duration(retryAfter) * time.Second}
 }
 
 func decompress(response *http.Response) (io.Reader, error) {

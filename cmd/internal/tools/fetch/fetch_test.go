@@ -7,7 +7,11 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -44,6 +48,7 @@ func TestOnlyWholeResponsesOfAStorageCount(t *testing.T) {
 		{200, `{"status":"success",` + data[:len(data)-2], "cut off"},
 		{200, `{"status":"success",` + data[:70], "cut off"},
 		{200, `{"status":"error","error":"broken"}`, "broken"},
+		{200, `{"status":"success","data":{"resultType":"matrix","result":[]}}{"status":"error","error":"limit"}`, "raise that limit"},
 		{200, `<html>Sign in</html>`, "no query API"},
 		{200, ``, "no query API"},
 		{401, "no org id", "--tenant"},
@@ -51,10 +56,10 @@ func TestOnlyWholeResponsesOfAStorageCount(t *testing.T) {
 		{422, `{"error":"the query hit the max number of series limit"}`, "raise that limit"},
 		{500, "\x1b[2J", "?[2J"},
 	} {
-		storage := expect.Value(fetch.NewStorage(serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		storage := expect.Value(fetch.NewStorage(t.Context(), serve(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(tt.status)
 			fmt.Fprint(w, tt.body)
-		}), ""))
+		}), fetch.Tenant{}))
 		list, err := storage.Query(t.Context(), fetch.Query{
 			Period: period, Series: []labels.Labels{up}, Name: func(set labels.Labels) (labels.Labels, bool) { return set, true },
 		})
@@ -130,5 +135,58 @@ func TestParseSelector(t *testing.T) {
 		if matchers, err := fetch.ParseSelector(selector); err == nil {
 			t.Errorf("%s: got %v, want an error", selector, matchers)
 		}
+	}
+}
+
+const emptyMatrix = `{"status":"success","data":{"resultType":"matrix","result":[]}}`
+
+func TestPassingFailureCostsOneRequest(t *testing.T) {
+	for status, body := range map[int]string{
+		200: emptyMatrix[:40], 502: "<html>", 429: "slow down", 503: `{"error":"query timed out"}`,
+	} {
+		var requests atomic.Int64
+		storage := expect.Value(fetch.NewStorage(t.Context(), serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			if requests.Add(1) == 1 {
+				http.Error(w, body, status)
+				return
+			}
+			fmt.Fprint(w, emptyMatrix)
+		}), fetch.Tenant{}))
+		for _, series := range []int{2, 1000} {
+			expect.Value(storage.Query(t.Context(), fetch.Query{Period: period, Series: slices.Repeat([]labels.Labels{up}, series)}))
+		}
+		expect.Equal(t, "the requests after "+body, requests.Load(), 3)
+	}
+}
+
+func TestQueryIsSignedAndNamesItsTenant(t *testing.T) {
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	headers := make(chan http.Header, 1)
+	e := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		headers <- r.Header
+		fmt.Fprint(w, emptyMatrix)
+	})
+	e.ConfigFile = filepath.Join(t.TempDir(), "query.yml")
+	expect.NoError(t, os.WriteFile(e.ConfigFile, []byte("sigv4: {region: north, access_key: ID, secret_key: KEY}"), 0o600))
+	storage := expect.Value(fetch.NewStorage(t.Context(), e, fetch.Tenant{Name: "7:2", Header: "X-Team"}))
+	expect.Value(storage.Query(t.Context(), fetch.Query{Period: period, Series: []labels.Labels{up}}))
+	got := <-headers
+	for name, want := range map[string]string{
+		"Authorization": "/north/aps/", "X-Team": "7:2", "AccountID": "7", "ProjectID": "2", "Accept-Encoding": "gzip",
+	} {
+		expect.Equal(t, name+" has "+want, strings.Contains(got.Get(name), want), true)
+	}
+}
+
+func TestLongListsOfValuesStayNarrow(t *testing.T) {
+	pod := func(n int) labels.Labels { return labels.FromStrings("pod", fmt.Sprintf("größe.%05d\nx", n)) }
+	var list []labels.Labels
+	for n := range 3000 {
+		list = append(list, pod(n))
+	}
+	matchers := fetch.MatchersOf(list, true)
+	expect.Equal(t, "whether the selector fits", len(fmt.Sprint(matchers)) < 15<<10, true)
+	for n := range 4000 {
+		expect.Equal(t, fmt.Sprint("whether it matches pod ", n), fetch.Matches(pod(n), matchers), n < len(list))
 	}
 }

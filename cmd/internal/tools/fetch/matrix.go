@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"strconv"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -14,7 +15,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 )
 
-// matrix reads the response to a query for a range, one series at a time: it may hold many that are not wanted.
+// matrix reads the response to a query, one series at a time: it may hold many that are not wanted.
 type matrix struct {
 	*json.Decoder
 	query Query
@@ -25,17 +26,23 @@ type matrix struct {
 	isPartial                   bool
 }
 
+var errCutOff = errors.New("the response is cut off or damaged")
+
 func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
 	m := &matrix{Decoder: json.NewDecoder(body), query: q}
 	err := m.readObject(m.readField)
+	if err == nil && m.More() {
+		// VictoriaMetrics before 1.82 reports a limit in a second object, after an empty success.
+		err = m.readObject(m.readField)
+	}
 	switch {
 	case m.status == "" && len(m.list) == 0 && !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, errNoAPI
 	case err != nil:
-		return nil, fmt.Errorf("the response is cut off or damaged (%w); try again", err)
+		return nil, fmt.Errorf("%w (%w); try again", errCutOff, err)
 	case m.status != "success":
-		return nil, &statusError{422, errorText([]byte(m.failure))}
-	case m.resultType != "matrix":
+		return nil, &statusError{status: http.StatusUnprocessableEntity, text: errorText([]byte(m.failure))}
+	case m.resultType != q.Form.resultType():
 		return nil, errNoAPI
 	case m.isPartial:
 		m.warnings = append(m.warnings, "a storage node has not responded")
@@ -99,6 +106,8 @@ func (m *matrix) readSeries() error {
 	var element struct {
 		Metric     map[string]string
 		Values     json.RawMessage
+		Value      [2]json.RawMessage
+		Histogram  histogramCount
 		Histograms []histogramCount
 	}
 	if err := m.Decode(&element); err != nil {
@@ -114,9 +123,20 @@ func (m *matrix) readSeries() error {
 			samples = append(samples, compare.Sample(h))
 		}
 	}
-	if len(samples) > 0 {
-		compare.SortByTime(samples)
-		m.list = append(m.list, compare.Series{Labels: name, Samples: samples})
+	if m.query.Form != Raw {
+		last := compare.Sample{T: m.query.Period.To - 1, V: element.Histogram.V}
+		if quoted := element.Value[1]; quoted != nil {
+			last.V, err = strconv.ParseFloat(string(bytes.Trim(quoted, `"`)), 64)
+		}
+		samples = []compare.Sample{last}
+	}
+	if len(samples) == 0 {
+		return err
+	}
+	compare.SortByTime(samples)
+	series := compare.Series{Labels: name, Samples: samples}
+	if m.query.Keep == nil || m.query.Keep(series) {
+		m.list = append(m.list, series)
 	}
 	return err
 }

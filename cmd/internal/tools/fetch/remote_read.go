@@ -30,25 +30,27 @@ type Read struct {
 	Matchers []*labels.Matcher
 	// Name gets the labels of each series, with the external ones, and returns it without samples; or false to skip it.
 	Name func(labels.Labels) (compare.Series, bool)
+	// Keep gets each series once it is read, and returns false to leave it out of the result. It may be nil.
+	Keep func(compare.Series) bool
 	// Histograms and CustomBuckets say whether native histograms are wanted, and those with custom buckets too.
 	Histograms, CustomBuckets bool
 	// WeightMax bounds the Weight of the result; 0 is no bound.
 	WeightMax int
 }
 
-// ErrTooMuch is the error of a read that exceeds its WeightMax.
+// ErrTooMuch is the error of a read that exceeds its WeightMax. It comes with the series that were read until then.
 var ErrTooMuch = errors.New("too many samples for one read")
 
 // The memory that a series needs, and a native histogram, in floats.
 const (
-	seriesWeight    = 40
+	SeriesWeight    = 40
 	histogramWeight = 12
 )
 
 // Weight measures the memory of series, in floats.
 func Weight(list []compare.Series) (weight int) {
 	for i := range list {
-		weight += seriesWeight + len(list[i].Samples) + len(list[i].NaNs) + histogramWeight*len(list[i].Histograms)
+		weight += SeriesWeight + len(list[i].Samples) + len(list[i].NaNs) + histogramWeight*len(list[i].Histograms)
 	}
 	return weight
 }
@@ -74,7 +76,7 @@ func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/x-streamed-protobuf") {
 		return nil, fmt.Errorf("%s does not stream at /api/v1/read, as Prometheus does since 2.13", s.name)
 	}
-	list, err := r.decode(bufio.NewReaderSize(response.Body, 64<<10))
+	list, err := r.decode(bufio.NewReaderSize(response.Body, 16<<10))
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
@@ -111,10 +113,17 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 		isWanted bool
 		chunks   chunkReader
 	)
+	finish := func() {
+		if isWanted && !r.finish(&list[len(list)-1]) {
+			weight -= Weight(list[len(list)-1:])
+			list = list[:len(list)-1]
+		}
+	}
 	for {
 		var err error
 		if frame, err = readFrame(stream, frame); errors.Is(err, io.EOF) {
-			return tidy(list), nil
+			finish()
+			return list, nil
 		} else if err != nil {
 			return nil, err
 		}
@@ -124,11 +133,12 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 		}
 		for _, part := range response.ChunkedSeries {
 			if set := part.ToLabels(&builder, nil); !labels.Equal(set, last) {
+				finish()
 				var series compare.Series
 				last = set
 				if series, isWanted = r.Name(set); isWanted {
 					list = append(list, series)
-					weight += seriesWeight
+					weight += SeriesWeight
 				}
 			}
 			if !isWanted {
@@ -140,7 +150,7 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 				return nil, err
 			}
 			if weight += Weight(newest); r.WeightMax > 0 && weight > r.WeightMax {
-				return nil, ErrTooMuch
+				return list, ErrTooMuch
 			}
 		}
 	}
@@ -165,14 +175,11 @@ func readFrame(stream *bufio.Reader, buffer []byte) ([]byte, error) {
 	return append(buffer[:0], buffer[crc32.Size:]...), nil
 }
 
-// tidy removes the series without samples, and orders those whose chunks overlap.
-func tidy(list []compare.Series) []compare.Series {
-	for i := range list {
-		s := &list[i]
-		compare.SortByTime(s.Samples)
-		s.Samples = slices.CompactFunc(s.Samples, func(a, b compare.Sample) bool { return a.T == b.T })
-	}
-	return slices.DeleteFunc(list, func(s compare.Series) bool { return len(s.Samples)+len(s.NaNs) == 0 })
+// finish orders the samples of a series, whose chunks may overlap, and says whether it belongs in the result.
+func (r *Read) finish(s *compare.Series) bool {
+	compare.SortByTime(s.Samples)
+	s.Samples = slices.CompactFunc(s.Samples, func(a, b compare.Sample) bool { return a.T == b.T })
+	return len(s.Samples)+len(s.NaNs) > 0 && (r.Keep == nil || r.Keep(*s))
 }
 
 // chunkReader keeps its iterator from one chunk to the next.

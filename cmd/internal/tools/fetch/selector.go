@@ -13,41 +13,104 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// alternativesBytesMax bounds the list of values for one label. VictoriaMetrics accepts a query of 16 KiB.
-const alternativesBytesMax = 5 << 10
+// alternativesBytesMax bounds the lists of values in one selector. VictoriaMetrics accepts a query of 16 KiB, and
+// quoting doubles each backslash.
+const alternativesBytesMax = 10 << 10
 
-// selectorOf returns a selector that matches these series, and few others.
-func selectorOf(list []labels.Labels) string {
-	var matchers []string
-	list[0].Range(func(first labels.Label) {
-		differs := func(set labels.Labels) bool { return set.Get(first.Name) != first.Value }
-		if model.LegacyValidation.IsValidLabelName(first.Name) && !slices.ContainsFunc(list, differs) {
-			matchers = append(matchers, first.Name+"="+strconv.Quote(first.Value))
-		}
-	})
-	for _, name := range []string{model.MetricNameLabel, model.JobLabel, model.InstanceLabel} {
-		values := map[string]bool{}
-		for _, set := range list {
-			values[set.Get(name)] = true
-		}
-		pattern := AnyOf(slices.Sorted(maps.Keys(values)))
+// mainLabels tell the series of most queries from all others.
+var mainLabels = []string{model.MetricNameLabel, model.JobLabel, model.InstanceLabel}
+
+// MatchersOf returns matchers for these series, and for few others: the labels that they have in common, and the values
+// of their names, jobs and instances. With isNarrow, it lists the values of all their labels.
+func MatchersOf(list []labels.Labels, isNarrow bool) (matchers []*labels.Matcher) {
+	values := ValuesOf(list)
+	var listed []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
 		switch {
-		case len(values) > 1 && len(pattern) <= alternativesBytesMax:
-			matchers = append(matchers, name+"=~"+strconv.Quote(pattern))
-		case len(values) > 1 && name == model.MetricNameLabel: // a selector needs a matcher that the empty text fails
-			matchers = append(matchers, name+`!=""`)
-		case len(values) == 1 && values[""] && name == model.InstanceLabel: // rule results
-			matchers = append(matchers, name+`=""`)
+		case !model.LegacyValidation.IsValidLabelName(name): // not every storage can parse it
+		case len(values[name]) == 1:
+			matchers = append(matchers, OneOf(name, values[name]...))
+		case isNarrow || slices.Contains(mainLabels, name):
+			listed = append(listed, name)
 		}
 	}
-	return "{" + strings.Join(matchers, ",") + "}"
+	slices.SortStableFunc(listed, func(a, b string) int { return len(values[a]) - len(values[b]) })
+	room := alternativesBytesMax
+	for i, name := range listed {
+		pattern := patternOf(values[name], room/(len(listed)-i))
+		room -= len(pattern)
+		matchers = append(matchers, labels.MustNewMatcher(labels.MatchRegexp, name, pattern))
+	}
+	return matchers
 }
 
-// AnyOf returns a regular expression that matches exactly these values.
-func AnyOf(values []string) string {
+// ValuesOf returns the sorted values of each label, with the empty one if a series lacks the label.
+func ValuesOf(list []labels.Labels) map[string][]string {
+	values := map[string][]string{}
+	for _, set := range list {
+		set.Range(func(l labels.Label) { values[l.Name] = append(values[l.Name], l.Value) })
+	}
+	for name, all := range values {
+		if len(all) < len(list) {
+			all = append(all, "")
+		}
+		slices.Sort(all)
+		values[name] = slices.Compact(all)
+	}
+	return values
+}
+
+// patternOf returns a regular expression for sorted values. If they do not fit, it lists their beginnings.
+func patternOf(values []string, bytesMax int) string {
+	pattern := anyOf(values)
+	const prefixMax = 48
+	for length := prefixMax; len(pattern) > bytesMax && length >= 0; length-- {
+		var parts []string
+		for _, value := range values {
+			if len(value) <= length {
+				parts = append(parts, anyOf([]string{value}))
+			} else {
+				parts = append(parts, regexp.QuoteMeta(strings.ToValidUTF8(value[:length], ""))+".+")
+			}
+		}
+		pattern = "(?s:" + strings.Join(slices.Compact(parts), "|") + ")"
+	}
+	return pattern
+}
+
+// OneOf returns a matcher for exactly these values of a label.
+func OneOf(name string, values ...string) *labels.Matcher {
+	if len(values) == 1 {
+		return labels.MustNewMatcher(labels.MatchEqual, name, values[0])
+	}
+	return labels.MustNewMatcher(labels.MatchRegexp, name, anyOf(values))
+}
+
+// Matches says whether a series satisfies all matchers.
+func Matches(set labels.Labels, matchers []*labels.Matcher) bool {
+	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(set.Get(m.Name)) })
+}
+
+// HasName matches every series.
+var HasName = labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")
+
+// selectorOf writes matchers in PromQL, which demands one that the empty text fails.
+func selectorOf(matchers []*labels.Matcher) string {
+	var parts []string
+	for _, m := range matchers {
+		parts = append(parts, m.String())
+	}
+	if Matches(labels.EmptyLabels(), matchers) {
+		parts = append(parts, HasName.String())
+	}
+	return "{" + strings.Join(parts, ",") + "}"
+}
+
+// anyOf returns a regular expression that matches exactly these values.
+func anyOf(values []string) string {
 	quoted := make([]string, len(values))
 	for i, value := range values {
-		quoted[i] = regexp.QuoteMeta(value)
+		quoted[i] = regexp.QuoteMeta(string([]rune(value))) // a pattern must be valid UTF-8
 	}
 	return strings.Join(quoted, "|")
 }

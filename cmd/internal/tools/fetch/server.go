@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 	"go.yaml.in/yaml/v3"
 
@@ -36,18 +38,36 @@ type ServerConfig struct {
 type RemoteWrite struct {
 	Name                 string
 	URL                  string
-	Headers              map[string]string
+	Headers              `yaml:",inline"`
 	Rules                Rules  `yaml:"write_relabel_configs"`
 	SendNativeHistograms bool   `yaml:"send_native_histograms"`
 	ConvertNHCBToClassic bool   `yaml:"convert_nhcb_to_classic"`
 	ProtobufMessage      string `yaml:"protobuf_message"`
 }
 
+// Headers are the two keys with which an entry of remote_write sets headers.
+type Headers struct {
+	Plain  map[string]string                                    `yaml:"headers"`
+	Listed map[string]struct{ Values, Secrets, Files []string } `yaml:"http_headers"`
+}
+
+// Hidden stands for a value that a program does not show.
+const Hidden = "<secret>"
+
 // Header returns the value of a header, however its name is spelled.
-func (w *RemoteWrite) Header(name string) string {
-	for key, value := range w.Headers {
+func (h *Headers) Header(name string) string {
+	for key, value := range h.Plain {
 		if strings.EqualFold(key, name) {
 			return value
+		}
+	}
+	for key, header := range h.Listed {
+		switch {
+		case !strings.EqualFold(key, name):
+		case len(header.Values) > 0:
+			return header.Values[0]
+		case len(header.Secrets)+len(header.Files) > 0:
+			return Hidden
 		}
 	}
 	return ""
@@ -81,7 +101,7 @@ func (r *Rules) UnmarshalYAML(list *yaml.Node) error {
 
 // OpenServer reads the configuration of a server.
 func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
-	c, err := newClient(e)
+	c, err := newClient(ctx, e)
 	if err != nil {
 		return nil, err
 	}
@@ -103,10 +123,14 @@ func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 // Name returns the server's URL without secrets.
 func (s *Server) Name() string { return s.name }
 
-// Instances returns the values that the label instance has in a period.
-func (s *Server) Instances(ctx context.Context, p compare.Period) ([]string, error) {
+// LabelValues returns the values of a label in the series that match. A server answers for whole blocks, so some values
+// may be from outside the period.
+func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error) {
 	query := url.Values{"start": {seconds(p.From)}, "end": {seconds(p.To)}}
-	values, err := getData[[]string](ctx, s.client, "/api/v1/label/instance/values", query)
+	if len(matchers) > 0 {
+		query.Set("match[]", selectorOf(matchers))
+	}
+	values, err := getData[[]string](ctx, s.client, "/api/v1/label/"+name+"/values", query)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -142,7 +166,9 @@ func getData[T any](ctx context.Context, c *client, path string, query url.Value
 	if err := json.NewDecoder(response.Body).Decode(&body); err != nil || body.Status != "success" {
 		return body.Data, errNoAPI
 	}
-	return body.Data, errPartial(body.Warnings)
+	// A server with remote_read warns that it cannot ask there for label values. Its own are complete.
+	isAboutRemoteRead := func(warning string) bool { return strings.HasSuffix(warning, "not implemented") }
+	return body.Data, errPartial(slices.DeleteFunc(body.Warnings, isAboutRemoteRead))
 }
 
 // errPartial returns an error if a response has warnings, which mean that a part of it may be missing.

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -21,32 +21,48 @@ import (
 // Storage is the query API of a storage.
 type Storage struct {
 	*client
-	tenant string
+	tenant Tenant
+	// Only restricts every query. It must not change while one runs.
+	Only []*labels.Matcher
+	// IsReplicated says that the storage shows each of its own copies of a series, so that equal samples count once.
+	IsReplicated bool
 	// seriesMax and lengthMax are the series and the milliseconds of one query, once the storage has refused more.
-	seriesMax, lengthMax atomic.Int64
+	seriesMax, lengthMax bound
 }
 
-// NewStorage returns a client for one tenant, which may be empty.
-func NewStorage(e Endpoint, tenant string) (*Storage, error) {
-	c, err := newClient(e)
+// Tenant says whose samples a query reads. The zero value is the storage's default.
+type Tenant struct {
+	Name   string
+	Header string // in which writes name it; it may be empty
+}
+
+// account matches a tenant of a VictoriaMetrics cluster.
+var account = regexp.MustCompile(`^(\d+)(?::(\d+))?$`)
+
+// headers names the tenant in the way of every storage.
+func (t Tenant) headers() http.Header {
+	if t.Name == "" {
+		return nil
+	}
+	header := http.Header{"X-Scope-Orgid": {t.Name}, "Thanos-Tenant": {t.Name}}
+	if t.Header != "" {
+		header.Set(t.Header, t.Name)
+	}
+	if parts := account.FindStringSubmatch(t.Name); parts != nil {
+		header.Set("AccountID", parts[1])
+		header.Set("ProjectID", cmp.Or(parts[2], "0"))
+	}
+	return header
+}
+
+// NewStorage returns a client for one tenant.
+func NewStorage(ctx context.Context, e Endpoint, tenant Tenant) (*Storage, error) {
+	c, err := newClient(ctx, e)
 	return &Storage{client: c, tenant: tenant}, err
 }
 
 // Name returns the storage's URL without secrets.
 func (s *Storage) Name() string { return s.name }
-
-// Query says which samples to read from a storage.
-type Query struct {
-	Period compare.Period
-	// Series are the label sets that are looked for. A query selects them by what they have in common, and so may bring
-	// others.
-	Series []labels.Labels
-	// Name returns the labels under which to keep a series of the response, or false to skip it.
-	Name func(labels.Labels) (labels.Labels, bool)
-}
-
-// lengthMin is the period, in milliseconds, below which a query is not divided.
-const lengthMin = 5 * 60 * 1000
 
 // Query returns samples of the storage. It divides a query that exceeds a limit.
 func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) {
@@ -57,70 +73,41 @@ func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) 
 		}
 		return labels.Compare(a, b)
 	})
+	name := q.Name
+	q.Name = func(set labels.Labels) (labels.Labels, bool) {
+		if q.Form != Metrics && !Matches(set, s.Only) {
+			return set, false
+		}
+		if name == nil {
+			return set, true
+		}
+		return name(set)
+	}
 	found := &collection{index: map[uint64]int{}}
 	if err := s.divide(ctx, q, found); err != nil {
 		return nil, s.explain(err)
 	}
+	if s.IsReplicated {
+		for i := range found.list {
+			found.list[i].Samples = slices.Compact(found.list[i].Samples)
+		}
+	}
 	return found.list, nil
 }
 
-func (s *Storage) divide(ctx context.Context, q Query, found *collection) error {
-	count, length := int64(len(q.Series)), q.Period.To-q.Period.From
-	if count == 0 {
-		return nil
-	}
-	isTooLong := s.lengthMax.Load() > 0 && length > s.lengthMax.Load()
-	isTooWide := s.seriesMax.Load() > 0 && count > s.seriesMax.Load()
-	if !isTooLong && !isTooWide {
-		part, err := s.queryOnce(ctx, q)
-		if !isLimit(err) || count == 1 && length < 2*lengthMin {
-			found.add(part)
-			return err
-		}
-		isAboutTime := strings.Contains(err.Error(), "time range")
-		if isTooLong = count == 1 || isAboutTime && length >= 2*lengthMin; isTooLong {
-			s.lengthMax.Store((length + 1) / 2)
-		} else {
-			s.seriesMax.Store((count + 1) / 2)
-		}
-	}
-	first, second := q, q
-	if isTooLong {
-		first.Period.To = q.Period.From + length/2
-		second.Period.From = first.Period.To
-	} else {
-		first.Series, second.Series = q.Series[:count/2], q.Series[count/2:]
-	}
-	if err := s.divide(ctx, first, found); err != nil {
-		return err
-	}
-	return s.divide(ctx, second, found)
-}
-
-// limitText matches the errors of storages for a query that is too large.
-var limitText = regexp.MustCompile(`(?i)limit|too many|too long|too large|exceed|-search\.max|timed out`)
-
-func isLimit(err error) bool {
-	var refused *statusError
-	if !errors.As(err, &refused) || hasStatus(err, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests) {
-		return false
-	}
-	return refused.status == http.StatusRequestEntityTooLarge || limitText.MatchString(refused.text)
-}
-
 func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, error) {
-	// Storages differ in whether a range has its left edge, so it begins a little earlier.
-	length := (q.Period.To-q.Period.From)/1000 + 2
 	form := url.Values{
-		"query": {fmt.Sprintf("%s[%ds]", selectorOf(q.Series), length)},
-		"time":  {seconds(q.Period.To)},
+		"query": {q.expression(s.Only)},
+		"time":  {seconds(q.Period.To - 1)},
 		// These are for Thanos and VictoriaMetrics. Other storages ignore them.
 		"partial_response": {"false"}, "deny_partial_response": {"1"}, "nocache": {"1"}, "latency_offset": {"1ms"},
+		// The deduplication of Thanos skips scrapes wherever it changes the replica.
+		"dedup": {"false"},
 	}
 	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept-Encoding": {"gzip"}}
-	for _, name := range []string{"X-Scope-Orgid", "Thanos-Tenant"} {
-		if s.tenant != "" && !s.ownHeaders[name] {
-			header.Set(name, s.tenant)
+	for name, values := range s.tenant.headers() {
+		if !s.ownHeaders[name] {
+			header[name] = values
 		}
 	}
 	response, err := s.do(ctx, request{path: "/api/v1/query", header: header, body: form.Encode()})
@@ -149,7 +136,7 @@ func (s *Storage) explain(err error) error {
 		return fmt.Errorf("%s has no query API (%w): %s takes the URL that Grafana uses. It ends in /prometheus for Mimir and "+
 			"Cortex, and in /select/0/prometheus for a VictoriaMetrics cluster; for Thanos it is that of the Querier",
 			s.name, err, s.URLFlag)
-	case isLimit(err):
+	case IsLimit(err):
 		return fmt.Errorf("%s refuses even a query for a few minutes of one series (%w): raise that limit, or choose "+
 			"another period or fewer series with --since and --match", s.name, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -41,7 +42,7 @@ func missingIn(gaps []api.Gap) (periods []compare.Period) {
 func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
 	closable = refilled
 	for i := range gaps {
-		rest := fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000)) + 1
+		rest := shortestRest(gaps[i])
 		for _, p := range gaps[i].Missing {
 			missing := periodOfGap(p)
 			if !missing.Overlaps(refilled) {
@@ -70,7 +71,7 @@ func describePartlyRead(plan *verify.Plan, sources []string) string {
 // closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
 // read may have other targets, so the gaps of its group stay open.
 func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
-	gaps, err := r.cluster.listGaps(ctx)
+	gaps, err := r.listGaps(ctx)
 	if err != nil {
 		return err
 	}
@@ -86,10 +87,7 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 			}
 			continue
 		}
-		for _, p := range plan.Refilled() {
-			if r.Outcome.After.Lacks(plan.Tenant, plan.Group, p) {
-				continue
-			}
+		for _, p := range plan.Closed(r.Outcome.After, shortestRest(own...)) {
 			closable, cutsGap := closablePart(p, r.Period, own)
 			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
 			if closable.From >= closable.To {
@@ -103,4 +101,49 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 		}
 	}
 	return nil
+}
+
+// shortestRest returns the length, in milliseconds, that the rest of each gap needs to stay in the cluster's list.
+func shortestRest(gaps ...api.Gap) (rest int64) {
+	for i := range gaps {
+		rest = max(rest, fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000))+1)
+	}
+	return rest
+}
+
+// listGaps returns the cluster's gaps. The one that the operator has named is open even if it was acknowledged.
+func (r *Run) listGaps(ctx context.Context) ([]api.Gap, error) {
+	gaps, err := r.cluster.listGaps(ctx)
+	for i := range gaps {
+		if gaps[i].ID == r.Gap && gaps[i].State == api.GapAcknowledged {
+			gaps[i].State = api.GapOpen
+		}
+	}
+	return gaps, err
+}
+
+// withWholeGaps extends a period to the edges of gaps that it misses by less than a second. The list of gaps prints
+// their times without the milliseconds.
+func withWholeGaps(p compare.Period, gaps []api.Gap) compare.Period {
+	const second = 1000
+	for _, missing := range missingIn(gaps) {
+		if p.Overlaps(missing) && missing.To <= p.To+second {
+			p.To = max(p.To, missing.To)
+		}
+	}
+	return p
+}
+
+// PeriodAround returns the period that a refill of a gap reads. Its From is 0 if the gap's beginning is not known.
+func PeriodAround(gap *api.Gap, now time.Time) compare.Period {
+	var p compare.Period
+	for _, missing := range gap.Missing {
+		p = p.Union(periodOfGap(missing))
+	}
+	if len(gap.Missing) == 0 { // it is closed, and is checked once more
+		p = periodOfGap(api.Period{From: gap.From, To: gap.To})
+	}
+	// The newest samples may still be on their way, and are no part of the gap.
+	settled := now.UnixMilli() - 2*verify.RefillMargin
+	return compare.Period{From: max(p.From-verify.RefillMargin, 0), To: max(p.To, min(p.To+verify.RefillMargin, settled))}
 }

@@ -21,6 +21,7 @@ type Options struct {
 	Period      compare.Period
 	Node        *client.Client
 	Destination string
+	Gap         uint64 // the ID of the gap that the operator has named, or 0
 
 	Now func() time.Time
 	// Tick sets the pace at which the cluster is polled.
@@ -60,9 +61,17 @@ const earlierRefill = "An earlier refill is on its way"
 
 // Compare waits for the samples of earlier refills, and verifies the period.
 func (r *Run) Compare(ctx context.Context) error {
+	if err := r.Checker.CheckTenants(); err != nil {
+		return err
+	}
 	if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
 		return err
 	}
+	gaps, err := r.listGaps(ctx)
+	if err != nil {
+		return err
+	}
+	r.Period = withWholeGaps(r.Period, gaps)
 	report, err := r.verify(ctx, r.Period, 0) // what seems to be missing is compared again
 	if err != nil {
 		return err
@@ -75,7 +84,7 @@ func (r *Run) Compare(ctx context.Context) error {
 // Plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
 // gaps. A sample of the series may not show the latter. It fails unless the storage takes samples of that age.
 func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
-	gaps, err := r.cluster.listGaps(ctx)
+	gaps, err := r.listGaps(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -181,13 +190,13 @@ func (r *Run) verifyAgain(ctx context.Context, span compare.Period, isHopeless b
 		}
 	}
 	r.Outcome.Result = r.Outcome.After.Result
-	for _, kind := range []compare.Kind{compare.Waiting, compare.Absent, compare.Twice, compare.FalseReset} {
+	for _, kind := range []compare.Kind{compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels, compare.Twice, compare.FalseReset} {
 		found, isFound := r.Outcome.Before.Span(kind)
 		if isFound && (found.From < span.From || found.To > span.To) && r.Outcome.Result != verify.Findings {
 			r.Outcome.Result = verify.ResultOf(kind)
 		}
 	}
-	if r.Outcome.Absent > 0 {
+	if r.Outcome.Absent+r.Outcome.UnderOtherLabels > 0 {
 		r.Outcome.Result = verify.Findings
 	}
 	return nil

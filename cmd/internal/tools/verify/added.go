@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -22,57 +24,143 @@ const (
 	// thanosTenant is the label in which Thanos shows a tenant.
 	thanosTenant        = "tenant_id"
 	thanosDefaultTenant = "default-tenant"
+	thanosHeader        = "THANOS-TENANT"
 )
 
-// findInStorage looks for some series of the group, and learns which labels the storage adds to them. It looks at the
-// present first, because a label that older samples have besides may be one of older rules.
-func (g *group) findInStorage(ctx context.Context, p compare.Period) error {
+// looksAt returns the times at which a group is looked for. The present comes first, because a label that older samples
+// have besides may be one of older rules.
+func (g *group) looksAt(p compare.Period) (looks []compare.Period) {
 	for _, end := range []int64{g.options.Now().UnixMilli(), p.To, p.From} {
+		looks = append(looks, compare.Period{From: end - lookLength, To: end})
+	}
+	return looks
+}
+
+// storedCopy is a series that a query shows for one of a server's.
+type storedCopy struct {
+	samples    []compare.Sample
+	added      map[string]string
+	hasReplica bool // it has kept the replica label
+}
+
+// findInStorage looks for some series of the group. It learns which labels the storage adds to them, and restricts all
+// later queries to the storage's own copy.
+func (g *group) findInStorage(ctx context.Context, p compare.Period) error {
+	hasSidecars := g.storage.HasSidecars(ctx)
+	var only []*labels.Matcher
+	defer func() { g.storage.Only = only }()
+	g.storedIn = g.looksAt(p)[0]
+	for _, look := range g.looksAt(p) {
+		var copies []storedCopy
 		for _, s := range g.servers {
-			if g.isInStorage {
-				return nil
-			}
-			if err := g.lookFor(ctx, s, compare.Period{From: end - lookLength, To: end}); err != nil {
+			found, err := g.findCopies(ctx, s, look)
+			if err != nil {
 				return err
 			}
+			copies = append(copies, found...)
+		}
+		if len(copies) == 0 && !hasSidecars {
+			continue
+		}
+		if copies, only = g.ownCopies(copies, hasSidecars); len(copies) > 0 {
+			g.learnFrom(copies)
+			return nil
 		}
 	}
 	return nil
 }
 
-func (g *group) lookFor(ctx context.Context, s *server, p compare.Period) error {
+func (g *group) findCopies(ctx context.Context, s *server, p compare.Period) (copies []storedCopy, err error) {
 	own, err := s.someSeries(ctx, p)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	stored, err := g.storage.Query(ctx, fetch.Query{
-		Period: p, Series: labelsOf(own),
-		Name: func(set labels.Labels) (labels.Labels, bool) { return g.nameOfStored(set), true },
-	})
-	if err != nil {
-		return err
-	}
-	added, ofTenant := addedLabels{}, addedLabels{}
-	for i := range own {
-		for k := range stored {
-			surplus, isPart := surplusOf(stored[k].Labels, own[i].Labels)
-			switch {
-			case isPart && len(surplus) == 0:
-				g.isInStorage = true
-				return nil
-			case !isPart || !haveCommonTime(&own[i], &stored[k]):
-			case surplus[thanosTenant] == cmp.Or(g.queryTenant, thanosDefaultTenant):
-				ofTenant.add(surplus)
-			default:
-				added.add(surplus)
+	stored, err := g.storage.Query(ctx, fetch.Query{Period: p, Series: labelsOf(own), IsNarrow: true})
+	for k := range stored {
+		name := g.nameOfStored(stored[k].Labels)
+		for i := range own {
+			added, isPart := surplusOf(name, own[i].Labels)
+			// Another site may have the same series with one more label, but not with the same times.
+			isOnlyLongerName := len(added) > 0 && added[thanosTenant] == "" && !haveCommonTime(&own[i], &stored[k])
+			if isPart && !isOnlyLongerName {
+				copies = append(copies, storedCopy{stored[k].Samples, added, name.Len() < stored[k].Labels.Len()})
 			}
 		}
 	}
-	if len(ofTenant) > 0 { // the servers may write to other tenants too
-		added = ofTenant
+	return copies, err
+}
+
+// ownCopies returns the copies that were written to the storage, and matchers that leave out the others.
+//
+// A Thanos Querier shows all tenants, and through sidecars also the servers' own databases. Comparing the servers with
+// those would find every gap complete.
+func (g *group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
+	keep := func(is func(storedCopy) bool) []storedCopy {
+		return slices.DeleteFunc(slices.Clone(copies), func(c storedCopy) bool { return !is(c) })
 	}
-	g.added, g.isInStorage = added, len(added) > 0
-	return nil
+	ofTenants := keep(func(c storedCopy) bool { return c.added[thanosTenant] != "" })
+	labelled := keep(func(c storedCopy) bool { return len(c.added) > 0 })
+	if hasSidecars && len(ofTenants) == 0 && len(labelled) > 0 { // the receivers have another name for the tenant's label
+		name := slices.Min(slices.Collect(maps.Keys(labelled[0].added)))
+		return labelled, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, name, "")}
+	}
+	if hasSidecars || len(ofTenants) > 0 {
+		tenant := g.thanosTenantAmong(ofTenants)
+		return keep(func(c storedCopy) bool { return c.added[thanosTenant] == tenant }), []*labels.Matcher{fetch.OneOf(thanosTenant, tenant)}
+	}
+	// A series that still has its replica label has not come through a node.
+	written := keep(func(c storedCopy) bool { return !c.hasReplica })
+	isOfServer := func(c storedCopy) bool {
+		if len(written) == 0 {
+			return g.options.Node != nil
+		}
+		return c.hasReplica && compare.AreSideBySide(written[0].samples, c.samples)
+	}
+	if !slices.ContainsFunc(copies, isOfServer) {
+		return copies, nil
+	}
+	var only []*labels.Matcher
+	for _, name := range g.replica {
+		only = append(only, fetch.OneOf(name, ""))
+	}
+	return written, only
+}
+
+// thanosTenantAmong returns the tenant in which Thanos has the group's samples.
+func (g *group) thanosTenantAmong(copies []storedCopy) string {
+	has := map[string]bool{}
+	for _, c := range copies {
+		has[c.added[thanosTenant]] = true
+	}
+	switch wanted := g.query.Name; {
+	case wanted == "" && len(has) == 1: // the default tenant may have any name
+		return copies[0].added[thanosTenant]
+	case wanted == "":
+		return thanosDefaultTenant
+	case has[wanted] || !has[thanosDefaultTenant]:
+		return wanted
+	case strings.EqualFold(g.query.Header, "X-Scope-OrgID"): // Thanos ignores this header unless it is told otherwise
+		return thanosDefaultTenant
+	default:
+		return wanted
+	}
+}
+
+// learnFrom takes the copies with the fewest added labels for the group's. The others have come by another path.
+func (g *group) learnFrom(copies []storedCopy) {
+	fewest := slices.MinFunc(copies, func(a, b storedCopy) int { return len(a.added) - len(b.added) })
+	g.isInStorage = true
+	g.storage.IsReplicated = fewest.added[thanosTenant] != ""
+	g.added = addedLabels{}
+	g.storedIn = compare.Period{}
+	for _, c := range copies {
+		if len(c.added) == len(fewest.added) {
+			g.added.add(c.added)
+			g.storedIn = g.storedIn.Union(compare.SpanOf(c.samples))
+			g.keepsReplicas = g.keepsReplicas || c.hasReplica && g.storage.IsReplicated
+		}
+	}
+	g.storedIn.From += g.storedIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
 }
 
 // someSeries returns a few series that the server sends: `up` if it can.
@@ -80,10 +168,10 @@ func (s *server) someSeries(ctx context.Context, p compare.Period) ([]compare.Se
 	list, err := s.Read(ctx, s.newRead(p, isUp))
 	if err == nil && len(list) == 0 {
 		var instances []string
-		instances, err = s.Instances(ctx, p)
+		instances, err = s.LabelValues(ctx, model.InstanceLabel, p)
 		for _, instance := range instances[:min(len(instances), lookSeries)] {
 			read := s.newRead(p, labels.MustNewMatcher(labels.MatchEqual, model.InstanceLabel, instance))
-			read.WeightMax = sliceWeightMax
+			read.WeightMax = sliceWeight
 			if list, err = s.Read(ctx, read); errors.Is(err, fetch.ErrTooMuch) {
 				err = nil
 			}

@@ -2,6 +2,8 @@ package verify
 
 import (
 	"cmp"
+	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -54,7 +56,17 @@ func (s *server) externalUp() labels.Labels {
 	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
 }
 
-func (s *server) probe() compare.Series { return s.name(s.externalUp()) }
+// commonLabels returns the labels that all series of the server get on their way.
+func (s *server) commonLabels() labels.Labels {
+	b := labels.NewBuilder(s.externalUp())
+	for _, rules := range []fetch.Rules{s.entry.Rules, s.destination.Rules} {
+		for _, rule := range rules {
+			relabel.ProcessBuilder(b, rule) // a rule that would drop `up` changes no label
+		}
+		b.Del(s.group.replica...)
+	}
+	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
+}
 
 // groupName returns the group in which a node has this server.
 func (s *server) groupName(of *sources) string {
@@ -89,8 +101,8 @@ func (s *server) newRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 	isSent := s.entry.SendNativeHistograms || s.entry.ProtobufMessage == config.MessageV2
 	isDelivered := s.destination.SendNativeHistograms == nil || *s.destination.SendNativeHistograms
 	own := slices.DeleteFunc(slices.Clone(matchers), isExternal)
-	if len(own) == 0 {
-		own = append(own, labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, ""))
+	if fetch.Matches(labels.EmptyLabels(), own) {
+		own = append(own, fetch.HasName)
 	}
 	return fetch.Read{
 		Period: p, Matchers: own, Histograms: isSent && isDelivered, CustomBuckets: !s.entry.ConvertNHCBToClassic,
@@ -110,9 +122,42 @@ func (s *server) newRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 func (g *group) nameOfStored(stored labels.Labels) labels.Labels {
 	b := labels.NewBuilder(stored).Del(g.replica...)
 	for name, values := range g.added {
-		if values[stored.Get(name)] {
+		if values[stored.Get(name)] || g.storage.IsReplicated { // there may be more receivers than were seen
 			b.Del(name)
 		}
 	}
 	return b.Labels()
+}
+
+func (g *group) keepAllStored(stored labels.Labels) (labels.Labels, bool) {
+	return g.nameOfStored(stored), true
+}
+
+// newReadOf returns a read of exactly these series.
+func (s *server) newReadOf(p compare.Period, list []compare.Series) fetch.Read {
+	isWanted := map[uint64]bool{}
+	var sets []labels.Labels
+	for i := range list {
+		isWanted[list[i].Own.Hash()] = true
+		sets = append(sets, list[i].Own)
+	}
+	read := s.newRead(p, fetch.MatchersOf(sets, true)...)
+	read.Name = func(set labels.Labels) (compare.Series, bool) {
+		series := s.name(set)
+		return series, isWanted[series.Own.Hash()] && !series.Labels.IsEmpty()
+	}
+	return read
+}
+
+// list calls visit for each matching series that the server sends, without its samples.
+func (s *server) list(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(*compare.Series)) error {
+	read := s.newRead(p, matchers...)
+	read.Name = func(set labels.Labels) (compare.Series, bool) {
+		if series := s.name(set); !series.Labels.IsEmpty() {
+			visit(&series)
+		}
+		return compare.Series{}, false
+	}
+	_, err := s.Read(ctx, read)
+	return err
 }

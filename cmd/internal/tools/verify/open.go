@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -10,25 +11,42 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/common/model"
+
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // Checker compares servers with a storage.
-type Checker struct{ groups []*group }
+type Checker struct {
+	groups     []*group
+	isPrepared bool
+}
 
 // group has the servers that are replicas of each other, or are taken for that.
 type group struct {
-	options      *Options
-	tenant, name string
-	servers      []*server
-	storage      *fetch.Storage
-	queryTenant  string
-	replica      []string // the names of the replica labels
-	added        addedLabels
-	isInStorage  bool          // the storage has shown one of its series
-	reading      chan struct{} // has an element for each running read
+	options *Options
+	route
+	servers []*server
+	storage *fetch.Storage
+	replica []string      // the names of the replica labels
+	reading chan struct{} // has an element for each running read
+
+	// These are set before the first comparison.
+	added         addedLabels
+	isInStorage   bool           // the storage has shown one of its series
+	storedIn      compare.Period // when it has; a few minutes, as recent as possible
+	keepsReplicas bool           // it stores each server, and deduplicates in queries
+	dedupInterval int64
+	oldest        int64    // no server has an older sample
+	differing     []string // the result of differingLabels
+	search        *search
+	jobs          *jobIndex
+
+	storedInstead string // an example of a substitute
 }
 
 // Open reads the configuration of each server, and sorts the servers into groups.
@@ -49,13 +67,17 @@ func Open(ctx context.Context, o Options) (*Checker, error) {
 			return nil, err
 		}
 		s := &server{Server: remote, entry: entry, destination: &node.Destination}
-		tenant, name := node.Sources.tenantOf(entry), s.groupName(&node.Sources)
-		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.tenant == tenant && g.name == name })
+		r, err := node.routeOf(s, o.Tenant)
+		if err != nil {
+			return nil, err
+		}
+		if o.Group != nil && *o.Group != (fsm.GroupID{Tenant: r.tenant, Name: r.name}) {
+			continue
+		}
+		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.tenant == r.tenant && g.name == r.name })
 		if i < 0 {
-			g := &group{options: &o, tenant: tenant, name: name, replica: replica, reading: make(chan struct{}, max(o.Reads, 1))}
-			own := &fetch.RemoteWrite{Headers: node.Destination.Headers}
-			g.queryTenant = cmp.Or(o.Tenant, own.Header("X-Scope-OrgID"), tenant)
-			if g.storage, err = fetch.NewStorage(o.Storage, g.queryTenant); err != nil {
+			g := &group{route: r, options: &o, replica: replica, reading: make(chan struct{}, max(o.Reads, 1))}
+			if g.storage, err = fetch.NewStorage(ctx, o.Storage, r.query); err != nil {
 				return nil, err
 			}
 			i, c.groups = len(c.groups), append(c.groups, g)
@@ -63,7 +85,61 @@ func Open(ctx context.Context, o Options) (*Checker, error) {
 		s.group = c.groups[i]
 		s.group.servers = append(s.group.servers, s)
 	}
+	if len(c.groups) == 0 {
+		return nil, fmt.Errorf("none of these servers writes to group %s of %s: name that group's servers with --prometheus",
+			text.Name(o.Group.Name), describeTenant(o.Group.Tenant))
+	}
 	return c, nil
+}
+
+// CheckTenants returns an error if a refill might write to another tenant than the one that it reads.
+func (c *Checker) CheckTenants() error {
+	for _, g := range c.groups {
+		if g.refusal != "" {
+			return errors.New("nothing was sent: " + g.refusal)
+		}
+	}
+	return nil
+}
+
+// prepare learns, once, how the storage shows each group.
+func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
+	if c.isPrepared {
+		return nil
+	}
+	var all []*group
+	for _, g := range c.groups {
+		if err := g.findInStorage(ctx, p); err != nil {
+			return err
+		}
+		if err := g.findOldest(ctx); err != nil {
+			return err
+		}
+		g.dedupInterval = g.storage.DedupInterval(ctx)
+		g.differing = g.differingLabels()
+		sites, err := g.splitSites(ctx, p)
+		if err != nil {
+			return err
+		}
+		all = append(all, sites...)
+	}
+	for _, g := range all {
+		g.search, g.jobs = newSearch(g), newJobIndex(g)
+	}
+	c.groups, c.isPrepared = all, true
+	return nil
+}
+
+// findOldest finds the servers' retention, to within a factor of two.
+func (g *group) findOldest(ctx context.Context) error {
+	for _, step := range stepsAway(g.options.Now().UnixMilli()-hour, 0) {
+		g.oldest = step.From
+		jobs, err := g.labelValues(ctx, model.JobLabel, compare.Period{To: g.oldest})
+		if err != nil || len(jobs) == 0 {
+			return err
+		}
+	}
+	return nil
 }
 
 // chooseEntry returns the entry of a server's remote_write that leads to the storage.
@@ -127,7 +203,7 @@ func (g *group) differingLabels() []string {
 	for _, a := range g.servers {
 		for name := range a.Config.Global.ExternalLabels {
 			for _, b := range g.servers {
-				if a.probe().Labels.Get(name) != b.probe().Labels.Get(name) {
+				if a.commonLabels().Get(name) != b.commonLabels().Get(name) {
 					names[name] = true
 				}
 			}

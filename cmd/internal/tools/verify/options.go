@@ -2,7 +2,6 @@ package verify
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -11,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // Options say what to compare.
@@ -21,11 +21,17 @@ type Options struct {
 	RemoteWrite   string
 	Tenant        string // for queries; empty: the one that the samples are written with
 	ReplicaLabels []string
-	Selectors     [][]*labels.Matcher // empty: `up`, and a sample of the rest
+	Selectors     [][]*labels.Matcher // empty: every `up`, and every metric of every job
 	Node          *Node               // nil if none is named
 	Reads         int                 // how many reads may run at once
 
+	// Group leaves out the servers of all other groups, unless it is nil.
+	Group *fsm.GroupID
+	// SliceWeight is about how many samples of a server are compared at once; 0 is the default. It changes no verdict.
+	SliceWeight int
+
 	AreRulesUnchanged bool
+	SendsOnlyMatching bool // a refill keeps to the Selectors
 	Now               func() time.Time
 }
 
@@ -33,6 +39,7 @@ type Options struct {
 type Node struct {
 	Sources     sources
 	Destination Destination
+	Groups      []fsm.GroupID // that the cluster knows
 }
 
 type sources struct {
@@ -61,7 +68,8 @@ func (n *labelNames) UnmarshalYAML(node *yaml.Node) error {
 // Destination is an entry of a node's remote_write.
 type Destination struct {
 	Name                 string
-	Headers              map[string]string
+	fetch.Headers        `yaml:",inline"`
+	TenantHeader         string      `yaml:"tenant_header"`
 	Rules                fetch.Rules `yaml:"write_relabel_configs"`
 	SendNativeHistograms *bool       `yaml:"send_native_histograms"`
 }
@@ -90,28 +98,10 @@ func ParseNode(shown, destination string) (*Node, error) {
 	}
 	for _, d := range parsed.RemoteWrite {
 		if d.Name == destination {
-			return &Node{parsed.Sources, d}, nil
+			return &Node{Sources: parsed.Sources, Destination: d}, nil
 		}
 	}
 	return nil, fmt.Errorf("the configuration of this node has no destination %q", destination)
-}
-
-// tenantOf returns the tenant that an entry of a server names.
-func (s *sources) tenantOf(entry *fetch.RemoteWrite) string {
-	if s.Tenant == config.TenantIgnore {
-		return ""
-	}
-	for _, header := range s.TenantHeaders {
-		tenant := entry.Header(header)
-		project := entry.Header("ProjectID")
-		if strings.EqualFold(header, "AccountID") && tenant != "" && project != "" && project != "0" {
-			return tenant + ":" + project
-		}
-		if tenant != "" {
-			return tenant
-		}
-	}
-	return ""
 }
 
 // Scope is the period of a run, and what is known to be on its way.

@@ -1,11 +1,13 @@
 package verify
 
 import (
-	"cmp"
+	"context"
 	"math"
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // RefillMargin is how far a refill looks beyond what was found missing. The series that were not checked may lack a
@@ -20,9 +22,9 @@ type Plan struct {
 	Oldest        int64 // the time of the oldest sample that is known to be missing
 	Estimate      int   // of the samples to send
 
-	group     *group
-	scraped   []compare.Period // the parts of Periods in which a server has scraped
-	hasAbsent bool
+	group   *group
+	scraped []compare.Period // the parts of Periods in which a server has scraped
+	unsent  []compare.Period // the parts in which samples were left out
 }
 
 // Plan returns a plan for each group that has missing samples in a report of this checker, or gaps within the scope.
@@ -61,23 +63,6 @@ func (p *Plan) Awaits(scope Scope) bool {
 	return false
 }
 
-func clip(p, to compare.Period) compare.Period {
-	return compare.Period{From: max(p.From, to.From), To: min(p.To, to.To)}
-}
-
-// join sorts periods, and makes one of those that are at most a distance apart.
-func join(periods []compare.Period, distance int64) (joined []compare.Period) {
-	slices.SortFunc(periods, func(a, b compare.Period) int { return cmp.Compare(a.From, b.From) })
-	for _, p := range periods {
-		if last := len(joined) - 1; last >= 0 && p.From-joined[last].To <= distance {
-			joined[last].To = max(joined[last].To, p.To)
-		} else {
-			joined = append(joined, p)
-		}
-	}
-	return joined
-}
-
 // SpanOf returns the period that encloses those of all plans.
 func SpanOf(plans []*Plan) compare.Period {
 	span := compare.Period{From: math.MaxInt64}
@@ -88,16 +73,33 @@ func SpanOf(plans []*Plan) compare.Period {
 	return span
 }
 
-// Refilled returns, after Refill, the periods of which all was sent. Those in which no server has scraped are not among
-// them, and none is if series were left out.
-func (p *Plan) Refilled() []compare.Period {
-	if p.hasAbsent {
+// Closed returns, after Refill, the periods that are no longer missing by a later report. They keep a distance from
+// whatever still is.
+func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
+	if p.group.options.SendsOnlyMatching { // the other series were not compared
 		return nil
 	}
-	return join(p.scraped, 0)
+	var lacking []fsm.Period
+	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
+		lacking = append(lacking, fsm.Period(lack.Widen(distance)))
+	}
+	return convert[compare.Period](holes.Closed(convert[fsm.Period](p.scraped), lacking))
 }
 
-func (p *Plan) noteScraped(w *window) {
+// EstimateAll returns about how many samples of all series the plans send. Their Estimate has only those that match.
+func EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
+	for _, plan := range plans {
+		checker := &Checker{groups: []*group{plan.group}, isPrepared: true}
+		report, err := checker.verify(ctx, Scope{Period: SpanOf([]*Plan{plan})}, nil)
+		if err != nil {
+			return 0, err
+		}
+		total += max(report.Groups[0].MissingEstimate, plan.Estimate)
+	}
+	return total, nil
+}
+
+func (p *Plan) recordScraped(w *window) {
 	for _, scraped := range w.site.Scraped() {
 		if scraped = clip(scraped, w.period); scraped.From < scraped.To {
 			p.scraped = append(p.scraped, scraped)

@@ -39,7 +39,7 @@ type GroupReport struct {
 
 	AddedLabels     []string `json:"added_labels,omitempty"`     // by the storage; they are ignored
 	DifferingLabels []string `json:"differing_labels,omitempty"` // external labels that tell the servers apart
-	StoredInstead   string   `json:"stored_instead,omitempty"`   // a series with the scrapes of a target, under other labels
+	StoredInstead   string   `json:"stored_instead,omitempty"`   // a series that is stored under other labels
 	EmptyServers    []string `json:"empty_servers,omitempty"`    // without a scrape in the period
 	// ReadingServers have a remote_read, so what they return may come from elsewhere.
 	ReadingServers []string `json:"reading_servers,omitempty"`
@@ -56,6 +56,7 @@ type Checked struct {
 	UpSamples     int       `json:"up_samples"`
 	OtherSamples  int       `json:"other_samples"`
 	Instances     int       `json:"instances"`    // of the other samples
+	Metrics       int       `json:"metrics"`      // of the other samples, counted once for each job
 	IsEverySeries bool      `json:"every_series"` // all series were checked, or all that match
 }
 
@@ -92,15 +93,21 @@ func ResultOf(kind compare.Kind) string {
 	return Findings
 }
 
-// Lacks says whether the storage lacks samples of a group in a period.
-func (r *Report) Lacks(tenant, group string, p compare.Period) bool {
-	isLack := func(f Finding) bool {
-		isElsewhere := f.To.UnixMilli() <= p.From || f.From.UnixMilli() >= p.To
-		return !isElsewhere && f.Kind != compare.Twice && f.Kind != compare.FalseReset
+// isLack says whether a finding of this kind means that the storage lacks samples.
+func isLack(kind compare.Kind) bool {
+	return kind.IsFault() && kind != compare.Twice && kind != compare.FalseReset
+}
+
+// lacking returns the periods in which the storage lacks samples of a group.
+func (r *Report) lacking(tenant, group string) (periods []compare.Period) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if g.Tenant == tenant && g.Name == group && isLack(f.Kind) {
+				periods = append(periods, compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()})
+			}
+		}
 	}
-	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
-		return g.Tenant == tenant && g.Name == group && slices.ContainsFunc(g.Findings, isLack)
-	})
+	return periods
 }
 
 // Span returns the period that encloses all findings of these kinds, and whether there are any.

@@ -14,18 +14,20 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
-// A slice has all series of some instances, so that a scrape is judged whole. Weights are those of one server.
+// A slice has all series of some instances if they fit, so that a scrape is judged whole. Weights are those of one server.
 const (
 	sliceWeight       = 200_000
-	sliceWeightMax    = 500_000
 	sliceInstancesMax = 200
 )
 
 // sliceSize learns how many instances make a slice.
 type sliceSize struct {
+	weight    int // to aim at
 	mu        sync.Mutex
 	instances int
 }
+
+func (s *sliceSize) weightMax() int { return s.weight * 5 / 2 }
 
 func (s *sliceSize) get() int {
 	s.mu.Lock()
@@ -36,7 +38,7 @@ func (s *sliceSize) get() int {
 func (s *sliceSize) learn(instances, weight int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.instances = min(instances*sliceWeight/max(weight, 1), 4*max(instances, s.instances), sliceInstancesMax)
+	s.instances = min(instances*s.weight/max(weight, 1), 4*max(instances, s.instances), sliceInstancesMax)
 }
 
 // slice says which series to compare, and when.
@@ -44,34 +46,37 @@ type slice struct {
 	instances []string
 	period    compare.Period
 	selectors [][]*labels.Matcher // empty: all series
-	isBounded bool
+	// part has the matchers of one part of an instance that is too large for a slice.
+	part        []*labels.Matcher
+	isUnbounded bool
+	withheld    map[compare.Scrape]compare.Kind // by the other parts
 }
 
-// compareSlice returns fetch.ErrTooMuch if the slice is bounded, and too large.
+func (s *slice) matchers() []*labels.Matcher {
+	return append(slices.Clone(s.part), fetch.OneOf(model.InstanceLabel, s.instances...))
+}
+
+// compareSlice returns fetch.ErrTooMuch if the slice is too large.
 func (w *window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
 	seen := w.withMargin(s.period, w.site.Margin())
 	servers, weight, err := w.readSlice(ctx, s, seen)
 	if errors.Is(err, fetch.ErrTooMuch) {
-		w.size.learn(len(s.instances), sliceWeightMax)
+		w.size.learn(len(s.instances), w.size.weightMax())
 	}
 	if err != nil {
 		return compare.Result{}, err
 	}
 	w.size.learn(len(s.instances), weight)
-	stored, err := w.queryStored(ctx, seen, servers)
-	if err != nil {
+	v := &view{View: compare.View{Period: s.period, Seen: seen, Servers: servers, Withheld: s.withheld}, isSparse: len(s.part) > 1}
+	if v.Stored, err = w.queryStored(ctx, fetch.Query{Period: seen, IsNarrow: v.isSparse}, slices.Concat(servers...)); err != nil {
 		return compare.Result{}, err
 	}
-	return w.compare(s.period, seen, servers, stored), nil
+	return w.judge(ctx, v)
 }
 
 func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
-	ofInstances, err := labels.NewMatcher(labels.MatchRegexp, model.InstanceLabel, fetch.AnyOf(s.instances))
-	if err != nil {
-		return nil, 0, err
-	}
 	selectors := s.selectors
 	if len(selectors) == 0 {
 		selectors = [][]*labels.Matcher{nil}
@@ -80,9 +85,9 @@ func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (s
 		var all []compare.Series
 		isRead := map[uint64]bool{}
 		for _, matchers := range selectors {
-			read := server.newRead(seen, append(slices.Clone(matchers), ofInstances)...)
-			if s.isBounded {
-				read.WeightMax = max(sliceWeightMax-fetch.Weight(all), 1)
+			read := server.newRead(seen, slices.Concat(matchers, s.matchers())...)
+			if !s.isUnbounded {
+				read.WeightMax = max(w.size.weightMax()-fetch.Weight(all), 1)
 			}
 			list, err := server.Read(ctx, read)
 			if err != nil {
@@ -100,10 +105,11 @@ func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (s
 	return servers, weight, nil
 }
 
+// useResult takes the result of a slice.
+type useResult func(context.Context, compare.Result) error
+
 // compareWhole compares all of a slice, in as many parts as its size needs.
-func (w *window) compareWhole(ctx context.Context, s slice, use func(context.Context, compare.Result) error) error {
-	length := s.period.To - s.period.From
-	s.isBounded = len(s.instances) > 1 || length > w.site.Margin()
+func (w *window) compareWhole(ctx context.Context, s slice, use useResult) error {
 	result, err := w.compareSlice(ctx, s)
 	if err == nil {
 		return use(ctx, result)
@@ -111,28 +117,27 @@ func (w *window) compareWhole(ctx context.Context, s slice, use func(context.Con
 	if !errors.Is(err, fetch.ErrTooMuch) {
 		return err
 	}
-	first, second := s, s
-	if half := len(s.instances) / 2; half > 0 {
-		first.instances, second.instances = s.instances[:half], s.instances[half:]
-	} else {
-		first.period.To = s.period.From + length/2
-		second.period.From = first.period.To
+	if len(s.instances) == 1 {
+		return w.compareLargeInstance(ctx, s, use)
 	}
-	if err := w.compareWhole(ctx, first, use); err != nil {
-		return err
+	for half := range slices.Chunk(s.instances, (len(s.instances)+1)/2) {
+		s.instances = half
+		if err := w.compareWhole(ctx, s, use); err != nil {
+			return err
+		}
 	}
-	return w.compareWhole(ctx, second, use)
+	return nil
 }
 
 // sweep says what to do with all slices of a window.
 type sweep struct {
 	selectors [][]*labels.Matcher
-	use       func(context.Context, compare.Result) error // several calls may run at once
-	progress  func(done float64)                          // of the window
+	use       useResult          // several calls may run at once
+	progress  func(done float64) // of the window
 }
 
 // sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
-// for the storage. Those without `up` are done first: once all `up` of a window are stored, all else is.
+// for the storage. Instances without `up` are of other sizes than targets, and get slices of their own.
 func (w *window) sweep(ctx context.Context, s sweep) error {
 	others, ofTargets, err := w.instances(ctx)
 	if err != nil {

@@ -15,18 +15,12 @@ import (
 // NAME_bucket.
 const rangeLabel = "vmrange"
 
-// lackingHistograms returns the label sets of the servers' native histograms of which no sample is stored.
-func lackingHistograms(servers [][]compare.Series, stored []compare.Series) (lacking []labels.Labels) {
-	isSeen := map[uint64]bool{}
-	for i := range stored {
-		isSeen[stored[i].Labels.Hash()] = true
-	}
-	for _, list := range servers {
-		for i := range list {
-			if set := list[i].Labels; list[i].Histograms != nil && !isSeen[set.Hash()] {
-				isSeen[set.Hash()] = true
-				lacking = append(lacking, set)
-			}
+// lackingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
+func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) {
+	samples := byLabels(stored)
+	for i := range list {
+		if set := list[i].Labels; list[i].Histograms != nil && samples[set.Hash()] == nil {
+			lacking = append(lacking, set)
 		}
 	}
 	return lacking
@@ -34,10 +28,10 @@ func lackingHistograms(servers [][]compare.Series, stored []compare.Series) (lac
 
 // querySplit returns those native histograms that the storage has in parts, each with its counts. A classic histogram
 // of the same name has a count too, so a count above 0 is taken only with a bucket that has a range.
-func (g *group) querySplit(ctx context.Context, p compare.Period, histograms []labels.Labels) ([]compare.Series, error) {
+func (g *group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
 	ofCount, counts := renamed(histograms, "_count")
 	split, err := g.storage.Query(ctx, fetch.Query{
-		Period: p, Series: counts,
+		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: counts,
 		Name: func(set labels.Labels) (labels.Labels, bool) {
 			histogram, isWanted := ofCount[g.nameOfStored(set).Hash()]
 			return histogram, isWanted
@@ -47,7 +41,7 @@ func (g *group) querySplit(ctx context.Context, p compare.Period, histograms []l
 		return nil, err
 	}
 	for some := range slices.Chunk(split, splitBatch) {
-		hasBucket, err := g.queryBuckets(ctx, p, labelsOf(some))
+		hasBucket, err := g.queryBuckets(ctx, q, labelsOf(some))
 		if err != nil {
 			return nil, err
 		}
@@ -71,14 +65,14 @@ type moment struct {
 }
 
 // queryBuckets returns the times at which histograms have a bucket with a range.
-func (g *group) queryBuckets(ctx context.Context, p compare.Period, histograms []labels.Labels) (map[moment]bool, error) {
+func (g *group) queryBuckets(ctx context.Context, q fetch.Query, histograms []labels.Labels) (map[moment]bool, error) {
 	ofBucket, sets := renamed(histograms, "_bucket")
 	histogramOf := func(bucket labels.Labels) (labels.Labels, bool) {
 		histogram, isWanted := ofBucket[labels.NewBuilder(g.nameOfStored(bucket)).Del(rangeLabel).Labels().Hash()]
 		return histogram, isWanted && bucket.Has(rangeLabel)
 	}
 	buckets, err := g.storage.Query(ctx, fetch.Query{
-		Period: p, Series: sets,
+		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: sets,
 		Name: func(set labels.Labels) (labels.Labels, bool) {
 			_, isWanted := histogramOf(set)
 			return set, isWanted

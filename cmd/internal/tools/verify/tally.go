@@ -22,7 +22,7 @@ const (
 
 // tally adds up the results of a group.
 type tally struct {
-	group *group
+	walk *walk
 
 	mu          sync.Mutex
 	periods     map[compare.Kind][]*period // by time
@@ -33,10 +33,8 @@ type tally struct {
 	instances   map[string]bool
 	isInStorage bool
 	example     string // a series that the storage should have
-	foreign     string // one that it has instead
-
-	missingUps, missingOthers int
-	upsBesideOthers           int // the samples of `up` of the instances whose other series were checked
+	metrics     map[jobMetric]bool
+	missing     map[string]struct{ ups, others int } // by job
 }
 
 // period has the findings of one kind that follow each other closely.
@@ -48,16 +46,17 @@ type period struct {
 	example   string
 }
 
-func newTally(g *group) *tally {
+func newTally(w *walk) *tally {
 	return &tally{
-		group: g, periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
-		hasScraped: make([]bool, len(g.servers)), targets: map[uint64]bool{}, instances: map[string]bool{},
+		walk: w, periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
+		hasScraped: make([]bool, len(w.servers)), targets: map[uint64]bool{}, instances: map[string]bool{},
+		metrics: map[jobMetric]bool{}, missing: map[string]struct{ ups, others int }{},
 	}
 }
 
-// noteServers notes which servers have scraped in a window, and when.
-func (t *tally) noteServers(w *window) {
-	for server, list := range w.ups.Servers {
+// recordServers records which servers have scraped in a window, and when.
+func (t *tally) recordServers(w *window) {
+	for server, list := range w.ups {
 		for i := range list {
 			samples := compare.Within(list[i].Samples, w.period)
 			if len(samples) == 0 {
@@ -68,57 +67,67 @@ func (t *tally) noteServers(w *window) {
 			t.scraped.To = max(t.scraped.To, samples[len(samples)-1].T)
 		}
 	}
-	if len(w.ups.Foreign) > 0 {
-		t.foreign = w.ups.Foreign[0].Labels.String()
-	}
 }
 
-func (t *tally) countUps(result compare.Result) {
-	for _, checked := range result.Checked {
-		t.targets[checked.Series.Labels.Hash()] = true
-		t.checked.UpSamples += checked.Samples
-		t.isInStorage = t.isInStorage || checked.IsStored
-	}
-}
-
+// use takes the result of a slice.
 func (t *tally) use(_ context.Context, result compare.Result) error {
-	t.add(result)
-	return nil
-}
-
-// add takes the result of a slice.
-func (t *tally) add(result compare.Result) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, checked := range result.Checked {
+		series := checked.Series
 		t.isInStorage = t.isInStorage || checked.IsStored
-		if isUpSeries(checked.Series) && len(t.group.options.Selectors) == 0 {
-			t.upsBesideOthers += checked.Samples
+		if t.example == "" {
+			t.example = series.Labels.String()
+		}
+		if isUpSeries(series) && t.walk.needsSample {
+			t.targets[series.Labels.Hash()] = true
+			t.checked.UpSamples += checked.Samples
 			continue
 		}
 		t.checked.OtherSamples += checked.Samples
-		if instance := instanceOf(checked.Series); instance != "" {
-			t.instances[instance] = true
+		t.metrics[jobMetricOf(series)] = true
+		if series.Instance() != "" {
+			t.instances[series.Instance()] = true
 		}
 	}
 	t.addFindings(result.Findings)
+	return nil
+}
+
+// estimateMissing returns the number of missing samples, with those of the series that were not checked.
+func (t *tally) estimateMissing() (total int) {
+	for job, found := range t.missing {
+		size, others := t.walk.sample.sizes[job], found.others
+		switch {
+		case t.checked.IsEverySeries:
+		case found.ups > 0: // whole scrapes are missing
+			others = max(others, found.ups*size.perTarget)
+		default: // the checked series stand for their metrics
+			others = max(others, others*(size.series()-size.targets)/max(size.metrics, 1))
+		}
+		total += found.ups + others
+	}
+	return total
 }
 
 func (t *tally) addFindings(findings []compare.Finding) {
 	for _, f := range findings {
-		if f.Kind.IsFault() && t.example == "" {
-			t.example = f.Series.Labels.String()
+		if t.walk.keepsReplicas && (f.Kind == compare.Twice || f.Kind == compare.FalseReset) {
+			continue
 		}
-		switch {
-		case f.Kind == compare.Missing && isUpSeries(f.Series):
-			t.missingUps += f.Count
-		case f.Kind == compare.Missing:
-			t.missingOthers += f.Count
+		if f.Kind == compare.Missing {
+			found := t.missing[f.Series.Job()]
+			if isUpSeries(f.Series) {
+				found.ups += f.Count
+			} else {
+				found.others += f.Count
+			}
+			t.missing[f.Series.Job()] = found
 		}
 		p := t.periodFor(f)
 		p.samples += f.Count
 		p.jobs[f.Series.Own.Get(model.JobLabel)] += f.Count
-		if instance := instanceOf(f.Series); instance != "" {
+		if instance := f.Series.Instance(); instance != "" {
 			p.instances[xxh3.HashString(instance)] = struct{}{}
 		}
 	}
@@ -177,19 +186,17 @@ func mergeNearest(list []*period, limit int) []*period {
 
 // report ends the tally.
 func (t *tally) report() *GroupReport {
-	g := t.group
+	g := t.walk.group
 	r := &GroupReport{
 		Tenant: g.tenant, Name: g.name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
-		AddedLabels: slices.Sorted(maps.Keys(g.added)), DifferingLabels: g.differingLabels(),
-		MissingEstimate: t.missingUps + t.missingOthers,
+		AddedLabels: slices.Sorted(maps.Keys(g.added)), DifferingLabels: g.differing,
+		MissingEstimate: t.estimateMissing(), StoredInstead: g.storedInstead,
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
 	if t.scraped.To > 0 {
 		r.Checked.From, r.Checked.To = timeOf(t.scraped.From), timeOf(t.scraped.To)
 	}
-	if !t.checked.IsEverySeries && t.upsBesideOthers > 0 {
-		r.MissingEstimate = max(r.MissingEstimate, t.missingUps*(1+t.checked.OtherSamples/t.upsBesideOthers))
-	}
+	r.Checked.Metrics = len(t.metrics)
 	for i, s := range g.servers {
 		r.Servers = append(r.Servers, s.Name())
 		if !t.hasScraped[i] {
@@ -201,9 +208,6 @@ func (t *tally) report() *GroupReport {
 	}
 	for _, p := range t.periods[compare.Missing] {
 		r.missing = append(r.missing, p.Period)
-	}
-	if len(t.periods[compare.Absent]) > 0 {
-		r.StoredInstead = t.foreign
 	}
 	for kind, list := range t.periods {
 		if kind.IsFault() {

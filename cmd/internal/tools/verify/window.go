@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,13 +14,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
-// Times are in milliseconds.
 const (
-	minute = 60 * 1000
-	hour   = 60 * minute
-
 	windowMin = hour / 16
-	// upWeightMax bounds the series `up` of one server in a window.
+	// upWeightMax bounds the series `up` of one server in a window, and also its sample.
 	upWeightMax = 800_000
 )
 
@@ -28,14 +25,16 @@ var isUp = labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "up")
 // walk goes through the periods of one group.
 type walk struct {
 	*group
-	backlog []compare.Period
-	memory  compare.Memory
-	length  int64 // of a window
-	size    sliceSize
+	backlog     []compare.Period
+	sample      sample
+	needsSample bool  // also where `up` is complete
+	length      int64 // of a window
+	size        sliceSize
 }
 
 func (g *group) newWalk(scope Scope) *walk {
-	w := &walk{group: g, length: hour}
+	w := &walk{group: g, length: hour, sample: sample{map[string][]compare.Series{}, map[string]jobSize{}}}
+	w.size.weight = cmp.Or(g.options.SliceWeight, sliceWeight)
 	if scope.Backlog != nil {
 		w.backlog = scope.Backlog(g.tenant, g.name)
 	}
@@ -45,12 +44,16 @@ func (g *group) newWalk(scope Scope) *walk {
 // window is a period for which the site is known.
 type window struct {
 	*walk
-	period compare.Period
-	ups    compare.Ups
-	site   *compare.Site
+	period  compare.Period
+	ups     [][]compare.Series // by server
+	sendsUp map[string]bool    // by job
+	site    *compare.Site
+	// overview has every `up`, and the sample if that was read. Its result has no verdicts yet.
+	overview *view
+	result   compare.Result
 }
 
-// windows visits a period window by window. They begin at full hours, so that two runs choose the same sample.
+// windows visits a period window by window. They begin at full hours.
 func (w *walk) windows(ctx context.Context, p compare.Period, visit func(*window) error) error {
 	current := compare.Unknown
 	for from := p.From; from < p.To; {
@@ -63,13 +66,13 @@ func (w *walk) windows(ctx context.Context, p compare.Period, visit func(*window
 		if err != nil {
 			return err
 		}
-		w.memory.Turn()
 		if err := visit(next); err != nil {
 			return err
 		}
-		from, current = part.To, next.site.CurrentAt(part.To-compare.MarginMax)
-		if fetch.Weight(slices.Concat(next.ups.Servers...)) == 0 {
-			current = compare.Unknown
+		from = part.To
+		current = compare.Unknown
+		if len(slices.Concat(next.ups...)) > 0 { // so that a long gap is refilled from one server
+			current = next.site.CurrentAt(part.To - compare.MarginMax)
 		}
 	}
 	return nil
@@ -80,134 +83,80 @@ func (w *walk) withMargin(p compare.Period, margin int64) compare.Period {
 	return compare.Period{From: p.From - margin, To: max(p.To, min(p.To+margin, w.options.Now().UnixMilli()))}
 }
 
+// weightMax returns the bound on the series of a window, or 0 if it cannot be divided.
+func (w *walk) weightMax() int {
+	if w.length > windowMin {
+		return upWeightMax
+	}
+	return 0
+}
+
 func (w *walk) readWindow(ctx context.Context, p compare.Period, current int) (*window, error) {
-	ups := compare.Ups{Period: w.withMargin(p, compare.MarginMax), Current: current}
-	for _, s := range w.servers {
-		read := s.newRead(ups.Period, isUp)
-		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.name(set), true }
-		if w.length > windowMin {
-			read.WeightMax = upWeightMax
-		}
-		list, err := s.Read(ctx, read)
+	next := &window{walk: w, period: p, sendsUp: map[string]bool{}}
+	if err := next.readUps(ctx); err != nil {
+		return nil, err
+	}
+	v := next.overview
+	ups := compare.Ups{Period: v.Seen, Servers: next.ups, Current: current}
+	newSite := func() *compare.Site {
+		ups.Stored = slices.Concat(v.Stored, v.Substitutes)
+		next.site = compare.NewSite(ups)
+		return next.site
+	}
+	// Where `up` is not stored, only other series show whose scrapes are, and under which labels.
+	if w.needsSample || len(v.Stored) == 0 || len(newSite().Compare(v.View).Absences) > 0 {
+		chosen, err := next.chooseSample(ctx)
 		if err != nil {
 			return nil, err
 		}
-		ups.Servers = append(ups.Servers, list)
+		others, err := w.readSparse(ctx, chosen, v.Seen, w.weightMax())
+		if err != nil {
+			return nil, err
+		}
+		ups.Others = others.Servers
+		v.Stored = append(v.Stored, others.Stored...)
+		for i := range v.Servers {
+			v.Servers[i] = slices.Concat(others.Servers[i], v.Servers[i])
+		}
 	}
 	var err error
-	if ups.Stored, err = w.queryStored(ctx, ups.Period, ups.Servers); err != nil {
-		return nil, err
-	}
-	if ups.Foreign, err = w.queryForeign(ctx, &ups); err != nil {
-		return nil, err
-	}
-	return &window{walk: w, period: p, ups: ups, site: compare.NewSite(ups)}, nil
+	next.result, err = w.compareWithSubstitutes(ctx, v, newSite)
+	return next, err
 }
 
-// expected returns the label sets that the storage should have, by their hashes.
-func expected(servers [][]compare.Series) map[uint64]labels.Labels {
-	sets := map[uint64]labels.Labels{}
-	for _, list := range servers {
-		for i := range list {
-			if set := list[i].Labels; !set.IsEmpty() {
-				sets[set.Hash()] = set
-			}
-		}
-	}
-	return sets
-}
-
-// queryStored returns what the storage has of the servers' series.
-func (g *group) queryStored(ctx context.Context, p compare.Period, servers [][]compare.Series) ([]compare.Series, error) {
-	wanted := expected(servers)
-	stored, err := g.storage.Query(ctx, fetch.Query{
-		Period: p, Series: slices.Collect(maps.Values(wanted)),
-		Name: func(set labels.Labels) (labels.Labels, bool) {
-			name, isWanted := wanted[g.nameOfStored(set).Hash()]
-			return name, isWanted
-		},
-	})
-	if err != nil {
-		return nil, err
-	}
-	split, err := g.querySplit(ctx, p, lackingHistograms(servers, stored))
-	return append(stored, split...), err
-}
-
-// foreignBatch is the number of instances that one query for foreign series names.
-const foreignBatch = 100
-
-// queryForeign looks for the targets whose start the storage lacks under any other labels. That is how rules or
-// external labels show that have changed.
-func (g *group) queryForeign(ctx context.Context, ups *compare.Ups) ([]compare.Series, error) {
-	firstStored := map[uint64]int64{}
-	for _, up := range ups.Stored {
-		firstStored[up.Labels.Hash()] = up.Samples[0].T
-	}
-	lacking := map[string][]*compare.Series{}
-	for _, list := range ups.Servers {
-		for i := range list {
-			up := &list[i]
-			first, isStored := firstStored[up.Labels.Hash()]
-			if !up.Labels.IsEmpty() && len(up.Samples) > 2 && (!isStored || up.Samples[2].T < first) {
-				instance := up.Labels.Get(model.InstanceLabel)
-				lacking[instance] = append(lacking[instance], up)
-			}
-		}
-	}
-	known := expected(ups.Servers)
-	var foreign []compare.Series
-	for instances := range slices.Chunk(slices.Sorted(maps.Keys(lacking)), foreignBatch) {
-		q := fetch.Query{Period: ups.Period, Name: func(set labels.Labels) (labels.Labels, bool) {
-			_, isKnown := known[g.nameOfStored(set).Hash()]
-			return set, !isKnown && !g.isOfOtherTenant(set)
-		}}
-		for _, instance := range instances {
-			q.Series = append(q.Series, labels.FromStrings(model.MetricNameLabel, "up", model.InstanceLabel, instance))
-		}
-		found, err := g.storage.Query(ctx, q)
+func (w *window) readUps(ctx context.Context) error {
+	seen := w.withMargin(w.period, compare.MarginMax)
+	for _, s := range w.servers {
+		read := s.newRead(seen, isUp)
+		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.name(set), true }
+		read.WeightMax = w.weightMax()
+		list, err := s.Read(ctx, read)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for i := range found {
-			isTwin := func(up *compare.Series) bool { return haveCommonTime(up, &found[i]) }
-			if slices.ContainsFunc(lacking[found[i].Labels.Get(model.InstanceLabel)], isTwin) {
-				foreign = append(foreign, found[i])
+		w.ups = append(w.ups, list)
+		for i := range list {
+			if !list[i].Labels.IsEmpty() {
+				w.sendsUp[list[i].Job()] = true
 			}
 		}
 	}
-	return foreign, nil
-}
-
-func (g *group) isOfOtherTenant(stored labels.Labels) bool {
-	tenants := g.added[thanosTenant]
-	return tenants != nil && !tenants[stored.Get(thanosTenant)]
-}
-
-func (w *window) compare(p, seen compare.Period, servers [][]compare.Series, stored []compare.Series) compare.Result {
-	return w.site.Compare(compare.View{
-		Period: p, Seen: seen, Servers: servers, Stored: stored, Backlog: w.backlog,
-		AreRulesUnchanged: w.options.AreRulesUnchanged,
-	}, &w.memory)
+	stored, err := w.queryStored(ctx, fetch.Query{Period: seen}, slices.Concat(w.ups...))
+	w.overview = &view{View: compare.View{Period: w.period, Seen: seen, Servers: slices.Clone(w.ups), Stored: stored}, isSparse: true}
+	return err
 }
 
 // instances returns the values of the label instance: those that have no `up`, with the empty one, and the others.
 func (w *window) instances(ctx context.Context) (others, ofTargets []string, err error) {
 	hasUp := map[string]bool{}
-	for _, list := range w.ups.Servers {
+	for _, list := range w.ups {
 		for i := range list {
 			hasUp[list[i].Own.Get(model.InstanceLabel)] = true
 		}
 	}
-	others = []string{""}
-	for _, s := range w.servers {
-		values, err := s.Instances(ctx, w.period)
-		if err != nil {
-			return nil, nil, err
-		}
-		others = append(others, values...)
+	if others, err = w.labelValues(ctx, model.InstanceLabel, w.period); err != nil {
+		return nil, nil, err
 	}
-	slices.Sort(others)
-	others = slices.DeleteFunc(slices.Compact(others), func(instance string) bool { return hasUp[instance] })
+	others = slices.DeleteFunc(append(others, ""), func(instance string) bool { return hasUp[instance] })
 	return others, slices.Sorted(maps.Keys(hasUp)), nil
 }

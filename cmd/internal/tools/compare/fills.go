@@ -1,0 +1,150 @@
+package compare
+
+import (
+	"slices"
+
+	"github.com/prometheus/prometheus/model/value"
+)
+
+// reportFills turns the fills of a series into findings, and into the samples to send.
+func (c *comparison) reportFills(x *series) {
+	verdicts := c.view.Verdicts[x.labels.Hash()]
+	for i := range x.fills {
+		f := &x.fills[i]
+		kind := c.kindOf(x, f, verdicts)
+		f.isDue = kind == Missing
+		c.report(kind, f.version, f.T)
+	}
+	x.fills = slices.DeleteFunc(x.fills, func(f fill) bool { return !f.isDue })
+	markers := c.findMarkers(x)
+	for _, v := range x.versions {
+		if samples := append(c.samplesToSend(x, v), markers[v]...); len(samples) > 0 {
+			SortByTime(samples)
+			c.result.Fills = append(c.result.Fills, Fill{v.server, v.Series, samples})
+		}
+	}
+}
+
+func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) Kind {
+	if f.scrape.withheld != "" {
+		return f.scrape.withheld
+	}
+	if c.mayBeOnItsWay(x, f.T) {
+		return Waiting
+	}
+	if c.isDeduplicated(x, f) {
+		return Deduplicated
+	}
+	for _, verdict := range verdicts {
+		if verdict.Period.Has(f.T) {
+			return verdict.Kind
+		}
+	}
+	return Missing
+}
+
+// samplesToSend returns the fills of one server, with the NaNs that are values of its chosen scrapes.
+func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
+	for i, f := range x.fills {
+		if f.version == v && c.view.Period.Has(f.T) {
+			samples = append(slices.Grow(samples, len(x.fills)-i), f.Sample)
+		}
+	}
+	if len(samples) == 0 {
+		return nil
+	}
+	for _, nan := range v.NaNs {
+		scrape, isExact := v.scrapeOf(nan.T)
+		isOfChosen := isExact && scrape.isChosen && scrape.withheld == ""
+		if isOfChosen && !value.IsStaleNaN(nan.V) && c.view.Period.Has(nan.T) {
+			samples = append(samples, nan)
+		}
+	}
+	return samples
+}
+
+// ShardsApart is how far the shards of a source may be from each other in sample time, in milliseconds.
+const ShardsApart = 30 * second
+
+// mayBeOnItsWay says whether a sample that the storage lacks may be in a backlog. Each series is sent in order, so no
+// shard is late with a sample whose successor is stored.
+func (c *comparison) mayBeOnItsWay(x *series, t int64) bool {
+	hasSuccessor := SpanOf(x.stored).To > t
+	for _, p := range c.view.Backlog {
+		if hasSuccessor {
+			p.From += ShardsApart
+		}
+		if p.Has(t) {
+			return true
+		}
+	}
+	return false
+}
+
+// isDeduplicated says whether the storage would drop a sample again.
+//
+// VictoriaMetrics with -dedup.minScrapeInterval=15s keeps the last sample of each quarter of a minute. cAdvisor sets its
+// own timestamps, and often has two in one. If the setting is not known, the advised one is presumed for such a series,
+// where only a single sample is lacking.
+func (c *comparison) isDeduplicated(x *series, f *fill) bool {
+	next, _ := search(x.stored, f.T)
+	if next == len(x.stored) {
+		return false
+	}
+	interval := c.view.DedupInterval
+	if interval == 0 {
+		interval = c.presumedDedupInterval(x, f, next)
+	}
+	if interval == 0 {
+		return false
+	}
+	// Its versions differ in which end belongs to an interval.
+	kept := x.stored[next].T
+	return f.T/interval == kept/interval || (f.T-1)/interval == (kept-1)/interval
+}
+
+func (c *comparison) presumedDedupInterval(x *series, f *fill, next int) int64 {
+	v := f.version
+	if v.plan == nil || v.hasScrapeTimes {
+		return 0
+	}
+	between := Within(v.Samples, Period{SpanOf(x.stored[:next]).To, x.stored[next].T})
+	if len(between) > 1 {
+		return 0
+	}
+	return (c.intervalAt(v.plan.target, f.T) + second/2) / second * second
+}
+
+// reportAbsences lists the stretches without a stored sample in which a series has fills.
+func (c *comparison) reportAbsences(x *series) {
+	for fills := x.fills; len(fills) > 0; {
+		first := fills[0]
+		next, _ := search(x.storedToday, first.T)
+		a := Absence{
+			Series: first.version.Series, Server: first.version.server, Stored: x.storedToday,
+			IsStoredBefore: next > 0, IsStoredAfter: next < len(x.storedToday),
+		}
+		stretch := c.view.Seen
+		if a.IsStoredBefore {
+			stretch.From = x.storedToday[next-1].T + 1
+		}
+		if a.IsStoredAfter {
+			stretch.To = x.storedToday[next].T
+		}
+		count, isJudged := 1, c.view.Period.Has(first.T)
+		for ; count < len(fills) && fills[count].T < stretch.To; count++ {
+			isJudged = isJudged || c.view.Period.Has(fills[count].T)
+		}
+		a.Lacking = Period{first.T, fills[count-1].T + 1}
+		fills = fills[count:]
+		if !isJudged { // all of it is in the margin
+			continue
+		}
+		for _, v := range x.versions {
+			a.Versions = append(a.Versions, v.Series)
+			a.Period = a.Period.Union(SpanOf(Within(v.Samples, stretch)))
+		}
+		a.HasSubstitute = len(Within(x.stored, stretch)) > 0
+		c.result.Absences = append(c.result.Absences, a)
+	}
+}

@@ -1,0 +1,112 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+)
+
+// The errors of storages for a query that is too large, and for one that has taken too long.
+var (
+	limitText   = regexp.MustCompile(`(?i)limit|too many|too long|too large|exceed|-search\.max`)
+	timeoutText = regexp.MustCompile(`(?i)timed out|timeout|deadline`)
+)
+
+// IsLimit says whether a storage has refused a query that it might answer in parts.
+func IsLimit(err error) bool {
+	var refused *statusError
+	if !errors.As(err, &refused) {
+		return false
+	}
+	switch refused.status {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests:
+		return false
+	case http.StatusRequestEntityTooLarge:
+		return true
+	}
+	if strings.Contains(refused.text, "maxConcurrentRequests") { // the 503 of a busy VictoriaMetrics
+		return false
+	}
+	return limitText.MatchString(refused.text) || timeoutText.MatchString(refused.text)
+}
+
+// bound is the size of a query that a storage is expected to accept. A limit may be one of samples or of memory, which
+// the next series do not reach. So the bound grows again while queries succeed.
+type bound struct{ size atomic.Int64 } // zero: none
+
+func (b *bound) isExceededBy(size int64) bool {
+	limit := b.size.Load()
+	return limit > 0 && size > limit
+}
+
+func (b *bound) recordRefusal(size int64) { b.size.Store((size + 1) / 2) }
+
+func (b *bound) recordSuccess(size int64) {
+	if limit := b.size.Load(); limit > 0 && 2*size >= limit {
+		b.size.Store(limit + limit/8 + 1)
+	}
+}
+
+// lengthMin is the period, in milliseconds, below which a query is not divided.
+const lengthMin = 5 * 60 * 1000
+
+// divide adds the result of a query to found, in as many parts as the storage needs.
+func (s *Storage) divide(ctx context.Context, q Query, found *collection) error {
+	count, length := int64(len(q.Series)), q.Period.To-q.Period.From
+	switch {
+	case count == 0:
+		return nil
+	case s.lengthMax.isExceededBy(length):
+		return s.divideTime(ctx, q, found)
+	case s.seriesMax.isExceededBy(count):
+		return s.divideSeries(ctx, q, found)
+	}
+	part, err := s.queryOnce(ctx, q)
+	isTimeout := IsLimit(err) && timeoutText.MatchString(err.Error())
+	if isTimeout || errors.Is(err, errCutOff) { // once, either shows a bad moment and no limit
+		part, err = s.queryOnce(ctx, q)
+	}
+	if err == nil {
+		s.lengthMax.recordSuccess(length)
+		s.seriesMax.recordSuccess(count)
+		found.add(part)
+	}
+	if !IsLimit(err) {
+		return err
+	}
+	needsLessTime := count == 1 || strings.Contains(err.Error(), "time range")
+	switch {
+	case needsLessTime && length >= 2*lengthMin:
+		s.lengthMax.recordRefusal(length)
+		return s.divideTime(ctx, q, found)
+	case count > 1:
+		s.seriesMax.recordRefusal(count)
+		return s.divideSeries(ctx, q, found)
+	}
+	return err
+}
+
+func (s *Storage) divideTime(ctx context.Context, q Query, found *collection) error {
+	first, second := q, q
+	first.Period.To = (q.Period.From + q.Period.To) / 2
+	second.Period.From = first.Period.To
+	if err := s.divide(ctx, first, found); err != nil {
+		return err
+	}
+	return s.divide(ctx, second, found)
+}
+
+func (s *Storage) divideSeries(ctx context.Context, q Query, found *collection) error {
+	q.IsNarrow = true // the halves of one metric would have the same selector
+	for half := range slices.Chunk(q.Series, (len(q.Series)+1)/2) {
+		q.Series = half
+		if err := s.divide(ctx, q, found); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+)
+
+// candidate is a stored series that may be the substitute of an absent one.
+type candidate struct {
+	absence  *compare.Absence
+	stored   labels.Labels
+	change   change
+	distance float64 // between the last values of the two
+	likeness compare.Likeness
+}
+
+// candidatesMax is the number of candidates of one series whose samples are read.
+const candidatesMax = 3
+
+// findCandidates returns, for absences of one job, the best candidate of each change of labels.
+func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
+	// Any labels may have changed if the instance has stayed. If it has not, all others must have.
+	ofInstance := func(set labels.Labels) labels.Labels {
+		return set.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel)
+	}
+	withoutInstance := func(set labels.Labels) labels.Labels { return labels.NewBuilder(set).Del(model.InstanceLabel).Labels() }
+	candidates, err := g.listCandidates(ctx, absences, ofInstance)
+	if err != nil {
+		return nil, err
+	}
+	more, err := g.listCandidates(ctx, absences[:min(len(absences), triesMax)], withoutInstance)
+	if err != nil {
+		return nil, err
+	}
+	candidates = withFewOfEachChange(append(candidates, more...))
+	if err := g.compareCandidates(ctx, candidates, seen); err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(candidates, func(a, b *candidate) int { return cmp.Compare(b.likeness, a.likeness) })
+	var best []*candidate
+	for _, c := range candidates {
+		isSame := func(other *candidate) bool { return other.absence == c.absence && slices.Equal(other.change, c.change) }
+		if c.likeness != compare.NotThere && !slices.ContainsFunc(best, isSame) {
+			best = append(best, c)
+		}
+	}
+	return best, nil
+}
+
+// listCandidates asks for the stored series that have a part of the absent ones' labels. It keeps those that differ
+// least, and leaves out what the server sends today, such as the other CPUs of a host.
+func (g *group) listCandidates(
+	ctx context.Context, absences []*compare.Absence, partOf func(labels.Labels) labels.Labels,
+) ([]*candidate, error) {
+	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true, Name: g.keepAllStored}
+	byMetric := map[string][]int{}
+	var own []labels.Labels
+	for i, a := range absences {
+		q.Series = append(q.Series, partOf(a.Series.Labels))
+		own = append(own, partOf(a.Series.Own))
+		metric := a.Series.Labels.Get(model.MetricNameLabel)
+		byMetric[metric] = append(byMetric[metric], i)
+	}
+	var readErr error
+	sentToday := sync.OnceValue(func() (sent []map[uint64]bool) { // a gap has no candidates, and needs no read
+		sent, readErr = g.listSent(ctx, q.Period.Widen(compare.MarginMax), fetch.MatchersOf(own, true))
+		return sent
+	})
+	kept := make([][]*candidate, len(absences))
+	q.Keep = func(stored compare.Series) bool {
+		for _, i := range byMetric[stored.Labels.Get(model.MetricNameLabel)] {
+			_, hasPart := surplusOf(stored.Labels, q.Series[i])
+			if hasPart && !sentToday()[absences[i].Server][stored.Labels.Hash()] {
+				kept[i] = withCandidate(kept[i], absences[i], stored)
+			}
+		}
+		return false
+	}
+	_, err := g.storage.Query(ctx, q)
+	return slices.Concat(kept...), errors.Join(err, readErr)
+}
+
+// listSent returns, by server, the hashes of the labels that matching series get today.
+func (g *group) listSent(ctx context.Context, p compare.Period, matchers []*labels.Matcher) ([]map[uint64]bool, error) {
+	sent := make([]map[uint64]bool, len(g.servers))
+	for i, s := range g.servers {
+		sent[i] = map[uint64]bool{}
+		if err := s.list(ctx, p, matchers, func(series *compare.Series) { sent[i][series.Labels.Hash()] = true }); err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
+}
+
+func withCandidate(kept []*candidate, a *compare.Absence, stored compare.Series) []*candidate {
+	own := compare.Within(a.Series.Samples, a.Period)
+	kept = append(kept, &candidate{
+		absence: a, stored: stored.Labels, change: changeBetween(a.Series, stored.Labels),
+		distance: math.Abs(stored.Samples[0].V - own[len(own)-1].V),
+	})
+	slices.SortStableFunc(kept, func(a, b *candidate) int {
+		return cmp.Or(len(a.change.rewritten())-len(b.change.rewritten()), cmp.Compare(a.distance, b.distance), len(a.change)-len(b.change))
+	})
+	return kept[:min(len(kept), candidatesMax)]
+}
+
+// withFewOfEachChange keeps the candidates of the first few absences for each change and period. A job with a thousand
+// metrics needs no more to show a new external label.
+func withFewOfEachChange(candidates []*candidate) (kept []*candidate) {
+	byChange := map[string][]*compare.Absence{}
+	for _, c := range candidates {
+		key, others := c.change.key(), 0
+		for _, a := range byChange[key] {
+			if a != c.absence && a.Period.Widen(minute).Contains(c.absence.Period) {
+				others++
+			}
+		}
+		if others >= triesMax {
+			continue
+		}
+		kept = append(kept, c)
+		if !slices.Contains(byChange[key], c.absence) {
+			byChange[key] = append(byChange[key], c.absence)
+		}
+	}
+	return kept
+}
+
+// compareCandidates sets the likeness of each candidate.
+func (g *group) compareCandidates(ctx context.Context, candidates []*candidate, seen compare.Period) error {
+	var wanted, pairs []compare.Series
+	for _, c := range candidates {
+		wanted = append(wanted, compare.Series{Labels: c.stored})
+	}
+	stored, err := g.queryStored(ctx, fetch.Query{Period: seen, IsNarrow: true}, wanted)
+	if err != nil {
+		return err
+	}
+	samples := byLabels(stored)
+	for _, c := range candidates {
+		c.likeness = c.absence.LikenessOf(samples[c.stored.Hash()])
+		if c.likeness > compare.Different {
+			pairs = append(pairs, compare.Series{Labels: c.stored}, compare.Series{Labels: c.absence.Series.Labels})
+		}
+	}
+	// A copy that reaches the storage by another path has the same values too. Within a long gap, only another time shows
+	// that it is stored beside the series.
+	stored, err = g.queryStored(ctx, fetch.Query{Period: g.storedIn, IsNarrow: true}, pairs)
+	samples = byLabels(stored)
+	for _, c := range candidates {
+		if compare.AreSideBySide(samples[c.stored.Hash()], samples[c.absence.Series.Labels.Hash()]) {
+			c.likeness = min(c.likeness, compare.Different)
+		}
+	}
+	return err
+}

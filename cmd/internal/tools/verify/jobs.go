@@ -1,0 +1,197 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+)
+
+// metricSet has names of metrics, as the storage has them.
+type metricSet map[string]bool
+
+func (m metricSet) has(series *compare.Series) bool {
+	return m[series.Labels.Get(model.MetricNameLabel)]
+}
+
+type jobMoment struct {
+	job    string
+	moment compare.Period
+}
+
+// jobIndex says which metrics of a job the storage and the servers have at a time, and remembers the responses.
+type jobIndex struct {
+	*group
+	mu           sync.Mutex
+	stored, sent map[jobMoment]metricSet
+	beginnings   map[jobMetric]compare.Period // the metric's first stored sample is known to lie in this period
+	// refilled has what this run has sent, which says nothing about the filters of the past. Its metrics have their
+	// names in the storage.
+	refilled map[jobMetric][]compare.Period
+}
+
+func newJobIndex(g *group) *jobIndex {
+	return &jobIndex{
+		group: g, stored: map[jobMoment]metricSet{}, sent: map[jobMoment]metricSet{},
+		beginnings: map[jobMetric]compare.Period{}, refilled: map[jobMetric][]compare.Period{},
+	}
+}
+
+// momentsMax bounds the responses that are remembered.
+const momentsMax = 2000
+
+// recordRefill must be called before the fills are sent.
+func (j *jobIndex) recordRefill(fills []compare.Fill) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, fill := range fills {
+		keys := []jobMetric{{fill.Series.Job(), fill.Series.Labels.Get(model.MetricNameLabel)}, {"", anyOfGroup}}
+		for _, key := range keys {
+			if span := compare.SpanOf(fill.Samples); !anyContains(j.refilled[key], span) {
+				j.refilled[key] = join(append(j.refilled[key], span), minute)
+			}
+		}
+	}
+}
+
+// labelsOfJob returns the labels that all series of an absent one's job have in the storage.
+func (g *group) labelsOfJob(a *compare.Absence) labels.Labels {
+	names := slices.Collect(maps.Keys(g.servers[a.Server].commonLabels().Map()))
+	return a.Series.Labels.MatchLabels(true, append(names, model.JobLabel)...)
+}
+
+// storedAt returns the metrics that the storage has of an absent series' job.
+func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment compare.Period) (metricSet, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key := jobMoment{a.Series.Job(), moment}
+	if metrics, isKnown := j.stored[key]; isKnown {
+		return metrics, nil
+	}
+	metrics, err := j.queryMetrics(ctx, key.job, j.labelsOfJob(a), moment)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(metrics, func(metric string, _ bool) bool {
+		return slices.ContainsFunc(j.refilled[jobMetric{key.job, metric}], moment.Overlaps)
+	})
+	if len(j.stored) == momentsMax {
+		clear(j.stored)
+		clear(j.sent)
+	}
+	j.stored[key] = metrics
+	return metrics, nil
+}
+
+// queryMetrics returns the stored metrics of the series that have these labels of a job, and lack some others.
+func (g *group) queryMetrics(
+	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
+) (metricSet, error) {
+	metrics := metricSet{}
+	q := fetch.Query{Form: fetch.Metrics, Period: p, Without: without, Keep: func(s compare.Series) bool {
+		metrics[s.Labels.Get(model.MetricNameLabel)] = true
+		return false
+	}}
+	if !set.Has(model.JobLabel) {
+		isStored, err := g.hasAny(ctx, set, p, without)
+		if err != nil || !isStored {
+			return metrics, err
+		}
+		metrics[anyOfGroup] = true
+		q.Without = append(q.Without, model.JobLabel)
+	}
+	q.Series = []labels.Labels{set}
+	if _, err := g.storage.Query(ctx, q); !fetch.IsLimit(err) {
+		return metrics, err
+	}
+	names, err := g.labelValues(ctx, model.MetricNameLabel, p, fetch.OneOf(model.JobLabel, job))
+	if err != nil {
+		return nil, err
+	}
+	q.Series = nil
+	for _, name := range names { // now the query can be divided
+		q.Series = append(q.Series, withName(set, name))
+	}
+	_, err = g.storage.Query(ctx, q)
+	return metrics, err
+}
+
+// anyOfGroup stands among the metrics without a job for those of all jobs. Rules that aggregate the job away belong to the
+// whole group.
+const anyOfGroup = ""
+
+// hasAny says whether the storage has any series with these labels. It asks for `up` first, which costs little.
+func (g *group) hasAny(ctx context.Context, set labels.Labels, p compare.Period, without []string) (bool, error) {
+	for _, wanted := range []labels.Labels{withName(set, "up"), set} {
+		found, err := g.storage.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{wanted}, Without: without})
+		if len(found) > 0 || fetch.IsLimit(err) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+func withName(set labels.Labels, metric string) labels.Labels {
+	return labels.NewBuilder(set).Set(model.MetricNameLabel, metric).Labels()
+}
+
+// sentAt returns the metrics of a job that the current server has, whichever that was: those that all servers with the
+// job have.
+func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period) (metricSet, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key := jobMoment{job, moment}
+	common, isKnown := j.sent[key]
+	if isKnown {
+		return common, nil
+	}
+	for _, s := range j.servers {
+		own := metricSet{}
+		add := func(series *compare.Series) { own[series.Labels.Get(model.MetricNameLabel)] = true }
+		if err := s.list(ctx, moment, []*labels.Matcher{fetch.OneOf(model.JobLabel, job)}, add); err != nil {
+			return nil, err
+		}
+		if len(own) == 0 {
+			continue
+		}
+		maps.DeleteFunc(own, func(metric string, _ bool) bool { return common != nil && !common[metric] })
+		common = own
+	}
+	j.sent[key] = common
+	return common, nil
+}
+
+// wasStoredBefore says whether the storage has any series of an absent one's job and metric before the absence.
+func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (bool, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key, t := jobMetricOf(a.Series), a.Lacking.From
+	beginning := cmp.Or(j.beginnings[key], compare.Period{From: j.oldest, To: math.MaxInt64})
+	if t <= beginning.From || t >= beginning.To {
+		return t >= beginning.To, nil
+	}
+	metric := withName(j.labelsOfJob(a), a.Series.Labels.Get(model.MetricNameLabel))
+	for _, step := range stepsAway(t, beginning.From) {
+		found, err := j.storage.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: step, Series: []labels.Labels{metric}})
+		if err != nil {
+			return false, err
+		}
+		if len(found) > 0 {
+			j.beginnings[key] = compare.Period{From: beginning.From, To: step.To}
+			return true, nil
+		}
+	}
+	j.beginnings[key] = compare.Period{From: t, To: beginning.To}
+	return false, nil
+}

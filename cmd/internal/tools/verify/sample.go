@@ -1,0 +1,182 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+)
+
+// sample has the series that stand for all others: enough of each job's metrics to cover a window.
+type sample struct {
+	series map[string][]compare.Series // by job, without samples
+	sizes  map[string]jobSize
+}
+
+// jobSize is what the choice of a sample has seen of a job. It serves only for estimates.
+type jobSize struct {
+	targets, metrics int
+	perTarget        int // the series of one target
+	others           int // the series of the metrics that this target lacks
+}
+
+func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
+
+// chooseSample returns the sample of a window. It keeps the series of the last window while they live, so that a steady
+// site is searched only once.
+func (w *window) chooseSample(ctx context.Context) ([]compare.Series, error) {
+	jobs, err := w.labelValues(ctx, model.JobLabel, w.period)
+	if err != nil {
+		return nil, err
+	}
+	var all []compare.Series
+	for _, job := range append(jobs, "") {
+		c := &cover{job: job, size: w.sample.sizes[job], isChosen: map[uint64]bool{}}
+		for server := range w.servers { // each may have metrics or times that the others lack
+			if err := w.coverJob(ctx, c, server); err != nil {
+				return nil, err
+			}
+		}
+		w.sample.series[job], w.sample.sizes[job] = c.chosen, c.size
+		all = append(all, c.chosen...)
+	}
+	return all, nil
+}
+
+// cover chooses the series of one job.
+type cover struct {
+	job       string
+	size      jobSize
+	chosen    []compare.Series
+	isChosen  map[uint64]bool
+	uncovered map[string][]compare.Period // by metric, on the server that is being read
+}
+
+// coverJob reads ever more of a server's job, until each metric has a series at all times or there are no more: the series
+// that are chosen already, then one target, then all.
+func (w *window) coverJob(ctx context.Context, c *cover, server int) error {
+	s, ofJob := w.servers[server], fetch.OneOf(model.JobLabel, c.job)
+	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.period, ofJob)
+	if err != nil {
+		return err
+	}
+	steadiest, targets := w.steadiestTarget(server, c.job)
+	c.uncovered = map[string][]compare.Period{}
+	for _, metric := range metrics {
+		if metric != "up" && !s.dropsAll(c.job, metric) {
+			c.uncovered[metric] = []compare.Period{w.period}
+		}
+	}
+	c.size.targets, c.size.metrics = max(c.size.targets, targets), max(c.size.metrics, len(c.uncovered))
+	if known := slices.Concat(c.chosen, w.sample.series[c.job]); len(known) > 0 {
+		if _, err := c.read(ctx, s, s.newReadOf(w.period, known)); err != nil {
+			return err
+		}
+	}
+	if targets > 0 {
+		seen, err := c.readUncovered(ctx, s, ofJob, fetch.OneOf(model.InstanceLabel, steadiest))
+		if err != nil {
+			return err
+		}
+		c.size.perTarget = max(c.size.perTarget, seen)
+	}
+	seen, err := c.readUncovered(ctx, s, ofJob)
+	c.size.others = max(c.size.others, seen)
+	return err
+}
+
+// steadiestTarget returns the instance of a job that a server has reached most often, and the number of the job's targets.
+func (w *window) steadiestTarget(server int, job string) (instance string, targets int) {
+	most := -1.0
+	for _, up := range w.ups[server] {
+		if up.Job() != job {
+			continue
+		}
+		targets++
+		reached := 0.0
+		for _, scrape := range up.Samples {
+			reached += scrape.V
+		}
+		if reached > most {
+			most = reached
+			instance = up.Instance()
+		}
+	}
+	return instance, targets
+}
+
+// readUncovered reads the metrics that lack a series somewhere, and returns how many series it has seen.
+func (c *cover) readUncovered(ctx context.Context, s *server, matchers ...*labels.Matcher) (int, error) {
+	if len(c.uncovered) == 0 {
+		return 0, nil
+	}
+	var span compare.Period
+	for _, periods := range c.uncovered {
+		span = span.Union(periods[0]).Union(periods[len(periods)-1])
+	}
+	ofMetrics := fetch.OneOf(model.MetricNameLabel, slices.Sorted(maps.Keys(c.uncovered))...)
+	return c.read(ctx, s, s.newRead(span, append(matchers, ofMetrics)...))
+}
+
+// read holds one series at a time, and decodes only those of uncovered metrics.
+func (c *cover) read(ctx context.Context, s *server, read fetch.Read) (seen int, err error) {
+	name := read.Name
+	read.Name = func(set labels.Labels) (compare.Series, bool) {
+		seen++
+		if c.uncovered[set.Get(model.MetricNameLabel)] == nil {
+			return compare.Series{}, false
+		}
+		return name(set)
+	}
+	read.Keep = func(series compare.Series) bool {
+		c.offer(&series)
+		return false
+	}
+	_, err = s.Read(ctx, read)
+	return seen, err
+}
+
+// offer chooses a series if it has a sample where its metric has none yet.
+func (c *cover) offer(series *compare.Series) {
+	metric := series.Metric()
+	hasSample := func(p compare.Period) bool { return len(compare.Within(series.Samples, p)) > 0 }
+	if !slices.ContainsFunc(c.uncovered[metric], hasSample) {
+		return
+	}
+	c.uncovered[metric] = subtract(c.uncovered[metric], runsOf(series.Samples, series.Interval()+second))
+	if len(c.uncovered[metric]) == 0 {
+		delete(c.uncovered, metric)
+	}
+	if key := series.Own.Hash(); !c.isChosen[key] {
+		c.isChosen[key] = true
+		c.chosen = append(c.chosen, compare.Series{Own: series.Own})
+	}
+}
+
+// dropsAll says whether a rule drops every series of a job's metric. Behind an allow-list, most of a server's database is
+// of such metrics, and need not be searched.
+func (s *server) dropsAll(job, metric string) bool {
+	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
+	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)
+	b.Set(model.JobLabel, cmp.Or(job, b.Get(model.JobLabel)))
+	for _, rule := range slices.Concat(s.entry.Rules, s.destination.Rules) {
+		switch rule.Action {
+		case relabel.Keep, relabel.Drop:
+			if !slices.ContainsFunc(rule.SourceLabels, isOtherLabel) && !relabel.ProcessBuilder(b, rule) {
+				return true
+			}
+		default:
+			if rule.TargetLabel == "" || !isOtherLabel(model.LabelName(rule.TargetLabel)) {
+				return false // the later rules may see another name or job
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,94 @@
+package verify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
+)
+
+// tenantIn returns the tenant that headers name, in the first of these that they have.
+func tenantIn(headers *fetch.Headers, names []string) fetch.Tenant {
+	for _, name := range names {
+		tenant, project := headers.Header(name), headers.Header("ProjectID")
+		if tenant == "" {
+			continue
+		}
+		if strings.EqualFold(name, "AccountID") && project != "" && project != "0" {
+			tenant += ":" + project
+		}
+		return fetch.Tenant{Name: tenant, Header: name}
+	}
+	return fetch.Tenant{}
+}
+
+// tenantOf returns the tenant that the node takes from an entry of a server.
+func (n *Node) tenantOf(entry *fetch.RemoteWrite) fetch.Tenant {
+	if n.Sources.Tenant == config.TenantIgnore {
+		return fetch.Tenant{}
+	}
+	return tenantIn(&entry.Headers, n.Sources.TenantHeaders)
+}
+
+// ownTenant returns the tenant to which the destination writes all samples, as during a trial, if there is one.
+func (n *Node) ownTenant() fetch.Tenant {
+	names := []string{n.Destination.TenantHeader, "X-Scope-OrgID", thanosHeader, "AccountID"}
+	return tenantIn(&n.Destination.Headers, append(names, n.Sources.TenantHeaders...))
+}
+
+// route says where the samples of a server go.
+type route struct {
+	tenant, name string // of the group in the cluster
+	query        fetch.Tenant
+	// refusal says why a refill might write to another tenant than the one that it reads. It is empty if that cannot happen.
+	refusal string
+}
+
+// routeOf returns the route of a server. flag is the value of --tenant.
+func (n *Node) routeOf(s *server, flag string) (route, error) {
+	sent, own := n.tenantOf(s.entry), n.ownTenant()
+	r := route{tenant: sent.Name, name: s.groupName(&n.Sources)}
+	r.query = fetch.Tenant{Name: cmp.Or(flag, own.Name, sent.Name), Header: cmp.Or(own.Header, n.Destination.TenantHeader, sent.Header)}
+	if strings.Contains(r.query.Name, fetch.Hidden) {
+		return r, fmt.Errorf("the tenant in the header %s is not shown: name it with --tenant", r.query.Header)
+	}
+	if strings.Contains(own.Name, fetch.Hidden) {
+		own.Name = flag
+	}
+	// A gateway between the servers and the nodes may add the tenant, so the cluster's own groups count.
+	var known []string
+	for _, id := range n.Groups {
+		if id.Name == r.name {
+			known = append(known, id.Tenant)
+		}
+	}
+	if len(known) == 0 {
+		known = []string{sent.Name}
+	}
+	reaching := slices.DeleteFunc(slices.Clone(known), func(tenant string) bool { return cmp.Or(own.Name, tenant) != r.query.Name })
+	isNamedByServer := sent.Name != "" && sent.Name != fetch.Hidden
+	switch {
+	case slices.Contains(reaching, sent.Name):
+	case len(reaching) == 1 && !(isNamedByServer && slices.Contains(known, sent.Name)):
+		r.tenant = reaching[0]
+	case len(reaching) > 1:
+		r.refusal = fmt.Sprintf("the tenants %s each have a group %s, and %s names none of them: add the tenant's header to its "+
+			"remote_write", text.Names(reaching), text.Name(r.name), s.Name())
+	default:
+		r.refusal = fmt.Sprintf("this run reads %s, but %s writes the samples of group %s to %s. Correct --tenant; or, if a proxy "+
+			"behind the node sets the tenant, leave that flag out and put the header into the file of --query.http-config",
+			describeTenant(r.query.Name), n.Destination.Name, text.Name(r.name), describeTenant(cmp.Or(own.Name, known[0])))
+	}
+	return r, nil
+}
+
+func describeTenant(name string) string {
+	if name == "" {
+		return "the default tenant"
+	}
+	return "the tenant " + text.Name(name)
+}
