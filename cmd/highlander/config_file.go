@@ -76,7 +76,7 @@ func packagedDataDir(file string) string {
 }
 
 // asksNode matches the beginning of a proposed command that goes to the admin socket.
-var asksNode = regexp.MustCompile("^`highlander (?:(?:source|destination|dead-letter) [a-z]+|cluster (?:status|remove))")
+var asksNode = regexp.MustCompile("^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove)|refill)")
 
 // withOwnFile adds the --config.file of this invocation to the commands in a sentence, so that they reach the same node
 // when they are pasted.

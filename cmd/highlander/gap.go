@@ -67,6 +67,7 @@ func listGaps(c *invocation) error {
 			fmt.Fprintf(c.out, "None of %s matches.\n", text.Count(all, "listed gap"))
 		default:
 			printGaps(c.out, list.Gaps)
+			c.proposeRefill(list.Gaps)
 		}
 	})
 }
@@ -96,6 +97,17 @@ func printGaps(out *printer, gaps []api.Gap) {
 	out.printTable(t)
 	slices.Sort(causes)
 	fmt.Fprintf(out, "\n%s\n", strings.Join(slices.Compact(causes), "\n"))
+}
+
+// proposeRefill prints the command for the newest open gap.
+func (c *invocation) proposeRefill(gaps []api.Gap) {
+	for _, g := range slices.Backward(gaps) {
+		if command := g.RefillCommand(); command != "" && g.State == api.GapOpen {
+			fmt.Fprintln(c.out)
+			c.say("To bring a gap back from the Prometheus servers, run on a node: %s", c.withOwnFile("`"+command+"`"))
+			return
+		}
+	}
 }
 
 func acknowledgeGaps(c *invocation) error {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -20,7 +19,7 @@ func replayCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "replay", ArgsUsage: "NAME", Usage: "send again what the log still has",
 		Flags: adminFlags(yesFlag(),
-			&cli.StringFlag{Name: "since", Usage: "`TIME` begin with the samples of this age, for example 6h (default: all)"},
+			&cli.StringFlag{Name: "since", Usage: "`TIME` begin with the samples of this age or date, for example 6h (default: all)"},
 			&cli.BoolFlag{Name: "detach", Usage: "start the replay, and do not wait until it finishes"},
 			&cli.BoolFlag{Name: "cancel", Usage: "end the running replay"},
 			&cli.BoolFlag{Name: "give-up", Usage: "do not keep the samples that were refused as too old any longer"}),
@@ -39,11 +38,12 @@ func replayDestination(c *invocation) error {
 	case c.Bool("give-up"):
 		return c.giveUpHeld(command.Name)
 	case c.IsSet("since"):
-		since, err := model.ParseDuration(c.String("since"))
-		if err != nil || since <= 0 {
-			return usageErrorf(c.Context, "--since: expected a duration such as 30m, 6h or 2d, got %q", c.String("since"))
+		now := c.now()
+		since, isValid := parseTime(c.String("since"), now)
+		if !isValid || !since.Before(now) {
+			return usageErrorf(c.Context, "--since: expected a duration such as 30m, 6h or 2d, or a past date, got %q", c.String("since"))
 		}
-		command.SinceSeconds = time.Duration(since).Seconds()
+		command.SinceSeconds = now.Sub(since).Seconds()
 	}
 	started, err := c.startReplay(command)
 	if err != nil {

@@ -33,6 +33,14 @@ func (g *Gap) IsProblem(now time.Time) bool {
 // GroupText returns the name of the gap's group, with its tenant; it is empty if there is none.
 func (g *Gap) GroupText() string { return strings.TrimPrefix(g.Tenant+"/"+g.Group, "/") }
 
+// RefillCommand returns the command that closes the gap. It is empty if the gap is closed, or still lasts.
+func (g *Gap) RefillCommand() string {
+	if g.ID == 0 || g.State == GapClosed {
+		return ""
+	}
+	return fmt.Sprint("highlander refill --gap ", g.ID)
+}
+
 // MissingText says how much time is missing.
 func (g *Gap) MissingText(now time.Time) string {
 	switch {

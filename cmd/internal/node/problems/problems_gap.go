@@ -14,8 +14,8 @@ import (
 // subjectWithGaps is the subject of the problem that stands for the gaps of many groups.
 const subjectWithGaps = "groups with gaps"
 
-const gapAdvice = "The Prometheus servers may still have that period in their own databases. `highlander gap list` shows all gaps. " +
-	"This problem ends after a day, or with: "
+const gapAdvice = "Bring that period back from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
+	"Otherwise this problem ends after a day, or with: `highlander gap acknowledge%s`"
 
 // problemGaps returns the gaps that are a problem, by the subject that subjectOf gives them. An empty one leaves a gap out.
 func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
@@ -35,7 +35,7 @@ func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags st
 	p := api.Problem{
 		Subject: subject, Since: gaps[0].FoundAt, Text: fmt.Sprintf("%s a gap: %s", who, last.CauseText()),
 		Detail: fmt.Sprintf("Missing: %s, %s.", last.MissingText(l.Now), last.PeriodText()),
-		Action: gapAdvice + "`highlander gap acknowledge" + flags + "`",
+		Action: fmt.Sprintf(gapAdvice, last.RefillCommand(), flags),
 	}
 	if len(gaps) > 1 {
 		p.Text = fmt.Sprintf("%s %s", who, text.Count(len(gaps), "gap"))
