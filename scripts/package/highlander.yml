@@ -11,6 +11,11 @@ remote_write: []
 #  - name: lts
 #    url: http://lts.example/api/v1/write
 
+# What "highlander verify" and "highlander refill" compare. For a nightly check: systemctl enable --now highlander-verify.timer
+#verify:
+#  prometheus: [http://a.example:9090, http://b.example:9090]
+#  query_url: http://lts.example
+
 # One node alone needs no more. Of three nodes each has this, with its own id, address and certificate:
 #node: {id: n1}
 #cluster:

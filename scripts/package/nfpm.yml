@@ -17,6 +17,8 @@ contents:
   - {src: bin/release/highlander, dst: /usr/bin/highlander, file_info: {mode: 0755}}
   - {src: scripts/highlander.service, dst: /usr/lib/systemd/system/highlander.service, file_info: {mode: 0644}}
   - {src: scripts/highlander.service, dst: /usr/lib/systemd/system/highlander@.service, file_info: {mode: 0644}}
+  - {src: scripts/package/highlander-verify.service, dst: /usr/lib/systemd/system/highlander-verify.service, file_info: {mode: 0644}}
+  - {src: scripts/package/highlander-verify.timer, dst: /usr/lib/systemd/system/highlander-verify.timer, file_info: {mode: 0644}}
   - {src: scripts/package/highlander.default, dst: /etc/default/highlander, type: config|noreplace, file_info: {mode: 0644}}
   - {dst: /etc/highlander, type: dir, file_info: {mode: 0750, group: highlander}}
   - src: scripts/package/highlander.yml
