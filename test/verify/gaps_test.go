@@ -33,6 +33,15 @@ func (r *rig) listedGaps() string {
 	return strings.Join(states, " ")
 }
 
+func (r *rig) deliverWithListedGap() {
+	r.deliver(func(n int, metric string) bool {
+		if n == 10 && metric == "job:up:sum" {
+			time.Sleep(2 * interval / 3) // scrapes that come all at once are an import, which has no gaps
+		}
+		return inGap(n, metric)
+	})
+}
+
 func (r *rig) waitGapListed() {
 	r.t.Helper()
 	expect.EventuallyWithin(r.t, 2*time.Minute, "the gap in the cluster's list", func() error {
@@ -68,12 +77,7 @@ func TestGapStaysOpenUntilTheStorageShowsAllOfIt(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
 	r := newRig(t, startVictoriaMetrics(t))
-	r.deliver(func(n int, metric string) bool {
-		if n == 10 && metric == "job:up:sum" {
-			time.Sleep(2 * interval / 3) // scrapes that come all at once are an import, which has no gaps
-		}
-		return inGap(n, metric)
-	})
+	r.deliverWithListedGap()
 	other := startPrometheusStorage(t) // it has the same gap, and the node does not write to it
 	for n := range scrapes {
 		isLeftOut := func(s prompb.TimeSeries) bool {

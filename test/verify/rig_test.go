@@ -40,17 +40,22 @@ type rig struct {
 
 // newRig gives the servers their past. A server's rule drops secret_total, and the destination's drops debug_total.
 func newRig(t *testing.T, to storage) *rig {
-	r := &rig{t: t, storage: to, began: time.Now().Add(-scrapes * interval).Truncate(time.Second)}
 	destination := harness.DestinationAt("lts", to.write)
 	destination["send_native_histograms"] = to.hasHistograms
 	destination["write_relabel_configs"] = []harness.Map{dropRule("debug_total"), {"target_label": "via", "replacement": "lts"}}
-	r.Cluster = harness.NewCluster(t, 1, destination).Start().WaitReady()
-	r.a = startServer(t, "a", os.Getenv("HIGHLANDER_VERIFY_PROMETHEUS"), r.configOf("a"))
-	r.b = startServer(t, "b", "", r.configOf("b"))
+	r := newRigWithoutPast(t, to, destination)
 	for n := range scrapes {
 		write(t, r.a.url+"/api/v1/write", r.scrape("a", n))
 		write(t, r.b.url+"/api/v1/write", r.scrape("b", n))
 	}
+	return r
+}
+
+func newRigWithoutPast(t *testing.T, to storage, destination harness.Map) *rig {
+	r := &rig{t: t, storage: to, began: time.Now().Add(-scrapes * interval).Truncate(time.Second)}
+	r.Cluster = harness.NewCluster(t, 1, destination).Start().WaitReady()
+	r.a = startServer(t, "a", os.Getenv("HIGHLANDER_VERIFY_PROMETHEUS"), r.configOf("a"))
+	r.b = startServer(t, "b", "", r.configOf("b"))
 	return r
 }
 

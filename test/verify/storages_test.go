@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 // storage is a real one, with an out-of-order window of two hours.
 type storage struct {
 	write, query  string
+	flush         string // the URL that makes it show all that it has, if it needs that
 	hasHistograms bool
 	isSplitting   bool // it keeps a native histogram as its count, its sum and its buckets
 }
@@ -46,9 +47,11 @@ func startPrometheusStorage(t *testing.T) storage {
 	return storage{write: p.url + "/api/v1/write", query: p.url} // 2.42 takes no native histogram out of order
 }
 
-func startVictoriaMetrics(t *testing.T) storage {
-	vm := harness.StartVictoriaMetrics(t)
-	return storage{write: vm.WriteURL(), query: "http://" + vm.Web}
+func startVictoriaMetrics(t *testing.T) storage { return startVictoriaMetricsWith(t) }
+
+func startVictoriaMetricsWith(t *testing.T, args ...string) storage {
+	vm := harness.StartVictoriaMetrics(t, args...)
+	return storage{write: vm.WriteURL(), query: "http://" + vm.Web, flush: "http://" + vm.Web + "/internal/force_flush"}
 }
 
 // startNewVictoriaMetrics starts a version that takes native histograms.
@@ -84,15 +87,38 @@ func startCortex(t *testing.T) storage {
 	return storage{write: url + "/api/v1/push", query: url + "/prometheus", hasHistograms: true}
 }
 
+func freeAddress() string { return harness.Address(harness.FreePort()) }
+
+// startThanosPart returns the URL of a component, and the address of its Store API.
+func startThanosPart(t *testing.T, part string, args ...string) (url, store string) {
+	web, store := freeAddress(), freeAddress()
+	harness.StartServer(t, "thanos-"+part, "http://"+web+"/-/ready", nil, os.Getenv("HIGHLANDER_VERIFY_THANOS"),
+		append([]string{part, "--http-address=" + web, "--grpc-address=" + store}, args...)...)
+	return "http://" + web, store
+}
+
+// startReceiver returns a storage that still needs a Querier, and the address of its Store API.
+func startReceiver(t *testing.T, tenantHeader string) (_ storage, store string) {
+	write := freeAddress()
+	_, store = startThanosPart(t, "receive", "--remote-write.address="+write, "--receive.capnproto-address="+freeAddress(),
+		"--tsdb.path="+t.TempDir(), "--label=receive="+strconv.Quote(write), "--tsdb.out-of-order.time-window=2h",
+		"--receive.tenant-header="+tenantHeader)
+	return storage{write: "http://" + write + "/api/v1/receive", hasHistograms: true}, store
+}
+
+func startQuerier(t *testing.T, stores ...string) (url string) {
+	args := []string{"--query.replica-label=__replica__", "--query.replica-label=receive"}
+	for _, store := range stores {
+		args = append(args, "--endpoint="+store)
+	}
+	url, _ = startThanosPart(t, "query", args...)
+	return url
+}
+
 func startThanos(t *testing.T) storage {
-	address := func() string { return harness.Address(harness.FreePort()) }
-	program, web, store, write, query := os.Getenv("HIGHLANDER_VERIFY_THANOS"), address(), address(), address(), address()
-	harness.StartServer(t, "thanos-receive", "http://"+web+"/-/ready", nil, program, "receive", "--http-address="+web,
-		"--grpc-address="+store, "--remote-write.address="+write, "--receive.capnproto-address="+address(),
-		"--tsdb.path="+t.TempDir(), `--label=receive="one"`, "--tsdb.out-of-order.time-window=2h")
-	harness.StartServer(t, "thanos-query", "http://"+query+"/-/ready", nil, program, "query", "--http-address="+query,
-		"--grpc-address="+address(), "--endpoint="+store)
-	return storage{write: "http://" + write + "/api/v1/receive", query: "http://" + query, hasHistograms: true}
+	to, store := startReceiver(t, "X-Scope-OrgID")
+	to.query = startQuerier(t, store)
+	return to
 }
 
 // server is a Prometheus that also takes remote write, so that a test can give it a past.
