@@ -161,26 +161,35 @@ func (x *series) hasOwnValues() bool {
 
 // countersDiffer says whether two servers have values of one of the target's counters that are more than two scrapes
 // apart. Neither slow scrapes nor ordinary clocks explain that.
-func (p *plan) countersDiffer() bool {
-	const tries, slack = 8, 2
-	for _, list := range p.series {
-		for _, x := range list {
-			if len(x.versions) < 2 || !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {
-				continue
-			}
-			first, second := x.versions[0].Samples, x.versions[1].Samples
-			apart := 0
-			for i := 0; i < len(second); i += len(second)/tries + 1 {
-				if compareWithCounter(first, second[i], slack) == outside {
-					apart++
-				}
-			}
-			if apart > 1 && x.isCounter() {
-				return true
-			}
+func (c *comparison) countersDiffer(p *plan) bool {
+	for _, x := range slices.Concat(p.series...) {
+		if !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {
+			continue
+		}
+		var other []Sample
+		if len(x.versions) > 1 {
+			other = x.versions[1].Samples
+		} else if len(p.scrapes[c.unread]) > 0 { // only the storage has that server's values
+			other = x.stored
+		}
+		if areFarApart(x.versions[0].Samples, other) && x.isCounter() {
+			return true
 		}
 	}
 	return false
+}
+
+// areFarApart tries a few samples of another server against a counter.
+func areFarApart(counter, other []Sample) bool {
+	const tries, slack = 8, 2
+	other = Within(other, SpanOf(counter))
+	apart := 0
+	for i := 0; i < len(other); i += len(other)/tries + 1 {
+		if compareWithCounter(counter, other[i], slack) == outside {
+			apart++
+		}
+	}
+	return apart > 1
 }
 
 // position is where a value lies, compared with a server's values of a counter at about the same time.

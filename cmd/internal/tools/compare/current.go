@@ -37,6 +37,7 @@ func (s *Site) newTimeline(p Period, current int) timeline {
 	steps := int(p.Length()/step) + 1
 	l := timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
 	votes, stored := s.countVotes(&l)
+	votes = sumNearby(votes, int(s.interval/step))
 	if current == Unknown {
 		current = firstWinner(votes, slices.Index(stored, slices.Max(stored)))
 	}
@@ -79,6 +80,21 @@ func (s *Site) countVotes(l *timeline) (votes [][]int, stored []int) {
 		}
 	}
 	return votes, stored
+}
+
+// sumNearby adds to each step the votes of so many steps on both sides, so that all targets have a say. One target may be
+// stored from the standby for long, as a self-scrape is after a refill, and must not make that server current.
+func sumNearby(votes [][]int, reach int) [][]int {
+	sums := make([][]int, len(votes))
+	for i := range votes {
+		sums[i] = make([]int, len(votes[i]))
+		for _, near := range votes[max(i-reach, 0):min(i+reach+1, len(votes))] {
+			for server, count := range near {
+				sums[i][server] += count
+			}
+		}
+	}
+	return sums
 }
 
 // serverInCharge returns the current server of a step, or another one that scrapes if the current one has stopped.

@@ -84,6 +84,9 @@ func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 	if hasExportersTimes && !holes.IsHole(at.filled+at.before+at.after, 2*interval) {
 		return false
 	}
+	if at.filled > 0 && at.before == v.Samples[i].T-v.Samples[i-1].T { // a server's own samples need no room between them
+		at.before = max(at.before, interval)
+	}
 	at.isAmongOwn = false
 	return at.isHole(interval)
 }

@@ -54,7 +54,7 @@ func (p *plan) add(x *series, server int) {
 func (c *comparison) chooseScrapes(p *plan) {
 	p.markStored()
 	have := p.storedTimes(isGood)
-	p.hasOwnValues = p.countersDiffer()
+	p.hasOwnValues = c.countersDiffer(p)
 	have = c.offer(p, have, func(server int, scrape Sample) bool { return isGood(scrape) && c.CurrentAt(scrape.T) == server })
 	have = c.offer(p, have, func(_ int, scrape Sample) bool { return isGood(scrape) })
 	have = append(have, p.storedTimes(func(scrape Sample) bool { return !isGood(scrape) })...)

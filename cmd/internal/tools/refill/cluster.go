@@ -31,7 +31,7 @@ type cluster struct {
 
 func newCluster(o *Options) *cluster { return &cluster{Options: o, run: rand.Text()} }
 
-func (c *cluster) call(ctx context.Context, request client.Request, result any) error {
+func call[Result any](ctx context.Context, c *cluster, request client.Request, result *Result) error {
 	request.Timeout = 2 * client.Timeout
 	err := c.Node.DoPatiently(ctx, request, result, func(reason error) error {
 		c.Waiting("Waiting: " + reason.Error())
@@ -46,24 +46,24 @@ func (c *cluster) call(ctx context.Context, request client.Request, result any) 
 
 func (c *cluster) readStatus(ctx context.Context) (*api.Document, error) {
 	var doc api.Document
-	err := c.call(ctx, client.Request{Path: "/v1/status"}, &doc)
+	err := call(ctx, c, client.Request{Path: "/v1/status"}, &doc)
 	if err == nil && !doc.HasReplicatedState() {
 		err = errors.New("this node does not know any groups and destinations yet: `highlander status` says why")
 	}
 	return &doc, err
 }
 
-func (c *cluster) post(ctx context.Context, path string, command, result any) error {
+func post[Command, Result any](ctx context.Context, c *cluster, path string, command Command, result *Result) error {
 	body, err := json.Marshal(command)
 	if err != nil {
 		return err
 	}
-	return c.call(ctx, client.Request{Path: path, Body: body}, result)
+	return call(ctx, c, client.Request{Path: path, Body: body}, result)
 }
 
 func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, error) {
 	var status api.LateStatus
-	if err := c.call(ctx, client.Request{Path: api.LatePath}, &status); err != nil {
+	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil {
 		return api.LateDestination{}, err
 	}
 	if status.Unavailable != "" {
@@ -119,7 +119,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 		return tooOld(fmt.Sprintf("queue_config.sample_age_limit of %s is %s", c.Destination, text.Seconds(d.AgeLimitSeconds)))
 	}
 	var check api.LateCheckResult
-	if err := c.post(ctx, api.LateCheckPath, api.LateCheck{Destination: c.Destination, Tenant: tenant, OldestAt: oldest}, &check); err != nil {
+	if err := post(ctx, c, api.LateCheckPath, api.LateCheck{Destination: c.Destination, Tenant: tenant, OldestAt: oldest}, &check); err != nil {
 		return err
 	}
 	switch {
@@ -138,7 +138,7 @@ func (c *cluster) send(ctx context.Context, tenant, group string, body []byte) e
 	query := url.Values{"destination": {c.Destination}, "tenant": {tenant}, "group": {group}, "run": {c.run}}
 	var result api.LateResult
 	request := client.Request{Path: api.LatePath + "?" + query.Encode(), Body: body, ContentType: "application/x-protobuf"}
-	err := c.call(ctx, request, &result)
+	err := call(ctx, c, request, &result)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.rejected.Rejected += result.Rejected
@@ -171,14 +171,14 @@ func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 
 func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
 	var list api.GapList
-	err := c.call(ctx, client.Request{Path: api.GapsPath}, &list)
+	err := call(ctx, c, client.Request{Path: api.GapsPath}, &list)
 	return list.Gaps, err
 }
 
 // closeGap tells the cluster that the destination has a period of a group, and returns how many gaps that has changed.
 func (c *cluster) closeGap(ctx context.Context, tenant, group string, p compare.Period) (int, error) {
 	var effect api.GapEffect
-	err := c.post(ctx, api.GapPath, api.GapChange{
+	err := post(ctx, c, api.GapPath, api.GapChange{
 		Op: "close", Tenant: tenant, Group: group, Destination: c.Destination, From: time.UnixMilli(p.From), To: time.UnixMilli(p.To - 1),
 	}, &effect)
 	return len(effect.Gaps), err

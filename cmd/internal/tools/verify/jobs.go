@@ -182,13 +182,17 @@ func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (boo
 		return t >= beginning.To, nil
 	}
 	metric := withName(j.labelsOfJob(a), a.Series.Labels.Get(model.MetricNameLabel))
-	for _, step := range stepsAway(t, beginning.From) {
-		found, err := j.storage.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: step, Series: []labels.Labels{metric}})
+	q := fetch.Query{Form: fetch.Metrics, Series: []labels.Labels{metric}}
+	if !metric.Has(model.JobLabel) {
+		q.Without = []string{model.JobLabel}
+	}
+	for _, q.Period = range stepsAway(t, beginning.From) {
+		found, err := j.storage.Query(ctx, q)
 		if err != nil {
 			return false, err
 		}
 		if len(found) > 0 {
-			j.beginnings[key] = compare.Period{From: beginning.From, To: step.To}
+			j.beginnings[key] = compare.Period{From: beginning.From, To: q.Period.To}
 			return true, nil
 		}
 	}

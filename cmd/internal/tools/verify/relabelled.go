@@ -16,6 +16,9 @@ type relabelling struct {
 	period    compare.Period
 	change    change
 	isOfGroup bool // it is of a label that all series get today, so it holds for every job
+	// isOfAlert says that the period may be too long: an alert can go on firing on the standby, and so stay absent, long
+	// after the change.
+	isOfAlert bool
 }
 
 // relabellings is what the searches for substitutes have found. It only grows.
@@ -24,7 +27,8 @@ type relabellings []relabelling
 // with returns the list with one more relabelling, unless it has that already.
 func (list relabellings) with(found relabelling) relabellings {
 	for _, r := range list {
-		if r.job == found.job && slices.Equal(r.change, found.change) && r.period.Contains(found.period) {
+		isAlike := r.job == found.job && r.isOfAlert == found.isOfAlert
+		if isAlike && slices.Equal(r.change, found.change) && r.period.Contains(found.period) {
 			return list
 		}
 	}
@@ -43,6 +47,9 @@ func (list relabellings) encloses(a *compare.Absence) bool {
 		return true
 	}
 	for _, r := range list {
+		if r.isOfAlert {
+			continue
+		}
 		if !r.isOfGroup && r.job != a.Series.Job() {
 			continue
 		}

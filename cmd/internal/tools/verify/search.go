@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // triesMax is the number of a job's series that the wider searches try.
@@ -220,7 +221,8 @@ func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absen
 		}
 		for _, c := range substitutes {
 			isOfGroup := c.change.touches(s.servers[c.absence.Server].commonLabels())
-			found = found.with(relabelling{c.absence.Series.Job(), c.absence.Period, c.change, isOfGroup})
+			isOfAlert := holes.Metric{Name: c.absence.Series.Metric()}.Traits().Has(holes.Alert)
+			found = found.with(relabelling{c.absence.Series.Job(), c.absence.Period, c.change, isOfGroup, isOfAlert})
 			s.storedInstead = c.stored.String()
 		}
 	}
