@@ -364,7 +364,9 @@ func (s *site) scrapesOf(g target, server int) (list []scrape) {
 			}
 		}
 		previous = exposed
-		list = append(list, scrape{server, at, samples})
+		if len(samples) > 0 {
+			list = append(list, scrape{server, at, samples})
+		}
 	}
 	return list
 }
