@@ -15,7 +15,7 @@ import (
 )
 
 // highlanderSections are the top-level keys of highlander's configuration file.
-var highlanderSections = []string{"node", "storage", "web", "cluster", "sources", "standby", "remote_write"}
+var highlanderSections = []string{"node", "storage", "web", "cluster", "sources", "standby", "verify", "remote_write"}
 
 // isHighlanderFile says whether a file configures highlander, and not Prometheus. Both may have remote_write, but only highlander's
 // destinations must have a name.
