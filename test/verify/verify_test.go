@@ -99,8 +99,7 @@ func TestMistakesGetTheirRemedy(t *testing.T) {
 	expectOutput(t, verify(r.Nodes[0].URL(""), r.storage.query), 1, "does not show a Prometheus configuration")
 	expectOutput(t, verify(r.a.url, r.storage.query, "--since", "3d", "--until", "71h"), 1, "nothing to compare", "retention")
 	expectOutput(t, verify(r.a.url, r.storage.query, "--match", "no_such"), 1, "nothing to compare", "--match")
-	expectOutput(t, verify(r.a.url, startVictoriaMetrics(t).query, "--until", "20m"), 1, "nothing to compare",
-		"for the tenant team", "--tenant")
+	expectOutput(t, verify(r.a.url, startVictoriaMetrics(t).query), 1, "nothing to compare", "for the tenant team", "--tenant")
 	expectOutput(t, verify(r.a.url, "http://"+harness.Address(harness.FreePort()), "-o", "json"), 1, `"result": "failed"`, "unreachable")
 	expectOutput(t, verify(r.a.url, r.storage.query, "--since", "yesterday"), 2, "--since: expected an age")
 

@@ -231,3 +231,13 @@ func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
 	}
 	return findings
 }
+
+// isAllWaiting says whether the storage lacks something, and all of that is on its way.
+func (t *tally) isAllWaiting() bool {
+	for kind := range t.periods {
+		if kind.IsFault() && kind != compare.Waiting {
+			return false
+		}
+	}
+	return len(t.periods[compare.Waiting]) > 0
+}

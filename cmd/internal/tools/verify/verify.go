@@ -64,7 +64,9 @@ func (g *group) explainEmpty(t *tally) error {
 	case t.checked.UpSamples+t.checked.OtherSamples == 0:
 		return fmt.Errorf("nothing to compare: %s has no samples of this period that its rules would send; check --since, "+
 			"--until and the server's retention", g.servers[0].Name())
-	case g.isInStorage || t.isInStorage || len(t.periods[compare.Waiting]) > 0:
+	case g.isInStorage || t.isInStorage:
+		return nil
+	case t.isAllWaiting(): // the first samples are still in the backlog
 		return nil
 	}
 	tenant, advice := "without a tenant", "check --query-url and --tenant"
