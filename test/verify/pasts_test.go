@@ -109,7 +109,7 @@ func TestSelfScrapeIsRefilledFromOneServer(t *testing.T) {
 		s.store("a", except(20, 140))
 		expectOutput(t, s.run("refill"), 0, "The storage is complete.")
 		s.waitCount("appended_total", scrapes-8)
-		expect.Equal(t, "the resets", s.valueAt("resets(appended_total[38m])", scrapes-4), "1")
+		expect.Equal(t, "the highest value, which is of a", s.valueAt("max_over_time(appended_total[38m])", scrapes-4), "50041")
 	})
 }
 
