@@ -106,7 +106,7 @@ func TestTenantOfAGatewayIsRefilled(t *testing.T) {
 
 // The Querier reads two tenants, and both servers through their sidecars. Only the destination's tenant has a gap.
 func testTrialBesideSidecars(t *testing.T) {
-	to, receiver := startReceiver(t, "THANOS-TENANT")
+	to, receiver := startReceiver(t, "THANOS-TENANT", "default-tenant")
 	destination := harness.DestinationAt("lts", to.write)
 	destination["headers"] = harness.Map{"THANOS-TENANT": "trial"}
 	s := &scene{rig: newRigWithoutPast(t, to, destination)}
@@ -132,8 +132,8 @@ func testTrialBesideSidecars(t *testing.T) {
 
 // Two receivers have a copy each, and one of them has a hole. Changing between them, a query skips scrapes.
 func testReplicatedReceivers(t *testing.T) {
-	to, first := startReceiver(t, "X-Scope-OrgID")
-	other, second := startReceiver(t, "X-Scope-OrgID")
+	to, first := startReceiver(t, "X-Scope-OrgID", "default-tenant")
+	other, second := startReceiver(t, "X-Scope-OrgID", "default-tenant")
 	to.query = startQuerier(t, first, second)
 	s := newScene(t, to)
 	s.addTarget("app", "host")

@@ -98,11 +98,11 @@ func startThanosPart(t *testing.T, part string, args ...string) (url, store stri
 }
 
 // startReceiver returns a storage that still needs a Querier, and the address of its Store API.
-func startReceiver(t *testing.T, tenantHeader string) (_ storage, store string) {
+func startReceiver(t *testing.T, tenantHeader, defaultTenant string) (_ storage, store string) {
 	write := freeAddress()
 	_, store = startThanosPart(t, "receive", "--remote-write.address="+write, "--receive.capnproto-address="+freeAddress(),
 		"--tsdb.path="+t.TempDir(), "--label=receive="+strconv.Quote(write), "--tsdb.out-of-order.time-window=2h",
-		"--receive.tenant-header="+tenantHeader)
+		"--receive.tenant-header="+tenantHeader, "--receive.default-tenant-id="+defaultTenant)
 	return storage{write: "http://" + write + "/api/v1/receive", hasHistograms: true}, store
 }
 
@@ -116,7 +116,7 @@ func startQuerier(t *testing.T, stores ...string) (url string) {
 }
 
 func startThanos(t *testing.T) storage {
-	to, store := startReceiver(t, "X-Scope-OrgID")
+	to, store := startReceiver(t, "X-Scope-OrgID", tenant) // Debian's Prometheus does not send the headers of its remote_write
 	to.query = startQuerier(t, store)
 	return to
 }
