@@ -175,8 +175,11 @@ func (d *database) keep(ref reference) {
 	d.references = slices.Delete(d.references, spare, spare+1)
 }
 
-// choose returns the youngest reference that is at least age older than the time than. If there is none, it returns the
-// oldest one. It leaves out those before the time from.
+// choose picks the delivered sample that is sent again to test the storage's out-of-order window. Before a backlog of two
+// hours is overtaken, for example, the storage must accept a repeat that is two hours old.
+//
+// It returns the youngest one that lies at least age before the time `than`, or else the oldest one. Samples before the time
+// `from` are left out.
 func (d *database) choose(age time.Duration, than, from int64) (chosen reference, isFound bool) {
 	for _, ref := range slices.Backward(d.references) {
 		if ref.at < from {

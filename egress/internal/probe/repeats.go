@@ -79,8 +79,12 @@ func (r *Repeats) longest() time.Duration {
 	return min(r.Claim.Window/2, SpanMax)
 }
 
-// Span returns over how much time the samples of a series may be planned into one request. Zero means one sample. Once
-// any repeat was accepted it is the longest: Check holds back what has not been shown to be safe.
+// Span returns over how much time the samples of a series may be planned into one request. Zero means one sample, and
+// isOpen then says that a test may still allow more.
+//
+// A request whose response is lost is sent again. If it has several samples of a series, a storage without an out-of-order
+// window refuses that repeat. So the span is zero until the configuration or a test says that repeats are accepted. From then
+// on the longest span is planned, and Check holds back a request that needs more than has been tested.
 func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()

@@ -241,7 +241,8 @@ func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
 	t.take(g, sc, false)
 }
 
-// needsEvidence says whether a standby may contradict a scrape of the current source, or may have a fill before it.
+// needsEvidence says whether a failed scrape of the current source should wait. A standby may yet show that the target was
+// up, or may have a fill that must be stored first.
 func (t *Table) needsEvidence(g *target, own *scrape) bool {
 	if own.has(hasMarker) { // a part of the failure is in the log already
 		return false

@@ -225,7 +225,7 @@ func (h *heldSamples) releaseRequest(at uint32) {
 }
 
 // insertHeld adds a sample to the ring of a series, unless the ring has that of the same source and time. It returns
-// false if there is no room.
+// false if there is no memory, or the ring is too long to search.
 func (t *Table) insertHeld(r *row, s held) bool {
 	h := &t.held
 	before := r.held

@@ -37,7 +37,8 @@ func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept b
 func (t *Table) conflictsWithOther(r *row, g *target, s wire.Reading) bool {
 	switch {
 	case r.lastBy == t.current:
-		// Its own stale marker lies in between. The target was down, so a fall is a restart unless the clocks differ.
+		// The value is another source's, so what the current one wrote last is a stale marker.
+		// The target was down, so a fall is a restart unless the clocks differ.
 		return t.wouldFall(r, t.current, s) && t.isDisordered(g, s.Time)
 	case s.Time <= r.last:
 		return true

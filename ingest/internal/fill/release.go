@@ -122,7 +122,8 @@ func (t *Table) openAfterEnd(r *row, h *held) *scrape {
 	return next
 }
 
-// judgeDelay says why it is too early for a held sample, or is undecided.
+// judgeDelay lets a held sample wait while the current source may still send its own, and while it is not known whether a
+// new standby is a replica at all. Otherwise it leaves the sample to the next rule.
 func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -134,7 +135,8 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 		return wait(notDue)
 	}
 	isTooEarlyToTell := t.roleOf(from) == Undecided
-	// Without `up` that takes a minute, whatever the interval. A target that only this source has is filled either way.
+	// In a group without `up`, finding that out takes a minute. A target that the current source lacks need not wait so long:
+	// it is filled either way.
 	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h)) {
 		return wait(mayBeReplica)
 	}

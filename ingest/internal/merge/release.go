@@ -25,14 +25,17 @@ type bufferNeeds struct {
 	ledFor    time.Duration
 }
 
-// releaseLimit returns the arrival time before which a source's buffered requests may go. ok is false if all must stay.
+// releaseLimit returns the arrival time before which a standby's buffered requests are dropped. ok is false if all must stay.
+//
+// A request is needed for a switchover until the current source has sent the same period. The table of fills may keep it for
+// longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer.
 func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 	switch {
 	case n.isForgotten:
 		return n.latest + 1, !n.isBackfilling
 	case n.delivered == 0:
 		return 0, false
-	case n.ledFor < fillHoldMax: // arrival times jump with a leader whose clock is ahead
+	case n.ledFor < fillHoldMax: // this node has just been elected, and if its clock is ahead, all requests look old
 		return min(n.delivered, n.tableFrom), true
 	}
 	return max(min(n.delivered, n.tableFrom), n.delivered-fillHoldMax.Microseconds()), true
