@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
 
 // appendTag appends the tag and the length n of a length-delimited field. The field number num must be below 16.
 func appendTag(dst []byte, num byte, n int) []byte {
@@ -30,8 +34,16 @@ func appendLabel(dst []byte, l Label) []byte {
 		dst = append(append(dst, l.Name...), 2<<3|typeBytes, byte(len(l.Value)))
 		return append(dst, l.Value...)
 	}
-	from := len(dst)
-	return frameField(appendText(appendText(dst, 1, l.Name), 2, l.Value), from, fieldLabels)
+	dst = appendTag(dst, fieldLabels, sizeOfText(l.Name)+sizeOfText(l.Value))
+	return appendText(appendText(dst, 1, l.Name), 2, l.Value)
+}
+
+// sizeOfText returns how many bytes appendText appends.
+func sizeOfText(text string) int {
+	if text == "" {
+		return 0
+	}
+	return 1 + protowire.SizeBytes(len(text))
 }
 
 // appendPackedRefs appends the label references of a series or exemplar, unless there are none.

@@ -18,3 +18,6 @@ const (
 	ExpectedType         = expectedType
 	ExpectedWithin       = expectedWithin
 )
+
+// IsUsual says whether Scan has read a 1.0 series on the fast path.
+func (s *Series) IsUsual() bool { return s.labelsEnd > 0 }

@@ -202,11 +202,10 @@ func varintLong(b []byte, pos int) (v uint64, next int) {
 	return 0, overlong
 }
 
-// readSixByteVarint reads a number of exactly six bytes. Milliseconds since 1970 take six bytes from 2004 to 2109. ok is false if the
-// number has another size. b must have eight bytes from pos.
-func readSixByteVarint(b []byte, pos int) (v uint64, ok bool) {
+// decodeSixByteVarint decodes a number that takes exactly the lowest six bytes of x. Milliseconds since 1970 take six bytes from 2004 to
+// 2109. ok is false if the number has another size.
+func decodeSixByteVarint(x uint64) (v uint64, ok bool) {
 	const more, last = 0x8080808080, 0x80 << 40
-	x := binary.LittleEndian.Uint64(b[pos:])
 	if x&(more|last) != more {
 		return 0, false
 	}

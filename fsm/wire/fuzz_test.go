@@ -33,7 +33,7 @@ func fuzzBody(f *testing.F, p wire.Protocol) {
 
 // seeds are bodies that reach most of the code; testdata holds what fuzzing has found on top.
 func seeds(p wire.Protocol) [][]byte {
-	all := [][]byte{nil, typical(p, 2)}
+	all := [][]byte{nil, typical(p, 2), longLabels(p)}
 	for i := range 30 {
 		all = append(all, rapid.Custom(func(t *rapid.T) []byte { return drawBody(t, p) }).Example(i))
 		all = append(all, rapid.Custom(func(t *rapid.T) []byte { return drawOddEncoding(t, p) }).Example(i))

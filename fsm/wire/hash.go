@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -55,7 +54,10 @@ func (r *Request) WrittenHash(i int) uint64 {
 	if r.Protocol != V1 || !s.canonical {
 		return r.SeriesHash(i, Labels{})
 	}
-	end := skipShortLabels(r.raw[:s.end], int(s.start))
+	if s.labelsEnd > 0 {
+		return xxh3.Hash(r.raw[s.start:s.labelsEnd])
+	}
+	end := skipUsualLabels(r.raw[:s.end], int(s.start))
 	f := fields{b: r.raw[:s.end], pos: end}
 	for f.next() {
 		switch {
@@ -95,7 +97,7 @@ func (h *hasher) encodeSymbols(r *Request, s *Series) {
 	text, refs := h.text[:0], r.labelRefs(s)
 	for i := 0; i+1 < len(refs); i += 2 {
 		if name := &r.symbols[refs[i]]; name.watched == nil || !name.watched.replica {
-			text = appendHashedLabel(text, r.textAt(name.span), r.textAt(r.symbols[refs[i+1]].span))
+			text = appendLabel(text, Label{r.textAt(name.span), r.textAt(r.symbols[refs[i+1]].span)})
 		}
 	}
 	h.text = text
@@ -107,19 +109,8 @@ func (h *hasher) encodeAnyLabels(r *Request, i int) {
 	for _, l := range h.labels {
 		isReplica := l.Name != "" && slices.ContainsFunc(h.pairs, func(p Pair) bool { return p.Replica == l.Name })
 		if l.Value != "" && !isReplica {
-			h.text = appendHashedLabel(h.text, l.Name, l.Value)
+			h.text = appendLabel(h.text, l)
 		}
 	}
 	clear(h.labels) // they would keep the body in memory
-}
-
-// appendHashedLabel appends a label in the encoding that locateShortLabel reads. A longer label has a form of its own.
-func appendHashedLabel(dst []byte, name, value string) []byte {
-	size := 4 + len(name) + len(value)
-	if size >= 0x80 {
-		dst = binary.AppendUvarint(binary.AppendUvarint(append(dst, 0), uint64(len(name))), uint64(len(value)))
-		return append(append(dst, name...), value...)
-	}
-	dst = append(append(dst, fieldLabels<<3|typeBytes, byte(size), 1<<3|typeBytes, byte(len(name))), name...)
-	return append(append(dst, 2<<3|typeBytes, byte(len(value))), value...)
 }

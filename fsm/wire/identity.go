@@ -30,10 +30,12 @@ type placesOfPair struct{ firstGroup, replica int }
 // groupSeparator stands between the names in Pair.Group.
 const groupSeparator = "\xff"
 
-const watchSlots = 64
+const watchSlots = 256
 
-// slotOfName returns the slot of a label name in identityLabels.table: a hash of the name's length and first byte.
-func slotOfName(prefix uint64, n int) uint { return (uint(prefix>>56)*5 + uint(n)) % watchSlots }
+// slotOfName returns the slot of a label name in identityLabels.table: a hash of the name's length and first eight bytes.
+func slotOfName(prefix uint64, n int) uint {
+	return uint((prefix + uint64(n)) * 0x9e3779b97f4a7c15 >> 56)
+}
 
 func (m *identityLabels) setPairs(l Labels) {
 	if slices.Equal(m.pairs, l.Pairs) {

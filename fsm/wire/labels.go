@@ -19,32 +19,10 @@ const (
 // labelSpan says where a label's name and value are in the body.
 type labelSpan struct{ name, value span }
 
-// locateShortLabel finds the name and value of the label at pos if the label has the usual encoding. That is name, value, nothing else, all
-// lengths below 128. The name is b[pos+4:v], and the value is b[v+2:end]. For any other encoding, end is zero.
-func locateShortLabel(b []byte, pos int) (v, end int) {
-	if pos+4 <= len(b) {
-		// The first four bytes are a tag, the length of the label, another tag, and the length of its name. Both tags are 0x0a.
-		head := int(binary.LittleEndian.Uint32(b[pos:]))
-		v, end = pos+4+head>>24, pos+2+head>>8&0x7f
-		if head&0xff80ff == 0x0a000a && end <= len(b) && v+2 <= end && b[v] == 2<<3|typeBytes && v+2+int(b[v+1]) == end {
-			return
-		}
-	}
-	return 0, 0
-}
-
-// skipShortLabels returns the position behind the labels at pos. It stops at a label of 128 bytes or more.
-func skipShortLabels(b []byte, pos int) int {
-	for pos+1 < len(b) && b[pos] == fieldLabels<<3|typeBytes && b[pos+1] < 0x80 {
-		pos += 2 + int(b[pos+1])
-	}
-	return min(pos, len(b))
-}
-
 // locateLabel returns where the name and value of a 1.0 label are. If a field comes twice, the last one counts. A missing field is empty.
 func locateLabel(f *fields) (l labelSpan) {
-	if v, end := locateShortLabel(f.b, f.head); end == f.end {
-		return labelSpan{span{int32(f.head + 4), int32(v)}, span{int32(v + 2), int32(end)}}
+	if usual, ok := locateUsualLabel(f.b, f.head); ok {
+		return usual
 	}
 	in := f.nested()
 	for in.next() {
@@ -74,73 +52,36 @@ type labelCheck struct {
 	encoding  bool // a label name or value of a 2.0 series is not valid UTF-8
 }
 
-// readShortLabels reads the labels at the beginning of a series as long as they have the usual encoding (see locateShortLabel). It returns
-// the position behind them. No other loop runs as often. So it does itself what noteLabel does for other labels.
-func (s *scanner) readShortLabels(b []byte, pos int, series *Series, c *labelCheck) int {
-	const label, name, value = fieldLabels<<3 | typeBytes, 1<<3 | typeBytes, 2<<3 | typeBytes
-	raw, table := s.r.raw, &s.matcher.table
-	c.from = pos
-	last, lastPrefix, count := c.last, c.prefix, c.count // in registers
-	for pos+4 <= len(b) && b[pos] == label && b[pos+2] == name && b[pos+1] < 0x80 {
-		n, start := int(b[pos+3]), pos+4
-		v, end := start+n, pos+2+int(b[pos+1])
-		if end > len(b) || v+2 > end || b[v] != value || v+2+int(b[v+1]) != end || start+8 > len(raw) {
-			break // these checks also prove that all lengths are below 128
-		}
-		prefix := binary.BigEndian.Uint64(raw[start:])
-		if n < 8 {
-			prefix &= ^uint64(0) << (64 - 8*uint(n))
-		}
-		if prefix <= lastPrefix && count > 0 && (prefix < lastPrefix || string(raw[start:v]) <= string(raw[last.start:last.end])) {
-			series.canonical = false
-		}
-		if v+2 == end {
-			series.canonical = false
-		}
-		last, lastPrefix = span{int32(start), int32(v)}, prefix
-		count++
-		switch {
-		case prefix == metricPrefix && n == len(metricName):
-			c.metric, c.hasMetric = span{int32(v + 2), int32(end)}, true
-		case n == 0:
-			c.nameless = true
-		}
-		if table[slotOfName(prefix, n)] != 0 {
-			s.noteIdentityLabel(series, labelSpan{last, span{int32(v + 2), int32(end)}}, prefix, pos, end)
-		}
-		pos = end
-	}
-	c.last, c.prefix, c.count, c.to, c.bytes = last, lastPrefix, count, pos, pos-c.from
-	return pos
-}
-
-// readLabel reads a label of a 1.0 series that readShortLabels has not read.
+// readLabel reads a label of a 1.0 series in any encoding.
 func (s *scanner) readLabel(series *Series, c *labelCheck, f *fields) {
 	l := locateLabel(f)
-	series.labelsEnd = 0
 	prefix := firstEightBytes(s.r.raw, int(l.name.start), l.name.len())
 	if c.count == 0 {
-		c.from = f.head // readShortLabels has read no label
+		c.from = f.head
 	}
 	c.to = f.end
 	c.bytes += f.end - f.head
 	s.noteLabel(series, c, l, prefix)
-	s.noteIdentityLabel(series, l, prefix, f.head, f.end)
+	if isReplica := s.noteIdentityLabel(l, prefix); isReplica {
+		s.noteReplicaLabel(series, span{int32(f.head), int32(f.end)})
+	}
 }
 
-// noteIdentityLabel stores the value of a label of a 1.0 series if it is a configured group or replica label. It also stores the position
-// of a replica label, which is removed later.
-func (s *scanner) noteIdentityLabel(series *Series, l labelSpan, prefix uint64, head, end int) {
+// noteIdentityLabel stores the value of a label of a 1.0 series if it is a configured group or replica label.
+func (s *scanner) noteIdentityLabel(l labelSpan, prefix uint64) (isReplica bool) {
 	w := s.matcher.find(s.r.raw, int(l.name.start), l.name.len(), prefix)
 	if w == nil {
-		return
+		return false
 	}
 	s.named.noteValue(w, l.value)
-	if w.replica {
-		s.r.replicas = append(s.r.replicas, span{int32(head), int32(end)})
-		series.n++
-		s.r.Rewrite = true
-	}
+	return w.replica
+}
+
+// noteReplicaLabel stores the position of a replica label of a 1.0 series, which is removed later.
+func (s *scanner) noteReplicaLabel(series *Series, field span) {
+	s.r.replicas = append(s.r.replicas, field)
+	series.n++
+	s.r.Rewrite = true
 }
 
 // readLabelRefs checks the label references of a 2.0 series, which are the last ones in Request.refs. The readable labels give the identity

@@ -114,7 +114,7 @@ func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 	s := &r.Series[i]
 	rest, g.head = r.fieldsOf(s), g.head[:0]
 	if r.Protocol == V1 {
-		rest.pos = skipShortLabels(rest.b, rest.pos)
+		rest.pos = skipUsualLabels(rest.b, max(rest.pos, int(s.labelsEnd)))
 		g.head = append(g.head, r.raw[s.start:rest.pos]...)
 		for f := rest; f.next(); {
 			if f.num == fieldLabels {

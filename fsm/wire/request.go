@@ -111,6 +111,8 @@ type Series struct {
 	labelsEnd        int32 // where the labels of a 1.0 series end, if all have the usual encoding and come first; otherwise 0
 	// First index and number of the replica labels in Request.replicas (1.0), or of the label references in Request.refs (2.0).
 	from, n int32
+	// The value of the last float sample. By the time that it is asked for, the body has often left the CPU's cache.
+	valueBits uint64
 }
 
 // Reset forgets the last body and keeps the buffers. MaxStored, MaxParts and Reserve stay.
@@ -177,8 +179,8 @@ func (r *Request) MetricName(i int) string {
 		if refs := r.labelRefs(s); len(refs) > 1 && r.symbolText(refs[0]) == metricName {
 			return r.symbolText(refs[1])
 		}
-	} else if value, end := locateShortLabel(r.raw[:s.end], int(s.start)); end > 0 && string(r.raw[s.start+4:value]) == metricName {
-		return stringView(r.raw[value+2 : end])
+	} else if l, ok := locateUsualLabel(r.raw[:s.end], int(s.start)); ok && r.textAt(l.name) == metricName {
+		return r.textAt(l.value)
 	}
 	r.scanner.labels = r.Labels(i, r.scanner.labels[:0])
 	for _, l := range r.scanner.labels {

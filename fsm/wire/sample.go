@@ -1,5 +1,7 @@
 package wire
 
+import "math"
+
 // Field numbers in the messages of remote write.
 const (
 	requestSeriesV1 = 1
@@ -41,28 +43,16 @@ func (p Protocol) seriesField(num int32) seriesField {
 
 func (k seriesField) isSample() bool { return k == sampleField || k == histogramField }
 
-// readSampleTime checks the sample in the current field and returns its time.
-func readSampleTime(f *fields, p Protocol) int64 {
-	// Fast path for the usual encoding: value, timestamp and perhaps a start timestamp, with present-day times.
-	const one, two = 1 + 8 + 1 + 6, 1 + 8 + 1 + 6 + 1 + 6
-	b, pos, n := f.b, f.start, f.end-f.start
-	if (n == one || n == two && p == V2 && b[pos+one] == 3<<3|typeVarint) && cap(b)-f.end >= 2 && b[pos] == 1<<3|typeFixed64 && b[pos+9] == 2<<3|typeVarint {
-		long := b[:f.end+2] // two more bytes, because readSixByteVarint reads eight
-		t, ok := readSixByteVarint(long, pos+10)
-		if n == two {
-			_, also := readSixByteVarint(long, pos+17)
-			ok = ok && also
-		}
-		if ok {
-			return int64(t)
-		}
+// readSample checks the sample in the current field and returns its value and time.
+func readSample(f *fields, p Protocol) (valueBits uint64, t int64) {
+	if valueBits, t, end := readUsualSample(f.b, f.head); end > 0 {
+		return valueBits, t
 	}
-	t := int64(0)
 	in := f.nested()
 	for in.next() {
 		switch {
 		case in.num == 1:
-			in.hasType(typeFixed64, "a sample's value")
+			valueBits = math.Float64bits(in.double("a sample's value"))
 		case in.num == 2:
 			t = int64(in.number("a sample's timestamp"))
 		case in.num == 3 && p == V2:
@@ -70,13 +60,14 @@ func readSampleTime(f *fields, p Protocol) int64 {
 		}
 	}
 	f.stopOnError(in.err)
-	return t
+	return valueBits, t
 }
 
 // sampleTimeOf returns the time of a sample or histogram that was checked before.
 func sampleTimeOf(f *fields, p Protocol, k seriesField) (t int64) {
 	if k == sampleField {
-		return readSampleTime(f, p)
+		_, t = readSample(f, p)
+		return t
 	}
 	in := f.nested()
 	for in.next() {

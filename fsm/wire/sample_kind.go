@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"encoding/binary"
 	"math"
 	"strings"
 )
@@ -49,12 +48,8 @@ func (r *Request) AppendSamples(dst []Sample, i int) []Sample {
 // AppendReadings is AppendSamples with values.
 func (r *Request) AppendReadings(dst []Reading, i int) []Reading {
 	s, c := &r.Series[i], r.cutoffOf(i)
-	if s.Counts.Floats == 1 && s.Counts.Histograms == 0 && s.labelsEnd > 0 && !s.up && !s.stale && !c.drops { // nearly every series
-		const valueEnd = 2 + 1 + 8 // tag and length of the sample, and tag and bytes of its value
-		b := r.raw[s.labelsEnd:s.end]
-		if len(b) == valueEnd+1+6 && b[0] == fieldSamples<<3|typeBytes && b[2] == 1<<3|typeFixed64 {
-			return append(dst, Reading{Sample{s.Counts.MinTime, Scraped}, math.Float64frombits(binary.LittleEndian.Uint64(b[3:]))})
-		}
+	if s.Counts.Floats == 1 && s.Counts.Histograms == 0 && !s.up && !s.stale && !c.drops { // nearly every series
+		return append(dst, Reading{Sample{s.Counts.MinTime, Scraped}, math.Float64frombits(s.valueBits)})
 	}
 	f := r.fieldsOf(s)
 	for f.pos = max(f.pos, int(s.labelsEnd)); f.next(); {
@@ -115,15 +110,6 @@ func sampleValueOf(f *fields, k seriesField) (value float64) {
 		}
 	}
 	return value
-}
-
-// isStaleSample says whether the float sample in the current field, which was checked before, is a stale marker.
-func isStaleSample(f *fields) bool {
-	// Encoders write the value first. The last two of its bytes rule out nearly every sample.
-	if b := f.b[f.start:f.end]; len(b) > 8 && b[0] == 1<<3|typeFixed64 && (b[8] != 0x7f || b[7] != 0xf0) {
-		return false
-	}
-	return math.Float64bits(sampleValueOf(f, sampleField)) == staleMarker
 }
 
 // IsAlert says whether a metric is one in which Prometheus records its own alerts.

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -16,6 +15,8 @@ type scanner struct {
 	readable   int  // size of the memory that is reserved for reading one histogram or exemplar
 	matcher    identityLabels
 	named      foundLabels
+	usual      usualLabels
+	known      knownIdentity
 	identities map[Identity]int32
 	labels     []Label  // labels of the series that is read
 	exemplar   []uint32 // label references of the exemplar that is read
@@ -51,6 +52,7 @@ func (r *Request) scanBody(raw []byte, p Protocol, trusted bool) error {
 		s.identities = nil
 	}
 	clear(s.identities)
+	s.known.isSet = false
 	return addProtocolToError(s.readBody(), p)
 }
 
@@ -145,8 +147,7 @@ func checkMetadataV1(f *fields) {
 	f.stopOnError(in.err)
 }
 
-// readSeries reads a series. readShortLabels and readShortSample read the usual encoding of 1.0: labels first, then one sample. The loop
-// reads all other fields.
+// readSeries reads a series. Nearly all series of 1.0 take the fast path in usual.go.
 func (s *scanner) readSeries(field *fields) error {
 	r := s.r
 	if err := makeRoomInList(r, &r.Series, 1, "series", seriesMax); err != nil {
@@ -154,27 +155,64 @@ func (s *scanner) readSeries(field *fields) error {
 	}
 	r.Series = r.Series[:len(r.Series)+1]
 	series := &r.Series[len(r.Series)-1]
-	*series = Series{head: int32(field.head), start: int32(field.start), end: int32(field.end), from: int32(len(r.replicas)), canonical: true}
+	*series = Series{}
+	series.head, series.start, series.end = int32(field.head), int32(field.start), int32(field.end)
+	series.from = int32(len(r.replicas))
+	series.canonical = true
 	series.Counts.Series = 1
-	s.named.reset(s.matcher.countPlaces())
-	var c labelCheck
-	f := field.nested()
 	switch {
 	case s.trusted:
-		f.pos = skipShortLabels(f.b, f.pos)
-		f.pos = s.readShortSample(f.b, f.pos, series)
+		return s.indexSeries(series)
 	case r.Protocol == V1:
-		f.pos = s.readShortLabels(f.b, f.pos, series, &c)
-		series.labelsEnd = int32(f.pos)
-		f.pos = s.readShortSample(f.b, f.pos, series)
+		if isRead, err := s.readUsualSeries(series); isRead {
+			return err
+		}
 	default:
 		if err := makeRoomInList(r, &r.refs, field.end-field.start, "", math.MaxInt); err != nil { // a reference takes at least one byte
 			return err
 		}
 		series.from = int32(len(r.refs))
 	}
+	return s.readAnySeries(series)
+}
+
+// indexSeries counts the items of a 1.0 series that was accepted before.
+func (s *scanner) indexSeries(series *Series) (err error) {
+	b := s.r.raw[:series.end]
+	labelsEnd := skipUsualLabels(b, int(series.start))
+	if pos := countUsualSample(b, labelsEnd, series); pos < len(b) {
+		err = s.readFields(series, pos, new(labelCheck), new(metadataV2))
+	} else {
+		series.labelsEnd = int32(labelsEnd)
+	}
+	s.r.Counts.Add(&series.Counts)
+	return err
+}
+
+// readAnySeries reads and checks a series of either protocol, in any encoding.
+func (s *scanner) readAnySeries(series *Series) (err error) {
+	var c labelCheck
 	var m metadataV2
-	for f.pos < len(f.b) && f.next() { // usually nothing is left
+	s.named.reset(s.matcher.countPlaces())
+	if err := s.readFields(series, int(series.start), &c, &m); err != nil {
+		return err
+	}
+	if s.r.Protocol == V1 || s.checkSeriesV2(series, &c, &m) {
+		s.checkLabels(series, &c)
+		s.checkSeriesSize(series, &c)
+	}
+	if series.Identity, err = s.findOrAddIdentity(s.named.identity(s.r.raw, s.matcher.places)); err != nil {
+		return err
+	}
+	s.countSeries(series)
+	return nil
+}
+
+// readFields reads the fields of a series from pos on.
+func (s *scanner) readFields(series *Series, pos int, c *labelCheck, m *metadataV2) error {
+	r := s.r
+	f := fields{b: r.raw[:series.end], pos: pos}
+	for f.pos < len(f.b) && f.next() {
 		k := r.Protocol.seriesField(f.num)
 		switch {
 		case k == unknownField, s.trusted && k == labelField:
@@ -182,29 +220,23 @@ func (s *scanner) readSeries(field *fields) error {
 			r.refs = appendRefs(r.refs, &f)
 		case !f.hasType(typeBytes, "labels, samples, exemplars, histograms or metadata of a series"):
 		case k == labelField:
-			s.readLabel(series, &c, &f)
+			s.readLabel(series, c, &f)
 		case k == sampleField:
-			series.Counts.noteTime(readSampleTime(&f, r.Protocol))
+			valueBits, ms := readSample(&f, r.Protocol)
+			series.Counts.noteTime(ms)
 			series.Counts.Floats++
-			series.stale = series.stale || f.err == nil && isStaleSample(&f)
+			series.valueBits = valueBits
+			series.stale = series.stale || valueBits == staleMarker
 		case k == histogramField:
 			s.readHistogram(series, &f)
 		case k == exemplarField:
-			s.readExemplar(series, &c, &f)
+			s.readExemplar(series, c, &f)
 		case k == metadataField:
 			m.read(&f)
 			series.Counts.Metadata = 1
 		}
 	}
-	if s.trusted || f.err != nil {
-		r.Counts.Add(&series.Counts)
-		return f.err
-	}
-	if r.Protocol == V1 || s.checkSeriesV2(series, &c, &m) {
-		s.checkLabels(series, &c)
-		s.checkSeriesSize(series, &c)
-	}
-	return s.finishSeries(series)
+	return f.err
 }
 
 // checkSeriesV2 checks the metadata, samples and label references of a 2.0 series. It returns false if the labels cannot be read.
@@ -217,25 +249,6 @@ func (s *scanner) checkSeriesV2(series *Series, c *labelCheck, m *metadataV2) (r
 		s.rejectSeries(series, ReasonBadHistogram, "it has samples and histograms, %s allows either", V2)
 	}
 	return s.readLabelRefs(series, c)
-}
-
-// readShortSample counts the sample at pos if it has the usual encoding, a value that is not zero, and a present-day time. It returns the
-// position behind the sample. For any other encoding it returns pos.
-func (s *scanner) readShortSample(b []byte, pos int, series *Series) int {
-	const size = 1 + 8 + 1 + 6
-	end := pos + 2 + size
-	if end > len(b) || end+2 > len(s.r.raw) || b[pos] != fieldSamples<<3|typeBytes || b[pos+1] != size ||
-		b[pos+2] != 1<<3|typeFixed64 || b[pos+11] != 2<<3|typeVarint {
-		return pos
-	}
-	t, ok := readSixByteVarint(s.r.raw, pos+12)
-	if !ok {
-		return pos
-	}
-	series.Counts.noteTime(int64(t))
-	series.Counts.Floats++
-	series.stale = binary.LittleEndian.Uint64(b[pos+3:]) == staleMarker
-	return end
 }
 
 // metadataV2 is the metadata of a 2.0 series. A second metadata message adds to the first, and the last value of each field counts.
@@ -271,19 +284,16 @@ func (s *scanner) checkMetadataRef(series *Series, c *labelCheck, ref uint32) {
 	}
 }
 
-// finishSeries sets the identity of a series, and adds its counts to those of the request. A series that had only rejected exemplars does
-// not count, because storages refuse an empty series.
-func (s *scanner) finishSeries(series *Series) (err error) {
+// countSeries adds the counts of a series to those of the request. A series that had only rejected exemplars does not count, because
+// storages refuse an empty series.
+func (s *scanner) countSeries(series *Series) {
 	r := s.r
-	series.Identity, err = s.findOrAddIdentity(s.named.identity(r.raw, s.matcher.places))
 	switch {
-	case err != nil:
-		return err
 	case series.Reason != "":
 		r.Bad++
 		r.Rewrite = true
 		r.Rejected.Add(&series.Counts)
-		return nil
+		return
 	case series.partial:
 		r.Rewrite = true
 		if series.Detail != "" {
@@ -295,7 +305,6 @@ func (s *scanner) finishSeries(series *Series) (err error) {
 		}
 	}
 	r.Counts.Add(&series.Counts)
-	return nil
 }
 
 // rejectSeries rejects a series for a reason. The first reason stays if there are several.
