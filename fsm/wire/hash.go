@@ -74,6 +74,8 @@ func (r *Request) WrittenHash(i int) uint64 {
 func (h *hasher) hashSeries(r *Request, i int) uint64 {
 	s := &r.Series[i]
 	switch {
+	case !h.isScanned && !r.scanner.trusted && s.labelsEnd > 0:
+		h.copyUsualLabels(r, s)
 	case !h.isScanned || !s.canonical || s.Reason != "":
 		h.encodeAnyLabels(r, i)
 	case r.Protocol == V2:
@@ -107,10 +109,26 @@ func (h *hasher) encodeAnyLabels(r *Request, i int) {
 	h.text, h.labels = h.text[:0], r.Labels(i, h.labels[:0])
 	sortLabels(h.labels)
 	for _, l := range h.labels {
-		isReplica := l.Name != "" && slices.ContainsFunc(h.pairs, func(p Pair) bool { return p.Replica == l.Name })
-		if l.Value != "" && !isReplica {
+		if l.Value != "" && !h.isReplicaLabel(l.Name) {
 			h.text = appendLabel(h.text, l)
 		}
 	}
 	clear(h.labels) // they would keep the body in memory
+}
+
+// copyUsualLabels copies the labels of a 1.0 series in the usual encoding, whose replica labels Scan has not noted.
+func (h *hasher) copyUsualLabels(r *Request, s *Series) {
+	text, from := h.text[:0], int(s.start)
+	for pos := from; pos < int(s.labelsEnd); {
+		_, end := locateUsualField(r.raw, pos, tagLabel)
+		if h.isReplicaLabel(nameAt(r.raw, pos)) {
+			text, from = append(text, r.raw[from:pos]...), end
+		}
+		pos = end
+	}
+	h.text = append(text, r.raw[from:s.labelsEnd]...)
+}
+
+func (h *hasher) isReplicaLabel(name string) bool {
+	return name != "" && slices.ContainsFunc(h.pairs, func(p Pair) bool { return p.Replica == name })
 }

@@ -160,6 +160,9 @@ func (r *Request) Labels(i int, dst []Label) []Label {
 		}
 		return dst
 	}
+	if s.labelsEnd > 0 && !r.scanner.trusted {
+		return appendUsualLabels(dst, r.raw[s.start:s.labelsEnd])
+	}
 	f := r.fieldsOf(s)
 	for f.next() {
 		if f.num == fieldLabels {

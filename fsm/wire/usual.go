@@ -180,10 +180,24 @@ var prefixMasks = func() (masks [9]uint64) {
 	return masks
 }()
 
+// contentAt returns where the content of the field at pos begins, which has the usual encoding.
+func contentAt(b []byte, pos int) int { return pos + 2 + int(b[pos+1]>>7) }
+
 // nameAt returns the name of the label at pos, which has the usual encoding.
 func nameAt(b []byte, pos int) string {
-	start, end := locateUsualField(b, pos+2+int(b[pos+1]>>7), tagLabelName)
+	start, end := locateUsualField(b, contentAt(b, pos), tagLabelName)
 	return stringView(b[start:end])
+}
+
+// appendUsualLabels appends the labels of which b consists. They have passed checkUsualLabels.
+func appendUsualLabels(dst []Label, b []byte) []Label {
+	for pos := 0; pos < len(b); {
+		start, end := locateUsualField(b, pos, tagLabel)
+		name, nameEnd := locateUsualField(b, start, tagLabelName)
+		dst = append(dst, Label{stringView(b[name:nameEnd]), stringView(b[contentAt(b, nameEnd):end])})
+		pos = end
+	}
+	return dst
 }
 
 func isUTF8(b []byte) bool { return isASCII(b) || utf8.Valid(b) }

@@ -49,6 +49,7 @@ func TestLabelsOfEachLengthAgreeWithReferenceAndHashAlike(t *testing.T) {
 				raw := request(wire.V1, labelsWith(label.Name, label.Value, "a"))
 				checkBody(t, raw, wire.V1)
 				want := scanned(t, raw, wire.V1, pairs).SeriesHash(0, pairs)
+				expect.Equal(t, "hash after a scan for no labels", scanned(t, raw, wire.V1, wire.Labels{}).SeriesHash(0, pairs), want)
 				for _, p := range []wire.Protocol{wire.V1, wire.V2} {
 					unsorted := []string{"prometheus", "k8s", label.Name, label.Value, "__name__", "m"}
 					r := scanned(t, request(p, labelsWith(label.Name, label.Value, "b"), unsorted), p, pairs)

@@ -28,8 +28,8 @@ func (c Counts) Samples() uint64 { return uint64(c.Floats) + uint64(c.Histograms
 
 // Add adds the counts in o to c.
 func (c *Counts) Add(o *Counts) {
-	if o.Samples() > 0 {
-		if c.Samples() == 0 {
+	if o.Floats|o.Histograms != 0 { // Samples would copy the counts, which shows in a profile
+		if c.Floats|c.Histograms == 0 {
 			c.MinTime, c.MaxTime = o.MinTime, o.MaxTime
 		} else {
 			c.MinTime, c.MaxTime = min(c.MinTime, o.MinTime), max(c.MaxTime, o.MaxTime)

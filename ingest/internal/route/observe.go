@@ -12,7 +12,7 @@ import (
 // This file reads what the tracker wants to know from the decoded body of a request.
 
 // scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
-const scrapesMax = 1024
+const scrapesMax = 4096
 
 // noteDecoded tells the tracker what the decoded body of a request shows of its source.
 func (rq *Request) noteDecoded(counts wire.Counts) {
