@@ -35,7 +35,7 @@ type Batch struct {
 	Counts    wire.Counts // numbers of samples and other items in Body, with the oldest and newest sample time
 	Time      int64       // when the leader proposed the batch, Unix milliseconds; corrected if the leader's clock is behind the group's samples
 	Flags     BatchFlags
-	Body      []byte // at most MaxBodyBytes: a snappy block, or from Level2 on also zstd; read it with Decompress or Snappy
+	Body      []byte // at most MaxBodyBytes: a snappy block, or from Level2 on also zstd, from Level6 on columns; read it with Decompress or Snappy
 }
 
 // BatchFlags say how a batch came into the log.

@@ -7,11 +7,13 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/highlander-io/highlander/fsm/internal/columns"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // From Level2 on, the body of a batch is a Snappy block or one zstd frame that states its decoded size. The first bytes
 // tell which: a Snappy block that began with zstdMagic would copy bytes before it has any, so ingest never accepts one.
+// From Level6 on it may also be in columns, whose first bytes are no Snappy either.
 var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 
 // batchDecodedMax bounds the memory that a damaged length can allocate. MaxBodyBytes of Snappy expand to far less.
@@ -26,13 +28,19 @@ var zstdDecoder = func() *zstd.Decoder {
 	return d
 }()
 
-// IsZstd says whether Body is stored as zstd. Otherwise it is a Snappy block.
-func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) }
+// IsZstd says whether Body is compressed with zstd, as a whole or in columns. Otherwise it is a Snappy block.
+func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) || b.IsColumns() }
+
+// IsColumns says whether Body is stored in columns, which only Decompress and Snappy can read.
+func (b *Batch) IsColumns() bool { return columns.HasMagic(b.Body) }
 
 // DecodedLen returns the size that Body declares for its protobuf message, without decoding it.
 func (b *Batch) DecodedLen() (int, error) {
 	if !b.IsZstd() {
 		return wire.DecodedLen(b.Body)
+	}
+	if b.IsColumns() {
+		return columns.DecodedLen(b.Body)
 	}
 	var header zstd.Header
 	if err := header.Decode(b.Body); err != nil {
@@ -49,6 +57,9 @@ func (b *Batch) DecodedLen() (int, error) {
 func (b *Batch) Decompress(dst []byte) ([]byte, error) {
 	if !b.IsZstd() {
 		return wire.Decompress(dst, b.Body, batchDecodedMax)
+	}
+	if b.IsColumns() {
+		return columns.Decode(dst, b.Body)
 	}
 	if _, err := b.DecodedLen(); err != nil {
 		return nil, err
@@ -78,7 +89,28 @@ func (b *Batch) Snappy() ([]byte, error) {
 
 // AppendAsZstd is Append with the body as zstd. The body stays as it is if zstd would not make it smaller, or if it
 // cannot be decoded. Such an entry may be proposed only from Level2 on.
-func (b *Batch) AppendAsZstd(dst []byte) []byte {
+func (b *Batch) AppendAsZstd(dst []byte) []byte { return b.appendPacked(dst, wire.CompressZstd) }
+
+// AppendForBacklog is Append with the body in the most compact form that a feature level allows. The body stays as it
+// is if that would not make it smaller, or if it cannot be decoded.
+func (b *Batch) AppendForBacklog(dst []byte, featureLevel uint64) []byte {
+	switch {
+	case featureLevel >= Level6 && b.suitsColumns():
+		return b.appendPacked(dst, columns.Encode)
+	case featureLevel >= Level2:
+		return b.AppendAsZstd(dst)
+	}
+	return b.Append(dst)
+}
+
+// suitsColumns says whether columns save more than plain zstd. Remote write 2.0 has each text once already, and a few
+// series do not pay for the headers of the columns.
+func (b *Batch) suitsColumns() bool {
+	const seriesMin = 16
+	return b.Protocol == wire.V1 && b.Counts.Series >= seriesMin
+}
+
+func (b *Batch) appendPacked(dst []byte, pack func(dst, raw []byte) ([]byte, error)) []byte {
 	scratch := scratches.Get().(*scratch)
 	defer scratch.release()
 	raw, err := b.Decompress(scratch.raw)
@@ -86,7 +118,7 @@ func (b *Batch) AppendAsZstd(dst []byte) []byte {
 		return b.Append(dst)
 	}
 	scratch.raw = raw
-	scratch.packed, err = wire.CompressZstd(scratch.packed, raw)
+	scratch.packed, err = pack(scratch.packed, raw)
 	stored := *b
 	if err == nil && len(scratch.packed) < len(b.Body) {
 		stored.Body = scratch.packed

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/prometheus/prometheus/prompb"
+
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -63,4 +65,40 @@ func TestNoSnappyBlockLooksLikeZstd(t *testing.T) {
 			t.Fatalf("%x is valid", body)
 		}
 	}
+}
+
+func batchOfPods(pods int) (b fsm.Batch, raw []byte) {
+	var req prompb.WriteRequest
+	for i := range pods {
+		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
+			Labels:  []prompb.Label{{Name: "__name__", Value: fmt.Sprint("m", i/50)}, {Name: "pod", Value: fmt.Sprint("pod-", i%50)}},
+			Samples: []prompb.Sample{{Value: float64(i * i % 977), Timestamp: 1767366245000}},
+		})
+	}
+	raw = expect.Value(req.Marshal())
+	b = batchWithMessage(raw)
+	b.Counts.Series = uint32(pods)
+	return b, raw
+}
+
+func TestBacklogIsStoredAsTheFeatureLevelAllows(t *testing.T) {
+	written, raw := batchOfPods(2000)
+	before := len(raw)
+	for _, level := range []uint64{1, fsm.Level5, fsm.Level6} {
+		b := expect.Value(fsm.DecodeBatch(written.AppendForBacklog(nil, level)))
+		expect.Equal(t, "is not Snappy", b.IsZstd(), level > 1)
+		expect.Equal(t, "is in columns", b.IsColumns(), level == fsm.Level6)
+		expect.Equal(t, "is smaller than at the level before", len(b.Body) < before, true)
+		before = len(b.Body)
+		expect.Equal(t, "decoded length", expect.Value(b.DecodedLen()), len(raw))
+		fromSnappy := expect.Value(wire.Decompress(nil, expect.Value(b.Snappy()), len(raw)))
+		expect.Equal(t, "is the same message", bytes.Equal(fromSnappy, raw), true)
+	}
+}
+
+func TestNoSnappyBlockLooksLikeColumns(t *testing.T) {
+	written, _ := batchOfPods(100)
+	magic := expect.Value(fsm.DecodeBatch(written.AppendForBacklog(nil, fsm.Level6))).Body[:4:4]
+	hasOneByteLength, beginsWithCopy := magic[0] < 0x80, magic[1]&3 != 0
+	expect.Equal(t, "as Snappy, it copies bytes before it has any", hasOneByteLength && beginsWithCopy, true)
 }

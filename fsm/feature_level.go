@@ -21,7 +21,7 @@ const Level4 = 4
 const Level5 = 5
 
 // Level6 is the feature level of everything that release 1.4.0 cannot read, or would misread: late batches that do not
-// narrow their gap.
+// narrow their gap, and bodies that are stored in columns.
 const Level6 = 6
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only

@@ -68,10 +68,15 @@ func TestZstdWaitsForFeatureLevel2(t *testing.T) {
 	})
 }
 
-func TestCutoffsAreReadFromZstd(t *testing.T) {
+func TestCutoffsAreReadFromZstd(t *testing.T)    { checkCutoffsFromBacklog(t, fsm.Level2) }
+func TestCutoffsAreReadFromColumns(t *testing.T) { checkCutoffsFromBacklog(t, fsm.Level6) }
+
+func checkCutoffsFromBacklog(t *testing.T, level uint64) {
 	run(t, 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level2})
+		c.commit(&fsm.ClusterOp{FeatureLevel: level})
 		expect.Equal(t, "zstd", c.scrapePods(time.Minute, func() {}), true)
+		batches := c.batches()
+		expect.Equal(t, "columns", batches[len(batches)-1].IsColumns(), level >= fsm.Level6)
 		last := c.now()
 		pass(5 * time.Second)
 		c.expect(204, c.sample("__name__", "other"), by("g", "a"))

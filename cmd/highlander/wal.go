@@ -364,6 +364,9 @@ func flagNames(b fsm.Batch) (names []string) {
 	if b.IsZstd() {
 		names = append(names, "zstd")
 	}
+	if b.IsColumns() {
+		names = append(names, "columns")
+	}
 	if flags&fsm.FlagWithoutSource != 0 {
 		names = append(names, "without-source")
 	}

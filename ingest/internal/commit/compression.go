@@ -10,8 +10,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// A batch is stored as it came, which costs no CPU. While a backlog grows it is stored as zstd, which takes a third of
-// the disk for about 1 µs a sample.
+// A batch is stored as it came, which costs no CPU. While a backlog grows it is stored in columns or as zstd, which
+// takes a fifth to a third of the disk for about 1 µs a sample.
 const (
 	backlogAgeMin        = 30 * time.Second // a younger backlog is a burst or a restart of the storage
 	backlogCheckInterval = 10 * time.Second
@@ -57,7 +57,7 @@ func (c *compression) newEntry(b *fsm.Batch) []byte {
 	}
 	c.turns <- struct{}{}
 	defer func() { <-c.turns }()
-	return b.AppendAsZstd(nil)
+	return b.AppendForBacklog(nil, c.state.FeatureLevel())
 }
 
 func (c *compression) backlogGrows(now time.Time) bool {

@@ -3,6 +3,6 @@
 //
 //	log.go           Log: commands, and the outcome of proposed batches
 //	batches.go       cuts a request into batches, gives them their id, and proposes them
-//	compression.go   stores batches as zstd while a backlog grows
+//	compression.go   stores batches in columns or as zstd while a backlog grows
 //	counters.go      Counters: deduplicated, duplicate and rejected samples, and the requests of standbys
 package commit

@@ -1,6 +1,7 @@
 package repair_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -167,4 +168,26 @@ func TestLostEndOfTheLogBelowTheSnapshotIsReported(t *testing.T) {
 	expect.Equal(t, "period", loss.Period(), "between 2026-03-01 12:09:00 UTC and the node's stop")
 	expect.Equal(t, "shown after 23 hours", loss.IsShown(options.Now.Add(23*time.Hour)), true)
 	expect.Equal(t, "shown after a day", loss.IsShown(options.Now.Add(24*time.Hour)), false)
+}
+
+// An older release must refuse the repaired log, since it would take the columns for damaged Snappy and drop them.
+func TestColumnsKeepALostFeatureLevel(t *testing.T) {
+	n := foundNode(t)
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level6})
+	raised := n.last()
+	n.apply(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: "http://lts"})
+	n.apply(&fsm.Switchover{Group: prod, To: "a", Reason: fsm.ReasonFirst})
+	const series = "\x0a\x15\x0a\x0f\x0a\x08__name__\x12\x03cpu\x12\x02\x10\x01"
+	sent := fsm.Batch{
+		Group: prod, Source: "a", Epoch: 1, Part: 1, Parts: 1, Protocol: wire.V1, Time: 1,
+		Counts: wire.Counts{Series: 1000, Floats: 1000}, Body: wire.Compress(nil, bytes.Repeat([]byte(series), 1000)),
+	}
+	stored := expect.Value(fsm.DecodeBatch(sent.AppendForBacklog(nil, fsm.Level6)))
+	n.apply(&stored)
+	n.store(0)
+	n.damage(raised)
+	expect.Value(n.repair(false))
+	repaired := n.reopen()
+	expect.Equal(t, "feature level", repaired.state.FeatureLevel(), fsm.Level6)
+	expect.Equal(t, "the batch still waits", repaired.waiting("lts")[string(stored.Body)], true)
 }

@@ -144,6 +144,9 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 		if b.IsZstd() || b.Flags&fsm.FlagFill != 0 {
 			s.level = max(s.level, fsm.Level2)
 		}
+		if b.IsColumns() {
+			s.level = max(s.level, fsm.Level6)
+		}
 		return
 	}
 	if s.isExact {

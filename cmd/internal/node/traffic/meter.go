@@ -214,22 +214,23 @@ func (r *reading) add(l line, a amount) bool {
 const entryOverhead = 100
 
 // BacklogBytesPerSample returns how many bytes a recent sample would take in a growing backlog, which the leader
-// compresses with zstd from feature level 2 on. It returns 0 without recent samples.
+// compresses as the feature level allows. It returns 0 without recent samples.
 func (m *Meter) BacklogBytesPerSample() float64 {
 	var sum amount
-	var raw, packed []byte
-	compresses := m.State.FeatureLevel() >= fsm.Level2
+	var entry []byte
+	level := m.State.FeatureLevel()
 	m.visitRecent(compressedMax, func(b *fsm.Batch) int {
 		size := len(b.Body)
-		var err error
-		if raw, err = b.Decompress(raw); err == nil && len(raw) > 0 && compresses && !b.IsZstd() {
-			if packed, err = wire.CompressZstd(packed, raw); err == nil {
-				size = min(size, len(packed))
+		if !b.IsZstd() {
+			entry = b.AppendForBacklog(entry[:0], level)
+			if stored, err := fsm.DecodeBatch(entry); err == nil {
+				size = len(stored.Body)
 			}
 		}
 		size += entryOverhead + len(b.Group.Tenant) + len(b.Group.Name) + len(b.Source)
 		sum = sum.plus(amount{float64(b.Counts.Samples()), float64(size)})
-		return len(raw)
+		decoded, _ := b.DecodedLen() // a damaged body has cost nothing
+		return decoded
 	})
 	if sum.samples == 0 {
 		return 0

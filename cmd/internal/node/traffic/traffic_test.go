@@ -140,6 +140,19 @@ func TestSampleInABacklogIsMeasuredAsZstd(t *testing.T) {
 	}
 }
 
+func TestFromLevel6ASampleInABacklogIsMeasuredInColumns(t *testing.T) {
+	n := newNode()
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level6})
+	b := n.batch("prod", "node", "cpu", 2000, wire.V1)
+	b.Counts.Series = 2000
+	n.apply(b)
+	stored := expect.Value(fsm.DecodeBatch(b.AppendForBacklog(nil, fsm.Level6)))
+	expect.Equal(t, "columns", stored.IsColumns(), true)
+	if got, want := n.BacklogBytesPerSample(), float64(len(stored.Body))/2000; got < want || got > want+0.1 {
+		t.Errorf("%.2f bytes a sample, want %.2f and a little for the entry", got, want)
+	}
+}
+
 func TestRatesFollowTheCounters(t *testing.T) {
 	r, now := traffic.Rates[string]{Period: time.Minute}, time.Unix(1e9, 0)
 	var got map[string]float64
