@@ -13,8 +13,13 @@ func bufferedFrom(rq *decode.Request) standby.Request {
 }
 
 // Buffer stores a standby's request on the disks of two nodes, or of the only node. It returns commit.ErrCurrentChanged
-// if the source is no standby any more. If the request is decoded, the group's table may read it at once.
+// if the source is no standby any more. If the request is decoded, the group's table may read it at once, and release it.
 func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
+	if rq.Scan != nil && m.tables.isFilling(rq.Source.Group) {
+		rq.Hashes() // now, while the group is not locked
+		withdraw := m.tables.scans.offer(rq)
+		defer withdraw()
+	}
 	err := m.deps.Standbys.Add(ctx, bufferedFrom(rq), func() error {
 		if current, _, elected := m.deps.State.Current(rq.Source.Group); !elected || current == rq.Source.Name {
 			return commit.ErrCurrentChanged

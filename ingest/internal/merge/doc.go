@@ -12,6 +12,7 @@
 //	tables.go         which groups have a table
 //	table_build.go    builds tables from the log
 //	table_read.go     shows a table the standbys' requests
+//	table_scans.go    hands it those that are decoded already
 //	table_write.go    takes a request through a table, and writes fills
 //	table_wait.go     for how long a request may wait for another source
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue

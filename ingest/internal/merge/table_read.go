@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/standby"
@@ -65,6 +66,11 @@ func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	if next.item == nil {
 		return false
 	}
+	if rq := f.scans.take(next.item.ID); rq != nil {
+		next.rq = rq
+		next.body = f.bodyOf(rq)
+		return true
+	}
 	rq, err := f.decode(g.id, next.source, next.item)
 	if err == nil { // an unreadable request has no fills; a backfill would report it
 		next.rq = rq
@@ -114,27 +120,23 @@ func (f *tables) readUpTo(g *groupTable, upTo int64) {
 	}
 }
 
-// A standby's response waits so long for the table, and for so many earlier requests that it has not read.
-const scannedWait, scannedAfterMax = 10 * time.Millisecond, 8
+// A standby's response waits so long for the table, and for so many earlier requests that must be decoded for it.
+const scannedWait, scannedAfterMax = 100 * time.Millisecond, 8
 
 // readScanned shows the table a request that has just been buffered, which saves its second scan. If the table is busy or
 // behind, the request is left to readStandbys.
-func (f *tables) readScanned(ctx context.Context, g *groupTable, rq *decode.Request) {
-	body := f.bodyOf(rq)
+func (f *tables) readScanned(ctx context.Context, g *groupTable, id fsm.RequestID) {
 	ctx, cancel := context.WithTimeout(ctx, scannedWait)
 	defer cancel()
 	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
 		return
 	}
 	defer g.release()
-	for n := 0; n <= scannedAfterMax && !g.isClosed; n++ {
+	for decoded := 0; decoded <= scannedAfterMax && !g.isClosed && f.scans.has(id); {
 		clock, _ := g.table.Clock()
 		next := f.findUnread(g, clock)
-		if next.item != nil && next.item.ID == rq.ID() && next.source == rq.Source.Name {
-			next.rq = rq
-			next.body = body
-			f.hold(g, &next)
-			return
+		if next.item != nil && !f.scans.has(next.item.ID) {
+			decoded++
 		}
 		if !f.load(g, &next) {
 			return

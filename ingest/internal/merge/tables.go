@@ -35,6 +35,7 @@ type tables struct {
 	state     fillState // nil: no fills
 	memory    fill.Memory
 	late      lateRequests
+	scans     offeredScans
 	changed   chan struct{} // signals that a table must be built
 	isFailing atomic.Bool   // the last attempt to build one has failed
 
@@ -134,8 +135,8 @@ func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 		g.standbys = append(slices.Clip(g.standbys), strings.Clone(rq.Source.Name))
 	}
 	f.mu.Unlock()
-	if g != nil && rq.Scan != nil && f.isFilling(g.id) {
-		f.readScanned(ctx, g, rq)
+	if g != nil && f.scans.has(rq.ID()) && f.isFilling(g.id) {
+		f.readScanned(ctx, g, rq.ID())
 	}
 }
 
