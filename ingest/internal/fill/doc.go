@@ -28,7 +28,7 @@
 //	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
 //	await.go     when a request waits for another source
-//	release.go   Release
+//	release.go   Release; due.go says which targets it can skip
 //	compare.go   Compare: how a standby differs from the current source, for switchovers and problems
 //	memory.go    the limit of memory; expire.go forgets old series
 //

@@ -255,6 +255,7 @@ func (t *Table) insertHeld(r *row, s held) bool {
 	h.samples[at] = s
 	h.requests[s.request].holds++
 	h.count++
+	t.countHeld(t.targetOf(r), &s)
 	if isNewest {
 		r.held = at
 	}
@@ -342,7 +343,7 @@ func (t *Table) forgetHeld(logged sourceID) {
 				t.held.requests[h.request].holds++
 				postponed = append(postponed, *h)
 			}
-			t.held.removeOldest(r)
+			t.removeOldest(r)
 		}
 		for _, h := range postponed {
 			t.insertHeld(r, h)

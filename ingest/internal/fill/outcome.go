@@ -106,7 +106,7 @@ func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 		t.fillOldest(r, o.reason)
 		t.fills[len(t.fills)-1].IsEnd = o.action == endsInstead
 	}
-	t.held.removeOldest(r)
+	t.removeOldest(r)
 	return true
 }
 

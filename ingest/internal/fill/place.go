@@ -249,6 +249,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 	from := t.targetOf(r)
 	to := &t.targets.list[position]
 	r.target = position
+	t.moveHeld(r, from, to)
 	to.isUsed = true
 	t.addToSketch(r)
 	r.siblings = to.siblings

@@ -2,7 +2,6 @@ package fill
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -28,13 +27,8 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
 	t.settlePostponed()
-	mayBeDue := func(rq request) bool {
-		if rq.holds == 0 {
-			return false
-		}
-		return rq.scraped < horizon.Usual || t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source)
-	}
-	if !slices.ContainsFunc(t.held.requests, mayBeDue) {
+	judgesAll := t.holdsUndelayed()
+	if !judgesAll && !t.mayHaveDue(horizon) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
 	}
 	for until := t.sweepAt + rowsPerStep; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
@@ -42,6 +36,9 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 			return t.fills, false
 		}
 		for r := &t.rows[t.sweepAt]; r.held != 0; {
+			if !judgesAll && !t.targetOf(r).mayHaveDue(horizon) {
+				break
+			}
 			isRemoved := t.settle(r, t.judgeOldest(r, horizon), nil)
 			if !isRemoved {
 				break
@@ -66,8 +63,7 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	if !g.hasScrapes() {
 		d.interval = cmp.Or(t.intervalOf(r), d.interval)
 	}
-	// The current source's scrape for a held one begins at most half an interval later, and takes a part of an interval.
-	d.due = horizon.Usual - min(d.interval, d.interval/2+holes.PresumedInterval/2)
+	d.due = horizon.dueUpTo(d.interval)
 	d.overdue = d.due - t.held.requests[h.request].scraped
 	d.mayWait = d.overdue < horizon.Usual-horizon.Retried+d.interval
 	return d

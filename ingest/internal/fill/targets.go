@@ -40,6 +40,7 @@ type target struct {
 	hasLeft         bool  // some source has ended its `up`
 	isUsed          bool  // a series has belonged to it since Expire began
 	oldestHeld      int64 // time of the oldest held sample that Expire has found
+	held            heldOfTarget
 	step            step
 	longUntil       int64 // end of the last distance of more than a minute that step has learned from
 	// newestOwn is the time of the newest sample in the log that a source has sent while it was current.

@@ -1,0 +1,90 @@
+package fill
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// A healthy standby scrapes some targets nearly half an interval before the current source. With two million series,
+// hundreds of thousands of its samples are held at any moment, and none becomes due. This file tells Release which
+// targets it need not judge. It decides nothing: judgeOldest would let each of their samples wait.
+
+// heldOfTarget sums up the held samples of a target.
+type heldOfTarget struct {
+	count int
+	// earliest is the oldest time that has counted for the delay of one of them since count was last zero. It is never
+	// if one may be due whatever its time.
+	earliest int64
+}
+
+// countHeld counts a held sample for its target.
+func (t *Table) countHeld(g *target, h *held) {
+	rq := &t.held.requests[h.request]
+	at := min(h.time, rq.scraped)
+	if h.kind == wire.StaleMarker || rq.own != nil { // see isOvertakenEnd and ageOwn
+		at = never
+	}
+	if g.held.count == 0 || at < g.held.earliest {
+		g.held.earliest = at
+	}
+	g.held.count++
+}
+
+// moveHeld counts all held samples of a series for its new target.
+func (t *Table) moveHeld(r *row, from, to *target) {
+	for at := r.held; at != 0; {
+		h := &t.held.samples[at]
+		from.held.count--
+		t.countHeld(to, h)
+		if h.next == r.held {
+			return
+		}
+		at = h.next
+	}
+}
+
+// removeOldest removes the oldest held sample of a series, which must have one.
+func (t *Table) removeOldest(r *row) {
+	t.targetOf(r).held.count--
+	t.held.removeOldest(r)
+}
+
+// dueUpTo returns the time up to which held samples with an interval are due. The current source's scrape for a held
+// one begins at most half an interval later, and takes a part of an interval.
+func (h Horizon) dueUpTo(interval int64) int64 {
+	return h.Usual - min(interval, interval/2+holes.PresumedInterval/2)
+}
+
+// mayHaveDue is false if the current source is not yet overdue for any held sample of a target.
+func (g *target) mayHaveDue(horizon Horizon) bool {
+	if g.held.count == 0 {
+		return false
+	}
+	if !g.hasScrapes() { // each series has an interval of its own
+		return g.held.earliest <= horizon.Usual
+	}
+	return g.held.earliest <= horizon.dueUpTo(g.interval())
+}
+
+// mayHaveDue is false if the current source is not yet overdue for any held sample.
+func (t *Table) mayHaveDue(horizon Horizon) bool {
+	isOld := func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }
+	if !slices.ContainsFunc(t.held.requests, isOld) {
+		return false
+	}
+	for i := range t.targets.list {
+		if t.targets.list[i].mayHaveDue(horizon) {
+			return true
+		}
+	}
+	return false
+}
+
+// holdsUndelayed says whether the table holds samples of a source that does not wait for the current one.
+func (t *Table) holdsUndelayed() bool {
+	return slices.ContainsFunc(t.held.requests, func(rq request) bool {
+		return rq.holds > 0 && (t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source))
+	})
+}
