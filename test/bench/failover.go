@@ -16,9 +16,9 @@ import (
 )
 
 var (
-	failoverSeries  = flag.Int("failover-series", 0, "series in the scenario failover; 0: a row each for 200000 and 2000000")
-	failoverHealthy = flag.Duration("failover-healthy", 5*time.Minute, "how long the pair of that scenario is healthy at first")
-	failoverAlso    = flag.String("failover-storage", "", "the write URL of a real storage that gets the samples of that scenario too")
+	failoverSeries  = flag.Int("failover-series", 0, "series in the scenarios failover and large; 0: 2000000, and in failover also 200000")
+	failoverHealthy = flag.Duration("failover-healthy", 5*time.Minute, "how long the pair of these scenarios is healthy at first")
+	failoverAlso    = flag.String("failover-storage", "", "the write URL of a real storage that gets the samples of these scenarios too")
 )
 
 // afterFault is how long the scenario failover watches a fault, and lets the cluster recover from it.
@@ -161,9 +161,13 @@ func startWithDefaults(s *harness.Stage, program string, sink http.Handler) *har
 
 // writerOf returns a writer that begins with the leader.
 func writerOf(c *harness.Cluster, group, source string) *writer {
+	return writerWithQuery(c, "?highlander_group="+group+"&highlander_source="+source)
+}
+
+func writerWithQuery(c *harness.Cluster, query string) *writer {
 	w := &writer{node: slices.Index(c.Nodes, c.Leader())}
 	for _, n := range c.Nodes {
-		w.urls = append(w.urls, n.WriteURL()+"?highlander_group="+group+"&highlander_source="+source)
+		w.urls = append(w.urls, n.WriteURL()+query)
 	}
 	return w
 }

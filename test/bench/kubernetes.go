@@ -27,7 +27,8 @@ type kubernetes struct {
 
 type kubernetesSeries struct {
 	labels []prompb.Label
-	offset int64 // of its target's scrapes within the interval, in milliseconds
+	target []string // names and values of the labels that it has from its target
+	offset int64    // of its target's scrapes within the interval, in milliseconds
 	change change
 	value  float64
 }
@@ -143,7 +144,7 @@ const podsPerNode, applicationsPerNode = 30, 9
 func (k *kubernetes) newTarget(all int64, ofTarget ...string) func(f family, labels ...string) {
 	offset := scrapeInterval.Milliseconds() * int64(len(k.series)) / all
 	return func(f family, labels ...string) {
-		s := kubernetesSeries{offset: offset, change: f.change, value: float64(k.random.IntN(f.valueMax))}
+		s := kubernetesSeries{target: ofTarget, offset: offset, change: f.change, value: float64(k.random.IntN(f.valueMax))}
 		external := []string{"__name__", f.name, "cluster", "production-eu-west-1", "prometheus", "monitoring/k8s"}
 		for pair := range slices.Chunk(slices.Concat(external, ofTarget, labels), 2) {
 			s.labels = append(s.labels, prompb.Label{Name: pair[0], Value: pair[1]})

@@ -32,6 +32,9 @@ type largeSite struct {
 	series   int // a multiple of seriesOfTarget
 	interval time.Duration
 	start    time.Time
+
+	replica      string // the replica label of the server; empty if the URL names it
+	hasLongLabel bool
 }
 
 func (l largeSite) targets() int { return l.series / seriesOfTarget }
@@ -50,7 +53,10 @@ type shardTemplate struct {
 // idMark stands for a label that hardly compresses, as the id of a container.
 const idMark = "%%%%%%%%%%%%%%%%"
 
-func newShardTemplate(shard int) *shardTemplate {
+// longPrefix makes a label longer than 128 bytes.
+const longPrefix = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod6f1c2a9e_03b7_4d58_9a41_c7e2d0b8f356.slice/cri-containerd-"
+
+func newShardTemplate(site largeSite, shard int) *shardTemplate {
 	var req prompb.WriteRequest
 	for i := range seriesPerRequest {
 		series := shard*seriesOfShard + i%seriesOfShard
@@ -58,8 +64,14 @@ func newShardTemplate(shard int) *shardTemplate {
 		labels[3].Value = instanceMark + ":9100"
 		labels[4].Value = "kubernetes-pods"
 		labels = append(labels, prompb.Label{Name: "uid", Value: idMark})
+		if site.hasLongLabel && series%5 < 2 {
+			labels[len(labels)-1].Value = longPrefix + idMark
+		}
 		if series == 0 {
 			labels = []prompb.Label{{Name: "__name__", Value: "up"}, labels[1], labels[3], labels[4]}
+		}
+		if site.replica != "" {
+			labels = slices.Insert(labels, 1, prompb.Label{Name: "__replica__", Value: site.replica})
 		}
 		sample := prompb.Sample{Value: marker(i), Timestamp: time.Now().UnixMilli()}
 		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: labels, Samples: []prompb.Sample{sample}})
@@ -116,7 +128,7 @@ func runLargeServer(ctx context.Context, site largeSite, phase int, to *writer) 
 	var shards sync.WaitGroup
 	for shard := range largeShards {
 		shards.Go(func() {
-			template := newShardTemplate(shard)
+			template := newShardTemplate(site, shard)
 			for first := begin; sleepUntil(ctx, site.scrapeTime(first+scrapesOfRequest)); first += scrapesOfRequest {
 				to.send(ctx, template.request(site, shard, phase, first))
 			}
@@ -153,10 +165,11 @@ func sleepUntil(ctx context.Context, at time.Time) bool {
 type writer struct {
 	urls []string
 
-	mu      sync.Mutex
-	node    int
-	longest time.Duration
-	waiting []time.Time // when the requests that have no 2xx yet began
+	mu       sync.Mutex
+	node     int
+	longest  time.Duration
+	accepted time.Time   // when the last request got its 2xx
+	waiting  []time.Time // when the requests that have no 2xx yet began
 }
 
 func (w *writer) send(ctx context.Context, body []byte) {
@@ -171,6 +184,7 @@ func (w *writer) send(ctx context.Context, body []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.node = node
+	w.accepted = time.Now()
 	at := slices.Index(w.waiting, began)
 	w.waiting = slices.Delete(w.waiting, at, at+1)
 	w.longest = max(w.longest, time.Since(began))
@@ -187,4 +201,10 @@ func (w *writer) takeLongestWait() time.Duration {
 		longest = max(longest, time.Since(began))
 	}
 	return longest
+}
+
+func (w *writer) wasAcceptedAfter(t time.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.accepted.After(t)
 }

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+var drainRequests = flag.Int("drain-requests", 3000, "requests in the backlog of the scenario drain")
+
+// drainPace is a number of requests a second at which the leader still compresses every batch.
+const drainPace = 150
+
+// drainStorages are the kinds of storage to which a backlog is drained.
+var drainStorages = []string{"sink", "victoria"}
+
+// measureDrain compares how this build and release 1.4.0 deliver a compressed backlog on a fast link. Each node has a
+// paused destination for each storage and round, so that one backlog serves them all.
+func measureDrain(s *harness.Stage, o options) {
+	onOwnStage(s, func(s *harness.Stage) {
+		to := newSink(s)
+		to.counting = true
+		urls := map[string]string{"sink": to.url(), "victoria": harness.StartVictoriaMetrics(s).WriteURL()}
+		own := startPaused(s, "", urls, o.rounds)
+		release := startPaused(s, harness.ReleaseBinary(s, harness.Release140), urls, o.rounds)
+		fillCompressed(s, own.WriteURL()+sourceAQuery, release.WriteURL()+sourceAQuery)
+		for _, storage := range drainStorages {
+			var ours, theirs drainRounds
+			for round := range o.rounds {
+				theirs.add(s, release, fmt.Sprint(storage, round))
+				ours.add(s, own, fmt.Sprint(storage, round))
+			}
+			fmt.Printf("a backlog of %d samples to %s, at %.0f samples/s; against 1.4.0:\n",
+				*drainRequests*seriesPerRequest, storage, medianOf(ours.rate))
+			fmt.Printf("  speed %s, aim 0.8; CPU %s; peak RSS %.0f against %.0f MiB\n",
+				describeRatios(ours.rate, theirs.rate), describeRatios(ours.cpu, theirs.cpu), ours.rss, theirs.rss)
+		}
+	})
+}
+
+// startPaused starts a node whose destinations are all paused. An empty program is the binary under test.
+func startPaused(s *harness.Stage, program string, urls map[string]string, rounds int) *harness.Node {
+	var names []string
+	var destinations []harness.Map
+	for _, storage := range drainStorages {
+		for round := range rounds {
+			name := fmt.Sprint(storage, round)
+			names = append(names, name)
+			destinations = append(destinations, harness.Map{"name": name, "url": urls[storage] + "?round=" + name})
+		}
+	}
+	n := harness.NewNode(s, "n1", destinations...)
+	n.Program = program
+	n.Start().WaitReady()
+	for _, name := range names {
+		n.Must("destination", "pause", name)
+	}
+	return n
+}
+
+// fillCompressed writes a request a second until the nodes compress their backlog, and then the rest.
+func fillCompressed(s *harness.Stage, urls ...string) {
+	scrapes := *drainRequests*seriesPerRequest/serverSeries + 1
+	site := newKubernetes(serverSeries, time.Now().Add(-time.Duration(scrapes)*scrapeInterval))
+	send := func(int) { sendToAll(s, urls, site.nextBody()) }
+	slow := min(int(untilCompressed.Seconds()), *drainRequests)
+	runAtPace(1, slow, 1, send)
+	runAtPace(1, *drainRequests-slow, drainPace, send)
+}
+
+// drainRounds has the samples a second, the seconds of CPU time and the peak MiB of each round.
+type drainRounds struct{ rate, cpu, rss []float64 }
+
+func (r *drainRounds) add(s *harness.Stage, n *harness.Node, destination string) {
+	processes, samples := []*harness.Process{n.Process}, uint64(*drainRequests*seriesPerRequest)
+	resetPeakRSS(s, n.Process)
+	before, began := cpuSeconds(s, processes), time.Now()
+	n.Must("destination", "resume", destination)
+	expect.EventuallyWithin(s, 10*time.Minute, "every sample at "+destination, func() error {
+		d, err := n.Destination(destination)
+		return errorUnless(d.Samples.Delivered == samples, "%d of %d samples, %v", d.Samples.Delivered, samples, err)
+	})
+	r.rate = append(r.rate, float64(samples)/time.Since(began).Seconds())
+	r.cpu = append(r.cpu, cpuSeconds(s, processes)-before)
+	r.rss = append(r.rss, float64(peakRSS(s, processes)>>20))
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+var largeLabels = flag.String("large-labels", "short,long", "the rows of the scenario large; long adds a label like cAdvisor's id")
+
+// largeRun is a cluster to which a large pair writes.
+type largeRun struct {
+	name    string
+	cluster *harness.Cluster
+	servers [2]*writer
+}
+
+// measureLargePair runs this build and two releases side by side, each with a large pair that is named by labels. It
+// compares the CPU time of their leaders in the steady state, and then kills one leader after the other.
+func measureLargePair(s *harness.Stage, o options) {
+	for labels := range strings.SplitSeq(*largeLabels, ",") {
+		if labels != "short" && labels != "long" {
+			s.Fatalf("unknown labels %q: want short or long", labels)
+		}
+		targets := max(cmp.Or(*failoverSeries, manySeries)/seriesOfTarget, scrapesOfRequest)
+		site := largeSite{series: targets * seriesOfTarget, interval: 30 * time.Second, hasLongLabel: labels == "long"}
+		fmt.Printf("a pair with %d series every %v and %s labels, three nodes:\n", site.series, site.interval, labels)
+		onOwnStage(s, func(s *harness.Stage) { compareLargePairs(s, o, site) })
+	}
+}
+
+func compareLargePairs(s *harness.Stage, o options, site largeSite) {
+	commits := map[string]string{"1.3.0": harness.Release130, "1.4.0": harness.Release140}
+	var runs []*largeRun
+	for _, c := range o.chosen([]competitor{{name: "1.3.0"}, {name: "1.4.0"}, {name: "this"}}) {
+		program := ""
+		if commit, isRelease := commits[c.name]; isRelease {
+			program = harness.ReleaseBinary(s, commit)
+		}
+		runs = append(runs, &largeRun{name: c.name, cluster: startWithDefaults(s, program, &sink{counting: true})})
+	}
+	for _, r := range runs {
+		r.startServers(s, site)
+	}
+	time.Sleep(*failoverHealthy - time.Duration(o.rounds)*site.interval)
+	var leaders []system
+	for _, r := range runs {
+		leaders = append(leaders, system{processes: []*harness.Process{r.cluster.Leader().Process}})
+	}
+	cores := measureCores(s, leaders, o.rounds, site.interval)
+	for i, r := range runs {
+		fmt.Printf("  %-5s the leader takes %.3f cores, against %s %s; %d samples accepted\n", r.name, medianOf(cores[i]),
+			runs[0].name, describeRatios(cores[i], cores[0]), r.cluster.Destination("sink").Samples.Accepted)
+	}
+	for _, r := range runs {
+		r.killLeader(s)
+	}
+}
+
+// startServers lets the pair write until the stage ends.
+func (r *largeRun) startServers(s *harness.Stage, site largeSite) {
+	var running sync.WaitGroup
+	ctx, stop := context.WithCancel(context.Background())
+	s.Cleanup(running.Wait)
+	s.Cleanup(stop)
+	for i := range r.servers {
+		r.servers[i] = writerWithQuery(r.cluster, "")
+		own := site
+		own.replica = fmt.Sprint("prometheus-k8s-", i)
+		own.start = time.Now().Add(time.Duration(i) * time.Second) // so that the first one is current
+		// A real standby scrapes some targets nearly half an interval before the current source. The leader holds these
+		// samples longest.
+		phase := i * site.targets() * 9 / 20
+		running.Go(func() { runLargeServer(ctx, own, phase, r.servers[i]) })
+	}
+}
+
+// killLeader measures the time until the current source's writes are accepted again, and the CPU time that the other
+// nodes need until then. The second figure depends less on what else the machine does.
+func (r *largeRun) killLeader(s *harness.Stage) {
+	const settle = 15 * time.Second // for the servers to catch up before the next cluster's turn
+	leader := r.cluster.Leader()
+	var others []*harness.Process
+	for _, n := range r.cluster.Others(leader) {
+		others = append(others, n.Process)
+	}
+	before, killed := cpuSeconds(s, others), time.Now()
+	leader.Kill()
+	time.Sleep(time.Second) // responses that were on their way have arrived by then
+	since := time.Now()
+	expect.EventuallyWithin(s, 5*time.Minute, "writes at the new leader", func() error {
+		return errorUnless(r.servers[0].wasAcceptedAfter(since) && r.servers[1].wasAcceptedAfter(since), "a server waits")
+	})
+	fmt.Printf("  %-5s the leader is killed: writes wait %.1f s, in which the other nodes take %.1f s of CPU time\n",
+		r.name, time.Since(killed).Seconds(), cpuSeconds(s, others)-before)
+	time.Sleep(settle)
+}
