@@ -20,13 +20,13 @@ import (
 )
 
 var (
-	serversWarmUp = flag.Duration("servers-warm-up", time.Minute, "how long the scenario servers runs before it measures")
-	serversRound  = flag.Duration("servers-round", 40*time.Second, "how long a round of the scenarios servers and disk lasts")
-	captureDir    = flag.String("capture", "", "a directory for some requests of these scenarios, which benchmarks of fsm/wire can read")
+	serversWarmUp  = flag.Duration("servers-warm-up", time.Minute, "how long the scenario servers runs before it measures")
+	serversRound   = flag.Duration("servers-round", 40*time.Second, "how long a round of the scenarios servers and disk lasts")
+	serverInterval = flag.Duration("servers-interval", 4*time.Second, "the scrape interval in these scenarios")
+	captureDir     = flag.String("capture", "", "a directory for some requests of these scenarios, which benchmarks of fsm/wire can read")
 )
 
-// Each real server scrapes 20,000 samples a second.
-const serverSeries, serverInterval = 80_000, 4 * time.Second
+const serverSeries = 80_000
 
 // externalLabels are those of a server that the Prometheus Operator runs, without its replica label.
 var externalLabels = map[string]string{"cluster": "production-eu-west-1", "prometheus": "monitoring/k8s"}
@@ -60,7 +60,7 @@ func measureRealPair(s *harness.Stage, o options) {
 			server.Kill()
 		}
 		fmt.Printf("two Prometheus servers with %d series every %s, %.0f samples/s; CPU against %s, aim 0.55:\n",
-			serverSeries, serverInterval, rate, list[0].name)
+			serverSeries, *serverInterval, rate, list[0].name)
 		for i, c := range list {
 			fmt.Printf("  %-20s %s; %.3f cores; peak RSS %d MiB; %d samples at the storage\n", c.name,
 				describeRatios(cores[i], cores[0]), medianOf(cores[i]), peakRSS(s, systems[i].processes)>>20, sinks[i].samples())
