@@ -59,6 +59,12 @@ func compareLargePairs(s *harness.Stage, o options, site largeSite) {
 		fmt.Printf("  %-5s the leader takes %.3f cores, against %s %s; %d samples accepted\n", r.name, medianOf(cores[i]),
 			runs[0].name, describeRatios(cores[i], cores[0]), r.cluster.Destination("sink").Samples.Accepted)
 	}
+	scraped := float64(site.series) * failoverHealthy.Seconds() / site.interval.Seconds()
+	for _, r := range runs {
+		if accepted := r.cluster.Destination("sink").Samples.Accepted; float64(accepted) < 0.9*scraped {
+			s.Fatalf("%s has accepted %d of %.0f samples: the machine is too busy for this scenario", r.name, accepted, scraped)
+		}
+	}
 	for _, r := range runs {
 		r.killLeader(s)
 	}
