@@ -13,7 +13,8 @@
 //	commit   batches, compression, counters
 //
 // They share decode (scanning, the memory budget), recent (passes over the last minutes of the log), standby (the buffer)
-// and tracker (what the leader has seen of the sources). The rules of merge are in cutoff and fill. Package gaps watches what commit
+// and tracker (what the leader has seen of the sources). The rules of merge are in cutoff, fill and late, and
+// holes has those that they share with the commands. Package gaps watches what commit
 // proposes, and lists the periods that a group lacks.
 //
 // # The way of a request
