@@ -212,7 +212,7 @@ func (c *invocation) printNextSteps(plan *clusterPlan) {
 			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
 		return
 	}
-	fmt.Fprintf(out, "\nLet each Prometheus of a pair write to another node, under its own name:\n")
+	fmt.Fprintf(out, "\nLet each Prometheus of a pair write to a different node, under its own name:\n")
 	for i, source := range []string{"a", "b"} {
 		node := plan.added[i%len(plan.added)]
 		fmt.Fprintf(out, "  http://%s/api/v1/write?highlander_group=prod&highlander_source=%s\n", node.web, source)

@@ -199,7 +199,8 @@ func (r *refilling) printResult() {
 	if result.CutsGap {
 		r.say("A gap reaches beyond --since or --until, so its rest stays in the cluster's list.")
 	} else if result.ClosedGaps > 0 && len(result.PartlyRead) == 0 {
-		r.say("The cluster's list of gaps no longer has the periods that are complete.")
+		r.say("Gaps are closed where they are complete now. A period in which no server has scraped stays open until " +
+			"`highlander gap acknowledge`.")
 	}
 	for _, sentence := range result.PartlyRead {
 		r.say("%s", sentence)

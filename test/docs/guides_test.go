@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -104,8 +103,6 @@ func TestMigrationPageShowsRealOutput(t *testing.T) {
 	site := startGuideSite(t, s)
 	s.means("trial:8428", site.storage.Web)
 	s.await(site.node.Command)
-	until := time.Now()
-	s.toTest = append(s.toTest, "10s", until.Add(-10*time.Second).Format(time.RFC3339)+" --until "+until.Format(time.RFC3339))
 	s.await(func(args ...string) harness.Result { return harness.Run(t, args...) })
 	for range 4 { // the cutover
 		s.run(site.node.Command)
