@@ -110,10 +110,17 @@ func (f *gapFinder) listRefusedLate(id fsm.GroupID, lost fsm.Period, cause strin
 		return
 	}
 	for _, g := range f.raft.State.GapsOf(id) {
-		if g.Taken > 0 && g.Reaches(lost) {
+		if g.Taken > 0 && g.Reaches(lost) && !liesBesideOpenGap(lost, &g) {
 			f.ended = append(f.ended, f.record(id, lost, cause))
 		}
 	}
+}
+
+// liesBesideOpenGap says whether samples lie outside a gap of which nothing is closed. The group's entry then still
+// stands for them, and a second one would name a time of which the destination has the other targets.
+func liesBesideOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
+	isOutside := samples.To < g.From || samples.From > g.To
+	return isOutside && slices.Contains(g.Missing, g.Period)
 }
 
 // recordReplayed collects the periods that a replay has delivered. A batch that is refused again ends such a period, so
