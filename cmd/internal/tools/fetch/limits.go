@@ -56,7 +56,7 @@ const lengthMin = 5 * 60 * 1000
 
 // divide adds the result of a query to found, in as many parts as the storage needs.
 func (s *Storage) divide(ctx context.Context, q Query, found *collection) error {
-	count, length := int64(len(q.Series)), q.Period.To-q.Period.From
+	count, length := int64(len(q.Series)), q.Period.Length()
 	switch {
 	case count == 0:
 		return nil

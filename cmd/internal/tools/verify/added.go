@@ -49,8 +49,9 @@ func (g *group) findInStorage(ctx context.Context, p compare.Period) error {
 	hasSidecars := g.storage.HasSidecars(ctx)
 	var only []*labels.Matcher
 	defer func() { g.storage.Only = only }()
-	g.storedIn = g.looksAt(p)[0]
-	for _, look := range g.looksAt(p) {
+	looks := g.looksAt(p)
+	g.storedIn = looks[0]
+	for _, look := range looks {
 		var copies []storedCopy
 		for _, s := range g.servers {
 			found, err := g.findCopies(ctx, s, look)

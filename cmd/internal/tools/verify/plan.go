@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 // RefillMargin is how far a refill looks beyond what was found missing. The series that were not checked may lack a
@@ -79,11 +77,11 @@ func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	if p.group.options.SendsOnlyMatching { // the other series were not compared
 		return nil
 	}
-	var lacking []fsm.Period
+	var lacking []compare.Period
 	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
-		lacking = append(lacking, fsm.Period(lack.Widen(distance)))
+		lacking = append(lacking, lack.Widen(distance))
 	}
-	return convert[compare.Period](holes.Closed(convert[fsm.Period](p.scraped), lacking))
+	return subtract(p.scraped, lacking)
 }
 
 // EstimateAll returns about how many samples of all series the plans send. Their Estimate has only those that match.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/prometheus/common/model"
 	"github.com/zeebo/xxh3"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
@@ -126,7 +125,7 @@ func (t *tally) addFindings(findings []compare.Finding) {
 		}
 		p := t.periodFor(f)
 		p.samples += f.Count
-		p.jobs[f.Series.Own.Get(model.JobLabel)] += f.Count
+		p.jobs[f.Series.Job()] += f.Count
 		if instance := f.Series.Instance(); instance != "" {
 			p.instances[xxh3.HashString(instance)] = struct{}{}
 		}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -31,7 +30,7 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		return nil, err
 	}
 	report := &Report{From: timeOf(scope.Period.From), To: timeOf(scope.Period.To), Storage: c.groups[0].storage.Name()}
-	meter := newMeter(scope, int64(len(c.groups))*(scope.Period.To-scope.Period.From))
+	meter := newMeter(scope, int64(len(c.groups))*scope.Period.Length())
 	for _, g := range c.groups {
 		walk := g.newWalk(scope)
 		walk.needsSample = len(selectors) == 0
@@ -125,7 +124,7 @@ func (w *window) checkOverview(ctx context.Context, t *tally) error {
 	return t.use(ctx, result)
 }
 
-func isUpSeries(s *compare.Series) bool { return s.Own.Get(model.MetricNameLabel) == "up" }
+func isUpSeries(s *compare.Series) bool { return s.Metric() == "up" }
 
 // doubtsOf returns the instances for which a standby's scrapes are wanted.
 func doubtsOf(result compare.Result) map[string]bool {
@@ -152,10 +151,10 @@ func newMeter(scope Scope, total int64) *meter {
 }
 
 func (m *meter) within(p compare.Period) func(float64) {
-	return func(part float64) { m.report((float64(m.done) + part*float64(p.To-p.From)) / float64(m.total)) }
+	return func(part float64) { m.report((float64(m.done) + part*float64(p.Length())) / float64(m.total)) }
 }
 
 func (m *meter) pass(p compare.Period) {
 	m.within(p)(1)
-	m.done += p.To - p.From
+	m.done += p.Length()
 }

@@ -151,7 +151,7 @@ func (w *window) instances(ctx context.Context) (others, ofTargets []string, err
 	hasUp := map[string]bool{}
 	for _, list := range w.ups {
 		for i := range list {
-			hasUp[list[i].Own.Get(model.InstanceLabel)] = true
+			hasUp[list[i].Instance()] = true
 		}
 	}
 	if others, err = w.labelValues(ctx, model.InstanceLabel, w.period); err != nil {
