@@ -37,6 +37,25 @@ func TestNewExternalLabelDoublesNothing(t *testing.T) {
 	})
 }
 
+func TestNewInstanceWithANewExternalLabelDoublesNothing(t *testing.T) {
+	forEachScene(t, func(_ *testing.T, s *scene) {
+		s.addTarget("app", "host:9100")
+		s.editServers(func(config harness.Map) {
+			config["global"].(harness.Map)["external_labels"].(harness.Map)["region"] = "north"
+			config["remote_write"].([]harness.Map)[0]["write_relabel_configs"] = []harness.Map{
+				{"source_labels": []string{"instance"}, "regex": "(.*):.*", "target_label": "instance"},
+			}
+		})
+		s.fillServers(always, always)
+		stored := s.store("a", during(0, 100))
+		s.lines = nil
+		s.addTarget("app", "host")
+		stored += s.store("a", during(100, scrapes), "region", "north")
+		s.expectNothingSent(0, "stored under the labels that they had then", "--rules-unchanged")
+		s.waitCount(`{cluster="shop"}`, stored)
+	})
+}
+
 func TestNewExternalLabelAfterALostDisk(t *testing.T) {
 	forEachScene(t, func(_ *testing.T, s *scene) {
 		s.addLabel(during(120, scrapes), always)

@@ -73,6 +73,7 @@ type site struct {
 	today, earlier settings
 	earlierIn      compare.Period // when the earlier settings were in force
 	isWidened      bool
+	movesInstance  bool // the settings change, and a change of labels comes together with one of instance
 	lossIn         compare.Period
 	isLost         func(record) bool
 	isLossOfJob    bool // it takes an `up`, or a whole metric of a job
@@ -248,6 +249,8 @@ func (s *site) addRules() {
 	}})
 }
 
+const dropPort = `{source_labels: [instance], regex: "(.*):.*", target_label: instance}`
+
 // changeSettings gives the servers other labels or rules for a part of their past.
 func (s *site) changeSettings() {
 	s.earlierIn = compare.Period{To: s.between(20, 52)}
@@ -273,7 +276,7 @@ func (s *site) changeSettings() {
 		"region", "region zone", "a new value",
 		`{action: labeldrop, regex: id}`,
 		`{source_labels: [job], regex: node, target_label: team, replacement: ops}`,
-		`{source_labels: [instance], regex: "(.*):.*", target_label: instance}`,
+		dropPort,
 	}[s.IntN(6)]
 	switch {
 	case change == "a new value":
@@ -284,6 +287,10 @@ func (s *site) changeSettings() {
 		for name := range strings.FieldsSeq(change) {
 			changed.external[name] = "north"
 		}
+	}
+	if s.movesInstance && change != dropPort {
+		changed.addRule(dropPort)
+		change += " and " + dropPort
 	}
 	s.tell("only %s: %s; earlier is %s", when, change, s.span(compare.Period{From: max(s.earlierIn.From, s.whole.From), To: s.earlierIn.To}))
 }
@@ -312,7 +319,7 @@ func (s *site) lose() (isGap bool) {
 
 // addEvents chooses all that happens to the site.
 func (s *site) addEvents() {
-	if s.oneIn(2) {
+	if s.oneIn(2) || s.movesInstance {
 		s.changeSettings()
 	}
 	isGap := !s.oneIn(3) && s.lose()

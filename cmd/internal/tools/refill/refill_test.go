@@ -40,18 +40,16 @@ type world struct {
 	node    string
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
+func newWorld(t *testing.T, seed uint64, movesInstance bool) *world {
 	random := rand.New(rand.NewPCG(seed, 0))
 	start := 1_800_000_000_000 + random.Int64N(24*60*minute)
-	whole := compare.Period{From: start, To: start + length}
 	label := []string{"cluster", "cluster", "site"}[random.IntN(3)] // only cluster names a group
-	w := &world{site: newSite(random, label, "shop", whole), t: t, storage: &database{}}
-	w.options = verify.Options{Storage: w.serve(serveStorage(w.storage)), Now: func() time.Time { return time.UnixMilli(whole.To) }}
+	w := newEmptyWorld(t, random, label, start)
+	w.movesInstance = movesInstance
 	w.addEvents()
-	w.play(w.storage)
-	w.nameServers(w.site)
+	w.start()
 	if w.oneIn(3) {
-		other := newSite(random, label, "lab", whole)
+		other := newSite(random, label, "lab", w.whole)
 		other.play(w.storage)
 		w.tell("another %s has the same host names", label)
 		if w.oneIn(2) {
@@ -59,11 +57,31 @@ func newWorld(t *testing.T, seed uint64) *world {
 			w.tell("its servers are named too")
 		}
 	}
+	w.chooseFlags()
+	return w
+}
+
+// newPlainWorld returns one without events, to which a test adds its own. A full hour is eleven minutes after its start.
+func newPlainWorld(t *testing.T) *world {
+	w := newEmptyWorld(t, rand.New(rand.NewPCG(1, 0)), "cluster", 1_800_000_000_000+49*minute)
+	w.period = compare.Period{From: w.whole.From - 10*minute, To: w.whole.To - 2*minute}
+	return w
+}
+
+func newEmptyWorld(t *testing.T, random *rand.Rand, label string, start int64) *world {
+	w := &world{site: newSite(random, label, "shop", compare.Period{From: start, To: start + length}), t: t, storage: &database{}}
+	w.options = verify.Options{Storage: w.serve(serveStorage(w.storage)), Now: func() time.Time { return time.UnixMilli(w.whole.To) }}
 	w.node = w.serve(serveNode(func(set labels.Labels, sample compare.Sample) {
 		w.storage.add(set, sample)
 		w.sent = append(w.sent, compare.Series{Labels: set, Samples: []compare.Sample{sample}})
 	})).URL
-	w.chooseFlags()
+	return w
+}
+
+// start lets the history happen.
+func (w *world) start() *world {
+	w.play(w.storage)
+	w.nameServers(w.site)
 	return w
 }
 
@@ -120,27 +138,62 @@ func (w *world) refill() refill.Outcome {
 }
 
 // The flags -histories and -first-history run more of them, and -v prints the reports.
-func TestHistories(t *testing.T) {
+func TestHistories(t *testing.T) { checkHistories(t, false) }
+
+// One reload may both add an external label and shorten the label instance.
+func TestHistoriesInWhichInstanceChangesToo(t *testing.T) { checkHistories(t, true) }
+
+// The one series that is checked for its metric may be one that a filter used to drop.
+func TestLossBehindAWidenedFilterIsMended(t *testing.T) {
+	w := newPlainWorld(t)
+	w.earlier.addRule(`{action: keep, source_labels: [__name__], regex: ".*_total"}`)
+	w.earlierIn = compare.Period{To: w.whole.From + 48*minute}
+	w.isWidened = true
+	w.lossIn = compare.Period{From: w.whole.From + 15*minute, To: w.whole.From + 21*minute}
+	w.isLost = func(r record) bool { return r.own.Get("instance") == "web:9100" }
+	w.isLossOfJob = true
+	w.options.SliceWeight = 400 // so that the site is too large for a check of every series
+	w.start().check()
+}
+
+// A refill reads an hour at a time. The hour that ends within the gap must see the filter too.
+func TestFilterThatEndsJustAfterAGapHoldsForAllOfIt(t *testing.T) {
+	w := newPlainWorld(t)
+	w.earlier.addRule(`{action: drop, source_labels: [__name__], regex: load}`)
+	w.earlierIn = compare.Period{To: w.whole.From + 23*minute}
+	w.isWidened = true
+	w.lossIn = compare.Period{From: w.whole.From - minute, To: w.whole.From + 20*minute}
+	w.isLost = func(record) bool { return true }
+	w.start().check()
+	for _, sent := range w.sent {
+		if sent.Labels.Get("__name__") == "load" {
+			w.fail("the filter had dropped %s", sent.Labels)
+		}
+	}
+}
+
+func checkHistories(t *testing.T, movesInstance bool) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // the heap is tiny, and would be collected all the time
 	for seed := *firstHistory; seed < *firstHistory+*histories; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := newWorld(t, seed)
-			losses := slices.DeleteFunc(slices.Clone(w.lost), func(r record) bool { return !w.isRecoverable(r) })
-			due := slices.DeleteFunc(slices.Clone(losses), w.mayStay)
-			outcome := w.refill()
-			w.checkSent()
-			w.checkNoFalseAlarm(outcome.Before)
-			if w.isLossOfJob || w.options.Selectors != nil {
-				w.checkFound(losses, outcome.Before)
-				w.checkMended(due)
-			}
-			if sent := len(w.sent); sent > 0 {
-				w.checkNoFalseAlarm(w.refill().Before)
-				if len(w.sent) > sent {
-					w.fail("a second run sends %s at %s", w.sent[sent].Labels, w.clock(w.sent[sent].Samples[0].T))
-				}
-			}
-		})
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { newWorld(t, seed, movesInstance).check() })
+	}
+}
+
+func (w *world) check() {
+	losses := slices.DeleteFunc(slices.Clone(w.lost), func(r record) bool { return !w.isRecoverable(r) })
+	due := slices.DeleteFunc(slices.Clone(losses), w.mayStay)
+	outcome := w.refill()
+	w.checkSent()
+	w.checkNoFalseAlarm(outcome.Before)
+	if w.isLossOfJob || w.options.Selectors != nil {
+		w.checkFound(losses, outcome.Before)
+		w.checkMended(due)
+	}
+	if sent := len(w.sent); sent > 0 {
+		w.checkNoFalseAlarm(w.refill().Before)
+		if len(w.sent) > sent {
+			w.fail("a second run sends %s at %s", w.sent[sent].Labels, w.clock(w.sent[sent].Samples[0].T))
+		}
 	}
 }
 
@@ -192,7 +245,9 @@ func (w *world) checkNoFalseAlarm(report *verify.Report) {
 			isLack := f.Kind != compare.Twice && f.Kind != compare.FalseReset
 			isOfLoss := isLack && len(w.lost) > 0 && w.lossIn.Widen(minute).Overlaps(p)
 			isOfFilter := f.Kind == compare.Absent && w.isWidened
-			if !isOfLoss && !isOfFilter {
+			// After two changes at once, verify may know that a job had other labels, and not find each series under them.
+			isUnsure := f.Kind == compare.MissingUnderOtherLabels && w.movesInstance && w.earlierIn.Widen(minute).Contains(p)
+			if !isOfLoss && !isOfFilter && !isUnsure {
 				w.fail("a false alarm: %s %s, %d samples such as %s", f.Kind, w.span(p), f.Samples, f.Example)
 			}
 		}

@@ -27,18 +27,38 @@ type candidate struct {
 // candidatesMax is the number of candidates of one series whose samples are read.
 const candidatesMax = 3
 
+// scope says where the candidates of a series are looked for. There are two, because asking for a metric by its name
+// alone would bring all its series, of every site.
+type scope struct {
+	// keptOf returns the labels that a candidate shares with the series.
+	keptOf         func(*compare.Series) labels.Labels
+	isSameInstance bool
+}
+
+// If the instance has stayed, any other label may have changed.
+var onSameInstance = scope{isSameInstance: true, keptOf: func(s *compare.Series) labels.Labels {
+	return s.Labels.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel)
+}}
+
+// One reload may shorten the instance and add an external label. What has stayed then are the labels that the series
+// has in the server's database, as far as today's rules leave them alone.
+var onOtherInstance = scope{keptOf: func(s *compare.Series) labels.Labels {
+	kept := labels.NewBuilder(s.Labels).Del(model.InstanceLabel)
+	s.Labels.Range(func(l labels.Label) {
+		if l.Name != model.MetricNameLabel && s.Own.Get(l.Name) != l.Value {
+			kept.Del(l.Name)
+		}
+	})
+	return kept.Labels()
+}}
+
 // findCandidates returns, for absences of one job, the best candidate of each change of labels.
 func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
-	// Any labels may have changed if the instance has stayed. If it has not, all others must have.
-	ofInstance := func(set labels.Labels) labels.Labels {
-		return set.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel)
-	}
-	withoutInstance := func(set labels.Labels) labels.Labels { return labels.NewBuilder(set).Del(model.InstanceLabel).Labels() }
-	candidates, err := g.listCandidates(ctx, absences, ofInstance)
+	candidates, err := g.listCandidates(ctx, absences, onSameInstance)
 	if err != nil {
 		return nil, err
 	}
-	more, err := g.listCandidates(ctx, absences[:min(len(absences), triesMax)], withoutInstance)
+	more, err := g.listCandidates(ctx, absences[:min(len(absences), triesMax)], onOtherInstance)
 	if err != nil {
 		return nil, err
 	}
@@ -59,15 +79,13 @@ func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence,
 
 // listCandidates asks for the stored series that have a part of the absent ones' labels. It keeps those that differ
 // least, and leaves out what the server sends today, such as the other CPUs of a host.
-func (g *group) listCandidates(
-	ctx context.Context, absences []*compare.Absence, partOf func(labels.Labels) labels.Labels,
-) ([]*candidate, error) {
+func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence, in scope) ([]*candidate, error) {
 	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true, Name: g.keepAllStored}
 	byMetric := map[string][]int{}
 	var own []labels.Labels
 	for i, a := range absences {
-		q.Series = append(q.Series, partOf(a.Series.Labels))
-		own = append(own, partOf(a.Series.Own))
+		q.Series = append(q.Series, in.keptOf(a.Series))
+		own = append(own, in.keptOf(&compare.Series{Own: a.Series.Own, Labels: a.Series.Own}))
 		metric := a.Series.Labels.Get(model.MetricNameLabel)
 		byMetric[metric] = append(byMetric[metric], i)
 	}
@@ -80,7 +98,8 @@ func (g *group) listCandidates(
 	q.Keep = func(stored compare.Series) bool {
 		for _, i := range byMetric[stored.Labels.Get(model.MetricNameLabel)] {
 			_, hasPart := surplusOf(stored.Labels, q.Series[i])
-			if hasPart && !sentToday()[absences[i].Server][stored.Labels.Hash()] {
+			isSameInstance := stored.Labels.Get(model.InstanceLabel) == absences[i].Series.Labels.Get(model.InstanceLabel)
+			if hasPart && isSameInstance == in.isSameInstance && !sentToday()[absences[i].Server][stored.Labels.Hash()] {
 				kept[i] = withCandidate(kept[i], absences[i], stored)
 			}
 		}

@@ -165,6 +165,10 @@ func (w *window) hasWholeMetric(a *compare.Absence, metrics metricSet) bool {
 
 // lookAround looks at the job in moments beyond an absence, until its metric is stored.
 func (w *window) lookAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
+	moments, err := w.fromEdgeOfGap(ctx, a, moments)
+	if err != nil {
+		return err
+	}
 	for _, moment := range moments {
 		metrics, err := w.jobs.storedAt(ctx, a, moment)
 		if err != nil {
@@ -187,6 +191,46 @@ func (w *window) lookAround(ctx context.Context, a *compare.Absence, moments []c
 		signs.lacksMetric = metrics.has(a.Series)
 	}
 	return nil
+}
+
+// fromEdgeOfGap replaces the first moments, in which nothing of a job is stored, by the nearest one in which something is.
+//
+// The storage begins at 10:20, and a filter was widened at 10:23. Looks at 10:18 and 10:26 would miss the filter, which a
+// window that reaches these three minutes does see.
+func (w *window) fromEdgeOfGap(ctx context.Context, a *compare.Absence, moments []compare.Period) ([]compare.Period, error) {
+	for i, moment := range moments {
+		metrics, err := w.jobs.storedAt(ctx, a, moment)
+		if err != nil {
+			return nil, err
+		}
+		if len(metrics) == 0 {
+			continue
+		}
+		if i == 0 {
+			return moments, nil
+		}
+		edge, err := w.findEdge(ctx, a, moments[i-1].From/w.momentLength(), moment.From/w.momentLength())
+		return slices.Compact(append([]compare.Period{w.moment(edge)}, moments[i:]...)), err
+	}
+	return nil, nil
+}
+
+// findEdge halves the distance between the numbers of two moments, without and with the job. It returns the number of
+// one with the job that is next to one without.
+func (w *window) findEdge(ctx context.Context, a *compare.Absence, without, with int64) (int64, error) {
+	for max(with-without, without-with) > 1 {
+		middle := (without + with) / 2
+		metrics, err := w.jobs.storedAt(ctx, a, w.moment(middle))
+		if err != nil {
+			return 0, err
+		}
+		if len(metrics) > 0 {
+			with = middle
+		} else {
+			without = middle
+		}
+	}
+	return with, nil
 }
 
 // lackingAt returns the absences of the series that their server has throughout a moment, and the storage does not.

@@ -15,8 +15,7 @@ import (
 const (
 	// A run checks all series if they have no more samples than so many slices.
 	slicesForAll = 10
-	// doubtsMax is the number of instances for which a window looks at all series, before it calls a standby's scrapes
-	// missing. If there are more, the hole is not one that the values of a few targets explain.
+	// doubtsMax is the number of instances for which a window looks at all series, for each of the two reasons in doubtsOf.
 	doubtsMax = 10
 )
 
@@ -102,9 +101,6 @@ func (w *window) checkOverview(ctx context.Context, t *tally) error {
 		return err
 	}
 	doubts := doubtsOf(result)
-	if len(doubts) > doubtsMax {
-		return t.use(ctx, result)
-	}
 	// The verdict on all series of such an instance replaces that on a few.
 	spans := map[string]compare.Period{}
 	for _, f := range result.Findings {
@@ -126,15 +122,23 @@ func (w *window) checkOverview(ctx context.Context, t *tally) error {
 
 func isUpSeries(s *compare.Series) bool { return s.Metric() == "up" }
 
-// doubtsOf returns the instances for which a standby's scrapes are wanted.
+// doubtsOf returns the instances whose few checked series cannot speak for their others.
 func doubtsOf(result compare.Result) map[string]bool {
-	instances := map[string]bool{}
+	ofStandby, filtered := map[string]bool{}, map[string]bool{}
 	for _, f := range result.Findings {
+		// A standby's scrapes are wanted, and their other series may forbid them.
 		if f.IsDoubtful {
-			instances[f.Series.Instance()] = true
+			ofStandby[f.Series.Instance()] = true
+		}
+		// A filter used to drop mode="idle", and that series was chosen for its metric. It cannot show whether mode="user" is lost.
+		if f.Kind == compare.Absent && len(filtered) < doubtsMax {
+			filtered[f.Series.Instance()] = true
 		}
 	}
-	return instances
+	if len(ofStandby) <= doubtsMax { // otherwise the hole is not one that the values of a few targets explain
+		maps.Copy(filtered, ofStandby)
+	}
+	return filtered
 }
 
 // meter turns the periods that are done into a part of the whole work.
