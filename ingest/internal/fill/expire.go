@@ -144,7 +144,7 @@ func (t *Table) compactRows() (isDone bool) {
 		}
 		t.targetOf(r).isUsed = true
 		if e.kept < e.next {
-			t.index.slots[t.slotOf(e.next)] = uint32(e.kept + 1)
+			t.index.slots[t.slotOf(e.next)] = slotValue(t.index.slots, r.hash, e.kept)
 			t.rows[e.kept] = *r
 			*r = vacantRow
 		}

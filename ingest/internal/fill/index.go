@@ -9,7 +9,7 @@ import (
 // index finds the row of a series by its hash. When the rows get another capacity it gets another size, a few rows at a
 // time, so that no request waits until millions are entered again.
 type index struct {
-	// Both use open addressing. Each value is a position in rows plus one, or 0.
+	// Both use open addressing. Each value is 0, or made by slotValue.
 	slots []uint32
 	old   []uint32 // nil, or the slots before, which have the rows from next up to until
 	next  int
@@ -38,6 +38,17 @@ func nextProbe(slots []uint32, p int) int {
 	return p + 1
 }
 
+// positionMask covers the lower bits of a slot, which have a position in rows plus one. There are fewer rows than slots.
+func positionMask(slots []uint32) uint32 { return 1<<bits.Len(uint(len(slots))) - 1 }
+
+// slotValue fills the spare upper bits of a slot from the hash. A search can then pass the slots of other series without
+// reading their rows, each of which would be a cache miss.
+func slotValue(slots []uint32, hash uint64, at int) uint32 {
+	return uint32(hash)&^positionMask(slots) | uint32(at+1)
+}
+
+func positionIn(slots []uint32, p int) int { return int(slots[p]&positionMask(slots)) - 1 }
+
 // lookUp returns the position of a series' row, or -1.
 func (t *Table) lookUp(hash uint64) int {
 	at := t.lookUpIn(t.index.slots, hash)
@@ -52,7 +63,8 @@ func (t *Table) lookUpIn(slots []uint32, hash uint64) int {
 		return -1
 	}
 	for p := firstProbe(slots, hash); slots[p] != 0; p = nextProbe(slots, p) {
-		if at := int(slots[p] - 1); t.rows[at].hash == hash {
+		at := positionIn(slots, p)
+		if slots[p] == slotValue(slots, hash, at) && t.rows[at].hash == hash {
 			return at
 		}
 	}
@@ -65,7 +77,7 @@ func (t *Table) addToIndex(at int) {
 	for slots[p] != 0 {
 		p = nextProbe(slots, p)
 	}
-	slots[p] = uint32(at + 1)
+	slots[p] = slotValue(slots, t.rows[at].hash, at)
 }
 
 // beginIndex begins an index for the capacity that the rows have now.
@@ -98,7 +110,7 @@ func (t *Table) continueIndex(rows int) (isDone bool) {
 func (t *Table) slotOf(at int) int {
 	slots := t.index.slots
 	p := firstProbe(slots, t.rows[at].hash)
-	for slots[p] != uint32(at+1) {
+	for positionIn(slots, p) != at {
 		p = nextProbe(slots, p)
 	}
 	return p
@@ -110,7 +122,7 @@ func (t *Table) removeFromIndex(at int) {
 	empty := t.slotOf(at)
 	distance := func(from, to int) int { return (to - from + len(slots)) % len(slots) }
 	for p := nextProbe(slots, empty); slots[p] != 0; p = nextProbe(slots, p) {
-		if first := firstProbe(slots, t.rows[slots[p]-1].hash); distance(first, p) >= distance(empty, p) {
+		if first := firstProbe(slots, t.rows[positionIn(slots, p)].hash); distance(first, p) >= distance(empty, p) {
 			slots[empty] = slots[p]
 			empty = p
 		}
