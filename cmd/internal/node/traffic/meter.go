@@ -25,8 +25,9 @@ const (
 	lineBytes     = 128
 	// keepFor is how long a reading is used again, so that open pages and scripts cannot keep a core busy.
 	keepFor = 10 * time.Second
-	// compressedMax is how many decoded bytes are compressed to learn the size of a sample in a backlog.
-	compressedMax = 2 << 20
+	// compressedMax is how many bytes are read or compressed to learn the size of a sample in a backlog. Requests with
+	// cAdvisor's series take several times the bytes of others, so it must cover about twenty.
+	compressedMax = 16 << 20
 )
 
 // Log is the part of a node's log that a Meter reads.
@@ -220,8 +221,9 @@ func (m *Meter) BacklogBytesPerSample() float64 {
 	var entry []byte
 	level := m.State.FeatureLevel()
 	m.visitRecent(compressedMax, func(b *fsm.Batch) int {
-		size := len(b.Body)
+		size, work := len(b.Body), len(b.Body)
 		if !b.IsZstd() {
+			work, _ = b.DecodedLen() // a damaged body costs nothing
 			entry = b.AppendForBacklog(entry[:0], level)
 			if stored, err := fsm.DecodeBatch(entry); err == nil {
 				size = len(stored.Body)
@@ -229,8 +231,7 @@ func (m *Meter) BacklogBytesPerSample() float64 {
 		}
 		size += entryOverhead + len(b.Group.Tenant) + len(b.Group.Name) + len(b.Source)
 		sum = sum.plus(amount{float64(b.Counts.Samples()), float64(size)})
-		decoded, _ := b.DecodedLen() // a damaged body has cost nothing
-		return decoded
+		return work
 	})
 	if sum.samples == 0 {
 		return 0

@@ -140,6 +140,26 @@ func TestSampleInABacklogIsMeasuredAsZstd(t *testing.T) {
 	}
 }
 
+// A server's requests are not alike: some have only a kubelet's series, which take far more bytes than the others.
+func TestSampleInABacklogIsMeasuredOverManyRequests(t *testing.T) {
+	n := newNode()
+	const requests, series = 100, 2000
+	stored := 0
+	for i := range requests {
+		b := n.batch("prod", "node", strings.Repeat("m", 400), series, wire.V1)
+		if i%5 == 2 {
+			b.Counts.Floats = series / 4
+		}
+		b.Body = expect.Value(wire.CompressZstd(nil, expect.Value(b.Decompress(nil))))
+		n.apply(b)
+		stored += len(b.Body)
+	}
+	want := float64(stored) / (0.85 * requests * series)
+	if got := n.BacklogBytesPerSample(); got < want || got > want+0.1 {
+		t.Errorf("%.2f bytes a sample, want %.2f and a little for the entry", got, want)
+	}
+}
+
 func TestFromLevel6ASampleInABacklogIsMeasuredInColumns(t *testing.T) {
 	n := newNode()
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level6})
