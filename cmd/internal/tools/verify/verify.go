@@ -15,8 +15,11 @@ import (
 const (
 	// A run checks all series if they have no more samples than so many slices.
 	slicesForAll = 10
-	// doubtsMax is the number of instances for which a window looks at all series, for each of the two reasons in doubtsOf.
+	// doubtsMax is the number of instances for which a window looks at all series, before it calls a standby's scrapes
+	// missing. If there are more, the hole is not one that the values of a few targets explain.
 	doubtsMax = 10
+	// behindFilterMax is about how many more series a window checks in place of those that were never stored.
+	behindFilterMax = 5000
 )
 
 // Verify compares the storage with the servers. It returns an error if there is nothing to compare.
@@ -101,6 +104,10 @@ func (w *window) checkOverview(ctx context.Context, t *tally) error {
 		return err
 	}
 	doubts := doubtsOf(result)
+	if len(doubts) > doubtsMax {
+		clear(doubts)
+	}
+	maps.Copy(doubts, w.instancesBehindFilter(result))
 	// The verdict on all series of such an instance replaces that on a few.
 	spans := map[string]compare.Period{}
 	for _, f := range result.Findings {
@@ -122,23 +129,33 @@ func (w *window) checkOverview(ctx context.Context, t *tally) error {
 
 func isUpSeries(s *compare.Series) bool { return s.Metric() == "up" }
 
-// doubtsOf returns the instances whose few checked series cannot speak for their others.
+// doubtsOf returns the instances for which a standby's scrapes are wanted.
 func doubtsOf(result compare.Result) map[string]bool {
-	ofStandby, filtered := map[string]bool{}, map[string]bool{}
+	instances := map[string]bool{}
 	for _, f := range result.Findings {
-		// A standby's scrapes are wanted, and their other series may forbid them.
 		if f.IsDoubtful {
-			ofStandby[f.Series.Instance()] = true
-		}
-		// A filter used to drop mode="idle", and that series was chosen for its metric. It cannot show whether mode="user" is lost.
-		if f.Kind == compare.Absent && len(filtered) < doubtsMax {
-			filtered[f.Series.Instance()] = true
+			instances[f.Series.Instance()] = true
 		}
 	}
-	if len(ofStandby) <= doubtsMax { // otherwise the hole is not one that the values of a few targets explain
-		maps.Copy(filtered, ofStandby)
+	return instances
+}
+
+// instancesBehindFilter returns some instances of which a checked series was never stored.
+//
+// A filter used to drop mode="idle", and that series was chosen for its metric. It cannot show whether mode="user" is lost.
+func (w *window) instancesBehindFilter(result compare.Result) map[string]bool {
+	instances, room := map[string]bool{}, behindFilterMax
+	for _, f := range result.Findings {
+		if f.Kind != compare.Absent || instances[f.Series.Instance()] {
+			continue
+		}
+		size := w.sample.sizes[f.Series.Job()]
+		if series := 1 + size.perTarget + size.others; series <= room {
+			instances[f.Series.Instance()] = true
+			room -= series
+		}
 	}
-	return filtered
+	return instances
 }
 
 // meter turns the periods that are done into a part of the whole work.
