@@ -27,22 +27,22 @@ type candidate struct {
 // candidatesMax is the number of candidates of one series whose samples are read.
 const candidatesMax = 3
 
-// scope says where the candidates of a series are looked for. There are two, because asking for a metric by its name
+// searchArea says where the candidates of a series are looked for. There are two, because asking for a metric by its name
 // alone would bring all its series, of every site.
-type scope struct {
+type searchArea struct {
 	// keptOf returns the labels that a candidate shares with the series.
 	keptOf         func(*compare.Series) labels.Labels
 	isSameInstance bool
 }
 
 // If the instance has stayed, any other label may have changed.
-var onSameInstance = scope{isSameInstance: true, keptOf: func(s *compare.Series) labels.Labels {
+var onSameInstance = searchArea{isSameInstance: true, keptOf: func(s *compare.Series) labels.Labels {
 	return s.Labels.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel)
 }}
 
 // One reload may shorten the instance and add an external label. What has stayed then are the labels that the series
 // has in the server's database, as far as today's rules leave them alone.
-var onOtherInstance = scope{keptOf: func(s *compare.Series) labels.Labels {
+var onOtherInstance = searchArea{keptOf: func(s *compare.Series) labels.Labels {
 	kept := labels.NewBuilder(s.Labels).Del(model.InstanceLabel)
 	s.Labels.Range(func(l labels.Label) {
 		if l.Name != model.MetricNameLabel && s.Own.Get(l.Name) != l.Value {
@@ -79,7 +79,7 @@ func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence,
 
 // listCandidates asks for the stored series that have a part of the absent ones' labels. It keeps those that differ
 // least, and leaves out what the server sends today, such as the other CPUs of a host.
-func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence, in scope) ([]*candidate, error) {
+func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence, in searchArea) ([]*candidate, error) {
 	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true, Name: g.keepAllStored}
 	byMetric := map[string][]int{}
 	var own []labels.Labels
