@@ -223,6 +223,11 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		if !c.Unnamed {
 			continue
 		}
+		// A server whose requests take any of two proxies sends a random part of its scrapes from each address. Their
+		// distances may alternate by chance, as those of two servers do.
+		if c.Source != "" && len(l.fillsOf(c.Group).Addresses) > 0 {
+			continue
+		}
 		effect, action := "they are treated as one source, and each sample is stored twice or more", doubleSendingAdvice
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
 			effect, action = l.describeUnnamedSenders(c.Group, l.Groups[i].Current)

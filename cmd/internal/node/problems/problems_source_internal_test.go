@@ -20,3 +20,16 @@ func TestOneEntryForEachNodeIsNamedAsACause(t *testing.T) {
 		}
 	}
 }
+
+func TestServerBehindSeveralProxiesIsNotAlsoTwoServers(t *testing.T) {
+	l, group := healthy(), fsm.GroupID{Name: "prod"}
+	l.Fills = []ingest.FillStatus{{Group: group, Addresses: []string{"10.0.0.8"}}}
+	l.NameConflicts = []ingest.NameConflict{
+		{Group: group, Source: "10.0.0.7", Unnamed: true, Hosts: []string{"10.0.0.7"}},
+		{Group: group, Unnamed: true, Hosts: []string{"10.0.0.7", "10.0.0.8"}},
+	}
+	found := l.FindAsLeader(nil)
+	if len(found) != 1 || !strings.Contains(found[0].Text, "one server behind several addresses") {
+		t.Errorf("got %+v", found)
+	}
+}
