@@ -191,6 +191,14 @@ func (q *Queue) RecordAccepted(tenant string) {
 	}
 }
 
+// RecordFailedAlone ends the lane's series of failures: the last one was that of a group, while the destination works.
+// Many such groups in a row would make the pause as long as in an outage, and the healthy ones would wait through it.
+func (q *Queue) RecordFailedAlone() {
+	q.gate.mu.Lock()
+	defer q.gate.mu.Unlock()
+	q.all.failures = 0
+}
+
 // EndPauses lets requests go at once, whatever the destination has asked for.
 func (q *Queue) EndPauses() {
 	q.gate.change(func() {

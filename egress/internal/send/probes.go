@@ -115,6 +115,7 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 		if o.TenantAccepted || o.SiblingAccepted && !onlyTenants {
 			if mayBeSize := o.OwnAccepted && f.Request.Samples > verdict.SamplesTiny; !mayBeSize && (!onlyTenants || !f.HasGroupLanes) {
 				p.state.Alone++
+				s.Queue.RecordFailedAlone()
 			}
 			all := s.Evidence.Others(id, p.firstFailed)
 			o.SiblingAccepted, o.SiblingFailed, o.SiblingInDoubt = all.SiblingAccepted || isOfSibling, all.SiblingFailed, all.SiblingInDoubt
@@ -158,11 +159,29 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOve
 	if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
 		return nil, err
 	}
-	a, err := s.try(ctx, other)
+	a, err := s.tryUnlessHeldUp(ctx, other)
 	if a.Outcome != client.Refused {
 		return nil, err
 	}
 	return other, err
+}
+
+// errHeldUp ends the wait of a probe at the gate.
+var errHeldUp = errors.New("the probe's group has not had its turn")
+
+// tryUnlessHeldUp sends a neighbour's probe once. That of a failed group has to wait for the group's turn, which may be a
+// whole round away. It is given up after the longest pause, or the part that waits for it would miss its own turn.
+func (s *Sender) tryUnlessHeldUp(ctx context.Context, other *payload.Request) (client.Answer, error) {
+	if !s.Evidence.HasFailed(other.Group()) {
+		return s.try(ctx, other)
+	}
+	atGate, cancel := context.WithTimeoutCause(ctx, s.Limits.MaxBackoff, errHeldUp)
+	defer cancel()
+	a, err := s.try(atGate, other)
+	if errors.Is(err, errHeldUp) {
+		return a, nil
+	}
+	return a, err
 }
 
 // rankNeighbour says how likely a probe of a group is to show that the storage works.

@@ -1,0 +1,63 @@
+package egress_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// outageOfManyTenants returns a scene in which the storage has failed for minutes, for 20 bad tenants and a good one.
+// round is how long it takes to retry each of them once.
+func outageOfManyTenants(t *testing.T) (s *scene, round time.Duration) {
+	groups := numberedGroups(20, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "c" + n, Name: "bad"} })
+	s = newScene(t, append(groups, fsm.GroupID{Tenant: "a", Name: "good"})...)
+	s.setFault(&answer{status: 503}, func(point) bool { return true })
+	s.runFor(2 * time.Minute)
+	s.elect()
+	s.runFor(3 * time.Minute)
+	return s, time.Duration(len(s.groups)) * s.to.Queue.MaxBackoff
+}
+
+// Any tenant may be the only one for which the storage comes back.
+func TestNoTenantMissesItsTurnDuringAnOutage(t *testing.T) {
+	run(t, "503", func(t *testing.T) {
+		s, round := outageOfManyTenants(t)
+		lastTried := map[string]time.Time{}
+		var longest time.Duration
+		s.setFault(&answer{status: 503}, func(p point) bool {
+			tenant, _, _ := strings.Cut(p.series, ":")
+			if last, wasTried := lastTried[tenant]; wasTried {
+				longest = max(longest, time.Since(last))
+			}
+			lastTried[tenant] = time.Now()
+			return true
+		})
+		s.runFor(6 * round)
+		s.finish(t)
+		expect.Equal(t, "tenants that were tried", len(lastTried), len(s.groups))
+		if longest > round {
+			t.Errorf("a tenant was not tried for %v, although a round takes %v", longest, round)
+		}
+	})
+}
+
+func TestAcceptedTenantDoesNotWaitThroughThePausesOfFailingOnes(t *testing.T) {
+	for _, name := range []string{"500", "reset"} {
+		run(t, name, func(t *testing.T) {
+			s, round := outageOfManyTenants(t)
+			fault := lastingFaults[name]
+			s.setFault(&fault, isOfBadGroup)
+			for end := time.Now().Add(round); s.storage.count() == 0 && time.Now().Before(end); {
+				s.runFor(sceneInterval)
+			}
+			s.runFor(30 * time.Second)
+			if behind := s.runFor(time.Minute); behind > 10*time.Second {
+				t.Errorf("the healthy tenant is %v behind", behind)
+			}
+			s.finish(t)
+		})
+	}
+}
