@@ -120,6 +120,7 @@ func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 		s := &t.inspected[a.at]
 		isKept := a.admitSample(&t.rows[s.row], s)
 		if !isKept {
+			t.recordExchange(&t.rows[s.row])
 			s.handling = isLeftOut
 			isChanged = true
 		}

@@ -10,8 +10,9 @@ import (
 // applyHeld settles the held samples of a series before a time. next is the current source's next sample, which a admits;
 // both may be nil.
 func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) {
+	on := occasion{upTo: upTo, next: next, admission: a}
 	for r.held != 0 && t.held.oldest(r).time < upTo {
-		t.settle(r, t.judgeHeld(r, t.held.oldest(r), next), a)
+		t.settleOldest(r, &on)
 	}
 }
 

@@ -65,7 +65,7 @@ func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (
 		g.count(sc, r, s.Kind)
 	}
 	isReplaced := sc.verdict == skipped && s.Kind != wire.StaleMarker
-	if isReplaced && !a.needsSkippedScrape(r, sc) {
+	if isReplaced && !a.needsSkippedScrape(r, sc) && a.mayLeaveOut(r, s.Sample) {
 		return false
 	}
 	return a.appendIfInOrder(r, g, s.Reading)
@@ -101,7 +101,7 @@ func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (i
 		}
 		return !isHeld
 	}
-	// The scrape is skipped. Its marker stays only where nothing else will continue the series, or end it.
+	// The scrape is skipped. Its sample waits for a replacement, unless nothing else will continue the series, or end it.
 	isMarker := s.Kind == wire.StaleMarker
 	if isMarker && sc.state == failed && g.leavesOpen(r, a.current) {
 		return true
@@ -109,12 +109,11 @@ func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (i
 	if isMarker && g.getsNoFillsAsBucket(r, s.Time) {
 		return true
 	}
-	// The series may have ended in just that scrape, and the source sends no second marker.
-	mayBeTrueEnd := isMarker && s.Time > r.last
-	if mayBeTrueEnd || sc.state == unknown {
-		a.postpone(r, sc, s)
+	if s.Time <= r.last { // the order of its series decides
+		return true
 	}
-	return false
+	isHeld := a.postpone(r, sc, s)
+	return !isHeld
 }
 
 // settlesUpTo returns the time before which a sample of the current source settles the held ones of its series. Usually

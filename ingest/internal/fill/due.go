@@ -9,7 +9,7 @@ import (
 
 // A healthy standby scrapes some targets nearly half an interval before the current source. With two million series,
 // hundreds of thousands of its samples are held at any moment, and none becomes due. This file tells Release which
-// targets it need not judge. It decides nothing: judgeOldest would let each of their samples wait.
+// targets it need not judge. It decides nothing: judgeAtHorizon would let each of their samples wait.
 
 // heldOfTarget sums up the held samples of a target.
 type heldOfTarget struct {

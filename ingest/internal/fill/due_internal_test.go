@@ -38,6 +38,8 @@ func TestRowsAreNotJudgedUntilAHeldSampleIsDue(t *testing.T) {
 	expect.Equal(t, "held samples", table.Held(), 1)
 	for usual := at; usual < at+2*interval; usual += 500 {
 		horizon := Horizon{Usual: usual, Retried: usual - RetryTime.Milliseconds()}
-		expect.Equal(t, "a sample may be due", table.mayHaveDue(horizon), table.judgeOldest(&table.rows[0], horizon) != wait(notDue))
+		r := &table.rows[0]
+		o := table.judgeAtHorizon(r, table.held.oldest(r), horizon)
+		expect.Equal(t, "a sample may be due", table.mayHaveDue(horizon), o != wait(notDue))
 	}
 }

@@ -1,9 +1,6 @@
 package fill
 
-import (
-	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/holes"
-)
+import "github.com/highlander-io/highlander/fsm/wire"
 
 // A series ends with a stale marker. judgeEnd is the one rule for a marker that is held: a standby's, or a postponed one
 // of the current source.
@@ -27,8 +24,8 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 		return trueEnd
 	case next != nil, sc == nil: // the current source goes on with the series, or nothing more can be learned
 		return falseEnd
-	case t.held.sourceOf(h) == t.current:
-		return t.judgeSkippedEndOfCurrent(r, h)
+	case t.held.sourceOf(h) == t.current: // a standby has contradicted it; settleOldest looks for its replacement
+		return falseEnd
 	}
 	return t.judgeSkippedEndOfStandby(r, h, sc)
 }
@@ -45,24 +42,8 @@ func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) b
 		return !t.hasTakenEnd(r, h, next)
 	case from != t.current:
 		return sc != nil && sc.verdict == taken
-	case t.isPostponedNeeded(r, sc):
-		return true
 	}
-	// A standby has contradicted the failure. That helps only if its samples really continue the series.
-	return g.staysUnfilled(h) || g.getsNoFillsAsBucket(r, h.time)
-}
-
-// judgeSkippedEndOfCurrent judges a marker of a failed scrape that a standby has contradicted. The target was up, but
-// this series may have ended just then, as build_info does at a deployment. The source sends no second marker.
-func (t *Table) judgeSkippedEndOfCurrent(r *row, h *held) end {
-	if t.endsUnfollowed(t.targetOf(r), h) {
-		return trueEnd
-	}
-	isNewestHeld := t.held.samples[r.held].time == h.time
-	if isNewestHeld || t.isGone(r) {
-		return trueUnlessContinued
-	}
-	return falseEnd
+	return t.isPostponedNeeded(r, sc) || g.getsNoFillsAsBucket(r, h.time)
 }
 
 // judgeSkippedEndOfStandby judges a standby's marker whose scrape is not stored. If a series ends while the current source
@@ -167,10 +148,4 @@ func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
 		sc := g.find(t.held.sourceOf(other), other.time)
 		return sc != nil && sc.verdict == taken
 	})
-}
-
-// staysUnfilled says whether a hole follows a stale marker that a standby has contradicted, and no fill closes it.
-func (g *target) staysUnfilled(h *held) bool {
-	next := g.after(h.time, isTakenAndGood)
-	return next != nil && holes.IsHole(next.time-h.time, 2*g.interval())
 }

@@ -11,7 +11,7 @@ import (
 func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept bool) {
 	if r.lastBy == a.current && s.Time <= r.last {
 		// It is a retry, or the source's own disorder. That is for the storage to judge, unless a fill lies in between.
-		return s.Time > g.newestOfOthers || s.Time == r.last
+		return !r.has(isMixed) || s.Time > g.newestOfOthers || s.Time == r.last
 	}
 	followsOther := r.last != never && !r.hasValueOf(a.current)
 	if followsOther && a.conflictsWithOther(r, g, s) {
@@ -91,6 +91,9 @@ func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	}
 	r.set(followsHole, !r.isLive() || holes.IsHole(s.Time-r.last, max(int64(g.step.usual), int64(r.step)*100)))
 	r.set(hasOthersValue, s.Kind == wire.StaleMarker && !r.hasValueOf(from))
+	if r.last != never && from != r.lastBy {
+		r.flags |= isMixed
+	}
 	r.last = s.Time
 	r.lastBy = from
 	r.set(isFilled, false)

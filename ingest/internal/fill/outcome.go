@@ -46,6 +46,7 @@ const (
 	isOfSameServer                          // the current source has sent it from another address
 	endsSeries                              // it is a true stale marker
 	failureIsTrue                           // it was postponed, and no standby has contradicted it
+	isNotReplaced                           // it was postponed, and nothing stands in for it
 	writeReasons
 )
 
@@ -143,12 +144,12 @@ func (t *Table) fillOldest(r *row, why reason) {
 	}
 	t.addFill(r, h.request, h.series, h.time)
 	r.recordLogged(g, from, h.reading())
-	r.flags |= isFilled
+	r.flags |= isFilled | isMixed
 }
 
 func (t *Table) beginFills() {
 	t.fills = t.fills[:0]
-	clear(t.rounds)
+	clear(t.lastFills)
 }
 
 func (t *Table) addFill(r *row, request, series uint32, at int64) {
@@ -157,8 +158,12 @@ func (t *Table) addFill(r *row, request, series uint32, at int64) {
 	if rq.own != nil {
 		from = t.current // the log takes nothing but fills from another source
 	}
+	round := 0
+	if last, ok := t.lastFills[r]; ok {
+		round = t.fills[last].Round + 1
+	}
+	t.lastFills[r] = len(t.fills)
 	t.fills = append(t.fills, Fill{
-		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: t.rounds[r],
+		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: round,
 	})
-	t.rounds[r]++
 }

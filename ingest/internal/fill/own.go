@@ -52,8 +52,8 @@ func (t *Table) Postpone(b Body, of *Own) error {
 	for i := range t.inspected {
 		s := &t.inspected[i]
 		r := &t.rows[s.row]
-		if sc := t.targetOf(r).find(t.current, s.Time); s.Kind != wire.Scraped && s.Time > r.last && sc != nil {
-			a.postpone(r, sc, s)
+		if s.Kind != wire.Scraped && s.Time > r.last && s.Time <= b.Believed {
+			a.holdOwn(r, t.targetOf(r).find(t.current, s.Time), s)
 		}
 	}
 	t.own.hasEvidence = true
@@ -112,8 +112,15 @@ func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 	if a.memory.used.Load() >= a.memory.max.Load() {
 		return false
 	}
+	return a.holdOwn(r, sc, s)
+}
+
+// holdOwn is postpone for a sample that may be acknowledged already. Its scrape is nil if the table does not know it.
+func (a *admission) holdOwn(r *row, sc *scrape, s *inspected) bool {
 	a.hasPostponed = true
-	sc.flags |= hasPostponed
+	if sc != nil {
+		sc.flags |= hasPostponed
+	}
 	if !r.has(isPostponed) {
 		r.flags |= isPostponed
 		a.Table.own.series = append(a.Table.own.series, r.hash)
@@ -158,7 +165,7 @@ func (t *Table) judgePostponed(r *row) (upTo int64, isDone bool) {
 			return upTo, false
 		case sc.state == unknown: // it is skipped, but its scrape may yet turn out to be a good one
 			isDone = false
-		default: // a standby has contradicted it, and Release drops it when it is the oldest
+		default: // a standby has contradicted it, and it waits for its replacement
 		}
 	}
 	return upTo, isDone

@@ -27,6 +27,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
 	t.settlePostponed()
+	on := occasion{upTo: forever, horizon: &horizon}
 	judgesAll := t.holdsUndelayed()
 	if !judgesAll && !t.mayHaveDue(horizon) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
@@ -39,7 +40,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 			if !judgesAll && !t.targetOf(r).mayHaveDue(horizon) {
 				break
 			}
-			isRemoved := t.settle(r, t.judgeOldest(r, horizon), nil)
+			isRemoved := t.settleOldest(r, &on)
 			if !isRemoved {
 				break
 			}
@@ -69,10 +70,9 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	return d
 }
 
-// judgeOldest returns the outcome for the oldest held sample of a series. On the way, a sample that is due finds its
+// judgeAtHorizon returns the outcome for the held sample that would be next. On the way, a sample that is due finds its
 // target, and its scrape gets a verdict.
-func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
-	h := t.held.oldest(r)
+func (t *Table) judgeAtHorizon(r *row, h *held, horizon Horizon) outcome {
 	switch from := t.held.sourceOf(h); {
 	case t.isAddressOfCurrent(from):
 		return either(h.time > r.last, isOfSameServer, logIsAhead)
@@ -95,27 +95,7 @@ func (t *Table) judgeOldest(r *row, horizon Horizon) outcome {
 		}
 		t.judgeBefore(t.targetOf(r), h.time+1)
 	}
-	if next := t.openAfterEnd(r, h); next != nil { // its verdict says whether the marker is true
-		if d.mayWait && t.lacksEvidence(r, next, d) {
-			return wait(evidenceMayCome)
-		}
-		t.judgeBefore(t.targetOf(r), next.time+1)
-	}
 	return t.judgeOverdue(r, h, sc, d)
-}
-
-// openAfterEnd returns the standby's good scrape that follows a marker with which the current source has ended a target,
-// if it has no verdict yet.
-func (t *Table) openAfterEnd(r *row, h *held) *scrape {
-	g := t.targetOf(r)
-	if h.kind != wire.StaleMarker || t.held.sourceOf(h) != t.current || !g.presenceOf(t.current).hasLeft {
-		return nil
-	}
-	next := g.after(h.time, func(sc *scrape) bool { return sc.state == good && sc.verdict != skipped })
-	if next == nil || next.verdict != open || next.time > h.time+g.interval() {
-		return nil
-	}
-	return next
 }
 
 // judgeDelay lets a held sample wait while the current source may still send its own, and while it is not known whether a
@@ -184,7 +164,8 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	if !isDroppedMarker || t.judgeEnd(r, h, sc, nil) != trueUnlessContinued {
 		return o
 	}
-	if mayWait && isOfCurrent {
+	// A pod is replaced, and the standby learns of it first. The current source's own marker ends all buckets together.
+	if mayWait && r.isLiveBy(t.current) {
 		return wait(seriesMayGoOn)
 	}
 	return write(endsSeries)

@@ -53,12 +53,15 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 				r.flags |= isOfCurrent
 				t.recordMetricOfCurrent(r, s.Sample)
 			}
-			r.set(isFilled, origin == FromFill)
+			if origin == FromFill {
+				r.flags |= isFilled | isMixed
+			}
 		}
 	}
 	if origin == FromCurrent {
 		t.advanceClock(b)
 	} else if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && origin == FromEarlierEpoch {
 		t.since = max(t.since, newest)
+		t.formerClock = max(t.formerClock, newest)
 	}
 }

@@ -38,6 +38,8 @@ type Fill struct {
 	Time   int64
 	// IsEnd says that a stale marker is written in the place of the sample.
 	IsEnd bool
+	// IsReplacement says that a sample of the current source is left out for this one, so it cannot be done without.
+	IsReplacement bool
 	// Round counts the earlier fills of the same series in the list. Rounds must be committed in ascending order.
 	Round int
 }
@@ -72,6 +74,7 @@ type Table struct {
 	current                     sourceID
 	since                       int64 // the first value of clock, or the last one of the source before if that is later
 	clock                       int64 // newest sample time of the current source
+	formerClock                 int64 // newest sample time of the sources that were current before
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
 	unknownUpTo  int64
 	hasReplayed  bool
@@ -90,7 +93,8 @@ type Table struct {
 	labelHashes []uint64 // see readLabels
 	kept        []int64
 	fills       []Fill
-	rounds      map[*row]int // number of fills of each series in fills
+	lastFills   map[*row]int // for each series in fills, the position of its last one
+	outcomes    []outcome
 }
 
 // row is what the table knows about one series. It takes 64 bytes.
@@ -141,6 +145,7 @@ const (
 	followsHole                                 // the sample at last began the series, or ended a hole in it
 	wasWithheld                                 // the last sample of a standby that had an outcome
 	isOnlyOfStandby                             // the current source has scraped its target without it
+	isMixed                                     // the log has a fill of it, or samples of several sources
 )
 
 func (r *row) has(f rowFlags) bool { return r.flags&f != 0 }
@@ -179,8 +184,8 @@ func flagsOf(traits holes.Traits) rowFlags {
 // samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
 	t := &Table{
-		memory: memory, mapped: new(offheap.Lists), rounds: map[*row]int{},
-		clock: never, since: never, skewSeenAt: never, unknownUpTo: unknownUpTo,
+		memory: memory, mapped: new(offheap.Lists), lastFills: map[*row]int{},
+		clock: never, since: never, formerClock: never, skewSeenAt: never, unknownUpTo: unknownUpTo,
 	}
 	t.metrics = metrics{list: make([]metric, 1), byName: map[string]uint16{}}
 	runtime.AddCleanup(t, (*offheap.Lists).FreeAll, t.mapped) // a node that stops leading just drops its tables
@@ -194,6 +199,7 @@ func (t *Table) SetCurrent(source string) {
 	former := t.current
 	t.current = t.sourceID(source)
 	t.since = t.clock
+	t.formerClock = max(t.formerClock, t.clock)
 	t.clock = never
 	t.forgetHeld(former)
 	for i := range t.rows {

@@ -107,7 +107,7 @@ func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.B
 
 // write commits fills, round by round. So each batch has one sample of each series, and a failed proposal is followed by
 // no later sample of its series. With a time limit, write is for the holes before a live request: it gives up the
-// standbys' samples that take longer, or cannot be read.
+// standbys' samples that take longer, or cannot be read, unless they replace one of the current source.
 func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, limit time.Duration) error {
 	type batchKey struct {
 		item *standby.Item
@@ -126,7 +126,7 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 		}
 		var futures commit.Batches
 		for _, key := range order {
-			isOptional := limit > 0 && key.own == nil
+			isOptional := limit > 0 && key.own == nil && !slices.ContainsFunc(batches[key], isReplacement)
 			if isOptional && time.Since(began) >= limit {
 				continue
 			}
@@ -142,6 +142,8 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 	}
 	return nil
 }
+
+func isReplacement(f fill.Fill) bool { return f.IsReplacement }
 
 // proposeFills proposes fills of one request.
 func (f *tables) proposeFills(g *groupTable, list []fill.Fill) (commit.Batches, error) {

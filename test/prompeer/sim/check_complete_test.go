@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"time"
 )
 
 // checkComplete looks for holes that a standby's good scrape could have closed, and for intervals that are stored twice.
@@ -39,14 +40,18 @@ func (v *view) checkHole(last, next *sample) {
 		if !m.isGood() || m.acked == 0 || m.isShifted() || v.isOfCurrent(m) || v.group.unlike.mayLack(m) {
 			continue
 		}
-		fits := m.scrape.began > last.scrape.began+max(interval/2, last.scrape.takes)+2*guard &&
-			next.scrape.began > m.scrape.began+max(interval/2, m.scrape.takes)+2*guard
+		fits := m.scrape.fitsBetween(last.scrape, next.scrape, interval)
 		isTaken := len(between(v.stored[s], m.time-guard.Milliseconds()-1, m.time+1)) > 0 // by another server's `up` = 0
 		if fits && !isTaken {
 			v.blame(m, v.excuseForHole(last, m, next), kindHole,
 				"%s: nothing between %v and %v, though there is %v", s.key, last, next, m)
 		}
 	}
+}
+
+// fitsBetween says whether a scrape was surely read after one and before another, and is of a round of its own.
+func (sc *scrape) fitsBetween(last, next *scrape, interval time.Duration) bool {
+	return sc.began > last.began+max(interval/2, last.takes)+2*guard && next.began > sc.began+max(interval/2, sc.takes)+2*guard
 }
 
 // isGroupSilent says whether the group has no stored sample between two times.

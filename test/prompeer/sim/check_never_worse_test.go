@@ -80,11 +80,20 @@ func (v *view) checkNeverWorse() {
 			switch why := v.excuseForMissing(m); {
 			case m.isGood():
 				v.blame(m, why, kindMissing, "%s: %v", s.key, m)
+			case !m.isMarker() && !v.isReplaced(m):
+				v.blame(m, why, kindFailureLost, "%s: %v", s.key, m)
 			case m.isMarker() && v.isLeftOpen(m):
 				v.blame(m, firstOf(why, v.excuseForOpenSeries(m)), kindLeftOpen, "%s: %v", s.key, m)
 			}
 		}
 	}
+}
+
+// isReplaced says whether another server's sample of the same series is stored in the place of an `up` = 0.
+func (v *view) isReplaced(m *sample) bool {
+	within := (m.series.target.interval*3/2 + v.group.skew()).Milliseconds()
+	near := between(v.stored[m.series], m.time-within, m.time+within)
+	return slices.ContainsFunc(near, func(other *sample) bool { return other.from != m.from })
 }
 
 // isLeftOpen says whether a series that a marker ended has neither a marker nor a sample for minutes.

@@ -34,6 +34,7 @@ const (
 	probedSeries  excuse = "probed-series"
 
 	standIn       excuse = "stand-in"
+	noRoom        excuse = "no-room"
 	aloneAtEdge   excuse = "alone-at-edge"
 	neverEnded    excuse = "never-ended"
 	refusedAnyway excuse = "refused-anyway"
@@ -48,7 +49,7 @@ var exceptions = []excuse{
 }
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
-var bounds = []excuse{standIn, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed}
+var bounds = []excuse{standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed}
 
 func (w *world) allows(why excuse) bool {
 	return why != noExcuse && (!w.isOrdinary || why == lostShard || slices.Contains(bounds, why))
@@ -316,12 +317,27 @@ func (v *view) excuseForFalseDown(m *sample, other *server, before, after *scrap
 	// By its own clock, the other server scraped well before and after. By the true time it may not have.
 	isShiftedPast := areApart(m.from, other) && (before.began > m.scrape.began || after.began < m.scrape.began)
 	return firstOf(
+		excuseIf(v.hasNoRoom(m, before, after), noRoom),
 		excuseIf(!v.group.getsFills(), noFills),
 		v.excuseForPart(before),
 		v.excuseForPart(after),
 		excuseIf(v.isLate(before, m.scrape) || v.isLateForNext(after, m), lateStandby),
 		excuseIf(v.isMajorityWrong(at, v.loggedAt(m)), wrongMajority),
 		excuseIf(isShiftedPast || v.isMisordered(m.series.target, at), clockSkew))
+}
+
+// hasNoRoom says whether a single failure lies between two good scrapes of its own server, and no other scrape fits there.
+// Nothing can replace it then.
+func (v *view) hasNoRoom(m *sample, others ...*scrape) bool {
+	list := v.stored[m.series]
+	i := slices.Index(list, m)
+	if i < 1 || i+1 == len(list) {
+		return false
+	}
+	last, next := list[i-1], list[i+1]
+	isSingle := last.isGood() && next.isGood() && last.from == m.from && next.from == m.from
+	fits := func(sc *scrape) bool { return sc.fitsBetween(last.scrape, next.scrape, m.series.target.interval) }
+	return isSingle && !slices.ContainsFunc(others, fits)
 }
 
 // excuseForDouble is for a sample that is stored between two consecutive ones of another server.

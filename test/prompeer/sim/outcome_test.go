@@ -52,6 +52,7 @@ const (
 	kindDouble         = "once: an interval is stored from two servers"
 	kindNeedlessFill   = "once: a healthy group stores a standby's sample"
 	kindMissing        = "never worse: a sample of the current source is missing"
+	kindFailureLost    = "never worse: nothing stands in for an up = 0 of the current source"
 	kindLeftOpen       = "never worse: a series does not end"
 	kindUndelivered    = "never worse: delivery loses samples"
 	kindNoCause        = "quiet: a switchover without a cause, for "

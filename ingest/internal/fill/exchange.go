@@ -1,0 +1,130 @@
+package fill
+
+import (
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// The rules in the other files rest on what the table has inferred about targets and scrapes, and a sender may break any
+// of that. So they can only offer to leave out a sample of the current source. This file accepts the offer if another
+// source's sample of that very series goes into the log in its place. It reads no verdict for that.
+
+// occasion says why the held samples of a series are judged now.
+type occasion struct {
+	upTo      int64         // only samples before this time may be written
+	next      *wire.Reading // the current source's next sample, or nil
+	admission *admission    // of next
+	horizon   *Horizon      // set by Release, which alone can let a sample wait
+}
+
+func (t *Table) judgeOn(on *occasion, r *row, h *held) outcome {
+	if on.horizon != nil {
+		return t.judgeAtHorizon(r, h, *on.horizon)
+	}
+	return t.judgeHeld(r, h, on.next)
+}
+
+// settleOldest judges the oldest held sample of a series and carries that out. It says whether the sample has left the
+// table. A postponed sample of the current source has no other way out.
+func (t *Table) settleOldest(r *row, on *occasion) (isRemoved bool) {
+	h := t.held.oldest(r)
+	o := t.judgeOn(on, r, h)
+	if o.action != isDropped || t.held.sourceOf(h) != t.current {
+		return t.settle(r, o, on.admission)
+	}
+	if t.isReplacedInLog(r, h, on.next) {
+		t.recordExchange(r)
+		return t.settle(r, o, on.admission)
+	}
+	outcomes := t.judgeUpToReplacement(r, o, on)
+	if last := outcomes[len(outcomes)-1]; last.action == isDropped || last.action == waits {
+		return t.settle(r, t.judgeUnreplaced(r, h, last.action == waits, on), on.admission)
+	}
+	for _, next := range outcomes {
+		t.settle(r, next, on.admission)
+	}
+	t.recordExchange(r)
+	return true
+}
+
+// isReplacedInLog says whether the log has what stands in for a postponed sample, or that sample itself.
+func (t *Table) isReplacedInLog(r *row, h *held, next *wire.Reading) bool {
+	switch {
+	case h.time <= r.last:
+		return true
+	case !t.hasStandIn(r, h.reading().Sample):
+		return false
+	case r.has(isEnded):
+		return true
+	}
+	// A fill before the failure does not show that the series went on. It may have ended just then, as build_info does at
+	// a deployment, and the source sends no second marker.
+	return next != nil && !holes.IsHole(next.Time-h.time, t.usualIntervalOf(r))
+}
+
+// hasStandIn says whether the newest sample of a series in the log is another source's, and either keeps a sample of the
+// current source out by its time, or is close enough to stand for it.
+func (t *Table) hasStandIn(r *row, s wire.Sample) bool {
+	switch {
+	case r.last == never, r.lastBy == t.current:
+		return false
+	case s.Time <= r.last:
+		return true
+	case r.has(isEnded):
+		return s.Kind == wire.StaleMarker
+	}
+	return !holes.IsHole(s.Time-r.last, t.usualIntervalOf(r))
+}
+
+// judgeUpToReplacement judges the standbys' samples that closely follow the oldest held one, which is postponed, until one
+// of them is not dropped. It returns their outcomes behind that of the postponed one.
+func (t *Table) judgeUpToReplacement(r *row, ofPostponed outcome, on *occasion) []outcome {
+	own := t.held.oldest(r)
+	t.outcomes = append(t.outcomes[:0], ofPostponed)
+	for h := range t.held.all(r) {
+		if h == own {
+			continue
+		}
+		isTooLate := h.time >= on.upTo || holes.IsHole(h.time-own.time, t.usualIntervalOf(r))
+		if isTooLate || t.held.sourceOf(h) == t.current {
+			break
+		}
+		o := t.judgeOn(on, r, h)
+		isEnd := o.action == endsInstead || o.action == isWritten && h.kind == wire.StaleMarker
+		if isEnd && own.kind != wire.StaleMarker { // a marker says nothing about an outage
+			break
+		}
+		t.outcomes = append(t.outcomes, o)
+		if o.action != isDropped {
+			break
+		}
+	}
+	return t.outcomes
+}
+
+// judgeUnreplaced is the rule for a postponed sample that has no replacement so far. It waits while one may come, for as
+// long as a shard may retry, and is then written.
+func (t *Table) judgeUnreplaced(r *row, h *held, hasCandidate bool, on *occasion) outcome {
+	if on.horizon == nil || !t.delayOf(r, h, *on.horizon).mayWait {
+		return write(isNotReplaced)
+	}
+	hasEnded := t.isGone(r) || t.endsUnfollowed(t.targetOf(r), h)
+	if hasCandidate || !hasEnded {
+		return wait(seriesMayGoOn)
+	}
+	return write(isNotReplaced)
+}
+
+// mayLeaveOut says whether a sample of the current source may follow the verdict that skips its scrape. Around a
+// switchover, the former source's scrape counts as a whole.
+func (t *Table) mayLeaveOut(r *row, s wire.Sample) bool {
+	return t.hasStandIn(r, s) || !holes.IsHole(s.Time-t.formerClock, t.usualIntervalOf(r))
+}
+
+// recordExchange records that the fills of a series in this call must be written, because they stand in for a sample of
+// the current source.
+func (t *Table) recordExchange(r *row) {
+	if at, ok := t.lastFills[r]; ok {
+		t.fills[at].IsReplacement = true
+	}
+}
