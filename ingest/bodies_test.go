@@ -29,6 +29,7 @@ func newPost(body []byte, change ...func(*http.Request)) *http.Request {
 	r := httptest.NewRequest(http.MethodPost, "/api/v1/write", bytes.NewReader(body))
 	r.Header.Set("Content-Type", mediaType)
 	r.Header.Set("Content-Encoding", "snappy")
+	r.Header.Set("User-Agent", "Prometheus/2.42.0")
 	for _, c := range change {
 		if c != nil {
 			c(r)

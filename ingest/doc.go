@@ -21,6 +21,7 @@
 //
 //	handler.go    serve, admitOrForward: all steps at a glance
 //	identify.go   reads client, tenant, group, source and format from URL and headers; also permissions.go, tenant.go, ignored.go
+//	sender.go     whether the sender is known to keep retrying
 //	forward.go    on a follower: the leader handles the request and answers
 //	body.go       reads the body, within limits of time and memory
 //	route         Admit: a standby's request goes into the standby buffer, on two nodes ─▶ 202

@@ -80,6 +80,7 @@ func (rq *request) forwardedHeader(r *http.Request) http.Header {
 	}
 	header["Content-Type"] = []string{contentType}
 	header["Content-Encoding"] = []string{"snappy"}
+	header["User-Agent"] = []string{forwardedUserAgent(r)}
 	header[headerClient] = []string{encodeClient(rq.Client, rq.Host)}
 	return header
 }

@@ -72,6 +72,7 @@ func (rq *request) identify(r *http.Request, forwarded bool, tenants route.Tenan
 	if from.Source != "" && from.Group.Name == "" {
 		from.Group.Name = o.DefaultGroup
 	}
+	from.MayGiveUp = mayGiveUp(r, forwarded)
 	rq.findIgnored(r)
 	rq.Client, rq.Host = identifyClient(r, forwarded)
 	return nil

@@ -22,6 +22,9 @@ const (
 	Bucket // it means something only together with the other buckets of its histogram
 	Rule   // it has the name of a recording rule
 	Alert  // a replica's alerts are never stored
+	// TargetInfo is the metric target_info. The OpenTelemetry Collector adds it to each scrape, also a failed one, and
+	// leaves out the target's labels.
+	TargetInfo
 )
 
 // Has says whether a series has any of the given traits.
@@ -63,6 +66,8 @@ func (m Metric) Traits() Traits {
 		return Report | Size
 	case strings.HasPrefix(m.Name, "scrape_"):
 		return Report
+	case m.Name == "target_info":
+		return TargetInfo
 	case wire.IsAlert(m.Name):
 		return Alert
 	case wire.IsRule(m.Name):

@@ -20,6 +20,7 @@ type Source struct {
 	weight            uint64
 	unnamed           bool          // the source sends no name, so Name is its address
 	neverCurrent      bool          // the source cannot become current, or this leader has not heard of it
+	mayGiveUp         bool          // see Request
 	steadySince       time.Time     // since when the source has sent requests without a silence
 	freshSince        time.Time     // since when the source's samples are as new as those of the current source; zero: they are older
 	freshAt           time.Time     // when that was last so
@@ -66,6 +67,7 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 	s.group.longestKnown = false
 	s.flow.addBytes(now, r.Bytes)
 	s.weight, s.unnamed, s.neverCurrent = r.Weight, r.Unnamed, r.NeverCurrent
+	s.mayGiveUp = r.MayGiveUp
 }
 
 // NeedsBodyCheck says whether the next body of a standby must be decoded, to see how new its samples are. That is so about twice in the

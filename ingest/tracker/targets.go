@@ -62,3 +62,11 @@ func (t *Tracker) IsSending(id fsm.GroupID, source string) bool {
 	s := t.findSource(id, source)
 	return s != nil && !s.pace.last.IsZero() && !s.isSilent(t.deps.Now())
 }
+
+// MayGiveUp says whether a source may drop a request that has to wait for more than a few seconds.
+func (t *Tracker) MayGiveUp(id fsm.GroupID, source string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.findSource(id, source)
+	return s != nil && s.mayGiveUp
+}

@@ -172,6 +172,7 @@ func sendOnceBy(from *http.Client, address string, body []byte) error {
 	}
 	req.Header.Set("Content-Type", harness.ContentV1)
 	req.Header.Set("Content-Encoding", "snappy")
+	req.Header.Set("User-Agent", "Prometheus/2.42.0")
 	req.Header.Set("X-Prometheus-Remote-Write-Version", "0.1.0")
 	resp, err := from.Do(req)
 	if err != nil {

@@ -317,6 +317,7 @@ func (s *Source) newRequest(ctx context.Context, address string, body []byte) (*
 	}
 	protocol := cmp.Or(s.Protocol, 1)
 	req.Header.Set("Content-Encoding", "snappy")
+	req.Header.Set("User-Agent", "Prometheus/2.42.0")
 	req.Header.Set("Content-Type", map[int]string{1: ContentV1, 2: ContentV2}[protocol])
 	req.Header.Set(version, versions[protocol])
 	if s.Identify == ByHeaders {

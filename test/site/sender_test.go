@@ -78,6 +78,7 @@ func (f *fleet) write(s *sender, points []harness.Point) {
 func (s *sender) post(ctx context.Context, body []byte) (status int, err error) {
 	request := expect.Value(http.NewRequestWithContext(ctx, http.MethodPost, s.url, bytes.NewReader(body)))
 	request.Header.Set("Content-Encoding", "snappy")
+	request.Header.Set("User-Agent", "Prometheus/2.42.0")
 	request.Header.Set("Content-Type", harness.ContentV1)
 	request.Header.Set("X-Prometheus-Remote-Write-Version", "0.1.0")
 	response, err := s.client.Do(request)

@@ -88,7 +88,7 @@ func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracke
 	change, due, mustWait := e.deps.Tracker.DecideAtGap(id, counts.MinTime, e.oldestArrivalIn(id))
 	switch {
 	case mustWait:
-		return merge.ErrAwaitsStandby
+		return e.awaitStandby(rq)
 	case !due:
 		return nil
 	case change.FromEpoch != epoch:
@@ -96,9 +96,18 @@ func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracke
 	}
 	p := e.proposeChange(change, rq.Source.Name)
 	if p == nil {
-		return merge.ErrAwaitsStandby
+		return e.awaitStandby(rq)
 	}
 	return cmp.Or(e.awaitSwitchover(ctx, p), commit.ErrCurrentChanged)
+}
+
+// awaitStandby returns the error with which a request comes again later, or nil if its sender might drop it instead. Late
+// batches then close the gap.
+func (e *Elector) awaitStandby(rq *decode.Request) error {
+	if e.deps.Tracker.MayGiveUp(rq.Source.Group, rq.Source.Name) {
+		return nil
+	}
+	return merge.ErrAwaitsStandby
 }
 
 // proposeChange proposes a switchover away from the current source. It returns nil if that is not possible yet.

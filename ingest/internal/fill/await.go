@@ -107,14 +107,15 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 		for i := range t.inspected {
 			s := &t.inspected[i]
 			r := &t.rows[s.row]
-			provesGoodScrape := r.has(isScraped) && !r.has(isReport) && s.Kind == wire.Scraped
-			if !provesGoodScrape || seen[key{r.target, s.Time}] {
+			suggestsGoodScrape := r.has(isScraped) && !r.has(isReport) && s.Kind == wire.Scraped
+			if !suggestsGoodScrape || seen[key{r.target, s.Time}] {
 				continue
 			}
 			seen[key{r.target, s.Time}] = true
 			g := t.targetOf(r)
 			next := nextScrape{g, g.find(t.current, s.Time), g.before(s.Time, isKept)}
-			if next.own == nil || next.last == nil || g.step.interval() == 0 {
+			isGoodScrape := next.own != nil && next.own.state == good
+			if !isGoodScrape || next.last == nil || g.step.interval() == 0 {
 				continue
 			}
 			if !yield(next) {

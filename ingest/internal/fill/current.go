@@ -20,7 +20,7 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	if r.has(isScraped) {
 		sc = g.find(a.current, s.Time)
 	}
-	if sc != nil {
+	if sc != nil && !r.has(isTargetInfo) {
 		sc.flags |= isReal // a standby's request may have shown that since Inspect
 	}
 	if s.Kind != wire.StaleMarker {
@@ -130,9 +130,10 @@ func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int
 	return a.replacedUntil(g, sc)
 }
 
-// endsHoleAsReport says whether a sample is a scrape_… one that follows a hole, for which its series has held samples.
+// endsHoleAsReport says whether a sample says nothing about the success of its scrape, and follows a hole for which
+// its series has held samples.
 func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
-	if !r.has(isReport) || s.Kind != wire.Scraped || r.held == 0 {
+	if !r.has(isReport|isTargetInfo) || s.Kind != wire.Scraped || r.held == 0 {
 		return false
 	}
 	endsHole := r.isLive() && holes.IsHole(s.Time-r.last, t.intervalOf(r))

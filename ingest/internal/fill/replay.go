@@ -39,7 +39,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 				g.count(sc, r, s.Kind)
 			}
 			switch {
-			case sc == nil || r.has(isReport):
+			case sc == nil || r.has(isReport|isTargetInfo):
 			case s.Kind == wire.Scraped || r.has(isUp):
 				t.take(g, sc, origin == FromFill && sc.verdict != taken) // the rest of a former source's scrape makes it no fill
 			default:

@@ -195,6 +195,9 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
 	before := sc.state
 	sc.idle = 0
+	if r.has(isTargetInfo) { // it shows neither that the source has this very target, nor that it has reached it
+		return
+	}
 	if r.has(isScraped) {
 		sc.flags |= isReal
 	}
@@ -206,7 +209,7 @@ func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wir
 		sc.state = good
 		sc.flags = sc.flags | hasUp
 	case s.Kind != wire.Scraped: // good scrapes have stale markers too
-	case !r.has(isReport): // any sample of the target proves a good scrape, while `up` may be in another shard
+	case !r.has(isReport): // it suggests a good scrape, while `up` may be in another shard. It never overrules `up`
 		sc.state = max(sc.state, good)
 	case r.has(isDuration):
 		sc.took = toInt32(math.Ceil(s.Value*1000), stepMax)

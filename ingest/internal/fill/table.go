@@ -121,15 +121,16 @@ type rowFlags uint32
 
 // The lower half of the flags has the traits of the series. isCounter is cleared once its values show a gauge.
 const (
-	isUp       = rowFlags(holes.Up)
-	isReport   = rowFlags(holes.Report)
-	isDuration = rowFlags(holes.Duration)
-	isSize     = rowFlags(holes.Size)
-	isCounter  = rowFlags(holes.Counter)
-	mayBeGauge = rowFlags(holes.MayBeGauge)
-	isBucket   = rowFlags(holes.Bucket)
-	isRule     = rowFlags(holes.Rule)
-	isAlert    = rowFlags(holes.Alert)
+	isUp         = rowFlags(holes.Up)
+	isReport     = rowFlags(holes.Report)
+	isDuration   = rowFlags(holes.Duration)
+	isSize       = rowFlags(holes.Size)
+	isCounter    = rowFlags(holes.Counter)
+	mayBeGauge   = rowFlags(holes.MayBeGauge)
+	isBucket     = rowFlags(holes.Bucket)
+	isRule       = rowFlags(holes.Rule)
+	isAlert      = rowFlags(holes.Alert)
+	isTargetInfo = rowFlags(holes.TargetInfo)
 )
 
 // The upper half has what its samples have shown.

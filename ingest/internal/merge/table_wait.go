@@ -2,8 +2,11 @@ package merge
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
@@ -23,6 +26,13 @@ const (
 	pauseStep  = 200 * time.Millisecond
 	// pauseCreditMax is how long the requests of a group may pause in a row.
 	pauseCreditMax = 15 * time.Second
+
+	// A sender that may give up has five seconds for a request, and may send one at a time. So a request pauses for
+	// briefPause at most, and so do all in a row.
+	briefPause = 2 * time.Second
+	// The deadline of a request that has paused is kept for longer than such a sender retries, for so many requests.
+	deadlineMemory = 10 * time.Minute
+	deadlinesMax   = 4096
 )
 
 var (
@@ -34,18 +44,15 @@ var (
 // judgeWait returns what keeps an inspected request from being written now: an obstacle for a short wait, or an error for
 // a long one, during which its source keeps the request. The caller holds g.lock.
 func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
+	if f.deps.Tracker.MayGiveUp(g.id, g.current) {
+		return f.judgeBriefWait(g, w), nil
+	}
 	now := f.deps.Now()
 	timeout := f.deps.Tracker.Policy(g.id).FailoverTimeout
-	if w.pausesUntil.IsZero() {
-		w.pausesUntil = now.Add(f.delay(g.id) + pauseSlack)
-	}
-	var patience fill.Patience
-	if now.Sub(g.switchedAt) < formerWaitMax && f.deps.Tracker.IsSending(g.id, g.former) {
-		patience.Former = g.former
-	}
+	patience := fill.Patience{Former: f.awaitedFormer(g, now)}
 	if !w.isBackfill() {
 		patience.ForCatchUp = g.catchUps.allows(now, timeout)
-		patience.ForScrape = now.Before(w.pausesUntil) && g.pauses.allows(now)
+		patience.ForScrape = g.mayPause(w, now, pauseCreditMax)
 	}
 	switch g.table.JudgeWait(patience) {
 	case fill.ForFormer:
@@ -54,10 +61,57 @@ func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
 		g.catchUps.spend(now, timeout)
 		return nil, ErrAwaitsStandby
 	case fill.ForScrape:
-		g.pauses.spend(now)
-		return &obstacle{pause: pauseStep}, nil
+		return g.pause(w, now, f.delay(g.id)+pauseSlack), nil
 	}
 	return nil, nil
+}
+
+// judgeBriefWait is judgeWait for a sender that may give up. Whatever the reason, it only pauses, and only for a source
+// that is sending.
+func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
+	now := f.deps.Now()
+	if !g.mayPause(w, now, briefPause) {
+		return nil
+	}
+	isSendingStandby := func(name string) bool { return name != g.current && f.deps.Tracker.IsSending(g.id, name) }
+	patience := fill.Patience{
+		Former:    f.awaitedFormer(g, now),
+		ForScrape: !w.isBackfill() && slices.ContainsFunc(f.standbysOf(g), isSendingStandby),
+	}
+	if g.table.JudgeWait(patience) == fill.NoWait {
+		return nil
+	}
+	return g.pause(w, now, briefPause)
+}
+
+// awaitedFormer returns the source that was current before, for as long as requests may wait for it.
+func (f *tables) awaitedFormer(g *groupTable, now time.Time) string {
+	if now.Sub(g.switchedAt) < formerWaitMax && f.deps.Tracker.IsSending(g.id, g.former) {
+		return g.former
+	}
+	return ""
+}
+
+// mayPause says whether a request has time left for a pause, and its group has not paused for inARow.
+func (g *groupTable) mayPause(w *write, now time.Time, inARow time.Duration) bool {
+	if deadline, hasPaused := g.deadlines[w.ID()]; hasPaused && now.Add(pauseStep).After(deadline) {
+		return false
+	}
+	return g.pauses.allows(now, inARow)
+}
+
+// pause pays for one step of a request's pause. The first one sets its deadline, which holds for all its attempts. It
+// returns nil if there is no room for that.
+func (g *groupTable) pause(w *write, now time.Time, total time.Duration) *obstacle {
+	if _, hasPaused := g.deadlines[w.ID()]; !hasPaused {
+		maps.DeleteFunc(g.deadlines, func(_ fsm.RequestID, at time.Time) bool { return now.Sub(at) > deadlineMemory })
+		if len(g.deadlines) >= deadlinesMax {
+			return nil
+		}
+		g.deadlines[w.ID()] = now.Add(total)
+	}
+	g.pauses.spend(now)
+	return &obstacle{pause: pauseStep}
 }
 
 // catchUpBudget lets the requests of a group wait for a standby for one timeout, and then not for three more.
@@ -83,7 +137,9 @@ type pauseBudget struct {
 
 func (b *pauseBudget) spentAt(now time.Time) time.Duration { return max(0, b.spent-now.Sub(b.at)/2) }
 
-func (b *pauseBudget) allows(now time.Time) bool { return b.spentAt(now) < pauseCreditMax/2 }
+func (b *pauseBudget) allows(now time.Time, inARow time.Duration) bool {
+	return b.spentAt(now) < inARow/2
+}
 
 // spend pays for a pause of pauseStep from now on.
 func (b *pauseBudget) spend(now time.Time) {

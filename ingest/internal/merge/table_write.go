@@ -19,6 +19,8 @@ import (
 const (
 	// liveFillTimeMax bounds the time for the fills of one live request. Beyond it the request is written with its holes.
 	liveFillTimeMax = 4 * time.Second
+	// briefFillTimeMax is the same for a sender that may give up, whose request may have paused before.
+	briefFillTimeMax = time.Second
 
 	// A buffered request that finds no memory to be decoded is tried so often, with this pause.
 	decodeAttempts = 100
@@ -86,7 +88,11 @@ func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.B
 	if err != nil {
 		return err
 	}
-	if err := f.write(ctx, g, result.Fills, liveFillTimeMax); err != nil {
+	limit := liveFillTimeMax
+	if len(result.Fills) > 0 && f.deps.Tracker.MayGiveUp(g.id, g.current) {
+		limit = briefFillTimeMax
+	}
+	if err := f.write(ctx, g, result.Fills, limit); err != nil {
 		return err
 	}
 	// A copy of postponed samples goes ahead of the request that no longer has them. So the 204 of that request does not

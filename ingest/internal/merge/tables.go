@@ -72,6 +72,7 @@ type groupTable struct {
 	clockJumps int // tracker.GroupClock.Jumps when the table was built
 	catchUps   catchUpBudget
 	pauses     pauseBudget
+	deadlines  map[fsm.RequestID]time.Time // until when each request that has paused may do so
 
 	// tables.mu guards these fields.
 	standbys     []string  // the sources with buffered requests
@@ -144,7 +145,7 @@ func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	g := f.groups[id]
 	if g == nil {
-		g = &groupTable{id: id, lock: make(chan struct{}, 1)}
+		g = &groupTable{id: id, lock: make(chan struct{}, 1), deadlines: make(map[fsm.RequestID]time.Time)}
 		f.groups[id] = g
 		f.requestBuild(g)
 	}

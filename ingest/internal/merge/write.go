@@ -23,7 +23,6 @@ type write struct {
 	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
 	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
 
-	pausesUntil time.Time   // see tables.judgeWait
 	table       *groupTable // through which the batches have gone; nil: none
 	copies      commit.Batches
 	batches     commit.Batches

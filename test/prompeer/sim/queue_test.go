@@ -169,6 +169,7 @@ func (s *server) newRequest(ctx context.Context, body []byte) *http.Request {
 	r := expect.Value(http.NewRequestWithContext(ctx, http.MethodPost, "http://highlander/", bytes.NewReader(body)))
 	r.URL, r.RemoteAddr = u, "127.0.0.1:1"
 	r.Header.Set("Content-Encoding", "snappy")
+	r.Header.Set("User-Agent", "Prometheus/2.42.0")
 	r.Header.Set("Content-Type", "application/x-protobuf")
 	if s.protocol == wire.V2 {
 		r.Header.Set("Content-Type", "application/x-protobuf;proto=io.prometheus.write.v2.Request")

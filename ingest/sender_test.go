@@ -1,0 +1,129 @@
+package ingest_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+const collectorAgent = "opentelemetry-collector/0.165.0"
+
+// collected returns a scrape as the OpenTelemetry Collector sends it.
+func (c *cluster) collected(instance, version string, isUp bool) []byte {
+	of := func(metric string, more ...string) prompb.TimeSeries {
+		s := series(c.now(), append([]string{"__name__", metric, "instance", instance, "job", "j"}, more...)...)
+		s.Samples[0].Value = 1
+		return s
+	}
+	list := []prompb.TimeSeries{of("target_info"), of("up", "otel_scope_version", version)}
+	if isUp {
+		list = append(list, of("temperature", "otel_scope_version", version))
+	} else {
+		list[1].Samples[0].Value = 0
+	}
+	return encode(c, &prompb.WriteRequest{Timeseries: list})
+}
+
+// collectRounds lets both sources scrape one target every 10 s.
+func (c *cluster) collectRounds(rounds int, versionOfB string, isUp bool) {
+	for range rounds {
+		c.expect(204, c.collected("t", "1", isUp), by("g", "a"), set("User-Agent", collectorAgent))
+		pass(3 * time.Second)
+		c.expect(202, c.collected("t", versionOfB, isUp), by("g", "b"), set("User-Agent", collectorAgent))
+		pass(7 * time.Second)
+	}
+}
+
+func TestOutageIsStoredWhileTheStandbyHasANewLabel(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.collectRounds(6, "1", true)
+		c.collectRounds(6, "2", true)
+		c.collectRounds(9, "2", false)
+		down := 0
+		for _, s := range c.loggedSamples()["up/t"] {
+			if s.value == 0 && s.batch.Source == "a" {
+				down++
+			}
+		}
+		expect.Equal(c, "samples of up = 0", down, 9)
+	})
+}
+
+func TestFailedScrapeWaitsForNoStandby(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.collectRounds(6, "1", true)
+		c.collectRounds(3, "1", false)
+		for range 6 { // the standby has stopped
+			sent := c.now()
+			c.expect(204, c.collected("t", "1", false), by("g", "a"), set("User-Agent", collectorAgent))
+			expect.Equal(c, "pause", c.now().Sub(sent).Round(100*time.Millisecond), 0)
+			pass(10 * time.Second)
+		}
+	})
+}
+
+// Both sources could not send, and the current one is back first, without its samples of that time.
+func TestOnlySendersThatKeepRetryingAreAskedToWait(t *testing.T) {
+	agents := map[string]int{"Prometheus/3.5.0": 503, "vmagent": 503, collectorAgent: 204, "Go-http-client/1.1": 204, "": 204}
+	for agent, status := range agents {
+		for via, away := range []time.Duration{18 * time.Second, time.Minute, 18 * time.Second} {
+			runFills(t, fmt.Sprint(agent, " via node ", via), 3, func(c *cluster) {
+				c.collectRounds(15, "1", true)
+				c.expect(204, c.collected("t", "1", true), by("g", "a"))
+				pass(away)
+				if away == time.Minute {
+					c.elect(0)
+				}
+				c.nodes[via].expect(status, c.collected("t", "1", true), by("g", "a"), set("User-Agent", agent))
+			})
+		}
+	}
+}
+
+func TestRequestFromAnOlderFollowerKeepsItsWaits(t *testing.T) {
+	runFills(t, "", 3, func(c *cluster) {
+		c.collectRounds(15, "1", true)
+		pass(8 * time.Second)
+		w := httptest.NewRecorder()
+		r := newPost(c.collected("t", "1", true), by("g", "a"), set("User-Agent", "Go-http-client/1.1"))
+		c.leading().ForwardHandler().ServeHTTP(w, r)
+		expect.Equal(c, "status", w.Code, http.StatusServiceUnavailable)
+	})
+}
+
+func TestRequestPausesForTwoSecondsOverAllItsAttempts(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.collectRounds(15, "1", true)
+		pass(8 * time.Second)
+		body := c.collected("t", "1", true)
+		var paused time.Duration
+		for attempt := 1; ; attempt++ {
+			c.expect(202, c.collected("other", "1", true), by("g", "b"))
+			sent := c.now()
+			w := c.leading().post(body, by("g", "a"), set("User-Agent", collectorAgent), givingUpAfter(c, 900*time.Millisecond))
+			paused += c.now().Sub(sent)
+			if w.Code == http.StatusNoContent || attempt == 5 {
+				break
+			}
+			pass(3 * time.Second)
+		}
+		if paused < 500*time.Millisecond || paused > 2*time.Second {
+			c.Errorf("the request has paused for %v", paused)
+		}
+	})
+}
+
+func givingUpAfter(c *cluster, timeout time.Duration) func(*http.Request) {
+	return func(r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		c.Cleanup(cancel)
+		*r = *r.WithContext(ctx)
+	}
+}
