@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
@@ -269,10 +270,16 @@ func (c *comparing) compareMetrics() {
 		if run, ok := m.lackedRun(c.standby, c.clock); ok && run.From+runPause < c.failingFrom {
 			c.LackedRules.add(m.name, run.To-run.From)
 		}
-		if run, ok := m.stoppedRun(c.standby, c.clock); ok {
+		if run, ok := m.stoppedRun(c.standby, c.clock); ok && !c.liesAtFailure(run) {
 			c.StoppedMetrics.add(m.name, run.To-run.From)
 		}
 	}
+}
+
+// liesAtFailure says whether a period lies between the current source's last good scrape of a target and the news of its
+// failure. A metric that the target gains just then looks as if the current source had dropped it.
+func (c *comparing) liesAtFailure(p fsm.Period) bool {
+	return p.From > c.failingFrom && p.To <= c.failingFrom+2*c.longest+c.Delay.Milliseconds()
 }
 
 // Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It
