@@ -82,8 +82,12 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
 // Reach returns the times, both included, at which samples of a group's gap may be missing. The gap has the edges of the
-// whole group, and each target has its own, up to an interval further out.
-func (g *GapRecord) Reach() Period { return Period{g.From - g.Interval, g.To + g.Interval} }
+// whole group, and each target has its own, up to an interval further out. Some targets are scraped less often than is
+// usual in their group, and resume up to a minute later.
+func (g *GapRecord) Reach() Period {
+	const slowInterval = 60_000
+	return Period{g.From - g.Interval, g.To + max(g.Interval, slowInterval)}
+}
 
 // Reaches says whether some samples of a period may belong to the gap.
 func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }

@@ -86,7 +86,7 @@ func (c *Closer) AddLogged(b Body) {
 // whether both servers read the same counters.
 func (c *Closer) WantsSurveyed(samples fsm.Period) bool {
 	around := 2 * c.gap.Interval
-	return samples.To >= c.gap.From-around && samples.From <= max(c.gap.To, c.resumed)+around
+	return samples.To >= c.gap.From-around && samples.From <= max(c.gap.Reach().To+c.gap.Interval, c.resumed+around)
 }
 
 // Survey learns when the standby has scraped, and how its series run.
