@@ -18,8 +18,9 @@ import (
 //   - Two servers with different targets send from two hosts, and each target stays with its host. One server behind two proxies also sends
 //     from two hosts, but its targets change between them.
 type servers struct {
-	targets []target // the targets whose series have the smallest hashes, as a fair sample of all targets
-	epoch   uint64   // of the last scrapes
+	targets  []target // the targets whose series have the smallest hashes, as a fair sample of all targets
+	epoch    uint64   // of the last scrapes
+	requests uint64   // calls of noteScrapes
 }
 
 // noteEpoch forgets the times of the scrapes if another source was current since. The gap would look like a rhythm.
@@ -44,14 +45,16 @@ const (
 
 // target is one scrape target of a source, known from the samples of its metric `up`.
 type target struct {
-	series uint64    // hash of the target's `up` series
-	host   string    // host that sent the target's last sample
-	before string    // host that sent the target's samples before host; empty: none
-	since  time.Time // since when all samples of the target come from host
-	last   time.Time // when the target's last sample arrived
-	times  [5]int64  // times of the target's last scrapes in ascending order, Unix milliseconds
-	late   bool      // the last request had no newer scrape of the target than earlier requests
-	signs  uint8     // one bit for each of the last eight requests: 1 if the times look as if two servers had sent them
+	series  uint64    // hash of the target's `up` series
+	host    string    // host that sent the target's last sample
+	before  string    // host that sent the target's samples before host; empty: none
+	since   time.Time // since when all samples of the target come from host
+	last    time.Time // when the target's last sample arrived
+	times   [5]int64  // times of the target's last scrapes in ascending order, Unix milliseconds
+	late    bool      // the last request had no newer scrape of the target than earlier requests
+	signs   uint8     // one bit for each of the last eight requests: 1 if the times look as if two servers had sent them
+	request uint64    // the last one that had the newest scrape; see servers.requests
+	repeats bool      // one request had the same scrape twice, so a repeat is no sign of a second server
 }
 
 // Scrape is one scrape of a target, known from a sample of the metric `up`. In a list, the scrapes of one target follow each other.
@@ -63,6 +66,7 @@ type Scrape struct {
 // noteScrapes notes all scrapes in an accepted request.
 func (s *servers) noteScrapes(scrapes []Scrape, host string, now time.Time) {
 	s.targets = slices.DeleteFunc(s.targets, func(t target) bool { return now.Sub(t.last) > hostMemory })
+	s.requests++
 	for len(scrapes) > 0 {
 		series, n := scrapes[0].Series, 1
 		for n < len(scrapes) && scrapes[n].Series == series {
@@ -73,24 +77,29 @@ func (s *servers) noteScrapes(scrapes []Scrape, host string, now time.Time) {
 			if !watched {
 				s.targets = slices.Insert(s.targets[:min(len(s.targets), watchedTargets-1)], i, target{series: series})
 			}
-			s.targets[i].noteScrapes(scrapes[:n], host, now)
+			s.targets[i].noteScrapes(scrapes[:n], s.requests, host, now)
 		}
 		scrapes = scrapes[n:]
 	}
 }
 
 // noteScrapes notes the target's scrapes in a request.
-func (t *target) noteScrapes(scrapes []Scrape, host string, now time.Time) {
+func (t *target) noteScrapes(scrapes []Scrape, request uint64, host string, now time.Time) {
 	if t.host != host {
 		t.host, t.before, t.since = host, t.host, now
 	}
 	// A server that federates gets the same sample again, if the other has not scraped since. A second server would send
-	// its copy within its deadline.
+	// its copy within its deadline, but so does one that catches up.
 	mayBeFederated := !t.since.After(t.last) && now.Sub(t.last) > sparsePause
 	t.last = now
 	late, past, sign := t.late, true, uint8(0)
-	for i, sc := range scrapes {
-		if newest := t.times[len(t.times)-1]; sc.Time == newest && (mayBeFederated || i > 0) {
+	for _, sc := range scrapes {
+		newest := t.times[len(t.times)-1]
+		t.repeats = t.repeats || sc.Time == newest && t.request == request
+		if sc.Time >= newest {
+			t.request = request
+		}
+		if sc.Time == newest && (mayBeFederated || t.repeats) {
 			continue
 		} else if sc.Time <= newest {
 			sign = 1
