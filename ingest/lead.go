@@ -120,7 +120,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 		if h.gate() == nil {
 			l.tracker.NoteAccepting(tickInterval)
 		}
-		l.merger.TidyBuffer()
+		l.merger.OpenTables()
 		l.elector.CheckGroups(ctx)
 		if n%ticksToForget == 0 {
 			l.tracker.ForgetSilent()
@@ -130,6 +130,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 			continue
 		}
 		l.elector.SetClocksBack(ctx)
+		l.merger.TidyBuffer()
 		l.counters.SetPending(l.merger.Pending())
 		switch err := l.counters.Commit(ctx); {
 		case err != nil && failing.IsZero():

@@ -41,8 +41,11 @@ func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 	return max(min(n.delivered, n.tableFrom), n.delivered-fillHoldMax.Microseconds()), true
 }
 
-// TidyBuffer gives a table to each group with a standby, and drops the buffered requests that are no longer needed. The
-// leader calls it twice a second.
+// OpenTables gives a table to each group with a standby. The leader calls it twice a second.
+func (m *Merger) OpenTables() { m.tables.openForStandbys(m.deps.Standbys.Sources()) }
+
+// TidyBuffer drops the buffered requests that are no longer needed, and counts their samples. The leader calls it just
+// before it commits the counters, which would otherwise be lost if it were deposed in between.
 func (m *Merger) TidyBuffer() {
 	buffered := m.deps.Standbys.Sources()
 	latest := m.deps.Standbys.LatestArrival().UnixMicro()
