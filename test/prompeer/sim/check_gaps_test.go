@@ -100,11 +100,22 @@ func (o *outcome) hasOtherSamples(g *group, p fsm.Period) bool {
 		isInside := func(q point) bool {
 			return p.From+2*ruleInterval.Milliseconds() < q.time && q.time < p.To-2*ruleInterval.Milliseconds()
 		}
-		if s.kind > ownTime && slices.ContainsFunc(o.stored[key], isInside) {
+		if s.kind > ownTime && (slices.ContainsFunc(o.stored[key], isInside) || runsThrough(o.stored[key], p)) {
 			return true
 		}
 	}
 	return false
+}
+
+// runsThrough says whether the results of a rule miss no evaluation from before a period until after it.
+func runsThrough(results []point, p fsm.Period) bool {
+	reached := p.From
+	for _, q := range results {
+		if q.time-reached <= ruleInterval.Milliseconds() {
+			reached = max(reached, q.time)
+		}
+	}
+	return reached >= p.To
 }
 
 // lostWithin counts the samples of a period that the log has accepted, and the storage lacks.

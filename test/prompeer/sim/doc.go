@@ -4,7 +4,7 @@
 // everything else must make progress. That fault ends too, and then the storage must have every sample.
 //
 //	sim_test.go        the entry: seeds, the story of a failure
-//	scenarios_test.go  named situations, in the words of script_test.go
+//	scenarios_test.go  named situations, in the words of script_test.go; timing_test.go has those that need certain moments
 //	draw_test.go       draws a world from a seed
 //	world_test.go      builds a world, and runs it
 //	faults_test.go     the faults that heal; lasting_test.go has those that last

@@ -8,12 +8,10 @@ import (
 
 // knownFault is a fault of the product that is not fixed yet. Its failures are counted, and do not fail a test.
 type knownFault struct {
-	name  string
-	issue int
+	name string
 	// scenario shows it. TestScenarios demands that it still does, so a fix must remove the entry. A fault that needs
-	// several causes at once has a seed instead, which may not show it in each run.
+	// several causes at once has none; `make sim` names a seed that shows it.
 	scenario string
-	seed     uint64
 	// explains says whether the fault is the cause of a failure.
 	explains func(v *view, f failure) bool
 }
@@ -39,8 +37,7 @@ var known = []knownFault{
 	{
 		// Late batches may leave out a target's first scrape of a gap. Either the log has a part of the current source's
 		// scrape of that round, or it no longer has the target's last scrape, which may then be as late as the gap's edge.
-		name: "first-scrape-of-a-gap", issue: 65,
-		seed: 1081180,
+		name: "first-scrape-of-a-gap",
 		explains: func(v *view, f failure) bool {
 			return f.is(kindHole) && slices.ContainsFunc(v.gaps, func(gap fsm.GapRecord) bool {
 				hasLateBatches := gap.Taken > 0 && *gap.Group == v.group.id
@@ -49,8 +46,17 @@ var known = []knownFault{
 		},
 	},
 	{
+		// Without its size, a standby's scrape is compared with the fullest ones of its target. If the target gains series
+		// before the hole ends, it looks incomplete.
+		name:     "incomplete-without-size",
+		scenario: "targets gain series in a hole, and the sizes of their scrapes are not sent",
+		explains: func(v *view, f failure) bool {
+			return f.is(kindHole, kindFalseDown) && v.group.keeps == keepsUp && f.target.versionEvery > 0
+		},
+	},
+	{
 		// The alerts and rules of a new source begin at the switchover, by the leader's clock and not by its own.
-		name: "rules-of-a-clock-behind", issue: 43,
+		name:     "rules-of-a-clock-behind",
 		scenario: "a server whose clock is behind takes over with rules of its own",
 		explains: func(v *view, f failure) bool {
 			isOfRule := f.is(kindMissing) && f.sample.scrape == nil
@@ -59,8 +65,7 @@ var known = []knownFault{
 	},
 	{
 		// The old source's clock is ahead, and its failed scrapes keep out the first good ones of the new source.
-		name: "failures-of-a-clock-ahead", issue: 43,
-		seed: 5025,
+		name: "failures-of-a-clock-ahead",
 		explains: func(v *view, f failure) bool {
 			if !f.is(kindMissing) || f.target == nil {
 				return false
@@ -72,8 +77,7 @@ var known = []knownFault{
 	},
 	{
 		// The first scrape after the clock of the current source has stepped is not filled.
-		name: "hole-at-a-clock-step", issue: 43,
-		seed: 5397,
+		name: "hole-at-a-clock-step",
 		explains: func(v *view, f failure) bool {
 			return f.is(kindHole) && slices.ContainsFunc(v.story, func(e event) bool {
 				isJustBefore := e.at <= f.at && f.at < e.at+2*f.target.interval
@@ -84,7 +88,7 @@ var known = []knownFault{
 	{
 		// A gauge named like a counter has not fallen yet, and the last scrape of a hole has its spike. That looks like a
 		// wrong clock, so the spike is not filled.
-		name: "first-spike-ends-a-hole", issue: 43,
+		name:     "first-spike-ends-a-hole",
 		scenario: "a gauge that is named like a counter has its first spike as a hole ends",
 		explains: func(_ *view, f failure) bool {
 			if !f.is(kindHole) || f.target.onlySpike == 0 {
