@@ -20,10 +20,11 @@ const (
 	Release120 = "bdb8e87"
 	Release130 = "4c4bd35"
 	Release140 = "bfebe06"
+	Release150 = "15e49f8"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140}
+var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140, Release150}
 
 var releaseBuilds sync.Mutex
 

@@ -27,6 +27,9 @@ func main() {
 		if upgrade.ListsGaps(commit) && isMissing(harness.FixturePath(upgrade.WithGaps(commit), ".tar.gz")) {
 			writeDirectoryWithGaps(t, commit)
 		}
+		if upgrade.StoresColumns(commit) && isMissing(harness.FixturePath(upgrade.WithColumns(commit), ".tar.gz")) {
+			writeDirectoryWithColumns(t, commit)
+		}
 		if isMissing(harness.FixturePath(commit, ".names")) {
 			writeNames(t, commit)
 		}
@@ -52,6 +55,13 @@ func writeDirectoryWithGaps(t *harness.Stage, commit string) {
 	s.UseRelease(commit)
 	n := s.Nodes[0].Start().WaitReady()
 	pack(t, n, upgrade.WithGaps(commit), s.FillWithGaps())
+}
+
+func writeDirectoryWithColumns(t *harness.Stage, commit string) {
+	s := upgrade.NewScenario(t, 1)
+	s.UseRelease(commit)
+	n := s.Nodes[0].Start().WaitReady()
+	pack(t, n, upgrade.WithColumns(commit), s.FillWithColumns())
 }
 
 // pack stops a node, and writes its data directory and the description of that.
