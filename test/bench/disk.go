@@ -50,8 +50,8 @@ func measureDisk(s *harness.Stage, o options) {
 		}
 		fmt.Println("bytes of backlog for a sample, against vmagent with zstd; aim 0.5 with one shard, and 0.65 with four:")
 		for _, one := range outages {
-			fmt.Printf("  %2d shards: %.1f, %s; 1.4.0: %.1f, %s; vmagent: %.1f\n", one.shards,
-				medianOf(one.ownBytes), describeRatios(one.ownBytes, one.agentBytes),
+			fmt.Printf("  %2d shards: %.1f, %s; %s: %.1f, %s; vmagent: %.1f\n", one.shards,
+				medianOf(one.ownBytes), describeRatios(one.ownBytes, one.agentBytes), lastRelease,
 				medianOf(one.releaseBytes), describeRatios(one.releaseBytes, one.agentBytes), medianOf(one.agentBytes))
 			fmt.Printf("    the status' forecast of the time that is left, against the real growth: %.2f\n", one.checkForecast(s))
 		}
@@ -62,7 +62,7 @@ func measureDisk(s *harness.Stage, o options) {
 func (o *outage) start(s *harness.Stage) harness.Map {
 	down := newRefusingSink(s)
 	o.own = startCluster(s, 1, down, func(c *harness.Cluster) { c.Set("storage", "max_bytes", "2GiB") }).Nodes[0]
-	o.release = startCluster(s, 1, down, asRelease(s, harness.Release140)).Nodes[0]
+	o.release = startCluster(s, 1, down, asRelease(s, lastReleaseCommit)).Nodes[0]
 	_, write := harness.StartVMAgent(s, down.url())
 	o.agentMetrics = strings.TrimSuffix(write, "/api/v1/write") + "/metrics"
 	urls := []string{o.own.WriteURL(), o.release.WriteURL(), write}

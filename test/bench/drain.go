@@ -17,7 +17,7 @@ const drainPace = 150
 // drainStorages are the kinds of storage to which a backlog is drained.
 var drainStorages = []string{"sink", "victoria"}
 
-// measureDrain compares how this build and release 1.4.0 deliver a compressed backlog on a fast link. Each node has a
+// measureDrain compares how this build and the last release deliver a compressed backlog on a fast link. Each node has a
 // paused destination for each storage and round, so that one backlog serves them all.
 func measureDrain(s *harness.Stage, o options) {
 	onOwnStage(s, func(s *harness.Stage) {
@@ -25,7 +25,7 @@ func measureDrain(s *harness.Stage, o options) {
 		to.counting = true
 		urls := map[string]string{"sink": to.url(), "victoria": harness.StartVictoriaMetrics(s).WriteURL()}
 		own := startPaused(s, "", urls, o.rounds)
-		release := startPaused(s, harness.ReleaseBinary(s, harness.Release140), urls, o.rounds)
+		release := startPaused(s, harness.ReleaseBinary(s, lastReleaseCommit), urls, o.rounds)
 		fillCompressed(s, own.WriteURL()+sourceAQuery, release.WriteURL()+sourceAQuery)
 		for _, storage := range drainStorages {
 			var ours, theirs drainRounds
@@ -33,9 +33,9 @@ func measureDrain(s *harness.Stage, o options) {
 				theirs.add(s, release, fmt.Sprint(storage, round))
 				ours.add(s, own, fmt.Sprint(storage, round))
 			}
-			fmt.Printf("a backlog of %d samples to %s, at %.0f samples/s; against 1.4.0:\n",
-				*drainRequests*seriesPerRequest, storage, medianOf(ours.rate))
-			fmt.Printf("  speed %s, aim 0.8; CPU %s; peak RSS %.0f against %.0f MiB\n",
+			fmt.Printf("a backlog of %d samples to %s, at %.0f samples/s; against %s:\n",
+				*drainRequests*seriesPerRequest, storage, medianOf(ours.rate), lastRelease)
+			fmt.Printf("  speed %s, aim 0.95; CPU %s; peak RSS %.0f against %.0f MiB\n",
 				describeRatios(ours.rate, theirs.rate), describeRatios(ours.cpu, theirs.cpu), ours.rss, theirs.rss)
 		}
 	})

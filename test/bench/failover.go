@@ -34,7 +34,7 @@ type failoverCosts struct {
 	holes, behind         int
 }
 
-// measureFailover compares the failovers of a large pair with those of release 1.3.0.
+// measureFailover compares the failovers of a large pair with those of the last release.
 func measureFailover(s *harness.Stage, o options) {
 	rows := []int{200_000, 2_000_000}
 	if *failoverSeries > 0 {
@@ -46,16 +46,16 @@ func measureFailover(s *harness.Stage, o options) {
 			site.interval = time.Minute
 		}
 		costs := map[string]failoverCosts{}
-		for _, c := range o.chosen([]competitor{{name: "1.3.0"}, {name: "this"}}) {
+		for _, c := range o.chosen([]competitor{{name: lastRelease}, {name: "this"}}) {
 			program := ""
 			if c.name != "this" {
-				program = harness.ReleaseBinary(s, harness.Release130)
+				program = harness.ReleaseBinary(s, lastReleaseCommit)
 			}
 			onOwnStage(s, func(s *harness.Stage) { costs[c.name] = failOver(s, program, site) })
 			costs[c.name].print(c.name, site)
 		}
 		if len(costs) == 2 {
-			costs["this"].compare(costs["1.3.0"], series)
+			costs["this"].compare(costs[lastRelease])
 		}
 	}
 }
@@ -69,14 +69,10 @@ func (c failoverCosts) print(program string, site largeSite) {
 	fmt.Printf("  at the storage: %d holes, %d series that are not up to date\n", c.holes, c.behind)
 }
 
-func (c failoverCosts) compare(old failoverCosts, series int) {
-	aims := [3]float64{1, 1, 1}
-	if series >= 2_000_000 {
-		aims = [3]float64{10.0 / 23, 5.0 / 27, 20.0 / 35}
-	}
-	fmt.Printf("against 1.3.0: wait for a leader %.2f, aim %.2f; for a server %.2f, aim %.2f; silence %.2f, aim %.2f\n",
-		c.leaderWait.Seconds()/old.leaderWait.Seconds(), aims[0], c.serverWait.Seconds()/old.serverWait.Seconds(), aims[1],
-		c.silence.Seconds()/old.silence.Seconds(), aims[2])
+func (c failoverCosts) compare(old failoverCosts) {
+	fmt.Printf("against %s, aim 1.00: wait for a leader %.2f; for a server %.2f; silence %.2f\n", lastRelease,
+		c.leaderWait.Seconds()/old.leaderWait.Seconds(), c.serverWait.Seconds()/old.serverWait.Seconds(),
+		c.silence.Seconds()/old.silence.Seconds())
 	fmt.Printf("  CPU while healthy %.2f, aim 1.00; the leader's growth %.2f, aim 1.25\n\n",
 		c.cores/old.cores, float64(c.rssPeak)/float64(c.rssBefore))
 }

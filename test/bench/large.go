@@ -22,7 +22,7 @@ type largeRun struct {
 	servers [2]*writer
 }
 
-// measureLargePair runs this build and two releases side by side, each with a large pair that is named by labels. It
+// measureLargePair runs this build and the last release side by side, each with a large pair that is named by labels. It
 // compares the CPU time of their leaders in the steady state, and then kills one leader after the other.
 func measureLargePair(s *harness.Stage, o options) {
 	for labels := range strings.SplitSeq(*largeLabels, ",") {
@@ -37,12 +37,11 @@ func measureLargePair(s *harness.Stage, o options) {
 }
 
 func compareLargePairs(s *harness.Stage, o options, site largeSite) {
-	commits := map[string]string{"1.3.0": harness.Release130, "1.4.0": harness.Release140}
 	var runs []*largeRun
-	for _, c := range o.chosen([]competitor{{name: "1.3.0"}, {name: "1.4.0"}, {name: "this"}}) {
+	for _, c := range o.chosen([]competitor{{name: lastRelease}, {name: "this"}}) {
 		program := ""
-		if commit, isRelease := commits[c.name]; isRelease {
-			program = harness.ReleaseBinary(s, commit)
+		if c.name == lastRelease {
+			program = harness.ReleaseBinary(s, lastReleaseCommit)
 		}
 		runs = append(runs, &largeRun{name: c.name, cluster: startWithDefaults(s, program, &sink{counting: true})})
 	}

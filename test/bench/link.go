@@ -28,7 +28,7 @@ type linkOptions struct {
 func (o *linkOptions) defineFlags() {
 	flag.StringVar(&o.rows, "link.rows", "clean,resets,silences,half-up,many-series,newest-first,deadline",
 		"what to measure on the bad link")
-	flag.StringVar(&o.programs, "link.programs", "highlander,vmagent", "who sends over it")
+	flag.StringVar(&o.programs, "link.programs", "highlander,"+lastRelease+",vmagent", "who sends over it")
 	flag.DurationVar(&o.lasting, "link.lasting", 2*time.Minute, "how long each of them sends, unless it catches up before")
 	flag.IntVar(&o.link.BytesPerSecond, "link.rate", 250_000, "bytes per second of the link")
 	flag.DurationVar(&o.link.RoundTrip, "link.round-trip", 300*time.Millisecond, "round trip of the link")
@@ -119,6 +119,9 @@ func measureBadLink(s *harness.Stage, all options) {
 func comparePrograms(s *harness.Stage, o linkOptions, rows []linkRow) {
 	programs := strings.Split(o.programs, ",")
 	harness.Binary(s) // built once, before any clock runs
+	if slices.Contains(programs, lastRelease) {
+		harness.ReleaseBinary(s, lastReleaseCommit)
+	}
 	cells, codes := make([]linkCell, len(rows)*len(programs)), make([]int, len(rows)*len(programs))
 	var filled, done sync.WaitGroup
 	filled.Add(len(cells))
@@ -139,6 +142,7 @@ func comparePrograms(s *harness.Stage, o linkOptions, rows []linkRow) {
 	}
 	done.Wait()
 	printLinkTables(o, rows, programs, cells)
+	printSpeedAgainstRelease(rows, programs, cells)
 	if slices.Max(codes) != 0 {
 		s.Fatalf("link failed")
 	}
@@ -176,6 +180,19 @@ func printLinkTables(o linkOptions, rows []linkRow, programs []string, cells []l
 	_ = w.Flush()
 }
 
+func printSpeedAgainstRelease(rows []linkRow, programs []string, cells []linkCell) {
+	own, release := slices.Index(programs, "highlander"), slices.Index(programs, lastRelease)
+	if own < 0 || release < 0 {
+		return
+	}
+	fmt.Printf("speed against %s, aim 0.95:\n", lastRelease)
+	for i, row := range rows {
+		ofRow := cells[i*len(programs):]
+		fmt.Printf("  %-12s %.2f\n", row.name, ofRow[own].rate/ofRow[release].rate)
+	}
+	fmt.Println()
+}
+
 // linkRun is one program that sends over one link.
 type linkRun struct {
 	s       *harness.Stage
@@ -204,10 +221,14 @@ func startLinkRun(s *harness.Stage, program string, row linkRow, o linkOptions) 
 	r.link.Down()
 	url := "http://" + r.link.Address() + "/api/v1/write"
 	switch program {
-	case "highlander":
+	case "highlander", lastRelease:
 		destination := harness.Map{"name": "sink", "url": url}
 		maps.Copy(destination, row.keys)
-		n := harness.NewNode(s, "n1", destination).Start().WaitReady()
+		n := harness.NewNode(s, "n1", destination)
+		if program == lastRelease {
+			n.Program = harness.ReleaseBinary(s, lastReleaseCommit)
+		}
+		n.Start().WaitReady()
 		r.system = system{n.WriteURL(), []*harness.Process{n.Process}}
 		r.backlogBytes = func() (float64, error) {
 			d, err := n.Destination("sink")
@@ -220,7 +241,7 @@ func startLinkRun(s *harness.Stage, program string, row linkRow, o linkOptions) 
 			return pendingBytes(strings.TrimSuffix(write, "/api/v1/write") + "/metrics")
 		}
 	default:
-		s.Fatalf("unknown program %q: want highlander or vmagent", program)
+		s.Fatalf("unknown program %q: want highlander, %s or vmagent", program, lastRelease)
 	}
 	return r
 }

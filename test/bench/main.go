@@ -62,7 +62,7 @@ func main() {
 	flag.IntVar(&o.rate, "rate", 150_000, "samples per second of each source of the lasting pair")
 	flag.DurationVar(&o.lasting, "lasting", 10*time.Minute, "how long the scenarios lasting and apart send")
 	flag.IntVar(&o.series, "series", 0, "series in cpu, most, far, outage and refused, from 2000 to 2000000; 0: a row for several numbers")
-	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused, pair and failover, such as "vmagent;standalone"; empty: all`)
+	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused and failover, such as "vmagent;standalone"; empty: all`)
 	flag.StringVar(&o.congestion, "congestion", "cubic", "TCP's congestion control in the scenarios lossy and apart")
 	flag.StringVar(&o.stretch, "stretch", "1,10", "how many days verify compares, and how many hours refill sends; a row for each")
 	o.link.defineFlags()
@@ -73,7 +73,7 @@ func main() {
 		}
 		for _, scenario := range strings.Split(scenarios, ",") {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
-				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstReleases, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
+				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstRelease, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
 				"servers": measureRealPair, "disk": measureDisk, "drain": measureDrain, "large": measureLargePair,
 				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {

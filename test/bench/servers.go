@@ -37,9 +37,9 @@ func measureRealPair(s *harness.Stage, o options) {
 	list := o.chosen([]competitor{
 		{name: "vmagent", start: startVMAgent(false)},
 		{name: "standalone", start: startNodes(1)},
-		{name: "standalone, 1.4.0", start: startNodes(1, asRelease(s, harness.Release140))},
+		{name: "standalone, " + lastRelease, start: startNodes(1, asRelease(s, lastReleaseCommit))},
 		{name: "three nodes", start: startNodes(3)},
-		{name: "three nodes, 1.4.0", start: startNodes(3, asRelease(s, harness.Release140))},
+		{name: "three nodes, " + lastRelease, start: startNodes(3, asRelease(s, lastReleaseCommit))},
 	})
 	onOwnStage(s, func(s *harness.Stage) {
 		systems, sinks := make([]system, len(list)), make([]*sink, len(list))
