@@ -79,7 +79,11 @@ func TestGoldenSnapshotOfLevel4(t *testing.T) {
 func checkGoldenSnapshot(t *testing.T, level byte, built *machine) {
 	t.Helper()
 	want := expect.Value(os.ReadFile(fmt.Sprintf("testdata/v%d.snapshot", level)))
-	expect.Equal(t, "beginning", string(want[:5]), "HLFS"+string(rune(level)))
+	version := level
+	if level == fsm.Level6 { // it adds no field
+		version = fsm.Level5
+	}
+	expect.Equal(t, "beginning", string(want[:5]), "HLFS"+string(rune(version)))
 	for name, f := range map[string]*fsm.FSM{"built": built.FSM, "restored": restored(t, want)} {
 		if got := snapshotBytes(t, f); !bytes.Equal(got, want) {
 			t.Errorf("%s: got\n%q\nwant\n%q", name, got, want)
