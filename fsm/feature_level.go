@@ -24,9 +24,12 @@ const Level5 = 5
 // narrow their gap, and bodies that are stored in columns.
 const Level6 = 6
 
+// Level7 is the feature level of everything that release 1.5.0 cannot read, or would misread.
+const Level7 = 7
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level6
+var FeatureLevel uint64 = Level7
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.
