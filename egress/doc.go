@@ -27,8 +27,8 @@
 //     reason, or when the batch is left to the cursor of its lane. Outcomes are counted where they happen and compared with the batches'
 //     headers in Committer.addAccounts.
 //   - EGR-2: a dead letter is committed before the cursor passes its batches.
-//   - EGR-3: each series of a group is delivered in the order of the log. Requests that are sent side by side hold different series.
-//     Only newest_first changes that, see EGR-13.
+//   - EGR-3: each series of a group is delivered in the order of the log. Requests that are sent side by side are known, by their
+//     hashes, to hold different series. Only newest_first changes that, see EGR-13.
 //   - EGR-4: the lease is checked immediately before each send, and the end of leadership cancels the requests in flight.
 //   - EGR-5: what was sent and is not yet committed is at most cursor.UncommittedMax stored bytes, or two regrouped windows.
 //   - EGR-6: a cursor command applies only if its From is the cursor. One with an uncertain outcome is proposed again unchanged. A few

@@ -169,6 +169,20 @@ var ofState = []mutation{
 
 var ofDelivery = []mutation{
 	{
+		name:     "a batch that is not decoded waits for no other",
+		file:     "egress/internal/plan/order.go",
+		old:      "\t\treturn g.all\n",
+		new:      "\t\treturn nil\n",
+		caughtBy: in("egress", "RequestsInFlightShareNoSeries"),
+	},
+	{
+		name:     "a decoded batch overtakes one that is not decoded",
+		file:     "egress/internal/plan/order.go",
+		old:      "slices.Clone(g.unread), p.numbers",
+		new:      "[]*task(nil), p.numbers",
+		caughtBy: in("egress", "RequestsInFlightShareNoSeries"),
+	},
+	{
 		name: "samples are dropped after three 401s",
 		file: "egress/internal/verdict/verdict.go",
 		old:  "case r.Samples == 0, !hadConnection:",

@@ -71,7 +71,6 @@ type sharing uint8
 const (
 	sharesNothing sharing = iota // it has only metadata
 	sharesItsSeries
-	sharesWithEarlierStretches
 	sharesWithAll
 	sharesWithinRequest // like sharesWithAll, but the destination accepts repeats
 )
@@ -109,8 +108,6 @@ type plan struct {
 	tasks   []*task
 	tasksOf map[*payload.Account][]*cursor.Task
 	filling map[planSlot]*task
-	// repeatsSeries has the groups with a piece that waits for another one of this stretch.
-	repeatsSeries map[fsm.GroupID]bool
 }
 
 // planSlot says which pieces may be joined.
@@ -144,7 +141,7 @@ func (o *order) begin(limit payload.Size) *plan {
 	}
 	return &plan{
 		order: o, limit: limit, first: o.numbers,
-		tasksOf: map[*payload.Account][]*cursor.Task{}, filling: map[planSlot]*task{}, repeatsSeries: map[fsm.GroupID]bool{},
+		tasksOf: map[*payload.Account][]*cursor.Task{}, filling: map[planSlot]*task{},
 	}
 }
 
@@ -177,7 +174,7 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 	before := p.tasksBefore(g, shares, hashes, salt)
 	for _, t := range before {
 		if p.owns(t) {
-			slot.level, p.repeatsSeries[id] = max(slot.level, t.level+1), true
+			slot.level = max(slot.level, t.level+1)
 		}
 	}
 	t := p.addToSlot(slot, piece)
@@ -192,11 +189,8 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 }
 
 func (p *plan) tasksBefore(g *groupOrder, shares sharing, hashes []uint64, salt uint64) []*task {
-	switch shares {
-	case sharesWithAll:
+	if shares == sharesWithAll {
 		return g.all
-	case sharesWithEarlierStretches:
-		return slices.DeleteFunc(slices.Clone(g.all), p.owns)
 	}
 	before, last := slices.Clone(g.unread), p.numbers
 	for _, hash := range hashes {

@@ -31,9 +31,9 @@ const (
 	// A destination is behind if a batch has waited for behindTime, and behindEntries follow it; or 16 times as many. It
 	// stays behind after behindAfter full stretches in a row.
 	behindEntries, behindTime, behindAfter = 64, time.Second, 8
-	// joinedSpanMax is the longest time within which batches of a group are taken to share no series.
-	joinedSpanMax = time.Second
-	checkInterval = 250 * time.Millisecond
+	// Batches of this average size cost more to decode than to send in a request each.
+	unreadBytesMin = 32 << 10
+	checkInterval  = 250 * time.Millisecond
 )
 
 // ErrCursorMoved says that the cursor was removed, or that a new one was made further on.
@@ -85,9 +85,6 @@ type planner struct {
 	repeatZone repeatZone
 	// regroupAgain is the end of a time without regrouping.
 	regroupAgain time.Time
-	// disjointFor has the longest time that batches of a group have spanned without sharing a series. It is negative for a
-	// group with a series that has several samples a second.
-	disjointFor map[fsm.GroupID]time.Duration
 }
 
 // openStretch is a stretch whose tasks may not all have ended.
@@ -121,7 +118,6 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
 		order:  &order{open: map[uint32]*task{}, series: map[uint64]uint32{}, groups: map[fsm.GroupID]*groupOrder{}},
 		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
-		disjointFor: map[fsm.GroupID]time.Duration{},
 	}
 	defer p.reader.Close()
 	for {
@@ -392,25 +388,13 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 			plan.place(protocol, shares[id], one)
 		}
 	}
-	if len(p.disjointFor) > fsm.GroupsMax {
-		clear(p.disjointFor)
-	}
-	for id, part := range next.groups {
-		switch span := part.timeSpan(); {
-		case shares[id] != sharesItsSeries || part.batches < 2 || span >= joinedSpanMax || p.disjointFor[id] < 0:
-		case plan.repeatsSeries[id]:
-			p.disjointFor[id] = -1
-		default:
-			p.disjointFor[id] = max(p.disjointFor[id], span)
-		}
-	}
 }
 
-// sharingOf decides how the order of a group's series is kept. Its batches are joined unread if repeats do no harm, or if
-// they span no more time than batches that were seen to share no series. They follow each other unread if the destination
-// is quick. Otherwise they are decoded.
+// sharingOf decides how the order of a group's series is kept. Each way keeps it whatever the batches hold, so the
+// choice is only about cost. They are joined unread if repeats do no harm. They follow each other unread if that delays
+// nothing. Otherwise they are decoded.
 func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
-	span, size, earlier, slowest := part.timeSpan(), part.size, plan.earlierTask(id), p.Pace.Slowest()
+	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
 	allowed, isOpen := p.Repeats.Span(id.Tenant)
 	if earlier != nil {
 		more, isWaiting := earlier.waiting()
@@ -429,14 +413,22 @@ func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan
 			part.joinedSpan = min(allowed, p.Filter.AgeLimit/10)
 		}
 		return sharesWithinRequest
-	case part.isDecoded:
-	case next.isQuick && span <= p.disjointFor[id]:
-		return sharesWithEarlierStretches
-	case next.isFull || earlier != nil:
-	case part.batches == 1 || span <= p.disjointFor[id]:
-		return sharesWithEarlierStretches
-	case span >= joinedSpanMax && slowest > 0 && slowest < Linger/time.Duration(part.batches):
+	case part.isDecoded, next.isFull, earlier != nil:
+	case p.isCheaperUnread(part):
 		return sharesWithAll
 	}
 	return sharesItsSeries
+}
+
+// isCheaperUnread says whether a group's batches had better go one after the other than be decoded and joined.
+func (p *planner) isCheaperUnread(part *groupPart) bool {
+	if part.batches == 1 {
+		return true
+	}
+	// They must be through before the next stretch is planned.
+	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.batches) {
+		return false
+	}
+	// Batches that span a second may be several scrapes, which need a request each anyway.
+	return part.timeSpan() >= time.Second || part.size.Stored >= part.batches*unreadBytesMin
 }

@@ -162,7 +162,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isShort() {
 				part.span = span
 			}
-			if isOpen && (savesBytes || p.disjointFor[b.Group] <= 0) { // a quick link has no need to join what shares nothing
+			if isOpen {
 				p.Repeats.Want(b.Group.Tenant)
 			}
 		}
