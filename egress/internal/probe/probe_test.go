@@ -113,9 +113,9 @@ func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
 		repeats := &probe.Repeats{}
 		begin := time.Now().Add(-time.Hour)
 		repeats.Want("t")
-		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), client.Answer{})
+		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), nil, client.Answer{})
 		expect.Equal(t, "a repeat without a successor", repeat != nil, false)
-		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), client.Answer{})
+		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), nil, client.Answer{})
 		expect.Equal(t, "the repeated time", repeat.Counts().MinTime, begin.UnixMilli())
 		repeats.RecordRepeat("t", age, client.Answer{Outcome: outcome, Status: 400})
 

@@ -149,25 +149,37 @@ func (r *Repeats) Want(tenant string) {
 	t.dueAt = math.MinInt64
 }
 
-// WantAt asks for a repeat when a sample of a time is delivered. One that is much older than a span would ask too much.
-// So would one of another group, which may be far behind.
-func (r *Repeats) WantAt(id fsm.GroupID, at int64, span time.Duration) {
-	t := r.lockTenant(id.Tenant)
-	defer r.mu.Unlock()
-	isOfGroup := t.isUsable() && t.sample.Group() == id
-	hasRightAge := t.at <= at && !backlog.IsLater(at, t.at, 3*span)
-	if !isOfGroup || !hasRightAge {
+// Scout describes a series that is sent ahead of its request.
+type Scout struct {
+	Hash   uint64
+	Newest int64         // the time of its last sample
+	Span   time.Duration // of the request
+}
+
+// wantAfter asks for a repeat when the last sample of a scout is delivered. A sample that is much older than its span
+// would ask too much. So would one of another group, which may be far behind.
+func (t *tenantRepeats) wantAfter(scout *Scout, id fsm.GroupID) {
+	isOfGroup := t.sample != nil && t.sample.Group() == id
+	getsSuccessor := t.hasSuccessor || t.hash == scout.Hash
+	hasRightAge := t.at <= scout.Newest && !backlog.IsLater(scout.Newest, t.at, 3*scout.Span)
+	if !isOfGroup || !getsSuccessor || !hasRightAge {
 		t.sample = nil
 	}
 	t.isWanted = true
-	t.dueAt = at
+	t.dueAt = scout.Newest
 }
 
 // RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns that with its age.
-func (r *Repeats) RecordDelivered(request *payload.Request, a client.Answer) (repeat *payload.Request, age time.Duration) {
+// scout is nil unless the request is a scout, or a part of one.
+func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a client.Answer,
+) (repeat *payload.Request, age time.Duration) {
 	t := r.lockTenant(request.Tenant)
 	defer r.mu.Unlock()
 	r.isVictoriaMetrics = a.IsVictoriaMetrics
+	// Not before now: a request that ends while the scout is on its way would supply a sample that has no successor.
+	if scout != nil {
+		t.wantAfter(scout, request.Group())
+	}
 	if !r.mayLearn(t) || !t.isWanted {
 		return nil, 0
 	}

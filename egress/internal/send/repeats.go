@@ -16,7 +16,7 @@ import (
 // as a scout: alone it hides no failure, and once it is delivered, a repeat shows what the others need to know.
 func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division, error) {
 	r, span := p.request, min(p.request.Span(), probe.SpanMax)
-	if span == 0 || p.isScout {
+	if span == 0 || p.scout != nil {
 		return r.Whole(), nil
 	}
 	check := func() (isSafe, isScoutDue bool) {
@@ -78,9 +78,10 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 		}
 		return [][]payload.Series{slices.Concat(c.Series[:i], c.Series[i+1:]), c.Series[i : i+1]}
 	})
-	s.Repeats.WantAt(parts[1].Group(), best.Newest, min(r.Span(), probe.SpanMax))
 	scout := *p
-	r.Pieces, scout.request, scout.isScout = parts[0].Pieces, parts[1], true
+	scout.request = parts[1]
+	scout.scout = &probe.Scout{Hash: best.Hash, Newest: best.Newest, Span: min(r.Span(), probe.SpanMax)}
+	r.Pieces = parts[0].Pieces
 	return s.deliver(ctx, &scout)
 }
 
@@ -100,14 +101,14 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 }
 
 // repeatIfDue follows the delivery of a request. A repeat that keeps failing means no.
-func (s *Sender) repeatIfDue(ctx context.Context, delivered *payload.Request, a client.Answer) (err error) {
+func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
 	if s.Repeats.TakeProductQuery(a) {
 		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
 			s.Repeats.RecordProduct(product)
 		}
 	}
-	s.Claim.RecordDelivered(delivered)
-	sample, age := s.Repeats.RecordDelivered(delivered, a)
+	s.Claim.RecordDelivered(delivered.request)
+	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout, a)
 	for n := 1; sample != nil && err == nil; n++ {
 		a, err = s.try(ctx, sample)
 		if err == nil && (!verdict.IsFailure(a) || n == verdict.FailuresUntilChange) {

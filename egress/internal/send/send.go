@@ -85,15 +85,16 @@ type part struct {
 	effort  *effort
 	state   verdict.State
 
-	isScout, hadScout bool         // see makeRepeatable
-	classified        int          // version of the refused series by which its class was found
-	cuts              int          // attempts whose connection broke or fell silent
-	refusedUpTo       int64        // what FindBoundary has found
-	failingFrom       time.Time    // its first failure
-	shrunkFrom        payload.Size // of the request that it was a part of, while that kept failing
-	firstFailed       flow.Moment  // the beginning of its first failed attempt
-	compared          flow.Moment  // when it was last compared with other groups
-	refusedAt         flow.Moment  // when it was first refused without proof
+	scout       *probe.Scout // nil unless it is one, see makeRepeatable
+	hadScout    bool         // one was taken out of it
+	classified  int          // version of the refused series by which its class was found
+	cuts        int          // attempts whose connection broke or fell silent
+	refusedUpTo int64        // what FindBoundary has found
+	failingFrom time.Time    // its first failure
+	shrunkFrom  payload.Size // of the request that it was a part of, while that kept failing
+	firstFailed flow.Moment  // the beginning of its first failed attempt
+	compared    flow.Moment  // when it was last compared with other groups
+	refusedAt   flow.Moment  // when it was first refused without proof
 }
 
 // effort is what all parts of one planned request share.
@@ -240,7 +241,7 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 		case verdict.Count, verdict.GiveUp:
 			s.settle(p, v, a)
 			if a.Outcome == client.Delivered && !p.state.IsProbe && v.Delivered >= f.Request.Samples {
-				err = s.repeatIfDue(ctx, r, a)
+				err = s.repeatIfDue(ctx, p, a)
 			}
 			return next, err
 		default:
