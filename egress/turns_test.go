@@ -1,6 +1,8 @@
 package egress_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +59,41 @@ func TestAcceptedTenantDoesNotWaitThroughThePausesOfFailingOnes(t *testing.T) {
 			if behind := s.runFor(time.Minute); behind > 10*time.Second {
 				t.Errorf("the healthy tenant is %v behind", behind)
 			}
+			s.finish(t)
+		})
+	}
+}
+
+// The refusal needs proof, which the tenant's next scrape gives. The probes for it must not each wait for a round of
+// the failing tenants.
+func TestOneRefusedRequestDoesNotHoldAHealthyTenantAmongFailingOnes(t *testing.T) {
+	for turn := range 6 {
+		run(t, fmt.Sprint("the outage ends at turn ", turn), func(t *testing.T) {
+			groups := numberedGroups(5, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "c" + n, Name: "bad"} })
+			s := newScene(t, append(groups, fsm.GroupID{Tenant: "a", Name: "good"})...)
+			s.elect()
+			s.runFor(time.Minute)
+			s.isDown.Store(true)
+			refusedAt := time.Now().UnixMilli()
+			s.runFor(3*time.Minute + time.Duration(turn)*sceneInterval)
+
+			s.setFault(&answer{status: 500}, isOfBadGroup)
+			isRefused := func(p point) bool { return p.t == refusedAt && !isOfBadGroup(p) }
+			s.storage.program(func(w *write) answer {
+				if slices.ContainsFunc(w.samples, isRefused) {
+					return lastingFaults["400"]
+				}
+				return s.respond(w)
+			})
+			s.isDown.Store(false)
+			back := time.Now()
+			for behind := time.Hour; behind > 2*sceneInterval && time.Since(back) < 10*time.Minute; {
+				behind = s.runFor(sceneInterval)
+			}
+			if waited := time.Since(back); waited >= 45*time.Second {
+				t.Errorf("the healthy tenant has waited for %v", waited)
+			}
+			s.storage.program(s.respond)
 			s.finish(t)
 		})
 	}

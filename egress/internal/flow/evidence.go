@@ -27,6 +27,7 @@ type Evidence struct {
 type groupEvidence struct {
 	accepted, failed Moment
 	failedAlone      Moment // in a request without other groups
+	refused          Moment // with or without proof
 	reached          int64  // the newest time that one of its accepted pieces has reached with all samples
 }
 
@@ -79,6 +80,18 @@ func (e *Evidence) recordFailure(r *payload.Request) (accepted Moment) {
 	return e.accepted
 }
 
+// RecordRefused records that the destination has judged the samples of a request, and has refused them.
+func (e *Evidence) RecordRefused(r *payload.Request) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.clock++
+	for _, p := range r.Pieces {
+		g := e.groups[p.Account.Group]
+		g.refused = e.clock
+		e.groups[p.Account.Group] = g
+	}
+}
+
 // RecordDelivered records that samples were stored that are not from the future.
 func (e *Evidence) RecordDelivered() {
 	e.mu.Lock()
@@ -93,11 +106,12 @@ func (e *Evidence) SinceDelivery() time.Duration {
 	return time.Since(e.deliveredAt)
 }
 
-// HasFailed says whether nothing of a group was accepted since its last failure.
+// HasFailed says whether a group has had no verdict since its last failure. A search for proof that finds none is a
+// failure too.
 func (e *Evidence) HasFailed(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.groups[id].failed > e.groups[id].accepted
+	return e.groups[id].failed > max(e.groups[id].accepted, e.groups[id].refused)
 }
 
 // IsAccepted says whether a group has had a request accepted, and has not failed since.

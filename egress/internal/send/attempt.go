@@ -102,6 +102,7 @@ func (s *Sender) recordVerdict(p *part, a client.Answer, began flow.Moment) {
 	case a.Outcome == client.Refused && p.state.Class.WasRefused():
 		began = 0 // it shows that the tenant is let in, but not that any series is accepted
 	default:
+		s.Evidence.RecordRefused(p.request)
 		return
 	}
 	s.Health.RecordAccepted(p.request, began, a.Outcome == client.Delivered)

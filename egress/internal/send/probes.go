@@ -376,9 +376,14 @@ func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.
 	}
 	tryOtherGroup := func() error {
 		other, err := s.Finder.Neighbour(ctx, q)
-		if err == nil && other != nil && s.Queue.PauseOf(other.Tenant) == 0 {
-			_, err = try(other)
+		if err != nil || other == nil || s.Queue.PauseOf(other.Tenant) > 0 {
+			return err
 		}
+		// Each attempt would wait for a round of all failing groups, and show no more than that group's own retries.
+		if s.Evidence.HasFailed(other.Group()) {
+			return nil
+		}
+		_, err = try(other)
 		return err
 	}
 	// Refused repeats end within the same series. Another group's sample may be hours ahead, and make the backlog too old.
