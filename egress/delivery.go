@@ -158,7 +158,7 @@ func (d *delivery) stop(within time.Duration) {
 
 // run delivers until ctx ends. It returns when all goroutines of the delivery have ended.
 func (d *delivery) run(ctx, sendCtx context.Context) {
-	pauses := flow.Limits{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second}
+	pauses := flow.Limits{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second, Jitter: d.egress.random}
 	for failures := 1; ctx.Err() == nil; failures++ {
 		at, _, exists := d.lane.Position(d.raft.State)
 		if !exists {
@@ -248,7 +248,7 @@ func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sen
 	log, m := d.egress.log, d.memory
 	var live *probe.Finder
 	if d.lane.Purpose == backlog.Overtaken {
-		live = &probe.Finder{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter}
+		live = &probe.Finder{Log: log, Lane: backlog.CommonLane(d.lane.Destination), Filter: d.filter, Random: d.egress.random}
 	}
 	refused := m.refused
 	if d.lane.Purpose == backlog.Late {
@@ -258,7 +258,10 @@ func (d *delivery) newSender(ctx context.Context, lanes *cursor.Lanes) *send.Sen
 		Client: d.target.client, Limits: m.limits, Pace: m.pace, Evidence: m.evidence, Refused: refused,
 		Repeats: m.repeats, Claim: m.claim, Metrics: m.metrics,
 		Filter: d.filter, Queue: d.queue, Health: d.health, Lanes: lanes, Raft: d.raft, Logger: d.raft.Logger,
-		Finder:     &probe.Finder{Log: log, Lane: d.lane, Filter: d.filter, SharesDatabase: d.target.client.HasOwnTenant()},
+		Finder: &probe.Finder{
+			Log: log, Lane: d.lane, Filter: d.filter, Random: d.egress.random,
+			SharesDatabase: d.target.client.HasOwnTenant(),
+		},
 		LiveFinder: live,
 	})
 }

@@ -9,6 +9,7 @@
 // This package has the life cycle, the status, skip, replay and newest_first. delivery.go wires the packages below
 // internal, each of which imports only those above it:
 //
+//	chance   the one source of random choices, which a simulation can seed
 //	backlog  the lanes, and the log as one of them sees it
 //	payload  decodes, filters and divides requests, and counts their samples
 //	fixture  a log in memory, for the tests of the packages that follow

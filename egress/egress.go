@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/prometheus/common/config"
 
 	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/egress/internal/cursor"
 	"github.com/highlander-io/highlander/egress/internal/send"
 	"github.com/highlander-io/highlander/fsm"
@@ -52,6 +54,9 @@ type Options struct {
 	HasLittleRoom func() bool
 	Now           func() time.Time
 	Dial          config.DialContextFunc // opens connections to destinations; nil means TCP
+	// Random decides the jitter of pauses and the choice of probes, so that a simulation can seed them. Nothing else may
+	// use it. Nil means the runtime's source.
+	Random rand.Source
 }
 
 // Egress sends the batches of the log to the configured destinations while its node leads.
@@ -60,6 +65,7 @@ type Egress struct {
 	log     backlog.Log
 	raft    cursor.Raft
 	clock   *backlog.Clock
+	random  *chance.Source
 	changed chan struct{} // capacity 1; a value lets Lead look at the destinations now
 
 	// startStop is locked while deliveries are started or stopped.
@@ -83,12 +89,14 @@ func New(o Options) *Egress {
 		o.DeadLetterMaxBytes = 16 << 20
 	}
 	o.Logger = o.Logger.With("component", "egress")
+	random := chance.New(o.Random)
 	return &Egress{
 		log: backlog.Log{State: o.State, Entries: o.Log}, clock: &backlog.Clock{State: o.State, Now: o.Now},
 		raft: cursor.Raft{
 			State: o.State, Node: o.Node, Now: o.Now, HasLittleRoom: o.HasLittleRoom, DeadLetterMaxBytes: o.DeadLetterMaxBytes,
+			Jitter: random,
 		},
-		options: o, startStop: make(longLock, 1), changed: make(chan struct{}, 1),
+		options: o, random: random, startStop: make(longLock, 1), changed: make(chan struct{}, 1),
 		memories: map[string]*memory{}, metrics: map[string]*send.Metrics{},
 		targets: map[string]*target{}, deliveries: map[backlog.Lane]*delivery{}, problems: map[string]string{},
 	}

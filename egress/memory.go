@@ -50,6 +50,7 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 	}
 	if t != nil {
 		m.limits = t.limits()
+		m.limits.Jitter = e.random
 		m.pace = flow.NewPace(m.limits)
 		m.gate = flow.NewGate(m.pace)
 		m.claim = t.newClaim(e.options.Now)

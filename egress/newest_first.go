@@ -241,7 +241,7 @@ func (d *delivery) finishWindowTest(ctx context.Context) bool {
 		return true
 	}
 	d.failedTests++
-	pauses := flow.Limits{MinBackoff: 5 * time.Second, MaxBackoff: 5 * time.Minute}
+	pauses := flow.Limits{MinBackoff: 5 * time.Second, MaxBackoff: 5 * time.Minute, Jitter: d.egress.random}
 	d.testAgain = time.Now().Add(pauses.Backoff(d.failedTests))
 	return false
 }

@@ -132,7 +132,7 @@ func TestRequestsInFlightShareNoSeries(t *testing.T) {
 			if seed%6 == 0 {
 				d.Queue.BatchSendDeadline = 10 * time.Second
 			}
-			c.lead(c.egressWith(egress.Options{}, d))
+			c.lead(c.egressWith(egress.Options{Random: rand.NewPCG(seed, 3)}, d))
 			written := c.writeAnyBatches(random)
 			expect.EventuallyWithin(t, time.Hour, "an empty backlog", func() error {
 				time.Sleep(time.Second)

@@ -42,7 +42,7 @@ var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"verify"}, {
 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
-	"egress": {"backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
+	"egress": {"chance", "backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
 	"ingest": {"offheap", "decode", "commit", "gaps", "recent", "fill", "cutoff", "late", "merge", "elect", "route", "fixture"},
 }
 

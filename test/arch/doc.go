@@ -11,7 +11,7 @@
 //
 // The same holds for the rooms below egress/internal, and for those below ingest/internal:
 //
-//	backlog ◀─ payload ◀─ fixture ◀─ flow ◀─ verdict ◀─ probe ◀─ cursor ◀─ plan ◀─ send
+//	chance ◀─ backlog ◀─ payload ◀─ fixture ◀─ flow ◀─ verdict ◀─ probe ◀─ cursor ◀─ plan ◀─ send
 //	offheap ◀─ decode ◀─ commit ◀─ recent ◀─ fill ◀─ cutoff ◀─ late ◀─ merge ◀─ elect ◀─ route ◀─ fixture
 //
 // Only its parent and the other sub-packages of that parent may import a sub-package. An exception is fsm/wire: packages that may import

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/egress/internal/flow"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/fsm"
@@ -101,6 +102,7 @@ type Raft struct {
 	DeadLetterMaxBytes int64
 	Logger             *slog.Logger
 	Drops              *flow.Drops
+	Jitter             *chance.Source
 }
 
 // declined is the FSM's answer to a committed command that it did not apply. Another proposal would change nothing.
@@ -114,7 +116,7 @@ func (r Raft) Commit(ctx context.Context, command any) error {
 	if err != nil {
 		return err
 	}
-	pauses := flow.Limits{MinBackoff: 20 * time.Millisecond, MaxBackoff: 500 * time.Millisecond}
+	pauses := flow.Limits{MinBackoff: 20 * time.Millisecond, MaxBackoff: 500 * time.Millisecond, Jitter: r.Jitter}
 	for failures := 1; ; failures++ {
 		response, err := r.Node.Propose(ctx, entry)
 		if no, isError := response.(error); err == nil && isError {

@@ -2,8 +2,9 @@ package flow
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
+
+	"github.com/highlander-io/highlander/egress/internal/chance"
 )
 
 // Limits are what the operator has set for a destination.
@@ -15,6 +16,7 @@ type Limits struct {
 	IsNewestFirst          bool  // live samples must not wait behind a backlog that is on its way
 	Timeout                time.Duration
 	MinBackoff, MaxBackoff time.Duration
+	Jitter                 *chance.Source
 }
 
 // Backoff returns the pause after so many failures in a row. It doubles from MinBackoff to MaxBackoff, and is shortened
@@ -25,7 +27,7 @@ func (l Limits) Backoff(failures int) time.Duration {
 		d *= 2
 	}
 	d = min(d, l.MaxBackoff)
-	return d - time.Duration(rand.Int64N(int64(d)/10+1))
+	return d - time.Duration(l.Jitter.Int64N(int64(d)/10+1))
 }
 
 // Sleep waits for d unless ctx ends first.

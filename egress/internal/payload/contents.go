@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"iter"
 	"math"
-	"math/rand/v2"
 	"slices"
 
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
@@ -146,9 +146,9 @@ func (c *Contents) SpreadUpTo(n int, at int64) []Series {
 }
 
 // Random returns up to n random series with samples, of as many jobs as possible.
-func (c *Contents) Random(n int) (chosen []Series) {
+func (c *Contents) Random(random *chance.Source, n int) (chosen []Series) {
 	jobs := c.Jobs()
-	order, start := rand.Perm(len(jobs)), rand.IntN(1<<30)
+	order, start := random.Perm(len(jobs)), random.IntN(1<<30)
 	for round := range n {
 		for _, i := range order {
 			size := len(jobs[i])

@@ -3,9 +3,9 @@ package probe
 import (
 	"context"
 	"math/bits"
-	"math/rand/v2"
 
 	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 )
 
@@ -32,7 +32,7 @@ func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payloa
 	}
 	s := &aheadSearch{
 		refused: refused, refusedAt: of.Oldest, reach: reach, try: try, decoder: f.Filter.NewDecoder(),
-		followed: refused.Identity(of), previous: of.Oldest, seen: map[uint64]bool{},
+		followed: refused.Identity(of), previous: of.Oldest, seen: map[uint64]bool{}, random: f.Random,
 	}
 	for _, series := range refused.Series {
 		s.seen[refused.Identity(series)] = true
@@ -55,6 +55,7 @@ type aheadSearch struct {
 	reach     Reach
 	try       func(probe *payload.Request, isSameSeries bool) bool
 	decoder   *payload.Decoder
+	random    *chance.Source
 
 	isBehindPiece bool // the search has passed the refused piece
 	bytesRead     int  // since then
@@ -85,7 +86,7 @@ func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	}
 	c := s.decoder.Contents(b)
 	if s.mayHaveEnded(b) {
-		for _, series := range c.Random(1) {
+		for _, series := range c.Random(s.random, 1) {
 			s.followed = c.Identity(series)
 		}
 	}
@@ -121,7 +122,7 @@ func (s *aheadSearch) considerOther(c *payload.Contents, series payload.Series, 
 	}
 	s.seen[id] = true
 	s.others++
-	if rand.IntN(s.others) == 0 {
+	if s.random.IntN(s.others) == 0 {
 		s.other = c.Single(series, series.Oldest)
 	}
 }

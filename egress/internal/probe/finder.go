@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -27,6 +28,7 @@ type Finder struct {
 	Log    backlog.Log
 	Lane   backlog.Lane
 	Filter *payload.Filter
+	Random *chance.Source
 	// SharesDatabase says that the destination puts all tenants into one.
 	SharesDatabase bool
 

@@ -3,9 +3,9 @@ package probe
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
 
 	"github.com/highlander-io/highlander/egress/internal/backlog"
+	"github.com/highlander-io/highlander/egress/internal/chance"
 	"github.com/highlander-io/highlander/egress/internal/payload"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -41,7 +41,7 @@ type reservoir struct {
 }
 
 // draw says whether the next candidate replaces the choice so far.
-func (r *reservoir) draw(rank int) bool {
+func (r *reservoir) draw(random *chance.Source, rank int) bool {
 	if rank < r.rank {
 		return false
 	}
@@ -49,7 +49,7 @@ func (r *reservoir) draw(rank int) bool {
 		*r = reservoir{rank: rank}
 	}
 	r.candidates++
-	return rand.IntN(r.candidates) == 0
+	return random.IntN(r.candidates) == 0
 }
 
 // Neighbour returns the first waiting sample of a random other group, or nil. If the requests of one group fail and this
@@ -64,7 +64,7 @@ func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payloa
 	after := f.searchStart(cursor, matches)
 	// Behind far batches, only another tenant can still have a near one.
 	endsAtFar := f.SharesDatabase || q.IsFar || !f.HasOtherTenants(q.Group.Tenant)
-	choice := neighbourChoice{query: q, decoder: f.Filter.NewDecoder(), seen: map[fsm.GroupID]bool{}}
+	choice := neighbourChoice{query: q, decoder: f.Filter.NewDecoder(), seen: map[fsm.GroupID]bool{}, random: f.Random}
 	extraBytes := 0 // read since a probe was found, or since there is little hope of one
 	err = f.forEachBatch(ctx, after, limit, func(b *backlog.Batch) bool {
 		f.readTo = max(f.readTo, b.Index)
@@ -109,6 +109,7 @@ func (f *Finder) isFar(b *backlog.Batch, q NeighbourQuery) bool {
 type neighbourChoice struct {
 	query     NeighbourQuery
 	decoder   *payload.Decoder
+	random    *chance.Source
 	seen      map[fsm.GroupID]bool
 	reservoir reservoir
 	probe     *payload.Request
@@ -129,12 +130,12 @@ func (n *neighbourChoice) consider(b *backlog.Batch, isFar bool) {
 	if isFar != n.query.IsFar {
 		return
 	}
-	isChosen := n.reservoir.draw(n.query.rankOf(b.Group))
+	isChosen := n.reservoir.draw(n.random, n.query.rankOf(b.Group))
 	if !isChosen {
 		return
 	}
 	c := n.decoder.Contents(b)
-	for _, s := range c.Random(1) {
+	for _, s := range c.Random(n.random, 1) {
 		n.probe = c.Single(s, s.Oldest)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"math"
 	"math/bits"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -73,7 +72,7 @@ func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int
 			probes = append(probes, singles(c, c.Spread(n), false)...)
 		}
 	case p.state.Class == verdict.Bad && !whole.Reason.AboutTime(): // each time others: some may be accepted by now
-		probes = singles(c, c.Random(n), whole.Partial)
+		probes = singles(c, c.Random(s.Finder.Random, n), whole.Partial)
 	default:
 		probes = singles(c, c.Spread(n), whole.Partial)
 	}
@@ -231,7 +230,7 @@ func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a c
 	}
 	s.rounds++
 	accepted := s.countAccepted()
-	isMore, err := s.seekProof(ctx, p, candidates(in, a), since)
+	isMore, err := s.seekProof(ctx, p, s.candidates(in, a), since)
 	if err != nil || s.Evidence.HasProofAfter(since) {
 		p.effort.isProven.Store(true)
 		s.rounds = 0
@@ -280,17 +279,17 @@ func (s *Sender) isFuture(r *payload.Request) bool {
 }
 
 // candidates lists the series of a refused request whose oldest samples might be accepted alone.
-func candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*payload.Contents, payload.Series] {
+func (s *Sender) candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*payload.Contents, payload.Series] {
 	return func(yield func(*payload.Contents, payload.Series) bool) {
 		if a.IsFuture {
 			yield(in.Oldest())
 			return
 		}
 		r := in.Request
-		pieces := rand.Perm(len(r.Pieces))[:min(len(r.Pieces), verdict.SinglesMany)]
+		pieces := s.Finder.Random.Perm(len(r.Pieces))[:min(len(r.Pieces), verdict.SinglesMany)]
 		for _, i := range pieces {
 			for c := range r.With(r.Pieces[i]).Decode() {
-				for _, series := range c.Random(verdict.SinglesMany / len(pieces)) {
+				for _, series := range c.Random(s.Finder.Random, verdict.SinglesMany/len(pieces)) {
 					if !yield(c, series) {
 						return
 					}
