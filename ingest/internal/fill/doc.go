@@ -16,6 +16,7 @@
 //	sources.go   the sources as wholes: which of them are replicas; addresses.go finds one that has several addresses
 //	relation.go  whether a standby's target is shared, renamed or extra; metrics.go has the names of metrics for that
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
+//	federation.go  federated targets, of which a healthy source leaves out scrapes
 //	place.go     to which target a series belongs
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go says whether one has come whole
 //	values.go    counters check the timestamps
@@ -27,6 +28,7 @@
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
 //	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
+//	exchange.go  a sample of the current source is left out only for another one of its series
 //	await.go     when a request waits for another source
 //	release.go   Release; due.go says which targets it can skip
 //	compare.go   Compare: how a standby differs from the current source, for switchovers and problems
@@ -38,8 +40,8 @@
 //     source that is not newer than a fill is left out. So each series keeps its order.
 //   - FIL-2: a filled scrape was read after the one before it, and before the next: by times, durations and the clock skew
 //     guard, and by the values of its counters.
-//   - FIL-3: a good sample of the current source is left out only because of another source's sample, never because of its
-//     own earlier copy. So a request can be admitted again after a failed proposal.
+//   - FIL-3: a sample of the current source is left out only for another source's sample of that very series, or by the
+//     rules of a switchover; never for its own earlier copy. So a request can be admitted again after a failed proposal.
 //   - FIL-4: a scrape has one verdict for all its series. A series deviates only if a source has lost its sample, or if its
 //     value would fall, or if only the standby has it. Buckets deviate together.
 //   - FIL-5: each sample of a buffered request that the table has read and no longer holds has one outcome in its tally.

@@ -187,6 +187,9 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	if r.has(isUp) && !sc.has(hasUp) {
 		t.targets.recordMoment(r.target, moment{s.Time, from})
 	}
+	if r.has(isUp) || r.has(isScraped) && !sc.has(isReal) {
+		t.targets.recordFederation(r.target, sc)
+	}
 	t.recordSample(g, sc, r, from, s)
 	return sc
 }

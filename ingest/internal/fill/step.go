@@ -15,6 +15,8 @@ type step struct {
 	// other is the last distance that differed from usual, in its upper bits. The lowest three bits count its repeats,
 	// and the fourth says whether usual has come twice in a row.
 	other int32
+	// isThinned says that a healthy source leaves out single scrapes; see federation.go.
+	isThinned bool
 }
 
 const (
@@ -25,8 +27,16 @@ const (
 
 func (s step) isConfirmed() bool { return s.other&confirmedBit != 0 }
 
-// interval returns the interval in milliseconds, or 0. Until it is confirmed, it is the shorter of the last two distances.
+// interval returns the time that a source usually takes from one scrape to the next, in milliseconds, or 0.
 func (s step) interval() int64 {
+	if s.isThinned {
+		return s.measured() * 3 / 2
+	}
+	return s.measured()
+}
+
+// measured returns the interval of the target. Until it is confirmed, it is the shorter of the last two distances.
+func (s step) measured() int64 {
 	if s.isConfirmed() || s.other == 0 {
 		return int64(s.usual)
 	}

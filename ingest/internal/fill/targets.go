@@ -18,6 +18,7 @@ type targets struct {
 	byInstance map[string][]uint32
 	byMoment   map[moment]scrapedAt
 	unused     []uint32 // positions in list that can be used again
+	federating []uint32 // see federation.go
 }
 
 // target has the recent scrapes of one target by all sources. It is known by the labels of its `up`. The series of a
@@ -38,6 +39,7 @@ type target struct {
 	isLocal         bool  // the instance is localhost
 	isNamed         bool  // it has a job and an instance
 	hasLeft         bool  // some source has ended its `up`
+	sharesTimes     bool  // two sources have had a scrape with the same time
 	isUsed          bool  // a series has belonged to it since Expire began
 	oldestHeld      int64 // time of the oldest held sample that Expire has found
 	held            heldOfTarget

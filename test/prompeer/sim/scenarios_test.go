@@ -350,6 +350,13 @@ var ofSites = map[string]scenario{
 		g := w.addPair(1, append(apps(2, usual), gateway)...)
 		w.script = func() { w.cannotReach(w.currentOf(g), 3*usual, gateway) }
 	},
+	"a healthy pair federates a server that scrapes more often": func(w *world, _ *setup) {
+		for _, interval := range []time.Duration{8, 10, 12, 14} {
+			federation := newFederation(usual)
+			federation.upstream.interval = interval * time.Second
+			w.addPair(4, append(apps(2, usual), federation)...)
+		}
+	},
 	"three single servers scrape localhost": func(w *world, _ *setup) {
 		w.addSites("one", usual, 3, false)
 	},
