@@ -46,9 +46,9 @@ func (g *group) state() *fsm.Group {
 
 // DecideAtGap asks the switchover rule about a live request for which BeginsAfterGap is true, and whose oldest sample
 // has the time until. If no switchover is due, mustWait says whether the request must wait for a standby. That lasts
-// for the failover timeout at most. oldest is as in DecideSwitchover.
+// for the failover timeout at most. The unproven standbys count as not heard yet. oldest is as in DecideSwitchover.
 func (t *Tracker) DecideAtGap(
-	id fsm.GroupID, until int64, oldest func(source string) (arrived int64, ok bool),
+	id fsm.GroupID, until int64, unproven []string, oldest func(source string) (arrived int64, ok bool),
 ) (change fsm.Switchover, due, mustWait bool) {
 	state, _ := t.deps.State.Group(id)
 	state.ID = id
@@ -61,7 +61,11 @@ func (t *Tracker) DecideAtGap(
 	policy, now := t.policy(id), t.deps.Now()
 	policy.ClockBehind = g.presentAt(now).Sub(now)
 	gap := fsm.Gap{Until: until, Standbys: g.possibleStandbys(&state)}
-	change, due, mayCome := fsm.DecideAtGap(state, gap, g.ruleInput(&state, oldest), now, t.since, policy)
+	arrivals := g.ruleInput(&state, oldest)
+	for _, name := range unproven {
+		delete(arrivals, name)
+	}
+	change, due, mayCome := fsm.DecideAtGap(state, gap, arrivals, now, t.since, policy)
 	if g.gapWait.from != state.NewestAccepted {
 		g.gapWait = gapWait{state.NewestAccepted, now}
 	}

@@ -39,6 +39,20 @@ type Request struct {
 	id fsm.RequestID
 }
 
+// Buffered reads and decodes a request in the standby buffer. The caller releases it.
+func Buffered(buffer *standby.Buffer, source standby.Source, it *standby.Item, o *Options) (rq *Request, err error) {
+	rq = &Request{Options: o, Source: source, Protocol: it.Protocol}
+	body := rq.Budget.NewBuffer()
+	defer body.Release()
+	if body.Bytes, err = buffer.AppendBody(body.Bytes, it); err != nil {
+		return nil, err
+	}
+	rq.Body = body.Bytes
+	err = rq.Decode()
+	rq.Body = nil
+	return rq, err
+}
+
 // ID returns the id of a request. A source that sends the same body again gets the same id.
 func (r *Request) ID() fsm.RequestID {
 	if r.id == (fsm.RequestID{}) {

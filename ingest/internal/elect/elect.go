@@ -1,7 +1,8 @@
 // Package elect chooses the current source of each group. It collects the facts from the tracker and the standby buffer,
 // asks the rules of package fsm, and proposes the switchover, which package merge then carries out.
 //
-//	switchovers.go   the first source, switchovers that are due, and those at a gap
+//	switchovers.go   the first source, and switchovers that are due
+//	gap.go           switchovers at a gap; addresses.go finds out whether a standby has the current source's targets
 //	intervals.go     what a new leader learns about the sources from the log
 //	clocks.go        sets back the times that a wrong clock has left in the state
 package elect
@@ -54,7 +55,15 @@ type Elector struct {
 
 	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
 	hasLearned bool
+
+	surveying chan struct{} // locked while the standby buffer is read; guards surveys
+	surveys   map[standby.Source]*survey
 }
 
 // New returns the Elector for a node that was just elected.
-func New(d Deps) *Elector { return &Elector{deps: d, since: d.Now(), learning: make(chan struct{}, 1)} }
+func New(d Deps) *Elector {
+	return &Elector{
+		deps: d, since: d.Now(), learning: make(chan struct{}, 1),
+		surveying: make(chan struct{}, 1), surveys: map[standby.Source]*survey{},
+	}
+}

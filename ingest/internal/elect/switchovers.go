@@ -1,17 +1,13 @@
 package elect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
-	"github.com/highlander-io/highlander/ingest/internal/decode"
-	"github.com/highlander-io/highlander/ingest/internal/merge"
 	"github.com/highlander-io/highlander/ingest/standby"
-	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
 // proposedSwitchover is a switchover that was proposed to the log. Several may be proposed for one group. The first one ends the epoch, and
@@ -68,46 +64,6 @@ func (e *Elector) oldestArrivalIn(id fsm.GroupID) func(source string) (int64, bo
 	return func(source string) (int64, bool) {
 		return e.deps.Standbys.OldestArrival(standby.Source{Group: id, Name: source})
 	}
-}
-
-// CheckGap returns nil if a decoded live request may be written. If the request begins long after the group's newest
-// sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
-func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
-	id, counts := rq.Source.Group, rq.Scan.Counts
-	isAfterGap, isGuess := seen.BeginsAfterGap(counts)
-	if isGuess {
-		rq.Release() // while the log is read
-		if err := e.learnIntervals(ctx); err != nil {
-			return err
-		}
-		isAfterGap, _ = seen.BeginsAfterGap(counts)
-	}
-	if !isAfterGap {
-		return nil
-	}
-	change, due, mustWait := e.deps.Tracker.DecideAtGap(id, counts.MinTime, e.oldestArrivalIn(id))
-	switch {
-	case mustWait:
-		return e.awaitStandby(rq)
-	case !due:
-		return nil
-	case change.FromEpoch != epoch:
-		return commit.ErrCurrentChanged
-	}
-	p := e.proposeChange(change, rq.Source.Name)
-	if p == nil {
-		return e.awaitStandby(rq)
-	}
-	return cmp.Or(e.awaitSwitchover(ctx, p), commit.ErrCurrentChanged)
-}
-
-// awaitStandby returns the error with which a request comes again later, or nil if its sender might drop it instead. Late
-// batches then close the gap.
-func (e *Elector) awaitStandby(rq *decode.Request) error {
-	if e.deps.Tracker.MayGiveUp(rq.Source.Group, rq.Source.Name) {
-		return nil
-	}
-	return merge.ErrAwaitsStandby
 }
 
 // proposeChange proposes a switchover away from the current source. It returns nil if that is not possible yet.

@@ -209,15 +209,6 @@ func (f *tables) decodeFor(id fsm.GroupID, sample fill.Fill) (*decode.Request, e
 }
 
 // decode reads and decodes a buffered request. The caller releases it.
-func (f *tables) decode(id fsm.GroupID, source string, it *standby.Item) (rq *decode.Request, err error) {
-	rq = &decode.Request{Options: f.deps.Options().Decode, Source: standby.Source{Group: id, Name: source}, Protocol: it.Protocol}
-	body := rq.Budget.NewBuffer()
-	defer body.Release()
-	if body.Bytes, err = f.deps.Standbys.AppendBody(body.Bytes, it); err != nil {
-		return nil, err
-	}
-	rq.Body = body.Bytes
-	err = rq.Decode()
-	rq.Body = nil
-	return rq, err
+func (f *tables) decode(id fsm.GroupID, source string, it *standby.Item) (*decode.Request, error) {
+	return decode.Buffered(f.deps.Standbys, standby.Source{Group: id, Name: source}, it, f.deps.Options().Decode)
 }
