@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -234,7 +235,7 @@ func (c *cluster) boot(n *node) {
 	p.peers.Handle(ingest.StandbyPath, p.StandbyHandler())
 	p.egress = egress.New(egress.Options{
 		State: c.state.Load(), Log: c, Node: egressNode{p}, Logger: logger, Registerer: registry, Now: p.now,
-		HasLittleRoom: func() bool { return false }, Dial: w.link.dial,
+		HasLittleRoom: func() bool { return false }, Dial: w.link.dial, Random: rand.NewPCG(w.seed, uint64(n.number)),
 	})
 	expect.NoError(w.t, p.egress.Reload(c.settings.Destinations))
 	n.process.Store(p)

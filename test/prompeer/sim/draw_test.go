@@ -121,6 +121,10 @@ func (w *world) drawGroup(tenant string, mayLackFills bool) {
 		w.drawSites(tenant, interval)
 		return
 	}
+	if w.oneIn(20) {
+		w.drawQuickGroup(tenant)
+		return
+	}
 	g := w.addGroup(tenant, w.drawTargets(interval)...)
 	g.keeps = pick(w, keepsAll, keepsAll, keepsAll, keepsAll, keepsAll, keepsReports, keepsUp)
 	if mayLackFills && w.oneIn(5) {
@@ -132,6 +136,7 @@ func (w *world) drawGroup(tenant string, mayLackFills bool) {
 	for _, name := range []string{"a", "b", "c"}[:pick(w, 1, 2, 2, 2, 2, 3)] {
 		w.drawServer(g, name, isAgent, byLabels)
 	}
+	w.drawSenders(g)
 	if len(g.servers) == 3 && w.oneIn(2) {
 		g.servers[2].startsAt = w.between(time.Second, warmUp-10*time.Second)
 	}

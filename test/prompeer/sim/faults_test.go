@@ -29,6 +29,7 @@ const (
 	eventSkipsRules    = "a server skips its rules"
 	eventOneDown       = "a target is down"
 	eventUnanswered    = "a request gets no response"
+	eventSlowShard     = "a shard is 3 s behind"
 	eventReset         = "a target resets its counters"
 	eventAllDown       = "all targets are down"
 	eventPromotion     = "an operator promotes"
@@ -120,7 +121,12 @@ var faults = []fault{
 	{name: eventUnanswered, draw: func(_ *world, s *server) (event, func()) {
 		return event{until: remoteTimeout, text: s.name, group: s.group}, func() { s.unanswered.Store(1) }
 	}},
-	{name: "a shard is 3 s behind", draw: func(_ *world, s *server) (event, func()) {
+	{name: eventStalls, draw: func(w *world, s *server) (event, func()) {
+		const times = 20
+		every := w.between(2*time.Second, 6*time.Second)
+		return event{until: times * every, text: s.name, group: s.group}, func() { s.stall(times, every) }
+	}},
+	{name: eventSlowShard, draw: func(_ *world, s *server) (event, func()) {
 		return event{until: 2 * time.Minute, text: s.name, group: s.group}, func() {
 			s.slowShard.Store(int64(3 * time.Second))
 			time.Sleep(2 * time.Minute)

@@ -131,6 +131,7 @@ func (o *outcome) check() []failure {
 		v.checkTrue()
 		v.checkComplete()
 		v.checkNeverWorse()
+		v.checkCollectorsGoOn()
 		v.checkHealthy()
 		v.checkSwitchovers()
 		v.checkLive()

@@ -60,7 +60,8 @@ func (q *queue) append(samples []*sample) {
 		sh := q.shards[q.server.world.hash(q.salt, m.series.key)%uint64(len(q.shards))]
 		sh.mu.Lock()
 		sh.waiting = append(sh.waiting, m)
-		if len(sh.waiting) >= samplesPerSend && len(sh.isFull) == 0 {
+		isDue := len(sh.waiting) >= q.server.samplesPerSend || q.server.isCollector
+		if isDue && len(sh.isFull) == 0 {
 			sh.isFull <- struct{}{}
 		}
 		sh.mu.Unlock()
@@ -82,7 +83,7 @@ func (q *queue) stop(flushes bool) {
 func (q *queue) take(sh *shard) (batch []*sample) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	n, s := min(len(sh.waiting), samplesPerSend), q.server
+	n, s := min(len(sh.waiting), q.server.samplesPerSend), q.server
 	for s.group.late > 0 && n > 0 && sh.waiting[n-1].time > s.clockAt(s.world.now()-s.group.late) {
 		n--
 	}
@@ -103,8 +104,11 @@ func (q *queue) runShard(ctx context.Context, sh *shard, number int) {
 		case <-ctx.Done():
 			return
 		}
+		if s.isCollector {
+			sleep(ctx, collectorBatch)
+		}
 		for batch := q.take(sh); len(batch) > 0 && ctx.Err() == nil; batch = q.take(sh) {
-			if q.send(ctx, batch, number); len(batch) < samplesPerSend {
+			if q.send(ctx, batch, number); len(batch) < s.samplesPerSend {
 				break
 			}
 		}
@@ -113,6 +117,11 @@ func (q *queue) runShard(ctx context.Context, sh *shard, number int) {
 
 func (q *queue) send(ctx context.Context, batch []*sample, shard int) {
 	s, body := q.server, q.server.encode(batch)
+	if s.isCollector {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, collectorTimeout)
+		defer cancel()
+	}
 	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		if shard == 0 && !sleep(ctx, time.Duration(s.slowShard.Load())) {
 			return
@@ -169,7 +178,7 @@ func (s *server) newRequest(ctx context.Context, body []byte) *http.Request {
 	r := expect.Value(http.NewRequestWithContext(ctx, http.MethodPost, "http://highlander/", bytes.NewReader(body)))
 	r.URL, r.RemoteAddr = u, "127.0.0.1:1"
 	r.Header.Set("Content-Encoding", "snappy")
-	r.Header.Set("User-Agent", "Prometheus/2.42.0")
+	r.Header.Set("User-Agent", s.userAgent())
 	r.Header.Set("Content-Type", "application/x-protobuf")
 	if s.protocol == wire.V2 {
 		r.Header.Set("Content-Type", "application/x-protobuf;proto=io.prometheus.write.v2.Request")

@@ -40,7 +40,7 @@ func (l *scrapeLoop) run(ctx context.Context) {
 	if !w.sleepUntil(ctx, w.now()+discoveryDelay) {
 		return
 	}
-	for missed := 0; w.sleepUntil(ctx, w.nextTick(offset, interval)); {
+	for missed := 0; w.sleepUntil(ctx, w.nextTick(offset, interval)) && l.server.awaitStall(ctx); {
 		trouble := l.server.changeTrouble(l.target, func(t *trouble) { t.timeouts = max(0, t.timeouts-1) })
 		if trouble.stretch > 0 && (uint64(w.now()/interval)+phase)%uint64(trouble.stretch) != 0 {
 			continue
@@ -118,6 +118,7 @@ func (l *scrapeLoop) record(sc *scrape, lines []exposed) {
 		l.reports = append(l.reports, l.find(line))
 		sc.add(l.find(line), line.value)
 	}
+	l.addTargetInfo(sc)
 	l.commit(sc)
 }
 

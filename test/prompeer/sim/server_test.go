@@ -111,6 +111,10 @@ type server struct {
 	via      int           // the node to which it writes
 	skew     time.Duration // its clock is off by so much all the time
 
+	isCollector    bool
+	samplesPerSend int
+	stalledUntil   atomic.Int64 // it scrapes nothing before this moment
+
 	shift      atomic.Int64 // its clock is off by so many nanoseconds more
 	cut        atomic.Int32 // number of faults that keep it from sending
 	unanswered atomic.Int32 // so many of its next requests get no response

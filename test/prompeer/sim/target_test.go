@@ -114,7 +114,7 @@ func (t *target) existsAt(at time.Duration) bool {
 func (t *target) labelsOf(line exposed) labels.Labels {
 	set := labels.NewBuilder(labels.FromStrings(line.labels...))
 	set.Set(model.MetricNameLabel, line.name).Set("job", t.job).Set("instance", t.instance)
-	if t.label != "" {
+	if t.label != "" && line.name != targetInfo {
 		set.Set(t.label, t.value)
 	}
 	if t.isGateway && line.kind != up && line.kind != report {

@@ -222,7 +222,7 @@ func (w *world) addServer(g *group, name string, isAgent bool) *server {
 	s := &server{
 		world: w, group: g, name: name, targets: g.targets, isAgent: isAgent, protocol: wire.V1, shards: 1,
 		deadline: 5 * time.Second, scrapes: map[*target][]*scrape{}, troubles: map[*target]trouble{},
-		lifecycle: make(chan struct{}, 1),
+		lifecycle: make(chan struct{}, 1), samplesPerSend: samplesPerSend,
 	}
 	for _, t := range g.targets {
 		if t.job == "slow" {
@@ -246,6 +246,7 @@ func (g *group) describe() string {
 			text += fmt.Sprintf(", %s from %v until %v", t, t.born, t.deleted)
 		}
 	}
+	text += fmt.Sprintf(", %s, %d samples a request", g.servers[0].userAgent(), g.servers[0].samplesPerSend)
 	text += fmt.Sprintf(", agents %t, by labels %t:", g.servers[0].isAgent, g.servers[0].byLabels)
 	for _, s := range g.servers {
 		text += fmt.Sprintf(" %s (from %v, %d shards, deadline %v, clock %v)", s.name, s.startsAt, s.shards, s.deadline, s.skew)
