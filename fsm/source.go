@@ -40,9 +40,9 @@ func (g *Group) FindSource(name string) *Source {
 	return nil
 }
 
-// HasOtherSources says whether the group has other sources than this one. Metadata without a source does not count.
+// HasOtherSources says whether the group has other sources than this one and its paths. Metadata without a source does not count.
 func (g *Group) HasOtherSources(name string) bool {
-	return slices.ContainsFunc(g.Sources, func(s Source) bool { return s.Name != name && s.Name != "" })
+	return slices.ContainsFunc(g.Sources, func(s Source) bool { return !isNamed(s.Name, name) && s.Name != "" })
 }
 
 // Operations of SourceOp. DestinationOp has OpForget as well.
@@ -57,7 +57,7 @@ const (
 )
 
 // SourceOp is an operator's command about a source. Op is one of the operations above. The command does not change the current
-// source: the leader proposes a switchover afterwards.
+// source: the leader proposes a switchover afterwards. Source names a server with all its paths; only OpForget may name one path.
 type SourceOp struct {
 	Op     string  `json:"op"`
 	Group  GroupID `json:"group"`
@@ -80,13 +80,13 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	if g == nil {
 		return fmt.Errorf("%s: %w", o.Op, s.groups.unknownGroup(o.Group))
 	}
-	source := g.FindSource(o.Source)
-	if source == nil && o.Op != OpUnpin {
+	named := g.SourcesNamed(o.Source)
+	if len(named) == 0 && o.Op != OpUnpin {
 		var names []string
 		for _, other := range g.Sources {
-			names = append(names, other.Name)
+			names = append(names, ServerOf(other.Name))
 		}
-		return fmt.Errorf("%s: %w", o.Op, errUnknownName(fmt.Sprintf("source %q of group %q", o.Source, g.ID.Name), names))
+		return fmt.Errorf("%s: %w", o.Op, errUnknownName(fmt.Sprintf("source %q of group %q", o.Source, g.ID.Name), slices.Compact(names)))
 	}
 	refuse := func(reason error, text string) error {
 		return fmt.Errorf("%s source %q of group %q: %w: %s", o.Op, o.Source, o.Group.Name, reason, text)
@@ -97,18 +97,18 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	case o.Op == OpPin:
 		g.Pinned, g.Promoted = o.Source, ""
 	case o.Op == OpWeight:
-		source.AdminWeight = new(o.Weight)
+		s.groups.findOrAddSource(g, o.Source).AdminWeight = new(o.Weight)
 	case o.Op == OpPromote && g.Pinned != "" && g.Pinned != o.Source:
 		return refuse(ErrOverruled, fmt.Sprintf("%q is pinned, unpin it first", g.Pinned))
 	case o.Op == OpPromote:
 		g.Promoted = o.Source
 	case o.Op == OpForgetGroup && g.HasOtherSources(o.Source):
 		return refuse(ErrInUse, "the group has other sources")
-	case o.Op == OpForget && g.Current == o.Source:
+	case o.Op == OpForget && isNamed(g.Current, o.Source):
 		return refuse(ErrInUse, "it is the current source; promote another source, or forget the others first")
 	case g.Pinned == o.Source:
 		return refuse(ErrInUse, "it is pinned, unpin it first")
-	case source.Standby.Buffered != 0:
+	case slices.ContainsFunc(named, func(name string) bool { return g.FindSource(name).Standby.Buffered != 0 }):
 		return refuse(ErrInUse, "requests of it are in the standby buffer")
 	case o.Op == OpForgetGroup:
 		s.listProvisionalGaps(g, o.Time)
@@ -117,7 +117,9 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 		if g.Promoted == o.Source {
 			g.Promoted = ""
 		}
-		s.groups.forgetSource(g, o.Source)
+		for _, name := range named {
+			s.groups.forgetSource(g, name)
+		}
 	}
 	return nil
 }

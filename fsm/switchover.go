@@ -96,7 +96,7 @@ func (m *groups) switchOver(e *Switchover, index uint64, marks *marks) error {
 	})
 	addToCount(&g.Switchovers, e.Reason, 1)
 	m.openSwitchover(g, e, index, marks.longestMarginStart())
-	if g.Promoted != to && !isWeakerThanPromotion(e.Reason) {
+	if g.Promoted != ServerOf(to) && e.Reason != ReasonPath && !isWeakerThanPromotion(e.Reason) {
 		g.Promoted = "" // the promotion ends, because another source took over
 	}
 	g.Current, g.Since = to, e.Time
@@ -111,9 +111,9 @@ func (e *Switchover) checkGroup(g *Group) error {
 		return fmt.Errorf("%w: %d, not %d", ErrEpoch, g.Epoch, e.FromEpoch)
 	case g.Current == e.To:
 		return fmt.Errorf("%w: it is current already", ErrEpoch)
-	case g.Pinned != "" && g.Pinned != e.To:
+	case g.Pinned != "" && g.Pinned != ServerOf(e.To):
 		return fmt.Errorf("%w: %q is pinned", ErrOverruled, g.Pinned)
-	case g.Promoted != "" && g.Promoted == g.Current && isWeakerThanPromotion(e.Reason):
+	case g.Promoted != "" && g.Promoted == ServerOf(g.Current) && isWeakerThanPromotion(e.Reason):
 		return fmt.Errorf("%w: %q was promoted", ErrOverruled, g.Promoted)
 	}
 	return nil

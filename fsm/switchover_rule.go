@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Reasons for a switchover. If several apply, the order is pin, clock, promote, first, weight, silence, lag, partial.
+// Reasons for a switchover. If several apply, the order is pin, path, clock, promote, first, weight, silence, lag, partial.
 const (
 	ReasonFirst   = "first"
 	ReasonPin     = "pin"
@@ -18,6 +18,7 @@ const (
 	ReasonLag     = "lag"
 	ReasonPartial = "partial" // the current source lacks targets that a standby scrapes; needs Level2
 	ReasonClock   = "clock"   // the clock of the current source is wrong, and that of a standby is right
+	ReasonPath    = "path"    // the path in use is silent or lags, and another one of the same server does not; needs Level7
 )
 
 // EnoughShare is the share of the current source's rate that a source needs to take over by weight or lag. Rates are estimated samples per
@@ -88,14 +89,17 @@ type rule struct {
 // change.
 func (r *rule) chooseSource() (to, reason string) {
 	if r.g.Pinned != "" {
-		return r.g.Pinned, ReasonPin
+		return r.followPin()
+	}
+	if to = r.otherPath(); to != "" {
+		return to, ReasonPath
 	}
 	if to = r.replaceWrongClock(); to != "" {
 		return to, ReasonClock
 	}
 	switch {
-	case r.g.Promoted != "" && r.isSending(r.g.Promoted):
-		return r.g.Promoted, ReasonPromote
+	case r.g.Promoted != "" && r.sendingSourceOf(r.g.Promoted) != "":
+		return r.sendingSourceOf(r.g.Promoted), ReasonPromote
 	case r.g.Current == "":
 		return r.firstSource(), ReasonFirst
 	case r.now.Sub(r.currentSince()) < r.p.FailoverTimeout: // after a switchover, the next automatic switchover waits for FailoverTimeout
@@ -105,13 +109,13 @@ func (r *rule) chooseSource() (to, reason string) {
 	// because newer samples are accepted. Until then no source with a smaller weight takes over by weight, because a second switchover
 	// would follow.
 	to = r.bestStandby(r.listStandbys(r.hasMoreWeight))
-	if to != "" && r.g.Promoted != r.g.Current && r.bufferLeavesNoGap(r.arrivals[to]) {
+	if to != "" && !r.isOfCurrentServer(r.g.Promoted) && r.bufferLeavesNoGap(r.arrivals[to]) {
 		return to, ReasonWeight
 	}
 	if r.isSilent(r.g.Current) {
 		return r.bestSuccessor(r.listStandbys(r.hasNewerSamples)), ReasonSilence
 	}
-	if to = r.bestStandby(r.listStandbys(r.isAheadOfLaggingSource)); to != "" || r.g.Promoted == r.g.Current {
+	if to = r.bestStandby(r.listStandbys(r.isAheadOfLaggingSource)); to != "" || r.isOfCurrentServer(r.g.Promoted) {
 		return to, ReasonLag
 	}
 	return r.bestStandby(r.listStandbys(r.scrapesMoreTargets)), ReasonPartial
@@ -179,9 +183,14 @@ func (r *rule) isSending(name string) bool {
 	return (name == r.g.Current || !r.arrivals[name].Last.IsZero()) && !r.isSilent(name)
 }
 
-// listStandbys returns the standbys for which fits is true. Silent sources and sources with a wrong clock do not count. Nor does a source
-// that sends much less than another candidate.
+// listStandbys is listSending for the sources of other servers than the current one.
 func (r *rule) listStandbys(fits func(string, Arrival) bool) []string {
+	return r.listSending(func(name string, a Arrival) bool { return !r.isOfCurrentServer(name) && fits(name, a) })
+}
+
+// listSending returns the sources besides the current one for which fits is true. Silent sources and sources with a wrong clock do not
+// count. Nor does a source that sends much less than another candidate.
+func (r *rule) listSending(fits func(string, Arrival) bool) []string {
 	var fitting []string
 	var most float64
 	for name, a := range r.arrivals {
@@ -243,7 +252,7 @@ func (r *rule) hasBelievableClock(a Arrival) bool {
 
 // weightOf returns the weight that an operator has set for a source, else the weight in the source's requests.
 func (r *rule) weightOf(name string) uint64 {
-	if s := r.g.FindSource(name); s != nil && s.AdminWeight != nil {
+	if s := r.g.FindSource(ServerOf(name)); s != nil && s.AdminWeight != nil {
 		return *s.AdminWeight
 	}
 	if !r.p.RequestWeight {

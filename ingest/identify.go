@@ -34,6 +34,7 @@ const (
 	paramGroup  = "highlander_group"
 	paramSource = "highlander_source"
 	paramWeight = "highlander_weight"
+	paramPath   = "highlander_path"
 
 	headerTenant = fsm.UsualTenantHeader
 	headerGroup  = "X-Highlander-Group"
@@ -62,6 +63,9 @@ func (rq *request) identify(r *http.Request, forwarded bool, tenants route.Tenan
 	}
 	if err == nil {
 		from.Source, err = readParameterOrHeader(r, paramSource, headerSource)
+	}
+	if err == nil {
+		err = rq.readPath(r, tenants)
 	}
 	if err == nil && o.RequestWeight {
 		from.Weight, err = readWeight(r)
@@ -118,6 +122,24 @@ func parseProtocol(header http.Header) (wire.Protocol, error) {
 		return wire.V2, nil
 	}
 	return 0, errors.New("Content-Type: proto must be " + protoV1 + " or " + protoV2)
+}
+
+// readPath reads which of its server's remote_write entries has sent a request. Below fsm.Level7 the entries count as one
+// source, and that is reported.
+func (rq *request) readPath(r *http.Request, state route.TenantState) error {
+	path, err := readParameterOrHeader(r, paramPath, "")
+	if err != nil || path == "" {
+		return err
+	}
+	if state == nil || state.FeatureLevel() < fsm.Level7 {
+		rq.Ignored = append(rq.Ignored, Ignored{Name: paramPath, IsParameter: true, Reason: IgnoredBelowLevel})
+		return nil
+	}
+	rq.Path = path
+	if rq.From.Source != "" {
+		rq.From.Source = fsm.JoinPath(rq.From.Source, path)
+	}
+	return nil
 }
 
 func readWeight(r *http.Request) (uint64, error) {

@@ -20,7 +20,7 @@ const (
 	IgnoredUnknown     = "unknown"               // it looks like one of highlander's own, but is none
 	IgnoredNotListed   = "not_listed"            // it names a tenant, and is not among Options.TenantHeaders
 	IgnoredOtherTenant = "other_tenant"          // an earlier one of Options.TenantHeaders names another tenant
-	IgnoredBelowLevel  = route.IgnoredBelowLevel // it names a tenant, which needs a higher feature level
+	IgnoredBelowLevel  = route.IgnoredBelowLevel // it names a tenant or a path, which needs a higher feature level
 )
 
 // whyHeaderIsIgnored returns an Ignored.Reason, or nothing for a header that is obeyed, or that changes nothing at a storage.
@@ -50,7 +50,7 @@ func (o *Options) whyHeaderIsIgnored(name string) string {
 // whyParameterIsIgnored is whyHeaderIsIgnored for a URL parameter.
 func whyParameterIsIgnored(name string) string {
 	switch name {
-	case paramGroup, paramSource, paramWeight:
+	case paramGroup, paramSource, paramWeight, paramPath:
 		return ""
 	case "extra_label", "extra_label[]", "db", "rp": // VictoriaMetrics and InfluxDB
 		return IgnoredForStorage

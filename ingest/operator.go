@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -22,26 +23,36 @@ func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source s
 	return l.counters.Commit(ctx)
 }
 
-// ForgetSource forgets a source and drops its buffered requests. An operator's command calls it before it removes the source from the
+// ForgetSource forgets a source, with all its paths, and drops its buffered requests. An operator's command calls it before it removes the source from the
 // replicated state. A source that is current or has buffered requests must be silent, because its next request would bring it
 // back. Requests that arrive during the call stay in the buffer.
 func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
 	l, latest := h.leadership.Load(), h.standbys.LatestArrival()
 	state, _ := h.state.Group(id)
-	if l == nil || state.Pinned == source || state.Current == source && state.HasOtherSources(source) {
+	names := state.SourcesNamed(source)
+	if l == nil || state.Pinned == source || slices.Contains(names, state.Current) && state.HasOtherSources(source) {
 		return nil // the operator's command will fail later, and its error says why
 	}
-	key := standby.Source{Group: id, Name: source}
-	_, buffered := h.standbys.OldestArrival(key)
-	switch left := l.tracker.SilenceUntilForgotten(id, source); {
-	case left > 0 && (buffered || state.Current == source):
-		return fmt.Errorf("%w: the source may still send; stop the source, and try again in %v", fsm.ErrInUse, left.Round(time.Second)+time.Second)
-	case buffered && state.Current == source:
-		return fmt.Errorf("%w: the source is being backfilled; try again", fsm.ErrInUse)
+	if len(names) == 0 {
+		names = []string{source}
 	}
-	l.tracker.Forget(id, source)
-	if buffered {
-		l.merger.Forget(key, latest)
+	for _, name := range names {
+		_, buffered := h.standbys.OldestArrival(standby.Source{Group: id, Name: name})
+		switch left := l.tracker.SilenceUntilForgotten(id, name); {
+		case left > 0 && (buffered || state.Current == name):
+			return fmt.Errorf("%w: the source may still send; stop the source, and try again in %v", fsm.ErrInUse, left.Round(time.Second)+time.Second)
+		case buffered && state.Current == name:
+			return fmt.Errorf("%w: the source is being backfilled; try again", fsm.ErrInUse)
+		}
+	}
+	for _, name := range names {
+		key := standby.Source{Group: id, Name: name}
+		if _, buffered := h.standbys.OldestArrival(key); buffered {
+			l.merger.Forget(key, latest)
+		}
+	}
+	for _, name := range names { // only now: the tracker knows which of the paths count
+		l.tracker.Forget(id, name)
 	}
 	return l.counters.Commit(ctx)
 }

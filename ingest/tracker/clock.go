@@ -79,7 +79,7 @@ func (g *group) hearWitnesses() {
 	node, present := now.Round(0), g.presentAt(now).Round(0)
 	sending, forNode, forPresent, setBack, ahead := 0, 0, 0, 0, nodeErrorMax
 	for _, s := range g.sources {
-		if s.witness.at.IsZero() || s.neverCurrent || s.isSilent(now) {
+		if s.witness.at.IsZero() || s.neverCurrent || s.isSilent(now) || g.isSpare(s.Name) {
 			continue
 		}
 		sending++

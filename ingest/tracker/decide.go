@@ -25,6 +25,7 @@ func (t *Tracker) DecideSwitchover(id fsm.GroupID, oldest func(source string) (a
 		t.mu.Unlock()
 		return fsm.Switchover{}, false
 	}
+	g.choosePaths(state.Current)
 	g.hearWitnesses()
 	g.uncompared = nil
 	if !t.policy(id).Fill || state.Pinned != "" {

@@ -10,6 +10,7 @@
 //	overlap.go    finds a standby that is no replica, in a group without a table
 //	crowd.go      lets senders without names pass that find their group full
 //	forget.go     forgets silent sources, to make room for new ones
+//	paths.go      chooses the one path that stands for a server
 //	servers.go    finds several servers that use one name
 //	status.go     returns the figures for the status page
 //

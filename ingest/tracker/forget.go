@@ -127,6 +127,7 @@ func (s *Source) forgetSilent() {
 func (s *Source) removeFromTracker() {
 	g := s.group
 	delete(g.sources, s.Name)
+	g.forgetPaths(fsm.ServerOf(s.Name))
 	if len(g.sources) == 0 {
 		delete(g.groups, g.id)
 	}

@@ -89,5 +89,5 @@ func (g *group) possibleStandbys(state *fsm.Group) (names []string) {
 			}
 		}
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return name == state.Current })
+	return slices.DeleteFunc(names, func(name string) bool { return fsm.ServerOf(name) == fsm.ServerOf(state.Current) })
 }

@@ -39,7 +39,7 @@ func (s *Source) NeedsOverlap() bool {
 // needsOverlap is NeedsOverlap for a caller that holds mu.
 func (s *Source) needsOverlap() bool {
 	current := s.group.uncompared
-	if current == nil || current == s || s.neverCurrent {
+	if current == nil || current == s || s.neverCurrent || s.group.isSpare(s.Name) {
 		return false
 	}
 	return s.overlap.with != current || !s.overlap.isShared
@@ -101,7 +101,7 @@ func (t *Tracker) DiscardedStrangers() map[fsm.GroupID][]string {
 		now := t.deps.Now()
 		for name, s := range g.sources {
 			if s.isUnrelated(now) && now.Sub(s.pace.last) < overlapMemory {
-				all[g.id] = append(all[g.id], name)
+				all[g.id] = append(all[g.id], fsm.ServerOf(name))
 			}
 		}
 		slices.Sort(all[g.id])

@@ -209,15 +209,15 @@ func (t *Tracker) NameConflicts() (conflicts []NameConflict) {
 	t.forEachGroup(func(g *group) {
 		var unnamed, beside []string // names of sources; each is the address of a host
 		for name, s := range g.sources {
-			if s.neverCurrent || now.Sub(s.pace.last) > max(quietMin, 2*s.pace.interval) {
+			if s.neverCurrent || g.isSpare(name) || now.Sub(s.pace.last) > max(quietMin, 2*s.pace.interval) {
 				continue
 			}
 			if hosts, several, apart := s.servers.detectSeveralServers(now); several {
-				conflicts = append(conflicts, NameConflict{g.id, name, s.unnamed, apart, hosts})
+				conflicts = append(conflicts, NameConflict{g.id, fsm.ServerOf(name), s.unnamed, apart, hosts})
 			}
 			for _, other := range unnamed {
 				if s.unnamed && g.sources[other].sendsAtSameTimeAs(s) {
-					beside = append(beside, other, name)
+					beside = append(beside, fsm.ServerOf(other), fsm.ServerOf(name))
 				}
 			}
 			if s.unnamed {

@@ -46,6 +46,7 @@ type Source struct {
 	wrongSince        time.Time // since when the source's sample times cannot be right; zero: they can
 	isFarLarger       bool      // the current source sends only a fraction of what this one does
 	largerSince       time.Time // since when that has been so, but for short swings; zero: it has not
+	leadsSince        time.Time // see hasOvertaken
 	servers           servers
 	sampled           servers // any series of its first requests; see NoteSeries
 	metadata          metadataStreak

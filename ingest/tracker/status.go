@@ -45,9 +45,9 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 		status.ClockAhead = time.Duration(max(0, s.ahead.smallest())).Round(time.Millisecond)
 		if replicated := state.FindSource(name); replicated != nil {
 			status.Newest = max(status.Newest, replicated.Newest)
-			if replicated.AdminWeight != nil {
-				status.Weight = *replicated.AdminWeight
-			}
+		}
+		if server := state.FindSource(fsm.ServerOf(name)); server != nil && server.AdminWeight != nil {
+			status.Weight = *server.AdminWeight
 		}
 		switch {
 		case name == state.Current:
@@ -89,7 +89,7 @@ func (t *Tracker) PartialSources() (list []Partial) {
 		current, _, _ := t.deps.State.Current(g.id)
 		for name, s := range g.sources {
 			if !s.fullerSince.IsZero() && t.deps.Now().Sub(s.fullerSince) >= partialAfter {
-				list = append(list, Partial{g.id, current, name})
+				list = append(list, Partial{g.id, fsm.ServerOf(current), fsm.ServerOf(name)})
 				return
 			}
 		}
@@ -103,7 +103,7 @@ func (g *group) compareRates(state *fsm.Group) {
 	now, reference := g.deps.Now(), g.sources[current].samplesPerSecond()
 	accepted := g.deps.State.NewestAccepted(g.id)
 	for name, s := range g.sources {
-		isStandby := name != current && !s.neverCurrent
+		isStandby := name != current && !s.neverCurrent && !g.isSpare(name)
 		rate := s.samplesPerSecond() // each comparison is false if a rate is not known (NaN)
 		_, isCompared := g.compareTargets(state, name)
 		isKnownBetter := isCompared && g.uncompared == nil && s.sendsUp // a table says what differs

@@ -34,11 +34,11 @@ func (g *group) compareTargets(state *fsm.Group, standby string) (c TargetCompar
 	case len(state.History) == 0 || !g.policy(g.id).Fill:
 		return c, false
 	case g.targets.epoch == state.Epoch:
-		c, isCompared = g.targets.standbys[standby]
+		c, isCompared = g.targets.standbys[fsm.ServerOf(standby)]
 		return c, isCompared
 	}
-	last := &state.History[len(state.History)-1]
-	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && last.From == standby}, false
+	last := state.Takeover()
+	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && fsm.ServerOf(last.From) == fsm.ServerOf(standby)}, false
 }
 
 // Policy returns the policy of a group.

@@ -65,9 +65,10 @@ type group struct {
 	*Tracker
 	id        fsm.GroupID
 	sources   map[string]*Source
-	clock     groupClock       // see presentTime
-	delivered deliveryEstimate // up to which sample time the current source has delivered everything
-	searched  time.Time        // when a search for silent sources of the group last found none
+	clock     groupClock        // see presentTime
+	delivered deliveryEstimate  // up to which sample time the current source has delivered everything
+	searched  time.Time         // when a search for silent sources of the group last found none
+	pathInUse map[string]string // by server, for those with paths; see paths.go
 	gapWait   gapWait
 	targets   comparedTargets
 	labels    labelSurvey
@@ -143,6 +144,7 @@ func (t *Tracker) findOrAddSource(id fsm.GroupID, name string) (*Source, error) 
 	}
 	s := &Source{Group: g.id, Name: strings.Clone(name), group: g, neverCurrent: true}
 	g.sources[s.Name] = s
+	g.addPath(s.Name)
 	t.sources++
 	own := cmp.Or(t.tenants[g.id.Tenant], &tenant{})
 	own.sources++

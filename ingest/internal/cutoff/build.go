@@ -17,6 +17,9 @@ type Switchover struct {
 	Guard   time.Duration // how far the clocks of two sources may differ
 	Present int64         // batches with later times come from a clock that has been set back since
 	SendsUp bool          // the group is known to have the metric `up`
+	// RulesLead is for how long before Boundary the new source's alerts and rules have been those of the group, in
+	// milliseconds. That is so if only the path changes.
+	RulesLead int64
 }
 
 // Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
@@ -32,7 +35,7 @@ type Builder struct {
 func NewBuilder(of Switchover) *Builder {
 	c := &Cutoffs{
 		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
-		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(),
+		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(), rulesFrom: of.Boundary - of.RulesLead,
 	}
 	c.gaps.hasUp.Store(of.SendsUp)
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
@@ -54,7 +57,7 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 		if s.IsEnded {
 			n |= isEnded
 		}
-		if !s.IsFill && s.Source != b.of.Former {
+		if !s.IsFill && s.Source != fsm.ServerOf(b.of.Former) {
 			n |= isOfOther
 		}
 		series.raise(s.Hash, n)
@@ -80,7 +83,7 @@ func (b *Builder) Wants(e *recent.Entry) bool {
 // Use notes the newest time of each series in a batch.
 func (b *Builder) Use(d *recent.Decoded) {
 	c, believed := b.cutoffs, b.believed(d.Time)
-	isOfOtherSource := d.Source != b.of.Former && d.Flags&fsm.FlagFill == 0
+	isOfOtherSource := fsm.ServerOf(d.Source) != fsm.ServerOf(b.of.Former) && d.Flags&fsm.FlagFill == 0
 	for i := range d.Scan.Series {
 		s := &d.Scan.Series[i]
 		at := newestTimeUpTo(d.Scan, i, believed)

@@ -18,6 +18,7 @@ type Cutoffs struct {
 	others     int64      // cutoff of all series that the log does not contain
 	highest    int64
 	guard      int64
+	rulesFrom  int64 // the new source's own alerts and rules begin after this time
 
 	passedOthers atomic.Bool // the new source has sent a sample well above others
 	begun        atomic.Int64

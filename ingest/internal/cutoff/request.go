@@ -29,7 +29,7 @@ func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) 
 		cutoff := c.cutoffOf(n)
 		switch {
 		case alerts[hash]:
-			cutoff = max(cutoff, c.state.Boundary)
+			cutoff = max(cutoff, c.rulesFrom)
 		case isRecent && !n.has(isLogged):
 			cutoff = none
 		}
@@ -84,7 +84,7 @@ func (c *Cutoffs) isScrapedAfterOthers(r *wire.Request, hashes []uint64) bool {
 // alertsOfNewSource returns the hashes of the alerts and rules in a request that the old source did not have in the end.
 func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts map[uint64]bool) {
 	for i := range r.Series {
-		if r.Series[i].Counts.MinTime > c.state.Boundary {
+		if r.Series[i].Counts.MinTime > c.rulesFrom {
 			continue
 		}
 		if metric := r.MetricName(i); !wire.IsAlert(metric) && !wire.IsRule(metric) {
@@ -95,7 +95,7 @@ func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts ma
 		switch {
 		case isLive && r.Series[i].HasStaleMarker(): // the log has the series from an earlier epoch, and lacks its end
 			delete(alerts, hashes[i])
-		case !isLive, n.has(isOfOther), c.cutoffOf(n) < c.state.Boundary-alertSilence.Milliseconds():
+		case !isLive, n.has(isOfOther), c.cutoffOf(n) < c.rulesFrom-alertSilence.Milliseconds():
 			if alerts == nil {
 				alerts = make(map[uint64]bool)
 			}

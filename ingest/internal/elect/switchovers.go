@@ -41,7 +41,7 @@ func (e *Elector) CheckGroups(ctx context.Context) {
 	for _, p := range proposed {
 		if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
 			e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",
-				"tenant", p.Group.Tenant, "group", p.Group.Name, "source", p.To, "err", err)
+				"tenant", p.Group.Tenant, "group", p.Group.Name, "source", fsm.ServerOf(p.To), "err", err)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (e *Elector) awaitSwitchover(ctx context.Context, p *proposedSwitchover) er
 	isOpen := e.deps.Merger.StartSwitchover(p.Group)
 	if !isOpen && e.deps.Lines.Allow() { // nothing follows the choice of a first source; another switchover is logged after its backfill
 		e.deps.Logger.Info("current source changed", "tenant", p.Group.Tenant, "group", p.Group.Name,
-			"source", p.To, "reason", p.Reason, "epoch", p.FromEpoch+1)
+			"source", fsm.ServerOf(p.To), "reason", p.Reason, "epoch", p.FromEpoch+1)
 	}
 	return nil
 }

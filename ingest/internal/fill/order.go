@@ -10,6 +10,9 @@ import (
 // appendIfInOrder says whether a sample of the current source may follow the newest one of its series, and records it if so.
 func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept bool) {
 	if r.lastBy == a.current && s.Time <= r.last {
+		if r.has(isFilled) { // the table has written it already, and another path or a retry brings it again
+			return false
+		}
 		// It is a retry, or the source's own disorder. That is for the storage to judge, unless a fill lies in between.
 		return !r.has(isMixed) || s.Time > g.newestOfOthers || s.Time == r.last
 	}

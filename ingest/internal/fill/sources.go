@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
@@ -34,8 +35,10 @@ type source struct {
 
 func (t *Table) source(id sourceID) *source { return &t.sources[id-1] }
 
-// sourceID returns the id of a source, or 0 if the table has too many sources.
+// sourceID returns the id of a source, or 0 if the table has too many sources. The paths of a server are one source
+// here, so the caller shows the table only one of them.
 func (t *Table) sourceID(name string) sourceID {
+	name = fsm.ServerOf(name)
 	if i := slices.IndexFunc(t.sources, func(s source) bool { return s.name == name }); i >= 0 {
 		return sourceID(i + 1)
 	}

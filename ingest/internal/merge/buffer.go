@@ -15,7 +15,8 @@ func bufferedFrom(rq *decode.Request) standby.Request {
 // Buffer stores a standby's request on the disks of two nodes, or of the only node. It returns commit.ErrCurrentChanged
 // if the source is no standby any more. If the request is decoded, the group's table may read it at once, and release it.
 func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
-	if rq.Scan != nil && m.tables.isFilling(rq.Source.Group) {
+	isSpare := m.deps.Tracker.IsSpare(rq.Source.Group, rq.Source.Name)
+	if rq.Scan != nil && !isSpare && m.tables.isFilling(rq.Source.Group) {
 		rq.Hashes() // now, while the group is not locked
 		withdraw := m.tables.scans.offer(rq)
 		defer withdraw()
@@ -26,7 +27,7 @@ func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 		}
 		return nil
 	})
-	if err == nil {
+	if err == nil && !isSpare {
 		m.tables.showToTable(ctx, rq)
 	}
 	return err

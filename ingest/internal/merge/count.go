@@ -7,10 +7,11 @@ import (
 
 // A standby's samples are counted when their request leaves the buffer. The table has recorded their outcomes in the
 // request's tally by then. A request that no table has read is unexamined, and its number of samples is an estimate.
+// The requests of a spare path are not counted: they are copies that exist only for highlander, and no saving.
 
 // countDropped counts the samples of requests that were dropped from the buffer.
 func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
-	if len(items) == 0 {
+	if len(items) == 0 || m.deps.Tracker.IsSpare(s.Group, s.Name) {
 		return
 	}
 	var sum standby.Outcomes
@@ -27,6 +28,10 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 // countBackfilled counts the samples of a request that a backfill has taken out of the buffer.
 func (m *Merger) countBackfilled(b *backfilled) {
 	id := b.Source.Group
+	if b.switchover.change.Reason == fsm.ReasonPath {
+		m.deps.Counters.AddOutcomes(id, standby.Outcomes{}, b.deduplicated)
+		return
+	}
 	samples := b.stored + b.deduplicated
 	b.item.Tally.AddStoredApart(b.stored)
 	outcomes := b.item.Tally.Close(samples, m.whyUnexamined(id))
@@ -49,6 +54,9 @@ func (m *Merger) whyUnexamined(id fsm.GroupID) standby.Outcome {
 func (m *Merger) Pending() map[fsm.GroupID]uint64 {
 	pending := make(map[fsm.GroupID]uint64)
 	for _, s := range m.deps.Standbys.Sources() {
+		if m.deps.Tracker.IsSpare(s.Group, s.Name) {
+			continue
+		}
 		pending[s.Group] += m.deps.Standbys.EstimateSamples(s, m.deps.Tracker.SamplesPerByte(s.Group, s.Name))
 	}
 	return pending

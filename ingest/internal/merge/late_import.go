@@ -86,5 +86,5 @@ func (r *lateRound) isUnrelated() bool {
 	r.tables.mu.Lock()
 	defer r.tables.mu.Unlock()
 	g := r.tables.groups[r.source.Group]
-	return g != nil && slices.Contains(g.status.Strangers, r.source.Name)
+	return g != nil && slices.Contains(g.status.Strangers, fsm.ServerOf(r.source.Name))
 }

@@ -63,10 +63,15 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	options := m.deps.Options()
 	g, _ := m.deps.State.Group(id)
 	newest := max(g.NewestAccepted, g.NewestFilled)
-	b := cutoff.NewBuilder(cutoff.Switchover{
+	of := cutoff.Switchover{
 		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
 		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+setBackSlack.Milliseconds()),
-	})
+	}
+	if s.change.Reason == fsm.ReasonPath {
+		of.Guard = 0 // there is only one clock
+		of.RulesLead = s.state.Boundary - g.Takeover().Boundary
+	}
+	b := cutoff.NewBuilder(of)
 	if !s.state.HoldsLog() {
 		return b.Cutoffs(), nil
 	}
@@ -131,13 +136,16 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 
 // logSwitchover logs that a backfill is finished. If an earlier leader began the switchover, the line has only the figures of this leader.
 func (m *Merger) logSwitchover(s *switchover) {
-	logger := m.deps.Logger.With("tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", s.source.Name,
+	logger := m.deps.Logger.With("tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", fsm.ServerOf(s.source.Name),
 		"epoch", s.change.Epoch, "backfilled", s.total.Backfilled)
+	if path := fsm.PathOf(s.source.Name); path != "" {
+		logger = logger.With("path", path)
+	}
 	if s.isContinued {
 		logger.Info("the backfill of a switchover that an earlier leader began is finished")
 		return
 	}
-	logger.Info("current source changed", "from", s.change.From, "reason", s.change.Reason, "newest_before_ms", s.state.Boundary,
+	logger.Info("current source changed", "from", fsm.ServerOf(s.change.From), "reason", s.change.Reason, "newest_before_ms", s.state.Boundary,
 		"deduplicated", s.total.Deduplicated, "largest_gap_ms", s.cutoffs.LargestGap(), "series", s.cutoffs.Series())
 }
 

@@ -81,11 +81,12 @@ type tableBuilder struct {
 	job     recent.Job
 	from    uint64
 
-	table   *fill.Table // nil before the first batch
-	current string
-	epoch   uint64
-	clock   tracker.GroupClock
-	newest  int64 // the newest sample time in the state, which may have been set back
+	table    *fill.Table // nil before the first batch
+	current  string
+	epoch    uint64
+	takeover uint64 // the first epoch of the current server
+	clock    tracker.GroupClock
+	newest   int64 // the newest sample time in the state, which may have been set back
 	// postponed has the requests of which the log has a copy because some of their samples waited for evidence.
 	postponed []*fill.Own
 }
@@ -122,6 +123,8 @@ func (f *tables) finishBuild(ctx context.Context, b *tableBuilder) {
 func (f *tables) makeTable(b *tableBuilder, since int64) {
 	id := b.g.id
 	b.current, b.epoch, _ = f.deps.State.Current(id)
+	state, _ := f.deps.State.Group(id)
+	b.takeover = min(b.epoch, state.Takeover().Epoch)
 	b.newest = max(f.deps.State.NewestAccepted(id), f.state.NewestFilled(id))
 	b.clock = f.deps.Tracker.Clock(id)
 	b.table = fill.New(&f.memory, b.current, min(since, b.newest))
@@ -150,7 +153,7 @@ func (b *tableBuilder) replay(d *recent.Decoded) {
 	switch {
 	case d.Flags&fsm.FlagFill != 0:
 		origin = fill.FromFill
-	case d.Epoch != b.epoch:
+	case d.Epoch < b.takeover, d.Epoch > b.epoch:
 		origin = fill.FromEarlierEpoch
 	}
 	b.table.Replay(body, d.Source, origin)

@@ -49,7 +49,7 @@ func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 		at := g.read[name]
 		// While the current source lags, the standby's newer requests stay on disk, and take no memory in the table.
 		isFarEnough := g.table.Held() > heldAhead && at.newest > upTo+readAhead.Milliseconds()
-		if name == g.current || isFarEnough {
+		if fsm.ServerOf(name) == fsm.ServerOf(g.current) || isFarEnough {
 			continue
 		}
 		it := f.deps.Standbys.After(standby.Source{Group: g.id, Name: name}, at.arrived)
@@ -92,6 +92,12 @@ func (r *unreadRequest) release() {
 
 // hold shows the table a loaded request. The caller holds g.lock.
 func (f *tables) hold(g *groupTable, next *unreadRequest) {
+	for name := range g.read {
+		if isOtherPath(name, next.source) { // this one has the same samples, in other requests
+			g.forgetHeld()
+			break
+		}
+	}
 	at := readPosition{arrived: next.item.Arrived}
 	if next.rq != nil {
 		f.late.add(next.rq, next.item, next.body.Believed)

@@ -135,7 +135,7 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 
 // describe adds to a status what the comparisons say. Each standby is described in one way only.
 func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
-	g := u.g
+	current := fsm.ServerOf(u.g.current)
 	now := u.deps.Now()
 	maxLag := u.deps.Tracker.Policy(u.g.id).MaxLag
 	isLasting := func(d fill.Difference) bool { return d.Count > 0 && d.For >= maxLag/2 }
@@ -160,10 +160,10 @@ func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 			changed = append(changed, c)
 		default:
 			if currentLacks {
-				status.Lacks = append(status.Lacks, LackingSource{g.current, c.Standby, true, c.CurrentLacks.Count, c.CurrentLacks.Names})
+				status.Lacks = append(status.Lacks, LackingSource{current, c.Standby, true, c.CurrentLacks.Count, c.CurrentLacks.Names})
 			}
 			if standbyLacks {
-				ofStandbys = append(ofStandbys, LackingSource{c.Standby, g.current, false, c.StandbyLacks.Count, c.StandbyLacks.Names})
+				ofStandbys = append(ofStandbys, LackingSource{c.Standby, current, false, c.StandbyLacks.Count, c.StandbyLacks.Names})
 			}
 			differs = differs || currentLacks && standbyLacks
 		}

@@ -190,6 +190,8 @@ func (f *tables) proposeFills(g *groupTable, list []fill.Fill) (commit.Batches, 
 	if list[0].Own == nil {
 		origin.Flags = fsm.FlagFill
 		g.hasFilled = true
+	} else {
+		origin.Source.Name = g.current // with its path
 	}
 	proposed := f.deps.Log.ProposeExcerpt(origin, parts)
 	origin.Protocol = wire.V1

@@ -75,7 +75,7 @@ type groupTable struct {
 	deadlines  map[fsm.RequestID]time.Time // until when each request that has paused may do so
 
 	// tables.mu guards these fields.
-	standbys     []string  // the sources with buffered requests
+	standbys     []string  // the sources with buffered requests; one path of each server
 	neededAt     time.Time // when the group last needed a table
 	oldestNeeded int64     // arrival time of the oldest buffered request that the table may need, Unix microseconds
 	status       FillStatus
@@ -94,13 +94,17 @@ func newTables(d *Deps) *tables {
 	}
 	f.state, _ = d.State.(fillState)
 	for _, g := range d.State.Groups() {
-		if g.Standby.Buffered > 0 && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests
+		isStandby := func(s fsm.Source) bool { return s.Standby.Buffered > 0 && !isOtherPath(s.Name, g.Current) }
+		if slices.ContainsFunc(g.Sources, isStandby) && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests
 			f.openGroup(g.ID)
 		}
 	}
 	f.openForStandbys(d.Standbys.Sources())
 	return f
 }
+
+// isOtherPath says whether two sources are different paths of one server.
+func isOtherPath(a, b string) bool { return a != b && fsm.ServerOf(a) == fsm.ServerOf(b) }
 
 // isEnabled says whether the cluster and the configuration allow fills in a group.
 func (f *tables) isEnabled(id fsm.GroupID) bool {
@@ -112,7 +116,7 @@ func (f *tables) openForStandbys(buffered []standby.Source) {
 	f.memory.SetMax(f.deps.Options().FillBytes)
 	byGroup := make(map[fsm.GroupID][]string)
 	for _, s := range buffered {
-		if f.isEnabled(s.Group) {
+		if f.isEnabled(s.Group) && !f.deps.Tracker.IsSpare(s.Group, s.Name) {
 			byGroup[s.Group] = append(byGroup[s.Group], s.Name)
 		}
 	}
@@ -132,7 +136,8 @@ func (f *tables) openForStandbys(buffered []standby.Source) {
 func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 	f.mu.Lock()
 	g := f.groups[rq.Source.Group]
-	if g != nil && !slices.Contains(g.standbys, rq.Source.Name) {
+	isOfServer := func(name string) bool { return fsm.ServerOf(name) == fsm.ServerOf(rq.Source.Name) }
+	if g != nil && !slices.ContainsFunc(g.standbys, isOfServer) {
 		g.standbys = append(slices.Clip(g.standbys), strings.Clone(rq.Source.Name))
 	}
 	f.mu.Unlock()
@@ -250,9 +255,13 @@ func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
 // followSwitchover tells the table if another source is current by now.
 func (f *tables) followSwitchover(g *groupTable) {
 	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
+		isSameServer := isOtherPath(current, g.current)
 		g.current = current
 		g.epoch = epoch
 		g.clocks = nil
+		if isSameServer {
+			return
+		}
 		g.read = nil
 		g.table.SetCurrent(current)
 		f.rememberFormer(g)
@@ -261,8 +270,8 @@ func (f *tables) followSwitchover(g *groupTable) {
 
 // rememberFormer records the group's last switchover, if it is not over yet.
 func (f *tables) rememberFormer(g *groupTable) {
-	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil {
-		g.former = state.History[len(state.History)-1].From
+	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil && state.Takeover().Epoch == state.Epoch {
+		g.former = state.Takeover().From
 		g.switchedAt = f.deps.Now()
 	}
 }

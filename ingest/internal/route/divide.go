@@ -54,7 +54,8 @@ func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request
 		if rq.Routing.RejectsUnidentified {
 			return owner, decode.Rejection{Reason: reasonUnidentified, Detail: "neither URL, headers nor labels name a source"}
 		}
-		owner.Source, owner.Unnamed, owner.NeverCurrent = rq.Host, true, rq.Routing.PassesUnidentified
+		passes := rq.Routing.PassesUnidentified && rq.Path == "" // otherwise the copy of each path would be stored
+		owner.Source, owner.Unnamed, owner.NeverCurrent = rq.Host, true, passes
 	}
 	owner.Group.Name = cmp.Or(owner.Group.Name, labels.Group, rq.Routing.DefaultGroup)
 	for _, l := range [...]struct{ what, name string }{{"group", labels.Group}, {"source", labels.Source}} {
@@ -62,6 +63,7 @@ func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request
 			return owner, decode.Rejection{Reason: reasonBadIdentity, Detail: fmt.Sprintf("the label that names the %s: %v: %.64q", l.what, err, l.name)}
 		}
 	}
+	owner.Source = fsm.JoinPath(owner.Source, rq.Path)
 	return owner, decode.Rejection{}
 }
 

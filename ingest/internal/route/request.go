@@ -33,6 +33,7 @@ type Envelope struct {
 	Routing       *Options
 	Client        Client
 	Host          string   // the client's address without the port
+	Path          string   // which remote_write entry of its server has sent it; see fsm.JoinPath
 	TenantHeaders []string // the headers that name its tenant
 	Ignored       []Ignored
 }

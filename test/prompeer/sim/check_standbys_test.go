@@ -39,6 +39,13 @@ func (v *view) checkStandbysAreCounted() {
 	mayRepeat := slices.ContainsFunc(v.story, func(e event) bool {
 		return e.kind == eventUnanswered || e.kind == eventLeader || e.kind == eventRestart || e.kind == eventLogFails
 	})
+	// The path that is counted may change, or lose other last requests than its neighbours. A second one would double the count.
+	if v.group.hasPaths {
+		if counted.Sent() > sent+sent/2 && v.isOrdinary {
+			v.fail(kindUncounted, v.group, v.end, "%d samples got only 202, the counters have %d", sent, counted.Sent())
+		}
+		return
+	}
 	repeats := counted.Sent() - min(sent, counted.Sent())
 	if v.group.isFill && v.isOrdinary && (counted.Sent() < distinct || repeats > 0 && !mayRepeat) {
 		v.fail(kindUncounted, v.group, v.end, "%d samples got 202, the counters have %d: %+v", sent, counted.Sent(), *counted)

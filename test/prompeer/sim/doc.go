@@ -15,6 +15,7 @@
 //	scrape_test.go     a model of its scrape loop
 //	queue_test.go      a model of its remote-write queue
 //	senders_test.go    senders like the OpenTelemetry Collector, scrapes of 1 s, small requests and stalls
+//	paths_test.go      servers that write to every node
 //	cluster_test.go    nodes with clocks of their own, and a log in memory that stands for Raft
 //	link_test.go       the link to the storage
 //	storage_test.go    storages made of Prometheus' TSDB

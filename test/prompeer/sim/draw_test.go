@@ -64,7 +64,11 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	case lastsManyTenants:
 		w.addCrowd()
 	}
-	w.build(w.drawSetup(k))
+	s := w.drawSetup(k)
+	if s.nodes > 1 {
+		w.drawPaths()
+	}
+	w.build(s)
 	if w.lasting == lastsSlowStorage {
 		w.storage.slowness.Store(int64(slowResponse))
 	}

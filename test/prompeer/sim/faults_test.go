@@ -153,6 +153,7 @@ var faults = []fault{
 		return event{text: s.name, group: s.group}, func() { w.cluster.promote(s) }
 	}},
 	{name: eventClocks, repeats: true, draw: drawWrongClocks},
+	{name: eventNodeAway, repeats: true, draw: drawNodeAway},
 	{name: eventElection, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		crashes := w.oneIn(2) && len(w.cluster.nodes) > 1
 		return event{}, func() { w.changeCluster(eventLeader, func() { w.cluster.changeLeader(crashes) }) }
@@ -340,7 +341,7 @@ func (w *world) causeRandomFaults() {
 // currentOf returns the server that is current now, or nil.
 func (w *world) currentOf(g *group) *server {
 	name, _, _ := w.cluster.state.Load().Current(g.id)
-	return g.findServer(name)
+	return g.findServer(fsm.ServerOf(name))
 }
 
 func (g *group) findServer(name string) *server {

@@ -132,6 +132,7 @@ func (o *outcome) check() []failure {
 		v.checkComplete()
 		v.checkNeverWorse()
 		v.checkCollectorsGoOn()
+		v.checkPaths()
 		v.checkHealthy()
 		v.checkSwitchovers()
 		v.checkLive()

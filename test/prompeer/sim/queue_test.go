@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -31,6 +32,7 @@ const (
 // request or its deadline passes, and repeats a request unchanged until the response is no 5xx.
 type queue struct {
 	server  *server
+	path    int    // the number of its node, or anyNode
 	salt    string // shards are chosen anew by each process
 	shards  []*shard
 	cancel  context.CancelFunc
@@ -44,9 +46,12 @@ type shard struct {
 	isFull  chan struct{}
 }
 
-func (s *server) startQueue() *queue {
+func (s *server) startQueue(path int) *queue {
 	ctx, cancel := context.WithCancel(context.Background())
 	q := &queue{server: s, salt: s.String() + s.world.now().String(), cancel: cancel, flush: make(chan struct{})}
+	if q.path = path; path != anyNode {
+		q.salt += fmt.Sprint(" via ", path)
+	}
 	for i := range s.shards {
 		sh := &shard{isFull: make(chan struct{}, 1)}
 		q.shards = append(q.shards, sh)
@@ -126,7 +131,7 @@ func (q *queue) send(ctx context.Context, batch []*sample, shard int) {
 		if shard == 0 && !sleep(ctx, time.Duration(s.slowShard.Load())) {
 			return
 		}
-		status := s.attempt(ctx, body, batch)
+		status := q.attempt(ctx, body, batch)
 		if status >= 400 && status < 500 {
 			s.world.t.Errorf("%s got status %d", s, status)
 		}
@@ -137,7 +142,8 @@ func (q *queue) send(ctx context.Context, batch []*sample, shard int) {
 }
 
 // attempt makes one attempt, and returns its status, or 0 without a response.
-func (s *server) attempt(ctx context.Context, body []byte, batch []*sample) (status int) {
+func (q *queue) attempt(ctx context.Context, body []byte, batch []*sample) (status int) {
+	s := q.server
 	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)
 	defer cancel()
 	w, isUnanswered := s.world, s.unanswered.Swap(0) > 0
@@ -147,12 +153,16 @@ func (s *server) attempt(ctx context.Context, body []byte, batch []*sample) (sta
 			return 0 // the request is lost; otherwise its response is
 		}
 	}
-	to := w.cluster.reachableNode(s.via)
+	to := q.process()
 	if s.cut.Load() > 0 || to == nil {
 		return 0
 	}
 	began, hasLeader, response := w.now(), w.cluster.hasLeader(), httptest.NewRecorder()
-	to.ServeHTTP(response, s.newRequest(ctx, body))
+	r := s.newRequest(ctx, body)
+	if q.path != anyNode {
+		r.URL.RawQuery += fmt.Sprint("&highlander_path=n", q.path)
+	}
+	to.ServeHTTP(response, r)
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	if hasLeader {
@@ -162,7 +172,8 @@ func (s *server) attempt(ctx context.Context, body []byte, batch []*sample) (sta
 		if m.offered == 0 && hasLeader {
 			m.offered = began
 		}
-		if m.acked == 0 && response.Code < 300 {
+		isOfPathInUse := response.Code == http.StatusNoContent && m.status == http.StatusAccepted
+		if m.acked == 0 && response.Code < 300 || isOfPathInUse {
 			m.sent = began
 			m.acked, m.status = w.now(), response.Code
 		}

@@ -24,7 +24,7 @@ type scrape struct {
 type scrapeLoop struct {
 	server *server
 	target *target
-	queue  *queue
+	queue  queues
 
 	turn    int
 	live    []*series // the series of the last scrape that get a stale marker when they end

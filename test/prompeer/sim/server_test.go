@@ -36,6 +36,7 @@ type group struct {
 	isStuck    bool
 	late       time.Duration
 	unlike     unlike
+	hasPaths   bool // its servers have a queue for each node
 	hasNewRule bool // its servers may get one more rule
 
 	mu     sync.Mutex // guards series, and the samples and scrapes of the servers
@@ -166,7 +167,7 @@ func (s *server) clockAt(at time.Duration) int64 {
 // start starts a process of the server. It knows nothing of the samples that the one before has not sent.
 func (s *server) start() {
 	ctx, cancel := context.WithCancel(context.Background())
-	q := s.startQueue()
+	q := s.startQueues()
 	var loops sync.WaitGroup
 	for _, t := range s.targets {
 		loops.Go(func() { (&scrapeLoop{server: s, target: t, queue: q}).run(ctx) })
@@ -184,7 +185,7 @@ func (s *server) start() {
 
 // commit stores the samples of one scrape or rule, and queues them. A server's database refuses those that are too old
 // for it, as after its clock was set back; they are never sent.
-func (s *server) commit(q *queue, samples []*sample) (isStored bool) {
+func (s *server) commit(q queues, samples []*sample) (isStored bool) {
 	if !s.isAgent {
 		app := s.db.Appender(context.Background())
 		for _, m := range samples {
@@ -202,7 +203,7 @@ func (s *server) commit(q *queue, samples []*sample) (isStored bool) {
 	return true
 }
 
-func (s *server) enqueue(q *queue, samples []*sample) {
+func (s *server) enqueue(q queues, samples []*sample) {
 	samples = s.group.keeps.filter(samples)
 	s.group.mu.Lock()
 	for _, m := range samples {
@@ -229,7 +230,7 @@ func parse(query string) parser.Expr {
 }
 
 // evaluateRules runs Prometheus' rules engine on the server's own database.
-func (s *server) evaluateRules(ctx context.Context, q *queue) {
+func (s *server) evaluateRules(ctx context.Context, q queues) {
 	none, logger := labels.EmptyLabels(), slog.New(slog.DiscardHandler)
 	list := []rules.Rule{
 		rules.NewRecordingRule("instance:down:count", parse(`count without (job, cluster) (up == 0)`), none),
@@ -255,7 +256,7 @@ func (s *server) evaluateRules(ctx context.Context, q *queue) {
 // ruleOutput takes the results of rules into the server's database and its queue.
 type ruleOutput struct {
 	server *server
-	queue  *queue
+	queue  queues
 }
 
 func (o ruleOutput) AppenderV2(ctx context.Context) storage.AppenderV2 {

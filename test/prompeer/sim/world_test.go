@@ -238,6 +238,9 @@ func (w *world) addServer(g *group, name string, isAgent bool) *server {
 
 func (g *group) describe() string {
 	text := fmt.Sprintf("tenant %s, targets %v every %v", g.id.Tenant, g.targets, g.targets[0].interval)
+	if g.hasPaths {
+		text += ", with paths"
+	}
 	if g.keeps != keepsAll {
 		text += ", sends " + string(g.keeps)
 	}
@@ -280,6 +283,12 @@ func (w *world) noteAccepted(b fsm.Batch) {
 // noteSwitchover records a switchover that the state has applied, at its true time.
 func (w *world) noteSwitchover(g fsm.Group) {
 	change := g.History[len(g.History)-1]
+	if change.Reason == fsm.ReasonPath {
+		w.note(event{at: w.now(), kind: eventWorld, text: fmt.Sprintf("%s changes its path to %q", g.ID.Name, change.To)})
+		return
+	}
+	change.From = fsm.ServerOf(change.From)
+	change.To = fsm.ServerOf(change.To)
 	change.At = unixMilli(w.now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
