@@ -212,12 +212,15 @@ func (c *invocation) printNextSteps(plan *clusterPlan) {
 			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
 		return
 	}
-	fmt.Fprintf(out, "\nLet each Prometheus of a pair write to a different node, under its own name:\n")
-	for i, source := range []string{"a", "b"} {
-		node := plan.added[i%len(plan.added)]
-		fmt.Fprintf(out, "  http://%s/api/v1/write?highlander_group=prod&highlander_source=%s\n", node.web, source)
+	fmt.Fprintln(out, "\nLet each Prometheus write to every node; the second one of a pair has highlander_source=b:\n  remote_write:")
+	for _, n := range plan.added {
+		path := "&highlander_path=" + n.name
+		if len(plan.added) == 1 {
+			path = ""
+		}
+		fmt.Fprintf(out, "    - url: http://%s/api/v1/write?highlander_group=prod&highlander_source=a%s\n", n.web, path)
 	}
-	fmt.Fprintln(out, "With a load balancer that checks /-/ready in front of all nodes, a lost node causes no switchover.")
+	fmt.Fprintln(out, "With round_robin_dns, or a load balancer that checks /-/ready, one entry without highlander_path is enough.")
 }
 
 func quoteAll(texts []string) []string {

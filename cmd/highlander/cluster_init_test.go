@@ -107,7 +107,7 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 func TestClusterInitFollowsTheManual(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p := newTestProgram()
-	p.check(t, threeNodes+" --remote-write.url http://second/w", exitDone, "write?highlander_group=prod&highlander_source=b")
+	p.check(t, threeNodes+" --remote-write.url http://second/w", exitDone, "write?highlander_group=prod&highlander_source=a")
 	n1, _, _ := config.Load("n1/highlander.yml")
 	expect.Equal(t, "destinations", n1.RemoteWrite[0].Name+" "+n1.RemoteWrite[1].Name, "lts lts-2")
 
@@ -141,10 +141,10 @@ func TestLimitsOfNodesAndDestinationsAreChecked(t *testing.T) {
 	p.check(t, "config check h.yml", exitFailed, "at most 9 nodes, got 10", "at most 256 destinations, got 257")
 }
 
-// If both wrote to one node, its loss would stop the pair.
-func TestClusterInitSendsAPairToDifferentNodes(t *testing.T) {
+// If a server wrote to one node only, the loss of that node would stop it.
+func TestClusterInitPrintsAnEntryForEachNode(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const path = ":6745/api/v1/write?highlander_group=prod&highlander_source="
+	const path = ":6745/api/v1/write?highlander_group=prod&highlander_source=a&highlander_path="
 	line := "cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts/w"
-	newTestProgram().check(t, line, exitDone, "10.0.0.1"+path+"a", "10.0.0.2"+path+"b")
+	newTestProgram().check(t, line, exitDone, "10.0.0.1"+path+"n1", "10.0.0.2"+path+"n2", "10.0.0.3"+path+"n3")
 }

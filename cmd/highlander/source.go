@@ -32,7 +32,8 @@ func sourceCommand(p *program) *cli.Command {
 			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; beats the weight in requests",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("weight", "Source SOURCE of group GROUP has weight WEIGHT."))},
 			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is gone for good; with the last one, its group",
-				Flags: adminFlags(tenant()), Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
+				Flags:  adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "forget only the path `NAME` of the source"}),
+				Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
 			{Name: "history", ArgsUsage: "GROUP", Usage: "the switchovers of a group, and why they happened",
 				Description: describeReasons(),
 				Flags:       readFlags(tenant()), Action: p.action(showSwitchovers)},
@@ -69,6 +70,10 @@ func listSources(c *invocation) error {
 			rows = append(rows, sourceRow{g.Tenant, g.Name, s})
 			t.addRow(append(cells(g), s.Name, s.State, c.out.agoText(s.LastRequestAt), c.out.agoText(s.NewestSampleAt), fmt.Sprint(s.Weight), sourceNote(g, &s),
 				compareRate(g, &s), text.Number(s.Received))...)
+			for _, path := range s.Paths {
+				t.addRow(append(cells(g), "  "+path.NameText(), path.StateText(), c.out.agoText(path.LastRequestAt),
+					c.out.agoText(path.NewestSampleAt), "", "", "", "")...)
+			}
 		}
 	}
 	return c.out.print(rows, func() {
@@ -119,7 +124,11 @@ func changeSource(op, done string) func(*invocation) error {
 				return usageErrorf(c.Context, "N: expected a whole number of 0 or more, got %q", weight)
 			}
 		}
-		names := strings.NewReplacer("GROUP", command.Group, "SOURCE", command.Source, "WEIGHT", fmt.Sprint(command.Weight))
+		source := command.Source
+		if command.Path = c.String("path"); command.Path != "" {
+			source += " via " + command.Path
+		}
+		names := strings.NewReplacer("GROUP", command.Group, "SOURCE", source, "WEIGHT", fmt.Sprint(command.Weight))
 		var result api.SourceResult
 		if err := c.nodeClient().post("/v1/source", command, &result); err != nil {
 			return err
@@ -169,7 +178,7 @@ func printSwitchovers(out *printer, history []api.Switchover) {
 		} else if s.From != "" && s.Backfilled == 0 {
 			gap = "unknown" // the gap is measured at the first samples of the new source
 		}
-		t.addRow(out.agoText(s.At), timeText(s.At), s.From, s.To, s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)
+		t.addRow(out.agoText(s.At), timeText(s.At), s.FromText(), s.ToText(), s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)
 	}
 	out.printTable(t)
 }
@@ -180,6 +189,7 @@ func describeReasons() string {
 	for _, reason := range [][2]string{
 		{fsm.ReasonFirst, "it was the first one of the group"},
 		{fsm.ReasonSilence, "the old one stopped sending"},
+		{fsm.ReasonPath, "it is another path of the same server, and the old one stopped or fell behind"},
 		{fsm.ReasonLag, "the old one fell behind"},
 		{fsm.ReasonPartial, "the old one lacked targets"},
 		{fsm.ReasonClock, "the clock of the old one was wrong"},

@@ -210,8 +210,26 @@ func printGroups(out *printer, groups []api.GroupStatus) {
 			text.Number(g.Standby.Requests), text.Number(g.Standby.Buffered), text.Number(g.Standby.Discarded), text.Number(g.Standby.Backfilled))...)
 	}
 	out.printTable(t)
+	printPaths(out, groups)
 	if left > 0 {
 		fmt.Fprintf(out, "and %s: add --wide\n", text.Count(left, "more group"))
+	}
+}
+
+// printPaths prints a line for each server that writes to several nodes.
+func printPaths(out *printer, groups []api.GroupStatus) {
+	_, cells := groupCells(groups)
+	for i := range groups {
+		for _, s := range groups[i].Sources {
+			var paths []string
+			for _, path := range s.Paths {
+				paths = append(paths, path.NameText()+" "+path.StateText())
+			}
+			if len(paths) > 0 {
+				server := strings.Trim(strings.Join(append(cells(&groups[i]), s.Name), "/"), "/")
+				fmt.Fprintf(out, "  %s: %s\n", printable(server), printable(strings.Join(paths, ", ")))
+			}
+		}
 	}
 }
 

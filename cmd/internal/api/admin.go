@@ -32,6 +32,7 @@ type SourceChange struct {
 	Tenant string `json:"tenant"`
 	Group  string `json:"group"`
 	Source string `json:"source"`
+	Path   string `json:"path,omitempty"` // only for forget: this path of the source, and not all of it
 	Weight uint64 `json:"weight"`
 }
 

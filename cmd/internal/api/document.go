@@ -212,6 +212,7 @@ type SourceStatus struct {
 	Received          uint64         `json:"received"`
 	Filled            uint64         `json:"filled"` // samples that were stored because the current source had none there
 	Lacks             *LackedTargets `json:"lacks,omitempty"`
+	Paths             []PathStatus   `json:"paths,omitempty"`
 	*DeprecatedSource
 }
 
@@ -256,6 +257,8 @@ type Switchover struct {
 	Epoch             uint64    `json:"epoch"`
 	From              string    `json:"from"`
 	To                string    `json:"to"`
+	FromPath          string    `json:"from_path,omitempty"`
+	ToPath            string    `json:"to_path,omitempty"`
 	Reason            string    `json:"reason"`
 	BoundaryAt        time.Time `json:"boundary_at,omitzero"` // timestamp of the newest sample that the old source had delivered
 	Backfilled        uint64    `json:"backfilled"`           // samples of the standby buffer that were written to the log

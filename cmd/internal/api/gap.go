@@ -74,7 +74,7 @@ func NewGap(r *fsm.GapRecord) Gap {
 		g.Tenant, g.Group = r.Group.Tenant, r.Group.Name
 	}
 	if r.Taken > 0 {
-		g.LateSource = r.Source
+		g.LateSource = fsm.ServerOf(r.Source)
 	}
 	for _, p := range r.Missing {
 		g.Missing = append(g.Missing, Period{timeOf(p.From), timeOf(p.To)})

@@ -210,12 +210,16 @@ func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) err
 	if err := h.deps.Ingest.AddSourceToState(ctx, id, a.Source); err != nil {
 		return err
 	}
+	if err := h.checkPath(id, a); err != nil {
+		return err
+	}
+	a.Source = fsm.JoinPath(a.Source, a.Path)
 	if a.Op == "forget" {
 		g, _ := h.deps.State.Group(id)
 		if err := h.deps.Ingest.ForgetSource(ctx, id, a.Source); err != nil {
 			return err
 		}
-		if g.FindSource(a.Source) != nil && !g.HasOtherSources(a.Source) {
+		if len(g.SourcesNamed(a.Source)) > 0 && !g.HasOtherSources(a.Source) {
 			a.Op = fsm.OpForgetGroup
 		}
 	}
@@ -224,6 +228,22 @@ func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) err
 	}
 	if a.Op == "pin" || a.Op == "promote" {
 		return h.awaitCurrent(ctx, id, a.Source)
+	}
+	return nil
+}
+
+// checkPath returns an error if a command names a path that it cannot be about.
+func (h *adminHandler) checkPath(id fsm.GroupID, a api.SourceChange) error {
+	g, _ := h.deps.State.Group(id)
+	switch source := fsm.JoinPath(a.Source, a.Path); {
+	case fsm.ServerOf(source) == source:
+		return nil
+	case a.Op != fsm.OpForget:
+		return fmt.Errorf("%w: %s takes a server, and no path", api.ErrBadInput, a.Op)
+	case g.FindSource(source) == nil:
+		return fmt.Errorf("%w path %q of source %q: `highlander source list` shows the paths", fsm.ErrUnknown, a.Path, a.Source)
+	case g.Current == source:
+		return fmt.Errorf("%w: path %q of source %q; remove its remote_write entry first", fsm.ErrInUse, a.Path, a.Source)
 	}
 	return nil
 }
@@ -239,7 +259,7 @@ func (h *adminHandler) awaitCurrent(ctx context.Context, id fsm.GroupID, source 
 	defer cancel()
 	for {
 		changed := h.deps.State.Changed()
-		if current, _, _ := h.deps.State.Current(id); current == source {
+		if current, _, _ := h.deps.State.Current(id); fsm.ServerOf(current) == source {
 			return nil
 		}
 		select {

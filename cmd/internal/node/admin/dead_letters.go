@@ -99,7 +99,7 @@ func (h *adminHandler) serveDeadLetterBody(w http.ResponseWriter, r *http.Reques
 
 func describeDeadLetter(l fsm.StoredLetter) api.DeadLetter {
 	return api.DeadLetter{
-		ID: l.ID, Destination: l.Destination, Tenant: l.Group.Tenant, Group: l.Group.Name, Source: l.Source,
+		ID: l.ID, Destination: l.Destination, Tenant: l.Group.Tenant, Group: l.Group.Name, Source: fsm.ServerOf(l.Source),
 		Index: l.Index, At: time.UnixMilli(l.Time).UTC(), Samples: l.Samples, Bytes: len(l.Body),
 		Status: l.Status, Answer: l.Answer, Retrying: l.Retrying,
 	}

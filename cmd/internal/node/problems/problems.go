@@ -57,6 +57,7 @@ var (
 		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
+		{"path_silent", findPathSilent, ""},
 		{api.KindDropped, findSamplesDropped, ""},
 		{api.KindTooOld, findSamplesTooOld, ""},
 		{"sender_option_ignored", findSenderOptionIgnored, ""},
@@ -138,6 +139,9 @@ type Observation struct {
 
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
 	NodeClockAhead time.Duration
+
+	// ReachableSince has, for each node that the leader reaches, since when it does.
+	ReachableSince map[string]time.Time
 }
 
 // FindOwn returns the problems that each node finds for itself.

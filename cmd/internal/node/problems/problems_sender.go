@@ -17,6 +17,10 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 			reportRejectedPair(l, item, report)
 			continue
 		}
+		if item.Reason == ingest.IgnoredBelowLevel && item.IsParameter {
+			reportPathNotInForce(l, item, report)
+			continue
+		}
 		name := strings.Map(replaceUnprintable, item.Name)
 		what, advice := "header", "Set it under headers of the destination, and remove it from the sender."
 		if item.IsParameter {
@@ -24,7 +28,7 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 		}
 		switch {
 		case item.Reason == ingest.IgnoredUnknown:
-			advice = "Check its spelling: highlander knows highlander_group, highlander_source and highlander_weight, " +
+			advice = "Check its spelling: highlander knows highlander_group, highlander_source, highlander_path and highlander_weight, " +
 				"and the headers X-Highlander-Group, X-Highlander-Source and X-Highlander-Weight."
 		case item.Reason == ingest.IgnoredNotListed:
 			advice = "Tenants that differ only in it are merged. Add it to sources.tenant_headers."

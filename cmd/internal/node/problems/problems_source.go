@@ -193,11 +193,6 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 // namingAdvice is the action for two servers of a group that do not have different names.
 const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other."
 
-// doubleSendingAdvice is the action for scrapes that arrive several times under one name. One server does that if it has a
-// queue for each node: while the queues are in step their requests are equal, and stored once, but not after a node was down.
-const doubleSendingAdvice = "If a server has a remote_write entry for each node, keep only one: every node forwards to the leader. " +
-	"If they are different servers, they need different names. " + namingAdvice
-
 // findSourceTwice finds several servers that send under the name of one source.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
 	for _, c := range l.NameConflicts {
@@ -205,7 +200,7 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		who := fmt.Sprintf("Several servers send as source %s of %s, from %s", c.Source, GroupText(c.Group), text.List(c.Hosts))
-		effect, action := "each sample is stored twice or more, and there is no standby", doubleSendingAdvice
+		effect, action := "each sample is stored twice or more, and there is no standby", l.doubleSendingAdvice(c.Group, c.Source)
 		if len(c.Hosts) == 1 {
 			who += ", or one server does with several remote_write entries"
 		}
@@ -228,7 +223,7 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		if c.Source != "" && len(l.fillsOf(c.Group).Addresses) > 0 {
 			continue
 		}
-		effect, action := "they are treated as one source, and each sample is stored twice or more", doubleSendingAdvice
+		effect, action := "they are treated as one source, and each sample is stored twice or more", l.doubleSendingAdvice(c.Group, "a")
 		if i := slices.IndexFunc(l.Groups, func(g api.GroupStatus) bool { return g.ID() == c.Group }); c.Source == "" && i >= 0 {
 			effect, action = l.describeUnnamedSenders(c.Group, l.Groups[i].Current)
 		}

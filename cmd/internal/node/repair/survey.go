@@ -147,6 +147,9 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 		if b.IsColumns() {
 			s.level = max(s.level, fsm.Level6)
 		}
+		if fsm.PathOf(b.Source) != "" {
+			s.level = max(s.level, fsm.Level7)
+		}
 		return
 	}
 	if s.isExact {

@@ -37,6 +37,8 @@ type Finder struct {
 	level          *uint64      // the feature level when this node was last ready; nil if it never was
 	loss           datadir.Loss // of the last repair, until it is acknowledged
 	unconfigured   loop.Latest[map[string]time.Time]
+
+	reachable map[string]time.Time // see reachableSince
 }
 
 // NewFinder returns a finder that keeps the problems of a reporter up to date. web is the web port of the node.
@@ -93,6 +95,7 @@ func (f *Finder) Update() {
 		f.reporter.view.Store(f.observeCluster(l))
 		if term := f.deps.Node.Stats().Term; term != f.term {
 			f.term = term
+			f.reachable = nil
 			p.Inherit(now)
 		}
 		p.Update(p.WithInherited(l.FindAsLeader(own), now), now, false)
@@ -183,6 +186,8 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.Rejection, l.OversizedBacklogs, l.Shares = f.deps.Gate.Rejection(), f.deps.Gate.ListOversizedBacklogs(), f.deps.Gate.Shares()
 	l.DifferingLabels, l.Ignored = f.deps.Ingest.DifferingLabels(), f.deps.Ingest.RecentlyIgnored()
 	l.DiscardedStrangers, l.Crowded = f.deps.Ingest.DiscardedStrangers(), f.deps.Ingest.CrowdedGroups()
+	f.reachable = reachableSince(l.Members, f.reachable, l.Now)
+	l.ReachableSince = f.reachable
 	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

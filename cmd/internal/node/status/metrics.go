@@ -94,7 +94,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 		of.counter("group_standby_requests_total", "Requests of standby sources.", standbyRequests)
 	}
 	rest, restStandby := g.Samples.Received, g.Standby.Requests
-	for _, source := range g.Sources {
+	for _, source := range countsByServer(g) {
 		if source.Name != "" {
 			sendReceived(source.Name, source.Received, source.Standby.Requests)
 			rest, restStandby = rest-source.Received, restStandby-source.Standby.Requests
@@ -107,7 +107,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	for _, source := range sources {
 		of := group.withLabel("source", source.Name)
 		of.counter("source_samples_filled_total", "Samples of a standby that were accepted because the current source had none there.", source.Filled)
-		of.gauge("source_current", "Whether the source is its group's current one.", oneIf(source.Name == g.Current))
+		of.gauge("source_current", "Whether the source is its group's current one.", oneIf(source.Name == fsm.ServerOf(g.Current)))
 		of.gauge("source_newest_sample_timestamp_seconds", "Timestamp of the newest sample of a source.", unixSeconds(source.NewestSampleAt))
 		of.gauge("source_last_request_timestamp_seconds", "When a source sent its last request; 0 if that is not known.", unixSeconds(source.LastRequestAt))
 		of.gauge("source_coverage_ratio", "Samples per second of a source against those of the current one; 0 if not known.", source.Coverage)

@@ -240,7 +240,7 @@ func newView(groups []api.GroupStatus, destinations []api.DestinationStatus, pro
 			v.missed[g.ID()] = missedScrapes{total: g.MissedScrapes, last: g.LastMissedAt}
 		}
 		for _, source := range groups[i].Sources {
-			v.sources[sourceID{groups[i].ID(), source.Name}] = source
+			v.addServer(groups[i].ID(), &source)
 		}
 	}
 	for _, d := range destinations {
@@ -273,8 +273,8 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 	for i, group := range groups {
 		missed := view.missed[group.ID].with(new(fills[group.ID]))
 		list[i] = api.GroupStatus{
-			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: group.Current, Epoch: group.Epoch,
-			Since: timeOf(group.Since), Pinned: group.Pinned, Promoted: group.Promoted,
+			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: fsm.ServerOf(group.Current), Epoch: group.Epoch,
+			Since: serverSince(&group), Pinned: group.Pinned, Promoted: group.Promoted,
 			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: describeSamples(group.Samples),
 			Standby: api.StandbyRequests{
 				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
@@ -292,7 +292,8 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 		}
 		for k, change := range group.History {
 			list[i].Switchovers[k] = api.Switchover{
-				At: time.UnixMilli(change.At).UTC(), Epoch: change.Epoch, From: change.From, To: change.To, Reason: change.Reason,
+				At: time.UnixMilli(change.At).UTC(), Epoch: change.Epoch, Reason: change.Reason,
+				From: fsm.ServerOf(change.From), FromPath: fsm.PathOf(change.From), To: fsm.ServerOf(change.To), ToPath: fsm.PathOf(change.To),
 				BoundaryAt: timeOf(change.Boundary), Backfilled: change.Backfilled, Deduplicated: change.Deduplicated, LargestGapSeconds: float64(change.LargestGap) / 1000,
 			}
 		}
@@ -310,8 +311,9 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		if !known {
 			status = api.SourceStatus{State: "silent", NewestSampleAt: timeOf(source.Newest)}
 		}
-		if source.AdminWeight != nil { // the view may be older than this weight
-			status.Weight = *source.AdminWeight
+		// The view may be older than this weight.
+		if server := group.FindSource(fsm.ServerOf(source.Name)); server != nil && server.AdminWeight != nil {
+			status.Weight = *server.AdminWeight
 		}
 		status.Name, status.Received, status.Filled = source.Name, source.Received, source.Filled
 		if source.Name == group.Current {
@@ -339,7 +341,7 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		}
 	}
 	// Samples without a source are counted for a source without a name, which is not shown.
-	return slices.DeleteFunc(list, func(source api.SourceStatus) bool { return source.Name == "" })
+	return foldPaths(slices.DeleteFunc(list, func(source api.SourceStatus) bool { return source.Name == "" }))
 }
 
 // timeOf converts Unix milliseconds; 0 becomes the zero time.

@@ -272,7 +272,7 @@ func switchoverText(g *api.GroupStatus, k int) string {
 	case !isMeasured:
 		gap = "gap unknown"
 	}
-	return fmt.Sprintf("%s → %s: %s, %s", c.From, c.To, c.Reason, gap)
+	return fmt.Sprintf("%s → %s: %s, %s", c.FromText(), c.ToText(), c.Reason, gap)
 }
 
 // lastEvents lists problems that began or ended, and switchovers, newest first.

@@ -139,7 +139,7 @@ func (h *webHandler) serveCurrent(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	group, _ := h.deps.State.Group(id)
-	switch chosen := chooseForQueries(group.Current, h.deps.Reporter.SourceStatus(group)); chosen {
+	switch chosen := chooseForQueries(fsm.ServerOf(group.Current), h.deps.Reporter.SourceStatus(group)); chosen {
 	case source:
 		_, _ = fmt.Fprintf(w, "%s is the source to query.\n", source)
 	case "":

@@ -1,0 +1,62 @@
+package api
+
+import (
+	"cmp"
+	"time"
+)
+
+// The states of a path.
+const (
+	PathInUse  = "in_use" // the group's samples are accepted from it
+	PathReady  = "ready"
+	PathSilent = "silent"
+)
+
+// PathStatus is one remote_write entry of a server that has one for each node.
+type PathStatus struct {
+	Name            string    `json:"name"` // empty for an entry without highlander_path
+	State           string    `json:"state"`
+	FirstRequestAt  time.Time `json:"first_request_at,omitzero"`
+	LastRequestAt   time.Time `json:"last_request_at,omitzero"`
+	IntervalSeconds float64   `json:"interval_seconds,omitzero"`
+	NewestSampleAt  time.Time `json:"newest_sample_at,omitzero"`
+}
+
+// NameText names a path below its server.
+func (p PathStatus) NameText() string { return "via " + cmp.Or(p.Name, "no path") }
+
+// StateText returns the state for people.
+func (p PathStatus) StateText() string {
+	if p.State == PathInUse {
+		return "in use"
+	}
+	return p.State
+}
+
+// AsSource returns the status of one path of a server as if it were a source.
+func (p PathStatus) AsSource(server *SourceStatus) SourceStatus {
+	s := *server
+	s.Paths = nil
+	s.State = "standby"
+	if p.State == PathSilent {
+		s.State = "silent"
+	}
+	s.FirstRequestAt = p.FirstRequestAt
+	s.LastRequestAt = p.LastRequestAt
+	s.IntervalSeconds = p.IntervalSeconds
+	s.NewestSampleAt = p.NewestSampleAt
+	return s
+}
+
+// FromText names the old source of a switchover, with its path.
+func (s *Switchover) FromText() string { return withPath(s.From, s.FromPath) }
+
+// ToText names the new source of a switchover, with its path.
+func (s *Switchover) ToText() string { return withPath(s.To, s.ToPath) }
+
+func withPath(server, path string) string {
+	if path == "" {
+		return server
+	}
+	return server + " via " + path
+}

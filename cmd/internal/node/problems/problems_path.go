@@ -1,0 +1,109 @@
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+)
+
+// findPathSilent finds paths that send nothing, although their server sends and their node is up.
+func findPathSilent(l *Observation, report func(api.Problem)) {
+	if l.Rejection != nil {
+		return
+	}
+	for i := range l.Groups {
+		g := &l.Groups[i]
+		for k := range g.Sources {
+			server := &g.Sources[k]
+			if silent := l.silentPaths(server); len(silent) > 0 {
+				report(describeSilentPaths(g.ID(), server.Name, silent))
+			}
+		}
+	}
+}
+
+func (l *Observation) silentPaths(server *api.SourceStatus) (names []string) {
+	if server.IsSilent(l.Now) {
+		return nil
+	}
+	for _, path := range server.Paths {
+		// Only the time counts in which the server has sent through other paths, and could have reached this node.
+		s := path.AsSource(server)
+		s.LastRequestAt = slices.MaxFunc([]time.Time{s.LastRequestAt, server.FirstRequestAt, l.nodeUpSince(path.Name)}, time.Time.Compare)
+		if path.Name != "" && s.IsSilent(server.LastRequestAt) {
+			names = append(names, path.Name)
+		}
+	}
+	return names
+}
+
+// nodeUpSince returns since when the node of a path has been reachable, or the present if it is not. A path that is not
+// named after a node may lead to any of them.
+func (l *Observation) nodeUpSince(path string) (since time.Time) {
+	isOfNode := slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == path })
+	for i := range l.Members {
+		name := l.Members[i].Name
+		if at := cmp.Or(l.ReachableSince[name], l.Now); at.After(since) && (name == path || !isOfNode) {
+			since = at
+		}
+	}
+	return since
+}
+
+func describeSilentPaths(group fsm.GroupID, server string, paths []string) api.Problem {
+	return api.Problem{
+		Subject: SubjectOf(group, server),
+		Text: fmt.Sprintf("Source %s of %s sends nothing via %s, although highlander is up there",
+			server, GroupText(group), text.List(paths)),
+		Action: fmt.Sprintf("Look for errors of that remote_write entry in the log of Prometheus %s. If the entry is gone for good: %s",
+			text.Name(server), sourceCommand("forget --path "+text.ShellWord(paths[0]), group, server)),
+	}
+}
+
+// reportPathNotInForce reports highlander_path in a cluster that cannot tell paths apart yet.
+func reportPathNotInForce(l *Observation, item ingest.Ignored, report func(api.Problem)) {
+	if l.FeatureLevel >= fsm.Level7 {
+		return
+	}
+	report(api.Problem{
+		Subject: item.Name,
+		Text:    "The URL parameter highlander_path is not in force: a server with an entry for each node can have its samples stored twice",
+		Detail:  fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)),
+		Action:  "It needs feature level 7: upgrade all nodes, and remove cluster.max_feature_level.",
+	})
+}
+
+// doubleSendingAdvice is the action for scrapes that arrive several times under one name. One server does that if it has a
+// queue for each node: while the queues are in step their requests are equal, and stored once, but not after a node was down.
+func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) string {
+	const ofServers = "If they are different servers, they need different names. " + namingAdvice
+	if len(l.Members) < 2 {
+		return "If a server has several remote_write entries for this node, keep only one. " + ofServers
+	}
+	var entries []string
+	for i := range l.Members {
+		entries = append(entries, "`"+l.pathURL(&l.Members[i], group.Name, source)+"`")
+	}
+	slices.Sort(entries)
+	return "If a server has a remote_write entry for each node, give each entry a path, and keep its scheme and address: " +
+		strings.Join(entries, ", ") + ". Upgrade all nodes first, give every entry the same write_relabel_configs, and " +
+		"change the entries only when their queues have caught up. " + ofServers
+}
+
+// pathURL returns the URL of a server's entry for a node. It assumes that all nodes have the web port of this one.
+func (l *Observation) pathURL(node *cluster.NodeStatus, group, source string) string {
+	host, _, _ := net.SplitHostPort(node.Address)
+	_, port, _ := net.SplitHostPort(l.Config.Web.ListenAddress)
+	return fmt.Sprintf("http://%s/api/v1/write?highlander_group=%s&highlander_source=%s&highlander_path=%s",
+		net.JoinHostPort(cmp.Or(host, node.Name), port), url.QueryEscape(group), url.QueryEscape(source), url.QueryEscape(node.Name))
+}

@@ -1,0 +1,118 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// The state and the leader know each path of a server as a source. An operator sees the server, with its paths below it.
+
+// foldPaths makes one entry of all sources of a server.
+func foldPaths(sources []api.SourceStatus) []api.SourceStatus {
+	byServer := map[string][]api.SourceStatus{}
+	var order []string
+	for i := range sources {
+		server := fsm.ServerOf(sources[i].Name)
+		if byServer[server] == nil {
+			order = append(order, server)
+		}
+		byServer[server] = append(byServer[server], sources[i])
+	}
+	servers := make([]api.SourceStatus, len(order))
+	for i, name := range order {
+		servers[i] = describeServer(name, byServer[name])
+	}
+	return servers
+}
+
+// describeServer takes the figures of the best path, so that one which is silent or catches up says nothing about the server.
+func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
+	if len(paths) == 1 && paths[0].Name == name {
+		return paths[0]
+	}
+	slices.SortFunc(paths, func(a, b api.SourceStatus) int { return strings.Compare(a.Name, b.Name) })
+	server := slices.MaxFunc(paths, func(a, b api.SourceStatus) int {
+		if ranks := []string{"silent", "standby", "current"}; a.State != b.State {
+			return slices.Index(ranks, a.State) - slices.Index(ranks, b.State)
+		}
+		return a.NewestSampleAt.Compare(b.NewestSampleAt)
+	})
+	server.Name = name
+	server.Received = 0
+	server.Filled = 0
+	for i := range paths {
+		addPath(&server, &paths[i])
+	}
+	return server
+}
+
+func addPath(server, path *api.SourceStatus) {
+	server.Received += path.Received
+	server.Filled += path.Filled
+	if path.LastRequestAt.After(server.LastRequestAt) {
+		server.LastRequestAt = path.LastRequestAt
+	}
+	if path.NewestSampleAt.After(server.NewestSampleAt) {
+		server.NewestSampleAt = path.NewestSampleAt
+	}
+	if first := path.FirstRequestAt; !first.IsZero() && first.Before(server.FirstRequestAt) {
+		server.FirstRequestAt = first
+	}
+	state := map[string]string{"current": api.PathInUse, "standby": api.PathReady, "silent": api.PathSilent}[path.State]
+	if path.Name == server.Name && state == api.PathSilent {
+		return // the entry from before the server had paths. It keeps its weight and counts its fills
+	}
+	server.Paths = append(server.Paths, api.PathStatus{
+		Name: fsm.PathOf(path.Name), State: state, FirstRequestAt: path.FirstRequestAt, LastRequestAt: path.LastRequestAt,
+		IntervalSeconds: path.IntervalSeconds, NewestSampleAt: path.NewestSampleAt,
+	})
+}
+
+// addServer is the reverse of foldPaths, for what a node remembers of the leader's observations.
+func (v *leaderView) addServer(group fsm.GroupID, server *api.SourceStatus) {
+	if len(server.Paths) == 0 {
+		v.sources[sourceID{group, server.Name}] = *server
+	}
+	for _, path := range server.Paths {
+		v.sources[sourceID{group, fsm.JoinPath(server.Name, path.Name)}] = path.AsSource(server)
+	}
+}
+
+// serverSince returns since when the current server is current, through whichever paths.
+func serverSince(g *fsm.Group) time.Time {
+	if takeover := g.Takeover(); takeover.Epoch != g.Epoch && takeover.At > 0 {
+		return timeOf(min(takeover.At, g.Since))
+	}
+	return timeOf(g.Since)
+}
+
+// countsByServer adds up what the paths of each server have sent.
+func countsByServer(g *fsm.Group) map[string]fsm.Source {
+	sums := make(map[string]fsm.Source, len(g.Sources))
+	for i := range g.Sources {
+		server := fsm.ServerOf(g.Sources[i].Name)
+		sum := sums[server]
+		sum.Name = server
+		sum.Received += g.Sources[i].Received
+		sum.Standby.Requests += g.Sources[i].Standby.Requests
+		sums[server] = sum
+	}
+	return sums
+}
+
+// reachableSince returns since when each reachable node has been so, given the last result.
+func reachableSince(members []cluster.NodeStatus, known map[string]time.Time, now time.Time) map[string]time.Time {
+	next := make(map[string]time.Time, len(members))
+	for i := range members {
+		if m := &members[i]; m.Reachable {
+			next[m.Name] = cmp.Or(known[m.Name], now)
+		}
+	}
+	return next
+}
