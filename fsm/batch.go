@@ -53,6 +53,9 @@ const (
 	// FlagPostponed marks a copy of series whose stale markers or `up` = 0 wait for a standby's evidence. It is there for
 	// the next leader, and is neither accepted nor counted. It needs Level4.
 	FlagPostponed
+	// FlagAhead marks a batch with samples that are ahead of Time, although the scrapes of its source are not: a pushing
+	// application or an exporter has a wrong clock. The group has then come only as far as Time. It needs Level7.
+	FlagAhead
 )
 
 func (b *Batch) encodeOrDecode(c *codec) {
@@ -173,6 +176,9 @@ func (s *state) countBatch(index uint64, b *Batch, verdict Verdict) {
 	if b.Flags&FlagFill != 0 {
 		g.countFill(from, b)
 	} else if reached, isBelieved := b.Counts.BelievedTime(b.Time + FutureMax.Milliseconds()); n > 0 && isBelieved {
+		if b.Flags&FlagAhead != 0 {
+			reached = min(reached, b.Time)
+		}
 		from.Newest = max(from.Newest, reached)
 		if b.Flags&FlagWithoutSource == 0 {
 			g.NewestAccepted = max(g.NewestAccepted, reached)

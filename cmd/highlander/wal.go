@@ -379,6 +379,9 @@ func flagNames(b fsm.Batch) (names []string) {
 	if flags&fsm.FlagFill != 0 {
 		names = append(names, "fill")
 	}
+	if flags&fsm.FlagAhead != 0 {
+		names = append(names, "ahead")
+	}
 	return names
 }
 

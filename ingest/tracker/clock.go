@@ -233,6 +233,40 @@ func (g *group) newestTime(c wire.Counts) (ms int64, isBelieved bool) {
 	return c.BelievedTime(g.presentTime().Add(fsm.FutureMax).UnixMilli())
 }
 
+// aheadSlack is how far samples may be ahead of their group's time without a look at `up`.
+const aheadSlack = 2 * time.Second
+
+// IsAheadOfScrapes says whether a request has samples from the future, while the scrapes of its source are on time. An
+// application that pushes to a server sets its own timestamps, and they say nothing about how far the server has come.
+func (t *Tracker) IsAheadOfScrapes(id fsm.GroupID, source string, c wire.Counts) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.findSource(id, source)
+	return s != nil && s.isAheadOfScrapes(c)
+}
+
+func (s *Source) isAheadOfScrapes(c wire.Counts) bool {
+	g, now := s.group, s.group.deps.Now()
+	present := g.presentAt(now)
+	if c.Samples() == 0 || c.MaxTime <= present.Add(aheadSlack).UnixMilli() {
+		return false
+	}
+	if !s.sendsUp { // this leader may not have seen one yet
+		return s.pace.isNew() && g.state().SendsUp()
+	}
+	_, scrapesAhead := s.witness.aheadOf(present, now)
+	return scrapesAhead <= aheadSlack/2
+}
+
+// reachedTime is newestTime for the progress of a source. The caller holds mu.
+func (s *Source) reachedTime(c wire.Counts) (ms int64, isBelieved bool) {
+	ms, isBelieved = s.group.newestTime(c)
+	if isBelieved && s.isAheadOfScrapes(c) {
+		ms = min(ms, s.group.presentTime().UnixMilli())
+	}
+	return ms, isBelieved
+}
+
 // clockErrorMax is the largest error that a clock is believed to have. A sample time that is further ahead does not come from a clock. It
 // may be in microseconds, for example.
 const clockErrorMax = 24 * time.Hour

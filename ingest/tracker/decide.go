@@ -98,7 +98,7 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	g.knownRound = cmp.Or(s.servers.shortestInterval(), g.knownRound)
 	g.watchedTargets = cmp.Or(len(s.servers.targets), g.watchedTargets)
 	s.timeoutBefore = s.silenceTimeout()
-	if reached, isBelieved := g.newestTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
+	if reached, isBelieved := s.reachedTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
 	}
 }

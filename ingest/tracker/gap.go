@@ -26,13 +26,14 @@ func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	gap := c.MinTime - accepted
+	reached, isBelieved := s.reachedTime(c)
+	gap := min(c.MinTime, reached) - accepted
 	round := g.knownRound
 	if round == 0 && g.hasUp && s.timeoutBefore > 0 { // this leader has heard the source, but none of its targets twice
 		round = presumedInterval
 	}
 	usual := max(g.policy(g.id).FailoverTimeout, round*9/8) // no scrape is missing in a shorter gap
-	if _, isBelieved := g.newestTime(c); !isBelieved || gap <= usual.Milliseconds() {
+	if !isBelieved || gap <= usual.Milliseconds() {
 		return false, false
 	}
 	// The silence itself has lengthened the usual interval by now, so the timeout from before it counts.

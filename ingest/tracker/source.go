@@ -113,7 +113,7 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 	now := g.deps.Now()
 	s.noteWitness(c, ups, now)
 	present := g.presentAt(now)
-	newest, isBelieved := g.newestTime(c)
+	newest, isBelieved := s.reachedTime(c)
 	s.ahead.noteValue(int64(time.UnixMilli(max(newest, s.witness.oldest)).Sub(present)), now, aheadMemory)
 	if !g.isImpossibleTime(newest) {
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)

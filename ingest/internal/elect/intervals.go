@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 	"github.com/highlander-io/highlander/ingest/standby"
@@ -28,7 +29,7 @@ func (e *Elector) learnIntervals(ctx context.Context) error {
 	arrivals := make(map[standby.Source][]int64)
 	err := e.deps.Recent.Each(ctx, e.deps.State.MarginStart(), func(b *recent.Entry) {
 		s, at := standby.Source{Group: b.Group, Name: b.Source}, b.Time*1000
-		if list := arrivals[s]; b.Flags == 0 && (len(list) == 0 || at-list[len(list)-1] > sameRequestMax) {
+		if list := arrivals[s]; b.Flags&^fsm.FlagAhead == 0 && (len(list) == 0 || at-list[len(list)-1] > sameRequestMax) {
 			arrivals[s] = append(list, at)
 		}
 	})

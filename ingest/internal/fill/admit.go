@@ -162,7 +162,7 @@ func (t *Table) cutRequest(b Body) (result Admitted) {
 }
 
 func (t *Table) advanceClock(b Body) {
-	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && b.Counts.Samples() > 0 {
+	if newest, isBelieved := b.Reached(); isBelieved && b.Counts.Samples() > 0 {
 		if t.clock == never {
 			t.since = max(t.since, newest)
 		}

@@ -76,7 +76,7 @@ func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duratio
 // holdRequest returns the outcomes of the samples that it does not hold.
 func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	from := of.source
-	newest, isBelieved := b.Counts.BelievedTime(b.Believed)
+	newest, isBelieved := b.Reached()
 	switch {
 	case from == 0:
 		settled[standby.TableFull] = b.Counts.Samples()

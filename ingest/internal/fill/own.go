@@ -65,7 +65,7 @@ func (t *Table) Postpone(b Body, of *Own) error {
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
 		a.own = &Own{Protocol: a.body.Protocol, Source: a.source(a.current).name}
-		newest, _ := a.body.Counts.BelievedTime(a.body.Believed)
+		newest, _ := a.body.Reached()
 		a.request = a.held.addRequest(request{own: a.own, source: a.current, scraped: newest, holds: 1})
 	}
 	a.own.series = append(a.own.series, series)

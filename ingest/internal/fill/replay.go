@@ -15,7 +15,7 @@ const (
 // Replay shows the table a batch that is in the log already.
 func (t *Table) Replay(b Body, source string, origin Origin) {
 	from := t.sourceID(source)
-	if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && !t.hasReplayed && b.Counts.Samples() > 0 {
+	if newest, isBelieved := b.Reached(); isBelieved && !t.hasReplayed && b.Counts.Samples() > 0 {
 		t.hasReplayed = true
 		t.unknownUpTo = min(t.unknownUpTo, newest) // the clock of a node may have been ahead
 	}
@@ -60,7 +60,7 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 	}
 	if origin == FromCurrent {
 		t.advanceClock(b)
-	} else if newest, isBelieved := b.Counts.BelievedTime(b.Believed); isBelieved && origin == FromEarlierEpoch {
+	} else if newest, isBelieved := b.Reached(); isBelieved && origin == FromEarlierEpoch {
 		t.since = max(t.since, newest)
 		t.formerClock = max(t.formerClock, newest)
 	}

@@ -25,6 +25,17 @@ type Body struct {
 	// Replicas name the labels in which the same target of two servers may differ.
 	Replicas []wire.Pair
 	Believed int64 // later sample times are wrong, and the table ignores them
+	// Present is set if later samples have another clock than their source's; see fsm.FlagAhead.
+	Present int64
+}
+
+// Reached returns how far the source of a request has come.
+func (b Body) Reached() (ms int64, isBelieved bool) {
+	ms, isBelieved = b.Counts.BelievedTime(b.Believed)
+	if b.Present != 0 {
+		ms = min(ms, b.Present)
+	}
+	return ms, isBelieved
 }
 
 func isTracked(s *wire.Series) bool { return s.Reason == "" && s.Counts.Samples() > 0 }

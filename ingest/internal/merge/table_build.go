@@ -149,6 +149,9 @@ func (b *tableBuilder) replay(d *recent.Decoded) {
 		present = b.clock.Present.UnixMilli()
 	}
 	body := fill.Body{Request: d.Scan, Hashes: d.Hashes, Replicas: b.options.SameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
+	if d.Flags&fsm.FlagAhead != 0 {
+		body.Present = d.Time
+	}
 	origin := fill.FromCurrent
 	switch {
 	case d.Flags&fsm.FlagFill != 0:

@@ -102,7 +102,7 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	if next.rq != nil {
 		f.late.add(next.rq, next.item, next.body.Believed)
 		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
-		if newest, isBelieved := next.body.Counts.BelievedTime(next.body.Believed); isBelieved {
+		if newest, isBelieved := next.body.Reached(); isBelieved {
 			at.newest = newest
 		}
 	}

@@ -50,7 +50,7 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 		return nil, commit.ErrCurrentChanged
 	}
 	if needsStandbys := g.table.Inspect(body); needsStandbys && f.isFilling(g.id) {
-		newest, _ := body.Counts.BelievedTime(body.Believed)
+		newest, _ := body.Reached()
 		f.readUpTo(g, newest)
 		if o, err := f.judgeWait(g, w); o != nil || err != nil {
 			return o, err
@@ -69,14 +69,26 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 }
 
 func (f *tables) proposeBatches(ctx context.Context, w *write) (err error) {
-	w.batches, w.isDuplicate, err = f.deps.Log.ProposeRequest(ctx, w.Request, w.origin(), w.parts)
+	origin := w.origin()
+	if f.isAheadOfScrapes(w.Request) && f.state != nil && f.state.FeatureLevel() >= fsm.Level7 {
+		origin.Flags |= fsm.FlagAhead
+	}
+	w.batches, w.isDuplicate, err = f.deps.Log.ProposeRequest(ctx, w.Request, origin, w.parts)
 	return err
 }
 
 // bodyOf prepares a decoded request for the table. It needs no lock.
 func (f *tables) bodyOf(rq *decode.Request) fill.Body {
-	believed := f.deps.Tracker.BatchTime(rq.Source.Group).Add(fsm.FutureMax)
-	return fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Replicas: rq.SameTarget, Believed: believed.UnixMilli()}
+	present := f.deps.Tracker.BatchTime(rq.Source.Group).UnixMilli()
+	body := fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Replicas: rq.SameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
+	if f.isAheadOfScrapes(rq) {
+		body.Present = present
+	}
+	return body
+}
+
+func (f *tables) isAheadOfScrapes(rq *decode.Request) bool {
+	return f.deps.Tracker.IsAheadOfScrapes(rq.Source.Group, rq.Source.Name, rq.Scan.Counts)
 }
 
 // isFilling says whether a group gets fills now.

@@ -147,7 +147,7 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 		if b.IsColumns() {
 			s.level = max(s.level, fsm.Level6)
 		}
-		if fsm.PathOf(b.Source) != "" {
+		if fsm.PathOf(b.Source) != "" || b.Flags&fsm.FlagAhead != 0 {
 			s.level = max(s.level, fsm.Level7)
 		}
 		return
