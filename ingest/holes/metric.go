@@ -57,6 +57,19 @@ func Describe(series *wire.Series, labels []wire.Label) (m Metric, a Address) {
 
 // Traits returns what is known about a series before any of its samples is seen.
 func (m Metric) Traits() Traits {
+	if !wire.IsRule(m.Name) || strings.HasPrefix(m.Name, "scrape_") {
+		return m.TraitsIfScraped()
+	}
+	// A rule is no counter, whatever its name ends in: a sum of counters falls when one of its targets goes.
+	if m.HasBucketLabel || strings.Contains(m.Name, "_bucket") {
+		return Rule | Bucket
+	}
+	return Rule
+}
+
+// TraitsIfScraped is Traits for a series that has its target's labels and the times of its scrapes. A colon is only a hint
+// of a recording rule: all metrics of vLLM have one.
+func (m Metric) TraitsIfScraped() Traits {
 	switch {
 	case m.Name == "up":
 		return Up
@@ -70,12 +83,6 @@ func (m Metric) Traits() Traits {
 		return TargetInfo
 	case wire.IsAlert(m.Name):
 		return Alert
-	case wire.IsRule(m.Name):
-		// A rule is no counter, whatever its name ends in: a sum of counters falls when one of its targets goes.
-		if m.HasBucketLabel || strings.Contains(m.Name, "_bucket") {
-			return Rule | Bucket
-		}
-		return Rule
 	case strings.HasSuffix(m.Name, "_bucket"):
 		return Counter | Bucket
 	case m.HasBucketLabel: // a gauge histogram, or the result of a rule without a colon in its name

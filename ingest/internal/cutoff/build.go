@@ -50,6 +50,7 @@ func (b *Builder) believed(batchTime int64) int64 {
 // TakeTable takes the series of a table that has seen the log from an index up to the switchover, and nothing else. It
 // takes none if the table has believed a clock that has been set back since.
 func (b *Builder) TakeTable(t *fill.Table, from uint64) {
+	b.cutoffs.scraped = t.ScrapedWithColon()
 	series, highest := newSeriesSet(), int64(none)
 	series.reserve(t.Series())
 	for s := range t.Logged() {

@@ -18,7 +18,8 @@ type Cutoffs struct {
 	others     int64      // cutoff of all series that the log does not contain
 	highest    int64
 	guard      int64
-	rulesFrom  int64 // the new source's own alerts and rules begin after this time
+	rulesFrom  int64           // the new source's own alerts and rules begin after this time
+	scraped    map[string]bool // metrics that only look like rules
 
 	passedOthers atomic.Bool // the new source has sent a sample well above others
 	begun        atomic.Int64

@@ -87,7 +87,7 @@ func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts ma
 		if r.Series[i].Counts.MinTime > c.rulesFrom {
 			continue
 		}
-		if metric := r.MetricName(i); !wire.IsAlert(metric) && !wire.IsRule(metric) {
+		if metric := r.MetricName(i); !wire.IsAlert(metric) && (!wire.IsRule(metric) || c.scraped[metric]) {
 			continue
 		}
 		n := c.series.get(hashes[i])

@@ -32,8 +32,12 @@ type metric struct {
 	hash     uint32
 	withheld uint32 // samples; see withheldCounts
 	idle     uint8  // calls of Expire since a standby has sent the rule
-	isRule   bool
-	isEnded  bool // the current source's last sample of the rule is a stale marker
+	// A name with a colon is that of a rule, unless most of its series are scraped. Among thousands of targets, one may
+	// have the times of a rule by chance.
+	ruleLead  int32
+	ifScraped holes.Traits
+	isRule    bool
+	isEnded   bool // the current source's last sample of the rule is a stale marker
 }
 
 type sourceSet [4]uint64
@@ -72,6 +76,48 @@ func (t *Table) findMetric(name string) uint16 {
 	}
 	m.found = at
 	return at
+}
+
+// traitsOfNew returns the traits of a new series of a metric.
+func (m *metric) traitsOfNew(described holes.Metric) holes.Traits {
+	traits := described.Traits()
+	if !traits.Has(holes.Rule) || !wire.IsRule(m.name) {
+		return traits
+	}
+	m.ifScraped = described.TraitsIfScraped()
+	if !m.isRule {
+		return m.ifScraped
+	}
+	m.ruleLead = min(m.ruleLead, math.MaxInt32-1) + 1
+	return traits
+}
+
+// recordScraped records that a series has the times of its target's scrapes. It is then no rule, whatever its name.
+func (t *Table) recordScraped(r *row) {
+	r.flags = r.flags&^hasOwnTimes | isScraped
+	if !r.has(isRule) {
+		return
+	}
+	m := &t.metrics.list[r.metric]
+	r.flags = r.flags&^(isRule|isBucket) | rowFlags(m.ifScraped)
+	t.ofTargets += 2
+	t.addToSketch(r)
+	m.ruleLead -= 2
+	if m.isRule && m.ruleLead < 0 {
+		m.isRule = false
+		m.isEnded = false
+	}
+}
+
+// ScrapedWithColon returns the names of the metrics that look like recording rules, and are scraped.
+func (t *Table) ScrapedWithColon() map[string]bool {
+	names := map[string]bool{}
+	for i := range t.metrics.list {
+		if m := &t.metrics.list[i]; m.ruleLead < 0 {
+			names[m.name] = true
+		}
+	}
+	return names
 }
 
 // recordMetricOfCurrent records a sample of the current source.

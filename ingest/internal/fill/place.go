@@ -260,7 +260,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 		if sc == nil {
 			return
 		}
-		r.flags |= isScraped
+		t.recordScraped(r)
 		if was := from.find(source, s.Time); was != nil && s.Kind == wire.Scraped && !r.has(isReport) {
 			was.samples = max(0, was.samples-1)
 		}

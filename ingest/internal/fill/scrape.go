@@ -173,7 +173,7 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	}
 	sc := g.find(from, s.Time)
 	if !r.has(isScraped) {
-		g.classify(r, from, sc, s.Time)
+		t.classify(r, from, sc, s.Time)
 		if r.has(hasOwnTimes) {
 			return nil
 		}
@@ -246,12 +246,13 @@ func toInt32(v, most float64) int32 {
 
 // classify finds out whether a series has the times of its target's scrapes, or times of its own. sc is the scrape at the
 // time of its next sample, or nil.
-func (g *target) classify(r *row, from sourceID, sc *scrape, at int64) {
+func (t *Table) classify(r *row, from sourceID, sc *scrape, at int64) {
+	g := t.targetOf(r)
 	if r.has(isAlert) {
 		return
 	}
 	if g.sharesTimesWith(r, sc, at) {
-		r.flags = r.flags&^hasOwnTimes | isScraped
+		t.recordScraped(r)
 		return
 	}
 	if !r.has(isRule|hasOwnTimes) && g.isUpBehind(from, at) {

@@ -325,8 +325,8 @@ func (t *Table) addRow(b Body, i int, hash uint64) int {
 		return -1
 	}
 	r := row{hash: hash, last: never, seen: never, value: math.NaN(), target: target, siblings: t.targets.list[target].siblings}
-	r.flags = flagsOf(at.metric.Traits())
 	r.metric = t.findMetric(at.metric.Name)
+	r.flags = flagsOf(t.metrics.list[r.metric].traitsOfNew(at.metric))
 	t.addToSketch(&r)
 	if t.targets.list[target].isNamed && !r.has(isRule|isAlert) {
 		t.ofTargets++

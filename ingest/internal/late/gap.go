@@ -193,7 +193,7 @@ func (c *Closer) findOrAddSeries(b Body, i int) *series {
 	}
 	c.labels = b.Labels(i, c.labels[:0])
 	metric, address := holes.Describe(&b.Series[i], c.labels)
-	s := newSeries(metric.Traits(), address)
+	s := newSeries(metric.Traits()|metric.TraitsIfScraped(), address) // only a series with a target is judged as a counter
 	switch {
 	case s.is(holes.Up):
 		s.target = c.newTarget(b.Hashes[i], address)

@@ -88,10 +88,10 @@ func (c *Closer) scrapeAt(g *target, at int64) *scrape {
 
 // findTarget returns the target whose scrapes bring a series, or nil for the result of a rule.
 func (c *Closer) findTarget(s *series) *target {
-	if s.is(holes.Rule | holes.Alert) {
+	if s.is(holes.Alert) {
 		return nil
 	}
-	if g := c.findTargetByTime(s); g != nil {
+	if g := c.findTargetByTime(s); g != nil || s.is(holes.Rule) {
 		return g
 	}
 	// Not every rule has a colon in its name. It then differs from a scraped series by its times and by its labels.
