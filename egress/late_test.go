@@ -231,3 +231,24 @@ func TestRefusedLateBatchBeyondTheEdgeOfItsGapIsListed(t *testing.T) {
 		expect.Equal(t, "the destination has an open gap", slices.ContainsFunc(gaps, isOpen), true)
 	})
 }
+
+// A batch this small is searched by series, and not for a time up to which it is too old.
+func TestSmallLateBatchThatIsRefusedInUnknownWordsIsListed(t *testing.T) {
+	run(t, "seven samples", func(t *testing.T) {
+		s := newLateSite(t, nil)
+		s.series = s.series[:7]
+		period := fsm.Period{From: s.began - 600_000, To: s.began - 200_000}
+		closed := fsm.GapRecord{ID: 1, Group: &fsm.GroupID{Name: "g"}, Period: period, Interval: 15_000, Source: "b", Taken: 7}
+		s.operate(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{closed}})
+		s.onLate(answer{status: 400, body: "no shard takes this"})
+		s.late("", 5)
+		for range 10 {
+			s.live()
+		}
+		d := s.drained(t, "lts")
+		expect.Equal(t, "held samples", d.Held().Samples, 7)
+		gaps, _ := s.state.Gaps()
+		isOpen := func(g fsm.GapRecord) bool { return g.Destination == "lts" && !g.IsClosed() }
+		expect.Equal(t, "the destination has an open gap", slices.ContainsFunc(gaps, isOpen), true)
+	})
+}

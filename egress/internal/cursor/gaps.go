@@ -81,7 +81,7 @@ func (f *gapFinder) observe(a *payload.Account) {
 	case backlog.Replay:
 		f.recordReplayed(a, cause == "" && a.Tally.Delivered > 0)
 	case backlog.Late:
-		f.listRefusedLate(a.Group, lost, cause)
+		f.listRefusedLate(a)
 	default:
 		f.followInOrder(a, lost, cause)
 	}
@@ -105,15 +105,29 @@ func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 }
 
 // listRefusedLate passes a gap on to the destination, if late batches have closed it for the group and are refused here.
-func (f *gapFinder) listRefusedLate(id fsm.GroupID, lost fsm.Period, cause string) {
+func (f *gapFinder) listRefusedLate(a *payload.Account) {
+	lost, cause := a.LostOfLate()
 	if cause == "" {
 		return
 	}
-	for _, g := range f.raft.State.GapsOf(id) {
+	for _, g := range f.raft.State.GapsOf(a.Group) {
 		if g.Taken > 0 && g.Reaches(lost) && !liesBesideOpenGap(lost, &g) {
-			f.ended = append(f.ended, f.record(id, lost, cause))
+			f.ended = append(f.ended, f.record(a.Group, extendToEdges(lost, &g), cause))
 		}
 	}
+}
+
+// extendToEdges adds the margins of a gap to its first and last late samples. These keep half an interval from the edges,
+// so they may begin one and a half intervals inside. The destination has nothing in between either.
+func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
+	margin := g.Interval * 3 / 2
+	if samples.From-g.From <= margin {
+		samples.From = min(samples.From, g.From)
+	}
+	if g.To-samples.To <= margin {
+		samples.To = max(samples.To, g.To)
+	}
+	return samples
 }
 
 // liesBesideOpenGap says whether samples lie outside a gap of which nothing is closed. The group's entry then still

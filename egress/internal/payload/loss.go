@@ -62,3 +62,13 @@ func (a *Account) Lost() (p fsm.Period, cause string) {
 	}
 	return p, cause
 }
+
+// LostOfLate is Lost for a late batch. That makes no dead letters, so a refusal in any words leaves its period missing.
+// The log holds such samples like those that are too old, and a replay closes their gap in the same way.
+func (a *Account) LostOfLate() (p fsm.Period, cause string) {
+	refused := a.Tally.Dropped[DroppedRefused]
+	if refused > 0 && refused+a.Tally.Dropped[fsm.DroppedTooOld] > a.Tally.Delivered {
+		return a.Period, fsm.DroppedTooOld
+	}
+	return a.Lost()
+}
