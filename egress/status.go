@@ -53,6 +53,16 @@ type Status struct {
 	IsUntried bool
 	// Drops has the last response for each reason with which this leader has dropped refused samples, sorted by reason.
 	Drops []Drop
+	// OutOfOrder is the last minute in which this leader has dropped more than 1 % of a group's samples as
+	// DroppedOutOfOrder, not counting those that may be repeats. It is zero if there was none.
+	OutOfOrder GroupLoss
+}
+
+// GroupLoss says how many of a group's samples of one minute were dropped.
+type GroupLoss struct {
+	Group         fsm.GroupID
+	Lost, Samples uint64
+	Time          time.Time // of the last drop
 }
 
 // Drop is the last response of a destination for which samples were dropped with a reason.
@@ -141,6 +151,7 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 	for _, drop := range d.memory.drops.List() {
 		s.Drops = append(s.Drops, Drop(drop))
 	}
+	s.OutOfOrder = GroupLoss(d.memory.drops.LargeLoss())
 	if why := d.inOrder.Load(); why != nil {
 		s.WhyInOrder = *why
 	}

@@ -40,6 +40,7 @@ type Committer struct {
 	uncommitted *semaphore.Weighted
 	letterRate  *rate.Limiter
 	gaps        *gapFinder
+	lossRates   lossRates
 
 	waiting []*Step
 	// These are for the steps that have ended, and are not committed yet.
@@ -57,7 +58,7 @@ func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer
 	return &Committer{
 		raft: r, lane: lane, lanes: lanes, from: at, to: at, deferred: map[string]fsm.Backlog{},
 		planned: make(chan []*Step, stretchesMax), uncommitted: semaphore.NewWeighted(UncommittedMax),
-		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst), gaps: newGapFinder(r, lane),
+		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst), gaps: newGapFinder(r, lane), lossRates: lossRates{},
 	}
 }
 
@@ -246,11 +247,21 @@ func (c *Committer) addAccounts(st *Step) error {
 		}
 		c.tally.Add(a.Tally)
 		c.gaps.observe(a)
+		c.reportLargeLoss(a)
 		c.passed = c.passed.Plus(a.Backlog)
 		c.letters = append(c.letters, a.Letters...)
 	}
 	c.to = st.To
 	return nil
+}
+
+func (c *Committer) reportLargeLoss(a *payload.Account) {
+	if c.lane.IsBehindLive() { // its refusals are repeats, or the log holds them
+		return
+	}
+	if loss, isLarge := c.lossRates.observe(a); isLarge {
+		c.raft.Drops.RecordLargeLoss(loss)
+	}
 }
 
 // commitOrAwaitEvidence lets the cursor wait a moment before it passes samples that the log may have to hold.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // streakGap is how long no sample must be dropped for a reason until the next drop begins a new streak.
@@ -20,6 +21,13 @@ type Drop struct {
 	Time           time.Time
 }
 
+// GroupLoss says how many of a group's samples of one minute were dropped as out of order.
+type GroupLoss struct {
+	Group         fsm.GroupID
+	Lost, Samples uint64
+	Time          time.Time
+}
+
 // Drops remembers why a destination's refusals have cost samples. The counters in the state have only the numbers.
 type Drops struct {
 	log *slog.Logger
@@ -27,6 +35,7 @@ type Drops struct {
 
 	mu   sync.Mutex
 	last map[string]Drop // by reason
+	loss GroupLoss
 }
 
 // NewDrops returns an empty memory.
@@ -44,6 +53,21 @@ func (d *Drops) Record(reason string, a client.Answer) {
 	if !isKnown || drop.Time.Sub(before.Time) >= streakGap {
 		d.log.Warn("destination refuses samples; they are counted as dropped", "reason", reason, "err", drop.Answer)
 	}
+}
+
+// RecordLargeLoss remembers a loss that an operator must know of, with the present time.
+func (d *Drops) RecordLargeLoss(loss GroupLoss) {
+	loss.Time = d.now()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.loss = loss
+}
+
+// LargeLoss returns the last one; zero if there was none.
+func (d *Drops) LargeLoss() GroupLoss {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.loss
 }
 
 // List returns the last drop of each reason, sorted by reason.

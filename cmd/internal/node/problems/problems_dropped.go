@@ -3,6 +3,7 @@ package problems
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -84,9 +85,11 @@ func (l *Observation) quoteStorage(destination, reason string) string {
 	return fmt.Sprintf(" The storage's last response: %s", last.Answer)
 }
 
-// outOfOrderAfter is how long samples must be refused as out of order to be a problem. After a change of leader, that is normal for a
-// moment.
+// outOfOrderAfter is how long a few samples must be refused as out of order to be a problem. After a change of leader,
+// that is normal for a moment.
 const outOfOrderAfter = 10 * time.Minute
+
+const outOfOrderAdvice = "The storage's log names the series. Usually two groups or two targets send the same labels."
 
 const refusedAdvice = "Fix or drop the refused series: `highlander dead-letter list` shows what the storage says."
 
@@ -133,20 +136,43 @@ var dropProblems = []dropProblem{
 			"After a change of leader or a lost response, these are usually repeats, and nothing is.",
 	}, {
 		reason: egress.DroppedOutOfOrder, after: outOfOrderAfter, text: "%s keeps refusing samples as out of order",
-		action: "The storage's log names the series. Usually two groups or two targets send the same labels.",
+		action: outOfOrderAdvice,
 	},
 }
 
 // findSamplesDropped reports one problem for each destination that loses samples, about the worst reason.
 func findSamplesDropped(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
-		for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(d.Name)) {
-			if p, found := l.describeDrops(d.Name, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
-				p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, d.Name), drop.action
-				report(p)
-				break
-			}
+		p, isFound := l.describeWorstDrop(d.Name)
+		isLargeLoss := d.OutOfOrder.Lost > 0 && l.Now.Sub(d.OutOfOrder.Time) < lossMemory
+		switch {
+		case isLargeLoss && p.Effect != api.DataLost:
+			report(l.describeLargeLoss(d.Name, d.OutOfOrder))
+		case isFound:
+			report(p)
 		}
+	}
+}
+
+func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) {
+	for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(destination)) {
+		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
+			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), drop.action
+			return p, true
+		}
+	}
+	return api.Problem{}, false
+}
+
+// describeLargeLoss does not wait for outOfOrderAfter: egress has ruled out repeats.
+func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLoss) api.Problem {
+	age := max(l.Now.Sub(loss.Time), time.Second)
+	return api.Problem{
+		Subject: destination,
+		Text: fmt.Sprintf("%s has refused %d of a minute's %d samples of group %s as out of order",
+			destination, loss.Lost, loss.Samples, path.Join(loss.Group.Tenant, loss.Group.Name)),
+		Detail: fmt.Sprintf("That was %s ago.", text.Duration(age)) + l.quoteStorage(destination, egress.DroppedOutOfOrder),
+		Action: outOfOrderAdvice,
 	}
 }
 
