@@ -1,8 +1,9 @@
 # make build   bin/highlander: static, version stamped
-# make test    everything that must pass with every change: unit, system and peer tests (installs Debian packages as root)
-# make test-release  the same, and the tests that need not run with every change: test/README.md lists them
+# make test    needs only Go: vet, the tests of the product's packages, and three real nodes through an outage
+# make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
+# make test-release  both, and the tests that need not run with every change: test/README.md lists them
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
-# .ci/run      what CI runs: make fmt, test, macos, lint and race, with CI=true
+# .ci/run      what CI runs: make fmt, test, test-integration, macos, lint and race, with CI=true
 # make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
 #              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
 # make mutations  breaks rules of ingest, fsm and egress one at a time, and fails if the tests miss one
@@ -45,7 +46,11 @@ FIRST_SEED ?= $(shell date +%s)000
 # Packages that run clusters of real processes.
 ON_BINARY := /test/(system|faults|switchover|fills|site|verify|docs|upgrade)$$
 
-.PHONY: build test test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release image publish clean
+# The packages that `make test` runs beside test/smoke, and those of their tests that it leaves to `make test-integration`.
+QUICK     = $$(go list ./... | grep -v /test/) ./test/arch
+NEED_ROOT := ^(TestAnotherUserAtThePort|TestRecoverRefusesFilesOfAnotherUser)$$
+
+.PHONY: build test test-integration test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release image publish clean
 
 build:
 	$(BUILD) -o bin/highlander ./cmd/highlander
@@ -61,16 +66,31 @@ CLUSTERS = -p $(if $(HIGHLANDER_RELEASE),1,2) -parallel 4 -count=1
 
 # The timeouts only end a package that hangs: on a busy machine one takes several times as long as usual.
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
-test: export CGO_ENABLED := 0
-test: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
-test: deps build vet
-	go test -p 4 -timeout 45m $$(go list ./... | grep -Ev '$(ON_BINARY)')
+test test-integration: export CGO_ENABLED := 0
+test test-integration: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
+# This file lies within the module, so that `go test` takes no result with a skip from its cache.
+test test-integration: export HIGHLANDER_SKIPS = $(CURDIR)/bin/$@.skips
+
+test: build
+	@rm -f "$$HIGHLANDER_SKIPS"
+	go vet $(QUICK) ./test/smoke
+	go test -p 4 -timeout 45m -skip '$(NEED_ROOT)' $(QUICK)
+	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test -count=1 ./test/smoke
+	@scripts/skips
+	@echo "Left out: the simulator, and the tests with other servers, root or earlier releases. Run them with: make test-integration"
+
+test-integration: build vet
+	@rm -f "$$HIGHLANDER_SKIPS"
+	@scripts/deps || echo "The tests that need these programs are skipped, or fail with CI=true."
+	go test -count=1 -run '$(NEED_ROOT)' ./cluster/transport ./cmd/server
+	go test -p 4 -timeout 45m $$(go list ./test/... | grep -Ev '$(ON_BINARY)|/test/(arch|smoke)$$')
 	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m $$(go list ./test/... | grep -E '$(ON_BINARY)')
 	cd test/prompeer && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m ./...
 	cd test/packages && HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test -count=1 ./chart
+	@scripts/skips
 
 test-release: export HIGHLANDER_RELEASE := 1
-test-release: exporters test
+test-release: deps exporters test test-integration
 	scripts/deps podman runc ip man systemctl
 	cd test/packages && go test -count=1 -timeout 45m ./...
 
@@ -82,9 +102,10 @@ vet:
 	go vet -tags seams ./...
 	cd test/prompeer && go vet ./...
 
-# The log has code of its own for macOS, which no test on Linux compiles.
+# The log has code of its own for macOS, which no test on Linux compiles. Vet type-checks the tests of `make test` too.
 macos:
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go build -trimpath -o /dev/null ./cmd/highlander
+	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go vet -trimpath $(QUICK) ./test/smoke
 
 check: fmt vet macos lint race fuzz vulnerabilities
 
@@ -109,7 +130,7 @@ vulnerabilities:
 race: export CGO_ENABLED := 1
 race:
 	scripts/deps gcc
-	go test -race -short -timeout 30m $$(go list ./... | grep -Ev '$(ON_BINARY)')
+	go test -race -short -timeout 30m $$(go list ./... | grep -Ev '$(ON_BINARY)|/test/smoke$$')
 
 # Every Fuzz function of every package, one after another: go test fuzzes one target at a time. Left to itself it would
 # spend a short run on minimizing the first inputs it finds.
@@ -136,7 +157,8 @@ bench: deps build
 	go test -run '^$$' -bench . -benchmem $$(go list ./... | grep -v /test/)
 	go run ./test/bench -highlander $(CURDIR)/bin/highlander
 
-demo: deps build
+demo: build
+	@scripts/deps prometheus victoria-metrics haproxy
 	CHAOS=$(CHAOS) WAN=$(WAN) scripts/demo
 
 soak: deps build

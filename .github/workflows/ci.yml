@@ -12,6 +12,23 @@ permissions:
   contents: read
 
 jobs:
+  # As a new contributor runs it: without root, other servers or the repository's history.
+  test:
+    name: make test
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    env:
+      CI: "true"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 1
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: make test
+
   make:
     name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
@@ -19,11 +36,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Every change gets the targets of .ci/run. What only a release needs, fresh seeds and the mutations run weekly
+        # Every change gets the other targets of .ci/run. What only a release needs, fresh seeds and the mutations run weekly
         # and on request.
         target: >-
           ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
-          && '["fmt", "test", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
+          && '["fmt", "test-integration", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
       image: golang:1.26-bookworm

@@ -1,6 +1,11 @@
 package expect
 
-import "os"
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+)
 
 // Skipper is the part of a test that Missing uses.
 type Skipper interface {
@@ -16,5 +21,23 @@ func Missing(t Skipper, format string, args ...any) {
 		t.Fatalf("NOT TESTED, which CI=true forbids: "+format, args...)
 		return
 	}
+	if err := recordSkip(fmt.Sprintf(format, args...)); err != nil {
+		t.Fatalf("count a skipped test: %v", err)
+		return
+	}
 	t.Skipf("NOT TESTED: "+format, args...)
+}
+
+// recordSkip adds a line to the file that HIGHLANDER_SKIPS names, for scripts/skips. `go test` shows skips only with -v.
+func recordSkip(reason string) error {
+	path := os.Getenv("HIGHLANDER_SKIPS")
+	if path == "" {
+		return nil
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, strings.Join(strings.Fields(reason), " "))
+	return errors.Join(err, f.Close())
 }

@@ -2,6 +2,8 @@ package expect_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -20,6 +22,8 @@ func (o *outcome) Skipf(format string, args ...any) {
 }
 
 func TestMissingFailsOnlyInCI(t *testing.T) {
+	skips := filepath.Join(t.TempDir(), "skips")
+	t.Setenv("HIGHLANDER_SKIPS", skips)
 	for ci, want := range map[string]string{
 		"": "skip: NOT TESTED: no root", "true": "fail: NOT TESTED, which CI=true forbids: no root",
 	} {
@@ -28,4 +32,5 @@ func TestMissingFailsOnlyInCI(t *testing.T) {
 		expect.Missing(&got, "no %s", "root")
 		expect.Equal(t, "CI="+ci, got.text, want)
 	}
+	expect.Equal(t, "counted skips", string(expect.Value(os.ReadFile(skips))), "no root\n")
 }

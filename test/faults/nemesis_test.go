@@ -35,7 +35,7 @@ var profiles = []profile{
 }
 
 // No acknowledged sample is lost, and all commands and switchovers fit together, while faults strike at random, one to three at a time.
-// Every `make test` runs one profile for a short time, a release all profiles for longer. With HIGHLANDER_SOAK the profiles take turns for
+// Every `make test-integration` runs one profile for a short time, a release all profiles for longer. With HIGHLANDER_SOAK the profiles take turns for
 // a given time.
 func TestNemesis(t *testing.T) {
 	t.Parallel()

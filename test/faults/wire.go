@@ -56,6 +56,9 @@ type packet struct {
 // NewWire makes a space for each name and connects all of them without faults. The first space has the address 10.77.0.1.
 func NewWire(t testing.TB, seed uint64, names ...string) *Wire {
 	t.Helper()
+	if err := CheckSpaces(); err != nil {
+		expect.Missing(t, "no network namespaces here (root and iproute2 are needed): %v", err)
+	}
 	w := &Wire{t: t, stop: make(chan struct{}), rand: rand.New(rand.NewPCG(seed, 0x77))}
 	t.Cleanup(w.close)
 	for i, name := range names {

@@ -4,6 +4,6 @@
 // marker or `up` = 0 while the other server scraped well.
 //
 // Each scenario is a job with a group of its own, so that one pair of servers plays many of them at the same time.
-// `make test` scrapes every three seconds with shorter timeouts. A release also runs them with the default settings and
+// `make test-integration` scrapes every three seconds with shorter timeouts. A release also runs them with the default settings and
 // scrapes of 15 s. Package ingest has the same scenarios, and random ones, with fake servers and a fake clock.
 package fills

@@ -93,8 +93,7 @@ func Main(m *testing.M) int {
 	return code
 }
 
-// Debian returns the path of a program that a Debian package installs. If it is missing, the test fails: a skipped test proves nothing, and
-// `make deps` installs all programs.
+// Debian returns the path of a program that a Debian package installs. Without it the test ends, see expect.Missing.
 func Debian(t testing.TB, program, pkg string) string {
 	t.Helper()
 	for _, dir := range []string{"", "/usr/sbin/", "/usr/local/bin/"} {
@@ -102,6 +101,6 @@ func Debian(t testing.TB, program, pkg string) string {
 			return path
 		}
 	}
-	t.Fatalf("%s is not installed: run `make deps` as root, or apt-get install %s", program, pkg)
+	expect.Missing(t, "%s is not installed: run `make deps` as root, or apt-get install %s", program, pkg)
 	return ""
 }

@@ -52,9 +52,7 @@ func StartEnv(t testing.TB, name string, env []string, path string, args ...stri
 	p.cmd = exec.Command(path, args...)
 	p.cmd.Env = environment(env...)
 	p.cmd.Stdout, p.cmd.Stderr = out, out
-	// If the test binary is killed, Linux kills this process too. It would also do so when the starting thread ends, but Go keeps its
-	// threads.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	p.cmd.SysProcAttr = processAttributes()
 	if err := p.cmd.Start(); err != nil {
 		t.Fatalf("start %s: %v", name, err)
 	}

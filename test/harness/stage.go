@@ -79,3 +79,6 @@ func (s *Stage) Fatalf(format string, args ...any) {
 	s.Errorf(format, args...)
 	panic(errStage)
 }
+
+// Skipf is Fatalf: a program cannot do without what a test would skip.
+func (s *Stage) Skipf(format string, args ...any) { s.Fatalf(format, args...) }

@@ -41,7 +41,7 @@ func TestMutations(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			overlay := m.writeOverlay(t)
 			if !*mutate {
-				return // `make test` only keeps the list in step with the code
+				return // `make test-integration` only keeps the list in step with the code
 			}
 			// A test that fails anyway would seem to catch everything.
 			if !hasPassed[m.caughtBy] {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -71,6 +72,9 @@ func TestUnnamedServersBehindOneAddressAreReported(t *testing.T) {
 	unshare := []string{"unshare", "--uts"}
 	if os.Geteuid() != 0 {
 		unshare = append(unshare, "--user", "--map-root-user")
+	}
+	if out, err := exec.Command(unshare[0], slices.Concat(unshare[1:], []string{"true"})...).CombinedOutput(); err != nil {
+		expect.Missing(t, "no namespace for a host name here: %v: %s", err, out)
 	}
 	server := func(name, query string) *harness.Prometheus {
 		return harness.StartPrometheus(t, harness.PrometheusOptions{
