@@ -68,8 +68,9 @@ func (f *Filter) DropAged(r *Request) {
 // Decoder turns a batch into what the destination is to get: relabelled, in its protocol, and without what it must not
 // get. One goroutine at a time may use it.
 type Decoder struct {
-	filter *Filter
-	rules  *relabeller
+	filter   *Filter
+	rules    *relabeller
+	metadata sentMetadata
 
 	body      wire.Request // the last batch
 	raw       []byte       // the bytes of body
@@ -171,6 +172,9 @@ func (d *Decoder) changeBody(b *backlog.Batch, dropped *Tally) error {
 		raw, err := wire.ToV1(d.spare, d.raw)
 		if err != nil {
 			return err
+		}
+		if b.Counts.Metadata > 0 {
+			raw = d.metadata.removeRepeats(b, raw)
 		}
 		return d.replaceBody(raw, to)
 	case to == wire.V2 && d.body.Counts.Exemplars > 0:
