@@ -32,7 +32,7 @@ func sourceCommand(p *program) *cli.Command {
 			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; beats the weight in requests",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("weight", "Source SOURCE of group GROUP has weight WEIGHT."))},
 			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is gone for good; with the last one, its group",
-				Flags:  adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "forget only the path `NAME` of the source"}),
+				Flags:  adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "`NAME` forget only this path of the source"}),
 				Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
 			{Name: "history", ArgsUsage: "GROUP", Usage: "the switchovers of a group, and why they happened",
 				Description: describeReasons(),

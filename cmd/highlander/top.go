@@ -14,9 +14,13 @@ import (
 
 func topCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "which groups, jobs and metrics send the most",
+		Name: "top", Usage: "which groups, jobs and metrics send the most, and have the most series",
 		Description: "It reads the last minute of the log, or an evenly spread part of it. The bytes are those of the log, before\n" +
-			"write_relabel_configs. To stop sending a line, name it, and copy the rule to a destination or to the sources:\n" +
+			"write_relabel_configs. NEW counts the series that the minute before did not have. With --metric, it also names\n" +
+			"the label with the most values.\n" +
+			"\n" +
+			"To stop sending a line, name it, and copy the rule to a destination, and then to the metric_relabel_configs of\n" +
+			"the servers. A change of their remote_write would lose what they have not sent yet:\n" +
 			"\n" +
 			"    highlander top --job kubelet --metric rest_client_requests_total --drop-rule",
 		Flags: readFlags(
@@ -24,6 +28,7 @@ func topCommand(p *program) *cli.Command {
 			&cli.StringFlag{Name: "group", Usage: "`GROUP` only the samples of this group"},
 			&cli.StringFlag{Name: "job", Usage: "`JOB` only the series of this job; '' for those without one"},
 			&cli.StringFlag{Name: "metric", Usage: "`NAME` only the series with this metric name"},
+			&cli.StringFlag{Name: "sort", Value: api.SortByBytes, Usage: "`COLUMN` bytes, series or new"},
 			&cli.Uint64Flag{Name: "limit", Value: 10, Usage: "`N` lines of each table"},
 			&cli.BoolFlag{Name: "drop-rule", Usage: "print the write_relabel_configs that drop --job, --metric, or that metric of that job"},
 		),
@@ -36,11 +41,18 @@ func showTop(c *invocation) error {
 	if limit < 1 || limit > api.TopLinesMax {
 		return usageErrorf(c.Context, "--limit: expected a number from 1 to %d, got %d", api.TopLinesMax, limit)
 	}
+	if err := api.CheckTopSort(c.String("sort")); err != nil {
+		return usageErrorf(c.Context, "--sort: %v", err)
+	}
 	query := url.Values{"limit": {strconv.FormatUint(limit, 10)}}
 	for _, key := range []string{"tenant", "group", "job", "metric"} {
 		if c.IsSet(key) {
 			query.Set(key, c.String(key))
 		}
+	}
+	isFiltered := len(query) > 1
+	if c.IsSet("sort") {
+		query.Set("sort", c.String("sort"))
 	}
 	var match []api.LabelValue
 	for _, flag := range []struct{ name, label string }{{"job", "job"}, {"metric", "__name__"}} {
@@ -62,7 +74,7 @@ func showTop(c *invocation) error {
 		}
 	}
 	if !wantsRule {
-		return c.out.print(top, func() { printTop(c.out, &top, len(query) > 1) })
+		return c.out.print(top, func() { printTop(c.out, &top, isFiltered) })
 	}
 	rule := api.DropRule(match...)
 	return c.out.print(struct {
@@ -78,6 +90,9 @@ func printTop(out *printer, top *api.Top, isFiltered bool) {
 	if isFiltered {
 		fmt.Fprintf(out, "Selected: %s samples/s, %s of the bytes.\n", text.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText())
 	}
+	if l := top.Label; l != nil {
+		fmt.Fprintf(out, "The label with the most values is %s: %s.\n", printable(l.Name), l.ValuesText())
+	}
 	for _, list := range []struct {
 		title string
 		lines []api.TopLine
@@ -85,12 +100,13 @@ func printTop(out *printer, top *api.Top, isFiltered bool) {
 		if len(list.lines) == 0 {
 			continue
 		}
-		t := newTable("BYTES", "SAMPLES/S", "+BYTES/S", list.title)
+		t := newTable("BYTES", "SAMPLES/S", "+BYTES/S", "SERIES", "NEW", list.title)
 		if slices.ContainsFunc(list.lines, func(l api.TopLine) bool { return l.Tenant != "" }) {
 			t.titles = append(t.titles, "TENANT")
 		}
 		for _, l := range list.lines {
-			t.addRow(l.ShareText(), text.Rate(l.SamplesPerSecond), text.Size(int64(l.BytesPerSecond)), l.Name, l.Tenant)
+			t.addRow(l.ShareText(), text.Rate(l.SamplesPerSecond), text.Size(int64(l.BytesPerSecond)),
+				top.SeriesText(l.Traffic), top.NewSeriesText(l.Traffic), l.Name, l.Tenant)
 		}
 		fmt.Fprintln(out)
 		out.printTable(t)

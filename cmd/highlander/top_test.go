@@ -31,6 +31,7 @@ func TestTopRefusesBadFlags(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.check(t, "top --drop-rule", exitUsage, "expected --job or --metric")
 	a.check(t, "top --drop-rule --job node --group prod", exitUsage, "a rule sees only labels")
+	a.check(t, "top --sort size", exitUsage, "expected bytes, series or new")
 	a.check(t, "top --limit 0", exitUsage, "from 1 to 1000")
 	expect.Equal(t, "requests", len(a.asked), 0)
 }

@@ -28,6 +28,57 @@ type Top struct {
 	Groups    []TopLine `json:"groups"`
 	Jobs      []TopLine `json:"jobs"`
 	Metrics   []TopLine `json:"metrics"`
+	// SeriesAtLeast is true if the counts of series are lower bounds, because not all series were read or kept.
+	SeriesAtLeast bool      `json:"series_at_least"`
+	Label         *TopLabel `json:"label,omitempty"` // only for one metric
+}
+
+// TopLabel is the label of a metric that has the most values.
+type TopLabel struct {
+	Name    string `json:"name"`
+	Values  int    `json:"values"`
+	AtLeast bool   `json:"at_least"`
+}
+
+// ValuesText returns the number of values: at least 1,600.
+func (l *TopLabel) ValuesText() string { return countText(l.Values, l.AtLeast) }
+
+// What the lists of a Top can be sorted by.
+const (
+	SortByBytes     = "bytes"
+	SortBySeries    = "series"
+	SortByNewSeries = "new"
+)
+
+// CheckTopSort returns an error unless the lists of a Top can be sorted so.
+func CheckTopSort(by string) error {
+	if by != SortByBytes && by != SortBySeries && by != SortByNewSeries {
+		return fmt.Errorf("expected %s, %s or %s, got %q", SortByBytes, SortBySeries, SortByNewSeries, by)
+	}
+	return nil
+}
+
+// SeriesText returns the number of a line's series. A node of an earlier release counts none.
+func (t *Top) SeriesText(of Traffic) string {
+	if t.Total.Series == 0 {
+		return "unknown"
+	}
+	return countText(of.Series, t.SeriesAtLeast)
+}
+
+// NewSeriesText returns the number of a line's new series.
+func (t *Top) NewSeriesText(of Traffic) string {
+	if of.NewSeries == nil {
+		return "unknown"
+	}
+	return countText(*of.NewSeries, t.SeriesAtLeast)
+}
+
+func countText(count int, isLowerBound bool) string {
+	if isLowerBound {
+		return "at least " + text.Number(count)
+	}
+	return text.Number(count)
 }
 
 // Traffic is a part of what the log receives.
@@ -35,6 +86,9 @@ type Traffic struct {
 	SamplesPerSecond float64 `json:"samples_per_second"`
 	BytesPerSecond   float64 `json:"bytes_per_second"` // compressed, as the log stores them
 	BytesShare       float64 `json:"bytes_share"`      // of all traffic, from 0 to 1
+	Series           int     `json:"series"`           // distinct ones
+	// NewSeries counts those that the minute before did not have. It is absent if the log lacks that minute, or has too much of it to read.
+	NewSeries *int `json:"new_series,omitempty"`
 }
 
 // ShareText returns the share of the bytes: 12.5 %.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
@@ -53,9 +54,14 @@ type line struct {
 	job, metric string
 }
 
-type amount struct{ samples, bytes float64 }
+type amount struct {
+	samples, bytes    float64
+	series, newSeries int
+}
 
-func (a amount) plus(o amount) amount { return amount{a.samples + o.samples, a.bytes + o.bytes} }
+func (a amount) plus(o amount) amount {
+	return amount{a.samples + o.samples, a.bytes + o.bytes, a.series + o.series, a.newSeries + o.newSeries}
+}
 
 // reading has the amounts in the entries that were read.
 type reading struct {
@@ -65,6 +71,12 @@ type reading struct {
 	span        time.Duration
 	perSecond   float64 // turns an amount into a rate
 	isEstimated bool
+
+	at          time.Time
+	series      map[uint64]*amount // only while the log is read; see addSeries
+	lacksSeries bool
+	knowsNew    bool                     // the counts of new series are right
+	labels      map[string]*api.TopLabel // by filter; Meter.mu guards it
 }
 
 // spread yields each number below n once, in an order of which every beginning covers the whole range about evenly.
@@ -90,8 +102,13 @@ func greatestDivisor(a, b uint64) uint64 {
 // visitRecent calls visit for accepted batches of about the last period, until that has returned bytesMax in all. It
 // returns which part of the period's entries it has looked at.
 func (m *Meter) visitRecent(bytesMax int, visit func(b *fsm.Batch) (decoded int)) (part float64) {
+	return m.visit(m.State.RecentStart(period), bytesMax, visit)
+}
+
+// visit is visitRecent for the batches from an index on.
+func (m *Meter) visit(from uint64, bytesMax int, visit func(b *fsm.Batch) (decoded int)) (part float64) {
 	first, err := m.Log.FirstIndex()
-	from := max(first, m.State.RecentStart(period))
+	from = max(first, from)
 	last := m.State.Applied()
 	if err != nil || from > last {
 		return 1
@@ -121,7 +138,8 @@ func (m *Meter) read() *reading {
 	if m.last != nil {
 		return m.last
 	}
-	r, now := &reading{lines: map[line]*amount{}}, m.Now()
+	now := m.Now()
+	r := &reading{at: now, lines: map[line]*amount{}, series: map[uint64]*amount{}, labels: map[string]*api.TopLabel{}}
 	// The recent part of the log ends with its last batch, however long ago that came.
 	if now.Sub(time.UnixMilli(m.State.LogClock())) >= period {
 		return &reading{span: period}
@@ -139,6 +157,13 @@ func (m *Meter) read() *reading {
 		return &reading{span: period}
 	}
 	r.perSecond, r.isEstimated = 1/part/r.span.Seconds(), r.isEstimated || part < 1
+	if part*earlierFactor > 1 && m.State.Applied()-m.State.RecentStart(earlierSpan) < entriesMax {
+		r.knowsNew = m.findOldSeries(r, &d)
+	}
+	r.series = nil
+	for _, a := range r.lines {
+		r.total = r.total.plus(amount{series: a.series, newSeries: a.newSeries})
+	}
 	m.last = r
 	time.AfterFunc(keepFor, func() {
 		m.mu.Lock()
@@ -171,23 +196,34 @@ func (d *decoder) scan(b *fsm.Batch) (size int, err error) {
 	return len(raw), d.request.Scan(raw, wire.V1, wire.Labels{})
 }
 
+// readLine returns the line of series i of the scanned batch, and leaves its labels in d.labels.
+func (d *decoder) readLine(b *fsm.Batch, i int) line {
+	l := line{group: b.Group, metric: d.request.MetricName(i)}
+	d.labels = d.request.Labels(i, d.labels[:0])
+	for _, label := range d.labels {
+		if label.Name == "job" {
+			l.job = label.Value
+		}
+	}
+	return l
+}
+
 // addBatch divides the stored bytes of a batch among its series, by their decoded sizes. It returns its decoded size.
 func (r *reading) addBatch(b *fsm.Batch, d *decoder) int {
-	rest := amount{float64(b.Counts.Samples()), float64(len(b.Body))}
+	rest := amount{samples: float64(b.Counts.Samples()), bytes: float64(len(b.Body))}
 	r.total = r.total.plus(rest)
 	size, err := d.scan(b)
+	salt := groupSalt(b.Group)
 	for i := 0; err == nil && i < len(d.request.Series); i++ {
-		l := line{group: b.Group, metric: d.request.MetricName(i)}
-		d.labels = d.request.Labels(i, d.labels[:0])
-		for _, label := range d.labels {
-			if label.Name == "job" {
-				l.job = label.Value
-			}
-		}
+		l := d.readLine(b, i)
 		d.series = d.request.AppendSeries(d.series[:0], i)
-		own := amount{float64(d.request.Series[i].Counts.Samples()), float64(len(b.Body)*len(d.series)) / float64(size)}
-		if r.add(l, own) {
-			rest = amount{rest.samples - own.samples, max(0, rest.bytes-own.bytes)}
+		own := amount{samples: float64(d.request.Series[i].Counts.Samples()), bytes: float64(len(b.Body)*len(d.series)) / float64(size)}
+		if isAdded := r.add(l, own); !isAdded {
+			continue
+		}
+		rest = amount{samples: rest.samples - own.samples, bytes: max(0, rest.bytes-own.bytes)}
+		if isActive(&d.request.Series[i]) {
+			r.addSeries(d.request.SeriesHash(i, wire.Labels{})+salt, r.lines[l])
 		}
 	}
 	r.add(line{group: b.Group}, rest)
@@ -230,7 +266,7 @@ func (m *Meter) BacklogBytesPerSample() float64 {
 			}
 		}
 		size += entryOverhead + len(b.Group.Tenant) + len(b.Group.Name) + len(b.Source)
-		sum = sum.plus(amount{float64(b.Counts.Samples()), float64(size)})
+		sum = sum.plus(amount{samples: float64(b.Counts.Samples()), bytes: float64(size)})
 		return work
 	})
 	if sum.samples == 0 {

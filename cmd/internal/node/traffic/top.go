@@ -15,17 +15,30 @@ import (
 // defaultLines is the length of each list if a request names none.
 const defaultLines = 10
 
-// Top returns the largest groups, jobs and metric names, at most limit of each. filter may have a value for tenant,
-// group, job and metric; an empty value selects the series that have none.
-func (m *Meter) Top(filter url.Values, limit int) api.Top {
+// filter may have a value for tenant, group, job and metric. An empty value selects the series that have none.
+type filter url.Values
+
+func (f filter) matches(key, value string) bool { return len(f[key]) == 0 || f[key][0] == value }
+
+func (f filter) hasGroup(id fsm.GroupID) bool {
+	return f.matches("tenant", id.Tenant) && f.matches("group", id.Name)
+}
+
+func (f filter) has(l line) bool {
+	if l.metric == "" && len(f["job"]) > 0 {
+		return false
+	}
+	return f.hasGroup(l.group) && f.matches("job", l.job) && f.matches("metric", l.metric)
+}
+
+// Top returns the largest groups, jobs and metric names, at most limit of each. The query has a filter, and may say by
+// what to sort.
+func (m *Meter) Top(query url.Values, limit int) api.Top {
 	r := m.read()
-	matches := func(key, value string) bool { return !filter.Has(key) || filter.Get(key) == value }
 	var selected amount
 	groups, jobs, metrics := sums{}, sums{}, sums{}
 	for l, a := range r.lines {
-		isOfGroup := matches("tenant", l.group.Tenant) && matches("group", l.group.Name)
-		isOfSeries := matches("job", l.job) && matches("metric", l.metric)
-		if !isOfGroup || !isOfSeries || l.metric == "" && filter.Has("job") {
+		if !filter(query).has(l) {
 			continue
 		}
 		selected = selected.plus(*a)
@@ -35,10 +48,16 @@ func (m *Meter) Top(filter url.Values, limit int) api.Top {
 			metrics.add(fsm.GroupID{Name: l.metric}, *a)
 		}
 	}
-	return api.Top{
+	by := query.Get("sort")
+	top := api.Top{
 		Seconds: r.span.Seconds(), Estimated: r.isEstimated, Total: r.describe(r.total), Selected: r.describe(selected),
-		Groups: r.listLargest(groups, limit), Jobs: r.listLargest(jobs, limit), Metrics: r.listLargest(metrics, limit),
+		Groups: r.listLargest(groups, by, limit), Jobs: r.listLargest(jobs, by, limit), Metrics: r.listLargest(metrics, by, limit),
+		SeriesAtLeast: r.isEstimated || r.lacksSeries,
 	}
+	if query.Has("metric") && selected.samples > 0 {
+		top.Label = m.largestLabel(r, filter(query))
+	}
+	return top
 }
 
 // sums has amounts by name. Only groups have a tenant.
@@ -47,18 +66,28 @@ type sums map[fsm.GroupID]amount
 func (s sums) add(name fsm.GroupID, a amount) { s[name] = s[name].plus(a) }
 
 func (r *reading) describe(a amount) api.Traffic {
-	return api.Traffic{
+	t := api.Traffic{
 		SamplesPerSecond: a.samples * r.perSecond, BytesPerSecond: a.bytes * r.perSecond,
-		BytesShare: min(1, a.bytes/max(1, r.total.bytes)),
+		BytesShare: min(1, a.bytes/max(1, r.total.bytes)), Series: a.series,
 	}
+	if r.knowsNew {
+		t.NewSeries = &a.newSeries
+	}
+	return t
 }
 
-func (r *reading) listLargest(s sums, limit int) []api.TopLine {
+func (r *reading) listLargest(s sums, by string, limit int) []api.TopLine {
 	list := make([]api.TopLine, 0, len(s))
 	for name, a := range s {
 		list = append(list, api.TopLine{Tenant: name.Tenant, Name: name.Name, Traffic: r.describe(a)})
 	}
 	slices.SortFunc(list, func(a, b api.TopLine) int {
+		if by == api.SortByNewSeries && r.knowsNew && *a.NewSeries != *b.NewSeries {
+			return *b.NewSeries - *a.NewSeries
+		}
+		if (by == api.SortBySeries || by == api.SortByNewSeries) && a.Series != b.Series {
+			return b.Series - a.Series
+		}
 		return cmp.Or(cmp.Compare(b.BytesPerSecond, a.BytesPerSecond), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Tenant, b.Tenant))
 	})
 	return list[:min(len(list), limit)]
@@ -71,6 +100,10 @@ func (m *Meter) ServeTop(w http.ResponseWriter, r *http.Request) {
 	if err != nil || limit < 1 || limit > api.TopLinesMax {
 		message := fmt.Sprintf("limit: expected a number from 1 to %d, got %q", api.TopLinesMax, query.Get("limit"))
 		api.Respond(w, http.StatusBadRequest, map[string]string{"error": message})
+		return
+	}
+	if err := api.CheckTopSort(cmp.Or(query.Get("sort"), api.SortByBytes)); err != nil {
+		api.Respond(w, http.StatusBadRequest, map[string]string{"error": "sort: " + err.Error()})
 		return
 	}
 	api.Respond(w, http.StatusOK, m.Top(query, limit))
