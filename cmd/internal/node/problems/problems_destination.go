@@ -192,7 +192,7 @@ func findSeriesRefused(l *Observation, report func(api.Problem)) {
 		}
 		report(api.Problem{
 			Subject: d.Name, Text: sentence, Detail: "All other series are delivered. Refused samples are kept as dead letters: `highlander dead-letter list`",
-			Action: "Fix the series at their origin, drop them with write_relabel_configs, or raise the storage's limit. " +
+			Action: "Fix the series at their origin, drop them in the destination's write_relabel_configs, or raise the storage's limit. " +
 				"Then send the refused samples again. Most storages accept them only with an out-of-order window: " +
 				fmt.Sprintf("`highlander dead-letter retry --destination %s`", text.ShellWord(d.Name)),
 		})
@@ -211,7 +211,8 @@ func findTenantRefused(l *Observation, report func(api.Problem)) {
 			if refused.Group != "" {
 				p.Subject = path.Join(p.Subject, refused.Group)
 				p.Detail = "Its samples wait, and the log keeps all that follows them. Other groups are still delivered."
-				p.Action = "Check the storage's log for the series that fail. Fix the storage, or drop them with write_relabel_configs."
+				p.Action = "Check the storage's log for the series that fail. Fix the storage, or drop them in the destination's " +
+					"write_relabel_configs."
 			}
 			if len(d.Tenants) >= fsm.TenantsMax && l.FeatureLevel < fsm.Level4 {
 				p.Detail = fmt.Sprintf("Its samples wait in the log. Below feature level %d only %d tenants and "+

@@ -77,7 +77,7 @@ func findGroupLacksUp(l *Observation, report func(api.Problem)) {
 					"that loses targets is not replaced", GroupText(f.Group)),
 				Action: "Keep up and scrape_* in the write_relabel_configs of the sources; if they cost money, drop them in those of " +
 					"highlander. If a target's own label cluster has made this group, name the group in the URL. To do without: " +
-					"fill: false in sources.overrides.",
+					"fill: false in sources.overrides." + queueWarning,
 			})
 		}
 	}

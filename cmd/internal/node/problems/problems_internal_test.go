@@ -218,6 +218,17 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a pinned source is silent", "group_without_standby", api.Critical, "Group prod is pinned to a, which is silent: no samples from b are stored", "highlander source unpin prod", func(l *Observation) {
 			l.Groups[0].Pinned, l.Groups[0].Sources[0] = "a", heard("a", 120)
 		}},
+		{"a silent path", "path_silent", api.Warning, "Source a of group prod sends nothing via n2", "forget --path n2 prod a", func(l *Observation) {
+			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n1", LastRequestAt: l.Now}, {Name: "n2", LastRequestAt: after(3500)}}
+			l.ReachableSince = map[string]time.Time{"n1": began, "n2": began, "n3": began}
+		}},
+		{"a silent path whose node is just back", "", "", "", "", func(l *Observation) {
+			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n2", LastRequestAt: began}, {Name: "any", LastRequestAt: began}}
+			l.ReachableSince = map[string]time.Time{"n1": began, "n2": after(3590), "n3": began}
+		}},
+		{"paths below level 7", "sender_option_ignored", api.Warning, "highlander_path is not in force", "feature level 7", func(l *Observation) {
+			l.Ignored = []ingest.Ignored{{Name: "highlander_path", IsParameter: true, Reason: ingest.IgnoredBelowLevel}}
+		}},
 		{"old samples", "source_behind", api.Warning, "Source a of group prod is behind: its newest samples are 20m old", "max_shards", func(l *Observation) {
 			l.Groups[0].Sources[0].NewestSampleAt = l.Now.Add(-20 * time.Minute)
 		}},

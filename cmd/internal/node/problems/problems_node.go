@@ -273,7 +273,7 @@ const (
 var rejectionActions = map[int]string{
 	http.StatusUnauthorized:          "Give the sender a user and a password of web.config_file.",
 	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
-	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config.",
+	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config." + queueWarning,
 }
 
 // findRequestsRejected finds senders that lose samples because of their own mistake. It is only a warning, because any client can cause it.

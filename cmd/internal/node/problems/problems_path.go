@@ -95,9 +95,8 @@ func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) stri
 		entries = append(entries, "`"+l.pathURL(&l.Members[i], group.Name, source)+"`")
 	}
 	slices.Sort(entries)
-	return "If a server has a remote_write entry for each node, give each entry a path, and keep its scheme and address: " +
-		strings.Join(entries, ", ") + ". Upgrade all nodes first, give every entry the same write_relabel_configs, and " +
-		"change the entries only when their queues have caught up. " + ofServers
+	return "If a server has a remote_write entry for each node, give each entry a path, and keep its own address: " +
+		strings.Join(entries, ", ") + ". Upgrade all nodes first, and give every entry the same write_relabel_configs. " + ofServers
 }
 
 // pathURL returns the URL of a server's entry for a node. It assumes that all nodes have the web port of this one.

@@ -42,7 +42,7 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 		}
 		report(api.Problem{
 			Subject: name, Text: fmt.Sprintf("The %s %s of a sender is ignored, and does not reach the storage", what, name),
-			Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)), Action: advice,
+			Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)), Action: advice + queueWarning,
 		})
 	}
 }
@@ -78,7 +78,7 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 		ofSites += fmt.Sprintf(", or {group: [%s, prometheus], replica: prometheus_replica} in sources.labels", name)
 	}
 	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, name it as replica in "+
-		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelBeside(label.Name), name)
+		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelBeside(label.Name), name) + queueWarning
 	return p
 }
 

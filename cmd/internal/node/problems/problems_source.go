@@ -157,7 +157,8 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 		for i := range g.Sources {
 			source := &g.Sources[i]
 			// highlander reads the time of a standby's samples only now and then, so it may know only an older one
-			allowed, action := limit, fmt.Sprintf("If it does not catch up, raise max_shards in the queue_config of Prometheus %s.", text.Name(source.Name))
+			allowed, action := limit, fmt.Sprintf("If it does not catch up, raise max_shards in the queue_config of Prometheus %s. "+
+				"That restarts its queue, which skips what it has not sent: run `highlander refill` afterwards.", text.Name(source.Name))
 			if source.Name != g.Current {
 				allowed += time.Duration(l.Config.Sources.PreemptAfter)
 				action += " If it logs that the standby buffer is full, raise standby.buffer_bytes."
@@ -191,7 +192,11 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 }
 
 // namingAdvice is the action for two servers of a group that do not have different names.
-const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other."
+const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other." +
+	queueWarning
+
+// queueWarning follows each advice that changes the remote_write of a server.
+const queueWarning = " Change a server's remote_write only while it has caught up: Prometheus skips what it has not sent."
 
 // findSourceTwice finds several servers that send under the name of one source.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
@@ -206,7 +211,7 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 		}
 		if c.Apart {
 			effect = "they scrape different targets, and none of them has a standby"
-			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url."
+			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url." + queueWarning
 		}
 		report(l.explainByLabel(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action}, c.Group))
 	}

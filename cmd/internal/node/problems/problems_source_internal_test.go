@@ -14,8 +14,10 @@ func TestOneEntryForEachNodeIsNamedAsACause(t *testing.T) {
 		l.NameConflicts = []ingest.NameConflict{
 			{Group: fsm.GroupID{Name: "prod"}, Source: "a", Unnamed: isUnnamed, Hosts: []string{"10.0.0.7"}},
 		}
+		l.Members[1].Address = "10.0.0.2:6746"
+		const entry = "http://10.0.0.2:6745/api/v1/write?highlander_group=prod&highlander_source=a&highlander_path=n2"
 		found := l.FindAsLeader(nil)
-		if len(found) != 1 || !strings.Contains(found[0].Action, "a remote_write entry for each node, keep only one") {
+		if len(found) != 1 || !strings.Contains(found[0].Action, entry) {
 			t.Errorf("got %+v", found)
 		}
 	}

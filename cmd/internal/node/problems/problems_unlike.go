@@ -158,7 +158,8 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 
 // describeUnnamedSenders returns what it means that senders without names are the sources of a group, and what to do.
 func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
-	const ownGroups = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url."
+	const ownGroups = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
+		queueWarning
 	treated := "they are treated as sources of " + GroupText(group)
 	switch f := l.fillsOf(group); {
 	case slices.Contains(l.Crowded, group):
@@ -170,7 +171,8 @@ func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) 
 		return treated + ", though they are no replicas. Only " + current + " is stored, because the group is pinned or has fill: false", ownGroups
 	case len(f.Addresses) > 0:
 		return "they are one server behind several addresses. All its samples are stored, some later",
-			"Add ?highlander_group=NAME&highlander_source=a to its remote_write url."
+			"Add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
+				queueWarning
 	}
 	return treated + ", and only " + current + " is let through", namingAdvice
 }
