@@ -43,7 +43,7 @@
 //
 //   - ING-1: 204 means that each good sample of the request is in a committed batch, from this request or an earlier copy of it.
 //     Deduplicated samples are an exception: the old source had delivered them before a switchover, a fill stands for them, or
-//     they are stale markers or `up` = 0 that a standby contradicts or may contradict. They are counted.
+//     they are stale markers or `up` = 0 that wait for a standby's sample to replace them. They are counted.
 //   - ING-2: 202 means that the request is on the disks of two nodes, or of the only node, and that this node still led after that. So the
 //     next leader finds the request.
 //   - ING-3: a request that is answered 503 is not lost. When the sender sends it again, it has the same id (ING-6), and is counted once.

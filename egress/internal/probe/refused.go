@@ -138,9 +138,12 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 	isFirst = len(r.series) == 0 && len(jobs) > 0
 	for _, list := range jobs {
 		j := r.findOrAdd(jobKey{tenant: name, name: list[0].Job})
-		if j.bad == 0 {
+		if j.bad == 0 { // the status quotes the response with which the trouble began
 			j.answer = a.Text
 		}
+		// At a storage's limit of series, a job with short-lived series has new ones refused at each scrape. Searching for
+		// them never ends, and gains nothing where the storage keeps the good samples. So such searches count against the
+		// job, until it is no longer searched. A piece with several jobs does not say which one is to blame.
 		hasNew := slices.ContainsFunc(list, func(s payload.Series) bool { return r.series[seriesKey{tenant, s.Hash}].job == nil })
 		isToBlame := len(jobs) == 1 || j.churns(now)
 		isLikeSeriesLimit := a.Partial && !a.Reason.AboutTime()

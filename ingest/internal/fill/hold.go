@@ -145,33 +145,37 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 // recordOfStandby records a sample of a standby.
 func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	sc := t.recordScrape(r, from, s)
+	// A sample that was counted on its way into the log would make a part of its scrape look whole.
 	if sc != nil && !isRepeatOfLogged(r, sc) {
 		t.targetOf(r).count(sc, r, s.Kind)
 	}
 	t.joinIfShared(r, from)
+	// Only these can show another configuration. Nearly all samples are of a series that the current source sends too.
 	if r.has(isRule|isEnded) || r.lastBy != t.current {
 		t.recordMetricOfStandby(r, from, s.Sample)
 	}
 	switch {
 	case !r.has(isOnlyOfStandby):
-	case s.Kind != wire.StaleMarker:
+	case s.Kind != wire.StaleMarker: // while such a bucket goes on, its target's buckets get no fills
 		t.recordOnlyOfStandby(r, s.Time)
 	case sc != nil && sc.state == good: // if it begins again, both may have it
 		r.set(isOnlyOfStandby, false)
 	}
+	// A fall or an interval shows only between two samples of one source: another one has its own clock and offset.
 	followsOwn := from == r.seenBy && s.Time > r.seen
 	if s.Kind == wire.StaleMarker {
-		s.Value = r.seenValue
+		s.Value = r.seenValue // a reset while the target was down must still show as a fall
 	} else if r.has(isCounter) {
 		t.compareValues(r, from, s)
 		if followsOwn && s.Value < r.seenValue {
 			r.recordSeenFall(r.seenValue, s.Value)
 		}
 	}
+	// The current source's interval counts where it has the series, and the pause after a marker is no interval.
 	if followsOwn && r.has(hasOwnTimes) && !r.has(isOfCurrent|isSeenEnded) {
 		r.setStep(s.Time - r.seen)
 	}
-	if s.Time > r.seen || from != r.seenBy {
+	if s.Time > r.seen || from != r.seenBy { // a retry must not set it back
 		r.seen = s.Time
 		r.seenBy = from
 		r.seenValue = s.Value

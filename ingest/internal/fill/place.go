@@ -242,6 +242,9 @@ func (t *Table) onlyTargetAt(at moment, fits func(*target) bool) (position uint3
 }
 
 // moveRow gives a series to another target. The samples that the table still knows of it count there from now on.
+//
+// A shard brings cAdvisor's series before their `up`, so they land on the kubelet's other path. Without their samples,
+// cAdvisor's scrapes would never look whole, and those of the other path too early.
 func (t *Table) moveRow(r *row, position uint32) {
 	if position == r.target {
 		return
@@ -253,11 +256,11 @@ func (t *Table) moveRow(r *row, position uint32) {
 	to.isUsed = true
 	t.addToSketch(r)
 	r.siblings = to.siblings
-	r.step = 0
+	r.step = 0 // its times only seemed to be its own, since they were compared with the wrong scrapes
 	r.flags &^= isScraped | hasOwnTimes
 	move := func(source sourceID, s wire.Reading) {
 		sc := to.find(source, s.Time)
-		if sc == nil {
+		if sc == nil { // its next sample will classify it
 			return
 		}
 		t.recordScraped(r)
@@ -275,6 +278,7 @@ func (t *Table) moveRow(r *row, position uint32) {
 		move(t.held.sourceOf(h), h.reading())
 		isSeenHeld = isSeenHeld || h.time == r.seen
 	}
+	// A standby's last sample that the log covers is not held, but has counted for its scrape too. It must move only once.
 	isSeenMoved := isSeenHeld || r.seenMoment() == r.loggedMoment()
 	if r.seenBy != 0 && !r.has(isSeenEnded) && !isSeenMoved {
 		move(r.seenBy, wire.Reading{Sample: wire.Sample{Time: r.seen, Kind: wire.Scraped}, Value: r.seenValue})
