@@ -135,7 +135,7 @@ func startOneNode(s *harness.Stage, change func(*harness.Node)) (*harness.Node, 
 	n := harness.NewNode(s, "n1", harness.Map{"name": "sink", "url": to.url()})
 	change(n)
 	n.Start().WaitReady()
-	return n, system{n.WriteURL(), []*harness.Process{n.Process}}
+	return n, system{write: n.WriteURL(), processes: []*harness.Process{n.Process}}
 }
 
 func onOwnStage(s *harness.Stage, run func(*harness.Stage)) {

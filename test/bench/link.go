@@ -229,14 +229,14 @@ func startLinkRun(s *harness.Stage, program string, row linkRow, o linkOptions) 
 			n.Program = harness.ReleaseBinary(s, lastReleaseCommit)
 		}
 		n.Start().WaitReady()
-		r.system = system{n.WriteURL(), []*harness.Process{n.Process}}
+		r.system = system{write: n.WriteURL(), processes: []*harness.Process{n.Process}}
 		r.backlogBytes = func() (float64, error) {
 			d, err := n.Destination("sink")
 			return float64(d.Backlog.Bytes), err
 		}
 	case "vmagent":
 		p, write := harness.StartVMAgent(s, url)
-		r.system = system{write, []*harness.Process{p}}
+		r.system = system{write: write, processes: []*harness.Process{p}}
 		r.backlogBytes = func() (float64, error) {
 			return pendingBytes(strings.TrimSuffix(write, "/api/v1/write") + "/metrics")
 		}

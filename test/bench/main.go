@@ -105,12 +105,14 @@ type competitor struct {
 	start   func(s *harness.Stage, sink *sink) system
 	base    string // name of the competitor with which the CPU time is compared
 	aim     float64
+	share   float64 // of a pair's samples that it must pass on
 }
 
 // system is a running competitor: the URL that takes its writes, and the processes whose CPU time counts.
 type system struct {
 	write     string
 	processes []*harness.Process
+	cluster   *harness.Cluster // nil unless startNodes has made it
 }
 
 func competitors() []competitor {
@@ -132,7 +134,7 @@ func startVMAgent(drop bool) func(*harness.Stage, *sink) system {
 			extra = append(extra, "-remoteWrite.relabelConfig="+writeRelabelFile(s))
 		}
 		p, write := harness.StartVMAgent(s, to.url(), extra...)
-		return system{write, []*harness.Process{p}}
+		return system{write: write, processes: []*harness.Process{p}}
 	}
 }
 
@@ -146,7 +148,7 @@ func writeRelabelFile(s *harness.Stage) string {
 func startNodes(n int, change ...func(*harness.Cluster)) func(*harness.Stage, *sink) system {
 	return func(s *harness.Stage, to *sink) system {
 		c := startCluster(s, n, to, change...)
-		sys := system{write: c.Leader().WriteURL()}
+		sys := system{write: c.Leader().WriteURL(), cluster: c}
 		for _, node := range c.Nodes {
 			sys.processes = append(sys.processes, node.Process)
 		}

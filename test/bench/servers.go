@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -31,19 +33,48 @@ const serverSeries = 80_000
 // externalLabels are those of a server that the Prometheus Operator runs, without its replica label.
 var externalLabels = map[string]string{"cluster": "production-eu-west-1", "prometheus": "monitoring/k8s"}
 
+// serversSettle is how long all competitors run on after the servers' end: longer than a standby needs to take over.
+const serversSettle = 45 * time.Second
+
+// pairCompetitors lists who receives the pair. The CPU time of the first is the base.
+func pairCompetitors(s *harness.Stage) []competitor {
+	list := []competitor{
+		{name: "vmagent, deduplicating", share: 0.5, start: startDeduplicatingVMAgent},
+		{name: "vmagent, forwarding both", share: 1, start: startVMAgent(false)},
+		{name: "standalone", share: 0.5, start: startNodes(1)},
+		{name: "standalone, " + lastRelease, share: 0.5, start: startNodes(1, asRelease(s, lastReleaseCommit))},
+		{name: "three nodes", share: 0.5, start: startNodes(3)},
+		{name: "three nodes, " + lastRelease, share: 0.5, start: startNodes(3, asRelease(s, lastReleaseCommit))},
+	}
+	vmagent := harness.Debian(s, "vmagent", "victoria-metrics")
+	help, err := exec.Command(vmagent, "-help").CombinedOutput()
+	expect.NoError(s, err)
+	if !bytes.Contains(help, []byte(" "+dedupFlag)) || !bytes.Contains(help, []byte(" "+dropLabelsFlag)) {
+		fmt.Printf("%s lacks %s or %s, so no vmagent deduplicates: put a newer one into PATH\n", vmagent, dedupFlag, dropLabelsFlag)
+		return list[1:]
+	}
+	return list
+}
+
+const dedupFlag, dropLabelsFlag = "-streamAggr.dedupInterval", "-streamAggr.dropInputLabels"
+
+// startDeduplicatingVMAgent starts a vmagent that passes on one sample of the pair for each series and scrape interval.
+func startDeduplicatingVMAgent(s *harness.Stage, to *sink) system {
+	p, write := harness.StartVMAgent(s, to.url(), dedupFlag+"="+serverInterval.String(), dropLabelsFlag+"=prometheus_replica")
+	return system{write: write, processes: []*harness.Process{p}}
+}
+
 // measureRealPair lets two real Prometheus servers write to all competitors at the same time, and compares their CPU
 // time. The rounds follow each other in one run, so that they measure the steady state.
 func measureRealPair(s *harness.Stage, o options) {
-	list := o.chosen([]competitor{
-		{name: "vmagent", start: startVMAgent(false)},
-		{name: "standalone", start: startNodes(1)},
-		{name: "standalone, " + lastRelease, start: startNodes(1, asRelease(s, lastReleaseCommit))},
-		{name: "three nodes", start: startNodes(3)},
-		{name: "three nodes, " + lastRelease, start: startNodes(3, asRelease(s, lastReleaseCommit))},
-	})
+	list := o.chosen(pairCompetitors(s))
+	if len(list) == 0 {
+		s.Fatalf("-programs %q names none that can run in the scenario servers", o.programs)
+	}
 	onOwnStage(s, func(s *harness.Stage) {
 		systems, sinks := make([]system, len(list)), make([]*sink, len(list))
-		var urls []string
+		direct := newSink(s)
+		urls := []string{direct.url()}
 		for i, c := range list {
 			sinks[i] = newSink(s)
 			systems[i] = c.start(s, sinks[i])
@@ -56,19 +87,39 @@ func measureRealPair(s *harness.Stage, o options) {
 		before, began := pair.requests.Load(), time.Now()
 		cores := measureCores(s, systems, o.rounds, *serversRound)
 		rate := float64(pair.requests.Load()-before) * seriesPerRequest / time.Since(began).Seconds()
+		var whileRunning []string
+		for _, sys := range systems {
+			whileRunning = append(whileRunning, describeStandbyUse(sys))
+		}
 		for _, server := range servers {
 			server.Kill()
 		}
-		fmt.Printf("two Prometheus servers with %d series every %s, %.0f samples/s; CPU against %s, aim 0.55:\n",
+		time.Sleep(serversSettle)
+		sent := direct.countDistinct(s).distinct
+		fmt.Printf("two Prometheus servers with %d series every %s, %.0f samples/s; CPU against %s:\n",
 			serverSeries, *serverInterval, rate, list[0].name)
 		for i, c := range list {
-			fmt.Printf("  %-20s %s; %.3f cores; peak RSS %d MiB; %d samples at the storage\n", c.name,
-				describeRatios(cores[i], cores[0]), medianOf(cores[i]), peakRSS(s, systems[i].processes)>>20, sinks[i].samples())
+			fmt.Printf("  %-24s %s; %.3f cores; peak RSS %d MiB\n", c.name,
+				describeRatios(cores[i], cores[0]), medianOf(cores[i]), peakMiBOfEach(s, systems[i]))
+			if release := slices.IndexFunc(list, func(r competitor) bool { return r.name == c.name+", "+lastRelease }); release >= 0 {
+				fmt.Printf("    CPU against %s: %s, aim 1.05\n", lastRelease, describeRatios(cores[i], cores[release]))
+			}
+			checkShare(s, c, sinks[i].countDistinct(s), sent)
+			if systems[i].cluster != nil {
+				fmt.Printf("    while the servers ran: %s; in the end: %s\n", whileRunning[i], describeStandbyUse(systems[i]))
+			}
 		}
 		if want := 2 * serverSeries / serverInterval.Seconds(); rate < 0.9*want {
 			s.Errorf("the servers sent %.0f samples/s, want %.0f: the machine is too busy for this scenario", rate, want)
 		}
 	})
+}
+
+func peakMiBOfEach(s *harness.Stage, sys system) (peaks []int64) {
+	for _, p := range sys.processes {
+		peaks = append(peaks, peakRSS(s, []*harness.Process{p})>>20)
+	}
+	return peaks
 }
 
 // measureCores returns the cores that each system takes in each round.
