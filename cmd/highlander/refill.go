@@ -167,7 +167,7 @@ func (r *refilling) confirmPlans(plans []*verify.Plan) error {
 		remark = fmt.Sprintf(" --match only finds the periods; to send just the %s that it has found, add --only-matching.",
 			text.Count(estimate, "sample"))
 		var err error
-		if estimate, err = verify.EstimateAll(r.ctx, plans); err != nil {
+		if estimate, err = r.checker.EstimateAll(r.ctx, plans); err != nil {
 			return err
 		}
 	}

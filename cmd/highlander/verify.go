@@ -12,6 +12,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 	"github.com/highlander-io/highlander/config"
 )
@@ -113,7 +114,7 @@ func (r *comparison) verify() (*verify.Report, error) {
 // newComparison reads the flags that need no node.
 func newComparison(c *invocation) (*comparison, error) {
 	r := &comparison{invocation: c, destination: c.flagValue("destination"), options: verify.Options{
-		ReplicaLabels: c.StringSlice("replica-label"), Reads: c.Int("reads"), Now: c.now,
+		Options: replicas.Options{ReplicaLabels: c.StringSlice("replica-label"), Now: c.now}, Reads: c.Int("reads"),
 	}}
 	if r.options.Reads < 1 {
 		return nil, usageErrorf(c.Context, "--reads: expected 1 or more, got %d", r.options.Reads)

@@ -11,6 +11,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 	"github.com/highlander-io/highlander/config"
 )
@@ -50,9 +51,9 @@ func (r *comparison) readNode() error {
 	if err := r.chooseDestination(&doc, shown.Verify); err != nil {
 		return err
 	}
-	r.options.Node = verify.DefaultNode(r.destination)
+	r.options.Node = replicas.DefaultNode(r.destination)
 	if !r.lacksRules {
-		if r.options.Node, err = verify.ParseNode(inForce.YAML, r.destination); err != nil {
+		if r.options.Node, err = replicas.ParseNode(inForce.YAML, r.destination); err != nil {
 			return err
 		}
 	}

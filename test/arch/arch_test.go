@@ -38,7 +38,7 @@ var nodeParts = [][]string{
 }
 
 // tools orders the packages below cmd/internal/tools in the same way.
-var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"verify"}, {"refill"}}
+var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"replicas", "absence"}, {"walk"}, {"verify"}, {"refill"}}
 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{

@@ -7,7 +7,7 @@
 // and api. Each package imports only those to its left, and cmd/server/port:
 //
 //	node:   text ◀─ api ◀─ loop ◀─ disk ◀─ gate ◀─ problems ◀─ status ◀─ web, admin
-//	tools:  text ◀─ api ◀─ client, compare ◀─ fetch, doctor ◀─ verify ◀─ refill
+//	tools:  text ◀─ api ◀─ client, compare ◀─ fetch, doctor ◀─ replicas, absence ◀─ walk ◀─ verify ◀─ refill
 //
 // The same holds for the rooms below egress/internal, and for those below ingest/internal:
 //

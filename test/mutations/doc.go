@@ -2,5 +2,6 @@
 // `make mutations` runs it. The product's files stay as they are: `go test -overlay` compiles a changed copy.
 //
 //	list_test.go       the mutations, each with the tests that must catch it
+//	verify_test.go     those of verify and refill
 //	mutations_test.go  applies them
 package mutations

@@ -2,7 +2,7 @@ package mutations
 
 import "slices"
 
-var mutations = slices.Concat(ofCurrentSource, ofFills, ofSwitchovers, ofState, ofDelivery)
+var mutations = slices.Concat(ofCurrentSource, ofFills, ofSwitchovers, ofState, ofDelivery, ofVerify)
 
 var ofFills = []mutation{
 	{

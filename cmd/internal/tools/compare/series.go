@@ -40,6 +40,15 @@ func (s *Series) Instance() string { return s.Own.Get(model.InstanceLabel) }
 // Metric returns the name of a server's series.
 func (s *Series) Metric() string { return s.Own.Get(model.MetricNameLabel) }
 
+// IsUp says whether a server's series is an `up`.
+func (s *Series) IsUp() bool { return s.Metric() == "up" }
+
+// JobMetric is a metric of a job.
+type JobMetric struct{ Job, Metric string }
+
+// JobMetric returns the job and the name of a server's series.
+func (s *Series) JobMetric() JobMetric { return JobMetric{s.Job(), s.Metric()} }
+
 // Interval returns the usual distance of the samples.
 func (s *Series) Interval() int64 {
 	return cmp.Or(intervalNear(s.Samples, len(s.Samples)/2), usualInterval)

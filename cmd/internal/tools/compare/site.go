@@ -38,6 +38,7 @@ type Site struct {
 	interval   int64    // the median of the targets' intervals
 	longest    int64
 	timeline   timeline
+	sendsUp    map[string]bool // by job
 	// scrapedAt returns, by server and time, the target that was scraped then; nil if there are several.
 	scrapedAt func() []map[int64]*target
 }
@@ -54,6 +55,7 @@ type target struct {
 func NewSite(ups Ups) *Site {
 	s := &Site{servers: len(ups.Servers) + 1, unread: len(ups.Servers), byInstance: map[string][]*target{}}
 	s.scrapedAt = sync.OnceValue(s.indexByTime)
+	s.sendsUp = map[string]bool{}
 	byLabels := map[uint64]*target{}
 	for server, list := range ups.Servers {
 		for i := range list {
@@ -127,6 +129,8 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 	key := up.Labels.Hash()
 	if up.Labels.IsEmpty() {
 		key = up.Own.Hash()
+	} else {
+		s.sendsUp[up.Job()] = true
 	}
 	g := byLabels[key]
 	if g == nil {
@@ -204,6 +208,9 @@ func (s *Site) haveCommonTarget(a, b int, isSameJob func(a, b string) bool) bool
 	}
 	return false
 }
+
+// SendsUp says whether the rules let an `up` of a job through.
+func (s *Site) SendsUp(job string) bool { return s.sendsUp[job] }
 
 // Interval returns the longest scrape interval.
 func (s *Site) Interval() int64 { return s.longest }

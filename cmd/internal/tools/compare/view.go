@@ -15,6 +15,8 @@ type View struct {
 	Seen    Period     // what was read: Period with the site's Margin
 	Servers [][]Series // by server
 	Stored  []Series
+	// IsSparse says that the view has a few series of many metrics, so that a query must name all their labels.
+	IsSparse bool
 	// Substitutes are stored under other labels, and have the labels of today here.
 	Substitutes []Series
 	// Backlog has the periods whose samples may still be on their way. Each begins ShardsApart early, for the shards that

@@ -91,6 +91,9 @@ func Matches(set labels.Labels, matchers []*labels.Matcher) bool {
 	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(set.Get(m.Name)) })
 }
 
+// IsUp matches the series `up`.
+var IsUp = OneOf(model.MetricNameLabel, "up")
+
 // HasName matches every series.
 var HasName = labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")
 

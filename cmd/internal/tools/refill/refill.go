@@ -152,7 +152,7 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	if err != nil {
 		return err
 	}
-	if r.Outcome.Refilled, err = verify.Refill(ctx, scope, plans, r.cluster.send); err != nil {
+	if r.Outcome.Refilled, err = r.Checker.Refill(ctx, scope, plans, r.cluster.send); err != nil {
 		return err
 	}
 	if err := r.cluster.awaitDelivery(ctx, "All is handed over"); err != nil {

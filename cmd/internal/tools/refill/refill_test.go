@@ -20,6 +20,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/cmd/internal/tools/refill"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -70,7 +71,7 @@ func newPlainWorld(t *testing.T) *world {
 
 func newEmptyWorld(t *testing.T, random *rand.Rand, label string, start int64) *world {
 	w := &world{site: newSite(random, label, "shop", compare.Period{From: start, To: start + length}), t: t, storage: &database{}}
-	w.options = verify.Options{Storage: w.serve(serveStorage(w.storage)), Now: func() time.Time { return time.UnixMilli(w.whole.To) }}
+	w.options.Options = replicas.Options{Storage: w.serve(serveStorage(w.storage)), Now: func() time.Time { return time.UnixMilli(w.whole.To) }}
 	w.node = w.serve(serveNode(func(set labels.Labels, sample compare.Sample) {
 		w.storage.add(set, sample)
 		w.sent = append(w.sent, compare.Series{Labels: set, Samples: []compare.Sample{sample}})

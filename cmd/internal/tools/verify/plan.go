@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/walk"
 )
 
 // RefillMargin is how far a refill looks beyond what was found missing. The series that were not checked may lack a
@@ -20,8 +22,8 @@ type Plan struct {
 	Oldest        int64 // the time of the oldest sample that is known to be missing
 	Estimate      int   // of the samples to send
 
-	group   *group
-	scraped []compare.Period // the parts of Periods in which a server has scraped
+	group   *replicas.Group
+	scraped []compare.Period // the parts of Periods in which a server has scraped, and all series were compared
 	unsent  []compare.Period // the parts in which samples were left out
 }
 
@@ -31,17 +33,17 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 	for i, g := range c.groups {
 		r := report.Groups[i]
 		plan := &Plan{
-			Tenant: g.tenant, Group: g.name, Servers: len(g.servers), Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
+			Tenant: g.Tenant, Group: g.Name, Servers: len(g.Servers), Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
 		}
 		var periods []compare.Period
-		for _, p := range slices.Concat(r.missing, gapsOf(g.tenant, g.name)) {
+		for _, p := range slices.Concat(r.missing, gapsOf(g.Tenant, g.Name)) {
 			if p.Overlaps(scope) {
 				plan.Oldest = min(plan.Oldest, max(p.From, scope.From))
-				periods = append(periods, clip(p.Widen(RefillMargin), scope))
+				periods = append(periods, compare.Clip(p.Widen(RefillMargin), scope))
 			}
 		}
 		// Reading the time between two near periods is cheaper than reading their margins.
-		if plan.Periods = join(periods, compare.MarginMax); len(plan.Periods) > 0 {
+		if plan.Periods = compare.Join(periods, compare.MarginMax); len(plan.Periods) > 0 {
 			plans = append(plans, plan)
 		}
 	}
@@ -74,20 +76,17 @@ func SpanOf(plans []*Plan) compare.Period {
 // Closed returns, after Refill, the periods that are no longer missing by a later report. They keep a distance from
 // whatever still is.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
-	if p.group.options.SendsOnlyMatching { // the other series were not compared
-		return nil
-	}
 	var lacking []compare.Period
 	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
 		lacking = append(lacking, lack.Widen(distance))
 	}
-	return subtract(p.scraped, lacking)
+	return compare.Subtract(p.scraped, lacking)
 }
 
 // EstimateAll returns about how many samples of all series the plans send. Their Estimate has only those that match.
-func EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
+func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
 	for _, plan := range plans {
-		checker := &Checker{groups: []*group{plan.group}, isPrepared: true}
+		checker := &Checker{options: c.options, groups: []*replicas.Group{plan.group}, judges: c.judges}
 		report, err := checker.verify(ctx, Scope{Period: SpanOf([]*Plan{plan})}, nil)
 		if err != nil {
 			return 0, err
@@ -97,9 +96,9 @@ func EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
 	return total, nil
 }
 
-func (p *Plan) recordScraped(w *window) {
-	for _, scraped := range w.site.Scraped() {
-		if scraped = clip(scraped, w.period); scraped.From < scraped.To {
+func (p *Plan) recordScraped(w *walk.Window) {
+	for _, scraped := range w.Site.Scraped() {
+		if scraped = compare.Clip(scraped, w.Period); scraped.From < scraped.To {
 			p.scraped = append(p.scraped, scraped)
 		}
 	}

@@ -3,16 +3,15 @@ package verify
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"math"
 	"sync"
 
 	"github.com/golang/snappy"
-	"github.com/prometheus/prometheus/model/labels"
-	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/highlander-io/highlander/cmd/internal/tools/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/walk"
 )
 
 // Send hands a body of remote write 1.0 to the cluster, and returns once that has it for good. Several calls may run at
@@ -31,7 +30,7 @@ type Refilled struct {
 
 // Refill compares all series of the plans' periods, and sends what fills their holes. It also returns what it has done
 // before an error.
-func Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refilled, error) {
+func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refilled, error) {
 	total := int64(0)
 	for _, plan := range plans {
 		for _, p := range plan.Periods {
@@ -39,13 +38,14 @@ func Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refille
 		}
 	}
 	meter := newMeter(scope, total)
-	f := &filler{send: send}
+	f := &filler{options: &c.options, send: send}
 	for _, f.plan = range plans {
-		walk := f.plan.group.newWalk(scope)
+		f.judge = c.judges[f.plan.group]
+		reading := c.newWalk(f.plan.group, scope, false)
 		for _, p := range f.plan.Periods {
-			err := walk.windows(ctx, p, func(w *window) error {
-				defer meter.pass(w.period)
-				return f.fillWindow(ctx, w, meter.within(w.period))
+			err := reading.Windows(ctx, p, func(w *walk.Window) error {
+				defer meter.pass(w.Period)
+				return f.fillWindow(ctx, w, meter.within(w.Period))
 			})
 			if err != nil {
 				return f.done, err
@@ -57,8 +57,10 @@ func Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refille
 
 // filler sends the fills of slices.
 type filler struct {
-	plan *Plan
-	send Send
+	options *Options
+	plan    *Plan
+	judge   *absence.Judge
+	send    Send
 
 	mu   sync.Mutex
 	done Refilled
@@ -67,21 +69,22 @@ type filler struct {
 
 // fillWindow sends `up` after all else. So a scrape that an interruption leaves incomplete is still missing for the next
 // run.
-func (f *filler) fillWindow(ctx context.Context, w *window, progress func(float64)) error {
-	f.plan.recordScraped(w)
+func (f *filler) fillWindow(ctx context.Context, w *walk.Window, progress func(float64)) error {
 	f.ups = nil
-	s := sweep{use: f.use, progress: progress}
-	if w.options.SendsOnlyMatching {
-		s.selectors = w.options.Selectors
+	s := walk.Sweep{Use: f.use, Progress: progress}
+	if f.options.SendsOnlyMatching {
+		s.Selectors = f.options.Selectors
+	} else {
+		f.plan.recordScraped(w)
 	}
-	if err := w.sweep(ctx, s); err != nil {
+	if err := w.Sweep(ctx, s); err != nil {
 		return err
 	}
 	return f.sendFills(ctx, f.ups)
 }
 
 func (f *filler) use(ctx context.Context, result compare.Result) error {
-	markers, err := f.plan.group.findLostMarkers(ctx, result.Ends)
+	markers, err := findLostMarkers(ctx, f.plan.group, result.Ends)
 	if err != nil {
 		return err
 	}
@@ -89,7 +92,7 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 	f.mu.Lock()
 	f.recordUnsent(result.Findings)
 	for _, fill := range append(result.Fills, markers...) {
-		if isUpSeries(fill.Series) {
+		if fill.Series.IsUp() {
 			fill.Series = new(*fill.Series) // so that the rest of the slice can be freed
 			f.ups = append(f.ups, fill)
 		} else {
@@ -114,25 +117,25 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 			f.done.AbsentExample = cmp.Or(f.done.AbsentExample, finding.Series.Labels.String())
 		}
 	}
-	f.plan.unsent = join(f.plan.unsent, minute)
+	f.plan.unsent = compare.Join(f.plan.unsent, minute)
 }
 
 // findLostMarkers returns the stale markers after which a query still shows their series. Markers within ten seconds share
 // a query, unless a series begins again by then.
-func (g *group) findLostMarkers(ctx context.Context, ends []compare.End) (lost []compare.Fill, err error) {
+func findLostMarkers(ctx context.Context, g *replicas.Group, ends []compare.End) (lost []compare.Fill, err error) {
 	const shared = 10 * second
 	checkedAt := func(e compare.End) int64 { return min(e.Marker.T-e.Marker.T%shared+shared, e.Until) }
-	for _, together := range groupBy(ends, checkedAt) {
+	for _, together := range compare.GroupBy(ends, checkedAt) {
 		var list []compare.Series
 		for _, end := range together {
 			list = append(list, *end.Series)
 		}
 		at := checkedAt(together[0])
-		shown, err := g.queryStored(ctx, fetch.Query{Form: fetch.Instant, Period: compare.Period{From: at - 1, To: at}, IsNarrow: true}, list)
+		shown, err := g.QueryStored(ctx, fetch.Query{Form: fetch.Instant, Period: compare.Period{From: at - 1, To: at}, IsNarrow: true}, list)
 		if err != nil {
 			return nil, err
 		}
-		values := byLabels(shown)
+		values := compare.ByLabels(shown)
 		for _, end := range together {
 			if values[end.Series.Labels.Hash()] != nil {
 				lost = append(lost, compare.Fill{Series: end.Series, Samples: []compare.Sample{end.Marker}})
@@ -146,7 +149,7 @@ func (g *group) findLostMarkers(ctx context.Context, ends []compare.End) (lost [
 const bodyBytes = 1 << 20
 
 func (f *filler) sendFills(ctx context.Context, fills []compare.Fill) error {
-	f.plan.group.jobs.recordRefill(fills)
+	f.judge.RecordRefill(fills)
 	var b body
 	flush := func() error {
 		if b.samples == 0 {
@@ -173,50 +176,4 @@ func (f *filler) sendFills(ctx context.Context, fills []compare.Fill) error {
 		}
 	}
 	return flush()
-}
-
-// body builds a prompb.WriteRequest. It writes the bytes itself, because structs would need several times their memory.
-type body struct {
-	request []byte
-	series  []byte // room for the series that is being written
-	samples int
-}
-
-// The numbers of the fields of prompb.
-const (
-	requestSeries                                 = 1
-	seriesLabels, seriesSamples, seriesHistograms = 1, 2, 4
-	labelName, labelValue                         = 1, 2
-	sampleValue, sampleTime                       = 1, 2
-)
-
-// add writes the first samples as one series, and returns the rest. A series has floats or histograms, but not both.
-func (b *body) add(series *compare.Series, samples []compare.Sample) (rest []compare.Sample) {
-	out := b.series[:0]
-	series.Sent.Range(func(l labels.Label) {
-		out = protowire.AppendTag(out, seriesLabels, protowire.BytesType)
-		out = protowire.AppendVarint(out, uint64(2+protowire.SizeBytes(len(l.Name))+protowire.SizeBytes(len(l.Value))))
-		out = protowire.AppendString(protowire.AppendTag(out, labelName, protowire.BytesType), l.Name)
-		out = protowire.AppendString(protowire.AppendTag(out, labelValue, protowire.BytesType), l.Value)
-	})
-	hasHistograms := series.Histograms[samples[0].T] != nil
-	n := 0
-	for ; n < len(samples) && (n == 0 || len(out) < bodyBytes); n++ {
-		s := samples[n]
-		histogram := series.Histograms[s.T]
-		if (histogram != nil) != hasHistograms {
-			break
-		}
-		if hasHistograms {
-			out = protowire.AppendBytes(protowire.AppendTag(out, seriesHistograms, protowire.BytesType), histogram)
-			continue
-		}
-		out = protowire.AppendTag(out, seriesSamples, protowire.BytesType)
-		out = protowire.AppendVarint(out, uint64(2+protowire.SizeFixed64()+protowire.SizeVarint(uint64(s.T))))
-		out = binary.LittleEndian.AppendUint64(protowire.AppendTag(out, sampleValue, protowire.Fixed64Type), math.Float64bits(s.V))
-		out = protowire.AppendVarint(protowire.AppendTag(out, sampleTime, protowire.VarintType), uint64(s.T))
-	}
-	b.request = protowire.AppendBytes(protowire.AppendTag(b.request, requestSeries, protowire.BytesType), out)
-	b.series, b.samples = out, b.samples+n
-	return samples[n:]
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/walk"
 )
 
 const (
@@ -21,7 +23,9 @@ const (
 
 // tally adds up the results of a group.
 type tally struct {
-	walk *walk
+	group     *replicas.Group
+	walk      *walk.Walk
+	countsUps bool // apart from the other series
 
 	mu          sync.Mutex
 	periods     map[compare.Kind][]*period // by time
@@ -32,7 +36,7 @@ type tally struct {
 	instances   map[string]bool
 	isInStorage bool
 	example     string // a series that the storage should have
-	metrics     map[jobMetric]bool
+	metrics     map[compare.JobMetric]bool
 	missing     map[string]struct{ ups, others int } // by job
 }
 
@@ -45,19 +49,20 @@ type period struct {
 	example   string
 }
 
-func newTally(w *walk) *tally {
+func newTally(g *replicas.Group, w *walk.Walk, countsUps bool) *tally {
 	return &tally{
-		walk: w, periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
-		hasScraped: make([]bool, len(w.servers)), targets: map[uint64]bool{}, instances: map[string]bool{},
-		metrics: map[jobMetric]bool{}, missing: map[string]struct{ ups, others int }{},
+		group: g, walk: w, countsUps: countsUps,
+		periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
+		hasScraped: make([]bool, len(g.Servers)), targets: map[uint64]bool{}, instances: map[string]bool{},
+		metrics: map[compare.JobMetric]bool{}, missing: map[string]struct{ ups, others int }{},
 	}
 }
 
 // recordServers records which servers have scraped in a window, and when.
-func (t *tally) recordServers(w *window) {
-	for server, list := range w.ups {
+func (t *tally) recordServers(w *walk.Window) {
+	for server, list := range w.Ups {
 		for i := range list {
-			samples := compare.Within(list[i].Samples, w.period)
+			samples := compare.Within(list[i].Samples, w.Period)
 			if len(samples) == 0 {
 				continue
 			}
@@ -78,13 +83,13 @@ func (t *tally) use(_ context.Context, result compare.Result) error {
 		if t.example == "" {
 			t.example = series.Labels.String()
 		}
-		if isUpSeries(series) && t.walk.needsSample {
+		if series.IsUp() && t.countsUps {
 			t.targets[series.Labels.Hash()] = true
 			t.checked.UpSamples += checked.Samples
 			continue
 		}
 		t.checked.OtherSamples += checked.Samples
-		t.metrics[jobMetricOf(series)] = true
+		t.metrics[series.JobMetric()] = true
 		if series.Instance() != "" {
 			t.instances[series.Instance()] = true
 		}
@@ -96,13 +101,9 @@ func (t *tally) use(_ context.Context, result compare.Result) error {
 // estimateMissing returns the number of missing samples, with those of the series that were not checked.
 func (t *tally) estimateMissing() (total int) {
 	for job, found := range t.missing {
-		size, others := t.walk.sample.sizes[job], found.others
-		switch {
-		case t.checked.IsEverySeries:
-		case found.ups > 0: // whole scrapes are missing
-			others = max(others, found.ups*size.perTarget)
-		default: // the checked series stand for their metrics
-			others = max(others, others*(size.series()-size.targets)/max(size.metrics, 1))
+		others := found.others
+		if !t.checked.IsEverySeries {
+			others = t.walk.Extrapolate(job, found.ups, found.others)
 		}
 		total += found.ups + others
 	}
@@ -111,12 +112,12 @@ func (t *tally) estimateMissing() (total int) {
 
 func (t *tally) addFindings(findings []compare.Finding) {
 	for _, f := range findings {
-		if t.walk.keepsReplicas && (f.Kind == compare.Twice || f.Kind == compare.FalseReset) {
+		if t.group.KeepsReplicas && (f.Kind == compare.Twice || f.Kind == compare.FalseReset) {
 			continue
 		}
 		if f.Kind == compare.Missing {
 			found := t.missing[f.Series.Job()]
-			if isUpSeries(f.Series) {
+			if f.Series.IsUp() {
 				found.ups += f.Count
 			} else {
 				found.others += f.Count
@@ -184,19 +185,19 @@ func mergeNearest(list []*period, limit int) []*period {
 }
 
 // report ends the tally.
-func (t *tally) report() *GroupReport {
-	g := t.walk.group
+func (t *tally) report(storedInstead string) *GroupReport {
+	g := t.group
 	r := &GroupReport{
-		Tenant: g.tenant, Name: g.name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
-		AddedLabels: slices.Sorted(maps.Keys(g.added)), DifferingLabels: g.differing,
-		MissingEstimate: t.estimateMissing(), StoredInstead: g.storedInstead,
+		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
+		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing,
+		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead,
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
 	if t.scraped.To > 0 {
 		r.Checked.From, r.Checked.To = timeOf(t.scraped.From), timeOf(t.scraped.To)
 	}
 	r.Checked.Metrics = len(t.metrics)
-	for i, s := range g.servers {
+	for i, s := range g.Servers {
 		r.Servers = append(r.Servers, s.Name())
 		if !t.hasScraped[i] {
 			r.EmptyServers = append(r.EmptyServers, s.Name())

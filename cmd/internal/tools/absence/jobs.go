@@ -1,4 +1,4 @@
-package verify
+package absence
 
 import (
 	"cmp"
@@ -29,19 +29,20 @@ type jobMoment struct {
 
 // jobIndex says which metrics of a job the storage and the servers have at a time, and remembers the responses.
 type jobIndex struct {
-	*group
+	reader       Reader
+	facts        *Facts
 	mu           sync.Mutex
 	stored, sent map[jobMoment]metricSet
-	beginnings   map[jobMetric]compare.Period // the metric's first stored sample is known to lie in this period
+	beginnings   map[compare.JobMetric]compare.Period // the metric's first stored sample is known to lie in this period
 	// refilled has what this run has sent, which says nothing about the filters of the past. Its metrics have their
 	// names in the storage.
-	refilled map[jobMetric][]compare.Period
+	refilled map[compare.JobMetric][]compare.Period
 }
 
-func newJobIndex(g *group) *jobIndex {
+func newJobIndex(reader Reader, facts *Facts) *jobIndex {
 	return &jobIndex{
-		group: g, stored: map[jobMoment]metricSet{}, sent: map[jobMoment]metricSet{},
-		beginnings: map[jobMetric]compare.Period{}, refilled: map[jobMetric][]compare.Period{},
+		reader: reader, facts: facts, stored: map[jobMoment]metricSet{}, sent: map[jobMoment]metricSet{},
+		beginnings: map[compare.JobMetric]compare.Period{}, refilled: map[compare.JobMetric][]compare.Period{},
 	}
 }
 
@@ -53,18 +54,18 @@ func (j *jobIndex) recordRefill(fills []compare.Fill) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, fill := range fills {
-		keys := []jobMetric{{fill.Series.Job(), fill.Series.Labels.Get(model.MetricNameLabel)}, {"", anyOfGroup}}
+		keys := []compare.JobMetric{{Job: fill.Series.Job(), Metric: fill.Series.Labels.Get(model.MetricNameLabel)}, {Metric: anyOfGroup}}
 		for _, key := range keys {
-			if span := compare.SpanOf(fill.Samples); !anyContains(j.refilled[key], span) {
-				j.refilled[key] = join(append(j.refilled[key], span), minute)
+			if span := compare.SpanOf(fill.Samples); !compare.AnyContains(j.refilled[key], span) {
+				j.refilled[key] = compare.Join(append(j.refilled[key], span), minute)
 			}
 		}
 	}
 }
 
 // labelsOfJob returns the labels that all series of an absent one's job have in the storage.
-func (g *group) labelsOfJob(a *compare.Absence) labels.Labels {
-	names := slices.Collect(maps.Keys(g.servers[a.Server].commonLabels().Map()))
+func (j *jobIndex) labelsOfJob(a *compare.Absence) labels.Labels {
+	names := slices.Collect(maps.Keys(j.facts.Common[a.Server].Map()))
 	return a.Series.Labels.MatchLabels(true, append(names, model.JobLabel)...)
 }
 
@@ -81,7 +82,7 @@ func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment comp
 		return nil, err
 	}
 	maps.DeleteFunc(metrics, func(metric string, _ bool) bool {
-		return slices.ContainsFunc(j.refilled[jobMetric{key.job, metric}], moment.Overlaps)
+		return slices.ContainsFunc(j.refilled[compare.JobMetric{Job: key.job, Metric: metric}], moment.Overlaps)
 	})
 	if len(j.stored) == momentsMax {
 		clear(j.stored)
@@ -92,7 +93,7 @@ func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment comp
 }
 
 // queryMetrics returns the stored metrics of the series that have these labels of a job, and lack some others.
-func (g *group) queryMetrics(
+func (j *jobIndex) queryMetrics(
 	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
 ) (metricSet, error) {
 	metrics := metricSet{}
@@ -101,7 +102,7 @@ func (g *group) queryMetrics(
 		return false
 	}}
 	if !set.Has(model.JobLabel) {
-		isStored, err := g.hasAny(ctx, set, p, without)
+		isStored, err := j.hasAny(ctx, set, p, without)
 		if err != nil || !isStored {
 			return metrics, err
 		}
@@ -109,10 +110,10 @@ func (g *group) queryMetrics(
 		q.Without = append(q.Without, model.JobLabel)
 	}
 	q.Series = []labels.Labels{set}
-	if _, err := g.storage.Query(ctx, q); !fetch.IsLimit(err) {
+	if _, err := j.reader.Query(ctx, q); !fetch.IsLimit(err) {
 		return metrics, err
 	}
-	names, err := g.labelValues(ctx, model.MetricNameLabel, p, fetch.OneOf(model.JobLabel, job))
+	names, err := j.reader.LabelValues(ctx, model.MetricNameLabel, p, fetch.OneOf(model.JobLabel, job))
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +121,7 @@ func (g *group) queryMetrics(
 	for _, name := range names { // now the query can be divided
 		q.Series = append(q.Series, withName(set, name))
 	}
-	_, err = g.storage.Query(ctx, q)
+	_, err = j.reader.Query(ctx, q)
 	return metrics, err
 }
 
@@ -129,9 +130,9 @@ func (g *group) queryMetrics(
 const anyOfGroup = ""
 
 // hasAny says whether the storage has any series with these labels. It asks for `up` first, which costs little.
-func (g *group) hasAny(ctx context.Context, set labels.Labels, p compare.Period, without []string) (bool, error) {
+func (j *jobIndex) hasAny(ctx context.Context, set labels.Labels, p compare.Period, without []string) (bool, error) {
 	for _, wanted := range []labels.Labels{withName(set, "up"), set} {
-		found, err := g.storage.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{wanted}, Without: without})
+		found, err := j.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{wanted}, Without: without})
 		if len(found) > 0 || fetch.IsLimit(err) {
 			return true, nil
 		}
@@ -156,15 +157,17 @@ func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period
 	if isKnown {
 		return common, nil
 	}
-	for _, s := range j.servers {
-		own := metricSet{}
-		add := func(series *compare.Series) { own[series.Labels.Get(model.MetricNameLabel)] = true }
-		if err := s.list(ctx, moment, []*labels.Matcher{fetch.OneOf(model.JobLabel, job)}, add); err != nil {
-			return nil, err
+	byServer := map[int]metricSet{}
+	err := j.reader.List(ctx, moment, []*labels.Matcher{fetch.OneOf(model.JobLabel, job)}, func(server int, series *compare.Series) {
+		if byServer[server] == nil {
+			byServer[server] = metricSet{}
 		}
-		if len(own) == 0 {
-			continue
-		}
+		byServer[server][series.Labels.Get(model.MetricNameLabel)] = true
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, own := range byServer {
 		maps.DeleteFunc(own, func(metric string, _ bool) bool { return common != nil && !common[metric] })
 		common = own
 	}
@@ -176,8 +179,8 @@ func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period
 func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (bool, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	key, t := jobMetricOf(a.Series), a.Lacking.From
-	beginning := cmp.Or(j.beginnings[key], compare.Period{From: j.oldest, To: math.MaxInt64})
+	key, t := a.Series.JobMetric(), a.Lacking.From
+	beginning := cmp.Or(j.beginnings[key], compare.Period{From: j.facts.Oldest, To: math.MaxInt64})
 	if t <= beginning.From || t >= beginning.To {
 		return t >= beginning.To, nil
 	}
@@ -186,8 +189,8 @@ func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (boo
 	if !metric.Has(model.JobLabel) {
 		q.Without = []string{model.JobLabel}
 	}
-	for _, q.Period = range stepsAway(t, beginning.From) {
-		found, err := j.storage.Query(ctx, q)
+	for _, q.Period = range compare.StepsAway(t, beginning.From) {
+		found, err := j.reader.Query(ctx, q)
 		if err != nil {
 			return false, err
 		}

@@ -1,4 +1,4 @@
-package verify
+package replicas
 
 import (
 	"cmp"
@@ -42,19 +42,19 @@ func (n *Node) ownTenant() fetch.Tenant {
 
 // route says where the samples of a server go.
 type route struct {
-	tenant, name string // of the group in the cluster
-	query        fetch.Tenant
-	// refusal says why a refill might write to another tenant than the one that it reads. It is empty if that cannot happen.
-	refusal string
+	Tenant, Name string // of the group in the cluster
+	QueryTenant  fetch.Tenant
+	// Refusal says why a refill might write to another tenant than the one that it reads. It is empty if that cannot happen.
+	Refusal string
 }
 
 // routeOf returns the route of a server. flag is the value of --tenant.
-func (n *Node) routeOf(s *server, flag string) (route, error) {
+func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	sent, own := n.tenantOf(s.entry), n.ownTenant()
-	r := route{tenant: sent.Name, name: s.groupName(&n.Sources)}
-	r.query = fetch.Tenant{Name: cmp.Or(flag, own.Name, sent.Name), Header: cmp.Or(own.Header, n.Destination.TenantHeader, sent.Header)}
-	if strings.Contains(r.query.Name, fetch.Hidden) {
-		return r, fmt.Errorf("the tenant in the header %s is not shown: name it with --tenant", r.query.Header)
+	r := route{Tenant: sent.Name, Name: s.groupName(&n.Sources)}
+	r.QueryTenant = fetch.Tenant{Name: cmp.Or(flag, own.Name, sent.Name), Header: cmp.Or(own.Header, n.Destination.TenantHeader, sent.Header)}
+	if strings.Contains(r.QueryTenant.Name, fetch.Hidden) {
+		return r, fmt.Errorf("the tenant in the header %s is not shown: name it with --tenant", r.QueryTenant.Header)
 	}
 	if strings.Contains(own.Name, fetch.Hidden) {
 		own.Name = flag
@@ -62,26 +62,26 @@ func (n *Node) routeOf(s *server, flag string) (route, error) {
 	// A gateway between the servers and the nodes may add the tenant, so the cluster's own groups count.
 	var known []string
 	for _, id := range n.Groups {
-		if id.Name == r.name {
+		if id.Name == r.Name {
 			known = append(known, id.Tenant)
 		}
 	}
 	if len(known) == 0 {
 		known = []string{sent.Name}
 	}
-	reaching := slices.DeleteFunc(slices.Clone(known), func(tenant string) bool { return cmp.Or(own.Name, tenant) != r.query.Name })
+	reaching := slices.DeleteFunc(slices.Clone(known), func(tenant string) bool { return cmp.Or(own.Name, tenant) != r.QueryTenant.Name })
 	isNamedByServer := sent.Name != "" && sent.Name != fetch.Hidden
 	switch {
 	case slices.Contains(reaching, sent.Name):
 	case len(reaching) == 1 && !(isNamedByServer && slices.Contains(known, sent.Name)):
-		r.tenant = reaching[0]
+		r.Tenant = reaching[0]
 	case len(reaching) > 1:
-		r.refusal = fmt.Sprintf("the tenants %s each have a group %s, and %s names none of them: add the tenant's header to its "+
-			"remote_write", text.Names(reaching), text.Name(r.name), s.Name())
+		r.Refusal = fmt.Sprintf("the tenants %s each have a group %s, and %s names none of them: add the tenant's header to its "+
+			"remote_write", text.Names(reaching), text.Name(r.Name), s.Name())
 	default:
-		r.refusal = fmt.Sprintf("this run reads %s, but %s writes the samples of group %s to %s. Correct --tenant; or, if a proxy "+
+		r.Refusal = fmt.Sprintf("this run reads %s, but %s writes the samples of group %s to %s. Correct --tenant; or, if a proxy "+
 			"behind the node sets the tenant, leave that flag out and put the header into the file of --query.http-config",
-			describeTenant(r.query.Name), n.Destination.Name, text.Name(r.name), describeTenant(cmp.Or(own.Name, known[0])))
+			describeTenant(r.QueryTenant.Name), n.Destination.Name, text.Name(r.Name), describeTenant(cmp.Or(own.Name, known[0])))
 	}
 	return r, nil
 }

@@ -1,4 +1,4 @@
-package verify
+package absence
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func (list relabellings) encloses(a *compare.Absence) bool {
 }
 
 // querySubstitutes returns what the storage has of a view's series under their earlier labels.
-func (g *group) querySubstitutes(ctx context.Context, v *view, known relabellings) (all []compare.Series, err error) {
+func (s *search) querySubstitutes(ctx context.Context, v *compare.View, known relabellings) (all []compare.Series, err error) {
 	isDone := map[string]bool{}
 	for _, r := range known {
 		if !r.period.Overlaps(v.Seen) || isDone[r.change.key()] {
@@ -77,7 +77,7 @@ func (g *group) querySubstitutes(ctx context.Context, v *view, known relabelling
 				period = period.Union(same.period)
 			}
 		}
-		found, err := g.queryEarlier(ctx, v, r.change, clip(period.Widen(minute), v.Seen))
+		found, err := s.queryEarlier(ctx, v, r.change, compare.Clip(period.Widen(minute), v.Seen))
 		if err != nil {
 			return nil, err
 		}
@@ -87,8 +87,8 @@ func (g *group) querySubstitutes(ctx context.Context, v *view, known relabelling
 }
 
 // queryEarlier returns the substitutes of one change, under today's labels.
-func (g *group) queryEarlier(ctx context.Context, v *view, c change, p compare.Period) ([]compare.Series, error) {
-	storedToday := byLabels(v.Stored)
+func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p compare.Period) ([]compare.Series, error) {
+	storedToday := compare.ByLabels(v.Stored)
 	absences := map[uint64]*compare.Absence{} // by today's labels
 	var wanted []compare.Series
 	for _, series := range slices.Concat(v.Servers...) {
@@ -103,7 +103,7 @@ func (g *group) queryEarlier(ctx context.Context, v *view, c change, p compare.P
 		absences[key].Versions = append(absences[key].Versions, &series)
 	}
 	rewritten := c.rewritten()
-	stored, err := g.queryStored(ctx, fetch.Query{Period: p, IsNarrow: v.isSparse, Without: c.lacked()}, wanted, rewritten...)
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: v.IsSparse, Without: c.lacked()}, wanted, rewritten...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,39 +1,14 @@
-package verify
+package replicas
 
 import (
 	"fmt"
-	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 )
-
-// Options say what to compare.
-type Options struct {
-	Servers []fetch.Endpoint
-	Storage fetch.Endpoint
-	// RemoteWrite chooses each server's entry, by its name, its position or a part of its URL.
-	RemoteWrite   string
-	Tenant        string // for queries; empty: the one that the samples are written with
-	ReplicaLabels []string
-	Selectors     [][]*labels.Matcher // empty: every `up`, and every metric of every job
-	Node          *Node               // nil if none is named
-	Reads         int                 // how many reads may run at once
-
-	// Group leaves out the servers of all other groups, unless it is nil.
-	Group *fsm.GroupID
-	// SliceWeight is about how many samples of a server are compared at once; 0 is the default. It changes no verdict.
-	SliceWeight int
-
-	AreRulesUnchanged bool
-	SendsOnlyMatching bool // a refill keeps to the Selectors
-	Now               func() time.Time
-}
 
 // Node is the configuration of a node, as far as it changes what a storage gets.
 type Node struct {
@@ -102,13 +77,4 @@ func ParseNode(shown, destination string) (*Node, error) {
 		}
 	}
 	return nil, fmt.Errorf("the configuration of this node has no destination %q", destination)
-}
-
-// Scope is the period of a run, and what is known to be on its way.
-type Scope struct {
-	Period compare.Period
-	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
-	Backlog func(tenant, group string) []compare.Period
-	// Progress is told which part of the work is done, from 0 to 1. It may be nil.
-	Progress func(done float64)
 }

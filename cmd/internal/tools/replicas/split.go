@@ -1,4 +1,4 @@
-package verify
+package replicas
 
 import (
 	"context"
@@ -17,7 +17,7 @@ const rangeLabel = "vmrange"
 
 // lackingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
 func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) {
-	samples := byLabels(stored)
+	samples := compare.ByLabels(stored)
 	for i := range list {
 		if set := list[i].Labels; list[i].Histograms != nil && samples[set.Hash()] == nil {
 			lacking = append(lacking, set)
@@ -28,9 +28,9 @@ func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) 
 
 // querySplit returns those native histograms that the storage has in parts, each with its counts. A classic histogram
 // of the same name has a count too, so a count above 0 is taken only with a bucket that has a range.
-func (g *group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
+func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
 	ofCount, counts := renamed(histograms, "_count")
-	split, err := g.storage.Query(ctx, fetch.Query{
+	split, err := g.Storage.Query(ctx, fetch.Query{
 		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: counts,
 		Name: func(set labels.Labels) (labels.Labels, bool) {
 			histogram, isWanted := ofCount[g.nameOfStored(set).Hash()]
@@ -41,7 +41,7 @@ func (g *group) querySplit(ctx context.Context, q fetch.Query, histograms []labe
 		return nil, err
 	}
 	for some := range slices.Chunk(split, splitBatch) {
-		hasBucket, err := g.queryBuckets(ctx, q, labelsOf(some))
+		hasBucket, err := g.queryBuckets(ctx, q, compare.LabelsOf(some))
 		if err != nil {
 			return nil, err
 		}
@@ -65,13 +65,13 @@ type moment struct {
 }
 
 // queryBuckets returns the times at which histograms have a bucket with a range.
-func (g *group) queryBuckets(ctx context.Context, q fetch.Query, histograms []labels.Labels) (map[moment]bool, error) {
+func (g *Group) queryBuckets(ctx context.Context, q fetch.Query, histograms []labels.Labels) (map[moment]bool, error) {
 	ofBucket, sets := renamed(histograms, "_bucket")
 	histogramOf := func(bucket labels.Labels) (labels.Labels, bool) {
 		histogram, isWanted := ofBucket[labels.NewBuilder(g.nameOfStored(bucket)).Del(rangeLabel).Labels().Hash()]
 		return histogram, isWanted && bucket.Has(rangeLabel)
 	}
-	buckets, err := g.storage.Query(ctx, fetch.Query{
+	buckets, err := g.Storage.Query(ctx, fetch.Query{
 		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: sets,
 		Name: func(set labels.Labels) (labels.Labels, bool) {
 			_, isWanted := histogramOf(set)

@@ -1,4 +1,4 @@
-package verify
+package absence
 
 import (
 	"cmp"
@@ -53,17 +53,17 @@ var onOtherInstance = searchArea{keptOf: func(s *compare.Series) labels.Labels {
 }}
 
 // findCandidates returns, for absences of one job, the best candidate of each change of labels.
-func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
-	candidates, err := g.listCandidates(ctx, absences, onSameInstance)
+func (s *search) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
+	candidates, err := s.listCandidates(ctx, absences, onSameInstance)
 	if err != nil {
 		return nil, err
 	}
-	more, err := g.listCandidates(ctx, absences[:min(len(absences), triesMax)], onOtherInstance)
+	more, err := s.listCandidates(ctx, absences[:min(len(absences), triesMax)], onOtherInstance)
 	if err != nil {
 		return nil, err
 	}
 	candidates = withFewOfEachChange(append(candidates, more...))
-	if err := g.compareCandidates(ctx, candidates, seen); err != nil {
+	if err := s.compareCandidates(ctx, candidates, seen); err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(candidates, func(a, b *candidate) int { return cmp.Compare(b.likeness, a.likeness) })
@@ -79,8 +79,8 @@ func (g *group) findCandidates(ctx context.Context, absences []*compare.Absence,
 
 // listCandidates asks for the stored series that have a part of the absent ones' labels. It keeps those that differ
 // least, and leaves out what the server sends today, such as the other CPUs of a host.
-func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence, in searchArea) ([]*candidate, error) {
-	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true, Name: g.keepAllStored}
+func (s *search) listCandidates(ctx context.Context, absences []*compare.Absence, in searchArea) ([]*candidate, error) {
+	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true}
 	byMetric := map[string][]int{}
 	var own []labels.Labels
 	for i, a := range absences {
@@ -91,13 +91,13 @@ func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence,
 	}
 	var readErr error
 	sentToday := sync.OnceValue(func() (sent []map[uint64]bool) { // a gap has no candidates, and needs no read
-		sent, readErr = g.listSent(ctx, q.Period.Widen(compare.MarginMax), fetch.MatchersOf(own, true))
+		sent, readErr = s.listSent(ctx, q.Period.Widen(compare.MarginMax), fetch.MatchersOf(own, true))
 		return sent
 	})
 	kept := make([][]*candidate, len(absences))
 	q.Keep = func(stored compare.Series) bool {
 		for _, i := range byMetric[stored.Labels.Get(model.MetricNameLabel)] {
-			_, hasPart := surplusOf(stored.Labels, q.Series[i])
+			_, hasPart := compare.SurplusOf(stored.Labels, q.Series[i])
 			isSameInstance := stored.Labels.Get(model.InstanceLabel) == absences[i].Series.Labels.Get(model.InstanceLabel)
 			if hasPart && isSameInstance == in.isSameInstance && !sentToday()[absences[i].Server][stored.Labels.Hash()] {
 				kept[i] = withCandidate(kept[i], absences[i], stored)
@@ -105,20 +105,18 @@ func (g *group) listCandidates(ctx context.Context, absences []*compare.Absence,
 		}
 		return false
 	}
-	_, err := g.storage.Query(ctx, q)
+	_, err := s.reader.Query(ctx, q)
 	return slices.Concat(kept...), errors.Join(err, readErr)
 }
 
 // listSent returns, by server, the hashes of the labels that matching series get today.
-func (g *group) listSent(ctx context.Context, p compare.Period, matchers []*labels.Matcher) ([]map[uint64]bool, error) {
-	sent := make([]map[uint64]bool, len(g.servers))
-	for i, s := range g.servers {
+func (s *search) listSent(ctx context.Context, p compare.Period, matchers []*labels.Matcher) ([]map[uint64]bool, error) {
+	sent := make([]map[uint64]bool, len(s.facts.Common))
+	for i := range sent {
 		sent[i] = map[uint64]bool{}
-		if err := s.list(ctx, p, matchers, func(series *compare.Series) { sent[i][series.Labels.Hash()] = true }); err != nil {
-			return sent, err
-		}
 	}
-	return sent, nil
+	err := s.reader.List(ctx, p, matchers, func(server int, series *compare.Series) { sent[server][series.Labels.Hash()] = true })
+	return sent, err
 }
 
 func withCandidate(kept []*candidate, a *compare.Absence, stored compare.Series) []*candidate {
@@ -156,16 +154,16 @@ func withFewOfEachChange(candidates []*candidate) (kept []*candidate) {
 }
 
 // compareCandidates sets the likeness of each candidate.
-func (g *group) compareCandidates(ctx context.Context, candidates []*candidate, seen compare.Period) error {
+func (s *search) compareCandidates(ctx context.Context, candidates []*candidate, seen compare.Period) error {
 	var wanted, pairs []compare.Series
 	for _, c := range candidates {
 		wanted = append(wanted, compare.Series{Labels: c.stored})
 	}
-	stored, err := g.queryStored(ctx, fetch.Query{Period: seen, IsNarrow: true}, wanted)
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: seen, IsNarrow: true}, wanted)
 	if err != nil {
 		return err
 	}
-	samples := byLabels(stored)
+	samples := compare.ByLabels(stored)
 	for _, c := range candidates {
 		c.likeness = c.absence.LikenessOf(samples[c.stored.Hash()])
 		if c.likeness > compare.Different {
@@ -174,8 +172,8 @@ func (g *group) compareCandidates(ctx context.Context, candidates []*candidate, 
 	}
 	// A copy that reaches the storage by another path has the same values too. Within a long gap, only another time shows
 	// that it is stored beside the series.
-	stored, err = g.queryStored(ctx, fetch.Query{Period: g.storedIn, IsNarrow: true}, pairs)
-	samples = byLabels(stored)
+	stored, err = s.reader.QueryStored(ctx, fetch.Query{Period: s.facts.StoredIn, IsNarrow: true}, pairs)
+	samples = compare.ByLabels(stored)
 	for _, c := range candidates {
 		if compare.AreSideBySide(samples[c.stored.Hash()], samples[c.absence.Series.Labels.Hash()]) {
 			c.likeness = min(c.likeness, compare.Different)

@@ -1,4 +1,4 @@
-package verify
+package replicas
 
 import (
 	"cmp"
@@ -16,17 +16,17 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// server is a Prometheus server with the way of its samples to the storage.
-type server struct {
+// Server is a Prometheus server with the way of its samples to the storage.
+type Server struct {
 	*fetch.Server
-	group       *group
+	group       *Group
 	entry       *fetch.RemoteWrite
 	destination *Destination
 }
 
-// name follows a series, which has the external labels already, through the server's rules, the removal of the replica
+// SeriesOf follows a series, which has the external labels already, through the server's rules, the removal of the replica
 // label, and the destination's rules.
-func (s *server) name(read labels.Labels) compare.Series {
+func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	b := labels.NewBuilder(read)
 	for name, value := range s.Config.Global.ExternalLabels {
 		if b.Get(name) == value {
@@ -52,12 +52,12 @@ func (s *server) name(read labels.Labels) compare.Series {
 }
 
 // externalUp returns the labels of an `up` of no target.
-func (s *server) externalUp() labels.Labels {
+func (s *Server) externalUp() labels.Labels {
 	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
 }
 
 // commonLabels returns the labels that all series of the server get on their way.
-func (s *server) commonLabels() labels.Labels {
+func (s *Server) commonLabels() labels.Labels {
 	b := labels.NewBuilder(s.externalUp())
 	for _, rules := range []fetch.Rules{s.entry.Rules, s.destination.Rules} {
 		for _, rule := range rules {
@@ -69,7 +69,7 @@ func (s *server) commonLabels() labels.Labels {
 }
 
 // groupName returns the group in which a node has this server.
-func (s *server) groupName(of *sources) string {
+func (s *Server) groupName(of *sources) string {
 	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
 		return cmp.Or(name, of.DefaultGroup)
 	}
@@ -92,8 +92,8 @@ func (s *server) groupName(of *sources) string {
 	return of.DefaultGroup
 }
 
-// newRead returns a read of the series that match, and that no rule drops. The matchers may name external labels.
-func (s *server) newRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
+// NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels.
+func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
 	isExternal := func(m *labels.Matcher) bool {
 		_, found := s.Config.Global.ExternalLabels[m.Name]
 		return found && m.Name != model.InstanceLabel // reads are divided by the instances in the database
@@ -112,52 +112,69 @@ func (s *server) newRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 					return compare.Series{}, false
 				}
 			}
-			series := s.name(read)
+			series := s.SeriesOf(read)
 			return series, !series.Labels.IsEmpty()
 		},
 	}
 }
 
 // nameOfStored returns the labels of a stored series without those that tell replicas apart, or that the storage adds.
-func (g *group) nameOfStored(stored labels.Labels) labels.Labels {
+func (g *Group) nameOfStored(stored labels.Labels) labels.Labels {
 	b := labels.NewBuilder(stored).Del(g.replica...)
 	for name, values := range g.added {
-		if values[stored.Get(name)] || g.storage.IsReplicated { // there may be more receivers than were seen
+		if values[stored.Get(name)] || g.Storage.IsReplicated { // there may be more receivers than were seen
 			b.Del(name)
 		}
 	}
 	return b.Labels()
 }
 
-func (g *group) keepAllStored(stored labels.Labels) (labels.Labels, bool) {
-	return g.nameOfStored(stored), true
-}
-
-// newReadOf returns a read of exactly these series.
-func (s *server) newReadOf(p compare.Period, list []compare.Series) fetch.Read {
+// NewReadOf returns a read of exactly these series.
+func (s *Server) NewReadOf(p compare.Period, list []compare.Series) fetch.Read {
 	isWanted := map[uint64]bool{}
 	var sets []labels.Labels
 	for i := range list {
 		isWanted[list[i].Own.Hash()] = true
 		sets = append(sets, list[i].Own)
 	}
-	read := s.newRead(p, fetch.MatchersOf(sets, true)...)
+	read := s.NewRead(p, fetch.MatchersOf(sets, true)...)
 	read.Name = func(set labels.Labels) (compare.Series, bool) {
-		series := s.name(set)
+		series := s.SeriesOf(set)
 		return series, isWanted[series.Own.Hash()] && !series.Labels.IsEmpty()
 	}
 	return read
 }
 
 // list calls visit for each matching series that the server sends, without its samples.
-func (s *server) list(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(*compare.Series)) error {
-	read := s.newRead(p, matchers...)
+func (s *Server) list(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(*compare.Series)) error {
+	read := s.NewRead(p, matchers...)
 	read.Name = func(set labels.Labels) (compare.Series, bool) {
-		if series := s.name(set); !series.Labels.IsEmpty() {
+		if series := s.SeriesOf(set); !series.Labels.IsEmpty() {
 			visit(&series)
 		}
 		return compare.Series{}, false
 	}
 	_, err := s.Read(ctx, read)
 	return err
+}
+
+// DropsAll says whether a rule drops every series of a job's metric. Behind an allow-list, most of a server's database is
+// of such metrics, and need not be searched.
+func (s *Server) DropsAll(job, metric string) bool {
+	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
+	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)
+	b.Set(model.JobLabel, cmp.Or(job, b.Get(model.JobLabel)))
+	for _, rule := range slices.Concat(s.entry.Rules, s.destination.Rules) {
+		switch rule.Action {
+		case relabel.Keep, relabel.Drop:
+			if !slices.ContainsFunc(rule.SourceLabels, isOtherLabel) && !relabel.ProcessBuilder(b, rule) {
+				return true
+			}
+		default:
+			if rule.TargetLabel == "" || !isOtherLabel(model.LabelName(rule.TargetLabel)) {
+				return false // the later rules may see another name or job
+			}
+		}
+	}
+	return false
 }

@@ -1,4 +1,4 @@
-package verify
+package absence
 
 import (
 	"cmp"
@@ -17,23 +17,25 @@ import (
 // triesMax is the number of a job's series that the wider searches try.
 const triesMax = 3
 
-// jobMetric is a metric of a job, by their names in the servers' databases.
-type jobMetric struct{ job, metric string }
-
-func jobMetricOf(s *compare.Series) jobMetric { return jobMetric{s.Job(), s.Metric()} }
-
 // search looks for substitutes: stored series that stand in for absent ones, under other labels. It remembers its results
 // for the whole run, so that each metric of a job is tried once for a period.
 type search struct {
-	*group
-	mu          sync.Mutex
-	found       relabellings
-	tried       map[jobMetric][]compare.Period
-	triedBeyond map[string][]compare.Period // by job
+	reader Reader
+	facts  *Facts
+	jobs   *jobIndex
+
+	mu            sync.Mutex
+	found         relabellings
+	tried         map[compare.JobMetric][]compare.Period
+	triedBeyond   map[string][]compare.Period // by job
+	storedInstead string                      // an example of a substitute
 }
 
-func newSearch(g *group) *search {
-	return &search{group: g, tried: map[jobMetric][]compare.Period{}, triedBeyond: map[string][]compare.Period{}}
+func newSearch(reader Reader, facts *Facts, jobs *jobIndex) *search {
+	return &search{
+		reader: reader, facts: facts, jobs: jobs,
+		tried: map[compare.JobMetric][]compare.Period{}, triedBeyond: map[string][]compare.Period{},
+	}
 }
 
 func (s *search) known() relabellings {
@@ -54,13 +56,13 @@ func (s *search) run(ctx context.Context, absences []compare.Absence, seen compa
 	for _, r := range found {
 		s.found = s.found.with(r)
 	}
-	for _, ofJob := range groupBy(chosen, jobOfAbsence) {
+	for _, ofJob := range compare.GroupBy(chosen, jobOfAbsence) {
 		if err := s.lookBeyond(ctx, ofJob, seen); err != nil {
 			return err
 		}
 	}
 	for _, a := range chosen {
-		key := jobMetricOf(a.Series)
+		key := a.Series.JobMetric()
 		s.tried[key] = append(s.tried[key], a.Period.Widen(minute))
 	}
 	return nil
@@ -72,7 +74,7 @@ func jobOfAbsence(a *compare.Absence) string { return a.Series.Job() }
 func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.Absence) {
 	var untried []*compare.Absence
 	for i := range absences {
-		if a := &absences[i]; !anyContains(s.tried[jobMetricOf(a.Series)], a.Period) {
+		if a := &absences[i]; !compare.AnyContains(s.tried[a.Series.JobMetric()], a.Period) {
 			untried = append(untried, a)
 		}
 	}
@@ -81,9 +83,9 @@ func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.A
 		worth[a] = a.Period.Length() + int64(a.Series.Evidence())*minute
 	}
 	slices.SortStableFunc(untried, func(a, b *compare.Absence) int { return cmp.Compare(worth[b], worth[a]) })
-	covered := map[jobMetric][]compare.Period{}
+	covered := map[compare.JobMetric][]compare.Period{}
 	for _, a := range untried {
-		if key := jobMetricOf(a.Series); !anyContains(covered[key], a.Period) {
+		if key := a.Series.JobMetric(); !compare.AnyContains(covered[key], a.Period) {
 			covered[key] = append(covered[key], a.Period.Widen(minute))
 			chosen = append(chosen, a)
 		}
@@ -99,7 +101,7 @@ func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, se
 	job := absences[0].Series.Job()
 	var before, after []*compare.Absence
 	for _, a := range absences {
-		if s.found.encloses(a) || anyContains(s.triedBeyond[job], a.Period) {
+		if s.found.encloses(a) || compare.AnyContains(s.triedBeyond[job], a.Period) {
 			continue
 		}
 		reach := 2 * a.Series.Interval()
@@ -110,11 +112,11 @@ func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, se
 			after = append(after, a)
 		}
 	}
-	earlier, err := s.follow(ctx, before, stepsAway(seen.From, min(seen.From, s.oldest)))
+	earlier, err := s.follow(ctx, before, compare.StepsAway(seen.From, min(seen.From, s.facts.Oldest)))
 	if err != nil {
 		return err
 	}
-	later, err := s.follow(ctx, after, stepsAway(seen.To, max(seen.To, s.options.Now().UnixMilli())))
+	later, err := s.follow(ctx, after, compare.StepsAway(seen.To, max(seen.To, s.facts.Now().UnixMilli())))
 	if err == nil && len(before)+len(after) > 0 {
 		s.triedBeyond[job] = append(s.triedBeyond[job], earlier.Union(later))
 	}
@@ -137,7 +139,7 @@ func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps 
 		} else {
 			look.To = min(look.To, look.From+lookLengthMax)
 		}
-		v, err := s.readSparse(ctx, seriesOf(absences), look, 0)
+		v, err := s.reader.ReadSparse(ctx, seriesOf(absences), look, 0)
 		if err != nil {
 			return whole, err
 		}
@@ -162,8 +164,8 @@ func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps 
 }
 
 // continuationOf returns the part of an absence that lies in an earlier or later view, or nil if no server has any.
-func continuationOf(a *compare.Absence, v *view, isBackward bool) *compare.Absence {
-	next := &compare.Absence{Stored: byLabels(v.Stored)[a.Series.Labels.Hash()]}
+func continuationOf(a *compare.Absence, v *compare.View, isBackward bool) *compare.Absence {
+	next := &compare.Absence{Stored: compare.ByLabels(v.Stored)[a.Series.Labels.Hash()]}
 	stretch := v.Seen
 	if stored := compare.SpanOf(next.Stored); len(next.Stored) > 0 && isBackward {
 		stretch.From = stored.To
@@ -204,7 +206,7 @@ func seriesOf(absences []*compare.Absence) (list []compare.Series) {
 // findRelabellings returns the changes of labels that explain absences.
 func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absence, seen compare.Period) (relabellings, error) {
 	byChange := map[string][]*candidate{}
-	for _, ofJob := range groupBy(absences, jobOfAbsence) {
+	for _, ofJob := range compare.GroupBy(absences, jobOfAbsence) {
 		candidates, err := s.findCandidates(ctx, ofJob, seen)
 		if err != nil {
 			return nil, err
@@ -220,7 +222,7 @@ func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absen
 			return nil, err
 		}
 		for _, c := range substitutes {
-			isOfGroup := c.change.touches(s.servers[c.absence.Server].commonLabels())
+			isOfGroup := c.change.touches(s.facts.Common[c.absence.Server])
 			isOfAlert := holes.Metric{Name: c.absence.Series.Metric()}.Traits().Has(holes.Alert)
 			found = found.with(relabelling{c.absence.Series.Job(), c.absence.Period, c.change, isOfGroup, isOfAlert})
 			s.storedInstead = c.stored.String()
@@ -266,7 +268,7 @@ func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (b
 		return false, nil
 	}
 	series := c.absence.Series
-	if c.change.touches(series.Own) && !c.change.touches(s.servers[c.absence.Server].commonLabels()) {
+	if c.change.touches(series.Own) && !c.change.touches(s.facts.Common[c.absence.Server]) {
 		return true, nil
 	}
 	// A job that is still written with these labels is another site's.
@@ -276,6 +278,6 @@ func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (b
 			site.Del(l.Name)
 		}
 	})
-	metrics, err := s.queryMetrics(ctx, series.Job(), site.Labels(), s.storedIn, c.change.lacked()...)
+	metrics, err := s.jobs.queryMetrics(ctx, series.Job(), site.Labels(), s.facts.StoredIn, c.change.lacked()...)
 	return len(metrics) == 0, err
 }

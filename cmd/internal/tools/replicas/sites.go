@@ -1,8 +1,10 @@
-package verify
+package replicas
 
 import (
 	"context"
 	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
@@ -12,12 +14,12 @@ import (
 //
 // Two sites may differ in an external label that names no group, and have the same host names. They look like a pair in
 // which a new label has reached only one server. But of such a pair, only one version is stored at a time.
-func (g *group) splitSites(ctx context.Context, p compare.Period) ([]*group, error) {
-	kinds := groupBy(g.servers, func(s *server) string { return s.commonLabels().String() })
+func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, error) {
+	kinds := compare.GroupBy(g.Servers, func(s *Server) string { return s.commonLabels().String() })
 	if len(kinds) == 1 {
-		return []*group{g}, nil
+		return []*Group{g}, nil
 	}
-	var sites [][]*server
+	var sites [][]*Server
 	for _, look := range g.looksAt(p) {
 		found, err := g.storedSideBySide(ctx, kinds, look)
 		if err != nil {
@@ -28,17 +30,16 @@ func (g *group) splitSites(ctx context.Context, p compare.Period) ([]*group, err
 		}
 	}
 	if len(sites) == 0 {
-		return []*group{g}, nil
+		return []*Group{g}, nil
 	}
-	nearestSite := func(s *server) *server {
-		own := &compare.Series{Labels: s.commonLabels()}
-		distance := func(site []*server) int { return len(changeBetween(own, site[0].commonLabels())) }
-		return slices.MinFunc(sites, func(a, b []*server) int { return distance(a) - distance(b) })[0]
+	nearestSite := func(s *Server) *Server {
+		distance := func(site []*Server) int { return countDiffering(s.commonLabels(), site[0].commonLabels()) }
+		return slices.MinFunc(sites, func(a, b []*Server) int { return distance(a) - distance(b) })[0]
 	}
-	var groups []*group
-	for _, servers := range groupBy(g.servers, nearestSite) {
+	var groups []*Group
+	for _, servers := range compare.GroupBy(g.Servers, nearestSite) {
 		site := *g
-		site.servers = servers
+		site.Servers = servers
 		for _, s := range servers {
 			s.group = &site
 		}
@@ -48,7 +49,7 @@ func (g *group) splitSites(ctx context.Context, p compare.Period) ([]*group, err
 }
 
 // storedSideBySide returns the kinds of servers of which most series are stored in a period, beside those of another kind.
-func (g *group) storedSideBySide(ctx context.Context, kinds [][]*server, p compare.Period) (sites [][]*server, err error) {
+func (g *Group) storedSideBySide(ctx context.Context, kinds [][]*Server, p compare.Period) (sites [][]*Server, err error) {
 	samples := make([][]compare.Sample, len(kinds))
 	for i, servers := range kinds {
 		for _, s := range servers {
@@ -56,7 +57,7 @@ func (g *group) storedSideBySide(ctx context.Context, kinds [][]*server, p compa
 			if err != nil {
 				return nil, err
 			}
-			stored, err := g.queryStored(ctx, fetch.Query{Period: p, IsNarrow: true}, own)
+			stored, err := g.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: true}, own)
 			if err != nil {
 				return nil, err
 			}
@@ -74,4 +75,12 @@ func (g *group) storedSideBySide(ctx context.Context, kinds [][]*server, p compa
 		}
 	}
 	return sites, nil
+}
+
+// countDiffering returns the number of labels in which two sets differ.
+func countDiffering(a, b labels.Labels) (count int) {
+	for _, values := range fetch.ValuesOf([]labels.Labels{a, b}) {
+		count += len(values) - 1
+	}
+	return count
 }

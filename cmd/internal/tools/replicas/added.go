@@ -1,4 +1,4 @@
-package verify
+package replicas
 
 import (
 	"cmp"
@@ -19,8 +19,9 @@ import (
 type addedLabels map[string]map[string]bool
 
 const (
-	lookLength = 5 * minute
-	lookSeries = 20
+	lookLength    = 5 * minute
+	lookSeries    = 20
+	lookWeightMax = 200_000
 	// thanosTenant is the label in which Thanos shows a tenant.
 	thanosTenant        = "tenant_id"
 	thanosDefaultTenant = "default-tenant"
@@ -29,7 +30,7 @@ const (
 
 // looksAt returns the times at which a group is looked for. The present comes first, because a label that older samples
 // have besides may be one of older rules.
-func (g *group) looksAt(p compare.Period) (looks []compare.Period) {
+func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
 	for _, end := range []int64{g.options.Now().UnixMilli(), p.To, p.From} {
 		looks = append(looks, compare.Period{From: end - lookLength, To: end})
 	}
@@ -45,15 +46,15 @@ type storedCopy struct {
 
 // findInStorage looks for some series of the group. It learns which labels the storage adds to them, and restricts all
 // later queries to the storage's own copy.
-func (g *group) findInStorage(ctx context.Context, p compare.Period) error {
-	hasSidecars := g.storage.HasSidecars(ctx)
+func (g *Group) findInStorage(ctx context.Context, p compare.Period) error {
+	hasSidecars := g.Storage.HasSidecars(ctx)
 	var only []*labels.Matcher
-	defer func() { g.storage.Only = only }()
+	defer func() { g.Storage.Only = only }()
 	looks := g.looksAt(p)
-	g.storedIn = looks[0]
+	g.StoredIn = looks[0]
 	for _, look := range looks {
 		var copies []storedCopy
-		for _, s := range g.servers {
+		for _, s := range g.Servers {
 			found, err := g.findCopies(ctx, s, look)
 			if err != nil {
 				return err
@@ -71,16 +72,16 @@ func (g *group) findInStorage(ctx context.Context, p compare.Period) error {
 	return nil
 }
 
-func (g *group) findCopies(ctx context.Context, s *server, p compare.Period) (copies []storedCopy, err error) {
+func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (copies []storedCopy, err error) {
 	own, err := s.someSeries(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := g.storage.Query(ctx, fetch.Query{Period: p, Series: labelsOf(own), IsNarrow: true})
+	stored, err := g.Storage.Query(ctx, fetch.Query{Period: p, Series: compare.LabelsOf(own), IsNarrow: true})
 	for k := range stored {
 		name := g.nameOfStored(stored[k].Labels)
 		for i := range own {
-			added, isPart := surplusOf(name, own[i].Labels)
+			added, isPart := compare.SurplusOf(name, own[i].Labels)
 			// Another site may have the same series with one more label, but not with the same times.
 			isOnlyLongerName := len(added) > 0 && added[thanosTenant] == "" && !haveCommonTime(&own[i], &stored[k])
 			if isPart && !isOnlyLongerName {
@@ -95,7 +96,7 @@ func (g *group) findCopies(ctx context.Context, s *server, p compare.Period) (co
 //
 // A Thanos Querier shows all tenants, and through sidecars also the servers' own databases. Comparing the servers with
 // those would find every gap complete.
-func (g *group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
+func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
 	keep := func(is func(storedCopy) bool) []storedCopy {
 		return slices.DeleteFunc(slices.Clone(copies), func(c storedCopy) bool { return !is(c) })
 	}
@@ -128,19 +129,19 @@ func (g *group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, 
 }
 
 // thanosTenantAmong returns the tenant in which Thanos has the group's samples.
-func (g *group) thanosTenantAmong(copies []storedCopy) string {
+func (g *Group) thanosTenantAmong(copies []storedCopy) string {
 	has := map[string]bool{}
 	for _, c := range copies {
 		has[c.added[thanosTenant]] = true
 	}
-	switch wanted := g.query.Name; {
+	switch wanted := g.QueryTenant.Name; {
 	case wanted == "" && len(has) == 1: // the default tenant may have any name
 		return copies[0].added[thanosTenant]
 	case wanted == "":
 		return thanosDefaultTenant
 	case has[wanted] || !has[thanosDefaultTenant]:
 		return wanted
-	case strings.EqualFold(g.query.Header, "X-Scope-OrgID"): // Thanos ignores this header unless it is told otherwise
+	case strings.EqualFold(g.QueryTenant.Header, "X-Scope-OrgID"): // Thanos ignores this header unless it is told otherwise
 		return thanosDefaultTenant
 	default:
 		return wanted
@@ -148,31 +149,31 @@ func (g *group) thanosTenantAmong(copies []storedCopy) string {
 }
 
 // learnFrom takes the copies with the fewest added labels for the group's. The others have come by another path.
-func (g *group) learnFrom(copies []storedCopy) {
+func (g *Group) learnFrom(copies []storedCopy) {
 	fewest := slices.MinFunc(copies, func(a, b storedCopy) int { return len(a.added) - len(b.added) })
-	g.isInStorage = true
-	g.storage.IsReplicated = fewest.added[thanosTenant] != ""
+	g.IsInStorage = true
+	g.Storage.IsReplicated = fewest.added[thanosTenant] != ""
 	g.added = addedLabels{}
-	g.storedIn = compare.Period{}
+	g.StoredIn = compare.Period{}
 	for _, c := range copies {
 		if len(c.added) == len(fewest.added) {
 			g.added.add(c.added)
-			g.storedIn = g.storedIn.Union(compare.SpanOf(c.samples))
-			g.keepsReplicas = g.keepsReplicas || c.hasReplica && g.storage.IsReplicated
+			g.StoredIn = g.StoredIn.Union(compare.SpanOf(c.samples))
+			g.KeepsReplicas = g.KeepsReplicas || c.hasReplica && g.Storage.IsReplicated
 		}
 	}
-	g.storedIn.From += g.storedIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
+	g.StoredIn.From += g.StoredIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
 }
 
 // someSeries returns a few series that the server sends: `up` if it can.
-func (s *server) someSeries(ctx context.Context, p compare.Period) ([]compare.Series, error) {
-	list, err := s.Read(ctx, s.newRead(p, isUp))
+func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Series, error) {
+	list, err := s.Read(ctx, s.NewRead(p, fetch.IsUp))
 	if err == nil && len(list) == 0 {
 		var instances []string
 		instances, err = s.LabelValues(ctx, model.InstanceLabel, p)
 		for _, instance := range instances[:min(len(instances), lookSeries)] {
-			read := s.newRead(p, labels.MustNewMatcher(labels.MatchEqual, model.InstanceLabel, instance))
-			read.WeightMax = sliceWeight
+			read := s.NewRead(p, labels.MustNewMatcher(labels.MatchEqual, model.InstanceLabel, instance))
+			read.WeightMax = lookWeightMax
 			if list, err = s.Read(ctx, read); errors.Is(err, fetch.ErrTooMuch) {
 				err = nil
 			}
@@ -194,16 +195,6 @@ func (a addedLabels) add(set map[string]string) {
 	}
 }
 
-// surplusOf returns the labels that a set has beside a part, and whether it has all of that part.
-func surplusOf(set, part labels.Labels) (surplus map[string]string, isPart bool) {
-	surplus, isPart = set.Map(), true
-	part.Range(func(l labels.Label) {
-		isPart = isPart && surplus[l.Name] == l.Value
-		delete(surplus, l.Name)
-	})
-	return surplus, isPart
-}
-
 func haveCommonTime(a, b *compare.Series) bool {
 	for i, k := 0, 0; i < len(a.Samples) && k < len(b.Samples); {
 		switch cmp.Compare(a.Samples[i].T, b.Samples[k].T) {
@@ -216,12 +207,4 @@ func haveCommonTime(a, b *compare.Series) bool {
 		}
 	}
 	return false
-}
-
-func labelsOf(list []compare.Series) []labels.Labels {
-	sets := make([]labels.Labels, len(list))
-	for i := range list {
-		sets[i] = list[i].Labels
-	}
-	return sets
 }

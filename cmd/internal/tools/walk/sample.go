@@ -1,17 +1,16 @@
-package verify
+package walk
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 )
 
 // sample has the series that stand for all others: enough of each job's metrics to cover a window.
@@ -31,15 +30,15 @@ func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
 
 // chooseSample returns the sample of a window. It keeps the series of the last window while they live, so that a steady
 // site is searched only once.
-func (w *window) chooseSample(ctx context.Context) ([]compare.Series, error) {
-	jobs, err := w.labelValues(ctx, model.JobLabel, w.period)
+func (w *Window) chooseSample(ctx context.Context) ([]compare.Series, error) {
+	jobs, err := w.group.LabelValues(ctx, model.JobLabel, w.Period)
 	if err != nil {
 		return nil, err
 	}
 	var all []compare.Series
 	for _, job := range append(jobs, "") {
 		c := &cover{job: job, size: w.sample.sizes[job], isChosen: map[uint64]bool{}}
-		for server := range w.servers { // each may have metrics or times that the others lack
+		for server := range w.group.Servers { // each may have metrics or times that the others lack
 			if err := w.coverJob(ctx, c, server); err != nil {
 				return nil, err
 			}
@@ -61,22 +60,22 @@ type cover struct {
 
 // coverJob reads ever more of a server's job, until each metric has a series at all times or there are no more: the series
 // that are chosen already, then one target, then all.
-func (w *window) coverJob(ctx context.Context, c *cover, server int) error {
-	s, ofJob := w.servers[server], fetch.OneOf(model.JobLabel, c.job)
-	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.period, ofJob)
+func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
+	s, ofJob := w.group.Servers[server], fetch.OneOf(model.JobLabel, c.job)
+	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.Period, ofJob)
 	if err != nil {
 		return err
 	}
 	steadiest, targets := w.steadiestTarget(server, c.job)
 	c.uncovered = map[string][]compare.Period{}
 	for _, metric := range metrics {
-		if metric != "up" && !s.dropsAll(c.job, metric) {
-			c.uncovered[metric] = []compare.Period{w.period}
+		if metric != "up" && !s.DropsAll(c.job, metric) {
+			c.uncovered[metric] = []compare.Period{w.Period}
 		}
 	}
 	c.size.targets, c.size.metrics = max(c.size.targets, targets), max(c.size.metrics, len(c.uncovered))
 	if known := slices.Concat(c.chosen, w.sample.series[c.job]); len(known) > 0 {
-		if _, err := c.read(ctx, s, s.newReadOf(w.period, known)); err != nil {
+		if _, err := c.read(ctx, s, s.NewReadOf(w.Period, known)); err != nil {
 			return err
 		}
 	}
@@ -93,9 +92,9 @@ func (w *window) coverJob(ctx context.Context, c *cover, server int) error {
 }
 
 // steadiestTarget returns the instance of a job that a server has reached most often, and the number of the job's targets.
-func (w *window) steadiestTarget(server int, job string) (instance string, targets int) {
+func (w *Window) steadiestTarget(server int, job string) (instance string, targets int) {
 	most := -1.0
-	for _, up := range w.ups[server] {
+	for _, up := range w.Ups[server] {
 		if up.Job() != job {
 			continue
 		}
@@ -113,7 +112,7 @@ func (w *window) steadiestTarget(server int, job string) (instance string, targe
 }
 
 // readUncovered reads the metrics that lack a series somewhere, and returns how many series it has seen.
-func (c *cover) readUncovered(ctx context.Context, s *server, matchers ...*labels.Matcher) (int, error) {
+func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers ...*labels.Matcher) (int, error) {
 	if len(c.uncovered) == 0 {
 		return 0, nil
 	}
@@ -122,11 +121,11 @@ func (c *cover) readUncovered(ctx context.Context, s *server, matchers ...*label
 		span = span.Union(periods[0]).Union(periods[len(periods)-1])
 	}
 	ofMetrics := fetch.OneOf(model.MetricNameLabel, slices.Sorted(maps.Keys(c.uncovered))...)
-	return c.read(ctx, s, s.newRead(span, append(matchers, ofMetrics)...))
+	return c.read(ctx, s, s.NewRead(span, append(matchers, ofMetrics)...))
 }
 
 // read holds one series at a time, and decodes only those of uncovered metrics.
-func (c *cover) read(ctx context.Context, s *server, read fetch.Read) (seen int, err error) {
+func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (seen int, err error) {
 	name := read.Name
 	read.Name = func(set labels.Labels) (compare.Series, bool) {
 		seen++
@@ -150,7 +149,7 @@ func (c *cover) offer(series *compare.Series) {
 	if !slices.ContainsFunc(c.uncovered[metric], hasSample) {
 		return
 	}
-	c.uncovered[metric] = subtract(c.uncovered[metric], runsOf(series.Samples, series.Interval()+second))
+	c.uncovered[metric] = compare.Subtract(c.uncovered[metric], runsOf(series.Samples, series.Interval()+second))
 	if len(c.uncovered[metric]) == 0 {
 		delete(c.uncovered, metric)
 	}
@@ -160,23 +159,14 @@ func (c *cover) offer(series *compare.Series) {
 	}
 }
 
-// dropsAll says whether a rule drops every series of a job's metric. Behind an allow-list, most of a server's database is
-// of such metrics, and need not be searched.
-func (s *server) dropsAll(job, metric string) bool {
-	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
-	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)
-	b.Set(model.JobLabel, cmp.Or(job, b.Get(model.JobLabel)))
-	for _, rule := range slices.Concat(s.entry.Rules, s.destination.Rules) {
-		switch rule.Action {
-		case relabel.Keep, relabel.Drop:
-			if !slices.ContainsFunc(rule.SourceLabels, isOtherLabel) && !relabel.ProcessBuilder(b, rule) {
-				return true
-			}
-		default:
-			if rule.TargetLabel == "" || !isOtherLabel(model.LabelName(rule.TargetLabel)) {
-				return false // the later rules may see another name or job
-			}
+// runsOf returns the periods in which samples follow each other, with an interval more on each side.
+func runsOf(samples []compare.Sample, interval int64) (runs []compare.Period) {
+	for _, s := range samples {
+		if last := len(runs) - 1; last >= 0 && s.T-interval <= runs[last].To {
+			runs[last].To = s.T + interval
+		} else {
+			runs = append(runs, compare.Period{From: s.T - interval, To: s.T + interval})
 		}
 	}
-	return false
+	return runs
 }

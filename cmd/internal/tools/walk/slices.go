@@ -1,4 +1,4 @@
-package verify
+package walk
 
 import (
 	"context"
@@ -57,8 +57,8 @@ func (s *slice) matchers() []*labels.Matcher {
 }
 
 // compareSlice returns fetch.ErrTooMuch if the slice is too large.
-func (w *window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
-	seen := w.withMargin(s.period, w.site.Margin())
+func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
+	seen := w.withMargin(s.period, w.Site.Margin())
 	servers, weight, err := w.readSlice(ctx, s, seen)
 	if errors.Is(err, fetch.ErrTooMuch) {
 		w.size.learn(len(s.instances), w.size.weightMax())
@@ -67,25 +67,29 @@ func (w *window) compareSlice(ctx context.Context, s slice) (compare.Result, err
 		return compare.Result{}, err
 	}
 	w.size.learn(len(s.instances), weight)
-	v := &view{View: compare.View{Period: s.period, Seen: seen, Servers: servers, Withheld: s.withheld}, isSparse: len(s.part) > 1}
-	if v.Stored, err = w.queryStored(ctx, fetch.Query{Period: seen, IsNarrow: v.isSparse}, slices.Concat(servers...)); err != nil {
+	v := &compare.View{Period: s.period, Seen: seen, Servers: servers, Withheld: s.withheld, IsSparse: len(s.part) > 1}
+	if v.Stored, err = w.group.QueryStored(ctx, fetch.Query{Period: seen, IsNarrow: v.IsSparse}, slices.Concat(servers...)); err != nil {
 		return compare.Result{}, err
 	}
-	return w.judge(ctx, v)
+	result, err := w.compareWithSubstitutes(ctx, v, func() *compare.Site { return w.Site })
+	if err != nil {
+		return result, err
+	}
+	return w.judge.Decide(ctx, v, w.Site, result)
 }
 
-func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
+func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
 	selectors := s.selectors
 	if len(selectors) == 0 {
 		selectors = [][]*labels.Matcher{nil}
 	}
-	for _, server := range w.servers {
+	for _, server := range w.group.Servers {
 		var all []compare.Series
 		isRead := map[uint64]bool{}
 		for _, matchers := range selectors {
-			read := server.newRead(seen, slices.Concat(matchers, s.matchers())...)
+			read := server.NewRead(seen, slices.Concat(matchers, s.matchers())...)
 			if !s.isUnbounded {
 				read.WeightMax = max(w.size.weightMax()-fetch.Weight(all), 1)
 			}
@@ -105,11 +109,11 @@ func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (s
 	return servers, weight, nil
 }
 
-// useResult takes the result of a slice.
-type useResult func(context.Context, compare.Result) error
+// UseResult takes the result of a slice.
+type UseResult func(context.Context, compare.Result) error
 
 // compareWhole compares all of a slice, in as many parts as its size needs.
-func (w *window) compareWhole(ctx context.Context, s slice, use useResult) error {
+func (w *Window) compareWhole(ctx context.Context, s slice, use UseResult) error {
 	result, err := w.compareSlice(ctx, s)
 	if err == nil {
 		return use(ctx, result)
@@ -129,16 +133,16 @@ func (w *window) compareWhole(ctx context.Context, s slice, use useResult) error
 	return nil
 }
 
-// sweep says what to do with all slices of a window.
-type sweep struct {
-	selectors [][]*labels.Matcher
-	use       useResult          // several calls may run at once
-	progress  func(done float64) // of the window
+// Sweep says what to do with all slices of a window.
+type Sweep struct {
+	Selectors [][]*labels.Matcher
+	Use       UseResult          // several calls may run at once
+	Progress  func(done float64) // of the window
 }
 
-// sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
+// Sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
 // for the storage. Instances without `up` are of other sizes than targets, and get slices of their own.
-func (w *window) sweep(ctx context.Context, s sweep) error {
+func (w *Window) Sweep(ctx context.Context, s Sweep) error {
 	others, ofTargets, err := w.instances(ctx)
 	if err != nil {
 		return err
@@ -149,7 +153,7 @@ func (w *window) sweep(ctx context.Context, s sweep) error {
 		take := func() (taken []string) {
 			mu.Lock()
 			defer mu.Unlock()
-			s.progress(float64(begun) / float64(len(others)+len(ofTargets)))
+			s.Progress(float64(begun) / float64(len(others)+len(ofTargets)))
 			n := min(w.size.get(), len(instances))
 			taken, instances, begun = instances[:n], instances[n:], begun+n
 			return taken
@@ -158,7 +162,7 @@ func (w *window) sweep(ctx context.Context, s sweep) error {
 		for range cap(w.reading) + 1 {
 			workers.Go(func() error {
 				for taken := take(); len(taken) > 0; taken = take() {
-					if err := w.compareWhole(ctx, slice{instances: taken, period: w.period, selectors: s.selectors}, s.use); err != nil {
+					if err := w.compareWhole(ctx, slice{instances: taken, period: w.Period, selectors: s.Selectors}, s.Use); err != nil {
 						return err
 					}
 				}

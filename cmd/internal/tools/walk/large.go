@@ -1,4 +1,4 @@
-package verify
+package walk
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 //
 // One counter that would fall forbids a standby's whole scrape. So where a standby's scrapes are wanted, all parts are
 // compared once before any result is used.
-func (w *window) compareLargeInstance(ctx context.Context, s slice, use useResult) error {
+func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResult) error {
 	parts, err := w.divide(ctx, s, model.MetricNameLabel)
 	if err != nil {
 		return err
 	}
 	s.isUnbounded = true
 	s.withheld = maps.Clone(w.result.Withheld)
-	passes := []useResult{use}
+	passes := []UseResult{use}
 	if doubtsOf(w.result)[s.instances[0]] {
 		passes = slices.Insert(passes, 0, func(_ context.Context, result compare.Result) error {
 			maps.Copy(s.withheld, result.Withheld)
@@ -43,7 +43,7 @@ func (w *window) compareLargeInstance(ctx context.Context, s slice, use useResul
 
 // divide returns the matchers of parts that fit into a slice, each with some values of a label. A value that alone has too
 // many series is divided by another label.
-func (w *window) divide(ctx context.Context, s slice, label string) (parts [][]*labels.Matcher, err error) {
+func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*labels.Matcher, err error) {
 	counts, err := w.countSeries(ctx, s, label)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (w *window) divide(ctx context.Context, s slice, label string) (parts [][]*
 }
 
 // divideByAnyLabel divides by the label that has the most values. The buckets of a histogram stay together.
-func (w *window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
+func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
 	const examplesMax = 2000
 	var examples []labels.Labels
 	err := w.listSlice(ctx, s, func(_ int, series *compare.Series) {
@@ -92,7 +92,7 @@ func (w *window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Mat
 	}
 	values := fetch.ValuesOf(examples)
 	delete(values, model.BucketLabel)
-	for _, server := range w.servers {
+	for _, server := range w.group.Servers {
 		for name := range server.Config.Global.ExternalLabels { // a read cannot select by these
 			delete(values, name)
 		}
@@ -110,7 +110,7 @@ func (w *window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Mat
 }
 
 // countSeries returns the number of series for each value of a label, on the server that has the most.
-func (w *window) countSeries(ctx context.Context, s slice, label string) (map[string]int, error) {
+func (w *Window) countSeries(ctx context.Context, s slice, label string) (map[string]int, error) {
 	most, own := map[string]int{}, map[string]int{}
 	counted := 0 // the server that own is of
 	err := w.listSlice(ctx, s, func(server int, series *compare.Series) {
@@ -125,25 +125,20 @@ func (w *window) countSeries(ctx context.Context, s slice, label string) (map[st
 	return most, err
 }
 
-func (w *window) listSlice(ctx context.Context, s slice, visit func(server int, series *compare.Series)) error {
+func (w *Window) listSlice(ctx context.Context, s slice, visit func(server int, series *compare.Series)) error {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
-	for i, server := range w.servers {
-		if err := server.list(ctx, s.period, s.matchers(), func(series *compare.Series) { visit(i, series) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.group.List(ctx, s.period, s.matchers(), visit)
 }
 
 // seriesPerSlice returns how many series of an instance fit into a slice.
-func (w *window) seriesPerSlice(s slice) int {
+func (w *Window) seriesPerSlice(s slice) int {
 	interval := int64(15 * second) // if it has no `up`
-	for _, up := range slices.Concat(w.ups...) {
+	for _, up := range slices.Concat(w.Ups...) {
 		if up.Instance() == s.instances[0] {
 			interval = min(interval, up.Interval())
 		}
 	}
-	samples := int(s.period.Widen(w.site.Margin()).Length() / interval)
+	samples := int(s.period.Widen(w.Site.Margin()).Length() / interval)
 	return max(2*w.size.weight/(fetch.SeriesWeight+samples), 1)
 }

@@ -1,0 +1,12 @@
+// Package absence gives the verdict on a series that the storage lacks. A server shows only today's configuration, so such
+// a series need not be missing. The package sees servers and storage only through a Reader. ../DECISIONS.md lists the
+// verdicts.
+//
+//	judge.go       one comparison, with the verdict on each absence
+//	search.go      whether absent series are stored under other labels
+//	candidates.go  the stored series that this search tries
+//	change.go      a change of labels
+//	relabelled.go  the changes that were found, applied to all series
+//	filtered.go    whether a filter may have dropped a series
+//	jobs.go        which metrics of a job are stored at a time
+package absence
