@@ -72,6 +72,7 @@ verify:                             # for `highlander verify` and `refill`; the 
   destination: ""                   # the one that writes to that storage, if there are several
   remote_write: ""                  # the servers' entry that leads to highlander, if they have several
   tenant: ""                        # for queries; empty: the one that the samples are written with
+  ignore: []                        # selectors of series that are neither checked nor sent, as when the storage drops them
 
 remote_write: []
 #  - name: lts                      # required: the destination's place in the log belongs to its name

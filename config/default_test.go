@@ -25,6 +25,7 @@ func TestDefaultFileIsTheDefault(t *testing.T) {
 	c.RemoteWrite, c.Cluster.Join = nil, nil // an empty list and none mean the same
 	c.Sources.Overrides, c.Web.Permissions = nil, nil
 	c.Verify.Prometheus = nil
+	c.Verify.Ignore = nil
 	if want := config.Default(); !sameValues(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}

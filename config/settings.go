@@ -109,6 +109,7 @@ var settings = []Setting{
 	{Key: "verify.destination", Local: true, Usage: "`NAME` the destination that writes to that storage, if there are several"},
 	{Key: "verify.remote_write", Local: true, Usage: "`NAME` the servers' entry of remote_write, if they have several"},
 	{Key: "verify.tenant", Local: true, Usage: "`NAME` the tenant for queries (default: the one that the samples are written with)"},
+	{Key: ignoreKey, Local: true, Usage: "`SELECTORS` series that are neither checked nor sent; separated by commas, repeatable"},
 }
 
 // Settings returns all settings, in the order of the file.
@@ -142,6 +143,9 @@ func (c *Config) Set(key, value, from string) error {
 		*f, err = strconv.Atoi(value)
 	case *[]string:
 		*f = strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+		if key == ignoreKey {
+			*f = listedSelector.FindAllString(value, -1)
+		}
 	case encoding.TextUnmarshaler:
 		err = f.UnmarshalText([]byte(value))
 	default:

@@ -17,7 +17,10 @@ type Verify struct {
 	Destination          string   `yaml:"destination"`
 	RemoteWrite          string   `yaml:"remote_write"`
 	Tenant               string   `yaml:"tenant"`
+	Ignore               []string `yaml:"ignore,flow,omitempty"` // series selectors
 }
+
+const ignoreKey = "verify.ignore"
 
 func validateVerify(c *checker) {
 	v := c.Verify
@@ -29,6 +32,11 @@ func validateVerify(c *checker) {
 	}
 	if v.QueryURL != "" {
 		c.validateShownURL("verify.query_url", v.QueryURL, "http://lts:8428", "verify.query_http_config")
+	}
+	for _, selector := range v.Ignore {
+		if _, err := ParseSelector(selector); err != nil {
+			c.fail(ignoreKey, "%s", err)
+		}
 	}
 	isNamed := func(r RemoteWrite) bool { return r.Name == v.Destination }
 	if v.Destination != "" && len(c.RemoteWrite) > 0 && !slices.ContainsFunc(c.RemoteWrite, isNamed) {

@@ -13,6 +13,7 @@ func TestVerifySectionIsChecked(t *testing.T) {
 	for section, want := range map[string]string{
 		`{prometheus: ["ftp://a"]}`:           "expected a URL such as http://a:9090",
 		`{prometheus: ["a:9090", "a:9090"]}`:  "each server once",
+		`{ignore: ["{"]}`:                     "verify.ignore: expected a selector",
 		`{query_url: "http://me:sesame@lts"}`: `"http://me:xxxxx@lts"; they belong in the file of verify.query_http_config`,
 		`{destination: lts}`:                  "the name of an entry of remote_write",
 	} {
@@ -33,4 +34,11 @@ func TestCommandsAreShownTheTenantAndTheFiles(t *testing.T) {
 	for part, isShown := range map[string]bool{"trial": true, "sesame": false, expect.Value(filepath.Abs("query.yml")): true} {
 		expect.Equal(t, "whether it shows "+part, strings.Contains(shown, part), isShown)
 	}
+}
+
+func TestIgnoredSelectorsKeepTheirCommas(t *testing.T) {
+	want := []string{"go_info", `up{job="a}, b", env=~"x{1,2}"}`, `{job="db"}`}
+	c := config.Default()
+	expect.NoError(t, c.Set("verify.ignore", strings.Join(want, ","), "flag"))
+	expect.Equal(t, "the selectors", strings.Join(c.Verify.Ignore, " | "), strings.Join(want, " | "))
 }

@@ -27,7 +27,7 @@ func refillCommand(p *program) *cli.Command {
 		Flags: adminFlags(append(comparisonFlags(), yesFlag(), wideFlag(),
 			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", in place of --since and --until"},
 			&cli.BoolFlag{Name: "only-matching", Usage: "send only the series of --match, and close no gap"},
-			&cli.BoolFlag{Name: "rules-unchanged", Usage: "also send the series that the storage never had, although it has their job"},
+			&cli.BoolFlag{Name: "rules-unchanged", Usage: "also send the series that the storage never had or lacks beside a gap, and those pushed to a standby"},
 		)...),
 		Action: p.action(refillStorage),
 	}
@@ -190,6 +190,10 @@ func (r *refilling) printResult() {
 	if result.Absent > 0 {
 		r.say("Did not send %s of series that the storage never had, such as %s: the rules seem to have changed since. If "+
 			"they have not, add --rules-unchanged.", text.Count(result.Absent, "sample"), result.AbsentExample)
+	}
+	if result.LeftOut > 0 {
+		r.say("Left out %s of series that the storage lacks beside the gap too, such as %s. If you want them, add --rules-unchanged.",
+			text.Count(result.LeftOut, "sample"), result.LeftOutExample)
 	}
 	if result.UnderOtherLabels > 0 {
 		r.say("Did not send %s of periods that are stored under other labels.", text.Count(result.UnderOtherLabels, "sample"))

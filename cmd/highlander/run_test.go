@@ -105,7 +105,7 @@ var sample = map[string]string{
 	"web.deprecated_names": "false", "cluster.max_feature_level": "1", "sources.tenant_headers": "X-A,X-B",
 	"sources.fill": "false", "sources.fill_max_bytes": "1GiB",
 	"verify.prometheus": "a:1,b:2", "verify.prometheus_http_config": "/p", "verify.query_url": "lts:3", "verify.query_http_config": "/q",
-	"verify.destination": "lts", "verify.remote_write": "highlander", "verify.tenant": "team",
+	"verify.destination": "lts", "verify.remote_write": "highlander", "verify.ignore": "go_info", "verify.tenant": "team",
 }
 
 // tlsKeys have to be set together.

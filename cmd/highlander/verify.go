@@ -39,6 +39,7 @@ func comparisonFlags() []cli.Flag {
 		&cli.StringFlag{Name: "since", Value: "24h", Usage: "`TIME` where to begin: an age, or a date such as 2026-03-01T08:00 in UTC"},
 		&cli.StringFlag{Name: "until", Value: "2m", Usage: "`TIME` where to end"},
 		&cli.StringSliceFlag{Name: "match", Usage: "`SELECTOR` check all series that match (default: every up, and every metric of every job)"},
+		&cli.StringSliceFlag{Name: "ignore", Usage: "`SELECTOR` neither check nor send the series that match, beside those of verify.ignore"},
 		&cli.StringFlag{Name: "remote-write", Usage: "`NAME` the servers' entry of remote_write: its name, its number or a part of its URL"},
 		&cli.StringSliceFlag{Name: "replica-label", Usage: "`NAME` a label that is removed on the way, beside the usual ones and the node's"},
 		&cli.StringFlag{Name: "tenant", Usage: "`NAME` the tenant for queries (default: the one that the samples are written with)"},
@@ -93,6 +94,10 @@ type comparison struct {
 // showingTime is how long a storage may need until a query shows what it has confirmed.
 func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 2 }
 
+// firstPatience is how long a server that has not responded yet is tried: long enough for a restart, and not too long for
+// a mistyped address.
+func (r *comparison) firstPatience() time.Duration { return 15 * r.watchInterval }
+
 // verify compares the period. With a node it first gives the storage some time, so that samples which have just left the
 // backlog do not seem to be missing.
 func (r *comparison) verify() (*verify.Report, error) {
@@ -120,7 +125,7 @@ func newComparison(c *invocation) (*comparison, error) {
 		return nil, usageErrorf(c.Context, "--reads: expected 1 or more, got %d", r.options.Reads)
 	}
 	for _, selector := range c.StringSlice("match") {
-		matchers, err := fetch.ParseSelector(selector)
+		matchers, err := config.ParseSelector(selector)
 		if err != nil {
 			return nil, usageErrorf(c.Context, "--match: %s", err)
 		}
@@ -161,6 +166,7 @@ func (r *comparison) readEndpoints(configured config.Verify) error {
 	o.Servers, o.RemoteWrite = nil, r.String("remote-write")
 	for _, address := range addresses {
 		server := r.endpointOf(address, "prometheus", "prometheus.http-config")
+		server.Patience = r.firstPatience()
 		if slices.Contains(configured.Prometheus, address) {
 			server = withConfigured(server, configured.PrometheusHTTPConfig, "verify.prometheus", "verify.prometheus_http_config")
 			o.RemoteWrite = cmp.Or(o.RemoteWrite, configured.RemoteWrite)
@@ -171,9 +177,20 @@ func (r *comparison) readEndpoints(configured config.Verify) error {
 		o.Servers = append(o.Servers, server)
 	}
 	o.Storage, o.Tenant = r.endpointOf(cmp.Or(r.String("query-url"), configured.QueryURL), "query-url", "query.http-config"), r.String("tenant")
+	ignored := r.StringSlice("ignore")
 	if o.Storage.URL == configured.QueryURL {
+		ignored = slices.Concat(configured.Ignore, ignored)
+		o.Storage.Patience = r.firstPatience()
 		o.Storage = withConfigured(o.Storage, configured.QueryHTTPConfig, "verify.query_url", "verify.query_http_config")
 		o.Tenant = cmp.Or(o.Tenant, configured.Tenant)
+	}
+	o.Ignored = nil
+	for _, selector := range ignored {
+		matchers, err := config.ParseSelector(selector)
+		if err != nil {
+			return usageErrorf(r.Context, "--ignore: %s", err)
+		}
+		o.Ignored = append(o.Ignored, matchers)
 	}
 	return r.checkEndpoints()
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
@@ -60,6 +63,9 @@ func (r *comparison) readNode() error {
 	for i := range doc.Groups {
 		r.options.Node.Groups = append(r.options.Node.Groups, doc.Groups[i].ID())
 	}
+	if id := r.options.Group; id != nil {
+		r.options.GroupSize = len(verify.GroupIn(&doc, id.Tenant, id.Name).Sources)
+	}
 	return nil
 }
 
@@ -93,10 +99,19 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 	if r.destination == "" {
 		return scope, nil
 	}
-	doc, err := r.readReplicatedState()
-	now := r.now()
-	scope.Backlog = func(tenant, group string) []compare.Period {
-		return verify.BacklogOf(&doc, r.destination, tenant, group, now)
+	var listed api.GapList
+	err := r.nodeClient().read(api.GapsPath, &listed)
+	if failed, isOfNode := errors.AsType[*client.Error](err); err != nil && !(isOfNode && failed.IsUnknownRoute) { // as before 1.4.0
+		return scope, err
 	}
-	return scope, err
+	scope.Gaps = func(tenant, group string) absence.Gaps {
+		return verify.DescribeGaps(verify.GapsOf(listed.Gaps, r.destination, tenant, group), 0)
+	}
+	backlog := &verify.Backlog{Destination: r.destination, Now: r.now, Tick: r.watchInterval}
+	backlog.ReadStatus = func(context.Context) (*api.Document, error) {
+		doc, err := r.readReplicatedState()
+		return &doc, err
+	}
+	scope.Backlog = backlog.PeriodsOf
+	return scope, backlog.Update(r.ctx, period)
 }

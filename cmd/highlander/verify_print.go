@@ -20,6 +20,8 @@ var kindTexts = map[compare.Kind]string{
 	compare.Absent:     "never stored",
 	compare.Twice:      "stored twice",
 	compare.FalseReset: "false reset",
+	compare.Skipped:    "skipped",
+	compare.Pushed:     "pushed to a standby",
 
 	compare.MissingUnderOtherLabels: "missing, old labels",
 
@@ -32,6 +34,7 @@ var kindTexts = map[compare.Kind]string{
 	compare.OtherValues:   "of targets whose counters differ between the servers",
 	compare.OtherLabels:   "that are stored under the labels that they had then",
 	compare.Deduplicated:  "that the storage's deduplication has thinned out",
+	compare.LeftOut:       "in and around a gap, of series that the storage lacks beside it too (--rules-unchanged sends them)",
 	compare.Repeated:      "that the storage shows more than once, with one time and value",
 }
 
@@ -44,11 +47,14 @@ func (r *comparison) printReport(report *verify.Report) {
 	for _, g := range report.Groups {
 		r.say("Compared %s with %s, from %s to %s UTC.", report.Storage, describeServers(g), timeText(report.From), timeText(report.To))
 		r.say("%s", r.describeChecked(report, g))
+		if len(report.Ignored) > 0 {
+			r.say("Series that match %s were neither checked nor sent.", strings.Join(report.Ignored, " or "))
+		}
 		for _, note := range r.notesOn(g) {
 			r.say("%s", note)
 		}
 		if len(g.Differences) > 0 {
-			fmt.Fprintln(r.out, "\nDifferences that are no fault, and are never refilled:")
+			fmt.Fprintln(r.out, "\nDifferences that are no fault, and are not refilled:")
 		}
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
@@ -183,6 +189,14 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if has(compare.MissingUnderOtherLabels) {
 		r.say("%s", underOtherLabels)
 	}
+	if has(compare.Skipped) {
+		r.say("An operator has skipped or acknowledged a gap. refill sends its samples only if --gap names it; `highlander gap list` " +
+			"shows its ID.")
+	}
+	if has(compare.Pushed) {
+		r.say("Only a standby has samples that come from no target and from none of its rules, so an application seems to push " +
+			"them. Let it push to every server. Unless they are of a rule that has been removed, refill --rules-unchanged sends them.")
+	}
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")
 		fmt.Fprintf(r.out, "    %s\n", refill)
@@ -197,6 +211,9 @@ func (r *comparison) describeReach(report *verify.Report) string {
 	if slices.ContainsFunc(report.Groups, func(g *verify.GroupReport) bool { return !g.Checked.IsEverySeries }) {
 		return "That covers every up and every metric of every job, but not every series."
 	}
+	if len(report.Ignored) > 0 {
+		return "That covers every series that is not ignored."
+	}
 	return "That covers every series."
 }
 
@@ -204,8 +221,9 @@ const underOtherLabels = "Samples are missing in or beside a period that is stor
 	"show those labels, so refill leaves these holes."
 
 func (r *comparison) explainAbsent() string {
-	sentences := "The storage has the jobs of the series that are never stored, so the rules seem to have changed since. " +
-		"refill sends nothing for them. If the storage has refused or lost them instead, give it --rules-unchanged."
+	sentences := "The storage has other series from the time of those that are never stored, so the rules seem to have " +
+		"changed since. refill sends nothing for them. If the storage has refused or lost them instead, give it " +
+		"--rules-unchanged. If the storage drops them on purpose, name them with --ignore."
 	if r.destination == "" {
 		sentences += " If a node drops them, name it with --storage.path."
 	}
@@ -229,7 +247,7 @@ func (c *invocation) refillCommandFor(report *verify.Report) string {
 	span = span.Widen(verify.RefillMargin)
 	add("since", time.UnixMilli(max(span.From, report.From.UnixMilli())).UTC().Format(time.RFC3339))
 	add("until", time.UnixMilli(min(span.To, report.To.UnixMilli()+999)).UTC().Format(time.RFC3339))
-	for _, flag := range []string{"match", "replica-label"} {
+	for _, flag := range []string{"match", "ignore", "replica-label"} {
 		for _, value := range c.StringSlice(flag) {
 			add(flag, value)
 		}

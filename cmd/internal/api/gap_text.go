@@ -30,6 +30,9 @@ func (g *Gap) IsProblem(now time.Time) bool {
 	return g.IsNews(now) && !g.Lasts() && g.Cause != fsm.CauseSilent && g.Cause != "skipped"
 }
 
+// IsDismissed says whether an operator has decided to do without the gap's samples.
+func (g *Gap) IsDismissed() bool { return g.State == GapAcknowledged || g.Cause == "skipped" }
+
 // GroupText returns the name of the gap's group, with its tenant; it is empty if there is none.
 func (g *Gap) GroupText() string { return strings.TrimPrefix(g.Tenant+"/"+g.Group, "/") }
 

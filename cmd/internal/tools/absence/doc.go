@@ -7,6 +7,9 @@
 //	candidates.go  the stored series that this search tries
 //	change.go      a change of labels
 //	relabelled.go  the changes that were found, applied to all series
-//	filtered.go    whether a filter may have dropped a series
+//	gaps.go        the verdicts within a gap that the cluster lists
+//	side.go        what the storage lacks in the minutes beside such a gap
+//	presence.go    whether the group is stored at a time, and from which server
+//	filtered.go    elsewhere, whether a filter may have dropped a series
 //	jobs.go        which metrics of a job are stored at a time
 package absence

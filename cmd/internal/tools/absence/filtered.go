@@ -18,7 +18,7 @@ type filters struct {
 }
 
 // findNeverStored returns the absences that a filter may explain: the storage has never had the series, although it has
-// their job from a time at which the servers had them.
+// their group from a time at which the servers had them.
 func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {
 	absences, err := f.withoutStoredBefore(ctx, absences, from)
 	if err != nil {
@@ -93,8 +93,7 @@ func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs 
 	return signs, err
 }
 
-// edgeBlur is how far from each other the series of a job may stop and resume at the edges of a gap.
-func (f *filters) edgeBlur() int64 { return compare.ShardsApart + f.interval }
+func (f *filters) edgeBlur() int64 { return raggedEdge(f.interval) }
 
 // momentLength is long enough for a scrape of each target. Moments begin at multiples of it, so that the absences of a
 // job share their queries.

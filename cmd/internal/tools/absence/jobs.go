@@ -33,6 +33,7 @@ type jobIndex struct {
 	facts        *Facts
 	mu           sync.Mutex
 	stored, sent map[jobMoment]metricSet
+	groupStored  map[compare.Period]bool
 	beginnings   map[compare.JobMetric]compare.Period // the metric's first stored sample is known to lie in this period
 	// refilled has what this run has sent, which says nothing about the filters of the past. Its metrics have their
 	// names in the storage.
@@ -42,7 +43,8 @@ type jobIndex struct {
 func newJobIndex(reader Reader, facts *Facts) *jobIndex {
 	return &jobIndex{
 		reader: reader, facts: facts, stored: map[jobMoment]metricSet{}, sent: map[jobMoment]metricSet{},
-		beginnings: map[compare.JobMetric]compare.Period{}, refilled: map[compare.JobMetric][]compare.Period{},
+		groupStored: map[compare.Period]bool{},
+		beginnings:  map[compare.JobMetric]compare.Period{}, refilled: map[compare.JobMetric][]compare.Period{},
 	}
 }
 
@@ -84,12 +86,43 @@ func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment comp
 	maps.DeleteFunc(metrics, func(metric string, _ bool) bool {
 		return slices.ContainsFunc(j.refilled[compare.JobMetric{Job: key.job, Metric: metric}], moment.Overlaps)
 	})
+	if len(metrics) == 0 { // the whole job may have been dropped, or deleted
+		isStored, err := j.isGroupStored(ctx, a, moment)
+		if err != nil {
+			return nil, err
+		}
+		if isStored {
+			metrics[anyOfGroup] = true
+		}
+	}
 	if len(j.stored) == momentsMax {
+		clear(j.groupStored)
 		clear(j.stored)
 		clear(j.sent)
 	}
 	j.stored[key] = metrics
 	return metrics, nil
+}
+
+// isGroupStored says whether the storage had anything of the group at a time, before this run.
+func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment compare.Period) (bool, error) {
+	isStored, isKnown := j.groupStored[moment]
+	if isKnown || slices.ContainsFunc(j.refilled[compare.JobMetric{Metric: anyOfGroup}], moment.Overlaps) {
+		return isStored, nil
+	}
+	isStored, err := j.hasAny(ctx, j.facts.Common[a.Server], moment, nil) // within a gap, this spares the servers
+	if err != nil {
+		return false, err
+	}
+	if isStored {
+		found, err := findPresence(ctx, j.reader, len(j.facts.Common), moment)
+		if err != nil {
+			return false, err
+		}
+		isStored = len(found.times) > 0
+	}
+	j.groupStored[moment] = isStored
+	return isStored, nil
 }
 
 // queryMetrics returns the stored metrics of the series that have these labels of a job, and lack some others.
@@ -125,8 +158,8 @@ func (j *jobIndex) queryMetrics(
 	return metrics, err
 }
 
-// anyOfGroup stands among the metrics without a job for those of all jobs. Rules that aggregate the job away belong to the
-// whole group.
+// anyOfGroup stands among the metrics of a job for those of all other jobs. So a job that is lacking as a whole, or rules
+// that aggregate the job away, are judged like a metric that is lacking.
 const anyOfGroup = ""
 
 // hasAny says whether the storage has any series with these labels. It asks for `up` first, which costs little.

@@ -2,6 +2,8 @@ package absence
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -23,6 +25,8 @@ type Reader interface {
 	ReadSparse(ctx context.Context, list []compare.Series, p compare.Period, weightMax int) (*compare.View, error)
 	// List visits the matching series that each server sends, without their samples.
 	List(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(server int, s *compare.Series)) error
+	// Scan visits the matching series that one server sends, with their samples.
+	Scan(ctx context.Context, server int, p compare.Period, matchers []*labels.Matcher, visit func(compare.Series)) error
 	// LabelValues returns the values that a label has on any server.
 	LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error)
 }
@@ -43,12 +47,32 @@ type Judge struct {
 	facts  *Facts
 	search *search
 	jobs   *jobIndex
+	gaps   *listedGaps
 }
 
 // NewJudge returns a judge that has read nothing yet.
 func NewJudge(reader Reader, facts Facts) *Judge {
 	jobs := newJobIndex(reader, &facts)
-	return &Judge{reader: reader, facts: &facts, jobs: jobs, search: newSearch(reader, &facts, jobs)}
+	gaps := &listedGaps{reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}}
+	return &Judge{reader: reader, facts: &facts, jobs: jobs, gaps: gaps, search: newSearch(reader, &facts, jobs)}
+}
+
+// SetGaps must not be called while a comparison runs. A side that a gap lacked is looked for again afterwards.
+func (j *Judge) SetGaps(gaps Gaps) {
+	j.gaps.Gaps = gaps
+	maps.DeleteFunc(j.gaps.sides, func(_ compare.Period, sides []*side) bool { return len(sides) < 2 })
+}
+
+// GapsWithoutSide returns the gaps for which there was nothing to look at since SetGaps.
+func (j *Judge) GapsWithoutSide() (gaps []compare.Period) {
+	j.gaps.mu.Lock()
+	defer j.gaps.mu.Unlock()
+	for gap, sides := range j.gaps.sides {
+		if len(sides) == 0 {
+			gaps = append(gaps, gap)
+		}
+	}
+	return gaps
 }
 
 // StoredInstead returns an example of a substitute, or an empty text if none was found.
@@ -63,6 +87,7 @@ func (j *Judge) RecordRefill(fills []compare.Fill) { j.jobs.recordRefill(fills) 
 
 // Compare compares a view, and again each time that its absences lead to more substitutes.
 func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
+	v.WantsPushed = j.facts.AreRulesUnchanged
 	for {
 		known := j.search.known()
 		var err error
@@ -79,32 +104,62 @@ func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compa
 	}
 }
 
-// Decide returns the result of a view again, without the fills that other labels or a filter may explain.
+// Decide returns the result of a view again, with only those fills that are sure to be wanted.
 func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site, result compare.Result) (compare.Result, error) {
-	v.Verdicts = map[uint64][]compare.Verdict{}
-	decide := func(a *compare.Absence, kind compare.Kind) {
-		key := a.Series.Labels.Hash()
-		v.Verdicts[key] = append(v.Verdicts[key], compare.Verdict{Period: a.Lacking, Kind: kind})
-	}
-	relabelled := j.search.known()
-	var undecided []*compare.Absence
+	out, relabelled := verdicts{}, j.search.known()
+	var absences []*compare.Absence
 	for i := range result.Absences {
 		if a := &result.Absences[i]; relabelled.encloses(a) {
-			decide(a, compare.MissingUnderOtherLabels)
-		} else if !j.facts.AreRulesUnchanged {
-			undecided = append(undecided, a)
+			out.add(a, a.Lacking, compare.MissingUnderOtherLabels)
+		} else {
+			absences = append(absences, a)
 		}
 	}
-	f := &filters{reader: j.reader, facts: j.facts, jobs: j.jobs, interval: site.Interval(), sendsUp: site.SendsUp}
-	never, err := f.findNeverStored(ctx, undecided, v.Seen.From)
-	if err != nil {
-		return compare.Result{}, err
+	j.gaps.decideSkipped(absences, site.Interval(), out)
+	if !j.facts.AreRulesUnchanged {
+		if err := j.gaps.decide(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+			return compare.Result{}, err
+		}
+		f := &filters{reader: j.reader, facts: j.facts, jobs: j.jobs, interval: site.Interval(), sendsUp: site.SendsUp}
+		never, err := f.findNeverStored(ctx, out.undecided(absences, v.Period), v.Seen.From)
+		if err != nil {
+			return compare.Result{}, err
+		}
+		for _, a := range never {
+			out.add(a, a.Lacking, compare.Absent)
+		}
 	}
-	for _, a := range never {
-		decide(a, compare.Absent)
-	}
-	if len(v.Verdicts) == 0 {
+	if out.areAllMissing() {
 		return result, nil
 	}
+	v.Verdicts = out
 	return site.Compare(*v), nil
+}
+
+// verdicts are those of a view. The first one for a time counts.
+type verdicts map[uint64][]compare.Verdict
+
+// add gives a verdict on the part of an absence that lies in a period.
+func (vs verdicts) add(a *compare.Absence, p compare.Period, kind compare.Kind) {
+	if a.Lacking.Overlaps(p) {
+		key := a.Series.Labels.Hash()
+		vs[key] = append(vs[key], compare.Verdict{Period: compare.Clip(a.Lacking, p), Kind: kind})
+	}
+}
+
+// undecided returns the absences that no verdict covers within the judged period.
+func (vs verdicts) undecided(absences []*compare.Absence, judged compare.Period) []*compare.Absence {
+	return slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool {
+		covers := func(v compare.Verdict) bool { return v.Period.Contains(compare.Clip(a.Lacking, judged)) }
+		return slices.ContainsFunc(vs[a.Series.Labels.Hash()], covers)
+	})
+}
+
+func (vs verdicts) areAllMissing() bool {
+	for _, list := range vs {
+		if slices.ContainsFunc(list, func(v compare.Verdict) bool { return v.Kind != compare.Missing }) {
+			return false
+		}
+	}
+	return true
 }

@@ -38,6 +38,7 @@ func TestVerdicts(t *testing.T) {
 			holedUp, {"cpu app a mode user", always, aroundHole}, {"cpu app a mode idle", always, nil},
 		}},
 		{"4: its job is stored without the metric", compare.Absent, past{steadyUp, {"load app a", always, afterHole}}},
+		{"4: its group is stored without the job", compare.Absent, past{steadyUp, {"up db b", always, afterHole}}},
 		{"4: its job has had the metric before", compare.Missing, past{
 			steadyUp, {"load app a id old", always, aroundHole}, {"load app a id new", minutes(56, 64), nil},
 		}},
@@ -46,12 +47,65 @@ func TestVerdicts(t *testing.T) {
 			{"up app a", always, afterHole}, {"load app a", always, afterHole},
 		}},
 	} {
+		t.Run(c.name, func(t *testing.T) { c.past.expectVerdict(t, absence.Gaps{}, c.want) })
+	}
+}
+
+func (p past) expectVerdict(t *testing.T, gaps absence.Gaps, want compare.Kind) {
+	t.Helper()
+	expect.Equal(t, "the verdict", p.verdict(t, absence.Facts{}, gaps), string(want))
+	if want == compare.Absent || want == compare.LeftOut {
+		want = compare.Missing
+	}
+	expect.Equal(t, "with --rules-unchanged", p.verdict(t, absence.Facts{AreRulesUnchanged: true}, gaps), string(want))
+}
+
+func TestVerdictsInAListedGap(t *testing.T) {
+	early, within := minutes(0, 10), minutes(56, 64)
+	kept := line{"load app a", always, aroundHole}
+	for _, c := range []struct {
+		name string
+		want compare.Kind
+		past past
+	}{
+		{"stored on both sides", compare.Missing, past{holedUp, kept}},
+		{"its shard stopped early", compare.Missing, past{holedUp, {"load app a", always, minutes(0, 48.5, 70, end)}}},
+		{"a pod lives within it", compare.Missing, past{holedUp, kept, {"load app pod", within, nil}}},
+		{"a job that was stored long ago", compare.LeftOut, past{holedUp, {"up db b", always, early}}},
+		{"a new metric of such a job", compare.LeftOut, past{holedUp, {"up db b", always, early}, {"load db b", within, nil}}},
+		{"lacking only before it", compare.LeftOut, past{holedUp, kept, {"load app a id 2", always, afterHole}}},
+		{"lacking only after it", compare.LeftOut, past{holedUp, kept, {"load app a id 2", always, minutes(0, 50)}}},
+		{"new, of a dropped metric", compare.LeftOut, past{holedUp, {"load app a", always, early}, {"load app pod", within, nil}}},
+		{"new, of a filtered metric", compare.LeftOut, past{holedUp, kept, {"load app b", always, nil}, {"load app pod", within, nil}}},
+		{"kept, of a filtered metric", compare.Missing, past{
+			holedUp, kept, {"load app b", always, nil}, {"load app pod", minutes(0, 60), minutes(0, 50)},
+		}},
+		{"one side", compare.Missing, past{{"up app a", always, afterHole}}},
+		{"a side of a few scrapes", compare.LeftOut, past{{"up app a", always, minutes(49, 50)}, {"load app a", always, early}}},
+		{"no side", compare.Absent, past{{"up app a", always, early}}},
+		{"a histogram with a bucket that is dropped", compare.Missing, past{
+			holedUp, {"t_bucket app a le 1", always, nil}, {"t_bucket app a le +Inf", always, aroundHole},
+		}},
+		{"a histogram with a bucket that is spelled anew", compare.Absent, past{
+			holedUp, {"t_bucket app a le 1", minutes(0, 51, 69, end), aroundHole}, {"t_bucket app a le 1.0", minutes(51, 69), nil},
+			{"t_count app a", always, aroundHole},
+		}},
+	} {
 		t.Run(c.name, func(t *testing.T) {
-			expect.Equal(t, "the verdict", c.past.verdict(t, absence.Facts{}), string(c.want))
-			if c.want == compare.Absent {
-				c.want = compare.Missing
-			}
-			expect.Equal(t, "with --rules-unchanged", c.past.verdict(t, absence.Facts{AreRulesUnchanged: true}), string(c.want))
+			c.past.expectVerdict(t, absence.Gaps{Listed: minutes(49.9, 70), NeedsSide: true}, c.want)
 		})
 	}
+}
+
+func TestSideLiesOutsideOtherGaps(t *testing.T) {
+	p := past{{"up app a", always, minutes(0, 50)}, {"load app a", always, minutes(0, 40)}}
+	p.expectVerdict(t, absence.Gaps{Listed: minutes(40, 49.8, 50, 70), NeedsSide: true}, compare.Missing)
+}
+
+func TestHistoryIsMovedAcrossAListedGap(t *testing.T) {
+	past{{"up app a", always, minutes(100, end)}}.expectVerdict(t, absence.Gaps{Listed: minutes(50, 70)}, compare.Missing)
+}
+
+func TestSkippedGapGetsNothing(t *testing.T) {
+	past{holedUp}.expectVerdict(t, absence.Gaps{Listed: minutes(50, 70), Skipped: minutes(50, 70)}, compare.Skipped)
 }

@@ -91,18 +91,23 @@ func (p past) List(_ context.Context, within compare.Period, matchers []*labels.
 	return nil
 }
 
+func (p past) Scan(ctx context.Context, _ int, within compare.Period, matchers []*labels.Matcher, visit func(compare.Series)) error {
+	return p.List(ctx, within, matchers, func(_ int, s *compare.Series) { visit(*s) })
+}
+
 func (p past) LabelValues(_ context.Context, name string, within compare.Period, matchers ...*labels.Matcher) ([]string, error) {
 	scraped, _ := p.read(within, matchers...)
 	return fetch.ValuesOf(compare.LabelsOf(scraped))[name], nil
 }
 
-// verdict returns the faults that a judge finds with the last line, from minute 55 to minute 65.
-func (p past) verdict(t *testing.T, facts absence.Facts) string {
+// verdict returns what a judge finds with the last line, from minute 55 to minute 65.
+func (p past) verdict(t *testing.T, facts absence.Facts, gaps absence.Gaps) string {
 	facts.Common = []labels.Labels{labels.EmptyLabels()}
 	facts.Oldest = began
 	facts.StoredIn = minutes(end-5, end)[0]
 	facts.Now = func() time.Time { return time.UnixMilli(always[0].To) }
 	judge := absence.NewJudge(p, facts)
+	judge.SetGaps(gaps)
 
 	v := expect.Value(p.ReadSparse(t.Context(), nil, minutes(53, 67)[0], 0))
 	v.Period = minutes(55, 65)[0]

@@ -15,6 +15,8 @@
 //	missing.go  which samples of a series it should have
 //	counters.go falls that a refill would cause, and those that are stored
 //	fills.go    what becomes of those samples: findings, fills and absences
+//	pushed.go   samples that applications push to the servers
+//	histograms.go  the last check: classic histograms and summaries stay whole
 //	markers.go  the stale markers that go with them
 //	twice.go    intervals that are stored twice
 //
@@ -29,4 +31,5 @@
 //	CMP-3  A counter falls at a fill only if the server of that fill shows the fall itself.
 //	CMP-4  What is withheld is never a fill.
 //	CMP-5  No scrape is filled so that the next comparison finds an interval stored twice.
+//	CMP-6  A histogram is filled with all series of the current server, or with those that are stored on one side of the hole.
 package compare

@@ -6,16 +6,25 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 )
 
-// reportFills turns the fills of a series into findings, and into the samples to send.
-func (c *comparison) reportFills(x *series) {
+// judgeFills decides which fills of a series are due, and reports the others.
+func (c *comparison) judgeFills(x *series) {
 	verdicts := c.view.Verdicts[x.labels.Hash()]
 	for i := range x.fills {
 		f := &x.fills[i]
 		kind := c.kindOf(x, f, verdicts)
 		f.isDue = kind == Missing
-		c.report(kind, f.version, f.T)
+		if !f.isDue {
+			c.withhold(x, f.version, f.T, kind)
+		}
 	}
+}
+
+// reportFills turns the due fills of a series into findings, and into the samples to send.
+func (c *comparison) reportFills(x *series) {
 	x.fills = slices.DeleteFunc(x.fills, func(f fill) bool { return !f.isDue })
+	for _, f := range x.fills {
+		c.report(Missing, f.version, f.T)
+	}
 	markers := c.findMarkers(x)
 	for _, v := range x.versions {
 		if samples := append(c.samplesToSend(x, v), markers[v]...); len(samples) > 0 {

@@ -17,6 +17,10 @@ const (
 	MissingUnderOtherLabels Kind = "missing_under_other_labels"
 	Twice                   Kind = "twice"       // an interval has samples of two senders
 	FalseReset              Kind = "false_reset" // a counter falls, and no server saw that
+	// Skipped is a hole in a gap that an operator has skipped or acknowledged.
+	Skipped Kind = "skipped"
+	// Pushed are samples that an application has pushed to a standby, and not to the current server.
+	Pushed Kind = "pushed_to_standby"
 )
 
 // The differences that are no fault.
@@ -30,13 +34,15 @@ const (
 	OtherValues   Kind = "other_values"   // the servers have different values of a counter
 	OtherLabels   Kind = "other_labels"   // the storage has the samples under the labels that they had then
 	Deduplicated  Kind = "deduplicated"   // the storage keeps one sample of each interval, and has kept another one
+	LeftOut       Kind = "left_out"       // series of a gap that the storage lacks beside that gap too
 	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once
 )
 
+// Faults lists the kinds that are faults.
+var Faults = []Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset, Skipped, Pushed}
+
 // IsFault says whether a storage with such a finding is incomplete or wrong.
-func (k Kind) IsFault() bool {
-	return slices.Contains([]Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset}, k)
-}
+func (k Kind) IsFault() bool { return slices.Contains(Faults, k) }
 
 // Finding is a run of samples of one series, all of one kind.
 type Finding struct {
@@ -44,7 +50,8 @@ type Finding struct {
 	Series *Series // of a server
 	Period Period
 	Count  int
-	// IsDoubtful says that missing samples are a standby's. The other series of its scrapes may forbid them.
+	// IsDoubtful says that missing samples are a standby's, or of a histogram that a stored scrape lacks. The other
+	// series of their scrapes may forbid them.
 	IsDoubtful bool
 }
 

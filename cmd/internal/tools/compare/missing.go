@@ -39,7 +39,7 @@ func (c *comparison) findFills(x *series) {
 				return false
 			}
 			if kind := c.whyWithholdSample(x, v, i, scrape); kind != "" {
-				c.report(kind, v, s.T)
+				c.withhold(x, v, s.T, kind)
 				return false
 			}
 			if scrape == nil {
@@ -60,6 +60,9 @@ func (c *comparison) findFills(x *series) {
 
 // isInHole says whether the storage lacks the interval of a server's sample. scrape and isExact are those of scrapeOf.
 func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExact bool) bool {
+	if v.isPushed {
+		return min(at.before, at.after) > samePush
+	}
 	if scrape != nil && scrape.isCovered() {
 		return c.replacesUnread(v, i, at)
 	}
@@ -113,6 +116,9 @@ func (c *comparison) replacesUnread(v *version, i int, at place) bool {
 // whyWithholdSample returns the reason why a sample must not mend a hole, or an empty one.
 func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *choice) Kind {
 	isAuthoritative := c.isAuthoritative(v.server, v.Samples[i].T)
+	if v.isPushed && !isAuthoritative {
+		return c.whyWithholdPushed()
+	}
 	if scrape == nil {
 		// A standby that cannot reach half of the targets fires alerts, and computes half of each sum.
 		if !isAuthoritative {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -29,6 +30,10 @@ type Series struct {
 	NaNs []Sample
 	// Histograms has the encoded prompb.Histogram of each sample that is one, by time. It is nil for a series of floats.
 	Histograms map[int64][]byte
+	// MayBePushed says that the server accepts pushed samples, and has no rule that records this metric.
+	MayBePushed bool
+
+	isScraped bool // a comparison has found its target
 }
 
 // Job returns the job of a server's series.
@@ -56,8 +61,12 @@ func (s *Series) Interval() int64 {
 
 // traits returns what the server's own labels say about the series.
 func (s *Series) traits() holes.Traits {
+	name := s.Metric()
+	if s.isScraped { // then a colon, as in vllm:prompt_tokens_total, does not make it a rule
+		name = strings.ReplaceAll(name, ":", "_")
+	}
 	return holes.Metric{
-		Name:              s.Own.Get(model.MetricNameLabel),
+		Name:              name,
 		HasBucketLabel:    s.Own.Has(model.BucketLabel),
 		IsNativeHistogram: s.Histograms != nil,
 	}.Traits()

@@ -242,7 +242,8 @@ func (g *target) isReached(server int, t, reach int64) bool {
 
 // targetOf returns the target whose scrapes brought a series, or nil.
 func (s *Site) targetOf(server int, series *Series) *target {
-	if series.traits().Has(holes.Rule | holes.Alert) {
+	traits := series.traits()
+	if traits.Has(holes.Alert) {
 		return nil
 	}
 	var best *target
@@ -253,6 +254,10 @@ func (s *Site) targetOf(server int, series *Series) *target {
 		if best == nil || g.own[server].Len() > best.own[server].Len() {
 			best = g
 		}
+	}
+	// A rule may keep all labels of a target, but it is not evaluated at the times of that target's scrapes.
+	if traits.Has(holes.Rule) && (best == nil || !best.hasTimesOf(server, series)) {
+		return nil
 	}
 	if best != nil || len(series.Samples) == 0 {
 		return best

@@ -5,6 +5,9 @@ import "slices"
 // findTwice reports the stored samples that lie between two stored scrapes of one server, which follow each other.
 // Two samples that are merely close are what every change of the server leaves.
 func (c *comparison) findTwice(x *series) {
+	if x.versions[0].isPushed { // each server may have had every other push
+		return
+	}
 	var surplus []int64
 	for _, v := range x.versions {
 		if found := c.findBetween(x, v); len(found) > len(surplus) {

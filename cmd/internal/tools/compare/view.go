@@ -26,11 +26,14 @@ type View struct {
 	DedupInterval int64
 	// Withheld has the scrapes that other series of the same targets forbid.
 	Withheld map[Scrape]Kind
-	// Verdicts has the absences that must not be filled, by the hash of their series' Labels.
+	// Verdicts say what absences are, by the hash of their series' Labels. The first one for a time counts, and without
+	// any a sample is Missing.
 	Verdicts map[uint64][]Verdict
+	// WantsPushed makes the samples that were pushed to a standby Missing.
+	WantsPushed bool
 }
 
-// Verdict says what an Absence is, if it is not Missing.
+// Verdict says what a part of an Absence is.
 type Verdict struct {
 	Period Period
 	Kind   Kind
@@ -54,6 +57,8 @@ type series struct {
 	stored      []Sample   // under any labels
 	storedToday []Sample   // under the labels of today
 	fills       []fill     // by time
+	// withheld says why samples of a histogram's series are not sent. It is nil for other series.
+	withheld map[sampleOf]Kind
 }
 
 // version is what one server has of a series.
@@ -63,6 +68,7 @@ type version struct {
 	plan   *plan // of its target; nil if it has none
 	// hasScrapeTimes is false for rules and alerts, and for a series whose exporter sets the timestamps.
 	hasScrapeTimes bool
+	isPushed       bool
 }
 
 // Compare compares the series of a view, which must lie in the site's period.
@@ -77,6 +83,10 @@ func (s *Site) Compare(view View) Result {
 	}
 	c.withholdFalls()
 	c.shareWithheld()
+	for _, x := range c.series {
+		c.judgeFills(x)
+	}
+	c.keepHistogramsWhole()
 	for _, x := range c.series {
 		c.count(x)
 		c.reportFills(x)
@@ -99,6 +109,8 @@ func (c *comparison) collect() {
 			if own.Labels.IsEmpty() {
 				continue
 			}
+			g := c.targetOf(server, own)
+			own.isScraped = g != nil
 			key := own.Labels.Hash()
 			x := byLabels[key]
 			if x == nil {
@@ -106,7 +118,7 @@ func (c *comparison) collect() {
 				byLabels[key] = x
 				c.series = append(c.series, x)
 			}
-			v := &version{Series: own, server: server, plan: c.planOf(c.targetOf(server, own))}
+			v := &version{Series: own, server: server, plan: c.planOf(g), isPushed: g == nil && c.isPushed(own)}
 			x.versions = append(x.versions, v)
 			if v.plan != nil {
 				v.plan.add(x, server)
@@ -141,8 +153,15 @@ func (c *comparison) count(x *series) {
 // report adds a sample to the findings, unless it is in the margin.
 func (c *comparison) report(kind Kind, v *version, t int64) {
 	if c.view.Period.Has(t) {
-		c.result.addFinding(kind, v.Series, t, kind == Missing && !c.isAuthoritative(v.server, t))
+		c.result.addFinding(kind, v.Series, t, kind == Missing && c.isDoubtful(v, t))
 	}
+}
+
+func (c *comparison) isDoubtful(v *version, t int64) bool {
+	if !c.isAuthoritative(v.server, t) {
+		return true
+	}
+	return v.plan != nil && hasTime(v.plan.target.stored, t) && v.isOfHistogram()
 }
 
 func (x *series) isOf(server int) bool {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -34,6 +35,8 @@ type Endpoint struct {
 	ConfigFile string
 	// URLFlag and ConfigFlag are the flags that set the two, for messages.
 	URLFlag, ConfigFlag string
+	// Patience is for how long it is tried if it has never responded. Its address may be wrong, or it may be restarting.
+	Patience time.Duration
 }
 
 const (
@@ -89,7 +92,7 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 		return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
 	}
 	if signing != nil {
-		if c.http.Transport, err = sigv4.NewSigV4RoundTripper(signing, c.http.Transport, sigv4.WithContext(ctx)); err != nil {
+		if c.http.Transport, err = sigv4.NewSigV4RoundTripper(signing, c.http.Transport, sigv4.WithContext(context.WithoutCancel(ctx))); err != nil {
 			return nil, fmt.Errorf("%s %s: sigv4: %w", e.ConfigFlag, e.ConfigFile, err)
 		}
 	}
@@ -169,6 +172,7 @@ func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
 // patienceWith returns for how long a request is repeated after an error.
 func (c *client) patienceWith(err error) time.Duration {
 	var failed *url.Error
+	var refused *net.OpError
 	switch {
 	case IsLimit(err): // a smaller query is more likely to succeed
 		return 0
@@ -178,8 +182,10 @@ func (c *client) patienceWith(err error) time.Duration {
 		return time.Minute // enough for a restart behind a proxy
 	case hasStatus(err, http.StatusInternalServerError):
 		return time.Second
-	case errors.As(err, &failed) && !failed.Timeout() && c.hasResponded.Load(): // a wrong address fails at once
+	case errors.As(err, &failed) && !failed.Timeout() && c.hasResponded.Load():
 		return time.Minute
+	case errors.As(err, &refused) && refused.Op != "remote error", errors.Is(err, io.EOF): // but no failure of TLS
+		return c.Patience
 	}
 	return 0
 }
@@ -244,6 +250,9 @@ func errorText(body []byte) string {
 	}, text)
 }
 
+// ErrUnreachable is in the error of a request that got no response.
+var ErrUnreachable = errors.New("unreachable")
+
 // explain adds the endpoint and the remedy to an error.
 func (c *client) explain(err error) error {
 	var refused *statusError
@@ -255,7 +264,7 @@ func (c *client) explain(err error) error {
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%s has a certificate of an unknown CA: name it under tls_config, in a file for %s", c.name, c.ConfigFlag)
 	case errors.As(err, &failed):
-		return fmt.Errorf("%s is unreachable: %w; check %s", c.name, failed.Err, c.URLFlag)
+		return fmt.Errorf("%s is %w: %w; check %s", c.name, ErrUnreachable, failed.Err, c.URLFlag)
 	case !errors.As(err, &refused):
 		return fmt.Errorf("%s: %w", c.name, err)
 	case refused.status != http.StatusUnauthorized && refused.status != http.StatusForbidden:

@@ -20,6 +20,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -129,10 +130,10 @@ func TestParseSelector(t *testing.T) {
 		"{z!~`\\d,}`}":                  `[z!~"\\d,}"]`,
 		`{"http.requests", "a.b"="c"}`:  `[__name__="http.requests" "a.b"="c"]`,
 	} {
-		expect.Equal(t, selector, fmt.Sprint(expect.Value(fetch.ParseSelector(selector))), want)
+		expect.Equal(t, selector, fmt.Sprint(expect.Value(config.ParseSelector(selector))), want)
 	}
 	for _, selector := range []string{``, `{}`, `{job}`, `{job=node}`, `up[5m]`, `rate(up)`, `{a="1" b="2"}`, `{a=~"("}`} {
-		if matchers, err := fetch.ParseSelector(selector); err == nil {
+		if matchers, err := config.ParseSelector(selector); err == nil {
 			t.Errorf("%s: got %v, want an error", selector, matchers)
 		}
 	}

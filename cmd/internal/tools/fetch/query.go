@@ -46,7 +46,7 @@ func (q *Query) expression(only []*labels.Matcher) string {
 	for _, name := range q.Without {
 		matchers = append(matchers, OneOf(name, ""))
 	}
-	selector, length := selectorOf(matchers), q.Period.Length()
+	selector, length := SelectorOf(matchers), q.Period.Length()
 	switch q.Form {
 	case Last: // unlike count_over_time, this function keeps the name of the metric
 		return fmt.Sprintf("last_over_time(%s[%dms])", selector, length)

@@ -60,8 +60,19 @@ const frameBytesMax = 50 << 20
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Read returns samples of the server.
+var errDamaged = errors.New("cut off or damaged")
+
+// Read returns samples of the server. A server that restarts cuts its response off, so such a read begins once more. Name
+// and Keep then see some series twice.
 func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
+	list, err := s.readOnce(ctx, r)
+	if errors.Is(err, errDamaged) {
+		return s.readOnce(ctx, r)
+	}
+	return list, err
+}
+
+func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error) {
 	body, err := r.encode()
 	if err != nil {
 		return nil, err
@@ -81,7 +92,7 @@ func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil && !errors.Is(err, ErrTooMuch):
-		return nil, fmt.Errorf("the samples from %s are cut off or damaged (%w); its log may say why. Try again", s.name, err)
+		return nil, fmt.Errorf("the samples from %s are %w (%w); its log may say why. Try again", s.name, errDamaged, err)
 	}
 	return list, err
 }

@@ -1,12 +1,9 @@
 package fetch
 
 import (
-	"errors"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -97,8 +94,8 @@ var IsUp = OneOf(model.MetricNameLabel, "up")
 // HasName matches every series.
 var HasName = labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")
 
-// selectorOf writes matchers in PromQL, which demands one that the empty text fails.
-func selectorOf(matchers []*labels.Matcher) string {
+// SelectorOf writes matchers in PromQL, which demands one that the empty text fails.
+func SelectorOf(matchers []*labels.Matcher) string {
 	var parts []string
 	for _, m := range matchers {
 		parts = append(parts, m.String())
@@ -116,64 +113,4 @@ func anyOf(values []string) string {
 		quoted[i] = regexp.QuoteMeta(string([]rune(value))) // a pattern must be valid UTF-8
 	}
 	return strings.Join(quoted, "|")
-}
-
-const quotedText = `"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|` + "`[^`]*`"
-
-var (
-	selectorForm = regexp.MustCompile(`(?s)^\s*([a-zA-Z_:][\w:]*)?\s*(?:\{(.*)\})?\s*$`)
-	matcherForm  = regexp.MustCompile(`^\s*([a-zA-Z_]\w*|` + quotedText + `)\s*(?:(=~|!~|!=|=)\s*(` + quotedText + `))?\s*(?:,\s*|$)`)
-	operators    = map[string]labels.MatchType{
-		"=": labels.MatchEqual, "!=": labels.MatchNotEqual, "=~": labels.MatchRegexp, "!~": labels.MatchNotRegexp,
-	}
-)
-
-// ParseSelector reads a series selector of PromQL. Prometheus' own parser would bring its whole storage layer along.
-func ParseSelector(selector string) ([]*labels.Matcher, error) {
-	errForm := fmt.Errorf(`expected a selector such as node_load1 or {job="node"}, got %q`, selector)
-	parts := selectorForm.FindStringSubmatch(selector)
-	if parts == nil {
-		return nil, errForm
-	}
-	var matchers []*labels.Matcher
-	if parts[1] != "" {
-		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, parts[1]))
-	}
-	for rest := strings.TrimSpace(parts[2]); rest != ""; {
-		found := matcherForm.FindStringSubmatch(rest)
-		if found == nil {
-			return nil, errForm
-		}
-		rest = rest[len(found[0]):]
-		name, operator, value := found[1], found[2], found[3]
-		if operator == "" && isQuoted(name) {
-			name, operator, value = model.MetricNameLabel, "=", name
-		}
-		name, nameErr := unquote(name)
-		value, valueErr := unquote(value)
-		if operator == "" || errors.Join(nameErr, valueErr) != nil {
-			return nil, errForm
-		}
-		matcher, err := labels.NewMatcher(operators[operator], name, value)
-		if err != nil {
-			return nil, err
-		}
-		matchers = append(matchers, matcher)
-	}
-	if len(matchers) == 0 {
-		return nil, errForm
-	}
-	return matchers, nil
-}
-
-func isQuoted(text string) bool { return strings.IndexAny(text, "\"'`") == 0 }
-
-func unquote(text string) (string, error) {
-	if !isQuoted(text) {
-		return text, nil
-	}
-	if text[0] == '\'' {
-		text = `"` + strings.NewReplacer(`\\`, `\\`, `\'`, `'`, `"`, `\"`).Replace(text[1:len(text)-1]) + `"`
-	}
-	return strconv.Unquote(text)
 }

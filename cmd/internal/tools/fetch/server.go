@@ -23,6 +23,8 @@ import (
 type Server struct {
 	*client
 	Config ServerConfig
+	// recorded has the metrics of the recording rules. It is nil unless pushed series can be told from all others.
+	recorded map[string]bool
 }
 
 // ServerConfig is the part of a server's configuration that says what it sends.
@@ -32,6 +34,11 @@ type ServerConfig struct {
 	}
 	RemoteWrite []RemoteWrite          `yaml:"remote_write"`
 	RemoteRead  []struct{ URL string } `yaml:"remote_read"`
+	Scrapes     []scrapeConfig         `yaml:"scrape_configs"`
+}
+
+type scrapeConfig struct {
+	Path string `yaml:"metrics_path"`
 }
 
 // RemoteWrite is an entry of remote_write, of a server or of a node.
@@ -128,7 +135,7 @@ func (s *Server) Name() string { return s.name }
 func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error) {
 	query := url.Values{"start": {seconds(p.From)}, "end": {seconds(p.To)}}
 	if len(matchers) > 0 {
-		query.Set("match[]", selectorOf(matchers))
+		query.Set("match[]", SelectorOf(matchers))
 	}
 	values, err := getData[[]string](ctx, s.client, "/api/v1/label/"+name+"/values", query)
 	if err != nil {

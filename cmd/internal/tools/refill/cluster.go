@@ -16,7 +16,6 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
 )
 
@@ -33,9 +32,9 @@ func newCluster(o *Options) *cluster { return &cluster{Options: o, run: rand.Tex
 
 func call[Result any](ctx context.Context, c *cluster, request client.Request, result *Result) error {
 	request.Timeout = 2 * client.Timeout
+	wait := c.newWait(c.Tick / 4)
 	err := c.Node.DoPatiently(ctx, request, result, func(reason error) error {
-		c.Waiting("Waiting: " + reason.Error())
-		return fetch.Pause(ctx, c.Tick/4)
+		return wait.pause(ctx, "Waiting: "+reason.Error())
 	})
 	var failed *client.Error
 	if errors.As(err, &failed) && failed.IsUnknownRoute {
@@ -79,13 +78,18 @@ func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, err
 // awaitDelivery waits until the destination has all late samples. Until then a comparison would miss them again.
 func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 	began := c.Now()
-	var first uint64
+	wait := c.newWait(c.Tick / 8)
+	var first, last uint64
 	for {
 		d, err := c.readDestination(ctx)
 		if err != nil || d.WaitingSamples == 0 {
 			return err
 		}
 		first = max(first, d.WaitingSamples)
+		if d.WaitingSamples < last {
+			wait.recordProgress()
+		}
+		last = d.WaitingSamples
 		outlook := ""
 		switch {
 		case d.Paused:
@@ -96,9 +100,9 @@ func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 			seconds := c.Now().Sub(began).Seconds() * float64(d.WaitingSamples) / float64(first-d.WaitingSamples)
 			outlook = ", " + text.About(seconds) + " left"
 		}
-		c.Waiting(fmt.Sprintf("%s: %s still to be delivered to %s%s", situation, text.Count(d.WaitingSamples, "sample"),
-			c.Destination, outlook))
-		if err := fetch.Pause(ctx, c.Tick/8); err != nil {
+		reason := fmt.Sprintf("%s: %s still to be delivered to %s%s", situation, text.Count(d.WaitingSamples, "sample"),
+			c.Destination, outlook)
+		if err := wait.pause(ctx, reason); err != nil {
 			return err
 		}
 	}
@@ -155,8 +159,7 @@ func (c *cluster) errRejected() error {
 		text.Printable(c.rejected.Reason))
 }
 
-// countLost returns how many samples the destination has refused or dropped so far. The last comparison takes only a
-// sample of the series, and could overlook them.
+// countLost returns how many samples the destination has refused or dropped so far.
 func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 	doc, err := c.readStatus(ctx)
 	samples := verify.DestinationIn(doc, c.Destination).Samples

@@ -3,7 +3,6 @@ package refill
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -13,25 +12,14 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// gapsOf returns the final gaps that concern a group at a destination.
-func gapsOf(gaps []api.Gap, destination, tenant, group string) []api.Gap {
-	return slices.DeleteFunc(slices.Clone(gaps), func(gap api.Gap) bool {
-		return gap.ID == 0 || !gap.Concerns(api.GapChange{Tenant: tenant, Group: group, Destination: destination})
-	})
-}
-
-func periodOfGap(p api.Period) compare.Period {
-	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
-}
-
-// missingIn returns what is missing of the open gaps.
-func missingIn(gaps []api.Gap) (periods []compare.Period) {
+// missingIn returns what is missing of the gaps that no operator has dismissed, and of the named one.
+func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
 	for i := range gaps {
-		if gaps[i].State != api.GapOpen {
+		if gaps[i].IsDismissed() && gaps[i].ID != named {
 			continue
 		}
 		for _, p := range gaps[i].Missing {
-			periods = append(periods, periodOfGap(p))
+			periods = append(periods, verify.PeriodOf(p))
 		}
 	}
 	return periods
@@ -44,7 +32,7 @@ func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable c
 	for i := range gaps {
 		rest := shortestRest(gaps[i])
 		for _, p := range gaps[i].Missing {
-			missing := periodOfGap(p)
+			missing := verify.PeriodOf(p)
 			if !missing.Overlaps(refilled) {
 				continue
 			}
@@ -71,7 +59,7 @@ func describePartlyRead(plan *verify.Plan, sources []string) string {
 // closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
 // read may have other targets, so the gaps of its group stay open.
 func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
-	gaps, err := r.listGaps(ctx)
+	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,14 +68,15 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 		return err
 	}
 	for _, plan := range plans {
-		own := gapsOf(gaps, r.Destination, plan.Tenant, plan.Group)
+		own := verify.GapsOf(gaps, r.Destination, plan.Tenant, plan.Group)
 		if sending := verify.GroupIn(doc, plan.Tenant, plan.Group).SendingSources(r.Now()); len(sending) > plan.Servers {
-			if len(missingIn(own)) > 0 {
+			if len(missingIn(own, r.Gap)) > 0 {
 				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, describePartlyRead(plan, sending))
 			}
 			continue
 		}
-		for _, p := range plan.Closed(r.Outcome.After, shortestRest(own...)) {
+		complete := plan.Closed(r.Outcome.After, shortestRest(own...))
+		for _, p := range compare.Subtract(complete, verify.DescribeGaps(own, r.Gap).Skipped) {
 			closable, cutsGap := closablePart(p, r.Period, own)
 			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
 			if closable.From >= closable.To {
@@ -111,22 +100,11 @@ func shortestRest(gaps ...api.Gap) (rest int64) {
 	return rest
 }
 
-// listGaps returns the cluster's gaps. The one that the operator has named is open even if it was acknowledged.
-func (r *Run) listGaps(ctx context.Context) ([]api.Gap, error) {
-	gaps, err := r.cluster.listGaps(ctx)
-	for i := range gaps {
-		if gaps[i].ID == r.Gap && gaps[i].State == api.GapAcknowledged {
-			gaps[i].State = api.GapOpen
-		}
-	}
-	return gaps, err
-}
-
 // withWholeGaps extends a period to the edges of gaps that it misses by less than a second. The list of gaps prints
 // their times without the milliseconds.
-func withWholeGaps(p compare.Period, gaps []api.Gap) compare.Period {
+func withWholeGaps(p compare.Period, gaps []compare.Period) compare.Period {
 	const second = 1000
-	for _, missing := range missingIn(gaps) {
+	for _, missing := range gaps {
 		if p.Overlaps(missing) && missing.To <= p.To+second {
 			p.To = max(p.To, missing.To)
 		}
@@ -138,10 +116,10 @@ func withWholeGaps(p compare.Period, gaps []api.Gap) compare.Period {
 func PeriodAround(gap *api.Gap, now time.Time) compare.Period {
 	var p compare.Period
 	for _, missing := range gap.Missing {
-		p = p.Union(periodOfGap(missing))
+		p = p.Union(verify.PeriodOf(missing))
 	}
 	if len(gap.Missing) == 0 { // it is closed, and is checked once more
-		p = periodOfGap(api.Period{From: gap.From, To: gap.To})
+		p = verify.PeriodOf(api.Period{From: gap.From, To: gap.To})
 	}
 	// The newest samples may still be on their way, and are no part of the gap.
 	settled := now.UnixMilli() - 2*verify.RefillMargin

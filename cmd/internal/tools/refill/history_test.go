@@ -18,6 +18,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -310,7 +311,7 @@ func (s *site) lose() (isGap bool) {
 		s.lossIn.From = s.whole.From - minute
 	case "all":
 	default:
-		matchers = expect.Value(fetch.ParseSelector(selector))
+		matchers = expect.Value(config.ParseSelector(selector))
 	}
 	s.isLost = func(r record) bool { return fetch.Matches(r.own, matchers) }
 	s.tell("%s is lost %s", selector, s.span(s.lossIn))

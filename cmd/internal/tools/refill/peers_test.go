@@ -28,6 +28,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -105,7 +106,7 @@ func serveServer(d *database, today settings, replica string) http.Handler {
 			expect.Value(json.Marshal(external.external)), expect.Value(yaml.Marshal(entries)))})
 	})
 	mux.HandleFunc("/api/v1/label/{name}/values", func(w http.ResponseWriter, r *http.Request) {
-		matchers, _ := fetch.ParseSelector(r.FormValue("match[]")) // without the parameter, all series match
+		matchers, _ := config.ParseSelector(r.FormValue("match[]")) // without the parameter, all series match
 		values := map[string]bool{}
 		if len(d.read(nil, timeIn(r, "start"), timeIn(r, "end"))) > 0 { // Prometheus answers for whole blocks
 			for _, s := range d.read(matchers, 0, math.MaxInt64-1) {
@@ -157,7 +158,7 @@ func serveStorage(d *database) http.Handler {
 		}
 		reach := expect.Value(time.ParseDuration(cmp.Or(parts[4], "5m"))).Milliseconds()
 		var elements []string
-		for _, s := range d.read(expect.Value(fetch.ParseSelector(parts[3])), at-reach+1, at) {
+		for _, s := range d.read(expect.Value(config.ParseSelector(parts[3])), at-reach+1, at) {
 			samples := withoutMarkers(s.Samples)
 			if len(samples) == 0 || isInstant && isMarker(s.Samples[len(s.Samples)-1]) {
 				continue

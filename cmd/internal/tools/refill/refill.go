@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
@@ -52,10 +53,14 @@ type Run struct {
 	*Options
 	Outcome Outcome
 	cluster *cluster
+	backlog verify.Backlog
 }
 
 // New returns a run that has not begun.
-func New(o Options) *Run { return &Run{Options: &o, cluster: newCluster(&o)} }
+func New(o Options) *Run {
+	c := newCluster(&o)
+	return &Run{Options: &o, cluster: c, backlog: verify.Backlog{Destination: o.Destination, ReadStatus: c.readStatus, Now: o.Now, Tick: o.Tick}}
+}
 
 const earlierRefill = "An earlier refill is on its way"
 
@@ -67,12 +72,16 @@ func (r *Run) Compare(ctx context.Context) error {
 	if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
 		return err
 	}
-	gaps, err := r.listGaps(ctx)
+	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
 		return err
 	}
-	r.Period = withWholeGaps(r.Period, gaps)
-	report, err := r.verify(ctx, r.Period, 0) // what seems to be missing is compared again
+	r.Period = withWholeGaps(r.Period, missingIn(gaps, r.Gap))
+	scope, err := r.scopeOf(ctx, r.Period, "Comparing")
+	if err != nil {
+		return err
+	}
+	report, err := r.Checker.Verify(ctx, scope) // what seems to be missing is compared again
 	if err != nil {
 		return err
 	}
@@ -84,12 +93,12 @@ func (r *Run) Compare(ctx context.Context) error {
 // Plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
 // gaps. A sample of the series may not show the latter. It fails unless the storage takes samples of that age.
 func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
-	gaps, err := r.listGaps(ctx)
+	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
 		return nil, err
 	}
 	plans := r.Checker.Plan(r.Outcome.Before, r.Period, func(tenant, group string) []compare.Period {
-		return missingIn(gapsOf(gaps, r.Destination, tenant, group))
+		return missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
 	})
 	for _, plan := range plans {
 		if err := r.cluster.checkWindow(ctx, plan.Tenant, time.UnixMilli(plan.Oldest)); err != nil {
@@ -100,29 +109,21 @@ func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 }
 
 func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity string) (verify.Scope, error) {
-	doc, err := r.cluster.readStatus(ctx)
-	now := r.Now()
-	backlog := func(tenant, group string) []compare.Period {
-		return verify.BacklogOf(doc, r.Destination, tenant, group, now)
-	}
-	return verify.Scope{Period: period, Backlog: backlog, Progress: r.Progress(activity)}, err
-}
-
-// verify compares a period, after it has given the storage some time to show what has just left the backlog.
-func (r *Run) verify(ctx context.Context, period compare.Period, patience time.Duration) (*verify.Report, error) {
-	scope, err := r.scopeOf(ctx, period, "Comparing")
+	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
-		return nil, err
+		return verify.Scope{}, err
 	}
-	if err := fetch.Pause(ctx, patience); err != nil {
-		return nil, err
+	scope := verify.Scope{Period: period, Backlog: r.backlog.PeriodsOf, Progress: r.Progress(activity)}
+	scope.Gaps = func(tenant, group string) absence.Gaps {
+		return verify.DescribeGaps(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
 	}
-	return r.Checker.Verify(ctx, scope)
+	return scope, r.backlog.Update(ctx, period)
 }
 
 // awaitBacklog returns a scope in which nothing of the plans' periods is on its way. A hole among samples that may still
 // arrive cannot be filled, and late samples would wait for those anyway.
 func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Scope, error) {
+	wait := r.newWait(r.Tick / 2)
 	for {
 		if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
 			return verify.Scope{}, err
@@ -134,9 +135,9 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 		if !slices.ContainsFunc(plans, func(p *verify.Plan) bool { return p.Awaits(scope) }) {
 			return scope, fetch.Pause(ctx, r.ShowingTime)
 		}
-		r.Waiting(fmt.Sprintf("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
-			"how far they have got, and --until leaves them out", r.Destination))
-		if err := fetch.Pause(ctx, r.Tick/2); err != nil {
+		reason := fmt.Sprintf("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
+			"how far they have got, and --until leaves them out", r.Destination)
+		if err := wait.pause(ctx, reason); err != nil {
 			return scope, err
 		}
 	}
@@ -165,7 +166,7 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	if err := r.verifyAgain(ctx, verify.SpanOf(plans), lost > lostBefore); err != nil {
 		return err
 	}
-	if lost > lostBefore {
+	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && lost > lostBefore {
 		return fmt.Errorf("meanwhile %s has not stored %s, so no gap was closed; `highlander status` shows why",
 			r.Destination, text.Count(lost-lostBefore, "sample"))
 	}
@@ -175,24 +176,37 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	return r.closeGaps(ctx, plans)
 }
 
-// verifyAgain gives the storage some time to show the samples.
-func (r *Run) verifyAgain(ctx context.Context, span compare.Period, isHopeless bool) (err error) {
+// verifyAgain gives the storage some time to show the samples. If the destination has lost any meanwhile, they may be of
+// this run or of some live series, and only a comparison of all series can tell.
+func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool) error {
+	check := r.Checker.Verify
+	if hasLost {
+		check = r.Checker.VerifyAll
+	}
 	const attempts = 4
 	for attempt := range attempts {
-		if r.Outcome.After, err = r.verify(ctx, span, time.Duration(attempt)*r.ShowingTime); err != nil {
+		scope, err := r.scopeOf(ctx, span, "Comparing")
+		if err != nil {
+			return err
+		}
+		if err := fetch.Pause(ctx, time.Duration(attempt)*r.ShowingTime); err != nil {
+			return err
+		}
+		if r.Outcome.After, err = check(ctx, scope); err != nil {
 			return err
 		}
 		_, isMissing := r.Outcome.After.Span(compare.Missing, compare.Waiting)
 		_, isAbsent := r.Outcome.After.Span(compare.Absent)
 		mayStillShow := isMissing || isAbsent && r.Outcome.Absent == 0
-		if !mayStillShow || isHopeless || r.Outcome.Samples == 0 {
+		if !mayStillShow || r.Outcome.Samples == 0 {
 			break
 		}
 	}
 	r.Outcome.Result = r.Outcome.After.Result
-	for _, kind := range []compare.Kind{compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels, compare.Twice, compare.FalseReset} {
+	for _, kind := range compare.Faults {
 		found, isFound := r.Outcome.Before.Span(kind)
-		if isFound && (found.From < span.From || found.To > span.To) && r.Outcome.Result != verify.Findings {
+		remains := isFound && kind != compare.Missing && !span.Contains(found)
+		if remains && r.Outcome.Result != verify.Findings {
 			r.Outcome.Result = verify.ResultOf(kind)
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/refill"
 	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -108,7 +109,7 @@ func (w *world) chooseFlags() {
 	weight := []int{0, 2500, 400}[w.IntN(3)]
 	w.options.SliceWeight = weight
 	if w.oneIn(4) {
-		w.options.Selectors = [][]*labels.Matcher{expect.Value(fetch.ParseSelector(`{__name__!=""}`))}
+		w.options.Selectors = [][]*labels.Matcher{expect.Value(config.ParseSelector(`{__name__!=""}`))}
 	}
 	w.tell("the run is %s, with --match %v, --rules-unchanged=%t and reads of %d", w.span(w.period), w.options.Selectors,
 		w.options.AreRulesUnchanged, weight)

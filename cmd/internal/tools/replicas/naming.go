@@ -33,7 +33,12 @@ func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 			b.Del(name)
 		}
 	}
-	series := compare.Series{Own: b.Labels()}
+	series := compare.Series{Own: b.Labels(), MayBePushed: s.MayBePushed(read.Get(model.MetricNameLabel))}
+	for _, selector := range s.group.options.Ignored {
+		if fetch.Matches(read, selector) {
+			return series
+		}
+	}
 	b.Reset(read)
 	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
 		return series

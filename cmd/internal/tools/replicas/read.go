@@ -115,3 +115,16 @@ func (g *Group) List(ctx context.Context, p compare.Period, matchers []*labels.M
 	}
 	return nil
 }
+
+// Scan visits the matching series that one server sends, with their samples. It holds one series at a time.
+func (g *Group) Scan(ctx context.Context, server int, p compare.Period, matchers []*labels.Matcher, visit func(compare.Series)) error {
+	read := g.Servers[server].NewRead(p, matchers...)
+	read.Keep = func(series compare.Series) bool {
+		if len(series.Samples) > 0 {
+			visit(series)
+		}
+		return false
+	}
+	_, err := g.Servers[server].Read(ctx, read)
+	return err
+}

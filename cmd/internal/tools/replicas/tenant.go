@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // tenantIn returns the tenant that headers name, in the first of these that they have.
@@ -47,6 +48,9 @@ type route struct {
 	// Refusal says why a refill might write to another tenant than the one that it reads. It is empty if that cannot happen.
 	Refusal string
 }
+
+// ID returns the group as the cluster knows it.
+func (r route) ID() fsm.GroupID { return fsm.GroupID{Tenant: r.Tenant, Name: r.Name} }
 
 // routeOf returns the route of a server. flag is the value of --tenant.
 func (n *Node) routeOf(s *Server, flag string) (route, error) {

@@ -35,6 +35,8 @@ type Scope struct {
 	Period compare.Period
 	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
 	Backlog func(tenant, group string) []compare.Period
+	// Gaps returns what the cluster lists for a group. It may be nil.
+	Gaps func(tenant, group string) absence.Gaps
 	// Progress is told which part of the work is done, from 0 to 1. It may be nil.
 	Progress func(done float64)
 }
@@ -93,6 +95,9 @@ func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *wal
 	o := walk.Options{NeedsSample: needsSample, Reads: c.options.Reads, SliceWeight: c.options.SliceWeight, Now: c.options.Now}
 	if scope.Backlog != nil {
 		o.Backlog = scope.Backlog(g.Tenant, g.Name)
+	}
+	if scope.Gaps != nil {
+		c.judges[g].SetGaps(scope.Gaps(g.Tenant, g.Name))
 	}
 	return walk.New(g, c.judges[g], o)
 }

@@ -3,6 +3,7 @@
 //
 //	checker.go  the options, and the parts of a run
 //	backlog.go  what is still on its way
+//	gaps.go     what the cluster knows to be missing
 //	verify.go   which series are checked
 //	tally.go    findings, merged into periods
 //	report.go   the report

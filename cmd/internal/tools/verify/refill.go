@@ -26,6 +26,9 @@ type Refilled struct {
 	AbsentExample string `json:"absent_example,omitempty"`
 	// UnderOtherLabels counts those that were not sent because their period is stored under other labels.
 	UnderOtherLabels int64 `json:"under_other_labels"`
+	// LeftOut counts those that were not sent because the storage lacks their series beside their gap too.
+	LeftOut        int64  `json:"left_out"`
+	LeftOutExample string `json:"left_out_example,omitempty"`
 }
 
 // Refill compares all series of the plans' periods, and sends what fills their holes. It also returns what it has done
@@ -51,6 +54,7 @@ func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send S
 				return f.done, err
 			}
 		}
+		f.plan.unsent = append(f.plan.unsent, f.judge.GapsWithoutSide()...)
 	}
 	return f.done, nil
 }
@@ -105,6 +109,10 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 
 func (f *filler) recordUnsent(findings []compare.Finding) {
 	for _, finding := range findings {
+		if finding.Kind == compare.LeftOut {
+			f.done.LeftOut += int64(finding.Count)
+			f.done.LeftOutExample = cmp.Or(f.done.LeftOutExample, finding.Series.Labels.String())
+		}
 		if finding.Kind == compare.Missing || !isLack(finding.Kind) {
 			continue
 		}

@@ -23,6 +23,8 @@ type Report struct {
 	To      time.Time      `json:"to"`
 	Storage string         `json:"storage"`
 	Groups  []*GroupReport `json:"groups"`
+	// Ignored has the selectors of the series that were neither checked nor sent.
+	Ignored []string `json:"ignored,omitempty"`
 }
 
 // GroupReport is the part of a Report about one group of servers.
@@ -93,9 +95,9 @@ func ResultOf(kind compare.Kind) string {
 	return Findings
 }
 
-// isLack says whether a finding of this kind means that the storage lacks samples.
+// isLack says whether a finding of this kind keeps a gap open.
 func isLack(kind compare.Kind) bool {
-	return kind.IsFault() && kind != compare.Twice && kind != compare.FalseReset
+	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }
 
 // lacking returns the periods in which the storage lacks samples of a group.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/walk"
 )
@@ -17,15 +18,26 @@ func (c *Checker) Verify(ctx context.Context, scope Scope) (*Report, error) {
 	return c.verify(ctx, scope, c.options.Selectors)
 }
 
+// VerifyAll is Verify for every series that a refill sends.
+func (c *Checker) VerifyAll(ctx context.Context, scope Scope) (*Report, error) {
+	if c.options.SendsOnlyMatching {
+		return c.Verify(ctx, scope)
+	}
+	return c.verify(ctx, scope, [][]*labels.Matcher{{fetch.HasName}})
+}
+
 func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels.Matcher) (*Report, error) {
 	if err := c.prepare(ctx, scope.Period); err != nil {
 		return nil, err
 	}
 	report := &Report{From: timeOf(scope.Period.From), To: timeOf(scope.Period.To), Storage: c.groups[0].Storage.Name()}
+	for _, selector := range c.options.Ignored {
+		report.Ignored = append(report.Ignored, fetch.SelectorOf(selector))
+	}
 	meter := newMeter(scope, int64(len(c.groups))*scope.Period.Length())
 	for _, g := range c.groups {
 		reading := c.newWalk(g, scope, len(selectors) == 0)
-		t := newTally(g, reading, len(selectors) == 0)
+		t := newTally(g, reading, len(selectors) == 0 || len(c.options.Selectors) == 0)
 		err := reading.Windows(ctx, scope.Period, func(w *walk.Window) error {
 			defer meter.pass(w.Period)
 			t.recordServers(w)

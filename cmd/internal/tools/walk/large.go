@@ -57,17 +57,25 @@ func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*
 		}
 		values, total = nil, 0
 	}
-	for _, value := range slices.Sorted(maps.Keys(counts)) {
-		if total+counts[value] > seriesMax {
+	keyOf := func(value string) string { return value }
+	if label == model.MetricNameLabel { // a histogram's buckets stay with its sum and its count
+		keyOf = compare.FamilyOf
+	}
+	for _, together := range compare.GroupBy(slices.Sorted(maps.Keys(counts)), keyOf) {
+		count := 0
+		for _, value := range together {
+			count += counts[value]
+		}
+		if total+count > seriesMax {
 			flush()
 		}
-		if counts[value] <= seriesMax {
-			values = append(values, value)
-			total += counts[value]
+		if count <= seriesMax {
+			values = append(values, together...)
+			total += count
 			continue
 		}
 		large := s
-		large.part = append(slices.Clone(s.part), fetch.OneOf(label, value))
+		large.part = append(slices.Clone(s.part), fetch.OneOf(label, together...))
 		more, err := w.divideByAnyLabel(ctx, large)
 		if err != nil {
 			return nil, err
@@ -78,7 +86,7 @@ func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*
 	return parts, nil
 }
 
-// divideByAnyLabel divides by the label that has the most values. The buckets of a histogram stay together.
+// divideByAnyLabel divides by the label that has the most values. The series of a histogram stay together.
 func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
 	const examplesMax = 2000
 	var examples []labels.Labels
@@ -91,7 +99,9 @@ func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Mat
 		return nil, err
 	}
 	values := fetch.ValuesOf(examples)
+	delete(values, model.MetricNameLabel)
 	delete(values, model.BucketLabel)
+	delete(values, model.QuantileLabel)
 	for _, server := range w.group.Servers {
 		for name := range server.Config.Global.ExternalLabels { // a read cannot select by these
 			delete(values, name)

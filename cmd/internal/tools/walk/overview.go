@@ -59,7 +59,7 @@ func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	return use(ctx, result)
 }
 
-// doubtsOf returns the instances for which a standby's scrapes are wanted.
+// doubtsOf returns the instances whose other series may forbid what seems to be missing.
 func doubtsOf(result compare.Result) map[string]bool {
 	instances := map[string]bool{}
 	for _, f := range result.Findings {
@@ -76,7 +76,8 @@ func doubtsOf(result compare.Result) map[string]bool {
 func (w *Window) instancesBehindFilter(result compare.Result) map[string]bool {
 	instances, room := map[string]bool{}, behindFilterMax
 	for _, f := range result.Findings {
-		if f.Kind != compare.Absent || instances[f.Series.Instance()] {
+		isFiltered := f.Kind == compare.Absent || f.Kind == compare.LeftOut
+		if !isFiltered || instances[f.Series.Instance()] {
 			continue
 		}
 		size := w.sample.sizes[f.Series.Job()]

@@ -1,0 +1,160 @@
+package absence
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
+)
+
+// side is a few minutes before or after a gap in which the group is stored. It remembers what the storage lacks there.
+type side struct {
+	compare.Period
+	reader   Reader
+	jobs     *jobIndex
+	current  []int // the servers whose scrapes are stored
+	interval int64
+
+	metrics   map[compare.JobMetric]*metricBeside
+	isLeftOut map[uint64]bool // by the hash of a series' labels
+	lacksJob  map[string]bool
+}
+
+// metricBeside is what a side shows of a job's metric.
+type metricBeside struct {
+	scraped    compare.Period // encloses the current server's samples
+	isStored   bool           // any of its series is
+	hasLeftOut bool           // any of its series is
+}
+
+// isLasting says whether something was scraped for so long that its absence is no accident: for a minute, or throughout
+// a shorter side.
+func (s *side) isLasting(scraped compare.Period) bool {
+	return scraped.Length() > 0 && scraped.Length() >= min(minute, s.Length()-2*s.interval)
+}
+
+// examine returns the absences whose series the storage has here, and learns what the others need for their verdict.
+func (s *side) examine(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
+	stored, err := s.queryStored(ctx, seriesOf(absences))
+	if err != nil {
+		return nil, err
+	}
+	isStored := map[*compare.Absence]bool{}
+	var unknown []*compare.Absence
+	for _, a := range absences {
+		isStored[a] = stored[a.Series.Labels.Hash()] != nil
+		if !isStored[a] && s.metrics[a.Series.JobMetric()] == nil {
+			unknown = append(unknown, a)
+		}
+	}
+	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
+		if err := s.surveyJob(ctx, ofJob[0]); err != nil {
+			return nil, err
+		}
+		if err := s.surveyMetrics(ctx, ofJob); err != nil {
+			return nil, err
+		}
+	}
+	return isStored, nil
+}
+
+func (s *side) queryStored(ctx context.Context, list []compare.Series) (map[uint64][]compare.Sample, error) {
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: s.Period, IsNarrow: true}, list)
+	return compare.ByLabels(stored), err
+}
+
+// surveyJob learns whether the storage lacks the whole job of an absent series.
+func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
+	job := a.Series.Job()
+	if _, isKnown := s.lacksJob[job]; isKnown {
+		return nil
+	}
+	stored, err := s.jobs.queryMetrics(ctx, job, s.jobs.labelsOfJob(a), s.Period)
+	if err != nil {
+		return err
+	}
+	var scraped compare.Period
+	if len(stored) == 0 {
+		add := func(series compare.Series) { scraped = scraped.Union(compare.SpanOf(series.Samples)) }
+		if err := s.scan(ctx, add, fetch.OneOf(model.JobLabel, job)); err != nil {
+			return err
+		}
+	}
+	s.lacksJob[job] = s.isLasting(scraped)
+	return nil
+}
+
+// surveyBatch is the number of series that a survey holds at once.
+const surveyBatch = 5000
+
+// surveyMetrics compares all series of the metrics of one job's absences. After an error the side is unchanged, as far as
+// verdicts go.
+func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
+	job, found := absences[0].Series.Job(), map[string]*metricBeside{}
+	for _, a := range absences {
+		found[a.Series.Metric()] = &metricBeside{}
+	}
+	var batch []compare.Series
+	var queryErr error
+	flush := func() {
+		if queryErr == nil {
+			queryErr = s.compareBatch(ctx, batch, found)
+		}
+		batch = batch[:0]
+	}
+	err := s.scan(ctx, func(series compare.Series) {
+		batch = append(batch, series)
+		if len(batch) == surveyBatch {
+			flush()
+		}
+	}, fetch.OneOf(model.JobLabel, job), fetch.OneOf(model.MetricNameLabel, slices.Sorted(maps.Keys(found))...))
+	flush()
+	if err := cmp.Or(queryErr, err); err != nil {
+		return err
+	}
+	for name, metric := range found {
+		s.metrics[compare.JobMetric{Job: job, Metric: name}] = metric
+	}
+	return nil
+}
+
+func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricBeside) error {
+	stored, err := s.queryStored(ctx, batch)
+	if err != nil {
+		return err
+	}
+	for _, series := range batch {
+		metric, key, scraped := found[series.Metric()], series.Labels.Hash(), compare.SpanOf(series.Samples)
+		metric.scraped = metric.scraped.Union(scraped)
+		if stored[key] != nil {
+			metric.isStored = true
+		} else if s.isLasting(scraped) {
+			metric.hasLeftOut = true
+			s.isLeftOut[key] = true
+		}
+	}
+	return nil
+}
+
+func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ...*labels.Matcher) error {
+	for _, server := range s.current {
+		if err := s.reader.Scan(ctx, server, s.Period, matchers, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leavesOut says whether the side shows that an examined series, which it lacks, is not wanted: by itself, with its metric
+// or with its job.
+func (s *side) leavesOut(series *compare.Series) bool {
+	metric := s.metrics[series.JobMetric()]
+	lacksMetric := !metric.isStored && s.isLasting(metric.scraped)
+	return s.isLeftOut[series.Labels.Hash()] || lacksMetric || s.lacksJob[series.Job()]
+}

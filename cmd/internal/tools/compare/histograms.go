@@ -1,0 +1,145 @@
+package compare
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/zeebo/xxh3"
+)
+
+// In this file a histogram is a classic histogram or a summary: several series that mean something only together.
+
+var histogramSuffixes = []string{"_bucket", "_sum", "_count"}
+
+// FamilyOf returns the name of a metric without the suffix of a histogram's series.
+func FamilyOf(metric string) string {
+	for _, suffix := range histogramSuffixes {
+		if family, found := strings.CutSuffix(metric, suffix); found {
+			return family
+		}
+	}
+	return metric
+}
+
+func (s *Series) isOfHistogram() bool {
+	return FamilyOf(s.Metric()) != s.Metric() || s.Own.Has(model.BucketLabel) || s.Own.Has(model.QuantileLabel)
+}
+
+// Histogram returns a key that all series of one classic histogram or summary share, or 0 for any other series.
+func (s *Series) Histogram() uint64 {
+	if !s.isOfHistogram() {
+		return 0
+	}
+	var room [512]byte
+	ofLabels, _ := s.Own.HashWithoutLabels(room[:0], model.BucketLabel, model.QuantileLabel) // nor does the name count
+	return ofLabels ^ xxh3.HashString(FamilyOf(s.Metric()))
+}
+
+// sampleOf names a server's sample of a series.
+type sampleOf struct {
+	server int
+	time   int64
+}
+
+// withhold reports a sample that lies in a hole, and is not sent.
+func (c *comparison) withhold(x *series, v *version, t int64, kind Kind) {
+	c.report(kind, v, t)
+	if kind == Deduplicated || !v.isOfHistogram() { // with deduplication, the interval has a sample
+		return
+	}
+	if x.withheld == nil {
+		x.withheld = map[sampleOf]Kind{}
+	}
+	x.withheld[sampleOf{v.server, t}] = kind
+}
+
+// histogram has the series of one, of all servers.
+type histogram []*series
+
+// keepHistogramsWhole withholds the rest of each histogram of which another rule has withheld a part.
+//
+// Within a gap, a comes back as Prometheus 3, and writes le="1.0" for le="1". The storage never had that series. With only
+// the buckets whose names have stayed, the 99th percentile would be 2.41 in place of 0.99.
+func (c *comparison) keepHistogramsWhole() {
+	if !slices.ContainsFunc(c.series, func(x *series) bool { return len(x.fills) > 0 }) {
+		return
+	}
+	members := slices.DeleteFunc(slices.Clone(c.series), func(x *series) bool { return !x.versions[0].isOfHistogram() })
+	for _, h := range GroupBy(members, func(x *series) uint64 { return x.versions[0].Histogram() }) {
+		if histogram(h).mayBePartial() {
+			c.keepWhole(h)
+		}
+	}
+}
+
+func (h histogram) mayBePartial() bool {
+	return slices.ContainsFunc(h, func(x *series) bool { return x.withheld != nil || len(x.versions) != len(h[0].versions) })
+}
+
+func (c *comparison) keepWhole(h histogram) {
+	reasons := map[sampleOf]Kind{}
+	for _, x := range h {
+		for i := range x.fills {
+			f := &x.fills[i]
+			if !f.isDue {
+				continue
+			}
+			at := sampleOf{f.version.server, f.T}
+			if _, isKnown := reasons[at]; !isKnown {
+				reasons[at] = c.whyWithholdHistogram(h, at)
+			}
+			if kind := reasons[at]; kind != "" {
+				f.isDue = false
+				c.report(kind, f.version, f.T)
+			}
+		}
+	}
+}
+
+// whyWithholdHistogram returns the reason why a histogram would not be whole at a scrape, or an empty one.
+func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
+	var reason Kind
+	for _, x := range h {
+		if reason == "" || reason == LeftOut {
+			reason = cmp.Or(x.withheld[at], reason)
+		}
+	}
+	if reason == "" && c.isAuthoritative(at.server, at.time) {
+		return ""
+	}
+	before, after := h.keptIn(Period{-never, at.time}), h.keptIn(Period{at.time + 1, never})
+	if before.isWholeAt(at) || after.isWholeAt(at) {
+		return ""
+	}
+	if len(before)+len(after) > 0 {
+		return cmp.Or(reason, Buckets)
+	}
+	// Deep in a long gap, only the verdicts show which series are kept beside it.
+	kept := slices.DeleteFunc(slices.Clone(h), func(x *series) bool { return x.withheld[at] == LeftOut })
+	if kept.isWholeAt(at) {
+		return ""
+	}
+	return reason
+}
+
+// keptIn returns the series that are stored in a period. Scrapes of a server that is not read do not count, because they may
+// have more series than are in view.
+func (h histogram) keptIn(p Period) (kept histogram) {
+	for _, x := range h {
+		if slices.ContainsFunc(Within(x.stored, p), func(s Sample) bool { return x.isAllOfOneServer(s) }) {
+			kept = append(kept, x)
+		}
+	}
+	return kept
+}
+
+// isWholeAt says whether there are series, and a scrape supplies all of them.
+func (h histogram) isWholeAt(at sampleOf) bool {
+	hasSample := func(v *version) bool {
+		return v.server == at.server && (hasTime(v.Samples, at.time) || hasTime(v.NaNs, at.time))
+	}
+	isLacking := func(x *series) bool { return x.withheld[at] != "" || !slices.ContainsFunc(x.versions, hasSample) }
+	return len(h) > 0 && !slices.ContainsFunc(h, isLacking)
+}

@@ -1,0 +1,54 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// ReadRules learns which metrics may have been pushed to the server. A proxy may deny the pages that tell, and then none
+// count as pushed.
+func (s *Server) ReadRules(ctx context.Context) error {
+	err := s.readRules(ctx)
+	refused, isRefused := errors.AsType[*statusError](err)
+	if err == nil || errors.Is(err, errNoAPI) || isRefused && refused.status < http.StatusInternalServerError {
+		return nil
+	}
+	return s.explain(err)
+}
+
+func (s *Server) readRules(ctx context.Context) error {
+	// Federated series have labels and timestamps of their own, just as pushed ones do.
+	if slices.ContainsFunc(s.Config.Scrapes, func(c scrapeConfig) bool { return strings.HasSuffix(c.Path, "/federate") }) {
+		return nil
+	}
+	flags, err := getData[map[string]string](ctx, s.client, "/api/v1/status/flags", nil)
+	if err != nil || !hasReceiver(flags) {
+		return err
+	}
+	type ruleGroup struct{ Rules []struct{ Name string } }
+	listed, err := getData[struct{ Groups []ruleGroup }](ctx, s.client, "/api/v1/rules", url.Values{"type": {"record"}})
+	if err != nil {
+		return err
+	}
+	s.recorded = map[string]bool{}
+	for _, group := range listed.Groups {
+		for _, rule := range group.Rules {
+			s.recorded[rule.Name] = true
+		}
+	}
+	return nil
+}
+
+func hasReceiver(flags map[string]string) bool {
+	if strings.Contains(flags["enable-feature"], "-write-receiver") { // as Prometheus 2 turns on either of them
+		return true
+	}
+	return flags["web.enable-otlp-receiver"] == "true" || flags["web.enable-remote-write-receiver"] == "true"
+}
+
+// MayBePushed says, after ReadRules, whether the server accepts pushed samples, and has no rule for a metric.
+func (s *Server) MayBePushed(metric string) bool { return s.recorded != nil && !s.recorded[metric] }
