@@ -34,6 +34,8 @@ const (
 
 	KindLateBatch     Kind = 23 // samples that are older than those which their group has in the log; Level5
 	KindStandbyCounts Kind = 24 // what has become of the samples of standbys; Level5
+
+	KindLease Kind = 25 // a refill takes or gives up its lease; Level7
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -60,6 +62,8 @@ var commands = []fielded{
 
 	KindLateBatch:     (*LateBatch)(nil),     // late.go
 	KindStandbyCounts: (*StandbyCounts)(nil), // standby_samples.go
+
+	KindLease: (*LeaseOp)(nil), // lease.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

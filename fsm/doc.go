@@ -27,6 +27,8 @@
 //	gap_list.go  the bounded list
 //	gap_op.go    its commands, and the provisional gaps of a group
 //
+// lease.go lets one writer at a time add old samples to a group.
+//
 // # Format
 //
 // An entry is Version, its Kind, and the fields in the order of encodeOrDecode. A snapshot is written by the same functions, see codec.go

@@ -44,6 +44,9 @@ func (c *codec) level4() bool { return c.level >= Level4 }
 // level5 is level2 for the fields of Level5.
 func (c *codec) level5() bool { return c.level >= Level5 }
 
+// level7 is level2 for the fields of Level7.
+func (c *codec) level7() bool { return c.level >= Level7 }
+
 // ClusterOp raises the feature level of the cluster.
 type ClusterOp struct {
 	FeatureLevel uint64 `json:"feature_level,omitempty"`

@@ -59,6 +59,7 @@ func (s *state) addGap(g GapRecord, now int64) {
 	if !isRestored {
 		g.ID = l.lastID + 1
 	}
+	s.refills.seal(&g)
 	l.lastID = max(l.lastID, g.ID)
 	l.list = append(l.list, g)
 	if len(l.list) > gapsMax {

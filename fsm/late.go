@@ -68,7 +68,13 @@ func (l *LateBatch) check(s *state) error {
 
 func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
+		if isOfRefill := l.Source == ""; isOfRefill && s.featureLevel >= Level7 {
+			s.recordRefill(l.Group, Period{l.Counts.MinTime, l.Counts.MaxTime})
+		}
 		return nil
+	}
+	if s.refills.holders[l.Group] != "" {
+		return fmt.Errorf("late batch of source %q: its gap is %w by a refill", l.Source, ErrInUse)
 	}
 	if isTaken := s.takeLate(l.Group, l.Source, l.Counts.Samples(), *l.Closes); !isTaken {
 		return fmt.Errorf("late batch of source %q: %w gap from %d to %d", l.Source, ErrUnknown, l.Closes.From, l.Closes.To)

@@ -21,10 +21,13 @@ const (
 	snapshotVersion3 = 3
 	snapshotVersion4 = 4
 	snapshotVersion5 = 5
+	snapshotVersion6 = 6 // Level7; Level6 has no fields of its own
 )
 
 func (s *state) snapshotVersion() byte {
 	switch c := (codec{level: s.featureLevel}); {
+	case c.level7():
+		return snapshotVersion6
 	case c.level5():
 		return snapshotVersion5
 	case c.level4():
@@ -110,8 +113,8 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion5 {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 5", ErrVersion, v)
+	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion6 {
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 6", ErrVersion, v)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {

@@ -57,6 +57,8 @@ type state struct {
 	tenantHeaders map[string][]string // by tenant, unless it has only UsualTenantHeader; Level4
 
 	gaps gapList // Level5
+
+	refills refills // Level7
 }
 
 func newState() state {
@@ -86,6 +88,9 @@ func (s *state) encodeOrDecode(c *codec) {
 	}
 	if c.level5() {
 		s.gaps.encodeOrDecode(c)
+	}
+	if c.level7() {
+		s.refills.encodeOrDecode(c)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

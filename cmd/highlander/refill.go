@@ -187,6 +187,10 @@ func (r *refilling) printResult() {
 		return
 	}
 	r.say("Sent %s to %s.", text.Count(result.Samples, "sample"), r.destination)
+	if result.WithoutLease {
+		r.say("This run had no lease, which needs feature level 7. Until all nodes are upgraded, run only one refill at a time, and " +
+			"none while a standby catches up.")
+	}
 	if result.Absent > 0 {
 		r.say("Did not send %s of series that the storage never had, such as %s: the rules seem to have changed since. If "+
 			"they have not, add --rules-unchanged.", text.Count(result.Absent, "sample"), result.AbsentExample)

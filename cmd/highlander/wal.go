@@ -211,6 +211,7 @@ var (
 		fsm.KindGapWatch:      "gap-watch",
 		fsm.KindLateBatch:     "late-batch",
 		fsm.KindStandbyCounts: "standby-counts",
+		fsm.KindLease:         "lease",
 		fsm.KindClock:         "clock",
 	}
 )

@@ -108,6 +108,7 @@ func (s *Server) lead(ctx context.Context) {
 	duty("retention", retainer.RunOnLeader)
 	duty("history", recorder.RunOnLeader)
 	duty("repair", s.listRepairLoss)
+	duty("leases", s.leases.RunOnLeader)
 	duty("upkeep", s.upkeep.runOnLeader)
 	if s.options.seams.lead != nil {
 		duty("seam", func(ctx context.Context) error { return s.options.seams.lead(ctx, s) })

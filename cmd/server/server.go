@@ -17,6 +17,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
 	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/cmd/internal/node/gate"
+	"github.com/highlander-io/highlander/cmd/internal/node/lease"
 	"github.com/highlander-io/highlander/cmd/internal/node/legacy"
 	"github.com/highlander-io/highlander/cmd/internal/node/status"
 	"github.com/highlander-io/highlander/cmd/server/port"
@@ -84,6 +85,7 @@ type Server struct {
 	reporter *status.Reporter
 	finder   *status.Finder
 	upkeep   *upkeep
+	leases   *lease.Keeper
 
 	web   *port.Port
 	admin *port.Port
@@ -166,6 +168,10 @@ func (s *Server) buildParts() {
 		Node: s.node, State: s.state, Log: s.log, Storage: s.storage, Gate: s.gate, Ingest: s.ingest, Egress: s.egress,
 		Reloads: s.reloader, Now: s.options.Now, Logger: s.logger,
 	})
+	s.leases = &lease.Keeper{
+		Holders: s.state.Leases, Now: s.options.Now,
+		Commit: func(ctx context.Context, op *fsm.LeaseOp) error { return s.proposer().commit(ctx, op) },
+	}
 	s.late = late{node: s.node, gate: s.gate, reporter: s.reporter, peerRoutes: s.peerRoutes()}
 }
 

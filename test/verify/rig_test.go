@@ -52,8 +52,12 @@ func newRig(t *testing.T, to storage) *rig {
 }
 
 func newRigWithoutPast(t *testing.T, to storage, destination harness.Map) *rig {
+	return newRigOf(t, to, harness.NewCluster(t, 1, destination))
+}
+
+func newRigOf(t *testing.T, to storage, cluster *harness.Cluster) *rig {
 	r := &rig{t: t, storage: to, began: time.Now().Add(-scrapes * interval).Truncate(time.Second)}
-	r.Cluster = harness.NewCluster(t, 1, destination).Start().WaitReady()
+	r.Cluster = cluster.Start().WaitReady()
 	r.a = startServer(t, "a", os.Getenv("HIGHLANDER_VERIFY_PROMETHEUS"), r.configOf("a"))
 	r.b = startServer(t, "b", "", r.configOf("b"))
 	return r

@@ -17,6 +17,7 @@ const LateBodyMax = 8 << 20
 // LateStatus has what a client must know before it hands over late samples, and while they wait.
 type LateStatus struct {
 	Unavailable  string            `json:"unavailable,omitempty"` // why the cluster accepts no late batches
+	HasLeases    bool              `json:"has_leases,omitempty"`  // false below feature level 7
 	Destinations []LateDestination `json:"destinations"`
 }
 

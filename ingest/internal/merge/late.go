@@ -33,6 +33,7 @@ const (
 type lateState interface {
 	FeatureLevel() uint64
 	Gaps() (gaps []fsm.GapRecord, since int64)
+	Leases() map[fsm.GroupID]string
 	RecentStart(span time.Duration) uint64
 }
 

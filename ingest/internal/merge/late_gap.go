@@ -57,6 +57,9 @@ func (r *lateRound) gapsWithin(requests []*lateRequest) (gaps []fsm.GapRecord) {
 
 // closeGap writes what the source has of the first final gap for which requests wait, once they have all come.
 func (r *lateRound) closeGap(ctx context.Context) error {
+	if r.state.Leases()[r.source.Group] != "" { // the requests stay, in case that refill sends nothing
+		return nil
+	}
 	for i := range r.gaps {
 		g := &r.gaps[i]
 		waiting := slices.DeleteFunc(slices.Clone(r.requests), func(q *lateRequest) bool { return !q.awaits(g) })

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/lease"
 	"github.com/highlander-io/highlander/cmd/internal/node/problems"
 	"github.com/highlander-io/highlander/cmd/internal/node/status"
 	"github.com/highlander-io/highlander/cmd/internal/node/uptime"
@@ -50,6 +51,7 @@ type Deps struct {
 	Ingest     *ingest.Handler
 	Egress     *egress.Egress
 	Reporter   *status.Reporter
+	Leases     *lease.Keeper
 	// Commit writes a command to the log. It returns the error with which the FSM refused it, if it did.
 	Commit func(ctx context.Context, command any) error
 	Now    func() time.Time

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/lease"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -23,6 +24,7 @@ import (
 func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
 	mux.Handle("GET "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateStatus)))
 	mux.Handle("POST "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateWrite)))
+	mux.Handle("POST "+api.LeasePath, h.forwardToLeader(http.HandlerFunc(h.serveLease)))
 	mux.Handle("POST "+api.LateCheckPath, h.forwardToLeader(commandHandler(h, h.checkLate)))
 }
 
@@ -55,7 +57,7 @@ func (h *adminHandler) serveLateStatus(w http.ResponseWriter, _ *http.Request) {
 		respondError(w, api.ErrNoLeader)
 		return
 	}
-	status := api.LateStatus{Destinations: []api.LateDestination{}}
+	status := api.LateStatus{Destinations: []api.LateDestination{}, HasLeases: h.deps.State.FeatureLevel() >= fsm.Level7}
 	if err := h.checkLateLevel(); err != nil {
 		status.Unavailable = err.Error()
 	}
@@ -121,9 +123,12 @@ func (h *adminHandler) writeLate(w http.ResponseWriter, r *http.Request) (result
 	if err := h.admitLate(&late); err != nil {
 		return result, err
 	}
-	result, err = h.deps.Ingest.WriteLate(r.Context(), late)
+	err = h.deps.Leases.Admit(late.Group, late.Run, query.Get("leased") == "true", func() (err error) {
+		result, err = h.deps.Ingest.WriteLate(r.Context(), late)
+		return err
+	})
 	switch {
-	case err == nil, errors.Is(err, fsm.ErrUnknown):
+	case err == nil, errors.Is(err, fsm.ErrUnknown), errors.Is(err, lease.ErrNotHeld):
 		return result, err
 	case errors.Is(err, fsm.ErrInvalid):
 		return result, fmt.Errorf("%w: %s", api.ErrBadInput, strings.TrimPrefix(err.Error(), fsm.ErrInvalid.Error()+": "))

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -22,7 +23,8 @@ import (
 // cluster has what a refill asks of the cluster, for one destination.
 type cluster struct {
 	*Options
-	run string // makes a request that is sent again harmless
+	run      string // makes a request that is sent again harmless, and names the lease
+	isLeased bool
 
 	mu       sync.Mutex
 	rejected api.LateResult
@@ -140,6 +142,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 
 func (c *cluster) send(ctx context.Context, tenant, group string, body []byte) error {
 	query := url.Values{"destination": {c.Destination}, "tenant": {tenant}, "group": {group}, "run": {c.run}}
+	query.Set("leased", strconv.FormatBool(c.isLeased))
 	var result api.LateResult
 	request := client.Request{Path: api.LatePath + "?" + query.Encode(), Body: body, ContentType: "application/x-protobuf"}
 	err := call(ctx, c, request, &result)

@@ -42,6 +42,8 @@ type Outcome struct {
 	Before     *verify.Report `json:"before"`
 	After      *verify.Report `json:"after,omitempty"` // of the refilled periods
 	ClosedGaps int            `json:"closed_gaps"`     // also those that were narrowed
+	// WithoutLease says that the cluster is below feature level 7, and so could not keep other writers away.
+	WithoutLease bool `json:"without_lease,omitempty"`
 
 	CutsGap bool `json:"-"` // a refilled gap reaches beyond the period
 	// PartlyRead has a sentence for each group whose gaps stay open because not all its servers were named.
@@ -143,8 +145,15 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 	}
 }
 
-// Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has.
+// Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has. A plan has only
+// periods: what is sent comes from a comparison under the lease, after all earlier late samples have arrived.
 func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
+	release, err := r.cluster.holdLease(ctx, plans)
+	if err != nil {
+		return err
+	}
+	defer release()
+	r.Outcome.WithoutLease = !r.cluster.isLeased
 	scope, err := r.awaitBacklog(ctx, plans)
 	if err != nil {
 		return err

@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// serveLease does not log its commands, because a holder renews its lease every few seconds.
+func (h *adminHandler) serveLease(w http.ResponseWriter, r *http.Request) {
+	var change api.LeaseChange
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, adminBodyMax)).Decode(&change); err != nil {
+		respondError(w, fmt.Errorf("%w: %w", api.ErrBadInput, err))
+		return
+	}
+	if err := h.changeLease(r.Context(), change); err != nil {
+		respondError(w, err)
+		return
+	}
+	api.Respond(w, http.StatusOK, struct{}{})
+}
+
+func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error {
+	if !h.deps.Ingest.Leads() {
+		return api.ErrNoLeader
+	}
+	if h.deps.State.FeatureLevel() < fsm.Level7 {
+		return errors.New("leases need feature level 7, and so the upgrade of all nodes")
+	}
+	switch a.Op {
+	case api.LeaseTake:
+		err := h.deps.Leases.Take(ctx, a.Run, a.Groups)
+		if errors.Is(err, fsm.ErrInUse) {
+			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+		}
+		return err
+	case api.LeaseRenew:
+		h.deps.Leases.Renew(a.Run)
+		return nil
+	case api.LeaseRelease:
+		return h.deps.Leases.Release(ctx, a.Run)
+	}
+	return fmt.Errorf("%w: op %q: expected take, renew or release", api.ErrBadInput, a.Op)
+}

@@ -1,0 +1,96 @@
+// Package lease is the leader's part in letting one refill at a time write to a group. The replicated state says who holds
+// a lease. This package admits only the holder's batches, and ends a lease whose holder has fallen silent.
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// ErrNotHeld is the error of a run that has no lease, or has lost it. What it has compared may be out of date.
+var ErrNotHeld = errors.New("this refill does not hold the lease on its groups, and another one may have written to them: run it again")
+
+// Keeper keeps the leases while its node leads.
+type Keeper struct {
+	Holders func() map[fsm.GroupID]string
+	Commit  func(context.Context, *fsm.LeaseOp) error
+	Now     func() time.Time
+
+	// order puts each batch that was admitted under a lease into the log before the command that changes that lease.
+	order sync.RWMutex
+
+	mu    sync.Mutex
+	heard map[string]time.Time // by run, the first tick since its last renewal
+}
+
+// Take gives a run the lease on all these groups, or returns fsm.ErrInUse.
+func (k *Keeper) Take(ctx context.Context, run string, groups []fsm.GroupID) error {
+	holders := k.Holders()
+	for _, id := range groups {
+		if holders[id] != "" && holders[id] != run { // so that a run which waits neither fills the log nor delays the holder
+			return fmt.Errorf("group %q is %w by another refill", id.Name, fsm.ErrInUse)
+		}
+	}
+	k.order.Lock()
+	defer k.order.Unlock()
+	return k.Commit(ctx, &fsm.LeaseOp{Run: run, Groups: groups, Time: k.Now().UnixMilli()})
+}
+
+// Release ends the lease of a run, if it has one.
+func (k *Keeper) Release(ctx context.Context, run string) error { return k.Take(ctx, run, nil) }
+
+// Renew records that a holder is alive.
+func (k *Keeper) Renew(run string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.heard, run)
+}
+
+// Admit calls write if a run may write to a group. One that claims no lease, as that of an older client, may do so while
+// nobody holds it.
+func (k *Keeper) Admit(group fsm.GroupID, run string, claimsLease bool, write func() error) error {
+	k.order.RLock()
+	defer k.order.RUnlock()
+	holder := k.Holders()[group]
+	if holder != run && (claimsLease || holder != "") {
+		return ErrNotHeld
+	}
+	return write()
+}
+
+// RunOnLeader ends expired leases until ctx ends. A new leader gives each holder a whole term.
+func (k *Keeper) RunOnLeader(ctx context.Context) error {
+	k.mu.Lock()
+	clear(k.heard)
+	k.mu.Unlock()
+	for range loop.Ticks(ctx, time.Second) {
+		for _, run := range k.findExpired() {
+			_ = k.Release(ctx, run) // after a failure it is still expired at the next tick
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) findExpired() (runs []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now, heard := k.Now(), map[string]time.Time{}
+	for _, run := range k.Holders() {
+		heard[run] = cmp.Or(k.heard[run], now)
+	}
+	k.heard = heard
+	for run, at := range heard {
+		if now.Sub(at) >= api.LeaseTerm {
+			runs = append(runs, run)
+		}
+	}
+	return runs
+}

@@ -1,0 +1,107 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+)
+
+// refilledMax bounds the refilled periods that are remembered. They matter for hours at most, so the oldest are forgotten.
+const refilledMax = 256
+
+// refills keeps two writers from adding the same old samples to a group.
+type refills struct {
+	holders map[GroupID]string // the run that has the lease on a group
+	sent    []refilled         // the oldest first
+}
+
+// refilled is a period to which a refill has sent samples.
+type refilled struct {
+	group GroupID
+	Period
+}
+
+func (r *refills) encodeOrDecode(c *codec) {
+	codeMap(c, &r.holders, GroupID.Compare, (*GroupID).encodeOrDecode, func(run *string, c *codec) { c.names(run) })
+	codeList(c, &r.sent, func(sent *refilled, c *codec) {
+		sent.group.encodeOrDecode(c)
+		sent.Period.encodeOrDecode(c)
+	})
+}
+
+// LeaseOp gives a run of refill the lease on all of Groups, or fails with ErrInUse. Without Groups, it ends the run's lease.
+// Meanwhile no standby adds to a gap of these groups. The state has no clock, so the leader ends a lease whose holder has
+// died. The command may be applied twice, and needs Level7.
+type LeaseOp struct {
+	Run    string    `json:"run"`
+	Groups []GroupID `json:"groups,omitempty"`
+	Time   int64     `json:"time"`
+}
+
+func (o *LeaseOp) encodeOrDecode(c *codec) {
+	c.names(&o.Run)
+	c.require(o.Run != "", "a lease has no run")
+	codeList(c, &o.Groups, (*GroupID).encodeOrDecode)
+	c.ints(&o.Time)
+}
+
+func (o *LeaseOp) applyTo(s *state, _ uint64) error {
+	r := &s.refills
+	if s.featureLevel < Level7 {
+		return needsLevel("a lease", Level7)
+	}
+	if len(r.holders)+len(o.Groups) > GroupsMax {
+		return fmt.Errorf("lease: %w: %d groups", ErrLimit, GroupsMax)
+	}
+	for _, id := range o.Groups {
+		if holder := r.holders[id]; holder != "" && holder != o.Run {
+			return fmt.Errorf("group %q is %w by another refill", id.Name, ErrInUse)
+		}
+	}
+	if r.holders == nil {
+		r.holders = map[GroupID]string{}
+	}
+	maps.DeleteFunc(r.holders, func(_ GroupID, holder string) bool { return holder == o.Run })
+	for _, id := range o.Groups {
+		r.holders[id] = o.Run
+	}
+	return nil
+}
+
+// recordRefill is for a refill that leaves its gap open, as when it is interrupted. A standby that catches up afterwards
+// would put its own scrapes between the refilled ones.
+func (s *state) recordRefill(id GroupID, p Period) {
+	r := &s.refills
+	var others []refilled
+	for _, known := range r.sent {
+		if known.group == id && known.touches(p) {
+			p = Period{min(p.From, known.From), max(p.To, known.To)}
+		} else {
+			others = append(others, known)
+		}
+	}
+	sent := refilled{id, p}
+	r.sent = append(others[max(len(others)+1-refilledMax, 0):], sent)
+	for i := range s.gaps.list {
+		sent.seal(&s.gaps.list[i])
+	}
+}
+
+// seal is for a gap that is listed only after a refill has sent to it.
+func (r *refills) seal(g *GapRecord) {
+	for _, sent := range r.sent {
+		sent.seal(g)
+	}
+}
+
+func (r refilled) seal(g *GapRecord) {
+	if g.Group != nil && *g.Group == r.group && g.Reaches(r.Period) {
+		g.Sealed = true
+	}
+}
+
+// Leases returns, by group, the run of refill that has its lease.
+func (f *FSM) Leases() map[GroupID]string {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return maps.Clone(f.state.refills.holders)
+}
