@@ -9,6 +9,7 @@
 //	relabelled.go  the changes that were found, applied to all series
 //	gaps.go        the verdicts within a gap that the cluster lists
 //	side.go        what the storage lacks in the minutes beside such a gap
+//	evidence.go    the verdict that follows from both sides
 //	presence.go    whether the group is stored at a time, and from which server
 //	filtered.go    elsewhere, whether a filter may have dropped a series
 //	jobs.go        which metrics of a job are stored at a time

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/prometheus/common/model"
-
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 )
 
@@ -96,14 +94,10 @@ func (l *listedGaps) judgeBySides(
 	if err != nil || len(sides) == 0 && !l.NeedsSide {
 		return nil, err
 	}
-	e := evidence{sides: sides}
 	examined := withTheirHistograms(doubtful, all)
-	for _, s := range sides {
-		isStored, err := s.examine(ctx, examined)
-		if err != nil {
-			return nil, err
-		}
-		e.isStored = append(e.isStored, isStored)
+	e, err := gatherEvidence(ctx, sides, examined)
+	if err != nil {
+		return nil, err
 	}
 	kinds := map[*compare.Absence]compare.Kind{}
 	for _, together := range compare.GroupBy(examined, histogramOrSeries) {
@@ -125,48 +119,6 @@ func withTheirHistograms(some, all []*compare.Absence) []*compare.Absence {
 		isWanted[histogramOrSeries(a)] = true
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(a *compare.Absence) bool { return !isWanted[histogramOrSeries(a)] })
-}
-
-// evidence is what the sides of a gap show of some absences.
-type evidence struct {
-	sides    []*side
-	isStored []map[*compare.Absence]bool // by side
-}
-
-// kindOf returns the verdict on an absence. together has all of its histogram, or of its series if it is part of none.
-func (e evidence) kindOf(a *compare.Absence, together []*compare.Absence) compare.Kind {
-	if len(e.sides) == 0 {
-		return compare.Absent
-	}
-	for i, s := range e.sides {
-		if !e.isStored[i][a] && s.leavesOut(a.Series) {
-			return compare.LeftOut
-		}
-	}
-	// A filter lets only some namespaces through. Nothing says of which kind a pod is that begins within the gap.
-	isNew := !slices.ContainsFunc(together, func(other *compare.Absence) bool { return e.isStored[0][other] })
-	if isNew && slices.ContainsFunc(together, e.isOfFilteredMetric) {
-		return compare.LeftOut
-	}
-	// The histogram is stored beside the gap, but with other buckets, or with le="1" in place of le="1.0".
-	if a.Series.Own.Has(model.BucketLabel) && !e.isKept(a) && slices.ContainsFunc(together, e.isKept) {
-		return compare.Absent
-	}
-	return compare.Missing
-}
-
-func (e evidence) isKept(a *compare.Absence) bool {
-	return slices.ContainsFunc(e.isStored, func(isStored map[*compare.Absence]bool) bool { return isStored[a] })
-}
-
-// isOfFilteredMetric says whether a side that lacks a series has some series of its metric, and leaves out others.
-func (e evidence) isOfFilteredMetric(a *compare.Absence) bool {
-	for i, s := range e.sides {
-		if metric := s.metrics[a.Series.JobMetric()]; !e.isStored[i][a] && metric.isStored && metric.hasLeftOut {
-			return true
-		}
-	}
-	return false
 }
 
 // sidesOf returns the sides that a gap has.

@@ -80,6 +80,12 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"kept, of a filtered metric", compare.Missing, past{
 			holedUp, kept, {"load app b", always, nil}, {"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},
+		{"ending, of a metric that is filtered only afterwards", compare.LeftOut, past{
+			holedUp, kept, {"load app b", always, minutes(0, 50)}, {"load app pod", minutes(0, 60), minutes(0, 50)},
+		}},
+		{"a new metric behind an allow-list", compare.LeftOut, past{
+			{"up app a", always, nil}, {"info app a", always, nil}, kept, {"brief app a", within, nil},
+		}},
 		{"one side", compare.Missing, past{{"up app a", always, afterHole}}},
 		{"a side of a few scrapes", compare.LeftOut, past{{"up app a", always, minutes(49, 50)}, {"load app a", always, early}}},
 		{"no side", compare.Absent, past{{"up app a", always, early}}},

@@ -3,26 +3,50 @@ package absence
 import (
 	"context"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
-// witnessesPerJob is the number of a job's series that are asked whether the group is stored.
-const witnessesPerJob = 5
+// witnessesMax is the number of series of a job's metric that are asked whether the group is stored.
+const witnessesMax = 5
 
 // presence says when a group is stored within a period, and from which servers.
 type presence struct {
-	times   []compare.Sample // of some stored series, in order
-	current []int            // the servers whose scrapes those are; all of them if that cannot be told
+	times     []compare.Sample // of some stored series, in order
+	current   []int            // the servers whose scrapes those are; all of them if that cannot be told
+	instances []string         // of the series that were asked for
 }
 
-// findPresence asks for a few of the group's own series of each job. Labels alone would also match other groups.
-func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (found presence, err error) {
+// findPresence asks for some of the group's own series. Labels alone would also match other groups.
+func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
+	found, err := askWitnesses(ctx, reader, servers, p, fetch.IsUp)
+	if err != nil || len(found.times) > 0 {
+		return found, err
+	}
+	// An allow-list drops `up`, or did so then. The other metrics of a few targets will do.
+	others := fetch.HasName
+	if len(found.instances) > 0 {
+		others = fetch.OneOf(model.InstanceLabel, found.instances...)
+	}
+	return askWitnesses(ctx, reader, servers, p, others)
+}
+
+// askWitnesses asks for a few matching series of each metric of each job.
+func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {
-		witnesses, err := chooseWitnesses(ctx, reader, server, p)
+		var witnesses []compare.Series
+		counts := map[compare.JobMetric]int{}
+		err := reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
+			if counts[series.JobMetric()] < witnessesMax {
+				counts[series.JobMetric()]++
+				witnesses = append(witnesses, series)
+				found.instances = append(found.instances, series.Instance())
+			}
+		})
 		if err != nil {
 			return found, err
 		}
@@ -52,23 +76,6 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 	}
 	compare.SortByTime(found.times)
 	return found, nil
-}
-
-// chooseWitnesses returns some `up` of each job, or other scraped series if an allow-list drops those.
-func chooseWitnesses(ctx context.Context, reader Reader, server int, p compare.Period) (witnesses []compare.Series, err error) {
-	counts := map[string]int{}
-	for _, matcher := range []*labels.Matcher{fetch.IsUp, fetch.HasName} {
-		err = reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
-			if counts[series.Job()] < witnessesPerJob {
-				counts[series.Job()]++
-				witnesses = append(witnesses, series)
-			}
-		})
-		if err != nil || len(witnesses) > 0 {
-			break
-		}
-	}
-	return witnesses, err
 }
 
 // longestRun returns the longest period in which stored samples follow each other without a hole.

@@ -23,7 +23,7 @@ type side struct {
 
 	metrics   map[compare.JobMetric]*metricBeside
 	isLeftOut map[uint64]bool // by the hash of a series' labels
-	lacksJob  map[string]bool
+	lacksJob  map[string]bool // most of its metrics, or all
 }
 
 // metricBeside is what a side shows of a job's metric.
@@ -39,37 +39,39 @@ func (s *side) isLasting(scraped compare.Period) bool {
 	return scraped.Length() > 0 && scraped.Length() >= min(minute, s.Length()-2*s.interval)
 }
 
-// examine returns the absences whose series the storage has here, and learns what the others need for their verdict.
-func (s *side) examine(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
+// findStored returns the absences whose series the storage has here.
+func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
 	stored, err := s.queryStored(ctx, seriesOf(absences))
-	if err != nil {
-		return nil, err
-	}
 	isStored := map[*compare.Absence]bool{}
-	var unknown []*compare.Absence
 	for _, a := range absences {
 		isStored[a] = stored[a.Series.Labels.Hash()] != nil
-		if !isStored[a] && s.metrics[a.Series.JobMetric()] == nil {
-			unknown = append(unknown, a)
-		}
 	}
+	return isStored, err
+}
+
+// survey learns what the side has of the metrics of some absences, and of their jobs where the metrics say nothing.
+func (s *side) survey(ctx context.Context, absences []*compare.Absence) error {
+	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
 	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
-		if err := s.surveyJob(ctx, ofJob[0]); err != nil {
-			return nil, err
-		}
 		if err := s.surveyMetrics(ctx, ofJob); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return isStored, nil
+	for _, a := range absences {
+		if metric := s.metricOf(a); metric.isStored || s.isLasting(metric.scraped) {
+			continue
+		}
+		if err := s.surveyJob(ctx, a); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (s *side) queryStored(ctx context.Context, list []compare.Series) (map[uint64][]compare.Sample, error) {
-	stored, err := s.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: s.Period, IsNarrow: true}, list)
-	return compare.ByLabels(stored), err
-}
+func (s *side) metricOf(a *compare.Absence) *metricBeside { return s.metrics[a.Series.JobMetric()] }
 
-// surveyJob learns whether the storage lacks the whole job of an absent series.
+// surveyJob is for a metric that appears only within the gap. It is not wanted if its job is dropped, or is behind an
+// allow-list: if the storage lacks most of the job's other metrics.
 func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	job := a.Series.Job()
 	if _, isKnown := s.lacksJob[job]; isKnown {
@@ -79,22 +81,28 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	if err != nil {
 		return err
 	}
-	var scraped compare.Period
-	if len(stored) == 0 {
-		add := func(series compare.Series) { scraped = scraped.Union(compare.SpanOf(series.Samples)) }
-		if err := s.scan(ctx, add, fetch.OneOf(model.JobLabel, job)); err != nil {
-			return err
+	delete(stored, anyOfGroup)
+	lacking := map[string]bool{}
+	err = s.scan(ctx, func(series compare.Series) {
+		if !stored.has(&series) && s.isLasting(compare.SpanOf(series.Samples)) {
+			lacking[series.Metric()] = true
 		}
+	}, fetch.OneOf(model.JobLabel, job))
+	if err == nil {
+		s.lacksJob[job] = len(lacking) > len(stored)
 	}
-	s.lacksJob[job] = s.isLasting(scraped)
-	return nil
+	return err
+}
+
+func (s *side) queryStored(ctx context.Context, list []compare.Series) (map[uint64][]compare.Sample, error) {
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: s.Period, IsNarrow: true}, list)
+	return compare.ByLabels(stored), err
 }
 
 // surveyBatch is the number of series that a survey holds at once.
 const surveyBatch = 5000
 
-// surveyMetrics compares all series of the metrics of one job's absences. After an error the side is unchanged, as far as
-// verdicts go.
+// surveyMetrics compares all series of the metrics of one job's absences.
 func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
 	job, found := absences[0].Series.Job(), map[string]*metricBeside{}
 	for _, a := range absences {
@@ -151,10 +159,16 @@ func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ..
 	return nil
 }
 
-// leavesOut says whether the side shows that an examined series, which it lacks, is not wanted: by itself, with its metric
-// or with its job.
-func (s *side) leavesOut(series *compare.Series) bool {
-	metric := s.metrics[series.JobMetric()]
-	lacksMetric := !metric.isStored && s.isLasting(metric.scraped)
-	return s.isLeftOut[series.Labels.Hash()] || lacksMetric || s.lacksJob[series.Job()]
+// leavesOut says whether the side shows that a surveyed series is not wanted: by itself, with its metric or with its job.
+func (s *side) leavesOut(a *compare.Absence) bool {
+	metric := s.metricOf(a)
+	if metric.isStored {
+		return s.isLeftOut[a.Series.Labels.Hash()]
+	}
+	return s.isLasting(metric.scraped) || s.lacksJob[a.Series.Job()]
+}
+
+// filters says whether the side has some series of a surveyed metric, and leaves out others.
+func (s *side) filters(a *compare.Absence) bool {
+	return s.metricOf(a).isStored && s.metricOf(a).hasLeftOut
 }
