@@ -64,7 +64,7 @@ standby:
   margin: 90s                       # more than the longest scrape interval and the remote_timeout of sources
   clock_skew_guard: 500ms           # how far the clocks of two sources may differ
 
-verify:                             # for `highlander verify` and `refill`; the node itself calls none of these URLs
+verify:                             # for `highlander verify` and `refill`; only the last two keys make a node run them
   prometheus: []                    # all servers, such as [http://a:9090, http://b:9090]
   prometheus_http_config: ""        # a file with basic_auth, authorization or tls_config for them
   query_url: ""                     # the storage's query API, as Grafana has it
@@ -73,6 +73,8 @@ verify:                             # for `highlander verify` and `refill`; the 
   remote_write: ""                  # the servers' entry that leads to highlander, if they have several
   tenant: ""                        # for queries; empty: the one that the samples are written with
   ignore: []                        # selectors of series that are neither checked nor sent, as when the storage drops them
+  every: 0s                         # how often the leader verifies the time since the last run, such as 24h; 0s: never
+  refill_gaps: false                # the leader refills the gaps for which highlander was away or rejected writes
 
 remote_write: []
 #  - name: lts                      # required: the destination's place in the log belongs to its name

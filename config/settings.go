@@ -110,6 +110,8 @@ var settings = []Setting{
 	{Key: "verify.remote_write", Local: true, Usage: "`NAME` the servers' entry of remote_write, if they have several"},
 	{Key: "verify.tenant", Local: true, Usage: "`NAME` the tenant for queries (default: the one that the samples are written with)"},
 	{Key: ignoreKey, Local: true, Usage: "`SELECTORS` series that are neither checked nor sent; separated by commas, repeatable"},
+	{Key: "verify.every", Usage: "`DURATION` how often the leader verifies the time since the last run; 0s: never"},
+	{Key: "verify.refill_gaps", Usage: "let the leader refill the gaps for which highlander was away or rejected writes"},
 }
 
 // Settings returns all settings, in the order of the file.

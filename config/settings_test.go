@@ -59,7 +59,7 @@ func TestSettingsKeepTheirValues(t *testing.T) {
 		"request_weight:", "tenant_headers: [X-Team]\n  request_weight:").Replace(full)
 	file += `
 verify: {prometheus: ["a:9090"], prometheus_http_config: /p.yml, query_url: "lts:8428", query_http_config: /q.yml,
-  destination: lts, remote_write: highlander, tenant: team, ignore: [go_info]}`
+  destination: lts, remote_write: highlander, tenant: team, ignore: [go_info], every: 1d, refill_gaps: true}`
 	c := mustParse(t, file)
 	out, err := c.Marshal()
 	expect.NoError(t, err)

@@ -5,10 +5,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
-// Verify has defaults for the flags of the commands verify and refill. The node only shows them to those commands, and
-// calls none of these URLs itself.
+// Verify has defaults for the flags of the commands verify and refill. Unless Every or RefillGaps is set, the node only
+// shows them to those commands, and nothing calls these URLs by itself.
 type Verify struct {
 	Prometheus           []string `yaml:"prometheus,flow"`
 	PrometheusHTTPConfig string   `yaml:"prometheus_http_config"` // path of a file
@@ -18,6 +19,9 @@ type Verify struct {
 	RemoteWrite          string   `yaml:"remote_write"`
 	Tenant               string   `yaml:"tenant"`
 	Ignore               []string `yaml:"ignore,flow,omitempty"` // series selectors
+
+	Every      Duration `yaml:"every,omitempty"`       // how often the leader runs verify; 0: never
+	RefillGaps bool     `yaml:"refill_gaps,omitempty"` // the leader runs refill for the gaps that highlander has caused
 }
 
 const ignoreKey = "verify.ignore"
@@ -41,6 +45,24 @@ func validateVerify(c *checker) {
 	isNamed := func(r RemoteWrite) bool { return r.Name == v.Destination }
 	if v.Destination != "" && len(c.RemoteWrite) > 0 && !slices.ContainsFunc(c.RemoteWrite, isNamed) {
 		c.fail("verify.destination", "expected the name of an entry of remote_write, got %q", v.Destination)
+	}
+	if v.Every != 0 && time.Duration(v.Every) < time.Minute {
+		c.fail("verify.every", "expected 0s, or 1m or more, got %s", v.Every)
+	}
+	if v.Every != 0 {
+		c.validateUnattended("verify.every")
+	} else if v.RefillGaps {
+		c.validateUnattended("verify.refill_gaps")
+	}
+}
+
+// validateUnattended checks that the section says all that a person could say with flags.
+func (c *checker) validateUnattended(key string) {
+	if len(c.Verify.Prometheus) == 0 || c.Verify.QueryURL == "" {
+		c.fail(key, "expected verify.prometheus and verify.query_url too")
+	}
+	if c.Verify.Destination == "" && len(c.RemoteWrite) > 1 {
+		c.fail(key, "expected verify.destination too, because remote_write has several entries")
 	}
 }
 

@@ -13,6 +13,8 @@ func TestVerifySectionIsChecked(t *testing.T) {
 	for section, want := range map[string]string{
 		`{prometheus: ["ftp://a"]}`:           "expected a URL such as http://a:9090",
 		`{prometheus: ["a:9090", "a:9090"]}`:  "each server once",
+		`{every: 5s}`:                         "1m or more",
+		`{refill_gaps: true}`:                 "expected verify.prometheus and verify.query_url too",
 		`{ignore: ["{"]}`:                     "verify.ignore: expected a selector",
 		`{query_url: "http://me:sesame@lts"}`: `"http://me:xxxxx@lts"; they belong in the file of verify.query_http_config`,
 		`{destination: lts}`:                  "the name of an entry of remote_write",

@@ -25,7 +25,7 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
         expr: |
-          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap|gap_given_up|verify_findings|verify_overdue"}) > 0
           or (
             max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
             and on (cluster, namespace, job) (
@@ -40,7 +40,7 @@ groups:
         # for ten minutes. A rolling restart is over before this fires.
         expr: |
           max by (cluster, namespace, job, kind) (
-            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap"}[10m])
+            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap|gap_given_up|verify_findings|verify_overdue"}[10m])
           ) > 0
           unless on (cluster, namespace, job, kind)
             last_over_time(ALERTS{alertname=~"HighlanderProblem|HighlanderCriticalProblem",alertstate="firing"}[10m])
@@ -74,6 +74,30 @@ groups:
             `highlander gap list` shows the period. The Prometheus servers may still have it in their own databases. The alert ends
             after a day, or with `highlander gap acknowledge`.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#group-gap
+      - alert: HighlanderGapGivenUp
+        expr: max by (cluster, namespace, job) (highlander_gaps_given_up) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "highlander cannot refill a gap by itself"
+          description: "`highlander gap list` says why. The alert ends when the gap is closed or acknowledged."
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#gap-given-up
+      - alert: HighlanderVerifyFindings
+        # Also for a run of the timer or of a person. A gap that closes by itself has done so within half an hour.
+        expr: max by (cluster, namespace, job, destination) (highlander_verify_findings) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "the samples at {{ $labels.destination }} differ from those of the Prometheus servers"
+          description: "`highlander verify` on a node shows the findings, and what to do about each."
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-findings
+      - alert: HighlanderVerifyOverdue
+        expr: max by (cluster, namespace, job, destination) (highlander_verify_overdue) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "no verify of {{ $labels.destination }} has finished for twice verify.every"
+          description: "`highlander verify` on the leader shows why it fails."
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-overdue
 
       # What highlander cannot say itself.
       - alert: HighlanderDown

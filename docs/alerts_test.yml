@@ -440,3 +440,22 @@ tests:
       - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[300m]))
         eval_time: 300m
         exp_samples: []
+
+  - name: "verify has findings and then stops finishing, and a gap is given up"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
+      - {series: 'highlander_verify_findings{job="highlander",instance="n1",destination="lts"}', values: '1x60'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="verify_findings",severity="warning"}', values: '1x60'}
+      - {series: 'highlander_verify_overdue{job="highlander",instance="n1",destination="lts"}', values: '0x29 1x30'}
+      - {series: 'highlander_gaps_given_up{job="highlander",instance="n1"}', values: '0x29 1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="HighlanderGapGivenUp"}', value: 1}
+          - {labels: '{alertname="HighlanderVerifyFindings"}', value: 1}
+          - {labels: '{alertname="HighlanderVerifyOverdue"}', value: 1}

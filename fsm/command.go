@@ -35,7 +35,9 @@ const (
 	KindLateBatch     Kind = 23 // samples that are older than those which their group has in the log; Level5
 	KindStandbyCounts Kind = 24 // what has become of the samples of standbys; Level5
 
-	KindLease Kind = 25 // a refill takes or gives up its lease; Level7
+	KindLease       Kind = 25 // a refill takes or gives up its lease; Level7
+	KindVerifyRun   Kind = 26 // the result of a run of verify; Level7
+	KindGapAttempts Kind = 27 // what unattended refills have made of a gap; Level7
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -63,7 +65,9 @@ var commands = []fielded{
 	KindLateBatch:     (*LateBatch)(nil),     // late.go
 	KindStandbyCounts: (*StandbyCounts)(nil), // standby_samples.go
 
-	KindLease: (*LeaseOp)(nil), // lease.go
+	KindLease:       (*LeaseOp)(nil),     // lease.go
+	KindVerifyRun:   (*VerifyRun)(nil),   // verification.go
+	KindGapAttempts: (*GapAttempts)(nil), // gap_attempts.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

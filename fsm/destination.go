@@ -113,6 +113,9 @@ func (o *DestinationOp) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Name]
 	switch {
 	case o.Op == OpRegister && d != nil:
+		if d.URL != o.URL { // what was proven of a trial's storage says nothing about the next one
+			delete(s.verifications, d.Name)
+		}
 		d.URL = o.URL
 	case o.Op == OpRegister && len(s.destinations) >= DestinationsMax:
 		return fmt.Errorf("register destination %q: %w: %d destinations", o.Name, ErrLimit, DestinationsMax)
@@ -136,6 +139,7 @@ func (s *state) forgetDestination(d *Destination) {
 	}
 	delete(s.destinations, d.Name)
 	delete(s.histories, d.Name)
+	delete(s.verifications, d.Name)
 	for _, l := range s.deadLetters {
 		if l.Destination == d.Name {
 			s.removeLetter(l)

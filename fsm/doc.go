@@ -27,7 +27,11 @@
 //	gap_list.go  the bounded list
 //	gap_op.go    its commands, and the provisional gaps of a group
 //
-// lease.go lets one writer at a time add old samples to a group.
+// Three files are about the commands verify and refill:
+//
+//	lease.go         one writer at a time adds old samples to a group
+//	verification.go  up to when a storage is proven
+//	gap_attempts.go  what unattended refills have made of each gap
 //
 // # Format
 //

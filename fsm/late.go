@@ -69,7 +69,9 @@ func (l *LateBatch) check(s *state) error {
 func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
 		if isOfRefill := l.Source == ""; isOfRefill && s.featureLevel >= Level7 {
-			s.recordRefill(l.Group, Period{l.Counts.MinTime, l.Counts.MaxTime})
+			sent := Period{l.Counts.MinTime, l.Counts.MaxTime}
+			s.recordRefill(l.Group, sent)
+			s.outdateFindings(l.Destination, sent)
 		}
 		return nil
 	}

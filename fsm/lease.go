@@ -105,3 +105,15 @@ func (f *FSM) Leases() map[GroupID]string {
 	defer f.mu.RUnlock()
 	return maps.Clone(f.state.refills.holders)
 }
+
+// Refilled returns the periods of a group to which refills have lately sent samples. They do not overlap.
+func (f *FSM) Refilled(id GroupID) (periods []Period) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, sent := range f.state.refills.sent {
+		if sent.group == id {
+			periods = append(periods, sent.Period)
+		}
+	}
+	return periods
+}

@@ -58,7 +58,9 @@ type state struct {
 
 	gaps gapList // Level5
 
-	refills refills // Level7
+	refills       refills                 // Level7
+	verifications map[string]Verification // by destination; Level7
+	attempts      []GapAttempts           // Level7
 }
 
 func newState() state {
@@ -91,6 +93,8 @@ func (s *state) encodeOrDecode(c *codec) {
 	}
 	if c.level7() {
 		s.refills.encodeOrDecode(c)
+		codeMapByName(c, &s.verifications, (*Verification).encodeOrDecode)
+		codeList(c, &s.attempts, (*GapAttempts).encodeOrDecode)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

@@ -208,6 +208,16 @@ func (p *clusterPlan) addresses() (all []string) {
 	return all
 }
 
+const verifyComment = `
+# With this section on every node, the cluster checks the storage each day, and closes its own gaps from the servers.
+#verify:
+#  prometheus: [http://a.example:9090, http://b.example:9090]
+#  query_url: http://lts.example
+#  destination: lts
+#  every: 24h
+#  refill_gaps: true
+`
+
 // configurationOf returns the configuration file of a new node.
 func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 	_, port, _ := net.SplitHostPort(n.address)
@@ -247,6 +257,9 @@ func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 	encoder.SetIndent(2)
 	if err := errors.Join(err, encoder.Encode(root), encoder.Close()); err != nil {
 		return nil, err
+	}
+	if len(p.existing) == 0 {
+		file.WriteString(verifyComment)
 	}
 	cfg, _, err := config.Parse(file.Bytes())
 	if err == nil && len(p.existing) == 0 { // a copied file may name files that are only on the nodes

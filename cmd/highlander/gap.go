@@ -67,6 +67,7 @@ func listGaps(c *invocation) error {
 			fmt.Fprintf(c.out, "None of %s matches.\n", text.Count(all, "listed gap"))
 		default:
 			printGaps(c.out, list.Gaps)
+			c.printRefills(list.Gaps)
 			c.proposeRefill(list.Gaps)
 		}
 	})
@@ -97,6 +98,16 @@ func printGaps(out *printer, gaps []api.Gap) {
 	out.printTable(t)
 	slices.Sort(causes)
 	fmt.Fprintf(out, "\n%s\n", strings.Join(slices.Compact(causes), "\n"))
+}
+
+// printRefills says what each gap waits for, or why the cluster has given it up.
+func (c *invocation) printRefills(gaps []api.Gap) {
+	for i := range gaps {
+		if sentence := gaps[i].RefillText(); sentence != "" {
+			fmt.Fprintln(c.out)
+			c.say("%s", sentence)
+		}
+	}
 }
 
 // proposeRefill prints the command for the newest open gap.

@@ -28,6 +28,7 @@ func refillCommand(p *program) *cli.Command {
 			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", in place of --since and --until"},
 			&cli.BoolFlag{Name: "only-matching", Usage: "send only the series of --match, and close no gap"},
 			&cli.BoolFlag{Name: "rules-unchanged", Usage: "also send the series that the storage never had or lacks beside a gap, and those pushed to a standby"},
+			&cli.BoolFlag{Name: "send-nothing", Hidden: true, Usage: "with --unattended: close the gap only if it is complete"},
 		)...),
 		Action: p.action(refillStorage),
 	}
@@ -48,6 +49,9 @@ func refillStorage(c *invocation) error {
 	r := &refilling{comparison: common}
 	if err := r.readFlags(); err != nil {
 		return err
+	}
+	if c.Bool("unattended") {
+		return r.runUnattended()
 	}
 	if err := r.run(); err != nil {
 		return c.printFailure(err)
@@ -116,10 +120,7 @@ func (r *refilling) run() (err error) {
 	if err := r.open(true); err != nil {
 		return err
 	}
-	work := refill.New(refill.Options{
-		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination, Gap: r.gap,
-		Now: r.now, Tick: r.watchInterval, ShowingTime: r.showingTime(), Waiting: r.waitingPrinter(), Progress: r.progressPrinter,
-	})
+	work := r.newRun()
 	r.result = &work.Outcome
 	if err := work.Compare(r.ctx); err != nil {
 		return err
@@ -144,6 +145,13 @@ func (r *refilling) run() (err error) {
 		return fmt.Errorf("%w\nthe cluster has taken %s; to go on, run the same command again", err, text.Count(r.result.Samples, "sample"))
 	}
 	return err
+}
+
+func (r *refilling) newRun() *refill.Run {
+	return refill.New(refill.Options{
+		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination, Gap: r.gap,
+		Now: r.now, Tick: r.watchInterval, ShowingTime: r.showingTime(), Waiting: r.waitingPrinter(), Progress: r.progressPrinter,
+	})
 }
 
 // confirmPlans says what would be sent, and asks.

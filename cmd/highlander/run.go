@@ -172,6 +172,7 @@ func runNode(c *invocation) error {
 	if options.Rejoin, err = c.flagIsOn("cluster.rejoin"); err != nil {
 		return err
 	}
+	options.Binary = ownBinary()
 	logger := options.Logger
 	output.ReportDrops(logger)
 	options.Fatal = func(error) { // the server has logged the error

@@ -106,6 +106,7 @@ var sample = map[string]string{
 	"sources.fill": "false", "sources.fill_max_bytes": "1GiB",
 	"verify.prometheus": "a:1,b:2", "verify.prometheus_http_config": "/p", "verify.query_url": "lts:3", "verify.query_http_config": "/q",
 	"verify.destination": "lts", "verify.remote_write": "highlander", "verify.ignore": "go_info", "verify.tenant": "team",
+	"verify.every": "1d", "verify.refill_gaps": "true",
 }
 
 // tlsKeys have to be set together.
@@ -117,6 +118,9 @@ func TestEverySettingAsFlagAndVariable(t *testing.T) {
 		keys := []string{s.Key}
 		if slices.Contains(tlsKeys, s.Key) {
 			keys = tlsKeys
+		}
+		if s.Key == "verify.every" || s.Key == "verify.refill_gaps" {
+			keys = append(keys, "verify.prometheus", "verify.query_url")
 		}
 		want := config.Default()
 		env := map[string]string{}
@@ -131,7 +135,7 @@ func TestEverySettingAsFlagAndVariable(t *testing.T) {
 			env[config.EnvName(flag)] = value
 			before = append(before, "--"+flag+"="+value)
 			apart = append(apart, "--"+flag)
-			if !s.Bool() {
+			if key != s.Key || !s.Bool() {
 				apart = append(apart, value)
 			} else if value == "false" { // a switch that is on by default
 				apart[len(apart)-1] += "=false"

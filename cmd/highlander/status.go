@@ -93,6 +93,10 @@ func printStatus(c *invocation) error {
 			if cover := doc.OutageCover(); cover != "" {
 				fmt.Fprintf(c.out, "\n%s\n", cover)
 			}
+			for _, proof := range doc.Proofs() {
+				fmt.Fprintln(c.out)
+				c.say("%s", proof)
+			}
 		}
 	})
 	if err == nil && c.Bool("check") && (len(doc.Problems) > 0 || doc.Stale) {

@@ -20,7 +20,7 @@ import (
 func verifyCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "verify", Usage: "check that the storage has what the Prometheus servers have",
-		Description: "It only reads, and needs no node, so it can judge any path from the servers to a storage. If the flags name a\n" +
+		Description: "It sends nothing, and needs no node, so it can judge any path from the servers to a storage. If the flags name a\n" +
 			"node, it also applies the destination's relabelling, and tells the backlog from what is missing. The exit status\n" +
 			"is 0 only if the storage is complete. Without --prometheus and --query-url, it takes them from the section verify\n" +
 			"of the node's configuration.\n" +
@@ -47,6 +47,7 @@ func comparisonFlags() []cli.Flag {
 		&cli.StringFlag{Name: "prometheus.http-config", Usage: httpConfig + "the servers"},
 		&cli.StringFlag{Name: "query.http-config", Usage: httpConfig + "the storage"},
 		&cli.IntFlag{Name: "reads", Value: 1, Usage: "`N` how many reads from the servers may run at once"},
+		&cli.BoolFlag{Name: "unattended", Hidden: true, Usage: "the leader has started this run"},
 	}
 }
 
@@ -56,6 +57,7 @@ func verifyStorage(c *invocation) error {
 		return err
 	}
 	report, err := run.verify()
+	run.record(report)
 	if err != nil {
 		return c.printFailure(err)
 	}
@@ -89,6 +91,8 @@ type comparison struct {
 	checker     *verify.Checker
 	destination string // empty without a node
 	lacksRules  bool   // the node was reached over its web port, which does not show its configuration
+	isRecorded  bool   // the cluster keeps the result of verify
+	isNarrowed  bool   // flags leave out series or servers
 }
 
 // showingTime is how long a storage may need until a query shows what it has confirmed.
@@ -96,7 +100,12 @@ func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 
 
 // firstPatience is how long a server that has not responded yet is tried: long enough for a restart, and not too long for
 // a mistyped address.
-func (r *comparison) firstPatience() time.Duration { return 15 * r.watchInterval }
+func (r *comparison) firstPatience() time.Duration {
+	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again in a minute, and other gaps are waiting
+		return 0
+	}
+	return 15 * r.watchInterval
+}
 
 // verify compares the period. With a node it first gives the storage some time, so that samples which have just left the
 // backlog do not seem to be missing.
@@ -121,6 +130,9 @@ func newComparison(c *invocation) (*comparison, error) {
 	r := &comparison{invocation: c, destination: c.flagValue("destination"), options: verify.Options{
 		Options: replicas.Options{ReplicaLabels: c.StringSlice("replica-label"), Now: c.now}, Reads: c.Int("reads"),
 	}}
+	if c.Bool("unattended") {
+		go c.exitWithParent()
+	}
 	if r.options.Reads < 1 {
 		return nil, usageErrorf(c.Context, "--reads: expected 1 or more, got %d", r.options.Reads)
 	}

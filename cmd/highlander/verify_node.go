@@ -44,9 +44,15 @@ func (r *comparison) readNode() error {
 			return err
 		}
 	}
-	var shown struct{ Verify config.Verify }
+	var shown struct {
+		Verify      config.Verify
+		RemoteWrite []struct{ Name string } `yaml:"remote_write"`
+	}
 	if err := yaml.Unmarshal([]byte(inForce.YAML), &shown); err != nil {
 		return fmt.Errorf("the configuration of the node: %w", err)
+	}
+	if len(shown.RemoteWrite) == 1 { // the status lists a removed destination for another day
+		shown.Verify.Destination = shown.RemoteWrite[0].Name
 	}
 	if err := r.readEndpoints(shown.Verify); err != nil {
 		return err
@@ -54,6 +60,7 @@ func (r *comparison) readNode() error {
 	if err := r.chooseDestination(&doc, shown.Verify); err != nil {
 		return err
 	}
+	r.decideRecording(&doc, shown.Verify)
 	r.options.Node = replicas.DefaultNode(r.destination)
 	if !r.lacksRules {
 		if r.options.Node, err = replicas.ParseNode(inForce.YAML, r.destination); err != nil {

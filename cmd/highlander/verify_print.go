@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -208,7 +207,7 @@ func (r *comparison) describeReach(report *verify.Report) string {
 	if r.IsSet("match") {
 		return "That covers the series that match."
 	}
-	if slices.ContainsFunc(report.Groups, func(g *verify.GroupReport) bool { return !g.Checked.IsEverySeries }) {
+	if !report.IsOfEverySeries() {
 		return "That covers every up and every metric of every job, but not every series."
 	}
 	if len(report.Ignored) > 0 {

@@ -212,6 +212,8 @@ var (
 		fsm.KindLateBatch:     "late-batch",
 		fsm.KindStandbyCounts: "standby-counts",
 		fsm.KindLease:         "lease",
+		fsm.KindVerifyRun:     "verify-run",
+		fsm.KindGapAttempts:   "gap-attempts",
 		fsm.KindClock:         "clock",
 	}
 )

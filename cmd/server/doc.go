@@ -15,6 +15,8 @@
 //	api         the data that a node exchanges with the command line; aliases.go exports it
 //	deprecated  the metrics and JSON fields of release 0.1.0
 //	disk        how much room there is
+//	lease       one refill at a time writes to a group
+//	unattended  runs verify and refill as child processes, while this node leads
 //	gate        whether writes are accepted
 //	problems    a pure function from observations to problems
 //	status      collects the observations, and alone owns the result: status document, problems, metrics

@@ -78,6 +78,9 @@ func (r *reloader) reload() error {
 	if err := next.CheckReload(); err != nil {
 		return err
 	}
+	if err := r.options.child().Check(&next.Verify); err != nil {
+		return err
+	}
 	if next.RemoteWrite == nil && len(r.config.Load().RemoteWrite) > 0 { // writes would be accepted, and none delivered
 		return fmt.Errorf("%s: remote_write is missing, as if the file were cut short: to remove all destinations, write remote_write: []",
 			r.options.ConfigFile)

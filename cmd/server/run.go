@@ -109,6 +109,7 @@ func (s *Server) lead(ctx context.Context) {
 	duty("history", recorder.RunOnLeader)
 	duty("repair", s.listRepairLoss)
 	duty("leases", s.leases.RunOnLeader)
+	duty("unattended runs", s.runner().RunOnLeader)
 	duty("upkeep", s.upkeep.runOnLeader)
 	if s.options.seams.lead != nil {
 		duty("seam", func(ctx context.Context) error { return s.options.seams.lead(ctx, s) })

@@ -37,6 +37,9 @@ type Options struct {
 	ExpandEnv func(name string) string
 	// Overrides applies flags and environment variables to a configuration that was read again.
 	Overrides func(*config.Config) error
+	// Binary is the path of the highlander command, which the leader runs for verify.every and verify.refill_gaps. Without it,
+	// those keys are an error.
+	Binary string
 	// Rejoin lets a node start that has left its cluster.
 	Rejoin  bool
 	Version string
@@ -113,6 +116,9 @@ func (s *Server) updateMargin() {
 func Open(ctx context.Context, options Options) (_ *Server, err error) {
 	if options.Now == nil {
 		options.Now = time.Now
+	}
+	if err := options.child().Check(&options.Config.Verify); err != nil {
+		return nil, err
 	}
 	if equip != nil {
 		if err := equip(&options); err != nil {

@@ -11,10 +11,12 @@ remote_write: []
 #  - name: lts
 #    url: http://lts.example/api/v1/write
 
-# What "highlander verify" and "highlander refill" compare. For a nightly check: systemctl enable --now highlander-verify.timer
+# What "highlander verify" and "highlander refill" compare. With the last two keys, the leader runs them by itself.
 #verify:
 #  prometheus: [http://a.example:9090, http://b.example:9090]
 #  query_url: http://lts.example
+#  every: 24h
+#  refill_gaps: true
 
 # One node alone needs no more. Of three nodes each has this, with its own id, address and certificate:
 #node: {id: n1}

@@ -33,7 +33,7 @@ var shared = [][]string{{"text"}, {"api"}}
 
 // nodeParts orders the packages below cmd/internal/node. Each imports only the shared ones, and earlier layers.
 var nodeParts = [][]string{
-	{"loop", "logqueue", "legacy"}, {"datadir"}, {"disk", "deprecated", "lease", "repair", "traffic", "uptime"},
+	{"loop", "logqueue", "legacy"}, {"datadir"}, {"disk", "deprecated", "lease", "repair", "traffic", "unattended", "uptime"},
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 

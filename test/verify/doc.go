@@ -3,4 +3,6 @@
 // HIGHLANDER_VERIFY_PROMETHEUS may name another version of Prometheus for the first server. HIGHLANDER_VERIFY_CORTEX,
 // HIGHLANDER_VERIFY_THANOS and HIGHLANDER_VERIFY_VICTORIAMETRICS may name these programs, which then join the storages.
 // The last is for a version that takes native histograms.
+//
+// With `-tags realtime -timeout 1h`, TestGapClosesByItself watches an unattended refill, which takes 25 minutes.
 package verify

@@ -24,6 +24,8 @@ type Document struct {
 	Destinations []DestinationStatus `json:"destinations"`
 	Storage      StorageStatus       `json:"storage"`
 	Gaps         *GapSummary         `json:"gaps,omitempty"` // absent below feature level 5
+	// Verifications has the destinations for which verify has run, or is scheduled.
+	Verifications []Verification `json:"verifications,omitempty"`
 	// GroupsLeftOut counts the groups that Groups lacks, because there are too many.
 	GroupsLeftOut int `json:"groups_left_out,omitempty"`
 	// Stale is true if this node could not ask the leader, or if the leader is not sure that it still leads. Then nobody knows which

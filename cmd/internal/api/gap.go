@@ -37,6 +37,8 @@ type Gap struct {
 	IntervalSeconds float64  `json:"interval_seconds,omitzero"`
 	LateSource      string   `json:"late_source,omitempty"` // the source from which late batches were taken
 	LateSamples     uint64   `json:"late_samples,omitempty"`
+	// Refill is absent unless verify.refill_gaps concerns the gap.
+	Refill *GapRefill `json:"refill,omitempty"`
 }
 
 // Period is a span of sample time.

@@ -4,6 +4,10 @@ enabled: true             # false renders nothing; also the `condition` for a pa
 # directory and the addresses, `join` and `tls` of the cluster by environment variables. Keep the web port at 6745.
 config: ""
 
+# The keys of the section `verify`, which override those in `config`. A run needs about 200 MB in the leader's pod.
+#   verify: {prometheus: [http://a:9090, http://b:9090], query_url: http://lts:8428, every: 24h, refill_gaps: true}
+verify: {}
+
 # 3 survive the loss of a machine. `helm upgrade` refuses a smaller number until the nodes have left, and prints the steps.
 replicas: 3
 

@@ -40,6 +40,18 @@ image: {pullPolicy: Always}`, nil)
 	expect.Equal(t, "a second account", existing["ServiceAccount mine"], "")
 }
 
+func TestVerifyBecomesVariables(t *testing.T) {
+	o := render(t, `verify: {prometheus: ["a:1", "b:2"], query_url: "lts:3", every: 24h, refill_gaps: true, ignore: ['{job="x"}']}`, nil)
+	got := map[string]string{}
+	for _, variable := range nodesOf(t, o).Template.Spec.Containers[0].Env {
+		got[variable.Name] = variable.Value
+	}
+	for name, want := range map[string]string{"PROMETHEUS": "a:1,b:2", "EVERY": "24h", "REFILL_GAPS": "true", "IGNORE": `{job="x"}`} {
+		expect.Equal(t, name, got["HIGHLANDER_VERIFY_"+name], want)
+	}
+	checkRefused(t, "verify: {refillGaps: true}", nil, "refillGaps")
+}
+
 func TestOpenShiftCanChooseTheIDs(t *testing.T) {
 	for values, want := range map[string]string{
 		"podSecurityContext: null": "null",

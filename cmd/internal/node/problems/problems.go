@@ -53,6 +53,7 @@ var (
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
 		{"feature_level_held", findLevelHeld, ""},
 		{"fills_limited", findFillsLimited, ""},
+		{"gap_given_up", findGapGivenUp, ""},
 		{"group_gap", findGroupGap, ""},
 		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
@@ -70,6 +71,8 @@ var (
 		{"sources_differ", findSourcesDiffer, ""},
 		{"standby_withheld", findStandbyWithheld, ""},
 		{"tenant_refused", findTenantRefused, ""},
+		{"verify_findings", findVerifyFindings, ""},
+		{"verify_overdue", findVerifyOverdue, ""},
 		{"window_differs", findWindowDiffers, ""},
 	}
 	// leaderlessProblems are the kinds that a node without a leader finds.
@@ -133,6 +136,7 @@ type Observation struct {
 	DifferingLabels   map[fsm.GroupID]ingest.DifferingLabel
 	Ignored           []ingest.Ignored
 	Past              Past
+	Verifications     []api.Verification
 
 	DiscardedStrangers map[fsm.GroupID][]string
 	Crowded            []fsm.GroupID

@@ -173,7 +173,10 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 	l.Fills = f.deps.Ingest.Fills()
 	l.Groups, l.Reports = f.reporter.groupStatus(groups, l.Fills), problems.ReadReports(l.Members)
-	view := newView(l.Groups, f.reporter.destinationStatus(), nil)
+	facts := f.reporter.Unattended()
+	l.Gaps = facts.Gaps()
+	l.Verifications = facts.Verifications()
+	view := newView(l.Groups, facts.Destinations, nil)
 	view.recordCounted(l.Fills)
 	l.Deliveries = view.destinations
 	l.Split = f.deps.Node.Leadership().SplitNodes()

@@ -14,7 +14,7 @@ func (r *Reporter) ServeGaps(w http.ResponseWriter, _ *http.Request) {
 		api.Respond(w, http.StatusServiceUnavailable, map[string]string{"error": api.ErrNoLeader.Error()})
 		return
 	}
-	api.Respond(w, http.StatusOK, api.NewGapList(api.ShownGaps(r.deps.State, r.deps.Now())))
+	api.Respond(w, http.StatusOK, r.Unattended().Gaps())
 }
 
 func (r *Reporter) summarizeGaps() *api.GapSummary {
@@ -26,13 +26,16 @@ func (m scrape) sendGaps(list api.GapList, now time.Time) {
 	type class struct{ tenant, group, destination, cause string }
 	states := map[string]int{api.GapOpen: 0, api.GapClosed: 0, api.GapAcknowledged: 0}
 	problems := map[class]int{{}: 0} // so that the metric exists without a gap
+	givenUp := 0.0
 	for i := range list.Gaps {
 		g := &list.Gaps[i]
 		states[g.State]++
+		givenUp += oneIf(g.IsGivenUp())
 		if g.IsProblem(now) {
 			problems[class{g.Tenant, g.Group, g.Destination, g.Cause}]++
 		}
 	}
+	m.gauge("gaps_given_up", "Open gaps that the cluster has stopped trying to refill.", givenUp)
 	for state, n := range states {
 		m.withLabel("state", state).gauge("gaps", "Gaps that highlander gap list shows, by state.", float64(n))
 	}

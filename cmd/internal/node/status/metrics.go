@@ -39,10 +39,12 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for i := range groups {
 		m.sendGroup(&groups[i], s.SourceStatus(groups[i]))
 	}
-	for _, d := range s.destinationStatus() {
+	facts := s.Unattended()
+	for _, d := range facts.Destinations {
 		m.sendDestination(&d)
 	}
-	m.sendGaps(api.NewGapList(api.ShownGaps(s.deps.State, s.deps.Now())), s.deps.Now())
+	m.sendGaps(facts.Gaps(), facts.Now)
+	m.sendVerifications(facts)
 	m.sendProblems(s.problems.Shown())
 	if _, known := s.deps.Node.Leader(); known { // without a leader, nobody knows which nodes are reachable
 		members := problems.CountMembers(s.deps.Node.Nodes())

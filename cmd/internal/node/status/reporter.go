@@ -70,6 +70,7 @@ type Reporter struct {
 
 	flow     loop.Latest[flow]
 	deps     Deps
+	started  time.Time
 	problems *problems.List
 	history  problems.History
 	view     loop.Latest[leaderView]
@@ -79,7 +80,7 @@ type Reporter struct {
 
 // NewReporter returns a reporter. It knows no problems until a Finder runs.
 func NewReporter(deps Deps) *Reporter {
-	r := &Reporter{deps: deps, Meter: &traffic.Meter{State: deps.State, Log: deps.Log, Now: deps.Now}}
+	r := &Reporter{deps: deps, started: deps.Now(), Meter: &traffic.Meter{State: deps.State, Log: deps.Log, Now: deps.Now}}
 	r.problems = problems.NewList(&r.history)
 	return r
 }
@@ -152,6 +153,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 			OutageCoveredSeconds: r.flow.Load().cover,
 		},
 	}
+	document.Verifications = r.unattendedWith(document.Destinations).Verifications()
 	if leader, known := r.deps.Node.Leader(); known {
 		document.Cluster.Leader = leader.Name
 	}

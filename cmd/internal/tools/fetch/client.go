@@ -250,8 +250,13 @@ func errorText(body []byte) string {
 	}, text)
 }
 
-// ErrUnreachable is in the error of a request that got no response.
-var ErrUnreachable = errors.New("unreachable")
+var errUnreachable = errors.New("unreachable")
+
+// IsUnavailable says whether an error is that of a server or a storage that is away or overloaded.
+func IsUnavailable(err error) bool {
+	isBusy := hasStatus(err, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
+	return errors.Is(err, errUnreachable) || isBusy && !IsLimit(err)
+}
 
 // explain adds the endpoint and the remedy to an error.
 func (c *client) explain(err error) error {
@@ -264,7 +269,7 @@ func (c *client) explain(err error) error {
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%s has a certificate of an unknown CA: name it under tls_config, in a file for %s", c.name, c.ConfigFlag)
 	case errors.As(err, &failed):
-		return fmt.Errorf("%s is %w: %w; check %s", c.name, ErrUnreachable, failed.Err, c.URLFlag)
+		return fmt.Errorf("%s is %w: %w; check %s", c.name, errUnreachable, failed.Err, c.URLFlag)
 	case !errors.As(err, &refused):
 		return fmt.Errorf("%s: %w", c.name, err)
 	case refused.status != http.StatusUnauthorized && refused.status != http.StatusForbidden:

@@ -23,8 +23,9 @@ import (
 // cluster has what a refill asks of the cluster, for one destination.
 type cluster struct {
 	*Options
-	run      string // makes a request that is sent again harmless, and names the lease
-	isLeased bool
+	run          string // makes a request that is sent again harmless, and names the lease
+	isLeased     bool
+	isUnattended bool
 
 	mu       sync.Mutex
 	rejected api.LateResult
@@ -118,8 +119,8 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	}
 	age := c.Now().Sub(oldest)
 	tooOld := func(reason string) error {
-		return fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that and run this again, or "+
-			"leave the older samples out with --since", text.Duration(age), reason)
+		return stop{api.RefillOutsideWindow, fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that "+
+			"and run this again, or leave the older samples out with --since", text.Duration(age), reason)}
 	}
 	if d.AgeLimitSeconds > 0 && age.Seconds() > d.AgeLimitSeconds {
 		return tooOld(fmt.Sprintf("queue_config.sample_age_limit of %s is %s", c.Destination, text.Seconds(d.AgeLimitSeconds)))
@@ -134,8 +135,8 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	case check.Verdict == api.LateUnconfirmed && d.WindowSeconds != nil && age.Seconds() > *d.WindowSeconds:
 		return tooOld(fmt.Sprintf("out_of_order_time_window of %s is %s", c.Destination, text.Seconds(*d.WindowSeconds)))
 	case check.Verdict != api.LateAccepted && check.Verdict != api.LateUnconfirmed:
-		return fmt.Errorf("nothing was sent, because it is not known whether %s takes samples that are %s old: %s",
-			c.Destination, text.Duration(age), text.Printable(check.Detail))
+		return stop{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s takes samples that "+
+			"are %s old: %s", c.Destination, text.Duration(age), text.Printable(check.Detail))}
 	}
 	return nil
 }
@@ -178,6 +179,11 @@ func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
 	var list api.GapList
 	err := call(ctx, c, client.Request{Path: api.GapsPath}, &list)
+	for i := range list.Gaps {
+		if gap := &list.Gaps[i]; c.isUnattended && gap.State == api.GapOpen && !gap.IsOwnFault() {
+			gap.State = api.GapAcknowledged // so that not even the margins of the run reach into it
+		}
+	}
 	return list.Gaps, err
 }
 

@@ -77,7 +77,8 @@ type site struct {
 	movesInstance  bool // the settings change, and a change of labels comes together with one of instance
 	lossIn         compare.Period
 	isLost         func(record) bool
-	isLossOfJob    bool // it takes an `up`, or a whole metric of a job
+	shardLag       func(record) int64 // how much earlier than lossIn a series is lost; it may be nil
+	isLossOfJob    bool               // it takes an `up`, or a whole metric of a job
 
 	servers   [2]*database
 	delivered *database // by the servers' own labels
@@ -138,7 +139,7 @@ func (s *site) between(from, to int64) int64 {
 	return s.whole.From + from*minute + s.Int64N((to-from)*minute)
 }
 
-// metric gives the sample that a server reads of a series at a time.
+// metric gives the sample that a server reads of a series at a time, or the zero value.
 type metric struct {
 	pairs []string
 	read  func(server int, at int64) compare.Sample
@@ -170,7 +171,9 @@ func (s *site) addTarget(job, instance string, life compare.Period, metrics ...m
 	}
 	expose := func(server int, at int64) (list []record) {
 		for i, m := range metrics {
-			list = append(list, record{m.read(server, at), sets[i], server})
+			if sample := m.read(server, at); sample.T != 0 {
+				list = append(list, record{sample, sets[i], server})
+			}
 		}
 		return list
 	}
@@ -407,9 +410,13 @@ func (s *site) deliver(one scrape, storage *database) {
 		inForce = s.earlier
 	}
 	for _, r := range one.samples {
+		lossIn := s.lossIn
+		if s.shardLag != nil {
+			lossIn.From -= s.shardLag(r)
+		}
 		switch name := inForce.apply(r.own); {
 		case name.IsEmpty():
-		case s.lossIn.Has(one.at) && s.isLost(r):
+		case lossIn.Has(one.at) && s.isLost(r):
 			s.lost = append(s.lost, r)
 		default:
 			storage.add(name, r.Sample)

@@ -56,6 +56,8 @@ type Run struct {
 	Outcome Outcome
 	cluster *cluster
 	backlog verify.Backlog
+
+	hasSentAll bool
 }
 
 // New returns a run that has not begun.
@@ -148,6 +150,10 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 // Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has. A plan has only
 // periods: what is sent comes from a comparison under the lease, after all earlier late samples have arrived.
 func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
+	return r.sendWith(ctx, plans, r.cluster.send)
+}
+
+func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
 	release, err := r.cluster.holdLease(ctx, plans)
 	if err != nil {
 		return err
@@ -162,9 +168,10 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	if err != nil {
 		return err
 	}
-	if r.Outcome.Refilled, err = r.Checker.Refill(ctx, scope, plans, r.cluster.send); err != nil {
+	if r.Outcome.Refilled, err = r.Checker.Refill(ctx, scope, plans, send); err != nil {
 		return err
 	}
+	r.hasSentAll = r.Outcome.Samples > 0
 	if err := r.cluster.awaitDelivery(ctx, "All is handed over"); err != nil {
 		return err
 	}

@@ -40,6 +40,7 @@ type world struct {
 	options verify.Options
 	period  compare.Period
 	node    string
+	gap     uint64 // the value of --gap
 }
 
 func newWorld(t *testing.T, seed uint64, movesInstance bool) *world {
@@ -73,11 +74,13 @@ func newPlainWorld(t *testing.T) *world {
 func newEmptyWorld(t *testing.T, random *rand.Rand, label string, start int64) *world {
 	w := &world{site: newSite(random, label, "shop", compare.Period{From: start, To: start + length}), t: t, storage: &database{}}
 	w.options.Options = replicas.Options{Storage: w.serve(serveStorage(w.storage)), Now: func() time.Time { return time.UnixMilli(w.whole.To) }}
-	w.node = w.serve(serveNode(func(set labels.Labels, sample compare.Sample) {
-		w.storage.add(set, sample)
-		w.sent = append(w.sent, compare.Series{Labels: set, Samples: []compare.Sample{sample}})
-	})).URL
+	w.node = w.serve(serveNode(w.store)).URL
 	return w
+}
+
+func (w *world) store(set labels.Labels, sample compare.Sample) {
+	w.storage.add(set, sample)
+	w.sent = append(w.sent, compare.Series{Labels: set, Samples: []compare.Sample{sample}})
 }
 
 // start lets the history happen.
@@ -120,13 +123,17 @@ func (w *world) fail(format string, args ...any) {
 	w.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(w.story, "; "))
 }
 
+func (w *world) newRun() *refill.Run {
+	return refill.New(refill.Options{
+		Checker: expect.Value(verify.Open(w.t.Context(), w.options)), Period: w.period, Node: client.ForWebPort(w.node), Destination: "lts",
+		Gap: w.gap, Now: w.options.Now, Waiting: func(string) {}, Progress: func(string) func(float64) { return nil },
+	})
+}
+
 // refill does all that the command does. Its first step is all that verify does.
 func (w *world) refill() refill.Outcome {
 	ctx := w.t.Context()
-	run := refill.New(refill.Options{
-		Checker: expect.Value(verify.Open(ctx, w.options)), Period: w.period, Node: client.ForWebPort(w.node), Destination: "lts",
-		Now: w.options.Now, Waiting: func(string) {}, Progress: func(string) func(float64) { return nil },
-	})
+	run := w.newRun()
 	if err := run.Compare(ctx); err != nil {
 		w.fail("verify fails: %v", err)
 	}

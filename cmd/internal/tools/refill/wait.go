@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
@@ -28,7 +29,7 @@ func (w *wait) recordProgress() { w.since = w.options.Now() }
 // pause says why nothing happens, and sleeps for a step. It returns an error once the deadline has passed.
 func (w *wait) pause(ctx context.Context, reason string) error {
 	if w.options.Now().Sub(w.since) >= waitMax {
-		return fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)
+		return stop{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
 	}
 	w.options.Waiting(reason)
 	return fetch.Pause(ctx, w.step)

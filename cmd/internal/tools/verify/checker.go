@@ -10,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/walk"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // Times are in milliseconds.
@@ -100,4 +101,24 @@ func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *wal
 		c.judges[g].SetGaps(scope.Gaps(g.Tenant, g.Name))
 	}
 	return walk.New(g, c.judges[g], o)
+}
+
+// CountServers returns how many servers of a group are read.
+func (c *Checker) CountServers(id fsm.GroupID) (count int) {
+	for _, g := range c.groups {
+		if g.ID() == id {
+			count += len(g.Servers)
+		}
+	}
+	return count
+}
+
+// HasOldLabels says whether any comparison so far has found samples under other labels.
+func (c *Checker) HasOldLabels() bool {
+	for _, judge := range c.judges {
+		if judge.StoredInstead() != "" {
+			return true
+		}
+	}
+	return false
 }

@@ -33,7 +33,8 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 	for i, g := range c.groups {
 		r := report.Groups[i]
 		plan := &Plan{
-			Tenant: g.Tenant, Group: g.Name, Servers: len(g.Servers), Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
+			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()),
+			Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
 		}
 		var periods []compare.Period
 		for _, p := range slices.Concat(r.missing, gapsOf(g.Tenant, g.Name)) {

@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // The results of a Report.
 const (
-	Complete = "complete"
-	Findings = "findings" // the storage lacks something, or has something false
-	Waiting  = "waiting"  // all that it lacks is still on its way
-	Failed   = "failed"   // the comparison could not be made
+	Complete = fsm.VerifyComplete
+	Findings = fsm.VerifyFindings // the storage lacks something, or has something false
+	Waiting  = fsm.VerifyWaiting  // all that it lacks is still on its way
+	Failed   = fsm.VerifyFailed   // the comparison could not be made
 )
 
 // Report is the outcome of Verify.
@@ -85,6 +86,14 @@ func (r *Report) judge() string {
 		}
 	}
 	return result
+}
+
+// ID returns the group as the cluster knows it. Several sites may share it.
+func (g *GroupReport) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
+
+// IsOfEverySeries says whether no group was checked by a selection of its series.
+func (r *Report) IsOfEverySeries() bool {
+	return !slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return !g.Checked.IsEverySeries })
 }
 
 // ResultOf returns the result of a report that has only faults of this kind.

@@ -54,6 +54,9 @@ volumeMounts:
 - {name: HIGHLANDER_CLUSTER_TLS_CA_FILE, value: /etc/highlander-tls/ca.crt}
 - {name: HIGHLANDER_CLUSTER_TLS_CERT_FILE, value: /etc/highlander-tls/tls.crt}
 - {name: HIGHLANDER_CLUSTER_TLS_KEY_FILE, value: /etc/highlander-tls/tls.key}
+{{- range $key, $value := .Values.verify }}
+- {name: HIGHLANDER_VERIFY_{{ upper $key }}, value: {{ join "," $value | quote }}}
+{{- end }}
 {{- with .Values.extraEnv }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end -}}
 

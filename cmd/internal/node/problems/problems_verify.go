@@ -1,0 +1,55 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// findVerifyFindings is for scheduled runs. A person has seen the report, and a timer's unit fails.
+func findVerifyFindings(l *Observation, report func(api.Problem)) {
+	for _, v := range l.Verifications {
+		if v.EverySeconds == 0 || !v.HasFindings() {
+			continue
+		}
+		report(api.Problem{
+			Subject: v.Destination, Text: fmt.Sprintf("The samples at %s differ from those of the Prometheus servers", v.Destination),
+			Action: fmt.Sprintf("For the findings and their remedy, run on a node: `highlander verify --since %s --until %s`",
+				v.Findings.From.Format(time.RFC3339), v.Findings.To.Add(time.Second).Format(time.RFC3339)),
+		})
+	}
+}
+
+func findVerifyOverdue(l *Observation, report func(api.Problem)) {
+	for _, v := range l.Verifications {
+		if !v.IsOverdue {
+			continue
+		}
+		p := api.Problem{
+			Subject: v.Destination, Detail: v.LastText(),
+			Text:   fmt.Sprintf("No verify of %s has finished for %s", v.Destination, text.Seconds(2*v.EverySeconds)),
+			Action: fmt.Sprintf("To see why, run on %s: `highlander verify`", l.Self),
+		}
+		if l.FeatureLevel < fsm.Level7 {
+			p.Action = "verify.every needs feature level 7. Upgrade all nodes, and do not hold it with cluster.max_feature_level."
+		}
+		report(p)
+	}
+}
+
+func findGapGivenUp(l *Observation, report func(api.Problem)) {
+	gaps := slices.DeleteFunc(slices.Clone(l.Gaps.Gaps), func(g api.Gap) bool { return !g.IsGivenUp() })
+	if len(gaps) == 0 {
+		return
+	}
+	last := &gaps[len(gaps)-1]
+	report(api.Problem{
+		Text: fmt.Sprintf("The cluster cannot refill %s by itself", text.Count(len(gaps), "gap")), Detail: last.RefillText(),
+		Action: fmt.Sprintf("Run `%s`, which says more. If you can do without those samples: `highlander gap acknowledge %d`",
+			last.RefillCommand(), last.ID),
+	})
+}

@@ -1,0 +1,31 @@
+package status
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
+)
+
+// Unattended returns the facts by which verify and refill run without a person.
+func (r *Reporter) Unattended() *unattended.Facts { return r.unattendedWith(r.destinationStatus()) }
+
+func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *unattended.Facts {
+	return &unattended.Facts{Now: r.deps.Now(), Started: r.started, Config: r.deps.Config(), State: r.deps.State, Destinations: destinations}
+}
+
+func (m scrape) sendVerifications(f *unattended.Facts) {
+	byName := map[string]api.Verification{}
+	for _, v := range f.Verifications() {
+		byName[v.Destination] = v
+	}
+	seconds := func(t time.Time) float64 { return float64(max(t.Unix(), 0)) }
+	for i := range f.Destinations {
+		name := f.Destinations[i].Name
+		v, of := byName[name], m.withLabel("destination", name)
+		of.gauge("verify_findings", "Whether verify has findings that still count.", oneIf(v.HasFindings()))
+		of.gauge("verify_last_run_timestamp_seconds", "When the last run of verify ended, with any result; 0 if none has.", seconds(v.LastAt))
+		of.gauge("verify_overdue", "Whether no run of verify has finished for twice verify.every.", oneIf(v.IsOverdue))
+		of.gauge("verify_proven_timestamp_seconds", "Up to when verify has proven the storage complete; 0 if it has not.", seconds(v.Proven.To))
+	}
+}

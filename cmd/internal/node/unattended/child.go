@@ -1,0 +1,52 @@
+package unattended
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/config"
+)
+
+// Child runs commands in processes of their own, so that neither their memory nor a crash touches the node.
+type Child struct {
+	Binary string // of highlander
+	Socket string // the node's admin socket, from which a command gets all its settings
+}
+
+// Check returns an error if the configuration asks for commands that cannot be run.
+func (c Child) Check(v *config.Verify) error {
+	if c.Binary == "" && (v.Every != 0 || v.RefillGaps) {
+		return errors.New("verify.every and verify.refill_gaps run the highlander command: a program that embeds the server " +
+			"must name that binary in server.Options.Binary")
+	}
+	return nil
+}
+
+// Run returns the output of a command once it has exited. The command is killed when ctx ends.
+func (c Child) Run(ctx context.Context, args ...string) ([]byte, error) {
+	command := exec.CommandContext(ctx, c.Binary, append(args, "--unattended", "--output=json", "--admin.socket="+c.Socket)...)
+	command.Args[0] = "highlander"
+	// The node's own variables would act as flags. Those for proxies and for AWS are needed.
+	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, config.EnvName("")) })
+	var output bytes.Buffer
+	command.Stdout = &output
+	command.WaitDelay = time.Second
+	// The command exits when its input ends, and so does not outlive a node that is killed.
+	if _, err := command.StdinPipe(); err != nil {
+		return nil, err
+	}
+	if err := command.Start(); err != nil {
+		return nil, err
+	}
+	// If memory runs out, Linux is to kill the command and not the node. Other systems have no such file.
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
+	err := command.Wait()
+	return output.Bytes(), err
+}

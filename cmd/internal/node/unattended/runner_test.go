@@ -1,0 +1,213 @@
+package unattended_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+var shop = fsm.GroupID{Name: "shop"}
+
+// cluster has a real state, and commands that only say how they end.
+type cluster struct {
+	t        *testing.T
+	state    *fsm.FSM
+	config   config.Config
+	started  time.Time
+	delivery string
+	output   string // of each refill
+	result   string // of each verify; empty: it crashes
+	hangs    bool
+	commands []string
+}
+
+func withCluster(t *testing.T, level uint64, test func(*testing.T, *cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, state: fsm.New(fsm.Options{}), started: time.Now(), delivery: "up"}
+		c.config.Verify = config.Verify{Destination: "lts", RefillGaps: true}
+		c.must(fsm.Encode(&fsm.ClusterOp{FeatureLevel: level, Time: 1}))
+		c.must(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
+		c.must(fsm.Encode(&fsm.Counters{Origin: "n1", Seq: 1, Groups: []fsm.GroupCounters{{Group: shop}}}))
+		test(t, c)
+	})
+}
+
+func (c *cluster) apply(entry []byte, err error) error {
+	refused, _ := c.state.Apply(&raft.Log{Index: c.state.Applied() + 1, Data: entry}).(error)
+	return cmp.Or(err, refused)
+}
+
+func (c *cluster) must(entry []byte, err error) { expect.NoError(c.t, c.apply(entry, err)) }
+
+func (c *cluster) facts() *unattended.Facts {
+	return &unattended.Facts{
+		Now: time.Now(), Started: c.started, Config: &c.config, State: c.state,
+		Destinations: []api.DestinationStatus{{Name: "lts", State: c.delivery}},
+	}
+}
+
+// lead is one leadership, and returns the commands that it has started.
+func (c *cluster) lead(d time.Duration) []string {
+	c.commands = nil
+	ctx, cancel := context.WithTimeout(c.t.Context(), d+time.Second)
+	defer cancel()
+	r := &unattended.Runner{
+		Facts: c.facts, Command: c.command, Logger: slog.New(slog.DiscardHandler),
+		CommitRun:      func(_ context.Context, run *fsm.VerifyRun) error { return c.apply(fsm.Encode(run)) },
+		CommitAttempts: func(_ context.Context, a *fsm.GapAttempts) error { return c.apply(fsm.Encode(a)) },
+	}
+	expect.NoError(c.t, r.RunOnLeader(ctx))
+	return c.commands
+}
+
+func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
+	c.commands = append(c.commands, strings.Join(args, " "))
+	if c.hangs {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	if args[0] == "verify" && c.result != "" {
+		timeIn := func(flag string) int64 {
+			return expect.Value(time.Parse(time.RFC3339, flag[len("--since="):])).UnixMilli()
+		}
+		p := fsm.Period{From: timeIn(args[1]), To: timeIn(args[2])}
+		c.must(fsm.Encode(&fsm.VerifyRun{Destination: "lts", Result: c.result, Period: p, Time: time.Now().UnixMilli()}))
+	}
+	return []byte(c.output), nil
+}
+
+// addGap lists one that has just ended.
+func (c *cluster) addGap(g fsm.GapRecord) {
+	g.Group = &shop
+	g.Period = fsm.Period{From: time.Now().Add(-time.Hour).UnixMilli(), To: time.Now().UnixMilli()}
+	c.must(fsm.Encode(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{g}}))
+}
+
+func (c *cluster) sendToGap() {
+	gaps, _ := c.state.Gaps()
+	late := &fsm.LateBatch{Destination: "lts", Batch: fsm.Batch{Group: shop, Protocol: 1, Part: 1, Parts: 1, Body: []byte{0}}}
+	late.Counts.MinTime, late.Counts.MaxTime = gaps[0].From, gaps[0].To
+	c.must(fsm.Encode(late))
+}
+
+func (c *cluster) expectGap(want api.GapRefill) {
+	c.t.Helper()
+	expect.Equal(c.t, "the gap", *c.facts().Gaps().Gaps[0].Refill, want)
+}
+
+const (
+	sends    = "refill --gap=1 --destination=lts --send-nothing=false"
+	compares = "refill --gap=1 --destination=lts --send-nothing=true"
+)
+
+var away = fsm.GapRecord{Cause: fsm.CauseAway}
+
+func TestOnlyItsOwnGapsAreRefilled(t *testing.T) {
+	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+		c.addGap(away)
+		c.config.Verify.RefillGaps = false
+		expect.Equal(t, "runs without the keys", len(c.lead(25*time.Hour)), 0)
+		c.config.Verify.RefillGaps = true
+		c.addGap(fsm.GapRecord{Cause: fsm.CauseSilent})
+		c.addGap(fsm.GapRecord{Cause: fsm.CauseAway, Destination: "lts"})
+		c.addGap(fsm.GapRecord{Cause: fsm.CauseRejected, Acknowledged: true})
+		expect.Equal(t, "runs for other gaps, and for an old one", len(c.lead(time.Hour)), 0)
+	})
+}
+
+func TestNothingRunsBelowLevel7(t *testing.T) {
+	withCluster(t, fsm.Level6, func(t *testing.T, c *cluster) {
+		c.config.Verify.Every = config.Duration(time.Hour)
+		c.addGap(away)
+		expect.Equal(t, "runs", len(c.lead(3*time.Hour)), 0)
+		c.expectGap(api.GapRefill{Reason: api.RefillAwaitsLevel})
+		expect.Equal(t, "overdue", c.facts().Verifications()[0].IsOverdue, true)
+	})
+}
+
+func TestWaitingIsNoAttempt(t *testing.T) {
+	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+		c.addGap(away)
+		expect.Equal(t, "runs for a recent gap", len(c.lead(14*time.Minute)), 0)
+		c.delivery = "down"
+		expect.Equal(t, "runs during an outage", len(c.lead(time.Hour)), 0)
+		c.delivery = "up"
+		c.output = `{"reason": "servers"}`
+		expect.Equal(t, "runs while a server is down", len(c.lead(time.Hour)), 60)
+		c.expectGap(api.GapRefill{Reason: api.RefillAwaitsServers})
+		time.Sleep(24 * time.Hour)
+		c.expectGap(api.GapRefill{Reason: api.RefillExpired, IsGivenUp: true})
+	})
+}
+
+func TestGapIsGivenUp(t *testing.T) {
+	for output, want := range map[string][]string{
+		"a crash":                  {sends, sends, sends},
+		`{"reason": "old_labels"}`: {sends},
+		`{"reason": "not_shown", "has_sent_all": true}`: {sends, compares, compares},
+	} {
+		withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+			c.addGap(away)
+			c.output = output
+			expect.Equal(t, output, fmt.Sprint(append(c.lead(20*time.Minute), c.lead(5*time.Hour)...)), fmt.Sprint(want))
+			expect.Equal(t, "given up", c.facts().Gaps().Gaps[0].IsGivenUp(), true)
+		})
+	}
+}
+
+func TestNextLeaderResumesARefillUntilItsDeadline(t *testing.T) {
+	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+		c.addGap(away)
+		c.hangs = true
+		c.lead(20 * time.Minute)
+		c.sendToGap()
+		c.expectGap(api.GapRefill{Reason: api.RefillRunning})
+		expect.Equal(t, "the next run", c.lead(4*time.Hour + 5*time.Minute)[0], sends)
+		c.expectGap(api.GapRefill{Reason: api.RefillFailed, Attempts: 1})
+	})
+}
+
+func TestGapThatAPersonHasRefilledGetsNoMore(t *testing.T) {
+	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+		c.addGap(away)
+		c.sendToGap()
+		expect.Equal(t, "the run", c.lead(20 * time.Minute)[0], compares)
+	})
+}
+
+func TestScheduledRunsCoverAllTimeOnce(t *testing.T) {
+	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+		c.config.Verify.Every = config.Duration(time.Hour)
+		c.result = fsm.VerifyComplete
+		runs := 0
+		for range 9 {
+			runs += len(c.lead(20 * time.Minute))
+		}
+		expect.Equal(t, "runs of nine leaders in three hours", runs, 3)
+		before := c.facts().Verifications()[0]
+		expect.Equal(t, "overdue", before.IsOverdue, false)
+
+		c.result = ""
+		expect.Equal(t, "runs that crash", len(c.lead(90*time.Minute)), 9)
+		expect.Equal(t, "overdue then", c.facts().Verifications()[0].IsOverdue, true)
+
+		c.result = fsm.VerifyComplete
+		c.lead(10 * time.Minute)
+		after := c.facts().Verifications()[0]
+		expect.Equal(t, "the beginning of the proof", after.Proven.From, before.Proven.From)
+		expect.Equal(t, "whether it is up to date", time.Since(after.Proven.To) < 15*time.Minute, true)
+	})
+}

@@ -1,0 +1,21 @@
+package server
+
+import (
+	"context"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+func (o *Options) child() unattended.Child {
+	return unattended.Child{Binary: o.Binary, Socket: AdminSocket(o.Config.Storage.Path)}
+}
+
+// runner returns the part that runs verify and refill while this node leads.
+func (s *Server) runner() *unattended.Runner {
+	return &unattended.Runner{
+		Facts: s.reporter.Unattended, Command: s.options.child().Run, Logger: s.logger,
+		CommitRun:      func(ctx context.Context, run *fsm.VerifyRun) error { return s.proposer().commit(ctx, run) },
+		CommitAttempts: func(ctx context.Context, a *fsm.GapAttempts) error { return s.proposer().commit(ctx, a) },
+	}
+}

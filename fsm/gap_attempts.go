@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// GapAttempts is what unattended refills have made of a gap. As a command it replaces the gap's last one. It may be applied
+// twice, and needs Level7.
+type GapAttempts struct {
+	Gap   uint64 `json:"gap"`
+	Count uint64 `json:"count"` // of the attempts that have ended
+	// Reason is one word for what the last run is doing, or has ended with.
+	Reason string `json:"reason"`
+	// MayResume says that a run may have sent a part of the gap, and HasSentAll that one has had all of it confirmed.
+	MayResume  bool  `json:"may_resume,omitempty"`
+	HasSentAll bool  `json:"has_sent_all,omitempty"`
+	Time       int64 `json:"time"`
+}
+
+func (a *GapAttempts) encodeOrDecode(c *codec) {
+	c.uints(&a.Gap, &a.Count)
+	c.names(&a.Reason)
+	c.bool(&a.MayResume)
+	c.bool(&a.HasSentAll)
+	c.ints(&a.Time)
+}
+
+func (a *GapAttempts) applyTo(s *state, _ uint64) error {
+	if s.featureLevel < Level7 {
+		return needsLevel("an unattended refill", Level7)
+	}
+	isListed := map[uint64]bool{}
+	for i := range s.gaps.list {
+		isListed[s.gaps.list[i].ID] = true
+	}
+	if !isListed[a.Gap] {
+		return fmt.Errorf("%w gap %d", ErrUnknown, a.Gap)
+	}
+	s.attempts = slices.DeleteFunc(s.attempts, func(known GapAttempts) bool { return known.Gap == a.Gap || !isListed[known.Gap] })
+	s.attempts = append(s.attempts, *a)
+	return nil
+}
+
+// GapAttempts returns the attempts by the ID of their gap.
+func (f *FSM) GapAttempts() map[uint64]GapAttempts {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	byGap := make(map[uint64]GapAttempts, len(f.state.attempts))
+	for _, a := range f.state.attempts {
+		byGap[a.Gap] = a
+	}
+	return byGap
+}

@@ -1,0 +1,155 @@
+//go:build realtime
+
+package verify
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+const liveInterval = 5 * time.Second
+
+// churnPods keeps ten pods in a file for service discovery, and replaces one every 20 seconds.
+func churnPods(t *testing.T) (file string) {
+	exporter, file := harness.StartExporter(t, 20), filepath.Join(t.TempDir(), "pods.json")
+	var churn sync.WaitGroup
+	t.Cleanup(churn.Wait)
+	churn.Go(func() {
+		for first := 0; t.Context().Err() == nil; first++ {
+			var pods []harness.Map
+			for n := range 10 {
+				pods = append(pods, harness.Map{"targets": []string{exporter.Address}, "labels": harness.Map{"instance": fmt.Sprint("pod-", first+n)}})
+			}
+			if err := errors.Join(os.WriteFile(file+".new", expect.Value(json.Marshal(pods)), 0o600), os.Rename(file+".new", file)); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(20 * time.Second)
+		}
+	})
+	return file
+}
+
+// proxyTo forwards each request to the host that choose returns.
+func proxyTo(t *testing.T, choose func() string) string {
+	forward := &httputil.ReverseProxy{
+		Rewrite:      func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: choose()}) },
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+	}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Otherwise a quick response closes the request's body while the proxy still reads it.
+		expect.NoError(t, http.NewResponseController(w).EnableFullDuplex())
+		forward.ServeHTTP(w, r)
+	}))
+	t.Cleanup(proxy.Close)
+	return proxy.URL
+}
+
+// All nodes die while both servers restart, and the leader is killed again during the refill. This takes 25 minutes.
+func TestGapClosesByItself(t *testing.T) {
+	to, pods := startVictoriaMetrics(t), churnPods(t)
+	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
+	var turn atomic.Int64
+	balancer := proxyTo(t, func() string { return r.Nodes[turn.Add(1)%3].Web })
+	var slowServers []string // so that the refill lasts long enough for a kill
+	start := func(name string) *server {
+		s := startServer(t, name, "", harness.Map{
+			"global":         harness.Map{"scrape_interval": liveInterval.String(), "external_labels": harness.Map{"cluster": "shop", "__replica__": name}},
+			"scrape_configs": []harness.Map{{"job_name": "pods", "file_sd_configs": []harness.Map{{"files": []string{pods}}}}},
+			"remote_write":   []harness.Map{{"url": balancer + "/api/v1/write"}},
+		})
+		slowServers = append(slowServers, proxyTo(t, func() string {
+			time.Sleep(700 * time.Millisecond)
+			return strings.TrimPrefix(s.url, "http://")
+		}))
+		return s
+	}
+	r.a, r.b = start("a"), start("b")
+	r.Set("verify", "prometheus", slowServers).Set("verify", "query_url", to.query).Set("verify", "every", "5m")
+	r.Set("verify", "refill_gaps", true).Start().WaitReady()
+	time.Sleep(3 * time.Minute)
+
+	r.Kill()
+	died := float64(time.Now().Unix())
+	time.Sleep(90 * time.Second)
+	for _, s := range []*server{r.a, r.b} {
+		s.process.Terminate(t)
+		s.start()
+		time.Sleep(15 * time.Second)
+	}
+	r.Start().WaitReady()
+	r.waitPrinted(5*time.Minute, "has not been over for 15 minutes", "gap", "list")
+	r.waitPrinted(20*time.Minute, "is being refilled", "gap", "list")
+
+	leader := r.Leader()
+	countInGap := func(selector string) int {
+		expect.Value(harness.Get(to.flush))
+		return len(slices.DeleteFunc(expect.Value(to.storedTimes(selector)), func(at float64) bool { return at < died || at > died+80 }))
+	}
+	expect.EventuallyWithin(t, 5*time.Minute, "the first refilled samples", func() error {
+		time.Sleep(200 * time.Millisecond)
+		return expect.ErrorUnless(countInGap(`clock_total{series="7"}`) > 0, "there are none")
+	})
+	leader.Kill()
+	t.Log("samples of the gap when the leader was killed:", countInGap(`{job="pods"}`))
+	expect.Equal(t, "those of up, which is sent last", countInGap("up"), 0)
+	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
+	t.Log("and at the end:", countInGap(`{job="pods"}`))
+	r.expectEachIntervalOnce(died-60, died+180)
+	r.waitPrinted(5*time.Minute, "is proven complete", "status")
+	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {
+		_, metrics, err := r.Running()[0].Get("/metrics")
+		time.Sleep(time.Second)
+		return expect.ErrorUnless(strings.Contains(metrics, `highlander_verify_findings{destination="lts"} 0`), "they remain, %v", err)
+	})
+}
+
+// expectEachIntervalOnce counts at the servers and at the storage, between two times in seconds.
+func (r *rig) expectEachIntervalOnce(from, to float64) {
+	step := liveInterval.Seconds()
+	checked, repeats := 0, 0
+	for pod := range 30 {
+		for _, metric := range []string{`up{`, `clock_total{series="0",`, `clock_total{series="7",`, `scrape_duration_seconds{`} {
+			selector := fmt.Sprintf(`%sinstance="pod-%d"}`, metric, pod)
+			all := expect.Value(r.storage.storedTimes(selector))
+			stored := slices.Compact(slices.Clone(all))
+			repeats += len(all) - len(stored)
+			for i := 2; i < len(stored); i++ {
+				if stored[i]-stored[i-2] < step*1.05 {
+					r.t.Errorf("%s is stored twice at %.0f", selector, stored[i]-from)
+				}
+			}
+			for _, s := range []*server{r.a, r.b} {
+				scraped := expect.Value(storage{query: s.url}.storedTimes(selector))
+				for i, at := range scraped {
+					isAtEdge := i < 2 || i >= len(scraped)-2 // the servers learn of a pod at different moments
+					if isAtEdge || at < from || at > to {
+						continue
+					}
+					checked++
+					if !slices.ContainsFunc(stored, func(t float64) bool { return math.Abs(t-at) < step }) {
+						r.t.Errorf("%s lacks the scrape of %s at %.0f", selector, s.name, at-from)
+					}
+				}
+			}
+		}
+	}
+	r.t.Logf("%d samples of the servers were checked; the storage has %d identical repeats", checked, repeats)
+	expect.Equal(r.t, "whether any were checked", checked > 0, true)
+}
