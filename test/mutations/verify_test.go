@@ -51,7 +51,7 @@ var ofVerify = []mutation{
 		name:     "a gap gets a series that its sides lack",
 		file:     tools + "absence/side.go",
 		old:      `s.isLeftOut[key] = true`,
-		new:      `metric.hasLeftOut = false`,
+		new:      `metric.lackedFor = 0`,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
 	{

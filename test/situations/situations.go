@@ -42,8 +42,7 @@ var All = []Situation{
 			s.both(app.with("le", "+Inf"), "h_bucket", rising(0), rising(0)).remove(From, To)
 			return s.both(app.with("le", "1"), "h_bucket", rising(0), rising(0))
 		},
-		Taken:  Taken{0, 0, 4},
-		Reason: "compare reads a server's database, in which every scrape is whole: only remote write has shards",
+		Taken: Taken{0, 0, 0},
 	},
 	{
 		Name: "buckets that a rule has made, of which only one lies between its neighbours",

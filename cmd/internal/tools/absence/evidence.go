@@ -50,7 +50,7 @@ func (e evidence) kindOf(a *compare.Absence, together []*compare.Absence) compar
 		return compare.Absent
 	}
 	for i, s := range e.sides {
-		mayBeFiltered := func(member *compare.Absence) bool { return e.mayBeFiltered(member, i) }
+		mayBeFiltered := func(member *compare.Absence) bool { return e.mayBeFiltered(member, i, e.isStored[0][a]) }
 		if !e.isStored[i][a] && (s.leavesOut(a) || slices.ContainsFunc(together, mayBeFiltered)) {
 			return compare.LeftOut
 		}
@@ -65,10 +65,10 @@ func (e evidence) kindOf(a *compare.Absence, together []*compare.Absence) compar
 
 // mayBeFiltered is for a side on which a filter lets only some namespaces through. Nothing says of which kind a pod is that
 // begins within the gap. One that ends there is known to pass only if the filter held before the gap too.
-func (e evidence) mayBeFiltered(a *compare.Absence, side int) bool {
+func (e evidence) mayBeFiltered(a *compare.Absence, side int, isStoredBefore bool) bool {
 	if e.isStored[side][a] || !e.sides[side].filters(a) {
 		return false
 	}
-	isKnown := e.isStored[0][a] && e.sides[0].filters(a) || e.sides[0].leavesOut(a)
+	isKnown := isStoredBefore && e.sides[0].filters(a)
 	return !isKnown
 }

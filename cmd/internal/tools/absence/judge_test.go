@@ -86,6 +86,9 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"a new metric behind an allow-list", compare.LeftOut, past{
 			{"up app a", always, nil}, {"info app a", always, nil}, kept, {"brief app a", within, nil},
 		}},
+		{"new, where the filtered pod is replaced on a side", compare.LeftOut, past{
+			holedUp, kept, {"load app b", minutes(0, 48.1), nil}, {"load app c", minutes(48.1, 49.1), nil}, {"load app pod", within, nil},
+		}},
 		{"one side", compare.Missing, past{{"up app a", always, afterHole}}},
 		{"a side of a few scrapes", compare.LeftOut, past{{"up app a", always, minutes(49, 50)}, {"load app a", always, early}}},
 		{"no side", compare.Absent, past{{"up app a", always, early}}},

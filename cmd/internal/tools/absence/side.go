@@ -28,15 +28,15 @@ type side struct {
 
 // metricBeside is what a side shows of a job's metric.
 type metricBeside struct {
-	scraped    compare.Period // encloses the current server's samples
-	isStored   bool           // any of its series is
-	hasLeftOut bool           // any of its series is
+	scraped   compare.Period // encloses the current server's samples
+	isStored  bool           // any of its series is
+	lackedFor int64          // the sum of the times for which its other series were scraped
 }
 
 // isLasting says whether something was scraped for so long that its absence is no accident: for a minute, or throughout
 // a shorter side.
-func (s *side) isLasting(scraped compare.Period) bool {
-	return scraped.Length() > 0 && scraped.Length() >= min(minute, s.Length()-2*s.interval)
+func (s *side) isLasting(length int64) bool {
+	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
 }
 
 // findStored returns the absences whose series the storage has here.
@@ -58,7 +58,7 @@ func (s *side) survey(ctx context.Context, absences []*compare.Absence) error {
 		}
 	}
 	for _, a := range absences {
-		if metric := s.metricOf(a); metric.isStored || s.isLasting(metric.scraped) {
+		if metric := s.metricOf(a); metric.isStored || s.isLasting(metric.scraped.Length()) {
 			continue
 		}
 		if err := s.surveyJob(ctx, a); err != nil {
@@ -84,7 +84,7 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	delete(stored, anyOfGroup)
 	lacking := map[string]bool{}
 	err = s.scan(ctx, func(series compare.Series) {
-		if !stored.has(&series) && s.isLasting(compare.SpanOf(series.Samples)) {
+		if !stored.has(&series) && s.isLasting(compare.SpanOf(series.Samples).Length()) {
 			lacking[series.Metric()] = true
 		}
 	}, fetch.OneOf(model.JobLabel, job))
@@ -142,8 +142,10 @@ func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found m
 		metric.scraped = metric.scraped.Union(scraped)
 		if stored[key] != nil {
 			metric.isStored = true
-		} else if s.isLasting(scraped) {
-			metric.hasLeftOut = true
+			continue
+		}
+		metric.lackedFor += scraped.Length()
+		if s.isLasting(scraped.Length()) {
 			s.isLeftOut[key] = true
 		}
 	}
@@ -165,10 +167,10 @@ func (s *side) leavesOut(a *compare.Absence) bool {
 	if metric.isStored {
 		return s.isLeftOut[a.Series.Labels.Hash()]
 	}
-	return s.isLasting(metric.scraped) || s.lacksJob[a.Series.Job()]
+	return s.isLasting(metric.scraped.Length()) || s.lacksJob[a.Series.Job()]
 }
 
 // filters says whether the side has some series of a surveyed metric, and leaves out others.
 func (s *side) filters(a *compare.Absence) bool {
-	return s.metricOf(a).isStored && s.metricOf(a).hasLeftOut
+	return s.metricOf(a).isStored && s.isLasting(s.metricOf(a).lackedFor)
 }

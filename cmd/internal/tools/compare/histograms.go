@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/zeebo/xxh3"
 )
 
@@ -75,7 +76,7 @@ func (c *comparison) keepHistogramsWhole() {
 }
 
 func (h histogram) mayBePartial() bool {
-	return slices.ContainsFunc(h, func(x *series) bool { return x.withheld != nil || len(x.versions) != len(h[0].versions) })
+	return slices.ContainsFunc(h, func(x *series) bool { return x.withheld != nil || len(x.fills) != len(h[0].fills) })
 }
 
 func (c *comparison) keepWhole(h histogram) {
@@ -106,7 +107,10 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 			reason = cmp.Or(x.withheld[at], reason)
 		}
 	}
-	if reason == "" && c.isAuthoritative(at.server, at.time) {
+	scraped := slices.DeleteFunc(slices.Clone(h), func(x *series) bool { return !x.hasSample(at) })
+	if !scraped.isWholeAt(at) {
+		reason = cmp.Or(reason, Buckets)
+	} else if c.isAuthoritative(at.server, at.time) {
 		return ""
 	}
 	before, after := h.keptIn(Period{-never, at.time}), h.keptIn(Period{at.time + 1, never})
@@ -114,9 +118,12 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 		return ""
 	}
 	if len(before)+len(after) > 0 {
-		return cmp.Or(reason, Buckets)
+		reason = cmp.Or(reason, Buckets)
 	}
-	// Deep in a long gap, only the verdicts show which series are kept beside it.
+	if len(before) > 0 && len(after) > 0 {
+		return reason
+	}
+	// Where a gap reaches beyond the view, only the verdicts show which series are kept beside it.
 	kept := slices.DeleteFunc(slices.Clone(h), func(x *series) bool { return x.withheld[at] == LeftOut })
 	if kept.isWholeAt(at) {
 		return ""
@@ -135,11 +142,23 @@ func (h histogram) keptIn(p Period) (kept histogram) {
 	return kept
 }
 
-// isWholeAt says whether there are series, and a scrape supplies all of them.
+func (x *series) hasSample(at sampleOf) bool {
+	return slices.ContainsFunc(x.versions, func(v *version) bool { return v.server == at.server && hasTime(v.Samples, at.time) })
+}
+
+// isWholeAt says whether there are series, and all of them are stored or about to be sent at a scrape.
 func (h histogram) isWholeAt(at sampleOf) bool {
-	hasSample := func(v *version) bool {
-		return v.server == at.server && (hasTime(v.Samples, at.time) || hasTime(v.NaNs, at.time))
+	return len(h) > 0 && !slices.ContainsFunc(h, func(x *series) bool { return !x.isSupplied(at) })
+}
+
+func (x *series) isSupplied(at sampleOf) bool {
+	_, isFilled := slices.BinarySearchFunc(x.fills, at.time, func(f fill, t int64) int { return cmp.Compare(f.T, t) })
+	if isFilled && x.withheld[at] == "" || hasTime(x.stored, at.time) {
+		return true
 	}
-	isLacking := func(x *series) bool { return x.withheld[at] != "" || !slices.ContainsFunc(x.versions, hasSample) }
-	return len(h) > 0 && !slices.ContainsFunc(h, isLacking)
+	// The quantiles of an idle summary have no value.
+	return slices.ContainsFunc(x.versions, func(v *version) bool {
+		i, found := search(v.NaNs, at.time)
+		return v.server == at.server && found && !value.IsStaleNaN(v.NaNs[i].V)
+	})
 }

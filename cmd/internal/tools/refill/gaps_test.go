@@ -3,6 +3,7 @@ package refill_test
 import (
 	"cmp"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -19,11 +20,13 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// The flags are those of TestHistories. With -v it prints how the runs have ended.
+var gapHistories = flag.Uint64("gap-histories", 24, "how many histories TestHistoriesOfListedGaps generates")
+
+// With -v it prints how the runs have ended.
 func TestHistoriesOfListedGaps(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	ends := map[string]int{}
-	for seed := *firstHistory; seed < *firstHistory+*histories; seed++ {
+	for seed := *firstHistory; seed < *firstHistory+*gapHistories; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newGapWorld(t, seed)
 			w.addEventsOfGap()
@@ -93,6 +96,8 @@ func (w *gapWorld) isKeptBeside(r record) bool {
 		return false
 	case r.isRule() && r.server != w.first: // they come from the server that was current before the gap
 		return false
+	case r.job() == "prometheus" && w.switches != nil && w.down[1-r.server].Widen(2*interval).Has(r.T):
+		return false // the other server may supply its own counters here, and one scrape of this one between them would be a reset
 	case !w.isFiltered:
 		return true
 	}
