@@ -310,9 +310,12 @@ func TestNothingIsSentWithoutTheLease(t *testing.T) {
 		e := c.egress(to("lts"))
 		c.lead(e)
 		c.batch("", 1, "a")
-		awaitState(t, e, egress.Retrying)
+		time.Sleep(time.Minute)
 		if s.requests() != 0 {
 			t.Fatal("sent without the lease")
+		}
+		if status := statusOf(e, "lts"); status.State == egress.Retrying {
+			t.Errorf("the storage is blamed for the lease: %+v", status)
 		}
 		c.deposed.Store(false)
 		c.drained(t, "lts")

@@ -37,7 +37,7 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	}
 	if c.options.MaySend != nil {
 		if err := c.options.MaySend(); err != nil {
-			return Answer{Outcome: Retry, Text: errorText(err)}
+			return Answer{Outcome: Retry, Text: errorText(err), IsWithheld: true}
 		}
 	}
 	began := time.Now()
@@ -136,6 +136,7 @@ func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request 
 func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 	a := Answer{Outcome: Retry, Text: errorText(err)}
 	cause, timeout := context.Cause(t.ctx), t.client.options.Timeout
+	_, a.IsWithheld = errors.AsType[withheldError](err)
 	network, isNetwork := errors.AsType[*net.OpError](err)
 	switch {
 	case t.parent.Err() != nil:

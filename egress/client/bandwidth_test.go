@@ -76,5 +76,6 @@ func TestThrottledBodyStopsWithTheLease(t *testing.T) {
 			},
 		}).Send(t.Context(), client.Request{Body: make([]byte, 10_000)})
 		expect.Equal(t, "outcome", a.Outcome, client.Retry)
+		expect.Equal(t, "withheld", a.IsWithheld, true)
 	})
 }

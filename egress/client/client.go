@@ -106,6 +106,8 @@ type Answer struct {
 	// Cut: the connection broke, or was given up because nothing moved, after the request had begun. Outcome is Retry.
 	// The destination may have stored the request.
 	Cut bool
+	// IsWithheld: Options.MaySend has stopped the request, which says nothing about the destination. Outcome is Retry.
+	IsWithheld bool
 }
 
 // String returns the status and text of the answer, for logs and for people.

@@ -45,10 +45,15 @@ func (t *throttle) wait(ctx context.Context, n int) error {
 		return ctx.Err()
 	}
 	if t.maySend != nil { // the permission from the start of the attempt may have expired
-		return t.maySend()
+		if err := t.maySend(); err != nil {
+			return withheldError{err}
+		}
 	}
 	return nil
 }
+
+// withheldError carries an error of Options.MaySend through net/http.
+type withheldError struct{ error }
 
 type throttledBody struct {
 	io.ReadCloser

@@ -131,6 +131,9 @@ func (s *Sender) recordFailure(p *part, a client.Answer, began flow.Moment) (inR
 	}
 	s.Metrics.retries.Inc()
 	inRow = s.Queue.BackOff(r.Tenant, verdict.IsAboutTenant(a))
+	if a.IsWithheld { // the leader's lease has lapsed, and the destination may be healthy
+		return inRow
+	}
 	// The first 429 after a success hits all requests that go side by side, so it says nothing about this one. Counted,
 	// it would give the last of them long pauses, and halve them.
 	if a.Outcome == client.Limited && inRow == 1 {
