@@ -28,7 +28,7 @@ func TestGapOutlastsItsLeader(t *testing.T) {
 	first.Kill()
 
 	next := r.Leader()
-	requireText(t, next.Command("status").Stdout, "the last day has 1 gap")
+	requireText(t, next.Command("status").Stdout, "the last 24 hours left 1 gap")
 	requireText(t, next.Command("gap", "acknowledge", "2").Stderr, "unknown gap 2")
 	requireText(t, next.Command("gap", "acknowledge", "--group", "other").Stderr, `unknown group "other"`)
 	requireText(t, next.Must("gap", "acknowledge", "--destination", "lts"), "Acknowledged: 1 gap.")

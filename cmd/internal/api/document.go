@@ -70,6 +70,8 @@ func (d *Document) Summary() string {
 	count := "No problems"
 	if len(d.Problems) > 0 {
 		count = text.Count(len(d.Problems), "problem")
+	} else if d.Gaps != nil && d.Gaps.Recent > 0 {
+		count += " now"
 	}
 	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
 }

@@ -135,7 +135,7 @@ func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSumm
 func (s *GapSummary) clause() string {
 	switch {
 	case s.Recent > 0:
-		return fmt.Sprintf("but the last day has %s", text.Count(s.Recent, "gap"))
+		return fmt.Sprintf("but the last 24 hours left %s in the data", text.Count(s.Recent, "gap"))
 	case s.SilentGroups > 0:
 		return fmt.Sprintf("but %s silent", text.CountIs(s.SilentGroups, "group"))
 	case s.Provisional > 0:

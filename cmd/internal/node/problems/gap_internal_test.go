@@ -31,18 +31,19 @@ func TestGapsInProblemsAndHeadline(t *testing.T) {
 	atLTS := func(g *fsm.GapRecord) { g.Destination = "lts" }
 	provisional := func(g *fsm.GapRecord) { g.ID = 0 }
 	lasting := func(g *fsm.GapRecord) { g.ID, g.To = 0, 0 }
+	const oneGap = "but the last 24 hours left 1 gap in the data"
 	for name, tt := range map[string]struct {
 		gap             fsm.GapRecord
 		kinds, headline string
 	}{
-		"highlander was away":  {listedGap(time.Hour, fsm.CauseAway), "[group_gap]", "but the last day has 1 gap"},
+		"highlander was away":  {listedGap(time.Hour, fsm.CauseAway), "[group_gap]", oneGap},
 		"a day later":          {listedGap(25*time.Hour, fsm.CauseAway), "[]", "no gaps since Monday 11:00 UTC"},
 		"acknowledged":         {listedGap(time.Hour, fsm.CauseAway, acknowledged), "[]", "no gaps since 11:00 UTC"},
 		"closed":               {listedGap(time.Hour, fsm.CauseAway, closed), "[]", "no gaps since Feb 1"},
 		"provisional":          {listedGap(0, fsm.CauseAway, provisional), "[]", "a possible gap is being checked"},
-		"dropped":              {listedGap(time.Hour, "full", atLTS), "[destination_gap]", "but the last day has 1 gap"},
-		"skipped":              {listedGap(time.Hour, "skipped", atLTS), "[]", "but the last day has 1 gap"},
-		"the sources are back": {listedGap(time.Hour, fsm.CauseSilent), "[]", "but the last day has 1 gap"},
+		"dropped":              {listedGap(time.Hour, "full", atLTS), "[destination_gap]", oneGap},
+		"skipped":              {listedGap(time.Hour, "skipped", atLTS), "[]", oneGap},
+		"the sources are back": {listedGap(time.Hour, fsm.CauseSilent), "[]", oneGap},
 		"silent for hours":     {listedGap(5*time.Hour, fsm.CauseSilent, lasting), "[group_without_standby]", "but 1 group is silent"},
 		"silent for over a day": {
 			listedGap(25*time.Hour, fsm.CauseSilent, lasting), "[]", "but 1 group is silent",
@@ -60,7 +61,11 @@ func TestGapsInProblemsAndHeadline(t *testing.T) {
 		}
 		expect.Equal(t, name+": problems", fmt.Sprint(kinds), tt.kinds)
 		doc := api.Document{Gaps: api.SummarizeGaps(records, since, tuesday)}
-		expect.Equal(t, name+": headline", doc.Summary(), "No problems. Writes are accepted, "+tt.headline+".")
+		count := "No problems"
+		if tt.headline == oneGap {
+			count = "No problems now"
+		}
+		expect.Equal(t, name+": headline", doc.Summary(), count+". Writes are accepted, "+tt.headline+".")
 	}
 }
 
