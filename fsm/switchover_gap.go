@@ -15,7 +15,8 @@ func DecideAtGap(
 	g Group, gap Gap, arrivals map[string]Arrival, now, leaderSince time.Time, p Policy,
 ) (change Switchover, due, mayCome bool) {
 	r := rule{g: &g, arrivals: arrivals, now: now, leaderSince: leaderSince, p: p}
-	if g.Pinned != "" || now.Sub(r.currentSince()) < p.FailoverTimeout {
+	hasJustSwitched := g.Epoch > 1 && now.Sub(r.currentSince()) < p.FailoverTimeout // the first source has replaced none
+	if g.Pinned != "" || hasJustSwitched {
 		return Switchover{}, false, false
 	}
 	// bufferLeavesNoGap is of no use here: it estimates from arrival times, which say nothing about a standby that has
