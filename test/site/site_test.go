@@ -13,10 +13,6 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// known has the comparisons that fail because of a fault of the product, with the issue that fixes it. Some faults need
-// luck to show, so a comparison may be here and pass. Any other failure fails the test.
-var known = map[string]int{}
-
 // site is highlander between a pair of servers and a storage.
 type site struct {
 	*harness.Cluster
@@ -141,19 +137,6 @@ func (s *site) restartCurrent() {
 func (s *site) report(t *testing.T) {
 	for _, comparison := range slices.Sorted(maps.Keys(s.failures)) {
 		texts := s.failures[comparison]
-		summary := fmt.Sprintf("%s: %d times, such as %s", comparison, len(texts), slices.Min(texts))
-		if issue, isKnown := known[comparison]; isKnown {
-			t.Logf("known failure (issue %d): %s", issue, summary)
-		} else {
-			t.Error(summary)
-		}
-	}
-	for _, comparison := range slices.Sorted(maps.Keys(known)) {
-		if s.failures[comparison] == nil {
-			t.Logf("known to fail, and has passed this time: %s", comparison)
-		}
-	}
-	if len(known) > 0 && len(s.failures) == 0 {
-		t.Error("no comparison fails any more: empty the list of known failures")
+		t.Errorf("%s: %d times, such as %s", comparison, len(texts), slices.Min(texts))
 	}
 }
