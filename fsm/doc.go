@@ -15,6 +15,8 @@
 //
 // clock.go keeps a clock that was wrong for a while from deciding anything for good.
 //
+// path.go says which sources are paths of one server, and switchover_path.go when another of them takes over.
+//
 // Three files are about sending delivered entries again:
 //
 //	retention.go  which entries every node keeps for that

@@ -24,7 +24,8 @@ const Level5 = 5
 // narrow their gap, and bodies that are stored in columns.
 const Level6 = 6
 
-// Level7 is the feature level of everything that release 1.5.0 cannot read, or would misread.
+// Level7 is the feature level of everything that release 1.5.0 cannot read, or would misread: sources that are paths of
+// a server, batches that are ahead of their source's scrapes, the lease of a refill, and the results of verify and refill.
 const Level7 = 7
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
