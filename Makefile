@@ -47,7 +47,8 @@ FIRST_SEED ?= $(shell date +%s)000
 ON_BINARY := /test/(system|faults|switchover|fills|site|verify|docs|upgrade)$$
 
 # The packages that `make test` runs beside test/smoke, and those of their tests that it leaves to `make test-integration`.
-QUICK     = $$(go list ./... | grep -v /test/) ./test/arch
+# The tests of egress take longest, so they start first.
+QUICK     = ./egress $$(go list ./... | grep -v /test/) ./test/arch
 NEED_ROOT := ^(TestAnotherUserAtThePort|TestRecoverRefusesFilesOfAnotherUser)$$
 
 .PHONY: build test test-integration test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release image publish clean
