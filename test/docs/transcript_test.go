@@ -26,7 +26,7 @@ type transcript struct {
 func newTranscript(t *testing.T, page string) *transcript {
 	s := &transcript{t: t, page: page}
 	t.Cleanup(func() {
-		if shown := len(shownRun.FindAllString(readPage(t, page), -1)); s.done != shown && !t.Failed() {
+		if shown := len(shownRun.FindAllString(readPage(t, page), -1)); s.done != shown && !t.Failed() && !t.Skipped() {
 			t.Errorf("%s shows %d commands, of which %d have run", page, shown, s.done)
 		}
 	})
