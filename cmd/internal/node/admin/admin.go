@@ -86,7 +86,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.Handle("POST "+api.ReplayPath, h.forwardToLeader(commandHandler(h, h.changeReplay)))
 	mux.HandleFunc("GET "+api.GapsPath, h.deps.Reporter.ServeGaps)
 	mux.Handle("POST "+api.GapPath, h.forwardToLeader(commandHandler(h, h.changeGaps)))
-	mux.Handle("POST "+api.VerifyRunPath, h.forwardToLeader(commandHandler(h, withTimeout(Timeout, h.recordVerifyRun))))
+	mux.Handle("POST "+api.VerifyRunPath, h.forwardToLeader(routineHandler(h.recordVerifyRun)))
 	h.addLateRoutes(mux)
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)

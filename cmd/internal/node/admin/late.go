@@ -24,7 +24,7 @@ import (
 func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
 	mux.Handle("GET "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateStatus)))
 	mux.Handle("POST "+api.LatePath, h.forwardToLeader(http.HandlerFunc(h.serveLateWrite)))
-	mux.Handle("POST "+api.LeasePath, h.forwardToLeader(http.HandlerFunc(h.serveLease)))
+	mux.Handle("POST "+api.LeasePath, h.forwardToLeader(routineHandler(h.changeLease)))
 	mux.Handle("POST "+api.LateCheckPath, h.forwardToLeader(commandHandler(h, h.checkLate)))
 }
 

@@ -2,28 +2,12 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
 )
-
-// serveLease does not log its commands, because a holder renews its lease every few seconds.
-func (h *adminHandler) serveLease(w http.ResponseWriter, r *http.Request) {
-	var change api.LeaseChange
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, adminBodyMax)).Decode(&change); err != nil {
-		respondError(w, fmt.Errorf("%w: %w", api.ErrBadInput, err))
-		return
-	}
-	if err := h.changeLease(r.Context(), change); err != nil {
-		respondError(w, err)
-		return
-	}
-	api.Respond(w, http.StatusOK, struct{}{})
-}
 
 func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error {
 	if !h.deps.Ingest.Leads() {

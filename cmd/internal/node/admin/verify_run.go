@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
@@ -18,5 +19,10 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run fsm.VerifyRun) e
 	if run.Period.From > run.Period.To {
 		return fmt.Errorf("%w: expected a period in the past", api.ErrBadInput)
 	}
-	return h.deps.Commit(ctx, &run)
+	if err := h.deps.Commit(ctx, &run); err != nil {
+		return err
+	}
+	h.deps.Logger.Info("a run of verify has ended", "destination", run.Destination, "result", run.Result,
+		"from", time.UnixMilli(run.Period.From).UTC(), "to", time.UnixMilli(run.Period.To).UTC())
+	return nil
 }
