@@ -50,7 +50,7 @@ var ofVerify = []mutation{
 	{
 		name:     "a gap gets a series that its sides lack",
 		file:     tools + "absence/side.go",
-		old:      `s.isLeftOut[key] = true`,
+		old:      `s.isLacking[key] = true`,
 		new:      `metric.lackedFor = 0`,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},

@@ -107,10 +107,13 @@ func TestGapClosesByItself(t *testing.T) {
 		return expect.ErrorUnless(countInGap(`clock_total{series="7"}`) > 0, "there are none")
 	})
 	leader.Kill()
-	t.Log("samples of the gap when the leader was killed:", countInGap(`{job="pods"}`))
-	expect.Equal(t, "those of up, which is sent last", countInGap("up"), 0)
+	atKill := countInGap(`{job="pods"}`)
 	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
-	t.Log("and at the end:", countInGap(`{job="pods"}`))
+	atEnd := countInGap(`{job="pods"}`)
+	t.Logf("the gap had %d samples when the leader was killed, and has %d now", atKill, atEnd)
+	if atKill == atEnd {
+		t.Error("the leader was killed only after the refill")
+	}
 	r.expectEachIntervalOnce(died-60, died+180)
 	r.waitPrinted(5*time.Minute, "is proven complete", "status")
 	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {

@@ -50,8 +50,18 @@ func (e evidence) kindOf(a *compare.Absence, together []*compare.Absence) compar
 		return compare.Absent
 	}
 	for i, s := range e.sides {
+		if e.isStored[i][a] {
+			continue
+		}
 		mayBeFiltered := func(member *compare.Absence) bool { return e.mayBeFiltered(member, i, e.isStored[0][a]) }
-		if !e.isStored[i][a] && (s.leavesOut(a) || slices.ContainsFunc(together, mayBeFiltered)) {
+		isStored := func(member *compare.Absence) bool { return e.isStored[i][member] }
+		switch {
+		case s.leavesOut(a):
+			return compare.LeftOut
+		case !slices.ContainsFunc(together, mayBeFiltered):
+		case slices.ContainsFunc(together, isStored): // its histogram has other buckets there, and would not be whole without it
+			return compare.Absent
+		default:
 			return compare.LeftOut
 		}
 	}

@@ -162,7 +162,7 @@ func (l *listedGaps) findSide(ctx context.Context, looks []compare.Period, inter
 		if stored := found.longestRun(interval).Widen(-interval); stored.Length() >= interval {
 			return &side{
 				Period: l.withoutRaggedEdges(stored, interval), reader: l.reader, jobs: l.jobs, current: found.current, interval: interval,
-				metrics: map[compare.JobMetric]*metricBeside{}, isLeftOut: map[uint64]bool{}, lacksJob: map[string]bool{},
+				metrics: map[compare.JobMetric]*metricBeside{}, isLacking: map[uint64]bool{}, lacksJob: map[string]bool{},
 			}, nil
 		}
 		if look.Length() == lookLength(interval) {

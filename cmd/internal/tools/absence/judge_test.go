@@ -89,6 +89,10 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"new, where the filtered pod is replaced on a side", compare.LeftOut, past{
 			holedUp, kept, {"load app b", minutes(0, 48.1), nil}, {"load app c", minutes(48.1, 49.1), nil}, {"load app pod", within, nil},
 		}},
+		{"a histogram that loses a bucket while another one is dropped", compare.Absent, past{
+			holedUp, {"t_bucket app a le 0.5", always, minutes(0, 50)}, {"t_bucket app a le 1", minutes(0, 68), minutes(0, 50)},
+			{"t_bucket app a le +Inf", always, aroundHole},
+		}},
 		{"one side", compare.Missing, past{{"up app a", always, afterHole}}},
 		{"a side of a few scrapes", compare.LeftOut, past{{"up app a", always, minutes(49, 50)}, {"load app a", always, early}}},
 		{"no side", compare.Absent, past{{"up app a", always, early}}},

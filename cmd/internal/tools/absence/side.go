@@ -22,7 +22,7 @@ type side struct {
 	interval int64
 
 	metrics   map[compare.JobMetric]*metricBeside
-	isLeftOut map[uint64]bool // by the hash of a series' labels
+	isLacking map[uint64]bool // by the hash of a series' labels
 	lacksJob  map[string]bool // most of its metrics, or all
 }
 
@@ -145,9 +145,7 @@ func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found m
 			continue
 		}
 		metric.lackedFor += scraped.Length()
-		if s.isLasting(scraped.Length()) {
-			s.isLeftOut[key] = true
-		}
+		s.isLacking[key] = true
 	}
 	return nil
 }
@@ -165,7 +163,7 @@ func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ..
 func (s *side) leavesOut(a *compare.Absence) bool {
 	metric := s.metricOf(a)
 	if metric.isStored {
-		return s.isLeftOut[a.Series.Labels.Hash()]
+		return s.filters(a) && s.isLacking[a.Series.Labels.Hash()]
 	}
 	return s.isLasting(metric.scraped.Length()) || s.lacksJob[a.Series.Job()]
 }

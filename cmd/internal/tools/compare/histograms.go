@@ -134,10 +134,15 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 // keptIn returns the series that are stored in a period. Scrapes of a server that is not read do not count, because they may
 // have more series than are in view.
 func (h histogram) keptIn(p Period) (kept histogram) {
+	var span Period
 	for _, x := range h {
 		if slices.ContainsFunc(Within(x.stored, p), func(s Sample) bool { return x.isAllOfOneServer(s) }) {
 			kept = append(kept, x)
+			span = span.Union(SpanOf(Within(x.stored, p)))
 		}
+	}
+	if span.Length() <= ShardsApart { // at the edge of a gap, these may be the series of the shards that stopped last
+		return nil
 	}
 	return kept
 }

@@ -71,7 +71,7 @@ func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExa
 		return true
 	}
 	// The hole of a whole scrape was measured for its target already.
-	if isExact && scrape.isChosen && holes.HasRoom(min(at.before, scrape.interval), at.after, scrape.interval) {
+	if isExact && scrape.isChosen && min(at.before, at.after) >= scrape.interval {
 		return true
 	}
 	return c.isHoleByDistance(v, i, at)
