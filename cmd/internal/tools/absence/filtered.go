@@ -148,9 +148,10 @@ func (f *filters) lookWithinShort(ctx context.Context, a *compare.Absence, signs
 	middle := (a.Lacking.From + a.Lacking.To) / 2
 	metrics, err := f.jobs.storedAt(ctx, a, compare.Period{From: middle, To: middle + 1}.Widen(a.Series.Interval()/2))
 	f.weigh(a, metrics, signs)
-	// A pod that starts in the last seconds of a gap lacks a scrape or two, while other pods are stored again.
+	// A pod that starts in the last seconds of a gap lacks a scrape or two, while other pods and jobs are stored again.
 	if a.Lacking.Length() < 2*f.edgeBlur() && a.IsStoredAfter {
 		signs.isFiltered = false
+		signs.lacksMetric = signs.lacksMetric && !metrics.hasOnlyOtherJobs()
 	}
 	return err
 }

@@ -22,6 +22,8 @@ func (m metricSet) has(series *compare.Series) bool {
 	return m[series.Labels.Get(model.MetricNameLabel)]
 }
 
+func (m metricSet) hasOnlyOtherJobs() bool { return len(m) == 1 && m[anyOfGroup] }
+
 type jobMoment struct {
 	job    string
 	moment compare.Period

@@ -43,6 +43,9 @@ func TestVerdicts(t *testing.T) {
 			steadyUp, {"load app a id old", always, aroundHole}, {"load app a id new", minutes(56, 64), nil},
 		}},
 		{"5: a pod lives within a hole", compare.Missing, past{holedUp, {"up app pod", minutes(56, 64), nil}}},
+		{"5: its job begins a scrape before the storage", compare.Missing, past{
+			{"up app a", always, minutes(60, end)}, {"up db b", minutes(59.95, end), minutes(60.2, end)},
+		}},
 		{"5: history from before the storage", compare.Missing, past{
 			{"up app a", always, afterHole}, {"load app a", always, afterHole},
 		}},
