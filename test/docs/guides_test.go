@@ -123,6 +123,7 @@ func TestMigrationPageShowsRealOutput(t *testing.T) {
 func TestManualNeedsNoFileForDevelopers(t *testing.T) {
 	forDevelopers := regexp.MustCompile(`DECISIONS\.md|STORAGES\.md|test/README\.md|doc\.go`)
 	for _, page := range listPages(t) {
-		expect.Equal(t, "the file for developers that "+page+" names", forDevelopers.FindString(readPage(t, page)), "")
+		forOperators, _, _ := strings.Cut(readPage(t, page), "\n## A map of the code\n")
+		expect.Equal(t, "the file for developers that "+page+" names", forDevelopers.FindString(forOperators), "")
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // LeasePath takes a LeaseChange. While another run holds one of the groups, LeaseTake gets the status 503.
-const LeasePath = LatePath + "/lease"
+const LeasePath = "/v1/late/lease"
 
 // LeaseTerm is how long a lease lasts without a renewal.
 const LeaseTerm = 20 * time.Second

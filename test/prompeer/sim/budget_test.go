@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// budgetSeeds is how many seeds `make test` runs, from 1 on.
+// budgetSeeds is how many seeds `make test-integration` runs, from 1 on.
 const budgetSeeds = 30
 
 // budget says how many of those worlds need each exception. Lower a number when the product gets better, and never
