@@ -117,10 +117,10 @@ func (f *gapFinder) listRefusedLate(a *payload.Account) {
 	}
 }
 
-// extendToEdges adds the margins of a gap to its first and last late samples. These keep half an interval from the edges,
-// so they may begin one and a half intervals inside. The destination has nothing in between either.
+// extendToEdges adds the margins of a gap to its first and last late samples. The first round beyond a ragged edge may
+// begin two intervals inside. The destination has nothing in between either.
 func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
-	margin := g.Interval * 3 / 2
+	margin := 2 * g.Interval
 	if samples.From-g.From <= margin {
 		samples.From = min(samples.From, g.From)
 	}
@@ -130,11 +130,11 @@ func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
 	return samples
 }
 
-// liesBesideOpenGap says whether samples lie outside a gap of which nothing is closed. The group's entry then still
-// stands for them, and a second one would name a time of which the destination has the other targets.
+// liesBesideOpenGap says whether samples lie at the ragged edge of a gap of which nothing is closed. The group's entry
+// then still stands for them. After both servers have restarted, the standby often has one such scrape, and no more.
 func liesBesideOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
-	isOutside := samples.To < g.From || samples.From > g.To
-	return isOutside && slices.Contains(g.Missing, g.Period)
+	isAtEdge := samples.To < g.From+g.Interval || samples.From > g.To-g.Interval
+	return isAtEdge && slices.Contains(g.Missing, g.Period)
 }
 
 // recordReplayed collects the periods that a replay has delivered. A batch that is refused again ends such a period, so
