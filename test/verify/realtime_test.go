@@ -3,9 +3,11 @@
 package verify
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -54,7 +56,8 @@ func proxyTo(t *testing.T, choose func() string) string {
 	}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Otherwise a quick response closes the request's body while the proxy still reads it.
-		expect.NoError(t, http.NewResponseController(w).EnableFullDuplex())
+		body, _ := io.ReadAll(r.Body) // one that is cut short fails in the proxy
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		forward.ServeHTTP(w, r)
 	}))
 	t.Cleanup(proxy.Close)
