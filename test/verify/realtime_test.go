@@ -110,13 +110,11 @@ func TestGapClosesByItself(t *testing.T) {
 		return expect.ErrorUnless(countInGap(`clock_total{series="7"}`) > 0, "there are none")
 	})
 	leader.Kill()
+	r.waitPrinted(time.Minute, "is being refilled", "gap", "list") // so the kill came before the run had ended
 	atKill := countInGap(`{job="pods"}`)
 	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
 	atEnd := countInGap(`{job="pods"}`)
-	t.Logf("the gap had %d samples when the leader was killed, and has %d now", atKill, atEnd)
-	if atKill == atEnd {
-		t.Error("the leader was killed only after the refill")
-	}
+	t.Logf("the gap had %d samples when the leader was killed, and has %d now, with repeats", atKill, atEnd)
 	r.expectEachIntervalOnce(died-60, died+180)
 	r.waitPrinted(5*time.Minute, "is proven complete", "status")
 	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {
