@@ -84,6 +84,10 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.GapWatch{Group: prod, Interval: 15_000})
 	n.apply(&fsm.LateBatch{Destination: "lts", Batch: fsm.Batch{Group: prod, Part: 1, Parts: 1, Protocol: 1}})
 	n.apply(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: fsm.LateLane, From: n.last() - 1, To: n.last(), Entries: 1})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level7, Time: 1})
+	n.apply(&fsm.LeaseOp{Run: "r", Groups: []fsm.GroupID{prod}})
+	n.apply(&fsm.GapAttempts{Gap: 1, Count: 1, Reason: "failed"})
+	n.apply(&fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyFailed})
 	n.send(prod, "b", 2)
 	return n
 }
