@@ -30,6 +30,7 @@ func (b *builder) keepLate(index uint64, entry []byte) {
 		if late, isLate := command.(*fsm.LateBatch); err == nil && isLate && late.IsFor(c.old.Name) {
 			late.Destination = c.old.Name
 			late.RequestID = fsm.RequestID{} // the copy for another destination is no duplicate
+			late.Closes = nil                // writeGaps restores its gap, which has taken it already
 			b.late = append(b.late, late)
 		}
 	}

@@ -28,3 +28,20 @@ func TestLateBatchesThatWaitedStillWait(t *testing.T) {
 		}
 	}
 }
+
+func TestLateBatchOfAStandbyStillWaits(t *testing.T) {
+	n := newNodeWithEveryKind(t)
+	n.apply(&fsm.LeaseOp{Run: "r"})
+	gap := fsm.Period{From: 1_000_000, To: 2_000_000}
+	n.apply(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{{Group: &prod, Period: gap, Cause: fsm.CauseAway}}})
+	late := fsm.Batch{Group: prod, Source: "a", Part: 1, Parts: 1, Protocol: wire.V1, Counts: wire.Counts{Floats: 5}}
+	n.apply(&fsm.LateBatch{Batch: late, Closes: &gap})
+	n.send(prod, "b", 2)
+	n.send(prod, "b", 2)
+	n.store(0)
+	n.damage(n.last() - 1)
+	_, err := repair.Run(t.Context(), n.options())
+	expect.NoError(t, err)
+	d, _ := n.reopen().state.Destination("lts")
+	expect.Equal(t, "late samples", d.Tenants[fsm.LateLane].Backlog.Samples, 5)
+}
