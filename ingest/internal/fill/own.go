@@ -203,3 +203,14 @@ func (t *Table) ageOwn() {
 		}
 	}
 }
+
+// hasExpiredOwn says whether a series has a postponed sample of the current source that may wait no longer.
+func (t *Table) hasExpiredOwn(r *row) bool {
+	if len(t.own.requests) == 0 || t.own.requests[0].idle < ownIdleMax { // the first is the oldest
+		return false
+	}
+	return t.held.contains(r, forever, func(h *held) bool {
+		rq := &t.held.requests[h.request]
+		return rq.own != nil && rq.source == t.current && rq.own.idle >= ownIdleMax
+	})
+}

@@ -66,6 +66,9 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	}
 	d.due = horizon.dueUpTo(d.interval)
 	d.overdue = d.due - t.held.requests[h.request].scraped
+	if t.hasExpiredOwn(r) { // no sample before that one may hold it up
+		d.overdue = d.due - never
+	}
 	d.mayWait = d.overdue < horizon.Usual-horizon.Retried+d.interval
 	return d
 }

@@ -127,4 +127,17 @@ var ofTimings = map[string]scenario{
 			w.cannotReach(w.currentOf(g), 6*time.Minute, g.targets[0])
 		}
 	},
+	// No switchover follows, and nothing makes the standby's last scrapes due. They lie between the postponed `up` = 0.
+	"both servers stop while the current one lacks a target": func(w *world, _ *setup) {
+		g := w.addPair(2, apps(3, 5*time.Second)...)
+		g.keeps = keepsUp
+		w.script = func() {
+			current := w.currentOf(g)
+			w.faults.Go(func() { w.cannotReach(current, 10*time.Minute, g.targets[0]) })
+			time.Sleep(40 * time.Second)
+			w.standbyOf(g).stop(true)
+			time.Sleep(5 * time.Second)
+			current.stop(true)
+		}
+	},
 }
