@@ -170,3 +170,26 @@ func TestWaitForABacklogHasADeadline(t *testing.T) {
 	expect.Equal(t, "the attempt", w.attempt(true), api.Attempt{Reason: api.RefillAwaitsDelivery})
 	expect.Equal(t, "the leases", len(w.cluster.state.Leases()), 0)
 }
+
+// A plain refill reads the whole history, in which the storage has the rest of the group.
+func TestHistoriesWithADeletedJob(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	for seed := *firstHistory; seed < *firstHistory+*gapHistories/4; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := newGapWorld(t, seed)
+			w.addEventsOfGap()
+			w.startWithGap(false)
+			job := []string{"app", "workers"}[w.IntN(2)]
+			w.tell("the job %s is deleted at the storage", job)
+			w.storage.series = slices.DeleteFunc(w.storage.series, func(s *compare.Series) bool { return s.Labels.Get("job") == job })
+			w.gap, w.period = 0, compare.Period{From: w.whole.From - 10*minute, To: w.whole.To - 2*minute}
+			w.refill()
+			w.checkSent()
+			for _, sent := range w.sent {
+				if sent.Labels.Get("job") == job {
+					w.fail("the deleted job gets %s at %s", sent.Labels, w.clock(sent.Samples[0].T))
+				}
+			}
+		})
+	}
+}
