@@ -182,7 +182,7 @@ func TestRestartAndCompaction(t *testing.T) {
 // isolated, and C asks B for its vote until asked returns nil. Then A returns. The result is the number of acknowledged batches that A or C
 // lacks. The function examine checks greetings to B; impostor is B's old UUID.
 func wipedVoter(
-	t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(c *node) error,
+	t *testing.T, examine func(g transport.Greeting, own transport.Peer, impostor string) string, asked func(a, c *node) error,
 ) (lost int) {
 	var impostor atomic.Value
 	impostor.Store("")
@@ -201,7 +201,7 @@ func wipedVoter(
 	rig.network.isolate(a.address)
 	b.start()
 	rig.network.reconnect(c.address)
-	expect.Eventually(t, "C asks B for its vote", func() error { return asked(c) })
+	expect.Eventually(t, "C asks B for its vote", func() error { return asked(a, c) })
 	rig.network.reconnect(a.address)
 	rig.eventuallyLed("A and C hold the same log", nodes, func(leader *node) error {
 		for _, x := range []*node{a, c} {
@@ -224,7 +224,7 @@ func TestWipedVoterElectsNobody(t *testing.T) {
 		}
 		return reason
 	}
-	lost := wipedVoter(t, count, func(c *node) error {
+	lost := wipedVoter(t, count, func(_, c *node) error {
 		if c.IsLeader() {
 			t.Error("C was elected")
 		}
@@ -246,9 +246,20 @@ func TestControlWipedVoterWithoutHandshake(t *testing.T) {
 		}
 		return transport.CheckGreeting(g, own)
 	}
-	lost := wipedVoter(t, mistaken, func(c *node) error {
-		_, err := c.propose("usurper")
-		return err
+	lost := wipedVoter(t, mistaken, func(a, c *node) error {
+		if _, err := c.propose("usurper"); err != nil {
+			return err
+		}
+		// The log with the later term wins when A returns. On a busy machine A and B hold elections of which C has not heard, and B
+		// has forgotten them. So C is elected again until it has passed A.
+		own, other := c.log.end()[1], a.log.end()[1]
+		if own > other {
+			return nil
+		}
+		c.rig.network.isolate(c.address)
+		expect.EventuallyTrue(t, "C steps down", func() bool { return !c.IsLeader() })
+		c.rig.network.reconnect(c.address)
+		return fmt.Errorf("C's log ends in term %d, and A's in term %d", own, other)
 	})
 	if lost == 0 {
 		t.Error("nothing was lost")
