@@ -75,8 +75,10 @@ func packagedDataDir(file string) string {
 	return ""
 }
 
-// asksNode matches the beginning of a proposed command that goes to the admin socket.
-var asksNode = regexp.MustCompile("^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove)|refill)")
+// asksNode matches the beginning of a proposed command that goes to the admin socket, and that any node answers alike. Advice to run
+// `status`, `doctor` or `config show` is often about another node.
+var asksNode = regexp.MustCompile(
+	"^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove|transfer-leadership)|refill|verify)")
 
 // withOwnFile adds the --config.file of this invocation to the commands in a sentence, so that they reach the same node
 // when they are pasted.

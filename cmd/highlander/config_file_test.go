@@ -67,8 +67,11 @@ func TestProposedCommandsNameTheSameFile(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.answers["GET /v1/status"] = api.Document{Problems: []api.Problem{
 		{Text: "x", Action: "`highlander source unpin -- -rf`, or `highlander tls ca`"},
+		{Text: "y", Action: "`highlander verify --since 1h`"},
+		{Text: "z", Action: "`highlander cluster transfer-leadership NAME`"},
 	}}
 	file := writeConfig(t, "storage: {path: "+a.dir+"}")
 	newTestProgram().check(t, "status --config.file "+file, exitDone,
-		"`highlander source unpin --config.file "+file+" -- -rf`", "`highlander tls ca`")
+		"`highlander source unpin --config.file "+file+" -- -rf`", "`highlander tls ca`",
+		"`highlander verify --config.file "+file+" --since 1h`", "`highlander cluster transfer-leadership --config.file "+file+" NAME`")
 }
