@@ -322,8 +322,10 @@ func TestBacklogIsNotReadForEachRefusal(t *testing.T) {
 			c.batch("busy", i+1, "b")
 		}
 		time.Sleep(time.Minute)
-		if n := c.entriesRead(); n > 2*backlog {
-			t.Errorf("%d entries were read for %d requests, the backlog has %d", n, s.requests(), backlog)
+		// The search for another tenant reads each entry once, and so does the planner, as far as it looks ahead. The log has a
+		// few entries besides the backlog.
+		if n, entries := c.entriesRead(), int(c.state.Applied()); n > 2*entries {
+			t.Errorf("%d entries were read for %d requests, the log has %d", n, s.requests(), entries)
 		}
 		c.batch("quiet", 2, "q")
 		c.awaitOwnCursor("busy")
