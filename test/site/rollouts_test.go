@@ -47,13 +47,26 @@ func rollOutLabel(p *pair, firstName string, change relabelling) {
 	renamed := p.selector("work_total", change.matcher)
 	p.checkSamples(renamed, period{began, reloaded[p.a].Add(-fastInterval)}, 0, 0)
 	p.checkEachInterval(renamed, webTargets, period{reloaded[p.a].Add(discovery + 2*fastInterval), end}, 0)
-	p.checkGraph("count("+p.selector("up")+" == 0)", period{began, end}, 0, 0)
+	p.checkNoTargetIsFalselyDown(period{began, end})
 	p.checkNoSwitchover()
 	p.checkProblemsAtMost(1)
 	p.checkNoProblemIsLeft()
 	if !change.restartsQueue {
 		p.checkStandbyIsCounted()
 	}
+}
+
+// checkNoTargetIsFalselyDown demands that the storage never shows more targets as down than the database of a does.
+// That is usually none. But when a reload renames a job, Prometheus cancels its running scrapes and records up = 0 for them.
+func (p *pair) checkNoTargetIsFalselyDown(during period) {
+	p.t.Helper()
+	var mostOwn, mostExtra float64
+	for at := during.until; !at.Before(during.from); at = at.Add(-fastInterval) {
+		own := p.evaluate(p.a.database, "count(up == 0) or vector(0)", at)[0]
+		stored := p.evaluate(p.prometheus, "count("+p.selector("up")+" == 0) or vector(0)", at)[0]
+		mostOwn, mostExtra = max(mostOwn, own), max(mostExtra, stored-own)
+	}
+	p.report(mostExtra == 0, "a has up to %.0f targets down, and the storage up to %.0f more; want no more", mostOwn, mostExtra)
 }
 
 func (p *pair) checkNoProblemIsLeft() {
