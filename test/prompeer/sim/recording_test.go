@@ -68,7 +68,7 @@ func TestModelMatchesPrometheus(t *testing.T) {
 func recordModel(t *testing.T) []string {
 	g, app := &group{series: map[string]*series{}}, &target{job: "app", instance: "t0"}
 	s := &server{world: &world{t: t}, group: g, isAgent: true, scrapes: map[*target][]*scrape{}}
-	loop, r := scrapeLoop{server: s, target: app, queue: queues{{server: s, shards: []*shard{{}}}}}, recording{}
+	loop, r := scrapeLoop{server: s, target: app}, recording{}
 	for i, step := range script {
 		sc, lines := &scrape{time: int64(i + 1), isGood: len(step) == 1}, []exposed(nil)
 		if sc.isGood {
