@@ -98,6 +98,12 @@ func askWipedNodeForVote(t *testing.T, seams []string) (r *rig, elected bool) {
 		refused, err := b.Metric(`highlander_cluster_connections_refused_total{reason="identity"}`)
 		return expect.ErrorUnless(err == nil && refused >= 20, "%s is %s, %v refused, %v", c.ID, s.Node.Role, refused, err)
 	})
+	if elected {
+		// C will overwrite entries that A has applied. If A then won an election, it would never be ready, and nobody would
+		// deliver. After a restart, its state comes from its log again.
+		a.Kill()
+		a.Start().WaitUp()
+	}
 	r.wire.Heal()
 	r.Storage.Up()
 	expect.Eventually(t, "the end of the backlog", func() error { return r.checkBacklogEnded(r.Leader()) })
