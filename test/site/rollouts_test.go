@@ -60,11 +60,10 @@ func rollOutLabel(p *pair, firstName string, change relabelling) {
 // That is usually none. But when a reload renames a job, Prometheus cancels its running scrapes and records up = 0 for them.
 func (p *pair) checkNoTargetIsFalselyDown(during period) {
 	p.t.Helper()
+	own := p.graph(p.a.database, "count(up == 0)", during)
 	var mostOwn, mostExtra float64
-	for at := during.until; !at.Before(during.from); at = at.Add(-fastInterval) {
-		own := p.evaluate(p.a.database, "count(up == 0) or vector(0)", at)[0]
-		stored := p.evaluate(p.prometheus, "count("+p.selector("up")+" == 0) or vector(0)", at)[0]
-		mostOwn, mostExtra = max(mostOwn, own), max(mostExtra, stored-own)
+	for i, stored := range p.graph(p.prometheus, "count("+p.selector("up")+" == 0)", during) {
+		mostOwn, mostExtra = max(mostOwn, own[i]), max(mostExtra, stored-own[i])
 	}
 	p.report(mostExtra == 0, "a has up to %.0f targets down, and the storage up to %.0f more; want no more", mostOwn, mostExtra)
 }

@@ -178,13 +178,18 @@ func (r *trial) checkSamples(selector string, p period, least, most int) {
 		selector, p.window(), atPrometheus, atVictoria, least, most)
 }
 
-// checkGraph demands that a query with one result stays within bounds throughout a period. No result counts as 0.
+// graph returns the values of a query with one result throughout a period, the newest first. No result counts as 0.
+func (r *trial) graph(address, query string, p period) (values []float64) {
+	for at := p.until; !at.Before(p.from); at = at.Add(-fastInterval) {
+		values = append(values, r.evaluate(address, query+" or vector(0)", at)...)
+	}
+	return values
+}
+
+// checkGraph demands that the graph of a query stays within bounds.
 func (r *trial) checkGraph(query string, p period, least, most float64) {
 	r.t.Helper()
-	var values []float64
-	for at := p.until; !at.Before(p.from); at = at.Add(-fastInterval) {
-		values = append(values, r.evaluate(r.prometheus, query+" or vector(0)", at)...)
-	}
+	values := r.graph(r.prometheus, query, p)
 	lowest, highest := slices.Min(values), slices.Max(values)
 	r.report(lowest >= least && highest <= most, "%s: %.4g to %.4g; want %.4g to %.4g", query, lowest, highest, least, most)
 }
