@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
@@ -42,22 +41,6 @@ func (r *rig) setClocks(seconds int, nodes ...*harness.Node) {
 			r.T.Fatal(err)
 		}
 	}
-}
-
-// waitEachSeriesStoredUpTo waits until each series at the storage has a sample of the given time, or a later one.
-func (r *rig) waitEachSeriesStoredUpTo(at time.Time) {
-	expect.Eventually(r.T, "each series to catch up", func() error {
-		newest := map[string]int64{}
-		for _, s := range r.Log.History().Received {
-			newest[s.Series] = max(newest[s.Series], s.Time)
-		}
-		for series, last := range newest {
-			if last < at.UnixMilli() {
-				return fmt.Errorf("%s ends at %d, before %d", series, last, at.UnixMilli())
-			}
-		}
-		return expect.ErrorUnless(len(newest) > 0, "the storage has no series")
-	})
 }
 
 // requestsInTwoSeconds is the number of requests that a source sends in a little more than two seconds.
@@ -103,7 +86,7 @@ func TestClockStepsDuringSwitchover(t *testing.T) {
 	r.WaitCurrent("g", "b")
 	r.waitGroupAccepted(b)
 	back := r.Source("a").Start()
-	r.waitEachSeriesStoredUpTo(time.Now()) // a shard of b that is still behind would take with it samples that a never had
+	r.waitForBothSources(time.Now().UnixMilli(), back.Series)
 	r.WaitAnswered(requestsInTwoSeconds, back)
 	r.setClocks(-hourSeconds, leader)
 	b.Kill()

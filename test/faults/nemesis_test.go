@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -105,20 +104,6 @@ func (n *nemesis) startPair() {
 	b.Start()
 	n.WaitStandby(a, b)
 	n.waitForBothSources(b.Point(0, b.Next).Time, b.Series)
-}
-
-// waitForBothSources waits until the storage has a sample of every series from a time when both sources were running. Earlier samples exist
-// on the first source alone, so the second one could not replace them.
-func (n *nemesis) waitForBothSources(from int64, series int) {
-	expect.Eventually(n.T, "samples of both sources", func() error {
-		reached := map[string]bool{}
-		for _, s := range n.Log.History().Received {
-			if s.Time >= from {
-				reached[s.Series] = true
-			}
-		}
-		return expect.ErrorUnless(len(reached) == series, "%d of %d series", len(reached), series)
-	})
 }
 
 func (n *nemesis) randomNode() *harness.Node { return n.Nodes[n.rand.IntN(len(n.Nodes))] }

@@ -157,6 +157,20 @@ func (r *rig) waitGroupAccepted(s *harness.Source) {
 	})
 }
 
+// waitForBothSources waits until the storage has a sample of every series from a time when both sources were running. Earlier samples exist
+// on the first source alone, so the second one could not replace them.
+func (r *rig) waitForBothSources(from int64, series int) {
+	expect.Eventually(r.T, "samples of both sources", func() error {
+		reached := map[string]bool{}
+		for _, s := range r.Log.History().Received {
+			if s.Time >= from {
+				reached[s.Series] = true
+			}
+		}
+		return expect.ErrorUnless(len(reached) == series, "%d of %d series", len(reached), series)
+	})
+}
+
 // pauseSource stops a source for a second and starts it again. From this pause the leader learns at once how long its sources are usually
 // silent. Otherwise the leader needs ten seconds for that.
 func (r *rig) pauseSource(s *harness.Source) {
