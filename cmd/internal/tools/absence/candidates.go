@@ -35,9 +35,10 @@ type searchArea struct {
 	isSameInstance bool
 }
 
-// If the instance has stayed, any other label may have changed.
+// If the instance has stayed, any other label may have changed but the bound of a bucket. The buckets of a histogram
+// often have equal values, and one that is spelled anew says nothing about the labels of the others.
 var onSameInstance = searchArea{isSameInstance: true, keptOf: func(s *compare.Series) labels.Labels {
-	return s.Labels.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel)
+	return s.Labels.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel, model.BucketLabel, model.QuantileLabel)
 }}
 
 // One reload may shorten the instance and add an external label. What has stayed then are the labels that the series

@@ -10,6 +10,7 @@
 //	gaps.go        the verdicts within a gap that the cluster lists
 //	side.go        what the storage lacks in the minutes beside such a gap
 //	evidence.go    the verdict that follows from both sides
+//	spelling.go    buckets that those sides have in another spelling
 //	presence.go    whether the group is stored at a time, and from which server
 //	filtered.go    elsewhere, whether a filter may have dropped a series
 //	jobs.go        which metrics of a job are stored at a time

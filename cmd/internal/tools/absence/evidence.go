@@ -65,7 +65,7 @@ func (e evidence) kindOf(a *compare.Absence, together []*compare.Absence) compar
 			return compare.LeftOut
 		}
 	}
-	// The histogram is stored beside the gap, but with other buckets, or with le="1" in place of le="1.0".
+	// The histogram is stored beside the gap, but with other buckets.
 	isKept := func(member *compare.Absence) bool { return e.countSides(member) > 0 }
 	if a.Series.Own.Has(model.BucketLabel) && !isKept(a) && slices.ContainsFunc(together, isKept) {
 		return compare.Absent

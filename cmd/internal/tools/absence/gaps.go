@@ -56,14 +56,7 @@ func (l *listedGaps) decide(ctx context.Context, absences []*compare.Absence, in
 	missing := verdicts{}
 	for _, gap := range l.Listed {
 		reach, looked := gap.Widen(raggedEdge(interval)), gap.Widen(lookLength(interval))
-		var doubtful []*compare.Absence
-		for _, a := range absences {
-			isStoredAtBothEdges := a.IsStoredBefore && a.IsStoredAfter && reach.Contains(a.Lacking)
-			if !isStoredAtBothEdges && a.Lacking.Overlaps(looked) {
-				doubtful = append(doubtful, a)
-			}
-		}
-		kinds, err := l.judgeBySides(ctx, gap, doubtful, absences, interval)
+		kinds, err := l.judgeBySides(ctx, gap, doubtfulIn(gap, absences, interval), absences, interval)
 		if err != nil {
 			return err
 		}
@@ -79,6 +72,18 @@ func (l *listedGaps) decide(ctx context.Context, absences []*compare.Absence, in
 		out[key] = append(out[key], list...)
 	}
 	return nil
+}
+
+// doubtfulIn returns the absences that reach a gap or its sides, unless the view shows their series at both edges.
+func doubtfulIn(gap compare.Period, absences []*compare.Absence, interval int64) (doubtful []*compare.Absence) {
+	reach, looked := gap.Widen(raggedEdge(interval)), gap.Widen(lookLength(interval))
+	for _, a := range absences {
+		isStoredAtBothEdges := a.IsStoredBefore && a.IsStoredAfter && reach.Contains(a.Lacking)
+		if !isStoredAtBothEdges && a.Lacking.Overlaps(looked) {
+			doubtful = append(doubtful, a)
+		}
+	}
+	return doubtful
 }
 
 // judgeBySides returns what the doubtful ones among all absences are within a gap.

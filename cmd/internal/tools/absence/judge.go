@@ -116,6 +116,9 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 		}
 	}
 	j.gaps.decideSkipped(absences, site.Interval(), out)
+	if err := j.gaps.decideRespelled(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+		return compare.Result{}, err
+	}
 	if !j.facts.AreRulesUnchanged {
 		if err := j.gaps.decide(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
 			return compare.Result{}, err

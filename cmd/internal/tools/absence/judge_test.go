@@ -102,9 +102,20 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"a histogram with a bucket that is dropped", compare.Missing, past{
 			holedUp, {"t_bucket app a le 1", always, nil}, {"t_bucket app a le +Inf", always, aroundHole},
 		}},
-		{"a histogram with a bucket that is spelled anew", compare.Absent, past{
+		{"a histogram with a bucket that is spelled anew", compare.MissingUnderOtherLabels, past{
 			holedUp, {"t_bucket app a le 1", minutes(0, 51, 69, end), aroundHole}, {"t_bucket app a le 1.0", minutes(51, 69), nil},
 			{"t_count app a", always, aroundHole},
+		}},
+		{"a summary with a quantile that is spelled anew", compare.MissingUnderOtherLabels, past{
+			holedUp, {"t app a quantile 1", minutes(0, 51, 69, end), aroundHole}, {"t app a quantile 1.0", minutes(51, 69), nil},
+			{"t_count app a", always, aroundHole},
+		}},
+		{"a bucket that stays spelled anew", compare.Missing, past{
+			holedUp, {"t_bucket app a le 1", minutes(0, 51), minutes(0, 50)}, {"t_bucket app a le 1.0", minutes(51, end), afterHole},
+		}},
+		{"a histogram with another bucket", compare.Absent, past{
+			holedUp, {"t_bucket app a le 1", minutes(0, 51, 69, end), aroundHole}, {"t_bucket app a le 2", minutes(51, 69), nil},
+			{"t_bucket app a le +Inf", always, aroundHole},
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

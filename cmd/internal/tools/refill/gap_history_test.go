@@ -32,7 +32,14 @@ type gapWorld struct {
 // newGapWorld returns one in which nothing happens but the gap.
 func newGapWorld(t *testing.T, seed uint64) *gapWorld {
 	random := rand.New(rand.NewPCG(seed, 1))
-	w := &gapWorld{world: newEmptyWorld(t, random, "cluster", 1_800_000_000_000+random.Int64N(24*60*minute))}
+	return newGapWorldAt(t, random, fullHour+random.Int64N(24*60*minute))
+}
+
+// fullHour is a time at which a window of a run ends.
+const fullHour = 1_800_000_000_000
+
+func newGapWorldAt(t *testing.T, random *rand.Rand, start int64) *gapWorld {
+	w := &gapWorld{world: newEmptyWorld(t, random, "cluster", start)}
 	w.lossIn.From = w.between(12, 24)
 	w.lossIn.To = w.lossIn.From + minute + w.Int64N(19*minute)
 	w.isLost = func(record) bool { return true }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -138,6 +139,47 @@ func (w *gapWorld) checkHistogramsWhole() {
 			w.fail("the histogram of %s has only %s at %s", instance, got, w.clock(s.T))
 		}
 	}
+}
+
+// The current server comes back as Prometheus 3 ten scrapes into a gap of forty. A run compares an hour at a time, and what
+// it sends must not depend on where that hour ends.
+func TestRespelledBucketsAcrossAFullHour(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	newUpgradedWorld := func(t *testing.T, hourAt int64) *gapWorld {
+		w := newGapWorldAt(t, rand.New(rand.NewPCG(1, 1)), fullHour-15*minute-hourAt)
+		w.lossIn = compare.Period{From: w.whole.From + 15*minute, To: w.whole.From + 25*minute}
+		w.upgradedAt[w.first] = w.lossIn.From + 10*interval
+		w.targets = nil
+		w.addTarget("app", "app:80", w.whole, w.histogram()...)
+		return w
+	}
+	for _, hourAt := range []int64{-3 * minute, 2 * minute, 5 * minute, 9*minute + 30*second} {
+		t.Run(fmt.Sprint("the other server takes over/", hourAt/second), func(t *testing.T) {
+			w := newUpgradedWorld(t, hourAt)
+			w.switches = []int64{w.lossIn.To}
+			w.startWithGap(false).refill()
+			w.options.AreRulesUnchanged = true
+			w.refill()
+			w.checkHistogramsWhole()
+			expect.Equal(t, "the sent buckets", w.countSentBuckets(), "map[+Inf:10 0.5:10 1:10]")
+		})
+		t.Run(fmt.Sprint("it stays current/", hourAt/second), func(t *testing.T) {
+			w := newUpgradedWorld(t, hourAt).startWithGap(false)
+			expect.Equal(t, "the attempt", w.attempt(true).Reason, api.RefillClosed)
+			expect.Equal(t, "the sent buckets", w.countSentBuckets(), "map[+Inf:40 0.5:40 1:10 1.0:30]")
+		})
+	}
+}
+
+// countSentBuckets counts samples by their label le.
+func (w *gapWorld) countSentBuckets() string {
+	counts := map[string]int{}
+	for _, sent := range w.sent {
+		if bound := sent.Labels.Get("le"); bound != "" && !isMarker(sent.Samples[0]) {
+			counts[bound]++
+		}
+	}
+	return fmt.Sprint(counts)
 }
 
 func TestPlainRefillLeavesADeletedJobAlone(t *testing.T) {
