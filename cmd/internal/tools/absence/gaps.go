@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
 // Gaps is what the cluster knows of a group's gaps at the destination.
@@ -56,7 +57,11 @@ func (l *listedGaps) decide(ctx context.Context, absences []*compare.Absence, in
 	missing := verdicts{}
 	for _, gap := range l.Listed {
 		reach, looked := gap.Widen(raggedEdge(interval)), gap.Widen(lookLength(interval))
-		kinds, err := l.judgeBySides(ctx, gap, doubtfulIn(gap, absences, interval), absences, interval)
+		doubtful, err := l.withoutStoredAtBothEdges(ctx, gap, doubtfulIn(gap, absences, interval), interval)
+		if err != nil {
+			return err
+		}
+		kinds, err := l.judgeBySides(ctx, gap, doubtful, absences, interval)
 		if err != nil {
 			return err
 		}
@@ -84,6 +89,29 @@ func doubtfulIn(gap compare.Period, absences []*compare.Absence, interval int64)
 		}
 	}
 	return doubtful
+}
+
+// withoutStoredAtBothEdges asks the storage about the edges that a view may not reach, as when a full hour cuts the gap.
+func (l *listedGaps) withoutStoredAtBothEdges(
+	ctx context.Context, gap compare.Period, doubtful []*compare.Absence, interval int64,
+) ([]*compare.Absence, error) {
+	reach := gap.Widen(raggedEdge(interval))
+	bordered := slices.DeleteFunc(slices.Clone(doubtful), func(a *compare.Absence) bool {
+		return !a.Lacking.Overlaps(gap) || !reach.Contains(a.Lacking)
+	})
+	for _, edge := range []compare.Period{{From: reach.From - interval, To: gap.From}, {From: gap.To, To: reach.To + interval}} {
+		stored, err := l.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: edge, IsNarrow: true}, seriesOf(bordered))
+		if err != nil {
+			return nil, err
+		}
+		last := compare.ByLabels(stored)
+		bordered = slices.DeleteFunc(bordered, func(a *compare.Absence) bool { return last[a.Series.Labels.Hash()] == nil })
+	}
+	isBordered := map[*compare.Absence]bool{}
+	for _, a := range bordered {
+		isBordered[a] = true
+	}
+	return slices.DeleteFunc(doubtful, func(a *compare.Absence) bool { return isBordered[a] }), nil
 }
 
 // judgeBySides returns what the doubtful ones among all absences are within a gap.

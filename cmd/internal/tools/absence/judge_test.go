@@ -83,6 +83,9 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"kept, of a filtered metric", compare.Missing, past{
 			holedUp, kept, {"load app b", always, nil}, {"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},
+		{"of a filtered metric, and stored only at the edges", compare.Missing, past{
+			holedUp, kept, {"load app b", always, nil}, {"load app pod", minutes(49.5, 70.5), minutes(49.5, 50, 70, 70.5)},
+		}},
 		{"ending, of a metric that is filtered only afterwards", compare.LeftOut, past{
 			holedUp, kept, {"load app b", always, minutes(0, 50)}, {"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},

@@ -235,3 +235,28 @@ func TestHistoriesWithADeletedJob(t *testing.T) {
 		})
 	}
 }
+
+// The standby is Prometheus 3 and the current server is not, so the storage lacks the standby's le="1.0" all the time.
+func TestStandbysSpellingIsNotSent(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	for _, current := range []string{"named", "not named", "emptied"} {
+		for _, weight := range []int{0, 400} {
+			t.Run(fmt.Sprint("the current server is ", current, "/", weight), func(t *testing.T) {
+				w := &gapWorld{world: newPlainWorld(t)}
+				standby := 1 - w.first
+				w.upgradedAt[standby] = w.whole.From
+				w.addTarget("app", "app:80", w.whole, w.histogram()...)
+				if current == "emptied" {
+					w.emptiedAt[w.first] = w.whole.From + 30*minute
+				}
+				w.start()
+				if current == "not named" {
+					w.options.Servers = w.options.Servers[standby : standby+1]
+				}
+				w.options.SliceWeight = weight
+				w.options.AreRulesUnchanged = true
+				w.check()
+			})
+		}
+	}
+}
