@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
 // filters looks for the signs of a filter that is gone, for the absences of one view.
@@ -54,11 +53,10 @@ func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absen
 func (f *filters) withoutStoredBefore(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {
 	absences = slices.DeleteFunc(absences, func(a *compare.Absence) bool { return a.IsStoredBefore })
 	for _, step := range compare.StepsAway(from, min(from, f.facts.Oldest)) {
-		stored, err := f.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: step, IsNarrow: true}, seriesOf(absences))
+		last, err := queryLast(ctx, f.reader, step, seriesOf(absences))
 		if err != nil {
 			return nil, err
 		}
-		last := compare.ByLabels(stored)
 		absences = slices.DeleteFunc(absences, func(a *compare.Absence) bool { return last[a.Series.Labels.Hash()] != nil })
 	}
 	return absences, nil

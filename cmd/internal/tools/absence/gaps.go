@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
 )
 
 // Gaps is what the cluster knows of a group's gaps at the destination.
@@ -96,22 +95,21 @@ func (l *listedGaps) withoutStoredAtBothEdges(
 	ctx context.Context, gap compare.Period, doubtful []*compare.Absence, interval int64,
 ) ([]*compare.Absence, error) {
 	reach := gap.Widen(raggedEdge(interval))
-	bordered := slices.DeleteFunc(slices.Clone(doubtful), func(a *compare.Absence) bool {
-		return !a.Lacking.Overlaps(gap) || !reach.Contains(a.Lacking)
-	})
-	for _, edge := range []compare.Period{{From: reach.From - interval, To: gap.From}, {From: gap.To, To: reach.To + interval}} {
-		stored, err := l.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: edge, IsNarrow: true}, seriesOf(bordered))
-		if err != nil {
-			return nil, err
-		}
-		last := compare.ByLabels(stored)
-		bordered = slices.DeleteFunc(bordered, func(a *compare.Absence) bool { return last[a.Series.Labels.Hash()] == nil })
+	isBeyond := func(a *compare.Absence) bool { return !a.Lacking.Overlaps(gap) || !reach.Contains(a.Lacking) }
+	within := seriesOf(slices.DeleteFunc(slices.Clone(doubtful), isBeyond))
+	before, err := queryLast(ctx, l.reader, compare.Period{From: reach.From - interval, To: gap.From}, within)
+	if err != nil {
+		return nil, err
 	}
-	isBordered := map[*compare.Absence]bool{}
-	for _, a := range bordered {
-		isBordered[a] = true
+	storedBefore := slices.DeleteFunc(within, func(s compare.Series) bool { return before[s.Labels.Hash()] == nil })
+	after, err := queryLast(ctx, l.reader, compare.Period{From: gap.To, To: reach.To + interval}, storedBefore)
+	if err != nil {
+		return nil, err
 	}
-	return slices.DeleteFunc(doubtful, func(a *compare.Absence) bool { return isBordered[a] }), nil
+	return slices.DeleteFunc(doubtful, func(a *compare.Absence) bool {
+		key := a.Series.Labels.Hash()
+		return !isBeyond(a) && before[key] != nil && after[key] != nil
+	}), nil
 }
 
 // judgeBySides returns what the doubtful ones among all absences are within a gap.

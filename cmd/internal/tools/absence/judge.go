@@ -31,6 +31,12 @@ type Reader interface {
 	LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error)
 }
 
+// queryLast returns the last sample that the storage has of some series in a period, by the hash of their labels.
+func queryLast(ctx context.Context, reader Reader, p compare.Period, list []compare.Series) (map[uint64][]compare.Sample, error) {
+	stored, err := reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: p, IsNarrow: true}, list)
+	return compare.ByLabels(stored), err
+}
+
 // Facts are what is known of a group before its first comparison.
 type Facts struct {
 	Common   []labels.Labels // by server, the labels that all its series get on their way

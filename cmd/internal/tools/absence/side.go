@@ -41,7 +41,7 @@ func (s *side) isLasting(length int64) bool {
 
 // findStored returns the absences whose series the storage has here.
 func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
-	stored, err := s.queryStored(ctx, seriesOf(absences))
+	stored, err := queryLast(ctx, s.reader, s.Period, seriesOf(absences))
 	isStored := map[*compare.Absence]bool{}
 	for _, a := range absences {
 		isStored[a] = stored[a.Series.Labels.Hash()] != nil
@@ -94,11 +94,6 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	return err
 }
 
-func (s *side) queryStored(ctx context.Context, list []compare.Series) (map[uint64][]compare.Sample, error) {
-	stored, err := s.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: s.Period, IsNarrow: true}, list)
-	return compare.ByLabels(stored), err
-}
-
 // surveyBatch is the number of series that a survey holds at once.
 const surveyBatch = 5000
 
@@ -133,7 +128,7 @@ func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) e
 }
 
 func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricBeside) error {
-	stored, err := s.queryStored(ctx, batch)
+	stored, err := queryLast(ctx, s.reader, s.Period, batch)
 	if err != nil {
 		return err
 	}

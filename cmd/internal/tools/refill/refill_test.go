@@ -45,7 +45,7 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64, movesInstance bool) *world {
 	random := rand.New(rand.NewPCG(seed, 0))
-	start := 1_800_000_000_000 + random.Int64N(24*60*minute)
+	start := fullHour + random.Int64N(24*60*minute)
 	label := []string{"cluster", "cluster", "site"}[random.IntN(3)] // only cluster names a group
 	w := newEmptyWorld(t, random, label, start)
 	w.movesInstance = movesInstance
@@ -66,7 +66,7 @@ func newWorld(t *testing.T, seed uint64, movesInstance bool) *world {
 
 // newPlainWorld returns one without events, to which a test adds its own. A full hour is eleven minutes after its start.
 func newPlainWorld(t *testing.T) *world {
-	w := newEmptyWorld(t, rand.New(rand.NewPCG(1, 0)), "cluster", 1_800_000_000_000+49*minute)
+	w := newEmptyWorld(t, rand.New(rand.NewPCG(1, 0)), "cluster", fullHour+49*minute)
 	w.period = compare.Period{From: w.whole.From - 10*minute, To: w.whole.To - 2*minute}
 	return w
 }
