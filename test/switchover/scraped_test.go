@@ -100,6 +100,16 @@ func (w *database) isFailure(name string, at int64) bool {
 	return math.IsNaN(v) || v == 0 && strings.HasPrefix(name, `__name__="up"`)
 }
 
+// durationOf returns how long the server's scrape at a time took, or "unknown".
+func (w *database) durationOf(at int64) string {
+	for name, own := range w.series {
+		if seconds, ok := own.values[at]; ok && strings.HasPrefix(name, `__name__="scrape_duration_seconds"`) {
+			return fmt.Sprintf("%.3f s", seconds)
+		}
+	}
+	return "unknown"
+}
+
 // comparison is the result of comparing the samples at the storage with the servers' databases.
 type comparison struct {
 	// slack is how much more than the guard may be missing at a change of server. A fill keeps half an interval's distance.
@@ -147,12 +157,12 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 		}
 		switch {
 		case last == w:
-			c.checkGap(name, w, before, before, at)
+			c.checkGap(name, last, w, before, before, at)
 		case last != nil:
 			if at-before <= guard.Milliseconds() {
 				c.addError("SWO-4: %s: %s goes on at %d, within the guard above %d", name, w.server, at, before)
 			}
-			c.checkGap(name, w, before, before+(guard+c.slack).Milliseconds(), at)
+			c.checkGap(name, last, w, before, before+(guard+c.slack).Milliseconds(), at)
 			c.addGap(epoch, at-before)
 			epoch++
 		}
@@ -182,16 +192,17 @@ func serverOf(s history.Sample, last *database, servers []database) *database {
 	return nil
 }
 
-// checkGap looks at two neighbouring samples of a series at the storage. It reports an error if the server of the second one has scraped
-// another sample in between, later than the time after.
-func (c *comparison) checkGap(name string, w *database, before, after, at int64) {
+// checkGap looks at two neighbouring samples of a series at the storage, from the servers last and w. It reports an error if w has scraped
+// another sample in between, later than the time after. The error has the duration of the first scrape, which a switchover waits out.
+func (c *comparison) checkGap(name string, last, w *database, before, after, at int64) {
 	own := w.series[name].times
 	i, _ := slices.BinarySearch(own, at)
 	for i > 1 && own[i-1] > after && c.slack > 0 && w.isFailure(name, own[i-1]) {
 		i-- // with fills, a failed scrape is left out if a standby contradicts it
 	}
 	if i > 0 && own[i-1] > after {
-		c.addError("SWO-1: %s: %s has scraped it at %d, and the next that arrived after %d is of %d", name, w.server, own[i-1], before, at)
+		c.addError("SWO-1: %s: %s has scraped it at %d, and the next that arrived after %d (scrape duration %s) is of %d",
+			name, w.server, own[i-1], before, last.durationOf(before), at)
 		return
 	}
 	gap := time.Duration(at-before) * time.Millisecond
