@@ -128,9 +128,9 @@ func TestGapIsMeasuredAtTheFirstSampleOfEachSeries(t *testing.T) {
 	c, _ := build(9000, nil, d)
 	c.NoteFirstSample(d.Hashes[0], 12_000)
 	c.NoteFirstSample(d.Hashes[0], 40_000)
-	expect.Equal(t, "all have begun", c.HaveAllBegun(), false)
+	expect.Equal(t, "measured", c.IsGapMeasured(), false)
 	c.NoteFirstSample(d.Hashes[1], 13_000)
-	expect.Equal(t, "all have begun", c.HaveAllBegun(), true)
+	expect.Equal(t, "measured", c.IsGapMeasured(), true)
 	expect.Equal(t, "largest gap", c.LargestGap(), 7000)
 }
 

@@ -60,6 +60,13 @@ func (m *gapMeter) noteGap(first, gap int64) {
 	m.waiting[first] = max(m.waiting[first], gap)
 }
 
+// awaitsScrapes says whether a gap waits for the `up` of its first sample.
+func (m *gapMeter) awaitsScrapes() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.waiting) > 0
+}
+
 // NoteFirstSample gets the oldest sample time that a request of the new source has for a series. The first call for a series measures the
 // gap: the time since the last sample of the old source.
 func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
@@ -67,7 +74,7 @@ func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
 	if !before.has(isLogged) || before.has(hasBegun) {
 		return
 	}
-	c.begun.Add(1)
+	defer c.begun.Add(1) // after the gap is noted, so that IsGapMeasured sees it waiting
 	if c.backfilledUpTo(hash) != none { // an earlier leader has seen the first sample of the new source
 		return
 	}
@@ -79,5 +86,8 @@ func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
 // LargestGap returns the largest gap so far, in milliseconds.
 func (c *Cutoffs) LargestGap() int64 { return c.gaps.largest.Load() }
 
-// HaveAllBegun says whether the new source has sent each series that the old one had.
-func (c *Cutoffs) HaveAllBegun() bool { return c.begun.Load() == int64(c.series.count) }
+// IsGapMeasured says whether no later request can change the largest gap: the new source has sent each series that the old one had,
+// and the `up` of those first samples.
+func (c *Cutoffs) IsGapMeasured() bool {
+	return c.begun.Load() == int64(c.series.count) && !c.gaps.awaitsScrapes()
+}

@@ -52,6 +52,23 @@ func TestSampleThatOnlyTheTableKnowsSetsNoCutoff(t *testing.T) {
 	}
 }
 
+// Only one of a's two shards has delivered its last scrape. So b continues `up` one scrape earlier than m, and the `up` that shows
+// m's first sample to be of a scrape is the first sample of no series.
+func TestGapIsCountedWhenItsUpComesAfterAllFirstSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, now := fixture.NewLeader(t), time.Now().UnixMilli()
+		largestGapAfter := func(name string, at int64) int64 {
+			return expect.Value(l.Write(t.Context(), fixture.Series(name, at))).Unwritten.Switchover.LargestGap
+		}
+		l.SwitchOver(fixture.Group, "a")
+		expect.Value(l.Write(t.Context(), fixture.Series("up", now-31_000), fixture.Series("m", now-15_500)))
+		l.SwitchOver(fixture.Group, "b")
+		expect.Equal(t, "gap of up", largestGapAfter("up", now-15_200), 15_800)
+		largestGapAfter("m", now+500)
+		expect.Equal(t, "gap of m", largestGapAfter("up", now+500), 16_000)
+	})
+}
+
 // SWO-5.
 func TestRequestThatWaitsForItsTableHoldsNoDecodedBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

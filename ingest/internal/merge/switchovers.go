@@ -167,16 +167,16 @@ func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epo
 }
 
 // recordLiveRequest records the newest sample of a live request, for the end of the cutoffs. It says whether the request must
-// go through them: because they may drop a sample, or because the first sample of each series shows its gap. After the
-// margin no more first samples are awaited, because some series may have ended.
+// go through them: because they may drop a sample, or because the largest gap is still being measured. That ends after the
+// margin, because some series may have ended, and those with timestamps of their own have no `up`.
 func (s *switchover) recordLiveRequest(c wire.Counts, now time.Time) (needsCutoffs bool) {
 	if c.MaxTime <= s.cutoffs.Highest() {
 		s.needed.Store(&now)
 	} else {
 		s.passed.Store(true)
 	}
-	awaitsFirstSamples := now.Sub(s.liveAt) <= s.margin && !s.cutoffs.HaveAllBegun()
-	return c.MinTime <= s.cutoffs.Highest() || awaitsFirstSamples
+	isMeasuring := now.Sub(s.liveAt) <= s.margin && !s.cutoffs.IsGapMeasured()
+	return c.MinTime <= s.cutoffs.Highest() || isMeasuring
 }
 
 // figures returns what a request adds to the group's history: its counts, and the largest gap if that has grown.
