@@ -74,7 +74,8 @@ func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
 	if !before.has(isLogged) || before.has(hasBegun) {
 		return
 	}
-	defer c.begun.Add(1) // after the gap is noted, so that IsGapMeasured sees it waiting
+	// The series counts after its gap is noted, so that IsGapMeasured sees that gap waiting.
+	defer c.begun.Add(1)
 	if c.backfilledUpTo(hash) != none { // an earlier leader has seen the first sample of the new source
 		return
 	}
