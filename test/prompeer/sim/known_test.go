@@ -3,6 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/prometheus/prometheus/model/value"
+
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -97,4 +99,45 @@ var known = []knownFault{
 			return f.sample.series.kind == gauge && f.sample.value == spikeValue && f.target.isSpiking(f.at)
 		},
 	},
+	{
+		// Without `up`, one believable sample makes the clock of a request count as right. An exporter's own timestamp is one.
+		name:     "wrong-clock-without-up",
+		scenario: "the clock of the current source steps ahead, beside an exporter's times and without up",
+		explains: func(v *view, f failure) bool {
+			hasOwnTimes := slices.ContainsFunc(v.group.targets, func(t *target) bool { return t.hasOwnTimes })
+			if !f.is(kindHole, kindNotAccepted) || v.group.keeps != keepsNoReport || !hasOwnTimes {
+				return false
+			}
+			_, longest := v.group.intervals()
+			showsWrongClock := func(m *sample) bool {
+				return m.isShifted() && (m.made-f.at).Abs() <= longest && m.from == v.currentAt(f.at)
+			}
+			return slices.ContainsFunc(v.all, func(s *series) bool { return slices.ContainsFunc(s.samples, showsWrongClock) })
+		},
+	},
+	{
+		// A group whose targets have all ended counts as removed, and has no gaps. Targets that come back do not change that.
+		name:     "gap-after-all-targets-ended",
+		scenario: "a single agent has no targets for two minutes",
+		explains: func(v *view, f failure) bool {
+			_, longest := v.group.intervals()
+			return f.is(kindGapUnlisted) && v.haveAllTargetsEnded(unixMilli(f.at+2*longest))
+		},
+	},
+}
+
+// haveAllTargetsEnded says whether the log has samples of `up` until a time, and the last one of each target is a stale marker.
+func (v *view) haveAllTargetsEnded(until int64) bool {
+	hasUp := false
+	for _, s := range v.all {
+		points := slices.DeleteFunc(slices.Clone(v.logged[s.key]), func(p loggedPoint) bool { return p.time > until })
+		if s.kind != up || len(points) == 0 {
+			continue
+		}
+		if !value.IsStaleNaN(points[len(points)-1].value) {
+			return false
+		}
+		hasUp = true
+	}
+	return hasUp
 }

@@ -181,6 +181,11 @@ var ofSources = map[string]scenario{
 		g := w.addPair(1, apps(3, usual)...)
 		w.script = func() { w.stepClock(w.currentOf(g), 2*time.Hour, 4*time.Minute) }
 	},
+	"the clock of the current source steps ahead, beside an exporter's times and without up": func(w *world, _ *setup) {
+		g := w.addPair(1, withOwnTimes()...)
+		g.keeps = keepsNoReport
+		w.script = func() { w.stepClock(w.currentOf(g), 2*time.Hour, time.Hour) }
+	},
 }
 
 // ofDelivery has the situations that guard a rule for delivery.

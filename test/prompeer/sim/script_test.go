@@ -64,6 +64,11 @@ func (w *world) scrapesSlowly(s *server, lasts time.Duration, targets ...*target
 	w.strike(eventSlowScrapes, e, do)
 }
 
+func (w *world) loseAllTargets(s *server, lasts time.Duration) {
+	e, do := troubleFor(s, s.targets, lasts, func(t *trouble) *int { return &t.undiscovered })
+	w.strike("a server loses targets in its discovery", e, do)
+}
+
 func (w *world) restartServer(s *server, away time.Duration) {
 	w.strike(eventRestart, event{until: away, text: s.name, group: s.group, server: s}, func() { s.restart(false, away) })
 }

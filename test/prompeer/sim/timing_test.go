@@ -110,10 +110,11 @@ var ofTimings = map[string]scenario{
 	"a single server has no targets for a minute, and goes on with its rules": func(w *world, _ *setup) {
 		s := w.addServer(w.addGroup("one", apps(3, 5*time.Second)...), "a", false)
 		s.deadline = 2 * time.Second
-		w.script = func() {
-			e, do := troubleFor(s, s.targets, 76*time.Second, func(t *trouble) *int { return &t.undiscovered })
-			w.strike("a server loses targets in its discovery", e, do)
-		}
+		w.script = func() { w.loseAllTargets(s, 76*time.Second) }
+	},
+	"a single agent has no targets for two minutes": func(w *world, _ *setup) {
+		s := w.addSingle("one", usual)
+		w.script = func() { w.loseAllTargets(s, 2*time.Minute) }
 	},
 	"the current source loses a target just after pods were deleted": func(w *world, _ *setup) {
 		const interval = 30 * time.Second
