@@ -87,6 +87,21 @@ func TestOnlySendersThatKeepRetryingAreAskedToWait(t *testing.T) {
 	}
 }
 
+// The first source dies without ever having been a standby, and the second one misses a scrape soon after it has taken over.
+func TestNewSourceDoesNotWaitForTheDeadOne(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.collectRounds(15, "1", true)
+		for range 3 {
+			pass(3 * time.Second)
+			c.leading().post(c.collected("t", "1", true), by("g", "b"))
+			pass(7 * time.Second)
+		}
+		c.current("g", "b")
+		pass(11 * time.Second)
+		c.expect(204, c.collected("t", "1", true), by("g", "b"), set("User-Agent", "Prometheus/3.5.0"))
+	})
+}
+
 func TestRequestFromAnOlderFollowerKeepsItsWaits(t *testing.T) {
 	runFills(t, "", 3, func(c *cluster) {
 		c.collectRounds(15, "1", true)

@@ -138,10 +138,13 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool
 	for i := range t.sources {
 		source := sourceID(i + 1)
 		newest := t.sources[i].buffered
-		if source == t.current || newest == never {
+		if newest == never {
 			continue
 		}
-		isHeard = true
+		isHeard = true // also if that standby has taken over since
+		if source == t.current {
+			continue
+		}
 		sc := g.after(needed+1, isOf(source))
 		if sc != nil && (sc.state == failed || g.isWhole(sc)) {
 			return false
