@@ -145,6 +145,28 @@ func TestUnnamedPairWithEqualTimesIsNotOneServer(t *testing.T) {
 	})
 }
 
+// No series of one server is also the other's. Once they scrape in the same millisecond, as after a stall of their machine.
+func TestUnnamedPairWithAnUnknownReplicaLabelIsNotOneServer(t *testing.T) {
+	runSenders(t, "", func(s senders) {
+		rounds(24, func(i int) {
+			at := s.now()
+			for host, replica := range []string{"a", "b"} {
+				list := scrapeOf(at, "t0", "work_total", "up")
+				for k := range list {
+					list[k].Labels = append(list[k].Labels, prompb.Label{Name: "replica", Value: replica})
+				}
+				s.send(unnamed(host), list...)
+				pass(3 * time.Second)
+				if i != 8 {
+					at = s.now()
+				}
+			}
+		})
+		expect.Equal(s, "addresses", len(s.fillStatus().Addresses), 0)
+		expect.Equal(s, "fills", s.filled(), 0)
+	})
+}
+
 func TestAgentsThatShareOutTargetsLoseNothingWhenOneMoves(t *testing.T) {
 	for _, move := range []struct{ from, to int }{{0, 1}, {1, 0}, {1, 2}} {
 		for _, hasNewLeader := range []bool{false, true} {

@@ -10,7 +10,7 @@ import "github.com/highlander-io/highlander/fsm/wire"
 type split struct {
 	time       int64
 	source     sourceID
-	hasRepeats bool // both have brought the same sample
+	hasRepeats bool // both have brought the same sample, or each an `up`
 }
 
 // splits counts the scrapes that a source has split with the current one.
@@ -42,7 +42,8 @@ func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 		}
 		ofOther := moment{at, other}
 		isRepeat := r.loggedMoment() == ofOther || r.seenMoment() == ofOther
-		if isRepeat && at == g.split.time {
+		isSecondUp := r.has(isUp) && g.scrapes[i].has(hasUp) // a scrape has one, whatever labels its server adds
+		if (isRepeat || isSecondUp) && at == g.split.time {
 			g.split.hasRepeats = true
 		}
 	}
