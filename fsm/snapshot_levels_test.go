@@ -80,8 +80,8 @@ func checkGoldenSnapshot(t *testing.T, level byte, built *machine) {
 	t.Helper()
 	want := expect.Value(os.ReadFile(fmt.Sprintf("testdata/v%d.snapshot", level)))
 	version := level
-	if level == fsm.Level6 { // it adds no field
-		version = fsm.Level5
+	if level >= fsm.Level6 { // level 6 adds no field, and has no version of its own
+		version--
 	}
 	expect.Equal(t, "beginning", string(want[:5]), "HLFS"+string(rune(version)))
 	for name, f := range map[string]*fsm.FSM{"built": built.FSM, "restored": restored(t, want)} {

@@ -21,10 +21,11 @@ const (
 	Release130 = "4c4bd35"
 	Release140 = "bfebe06"
 	Release150 = "15e49f8"
+	Release160 = "1fcc131"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140, Release150}
+var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160}
 
 var releaseBuilds sync.Mutex
 

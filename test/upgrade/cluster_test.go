@@ -127,6 +127,7 @@ var rollingReleases = map[string]uint64{
 	harness.Release130: 4,
 	harness.Release140: 5,
 	harness.Release150: 6,
+	harness.Release160: 7,
 }
 
 func forRollingReleases(t *testing.T, test func(t *testing.T, commit string, level uint64)) {

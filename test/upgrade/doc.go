@@ -8,6 +8,7 @@
 //
 // Since 1.4.0 there is a second directory, which FillWithGaps has written: .gaps.tar.gz, described by .gaps.json.
 // Since 1.5.0 there is a third, which FillWithColumns has written: .columns.tar.gz, described by .columns.json.
+// Since 1.6.0 there is a fourth, which FillWithPaths has written: .paths.tar.gz, described by .paths.json.
 //
 // A release's .entries has an entry of each kind that its feature level has introduced, with the values of its fields.
 // Level 6 has no kind of its own, so that of 1.5.0 has a batch whose body is in columns.

@@ -71,6 +71,9 @@ func ListNames(s *Scenario, source, fixture string) Names {
 		names.addGapList(s.T, n.Program, fixture)
 		names.addVerifyAndRefill(s.T, n.Program)
 	}
+	if HasPaths(fixture) {
+		names.addPathsAndProofs(s.T, n.Program, fixture)
+	}
 	names.addGoNames(s.T, source)
 	return names
 }
@@ -216,9 +219,8 @@ func Request(t testing.TB, node *harness.Node, port, method, path, body string) 
 	return got.StatusCode, string(expect.Value(io.ReadAll(got.Body)))
 }
 
-// addRunning adds the metrics, and the JSON fields of commands, that a running node has now.
-func (n Names) addRunning(s *Scenario) {
-	for _, m := range expect.Value(s.Nodes[0].Metrics()) {
+func (n Names) addMetrics(node *harness.Node) {
+	for _, m := range expect.Value(node.Metrics()) {
 		if strings.HasPrefix(m.Name, "highlander_") {
 			n.add("metric", m.Name)
 			for label := range m.Labels {
@@ -226,6 +228,11 @@ func (n Names) addRunning(s *Scenario) {
 			}
 		}
 	}
+}
+
+// addRunning adds the metrics, and the JSON fields of commands, that a running node has now.
+func (n Names) addRunning(s *Scenario) {
+	n.addMetrics(s.Nodes[0])
 	for _, command := range []string{
 		"status", "cluster status", "source list", "source history g", "destination list", "dead-letter list",
 		"dead-letter show " + s.DeadLetters()[0], "wal info", "wal verify", "config show",

@@ -24,11 +24,12 @@ type Scenario struct {
 }
 
 // NewScenario prepares nodes with small segments and frequent snapshots. It starts none of them.
-func NewScenario(t testing.TB, nodes int) *Scenario {
+func NewScenario(t testing.TB, nodes int, moreDestinations ...harness.Map) *Scenario {
 	lts, archive := harness.NewStorage(t, "lts", &history.Log{}), harness.NewStorage(t, "archive", &history.Log{})
 	relabeled := archive.Destination()
 	relabeled["write_relabel_configs"] = []harness.Map{{"source_labels": []string{"job"}, "regex": "h", "action": "drop"}}
-	r := harness.RigOf(lts, harness.NewCluster(t, nodes, lts.Destination(), relabeled))
+	destinations := append([]harness.Map{lts.Destination(), relabeled}, moreDestinations...)
+	r := harness.RigOf(lts, harness.NewCluster(t, nodes, destinations...))
 	r.Set("sources", "failover_timeout", "10m").Set("storage", "max_bytes", "64MiB").Set("storage", "min_free_bytes", "1MiB")
 	return &Scenario{r, archive}
 }

@@ -30,6 +30,9 @@ func main() {
 		if upgrade.StoresColumns(commit) && isMissing(harness.FixturePath(upgrade.WithColumns(commit), ".tar.gz")) {
 			writeDirectoryWithColumns(t, commit)
 		}
+		if upgrade.HasPaths(commit) && isMissing(harness.FixturePath(upgrade.WithPaths(commit), ".tar.gz")) {
+			writeDirectoryWithPaths(t, commit)
+		}
 		if isMissing(harness.FixturePath(commit, ".names")) {
 			writeNames(t, commit)
 		}
@@ -64,8 +67,20 @@ func writeDirectoryWithColumns(t *harness.Stage, commit string) {
 	pack(t, n, upgrade.WithColumns(commit), s.FillWithColumns())
 }
 
+func writeDirectoryWithPaths(t *harness.Stage, commit string) {
+	s := upgrade.NewPathScenario(t)
+	s.UseRelease(commit)
+	n := s.Nodes[0].Start().WaitReady()
+	pack(t, n, upgrade.WithPaths(commit), s.FillWithPaths())
+}
+
+// description is what a fixture's .json has.
+type description interface {
+	upgrade.Fixture | upgrade.GapFixture | upgrade.PathFixture
+}
+
 // pack stops a node, and writes its data directory and the description of that.
-func pack[F upgrade.Fixture | upgrade.GapFixture](t *harness.Stage, n *harness.Node, name string, fixture F) {
+func pack[F description](t *harness.Stage, n *harness.Node, name string, fixture F) {
 	n.Stop()
 	text, err := json.MarshalIndent(fixture, "", "  ")
 	expect.NoError(t, err, os.WriteFile(harness.FixturePath(name, ".json"), append(text, '\n'), 0o644))
