@@ -43,7 +43,10 @@ var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"replicas", 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
 	"egress": {"chance", "backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
-	"ingest": {"offheap", "decode", "commit", "gaps", "recent", "fill", "cutoff", "late", "merge", "elect", "route", "fixture"},
+	"ingest": {
+		"offheap", "decode", "commit", "gaps", "recent", "fill", "rebuild", "cutoff", "late", "latebatch",
+		"merge", "elect", "route", "fixture",
+	},
 }
 
 // isAgainstRooms says whether an import within an area goes against the order of the rooms.

@@ -1,5 +1,5 @@
 // Package late decides which samples of a standby are stored behind newer ones of their group. It reads scanned bodies
-// and returns decisions; package merge reads the standby buffer and the log for it. It has no lock, no clock and no I/O.
+// and returns decisions; package latebatch reads the standby buffer and the log for it. It has no lock, no clock and no I/O.
 //
 //	gap.go      Closer: the passes over what a standby has of a period that its whole group lacks
 //	series.go   what the log and the standby show of one series

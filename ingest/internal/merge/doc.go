@@ -10,15 +10,14 @@
 //	switchover_run.go the life of one: cutoffs, backfill, live requests, the end of the cutoffs
 //	backfill.go       buffered requests of a new source into the log
 //	tables.go         which groups have a table
-//	table_build.go    builds tables from the log
+//	table_build.go    lets package rebuild build tables from the log
 //	table_read.go     shows a table the standbys' requests
 //	table_scans.go    hands it those that are decoded already
 //	table_write.go    takes a request through a table, and writes fills
 //	table_wait.go     for how long a request may wait for another source
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
 //	table_status.go   what the operator and the switchover rule learn from a table
-//	late.go           the background work for late batches: late_gap.go closes gaps, late_import.go stores imports, and
-//	                  late_write.go writes both
+//	table_late.go     connects the tables with package latebatch
 //
 // # Invariants
 //

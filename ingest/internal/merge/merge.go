@@ -79,7 +79,7 @@ func (m *Merger) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { m.tables.run(ctx) })
-	tasks.Go(func() { m.runLate(ctx) })
+	tasks.Go(func() { m.tables.late.Run(ctx) })
 	select {
 	case <-m.deps.Ready:
 	case <-ctx.Done():

@@ -53,7 +53,7 @@ func (m *Merger) TidyBuffer() {
 	forgotten := m.deps.Tracker.TakeForgotten()
 	for _, s := range buffered {
 		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}
-		n.tableFrom = min(n.tableFrom, m.tables.late.oldestNeeded(s))
+		n.tableFrom = min(n.tableFrom, m.tables.late.OldestNeeded(s))
 		n.isForgotten = forgotten.Has(s.Group, s.Name)
 		if n.isForgotten {
 			n.isBackfilling = m.switchovers.backfilling(s.Group) != nil

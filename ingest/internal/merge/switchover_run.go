@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/cutoff"
+	"github.com/highlander-io/highlander/ingest/internal/rebuild"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 )
 
@@ -21,9 +22,6 @@ const (
 	checkInterval = time.Second // how often a switchover checks whether its cutoffs are still needed
 	holdMargins   = 5           // for how many margins after its backfill a switchover may hold the log
 
-	// setBackSlack is how far a batch may lie ahead of its group's newest sample time. A later one is from before that time
-	// was set back, and its sample times are not believed.
-	setBackSlack = 15 * time.Minute
 )
 
 // runSwitchover carries out a switchover, and returns when it is no longer open.
@@ -65,7 +63,7 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	newest := max(g.NewestAccepted, g.NewestFilled)
 	of := cutoff.Switchover{
 		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
-		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+setBackSlack.Milliseconds()),
+		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+rebuild.SetBackSlack.Milliseconds()),
 	}
 	if s.change.Reason == fsm.ReasonPath {
 		of.Guard = 0 // there is only one clock

@@ -8,10 +8,8 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
-	"github.com/highlander-io/highlander/ingest/internal/decode"
-	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/rebuild"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
-	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
 // run builds the tables that groups ask for, and starts their upkeep, until ctx ends.
@@ -36,7 +34,7 @@ func (f *tables) run(ctx context.Context) {
 			continue
 		}
 		f.deps.Metrics.TableBuilds.Inc()
-		var builders []*tableBuilder
+		var builders []*tableBuild
 		for _, g := range list {
 			builders = append(builders, f.beginBuild(g))
 		}
@@ -74,42 +72,39 @@ func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable)
 	signal(f.changed)
 }
 
-// tableBuilder builds the table of one group from the part of the log that is kept for switchovers.
-type tableBuilder struct {
-	g       *groupTable
-	options *decode.Options
-	job     recent.Job
-	from    uint64
-
-	table    *fill.Table // nil before the first batch
-	current  string
-	epoch    uint64
-	takeover uint64 // the first epoch of the current server
-	clock    tracker.GroupClock
-	newest   int64 // the newest sample time in the state, which may have been set back
-	// postponed has the requests of which the log has a copy because some of their samples waited for evidence.
-	postponed []*fill.Own
+// tableBuild is a table on its way, from the part of the log that is kept for switchovers.
+type tableBuild struct {
+	*rebuild.Builder
+	g   *groupTable
+	job *recent.Job
 }
 
-func (f *tables) beginBuild(g *groupTable) *tableBuilder {
-	b := &tableBuilder{g: g, options: f.deps.Options().Decode, from: f.deps.State.MarginStart()}
-	b.job = recent.Job{
-		Group: g.id, From: b.from, Labels: b.options.Labels,
-		Begin: func(first *recent.Entry) { f.makeTable(b, first.Time) }, Wants: b.wants, Use: b.replay,
-	}
-	f.deps.Recent.Add(&b.job)
+func (f *tables) beginBuild(g *groupTable) *tableBuild {
+	facts := func() rebuild.Facts { return f.factsOf(g.id) }
+	b := &tableBuild{g: g, Builder: rebuild.New(&f.memory, f.deps.Options().Decode, f.deps.State.MarginStart())}
+	b.job = b.Job(g.id, facts)
+	f.deps.Recent.Add(b.job)
 	return b
 }
 
+func (f *tables) factsOf(id fsm.GroupID) rebuild.Facts {
+	state, _ := f.deps.State.Group(id)
+	facts := rebuild.FactsOf(&state)
+	facts.Clock = f.deps.Tracker.Clock(id)
+	facts.Guard = f.deps.Options().ClockSkewGuard
+	facts.Delay = f.delay(id)
+	return facts
+}
+
 // finishBuild waits for a table and installs it. After the group's first one it goes on as its upkeep.
-func (f *tables) finishBuild(ctx context.Context, b *tableBuilder) {
+func (f *tables) finishBuild(ctx context.Context, b *tableBuild) {
 	g := b.g
-	err := f.deps.Recent.Wait(ctx, &b.job)
-	if b.table == nil {
-		f.makeTable(b, f.deps.Now().UnixMilli())
+	err := f.deps.Recent.Wait(ctx, b.job)
+	if b.Table == nil {
+		b.Begin(f.factsOf(g.id), f.deps.Now().UnixMilli())
 	}
 	if err != nil {
-		b.table.Close()
+		b.Table.Close()
 		f.retryBuild(ctx, err, g)
 		return
 	}
@@ -119,66 +114,23 @@ func (f *tables) finishBuild(ctx context.Context, b *tableBuilder) {
 	}
 }
 
-// makeTable makes the empty table. The batches that it will not see were proposed before the given time.
-func (f *tables) makeTable(b *tableBuilder, since int64) {
-	id := b.g.id
-	b.current, b.epoch, _ = f.deps.State.Current(id)
-	state, _ := f.deps.State.Group(id)
-	b.takeover = min(b.epoch, state.Takeover().Epoch)
-	b.newest = max(f.deps.State.NewestAccepted(id), f.state.NewestFilled(id))
-	b.clock = f.deps.Tracker.Clock(id)
-	b.table = fill.New(&f.memory, b.current, min(since, b.newest))
-	f.configure(id, b.table)
-}
-
-// wants says whether the table must see a batch. It keeps the copies of postponed samples for later.
-func (b *tableBuilder) wants(e *recent.Entry) bool {
-	if e.Flags&fsm.FlagPostponed != 0 {
-		b.postponed = append(b.postponed, &fill.Own{Body: slices.Clone(e.Body), Protocol: e.Protocol, Source: e.Source})
-	}
-	return e.Flags&(fsm.FlagPostponed|fsm.FlagWithoutSource) == 0
-}
-
-// replay shows a batch to the table. It skips a batch that cannot be decoded, because no destination gets that either.
-func (b *tableBuilder) replay(d *recent.Decoded) {
-	if d.Err != nil {
-		return
-	}
-	present := min(d.Time, b.clock.Present.UnixMilli(), b.newest+setBackSlack.Milliseconds())
-	if b.clock.NodeAhead < 0 { // the batch may be from before the sources had outvoted the node
-		present = b.clock.Present.UnixMilli()
-	}
-	body := fill.Body{Request: d.Scan, Hashes: d.Hashes, Replicas: b.options.SameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
-	if d.Flags&fsm.FlagAhead != 0 {
-		body.Present = d.Time
-	}
-	origin := fill.FromCurrent
-	switch {
-	case d.Flags&fsm.FlagFill != 0:
-		origin = fill.FromFill
-	case d.Epoch < b.takeover, d.Epoch > b.epoch:
-		origin = fill.FromEarlierEpoch
-	}
-	b.table.Replay(body, d.Source, origin)
-}
-
 // install gives a group its table, and says whether that is its first one.
-func (f *tables) install(g *groupTable, b *tableBuilder) (isFirst bool) {
+func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.lock <- struct{}{} // nobody holds it for long while the group has no table
 	defer g.release()
 	close(g.built)
-	if b.epoch != g.epoch {
+	if b.Epoch != g.epoch {
 		f.rememberFormer(g)
 	}
-	g.table = b.table
-	g.current = b.current
-	g.epoch = b.epoch
+	g.table = b.Table
+	g.current = b.Current
+	g.epoch = b.Epoch
 	g.built = nil
-	g.clockJumps = b.clock.Jumps
-	g.builtFrom = b.from
-	g.labels = b.options.Labels
+	g.clockJumps = b.Clock.Jumps
+	g.builtFrom = b.From
+	g.labels = b.Options.Labels
 	if len(g.postponed) == 0 { // otherwise this leader's last table has known them all, also if their copies have failed
-		g.postponed = b.postponed
+		g.postponed = b.Postponed
 	}
 	f.restorePostponed(g)
 	isFirst = !g.hasUpkeep

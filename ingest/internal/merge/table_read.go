@@ -100,7 +100,7 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	}
 	at := readPosition{arrived: next.item.Arrived}
 	if next.rq != nil {
-		f.late.add(next.rq, next.item, next.body.Believed)
+		f.late.Note(next.rq, next.item, next.body.Believed)
 		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
 		if newest, isBelieved := next.body.Reached(); isBelieved {
 			at.newest = newest

@@ -13,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/latebatch"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -34,7 +35,7 @@ type tables struct {
 	deps      *Deps
 	state     fillState // nil: no fills
 	memory    fill.Memory
-	late      lateRequests
+	late      *latebatch.Writer
 	scans     offeredScans
 	changed   chan struct{} // signals that a table must be built
 	isFailing atomic.Bool   // the last attempt to build one has failed
@@ -93,6 +94,7 @@ func newTables(d *Deps) *tables {
 		groups: make(map[fsm.GroupID]*groupTable), bypassing: make(map[fsm.GroupID]int),
 	}
 	f.state, _ = d.State.(fillState)
+	f.late = f.newLateWriter()
 	for _, g := range d.State.Groups() {
 		isStandby := func(s fsm.Source) bool { return s.Standby.Buffered > 0 && !isOtherPath(s.Name, g.Current) }
 		if slices.ContainsFunc(g.Sources, isStandby) && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests

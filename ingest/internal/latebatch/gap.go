@@ -1,4 +1,4 @@
-package merge
+package latebatch
 
 import (
 	"context"
@@ -28,17 +28,17 @@ const (
 )
 
 // reaches says whether the request may have samples of a gap.
-func (q *lateRequest) reaches(g *fsm.GapRecord) bool {
+func (q *request) reaches(g *fsm.GapRecord) bool {
 	return g.Reaches(q.samples) && q.samples.To <= g.Reach().To+gapNear.Milliseconds()
 }
 
 // awaits says whether the request has still to be examined for a gap, which may be provisional.
-func (q *lateRequest) awaits(g *fsm.GapRecord) bool {
+func (q *request) awaits(g *fsm.GapRecord) bool {
 	return q.reaches(g) && (g.ID == 0 || g.ID > q.lastGap)
 }
 
 // gapsWithin returns the gaps of the group that the source may close, and that are not far older than all its requests.
-func (r *lateRound) gapsWithin(requests []*lateRequest) (gaps []fsm.GapRecord) {
+func (r *round) gapsWithin(requests []*request) (gaps []fsm.GapRecord) {
 	if len(r.gaps) == 0 || len(requests) == 0 {
 		return nil
 	}
@@ -56,13 +56,13 @@ func (r *lateRound) gapsWithin(requests []*lateRequest) (gaps []fsm.GapRecord) {
 }
 
 // closeGap writes what the source has of the first final gap for which requests wait, once they have all come.
-func (r *lateRound) closeGap(ctx context.Context) error {
-	if r.state.Leases()[r.source.Group] != "" { // the requests stay, in case that refill sends nothing
+func (r *round) closeGap(ctx context.Context) error {
+	if r.deps.State.Leases()[r.source.Group] != "" { // the requests stay, in case that refill sends nothing
 		return nil
 	}
 	for i := range r.gaps {
 		g := &r.gaps[i]
-		waiting := slices.DeleteFunc(slices.Clone(r.requests), func(q *lateRequest) bool { return !q.awaits(g) })
+		waiting := slices.DeleteFunc(slices.Clone(r.requests), func(q *request) bool { return !q.awaits(g) })
 		if g.ID == 0 || len(waiting) == 0 {
 			continue
 		}
@@ -75,37 +75,37 @@ func (r *lateRound) closeGap(ctx context.Context) error {
 }
 
 // hasSettled says whether it is time to examine the requests that wait for a gap.
-func (r *lateRound) hasSettled(g *fsm.GapRecord, waiting []*lateRequest) bool {
-	firstNew := slices.IndexFunc(waiting, func(q *lateRequest) bool { return q.lacksShardFor != g.ID })
+func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
+	firstNew := slices.IndexFunc(waiting, func(q *request) bool { return q.lacksShardFor != g.ID })
 	if firstNew < 0 { // nothing has come since the last look
 		return !r.awaitsShards(g, waiting)
 	}
-	if r.tables.ageOf(waiting[firstNew].item) >= gapPatience { // a long gap is written in parts, to free the buffer
+	if r.ageOf(waiting[firstNew].item) >= gapPatience { // a long gap is written in parts, to free the buffer
 		return true
 	}
 	_, isPast := r.pastFor(g)
-	return isPast && r.tables.ageOf(waiting[len(waiting)-1].item) >= gapSettled
+	return isPast && r.ageOf(waiting[len(waiting)-1].item) >= gapSettled
 }
 
 // awaitsShards says whether a shard that lacks its part of the gap may still bring it. It is given up once another shard has
 // been past the gap for gapPatience, and nothing of the gap has come for as long.
-func (r *lateRound) awaitsShards(g *fsm.GapRecord, waiting []*lateRequest) bool {
+func (r *round) awaitsShards(g *fsm.GapRecord, waiting []*request) bool {
 	pastFor, _ := r.pastFor(g)
-	return min(pastFor, r.tables.ageOf(waiting[len(waiting)-1].item)) < gapPatience
+	return min(pastFor, r.ageOf(waiting[len(waiting)-1].item)) < gapPatience
 }
 
 // pastFor returns for how long some shard of the source has been past a gap, as far as its buffered requests show.
-func (r *lateRound) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
-	first := slices.IndexFunc(r.requests, func(q *lateRequest) bool { return q.samples.To >= g.To+2*g.Interval })
+func (r *round) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
+	first := slices.IndexFunc(r.requests, func(q *request) bool { return q.samples.To >= g.To+2*g.Interval })
 	if first < 0 {
 		return 0, false
 	}
-	return r.tables.ageOf(r.requests[first].item), true
+	return r.ageOf(r.requests[first].item), true
 }
 
 // takeGap writes the waiting requests of a gap, and closes what is complete then.
-func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*lateRequest) error {
-	closer := late.NewCloser(g, &r.tables.memory)
+func (r *round) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*request) error {
+	closer := late.NewCloser(g, r.deps.Memory)
 	defer closer.Release()
 	within, err := r.judgeGap(ctx, g, closer)
 	if errors.Is(err, late.ErrNoMemory) {
@@ -124,13 +124,13 @@ func (r *lateRound) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*la
 		waiting[len(waiting)-1].lastGap = 0 // so that there is another round; the log recognises the request's batches
 		return err
 	}
-	giveUp(slices.DeleteFunc(waiting, func(q *lateRequest) bool { return q.lacksShardFor != g.ID }), g)
+	giveUp(slices.DeleteFunc(waiting, func(q *request) bool { return q.lacksShardFor != g.ID }), g)
 	return nil
 }
 
 // giveUp hides requests from later rounds. If the missing shard came after all, its scrapes would look whole, and only
 // its own part of them would be written.
-func giveUp(requests []*lateRequest, g *fsm.GapRecord) {
+func giveUp(requests []*request, g *fsm.GapRecord) {
 	for _, q := range requests {
 		q.lastGap = g.ID
 		q.gaveUpFor = g.ID
@@ -139,12 +139,12 @@ func giveUp(requests []*lateRequest, g *fsm.GapRecord) {
 
 // judgeGap shows the closer the log and the buffered requests around a gap, also those that an earlier round has written.
 // It returns the requests that reach the gap.
-func (r *lateRound) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Closer) ([]*lateRequest, error) {
+func (r *round) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Closer) ([]*request, error) {
 	wants := func(e *recent.Entry) bool { return closer.WantsLogged(e.Counts) }
 	if err := r.readLog(ctx, wants, closer.AddLogged); err != nil {
 		return nil, err
 	}
-	around := slices.DeleteFunc(slices.Clone(r.requests), func(q *lateRequest) bool {
+	around := slices.DeleteFunc(slices.Clone(r.requests), func(q *request) bool {
 		return q.gaveUpFor == g.ID || !closer.WantsSurveyed(q.samples)
 	})
 	if err := r.showBuffered(ctx, around, closer.Survey); err != nil {
@@ -154,14 +154,14 @@ func (r *lateRound) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late
 	if err := r.showBuffered(ctx, around, closer.Judge); err != nil {
 		return nil, err
 	}
-	within := slices.DeleteFunc(around, func(q *lateRequest) bool { return !q.reaches(g) })
+	within := slices.DeleteFunc(around, func(q *request) bool { return !q.reaches(g) })
 	return within, closer.EndJudging()
 }
 
 // writeGap writes what the closer takes of the waiting requests. A request is written only once for a gap. So one that
 // shares a scrape with a late shard goes on waiting, while awaitsShards is true.
-func (r *lateRound) writeGap(
-	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*lateRequest, awaitsShards bool,
+func (r *round) writeGap(
+	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*request, awaitsShards bool,
 ) (isDone bool, err error) {
 	var stored uint64
 	isDone = true
@@ -205,8 +205,8 @@ func (r *lateRound) writeGap(
 }
 
 // closePeriods takes periods out of what a gap is missing. Below fsm.Level6 the late batches have done that themselves.
-func (r *lateRound) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
-	if r.state.FeatureLevel() < fsm.Level6 {
+func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
+	if r.deps.State.FeatureLevel() < fsm.Level6 {
 		return nil
 	}
 	for some := range slices.Chunk(periods, fsm.GapsPerCommand) {
@@ -221,7 +221,7 @@ func (r *lateRound) closePeriods(ctx context.Context, g *fsm.GapRecord, periods 
 	return nil
 }
 
-func (r *lateRound) showBuffered(ctx context.Context, requests []*lateRequest, use func(late.Body)) error {
+func (r *round) showBuffered(ctx context.Context, requests []*request, use func(late.Body)) error {
 	for _, q := range requests {
 		err := r.readBuffered(q, func(_ *decode.Request, body late.Body) error {
 			use(body)
@@ -236,7 +236,7 @@ func (r *lateRound) showBuffered(ctx context.Context, requests []*lateRequest, u
 
 // writeForGap writes some series of a request. The batches have an id of their own: the next leader reads the request
 // again, and a backfill needs the rest of it.
-func (r *lateRound) writeForGap(ctx context.Context, g *fsm.GapRecord, rq *decode.Request, pick []int32) (uint64, error) {
+func (r *round) writeForGap(ctx context.Context, g *fsm.GapRecord, rq *decode.Request, pick []int32) (uint64, error) {
 	parts, err := rq.Scan.Parts(pick, false, fsm.MaxBodyBytes)
 	if err != nil {
 		return 0, err

@@ -1,8 +1,7 @@
-package merge
+package latebatch
 
 import (
 	"context"
-	"slices"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
@@ -12,12 +11,12 @@ import (
 )
 
 // storeImports writes the suspects of which the log has no series, as many as one search has room for.
-func (r *lateRound) storeImports(ctx context.Context) error {
+func (r *round) storeImports(ctx context.Context) error {
 	suspects, search, err := r.searchSuspects(ctx)
 	if err != nil || len(suspects) == 0 {
 		return err
 	}
-	r.withSource(func(s *lateSource) { s.imports.AddKnown(search.Found()) })
+	r.withSource(func(s *listing) { s.imports.AddKnown(search.Found()) })
 	var stored uint64
 	for _, q := range suspects {
 		err := r.readBuffered(q, func(rq *decode.Request, body late.Body) error {
@@ -41,7 +40,7 @@ func (r *lateRound) storeImports(ctx context.Context) error {
 }
 
 // searchSuspects returns the next suspects, and which of their series the log has.
-func (r *lateRound) searchSuspects(ctx context.Context) (suspects []*lateRequest, search *late.Search, err error) {
+func (r *round) searchSuspects(ctx context.Context) (suspects []*request, search *late.Search, err error) {
 	search = new(late.Search)
 	hasRoom := true
 	for _, q := range r.requests {
@@ -64,11 +63,11 @@ func (r *lateRound) searchSuspects(ctx context.Context) (suspects []*lateRequest
 }
 
 // writeImport writes a whole request, with the id that its backfill would have.
-func (r *lateRound) writeImport(ctx context.Context, rq *decode.Request) (uint64, error) {
-	if r.isUnrelated() { // the table writes what such a source sends
+func (r *round) writeImport(ctx context.Context, rq *decode.Request) (uint64, error) {
+	if r.deps.Tables.IsUnrelated(r.source) { // the table writes what such a source sends
 		return 0, nil
 	}
-	if r.state.FeatureLevel() < fsm.Level5 {
+	if r.deps.State.FeatureLevel() < fsm.Level5 {
 		if r.deps.Lines.Allow() {
 			r.logger().Warn("a standby has sent old samples of new series, which are not stored: late batches wait for "+
 				"the upgrade to feature level 5; send them again then", "samples", rq.Scan.Counts.Samples())
@@ -80,11 +79,4 @@ func (r *lateRound) writeImport(ctx context.Context, rq *decode.Request) (uint64
 		return 0, err
 	}
 	return r.storeLate(ctx, rq, commit.Late{Parts: parts, ID: r.deps.Log.ImportID(rq, parts)})
-}
-
-func (r *lateRound) isUnrelated() bool {
-	r.tables.mu.Lock()
-	defer r.tables.mu.Unlock()
-	g := r.tables.groups[r.source.Group]
-	return g != nil && slices.Contains(g.status.Strangers, fsm.ServerOf(r.source.Name))
 }

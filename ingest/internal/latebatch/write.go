@@ -1,4 +1,4 @@
-package merge
+package latebatch
 
 import (
 	"context"
@@ -10,17 +10,17 @@ import (
 // storeLate writes parts of a buffered request as late batches for all destinations, and returns the number of their
 // samples. That is zero if an earlier leader has written them. Every late sample of a standby passes here. The request
 // has the id of its item in the buffer.
-func (m *Merger) storeLate(ctx context.Context, rq *decode.Request, late commit.Late) (samples uint64, err error) {
-	if err := m.deps.Gate(rq.Source.Group); err != nil {
+func (w *Writer) storeLate(ctx context.Context, rq *decode.Request, late commit.Late) (samples uint64, err error) {
+	if err := w.deps.Gate(rq.Source.Group); err != nil {
 		return 0, err
 	}
 	late.Origin = commit.Origin{Source: rq.Source, Protocol: rq.Protocol}
-	if m.deps.Log.HasLate(late) {
+	if w.deps.Log.HasLate(late) {
 		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, commit.Timeout)
 	defer cancel()
-	if err := m.deps.Log.WriteLate(ctx, late); err != nil {
+	if err := w.deps.Log.WriteLate(ctx, late); err != nil {
 		return 0, err
 	}
 	for _, part := range late.Parts {
