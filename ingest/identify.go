@@ -76,7 +76,9 @@ func (rq *request) identify(r *http.Request, forwarded bool, tenants route.Tenan
 	if from.Source != "" && from.Group.Name == "" {
 		from.Group.Name = o.DefaultGroup
 	}
-	from.MayGiveUp = mayGiveUp(r, forwarded)
+	known := senderOf(r, forwarded)
+	from.MayGiveUp = !known.keepsRetrying
+	rq.RetriesRejected = known.retriesRejected
 	rq.findIgnored(r)
 	rq.Client, rq.Host = identifyClient(r, forwarded)
 	return nil

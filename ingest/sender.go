@@ -8,15 +8,39 @@ import (
 // goUserAgent begins what Go sends for a request without a User-Agent. Nodes up to release 1.5.0 forward requests so.
 const goUserAgent = "Go-http-client/"
 
-// mayGiveUp says whether the sender of a request may drop it after a few seconds. The OpenTelemetry Collector gives a
-// request five, and sends one at a time. Only senders whose source code shows that they keep retrying are listed here.
-func mayGiveUp(r *http.Request, forwarded bool) bool {
+// sender is what the source code of a program shows about its retries. Of any other sender nothing is assumed: the
+// OpenTelemetry Collector gives a request five seconds, and sends one at a time.
+type sender struct {
+	product string // what its User-Agent has before the version
+	detail  string // what it must have behind that
+
+	keepsRetrying   bool // after 503, so it may be asked to wait for a standby
+	retriesRejected bool // also after 400, so one invalid series would hold up all its later samples
+}
+
+var knownSenders = [...]sender{
+	{product: "Prometheus", keepsRetrying: true},
+	{product: "vmagent", keepsRetrying: true},
+	{product: "highlander", keepsRetrying: true},
+	// prometheus.remote_write is Prometheus' queue, and sends "Alloy/v1.9.0 (linux; helm)". The former prometheus.write.queue
+	// may give up, and names no platform.
+	{product: "Alloy", detail: " (", keepsRetrying: true},
+	{product: "Telegraf", retriesRejected: true},
+}
+
+// senderOf returns what is known of the sender of a request.
+func senderOf(r *http.Request, forwarded bool) sender {
 	agent := r.UserAgent()
 	if forwarded && isUnnamedAgent(agent) {
-		return false // an older node has not said who the sender is
+		return sender{keepsRetrying: true} // an older node has not said who the sender is
 	}
-	product, _, _ := strings.Cut(agent, "/")
-	return product != "Prometheus" && product != "vmagent"
+	product, rest, _ := strings.Cut(agent, "/")
+	for _, known := range knownSenders {
+		if known.product == product && strings.Contains(rest, known.detail) {
+			return known
+		}
+	}
+	return sender{}
 }
 
 // forwardedUserAgent returns the User-Agent with which a follower forwards a request.

@@ -13,7 +13,10 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-const collectorAgent = "opentelemetry-collector/0.165.0"
+const (
+	collectorAgent = "opentelemetry-collector/0.165.0"
+	telegrafAgent  = "Telegraf/1.40.0 Go/1.26.1"
+)
 
 // collected returns a scrape as the OpenTelemetry Collector sends it.
 func (c *cluster) collected(instance, version string, isUp bool) []byte {
@@ -71,7 +74,10 @@ func TestFailedScrapeWaitsForNoStandby(t *testing.T) {
 
 // Both sources could not send, and the current one is back first, without its samples of that time.
 func TestOnlySendersThatKeepRetryingAreAskedToWait(t *testing.T) {
-	agents := map[string]int{"Prometheus/3.5.0": 503, "vmagent": 503, collectorAgent: 204, "Go-http-client/1.1": 204, "": 204}
+	agents := map[string]int{
+		"Prometheus/3.5.0": 503, "vmagent": 503, "Alloy/v1.9.0 (linux; helm)": 503, "highlander/1.6.0": 503,
+		"Alloy/v1.9.0": 204, telegrafAgent: 204, collectorAgent: 204, "Go-http-client/1.1": 204, "": 204,
+	}
 	for agent, status := range agents {
 		for via, away := range []time.Duration{18 * time.Second, time.Minute, 18 * time.Second} {
 			runFills(t, fmt.Sprint(agent, " via node ", via), 3, func(c *cluster) {
@@ -141,4 +147,35 @@ func givingUpAfter(c *cluster, timeout time.Duration) func(*http.Request) {
 		c.Cleanup(cancel)
 		*r = *r.WithContext(ctx)
 	}
+}
+
+// The tags app.name and app-name have become one label.
+func TestOnlyTelegrafIsNotToldOfInvalidSeries(t *testing.T) {
+	for agent, status := range map[string]int{telegrafAgent: 204, collectorAgent: 400, "Prometheus/3.5.0": 400} {
+		runFills(t, agent, 3, func(c *cluster) {
+			for _, n := range c.nodes {
+				bad := series(c.now(), "__name__", "m", "app_name", "x", "app_name", "y")
+				n.expect(status, bodyV1(c, series(c.now(), "__name__", "m"), bad), by("g", "a"), set("User-Agent", agent))
+				pass(time.Second)
+			}
+			c.expect(400, []byte("no snappy"), by("g", "a"), set("User-Agent", agent))
+			counted := c.group("g").Samples
+			expect.Equal(c, "accepted and received", [2]uint64{counted.Accepted, counted.Received}, [2]uint64{3, 6})
+		})
+	}
+}
+
+// As vmalert 1.79 does.
+func TestStandbyThatRepeatsEachRequestLooksNoLarger(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		for range 30 {
+			body := c.sample("__name__", "job:up:sum")
+			c.expect(204, body, by("g", "a"))
+			for range 5 {
+				c.expect(202, body, by("g", "b"))
+				pass(2 * time.Second)
+			}
+		}
+		c.expectSwitchovers(0)
+	})
 }

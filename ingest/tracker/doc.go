@@ -4,6 +4,7 @@
 //	request ─▶ NoteArrival (tracker.go) ─▶ NoteCounts (source.go), NoteDelivered (decide.go) ─▶ DecideSwitchover (decide.go) ─▶ fsm.Decide
 //
 //	measures.go   estimates intervals and rates, and finds recent minima
+//	repeats.go    keeps repeated requests out of the rates
 //	clock.go      finds each group's present time from its witnesses, and with it the sample times that are believed
 //	gap.go        finds a silence of the current source in its sample times
 //	targets.go    keeps the comparison of the sources' targets, which the table for fills has made

@@ -17,6 +17,7 @@ type Source struct {
 	group             *group
 	pace              intervalEstimate
 	flow              rateEstimate
+	recent            recentIDs
 	weight            uint64
 	unnamed           bool          // the source sends no name, so Name is its address
 	neverCurrent      bool          // the source cannot become current, or this leader has not heard of it
@@ -66,7 +67,6 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 	s.pace.noteRequest(now)
 	s.metadata.noteRequest()
 	s.group.longestKnown = false
-	s.flow.addBytes(now, r.Bytes)
 	s.weight, s.unnamed, s.neverCurrent = r.Weight, r.Unnamed, r.NeverCurrent
 	s.mayGiveUp = r.MayGiveUp
 }

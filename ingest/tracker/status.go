@@ -112,7 +112,7 @@ func (g *group) compareRates(state *fsm.Group) {
 		// With few targets and long intervals, rates swing, and a standby is behind for a part of each round. So is one
 		// whose clock is.
 		isRival := isStandby && s.newest >= accepted-2*presumedInterval.Milliseconds() &&
-			now.Sub(s.rejectedAt) > paceHorizon // repeated requests count in the rate
+			now.Sub(s.rejectedAt) > paceHorizon // it is catching up
 		s.isFarLarger = isRival && reference < smallRatio*rate
 		keepSince(&s.largerSince, s.isFarLarger || isRival && !s.largerSince.IsZero() && reference < swingRatio*rate, now)
 	}

@@ -102,12 +102,11 @@ func (t *Tracker) policy(id fsm.GroupID) fsm.Policy {
 	return o.Override(id, o.Policy)
 }
 
-// Request says which source has sent a write request, and how large the request is.
+// Request says which source has sent a write request.
 type Request struct {
 	Group        fsm.GroupID
 	Source       string
 	Weight       uint64
-	Bytes        int
 	Unnamed      bool // the request names no source, so Source is the client's address
 	NeverCurrent bool // the series name no source, and are accepted whichever source is current
 	MayGiveUp    bool // the sender is not known to keep retrying

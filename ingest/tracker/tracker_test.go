@@ -54,7 +54,7 @@ func newRig() *rig {
 }
 
 func (r *rig) arrive(tenant, group, source string) (*tracker.Source, error) {
-	return r.NoteArrival(tracker.Request{Group: fsm.GroupID{Tenant: tenant, Name: group}, Source: source, Bytes: 100})
+	return r.NoteArrival(tracker.Request{Group: fsm.GroupID{Tenant: tenant, Name: group}, Source: source})
 }
 
 // fill lets a number of sources of a tenant arrive, eight in each group. It returns how many of them found room.

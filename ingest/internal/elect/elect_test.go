@@ -14,7 +14,7 @@ import (
 
 // hear lets the tracker hear a present sample of a source.
 func hear(t *testing.T, l *fixture.Leader, source string) {
-	seen := expect.Value(l.Tracker.NoteArrival(tracker.Request{Group: fixture.Group, Source: source, Bytes: 100}))
+	seen := expect.Value(l.Tracker.NoteArrival(tracker.Request{Group: fixture.Group, Source: source}))
 	seen.NoteCounts(fixture.Scan(t, fixture.Series("m", time.Now().UnixMilli())).Counts, tracker.Ups{}, 100)
 }
 

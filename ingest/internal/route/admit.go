@@ -68,13 +68,13 @@ func (r *Router) authorizeAndTrack(rq *Request) (err error) {
 	if err = rq.checkPermission(&rq.From); err != nil {
 		return err
 	}
-	rq.From.Bytes = len(rq.Body)
 	if rq.seen, err = r.deps.Tracker.NoteArrival(rq.From); err != nil {
 		return err
 	}
 	rq.From.Group, rq.From.Source = rq.seen.Group, rq.seen.Name // the tracker's copies of the names: the originals would keep the request's URL in memory
 	rq.From.NeverCurrent = rq.From.NeverCurrent || rq.From.Source == ""
 	rq.Source = sourceOf(rq.From)
+	rq.countedBytes = rq.seen.NoteBody(rq.ID(), len(rq.Body))
 	return nil
 }
 
@@ -162,7 +162,7 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 	}
 	a := Answer{Outcome: Accepted, Written: newWrittenCounts(rq.Scan.Counts)}
 	if wrong := written.Unwritten.Rejections; len(wrong) > 0 {
-		a.Outcome, a.Reason = Rejected, wrong.Text(len(rq.Scan.Series))
+		a.Outcome, a.Reason = rq.outcomeOfBadSeries(wrong, len(rq.Scan.Series))
 	}
 	return a, nil
 }

@@ -123,7 +123,8 @@ func (r *Router) divideBySource(ctx context.Context, rq *Request) (Answer, error
 	}
 	r.deps.Counters.Add(commit.Unwritten{Exemplars: exemplars})
 	if wrong := r.countRejectedSeries(rq, shares); len(wrong) > 0 {
-		answers = append(answers, Answer{Outcome: Rejected, Reason: wrong.Text(total)})
+		outcome, reason := rq.outcomeOfBadSeries(wrong, total)
+		answers = append(answers, Answer{Outcome: outcome, Reason: reason})
 	}
 	return combineAnswers(answers), nil
 }

@@ -16,7 +16,7 @@ const scrapesMax = 4096
 
 // noteDecoded tells the tracker what the decoded body of a request shows of its source.
 func (rq *Request) noteDecoded(counts wire.Counts) {
-	rq.seen.NoteCounts(counts, readUps(rq.Scan), len(rq.Body))
+	rq.seen.NoteCounts(counts, readUps(rq.Scan), rq.countedBytes)
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
 		rq.seen.NoteSeries(rq.readScrapes(nil, func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
 	}

@@ -2,6 +2,7 @@ package route
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
@@ -24,18 +25,20 @@ type Request struct {
 	Envelope
 	From tracker.Request // the source that URL, headers or labels name
 
-	seen  *tracker.Source // the tracker's observations of the source
-	isCut bool            // Merger.Write may have taken samples out of its scan
+	seen         *tracker.Source // the tracker's observations of the source
+	isCut        bool            // Merger.Write may have taken samples out of its scan
+	countedBytes int             // its size in the rate of its source
 }
 
 // Envelope is what a request says besides its source and its body.
 type Envelope struct {
-	Routing       *Options
-	Client        Client
-	Host          string   // the client's address without the port
-	Path          string   // which remote_write entry of its server has sent it; see fsm.JoinPath
-	TenantHeaders []string // the headers that name its tenant
-	Ignored       []Ignored
+	Routing         *Options
+	Client          Client
+	Host            string   // the client's address without the port
+	Path            string   // which remote_write entry of its server has sent it; see fsm.JoinPath
+	TenantHeaders   []string // the headers that name its tenant
+	Ignored         []Ignored
+	RetriesRejected bool // the sender repeats a request after 400, for ever
 }
 
 func sourceOf(from tracker.Request) standby.Source {
@@ -71,6 +74,17 @@ type WrittenCounts [3]uint64
 
 func newWrittenCounts(c wire.Counts) WrittenCounts {
 	return WrittenCounts{uint64(c.Floats), uint64(c.Histograms), uint64(c.Exemplars)}
+}
+
+// outcomeOfBadSeries returns the outcome of a request of which some series are rejected, and the others stored. A sender
+// that would repeat it for ever is not told of invalid series. It is told that it names no source: then it rightly keeps all
+// its samples until somebody has corrected that.
+func (rq *Request) outcomeOfBadSeries(wrong decode.Rejections, series int) (o Outcome, reason string) {
+	isUnidentified := slices.ContainsFunc(wrong, func(r decode.Rejection) bool { return r.Reason == reasonUnidentified })
+	if rq.RetriesRejected && rq.Protocol == wire.V1 && !isUnidentified {
+		return Accepted, ""
+	}
+	return Rejected, wrong.Text(series)
 }
 
 type answerError struct{ Answer }
