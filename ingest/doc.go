@@ -12,16 +12,16 @@
 //	merge    cutoffs, the table of fills, backfills; it alone takes requests out of the standby buffer
 //	commit   batches, compression, counters
 //
-// They share decode (scanning, the memory budget), recent (passes over the last minutes of the log), standby (the buffer)
-// and tracker (what the leader has seen of the sources). The rules of merge are in cutoff, fill and late, and
-// holes has those that they share with the commands. Package gaps watches what commit
-// proposes, and lists the periods that a group lacks.
+// They share decode (scanning, the memory budget), recent (passes over the last minutes of the log), unlogged (which buffered
+// samples the log lacks), standby (the buffer) and tracker (what the leader has seen of the sources). For merge, package rebuild
+// builds tables and latebatch writes late batches. The rules are in cutoff, fill and late, and holes has those that they share
+// with the commands. Package gaps watches what commit proposes, and lists the periods that a group lacks.
 //
 // # The way of a request
 //
 //	handler.go    serve, admitOrForward: all steps at a glance
 //	identify.go   reads client, tenant, group, source and format from URL and headers; also permissions.go, tenant.go, ignored.go
-//	sender.go     whether the sender is known to keep retrying
+//	sender.go     what is known about the retries of each sender
 //	forward.go    on a follower: the leader handles the request and answers
 //	body.go       reads the body, within limits of time and memory
 //	route         Admit: a standby's request goes into the standby buffer, on two nodes ─▶ 202
@@ -48,7 +48,7 @@
 //     next leader finds the request.
 //   - ING-3: a request that is answered 503 is not lost. When the sender sends it again, it has the same id (ING-6), and is counted once.
 //   - ING-4: a bad series does not harm the good series, and a bad exemplar does not harm its series. The good samples are committed before
-//     the 400 is sent.
+//     the 400 is sent. A sender that would repeat the request for ever gets 204.
 //   - ING-5: no request is answered 429, and 4xx is only for errors of the sender. Prometheus drops a request that is answered 4xx.
 //   - ING-6: the id of a request depends on tenant, group, source and body, and in the log also on the places where the body was cut. A
 //     second copy is answered like the first. A request with metadata alone gets a new id every four minutes, because senders repeat their

@@ -11,11 +11,13 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/elect"
 	"github.com/highlander-io/highlander/ingest/internal/gaps"
 	"github.com/highlander-io/highlander/ingest/internal/merge"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
@@ -51,6 +53,10 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 		l.tracker.LearnInterval(s.Group, s.Name, h.standbys.Arrivals(s))
 	}
 	reader := recent.New(h.entries, h.state)
+	finder := &unlogged.Finder{
+		State: h.state, Standbys: h.standbys, Recent: reader,
+		Options: func() *decode.Options { return h.options.Load().merging.Decode },
+	}
 	log := commit.NewLog(h.node, h.state, l.tracker, h.now)
 	l.log = log
 	if state, hasGaps := h.state.(gaps.State); hasGaps {
@@ -71,11 +77,11 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 			CutoffSeconds: h.metrics.cutoffs, SwitchoverSeconds: h.metrics.switchovers,
 			TableBuilds: h.metrics.fillBuilds, MissedScrapes: h.metrics.missedScrapes,
 		},
-		Now: h.now, Logger: h.log, Lines: lines,
+		Unlogged: finder, Now: h.now, Logger: h.log, Lines: lines,
 	})
 	l.elector = elect.New(elect.Deps{
 		State: h.state, Tracker: l.tracker, Standbys: h.standbys, Ready: ready, Recent: reader, Log: log, Merger: l.merger,
-		Now: h.now, Logger: h.log, Lines: lines,
+		Unlogged: finder, Now: h.now, Logger: h.log, Lines: lines,
 	})
 	l.router = route.New(route.Deps{
 		State: h.state, Tracker: l.tracker, Elector: l.elector, Merger: l.merger, Log: log, Counters: l.counters,

@@ -78,6 +78,17 @@ func (h *Handler) Fills() []FillStatus {
 	return nil
 }
 
+// CutOff counts the samples that switchovers of a group have left out, although their source may be no replica.
+type CutOff = merge.CutOff
+
+// RecentlyCutOff returns what this node has cut off of each group in the last hour, as the leader.
+func (h *Handler) RecentlyCutOff() map[fsm.GroupID]CutOff {
+	if l := h.leadership.Load(); l != nil {
+		return l.merger.RecentlyCutOff()
+	}
+	return nil
+}
+
 // DiscardedStrangers returns the standbys that are plainly no replicas, of each group that has no fills or is pinned.
 // Their samples are not stored. Only the leader knows them.
 func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {

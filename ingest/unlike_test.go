@@ -49,10 +49,15 @@ func scrapeOf(at time.Time, instance string, metrics ...string) (list []prompb.T
 
 func (s senders) send(who []func(*http.Request), list ...prompb.TimeSeries) {
 	s.Helper()
+	s.sendWithin(20, who, list)
+}
+
+func (s senders) sendWithin(seconds int, who []func(*http.Request), list []prompb.TimeSeries) {
+	s.Helper()
 	body := bodyV1(s, list...)
 	for attempt := 0; s.leading().post(body, who...).Code >= 300; attempt++ {
-		if attempt == 20 {
-			s.Fatalf("rejected for 20 s: %s", s.leading().post(body, who...).Body)
+		if attempt == seconds {
+			s.Fatalf("rejected for %d s: %s", seconds, s.leading().post(body, who...).Body)
 		}
 		pass(time.Second)
 	}

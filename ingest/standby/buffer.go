@@ -221,6 +221,18 @@ func (b *Buffer) After(s Source, arrived int64) *Item {
 	return nil
 }
 
+// Before returns the last buffered request of a source that arrived before a time, in Unix microseconds, or nil.
+func (b *Buffer) Before(s Source, arrived int64) *Item {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q := b.index.queues[s]; q != nil {
+		if n := q.countArrivedBefore(arrived); n > 0 {
+			return q.items[n-1]
+		}
+	}
+	return nil
+}
+
 // appendBody appends the body of a buffered request to dst. If the disk has lost the body, the process ends, so that the copy on another
 // voter is used. A node without other voters goes on: its end would lose all other buffered requests too.
 func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {

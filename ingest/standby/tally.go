@@ -56,6 +56,9 @@ type Tally struct {
 	counts  [outcomes]atomic.Uint32
 	// storedApart counts samples that are in the log although counts does not say so.
 	storedApart atomic.Uint32
+	// committed counts the fills that the log has taken. counts also has those whose proposal has failed.
+	committed atomic.Uint32
+	isLogged  atomic.Bool
 }
 
 // Begin begins the count for a request with so many samples. If the request was read before, the samples that were
@@ -75,6 +78,17 @@ func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)
 // AddStoredApart counts samples that were stored in another way than as fills. That overrules their earlier outcomes.
 func (t *Tally) AddStoredApart(samples uint64) { t.storedApart.Add(uint32(samples)) }
 
+// AddCommitted counts fills that the log has taken.
+func (t *Tally) AddCommitted(samples int) { t.committed.Add(uint32(samples)) }
+
+// SetLogged records that the request has been compared with the log, and that what it lacked is written.
+func (t *Tally) SetLogged() { t.isLogged.Store(true) }
+
+// IsLogged says whether this leader knows that nothing is left to store of the request. That outlasts its batches in the log.
+func (t *Tally) IsLogged() bool {
+	return t.isLogged.Load() || t.isRead.Load() && t.committed.Load() >= t.samples.Load()
+}
+
 // Close returns the outcomes of a request with so many samples. Those that have none yet get rest.
 func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 	open := samples
@@ -93,6 +107,9 @@ func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 	overrule(&result[TooLate])
 	for o := Covered; o < outcomes; o++ {
 		overrule(&result[o])
+	}
+	if t.IsLogged() {
+		rest = Covered
 	}
 	result[rest] += open
 	return result

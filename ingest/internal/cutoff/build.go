@@ -14,6 +14,7 @@ import (
 type Switchover struct {
 	fsm.OpenSwitchover
 	Former  string        // the source that is replaced
+	Source  string        // the new one
 	Guard   time.Duration // how far the clocks of two sources may differ
 	Present int64         // batches with later times come from a clock that has been set back since
 	SendsUp bool          // the group is known to have the metric `up`
@@ -78,6 +79,9 @@ func (b *Builder) Wants(e *recent.Entry) bool {
 	if e.Flags&(fsm.FlagWithoutSource|fsm.FlagPostponed) != 0 || e.Counts.Samples() == 0 {
 		return false
 	}
+	if e.Late != nil { // an import, which another path of the server has in other requests
+		return e.Late.Closes == nil && fsm.ServerOf(e.Source) == fsm.ServerOf(b.of.Source)
+	}
 	return e.Index < b.tableFrom || e.Counts.MinTime <= b.tableAfter
 }
 
@@ -92,7 +96,7 @@ func (b *Builder) Use(d *recent.Decoded) {
 			continue
 		}
 		n := newestAt(at)
-		if d.Index > b.of.Index {
+		if d.Index > b.of.Index || d.Late != nil {
 			c.backfilled.raise(d.Hashes[i], n)
 			continue
 		}

@@ -14,7 +14,7 @@ const none = math.MinInt64 // a time before every sample time
 type Cutoffs struct {
 	state      fsm.OpenSwitchover
 	series     *seriesSet
-	backfilled *seriesSet // what an earlier leader has written of the new source
+	backfilled *seriesSet // what an earlier leader, or an import, has written of the new source
 	others     int64      // cutoff of all series that the log does not contain
 	highest    int64
 	guard      int64

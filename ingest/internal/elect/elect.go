@@ -3,6 +3,7 @@
 //
 //	switchovers.go   the first source, and switchovers that are due
 //	gap.go           switchovers at a gap; addresses.go finds out whether a standby has the current source's targets
+//	paths.go         a change of path, where the one in use ends or skips
 //	intervals.go     what a new leader learns about the sources from the log
 //	clocks.go        sets back the times that a wrong clock has left in the state
 package elect
@@ -16,6 +17,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
@@ -24,6 +26,7 @@ import (
 type State interface {
 	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
 	NewestAccepted(id fsm.GroupID) int64
+	Group(id fsm.GroupID) (fsm.Group, bool)
 	MarginStart() uint64
 }
 
@@ -39,19 +42,22 @@ type Deps struct {
 	Tracker  *tracker.Tracker
 	Standbys *standby.Buffer
 	// Ready is closed when the standby buffer also has the requests that were only on other nodes.
-	Ready  <-chan struct{}
-	Recent *recent.Reader
-	Log    *commit.Log
-	Merger Merger
-	Now    func() time.Time
-	Logger *slog.Logger
-	Lines  *rate.Limiter // limits log lines about events that a client can cause very often
+	Ready    <-chan struct{}
+	Recent   *recent.Reader
+	Unlogged *unlogged.Finder
+	Log      *commit.Log
+	Merger   Merger
+	Now      func() time.Time
+	Logger   *slog.Logger
+	Lines    *rate.Limiter // limits log lines about events that a client can cause very often
 }
 
 // Elector does the work of this package for all groups, during one leadership.
 type Elector struct {
 	deps  Deps
 	since time.Time
+
+	examined map[fsm.GroupID]examinedEnd // only CheckGroups uses it
 
 	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
 	hasLearned bool

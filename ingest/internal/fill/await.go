@@ -142,7 +142,7 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool
 			continue
 		}
 		isHeard = true // also if that standby has taken over since
-		if source == t.current {
+		if source == t.current || t.isUnrelated(source) {
 			continue
 		}
 		sc := g.after(needed+1, isOf(source))

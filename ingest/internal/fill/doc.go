@@ -14,6 +14,7 @@
 //
 //	table.go     Table, and the rows of its series; index.go finds them
 //	sources.go   the sources as wholes: which of them are replicas; addresses.go finds one that has several addresses
+//	unrelated.go a standby that is no replica; successor.go says whether a new current source is one
 //	relation.go  whether a standby's target is shared, renamed or extra; metrics.go has the names of metrics for that
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
 //	federation.go  federated targets, of which a healthy source leaves out scrapes
@@ -44,5 +45,6 @@
 //     rules of a switchover; never for its own earlier copy. So a request can be admitted again after a failed proposal.
 //   - FIL-4: a scrape has one verdict for all its series. A series deviates only if a source has lost its sample, or if its
 //     value would fall, or if only the standby has it. Buckets deviate together.
-//   - FIL-5: each sample of a buffered request that the table has read and no longer holds has one outcome in its tally.
+//   - FIL-5: each sample of a buffered request that the table has read and no longer holds has one outcome in its tally,
+//     unless Hold has left it to a late batch.
 package fill

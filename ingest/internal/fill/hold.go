@@ -65,12 +65,17 @@ func (t *Table) OldestHeld() (arrived int64, ok bool) {
 // Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. It counts their
 // outcomes in the item's tally. Before the same request is shown again, ForgetHeld must be called. age is the time since
 // the request arrived.
-func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) {
+//
+// hasLate says that a source without a replica has sent samples that the table cannot put in order. They have no outcome yet.
+func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) (hasLate bool) {
 	item.Tally.Begin(b.Counts.Samples())
 	settled := t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
+	hasLate = settled[standby.NotJudged] > 0
+	settled[standby.NotJudged] = 0
 	for o, samples := range settled {
 		item.Tally.Add(standby.Outcome(o), samples)
 	}
+	return hasLate
 }
 
 // holdRequest returns the outcomes of the samples that it does not hold.
@@ -136,6 +141,9 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 		return standby.Covered, false
 	}
 	t.recordOfStandby(r, from, s)
+	if t.writesAlone(r, from) {
+		return t.holdOfUnrelated(r, h)
+	}
 	if s.Time <= r.last || !isAddress && t.isCovered(r, s.Sample) {
 		return t.outcomeOfPast(r, from, s.Sample), false
 	}

@@ -69,7 +69,7 @@ func (t *Table) findMetric(name string) uint16 {
 		at = uint16(len(m.list))
 		name = strings.Clone(name)
 		m.list = append(m.list, metric{
-			name: name, hash: uint32(xxh3.HashString(name)), isRule: wire.IsRule(name),
+			name: name, hash: hashOfName(name), isRule: wire.IsRule(name),
 			ofCurrent: noPeriod, onlyOfStandbys: noPeriod,
 		})
 		m.byName[name] = at
@@ -206,9 +206,15 @@ func (t *Table) addToSketch(r *row) {
 	if r.has(isUp|isReport|isRule|isAlert) || r.metric == 0 {
 		return
 	}
-	names := &t.targetOf(r).names
-	hash := t.metrics.list[r.metric].hash
-	place := &names[hash%uint32(len(names))]
+	t.targetOf(r).names.add(t.metrics.list[r.metric].hash)
+}
+
+func hashOfName(name string) uint32 {
+	return uint32(xxh3.HashString(name[:min(len(name), nameBytesMax)]))
+}
+
+func (s *nameSketch) add(hash uint32) {
+	place := &s[hash%uint32(len(s))]
 	if value := uint16(hash>>16) | 1; *place == 0 || value < *place {
 		*place = value
 	}

@@ -115,8 +115,8 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	}
 	isTooEarlyToTell := t.roleOf(from) == Undecided
 	// In a group without `up`, finding that out takes a minute. A target that the current source lacks need not wait so long:
-	// it is filled either way.
-	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h)) {
+	// it is filled either way, unless the rules for a replica would drop the sample.
+	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h) || t.judgeOrder(r, h).isDecided()) {
 		return wait(mayBeReplica)
 	}
 	return outcome{}

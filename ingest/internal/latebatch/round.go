@@ -1,17 +1,16 @@
 package latebatch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/late"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 	"github.com/highlander-io/highlander/ingest/standby"
@@ -23,71 +22,10 @@ const (
 	rest = 4
 )
 
-// listing has those of one standby. Writer.mu guards it.
-type listing struct {
-	requests []*request // in order of arrival
-	imports  late.Imports
-	// neededFrom is the arrival time from which requests must stay in the buffer, in Unix microseconds.
-	neededFrom int64
-	restsUntil time.Time
-}
-
-// request is a buffered request with samples. Once it is listed, only the background work reads and changes it.
-type request struct {
-	item      *standby.Item
-	samples   fsm.Period // the times of its oldest and its newest sample
-	isSuspect bool       // it may be an import, and has not been examined
-	// The IDs of the last gap for which the request was examined, for which it was found to need another shard's
-	// requests, and for which it has stopped waiting for those.
-	lastGap, lacksShardFor, gaveUpFor uint64
-	verdicts                          late.Verdicts // while it waits for those
-}
-
-// Note lists a buffered request. A table that starts over reads it again.
-func (w *Writer) Note(rq *decode.Request, item *standby.Item, believed int64) {
-	source := rq.Source
-	body := late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()}
-	if body.Counts.Samples() == 0 || w.deps.State == nil {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	s := w.sources[source]
-	if s == nil {
-		s = &listing{neededFrom: math.MaxInt64}
-		source.Name = strings.Clone(source.Name)
-		if w.sources == nil {
-			w.sources = map[standby.Source]*listing{}
-		}
-		w.sources[source] = s
-	}
-	at, isListed := s.search(item.Arrived)
-	if isListed {
-		return
-	}
-	q := &request{item: item, samples: fsm.Period{From: body.Counts.MinTime, To: min(body.Counts.MaxTime, believed)}}
-	q.isSuspect = s.imports.Suspects(body, believed)
-	s.requests = slices.Insert(s.requests, at, q)
-	s.neededFrom = min(s.neededFrom, item.Arrived)
-}
-
-func (s *listing) search(arrived int64) (at int, isFound bool) {
-	return slices.BinarySearchFunc(s.requests, arrived, func(r *request, t int64) int { return cmp.Compare(r.item.Arrived, t) })
-}
-
-// OldestNeeded returns the arrival time of the oldest buffered request of a source that may become a late batch.
-func (w *Writer) OldestNeeded(source standby.Source) int64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if s := w.sources[source]; s != nil {
-		return s.neededFrom
-	}
-	return math.MaxInt64
-}
-
 // round is the work for one source, on a copy of its list.
 type round struct {
 	*Writer
+	server   *server
 	source   standby.Source
 	requests []*request
 	gaps     []fsm.GapRecord // of its group
@@ -108,21 +46,13 @@ func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
 
 // begin forgets the requests that have left the buffer, records which ones must stay, and says whether there is work.
 func (r *round) begin() (isDue bool) {
-	oldest, isBuffered := r.deps.Standbys.OldestArrival(r.source)
-	current, _, _ := r.deps.State.Current(r.source.Group)
+	oldest, _ := r.deps.Standbys.OldestArrival(r.source)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := r.sources[r.source]
-	if !isBuffered || current == r.source.Name { // a backfill takes all its requests
-		delete(r.sources, r.source)
-		return false
-	}
+	s := r.server
 	gone, _ := s.search(oldest)
 	s.requests = slices.Delete(s.requests, 0, gone)
 	s.neededFrom = math.MaxInt64
-	if !r.deps.Tables.IsFilling(r.source.Group) {
-		return false
-	}
 	r.gaps = r.gapsWithin(s.requests)
 	first := r.firstNeeded(s.requests)
 	if first < 0 {
@@ -130,7 +60,7 @@ func (r *round) begin() (isDue bool) {
 	}
 	s.neededFrom = s.requests[first].item.Arrived
 	r.requests = slices.Clone(s.requests)
-	return !r.deps.Now().Before(s.restsUntil) && r.isReady()
+	return !r.deps.Now().Before(s.restsUntil)
 }
 
 // firstNeeded returns the position of the first request that must stay in the buffer, or -1. One that is written already
@@ -144,7 +74,9 @@ func (r *round) firstNeeded(requests []*request) int {
 			}
 		}
 	}
-	return slices.IndexFunc(requests, func(q *request) bool { return q.isSuspect || q.samples.To >= waitingFrom })
+	return slices.IndexFunc(requests, func(q *request) bool {
+		return q.isSuspect || q.hasLate.Load() || q.samples.To >= waitingFrom
+	})
 }
 
 func (r *round) run(ctx context.Context) {
@@ -152,18 +84,29 @@ func (r *round) run(ctx context.Context) {
 		return
 	}
 	began := time.Now()
-	err := errors.Join(r.storeImports(ctx), r.closeGap(ctx))
+	err := r.storeByRole(ctx)
 	if err != nil && ctx.Err() == nil && r.deps.Lines.Allow() {
 		r.logger().Warn("late samples of a standby are not stored yet; highlander tries again", "err", err)
 	}
-	r.withSource(func(s *listing) { s.restsUntil = r.deps.Now().Add(rest * time.Since(began)) })
+	r.locked(func() { r.server.restsUntil = r.deps.Now().Add(rest * time.Since(began)) })
 }
 
-// withSource calls change under the lock. Only begin removes a source, so it is still there.
-func (r *round) withSource(change func(*listing)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	change(r.sources[r.source])
+// storeByRole does the work that fits what the standby is to the current source.
+func (r *round) storeByRole(ctx context.Context) error {
+	role := fill.Undecided
+	hasNoReplica := false
+	r.deps.Tables.Inspect(ctx, r.source.Group, func(t *fill.Table) { role, hasNoReplica = t.RoleOf(r.source.Name) })
+	switch {
+	case hasNoReplica:
+		return r.storeUnrelated(ctx)
+	case role == fill.Undecided: // the table may yet write an import itself
+		return r.closeGap(ctx)
+	}
+	for _, q := range r.requests {
+		q.hasLate.Store(false) // its replica may have stood in for these
+		q.isSuspect = q.isSuspect && role != fill.Unrelated
+	}
+	return errors.Join(r.storeImports(ctx), r.closeGap(ctx))
 }
 
 func (r *round) logger() *slog.Logger {
@@ -186,16 +129,8 @@ func (r *round) readLog(ctx context.Context, wants func(*recent.Entry) bool, use
 	return r.deps.Recent.Wait(ctx, job)
 }
 
-// readBuffered decodes a request for use. It skips one that has left the buffer, or cannot be read.
 func (r *round) readBuffered(q *request, use func(*decode.Request, late.Body) error) error {
-	rq, err := decode.Buffered(r.deps.Standbys, r.source, q.item, r.deps.Options())
-	if errors.Is(err, decode.ErrOverloaded) {
-		return err
-	}
-	if err != nil {
-		return nil
-	}
-	defer rq.Release()
-	rq.SetID(q.item.ID)
-	return use(rq, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()})
+	return r.deps.Unlogged.Read(r.source, q.item, func(rq *decode.Request) error {
+		return use(rq, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()})
+	})
 }

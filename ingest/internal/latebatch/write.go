@@ -2,9 +2,15 @@ package latebatch
 
 import (
 	"context"
+	"slices"
 
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
+	"github.com/highlander-io/highlander/ingest/standby"
 )
 
 // storeLate writes parts of a buffered request as late batches for all destinations, and returns the number of their
@@ -27,4 +33,83 @@ func (w *Writer) storeLate(ctx context.Context, rq *decode.Request, late commit.
 		samples += part.Counts.Samples()
 	}
 	return samples, nil
+}
+
+// AwaitWrites returns when no late batch is on its way whose server has become current before the call. The backfill of
+// that server then finds in the log all that has been taken.
+func (w *Writer) AwaitWrites(ctx context.Context) error {
+	select {
+	case w.writing <- struct{}{}:
+		<-w.writing
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// storeUnlogged writes what the log lacks of some requests, as many as one search has room for. what describes the
+// samples for the operator.
+func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter unlogged.Filter, what string) error {
+	r.writing <- struct{}{}
+	defer func() { <-r.writing }()
+	if len(requests) == 0 || r.isOfCurrent(r.source) {
+		return nil
+	}
+	var items []*standby.Item
+	byItem := make(map[*standby.Item]*request, len(requests))
+	for _, q := range requests {
+		items = append(items, q.item)
+		byItem[q.item] = q
+	}
+	found, err := r.deps.Unlogged.Find(ctx, r.source, items, filter)
+	if err != nil {
+		return err
+	}
+	isPossible := found.IsEmpty() || r.deps.State.FeatureLevel() >= fsm.Level5
+	for _, item := range found.Items {
+		if isPossible {
+			if err := r.storeLacking(ctx, found, item); err != nil {
+				return err
+			}
+			item.Tally.SetLogged()
+		}
+		byItem[item].isSuspect = false
+		byItem[item].hasLate.Store(false)
+	}
+	switch {
+	case found.IsEmpty(), !r.deps.Lines.Allow():
+	case isPossible:
+		r.logger().Info("a standby has sent "+what+"; they are stored as late batches", "requests", len(found.Items))
+	default:
+		r.logger().Warn("a standby has sent "+what+", which are not stored: late batches wait for the upgrade to "+
+			"feature level 5; send them again then", "requests", len(found.Items))
+	}
+	return nil
+}
+
+// storeLacking writes what a search has found of one request. A whole one gets the id that it would have from the current
+// source, so that a retry adds nothing after a switchover. A part gets the id of its content.
+func (r *round) storeLacking(ctx context.Context, found *unlogged.Samples, item *standby.Item) error {
+	if found.IsEmpty() {
+		return nil
+	}
+	return r.deps.Unlogged.Read(r.source, item, func(rq *decode.Request) error {
+		lacking, _ := found.KeepOnly(rq, item)
+		if lacking == 0 {
+			return nil
+		}
+		parts, err := commit.Cut(rq, false)
+		if err != nil {
+			return err
+		}
+		id := r.deps.Log.ImportID(rq, parts)
+		if lacking < rq.Scan.Counts.Samples() {
+			for _, part := range parts {
+				id = xxh3.Hash128(slices.Concat(id[:], part.Body)).Bytes()
+			}
+		}
+		stored, err := r.storeLate(ctx, rq, commit.Late{Parts: parts, ID: id})
+		item.Tally.AddStoredApart(stored)
+		return err
+	})
 }

@@ -1,12 +1,18 @@
 // Package latebatch writes the samples of standbys that are older than what the log has, and still missing, as late
-// batches. It works in the background. Package late has the rules.
+// batches. It works in the background. Package late has the rules for gaps and imports.
+//
+//	writer.go     Writer, and what it needs
+//	list.go       what the buffered requests of each server have
+//	round.go      the work for one server
+//	gap.go        a replica's samples of a gap
+//	imports.go    a replica's old samples of new series
+//	unrelated.go  all that a sender without a replica sends out of order
+//	write.go      writes them, each sample once
 package latebatch
 
 import (
 	"context"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,8 +21,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/late"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
@@ -35,7 +43,8 @@ var _ State = (*fsm.FSM)(nil)
 // Tables is what a Writer asks the tables of fills, which write all that is in order.
 type Tables interface {
 	IsFilling(id fsm.GroupID) bool
-	IsUnrelated(source standby.Source) bool
+	// Inspect calls use with a group's table, while all that it has written is in the log. It does not if there is none now.
+	Inspect(ctx context.Context, id fsm.GroupID, use func(*fill.Table))
 }
 
 // Deps are the parts of the node that a Writer uses.
@@ -45,30 +54,39 @@ type Deps struct {
 	Tracker  *tracker.Tracker
 	Standbys *standby.Buffer
 	// Ready is closed when the standby buffer also has the requests that were only on other nodes.
-	Ready   <-chan struct{}
-	Recent  *recent.Reader
-	Log     *commit.Log
-	Memory  late.Budget
-	Gate    func(fsm.GroupID) error // returns an error while nothing of a group may be written
-	Options func() *decode.Options
-	Now     func() time.Time
-	Logger  *slog.Logger
-	Lines   *rate.Limiter // limits log lines about events that a client can cause very often
+	Ready    <-chan struct{}
+	Recent   *recent.Reader
+	Unlogged *unlogged.Finder
+	Log      *commit.Log
+	Memory   late.Budget
+	Gate     func(fsm.GroupID) error // returns an error while nothing of a group may be written
+	Options  func() *decode.Options
+	Now      func() time.Time
+	Logger   *slog.Logger
+	Lines    *rate.Limiter // limits log lines about events that a client can cause very often
 }
 
 // Writer does the work of this package for all groups, during one leadership.
 type Writer struct {
-	deps Deps
+	deps    Deps
+	writing chan struct{} // a lock, held from a search of the log until its result is written
 
 	mu      sync.Mutex
-	sources map[standby.Source]*listing
+	servers map[standby.Source]*server // see keyOf
 }
 
 // New returns the Writer for a node that was just elected.
-func New(d Deps) *Writer { return &Writer{deps: d} }
+func New(d Deps) *Writer {
+	return &Writer{deps: d, writing: make(chan struct{}, 1), servers: map[standby.Source]*server{}}
+}
 
 // Run writes late batches until ctx ends.
 func (w *Writer) Run(ctx context.Context) {
+	select {
+	case <-w.deps.Ready:
+	case <-ctx.Done():
+		return
+	}
 	for w.deps.State != nil {
 		select {
 		case <-time.After(tick):
@@ -80,28 +98,24 @@ func (w *Writer) Run(ctx context.Context) {
 }
 
 func (w *Writer) runRounds(ctx context.Context) {
-	w.mu.Lock()
-	sources := slices.Collect(maps.Keys(w.sources))
-	w.mu.Unlock()
-	if len(sources) == 0 {
+	servers := w.findServers()
+	if len(servers) == 0 {
 		return
 	}
 	gaps := gapsByGroup(w.deps.State)
-	for _, source := range sources {
-		r := &round{Writer: w, source: source, gaps: gaps[source.Group]}
+	for _, s := range servers {
+		w.listUnread(s)
+		r := &round{Writer: w, server: s, source: s.path, gaps: gaps[s.path.Group]}
 		if isDue := r.begin(); isDue {
 			r.run(ctx)
 		}
 	}
 }
 
-func (w *Writer) isReady() bool {
-	select {
-	case <-w.deps.Ready:
-		return true
-	default:
-		return false
-	}
+func (w *Writer) locked(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change()
 }
 
 func (w *Writer) ageOf(it *standby.Item) time.Duration {

@@ -22,7 +22,6 @@ const (
 // backfilled is a buffered request on its way into the log.
 type backfilled struct {
 	write
-	item      *standby.Item
 	err       error // why it cannot be read
 	isCovered bool  // all its samples are deduplicated
 
@@ -66,7 +65,7 @@ func (m *Merger) backfill(ctx context.Context, s *switchover, items []*standby.I
 func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
 	rq := &decode.Request{Options: m.deps.Options().Decode, Source: s.source, Protocol: it.Protocol}
 	rq.SetID(it.ID)
-	return &backfilled{item: it, write: write{Request: rq, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
+	return &backfilled{write: write{Request: rq, item: it, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
 }
 
 // readAhead does the work for a request that does not depend on the requests before it.
@@ -75,7 +74,7 @@ func (m *Merger) readAhead(b *backfilled) {
 		b.err = &decode.BodyError{Reason: b.err.Error()}
 		return
 	}
-	if b.Budget.IsHalfFree() && b.Decode() == nil { // an error comes again in its turn
+	if b.Budget.IsHalfFree() && b.Decode() == nil && !b.switchover.isOfUnrelated() { // an error comes again in its turn
 		b.isCovered = b.switchover.cutoffs.Covers(&b.Scan.Request, b.Hashes())
 	}
 }
@@ -173,6 +172,11 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			b.counts.Switchover = r.s.figures(b.stored, b.deduplicated)
 			r.m.deps.Counters.Add(b.counts)
 		}
+		if r.s.isOfUnrelated() {
+			r.s.taken[b.item.ID] = true
+			b.item.Tally.SetLogged()
+		}
+		r.m.recordCutOff(&b.write)
 		if r.m.deps.Standbys.Remove(b.item, true) {
 			r.m.countBackfilled(b)
 		}

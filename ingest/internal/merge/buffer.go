@@ -37,11 +37,14 @@ func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 // in the end, or the buffer would never be empty.
 const caughtUpBytes = 8 << 20
 
-// IsFarBehind says whether the backfill of a new current source has much to do yet. Then its live requests should go to
-// BufferBehindBackfill, and not wait in AwaitTurn.
+// IsFarBehind says whether the backfill of a new current source has much to do yet, or cannot begin without more of its
+// requests. Then its live requests should go to BufferBehindBackfill, and not wait in AwaitTurn.
 func (m *Merger) IsFarBehind(source standby.Source) bool {
 	s := m.switchovers.backfilling(source.Group)
-	return s != nil && s.source == source && m.deps.Standbys.Bytes(source) > caughtUpBytes
+	if s == nil || s.source != source {
+		return false
+	}
+	return isClosed(s.awaitsRound) && !isClosed(s.compared) || m.deps.Standbys.Bytes(source) > caughtUpBytes
 }
 
 // BufferBehindBackfill is Buffer for a request of the current source, which its backfill then writes. It returns

@@ -8,6 +8,7 @@
 //	release.go        when a buffered request may go
 //	switchovers.go    the open switchovers, and AwaitTurn
 //	switchover_run.go the life of one: cutoffs, backfill, live requests, the end of the cutoffs
+//	successor.go      whether the new source is a replica, and its backfill if not; cut_off.go reports where nobody knows
 //	backfill.go       buffered requests of a new source into the log
 //	tables.go         which groups have a table
 //	table_build.go    lets package rebuild build tables from the log
@@ -24,7 +25,7 @@
 //   - SWO-1: the samples of each series of the new source go into the log in the order in which they were sent. Buffered requests come
 //     first, then live ones. Two buffered requests that share a series are never proposed at the same time.
 //   - SWO-2: no sample at or below the cutoff of its series is accepted until the cutoffs end. Each leader builds them anew from the log
-//     and its options, or from a table that is known to equal the log.
+//     and its options, or from a table that is known to equal the log. A sender that is shown to be no replica has none.
 //   - SWO-3: the cutoffs end when the newest sample of each live request has been above all of them for the margin.
 //   - SWO-4: a switchover holds the log for a limited time, whatever its source sends. After that, a new leader takes the old source's
 //     newest sample as the cutoff of all series.

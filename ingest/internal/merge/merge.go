@@ -13,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
@@ -50,6 +51,7 @@ type Deps struct {
 	// Ready is closed when the standby buffer also has the requests that were only on other nodes.
 	Ready    <-chan struct{}
 	Recent   *recent.Reader
+	Unlogged *unlogged.Finder
 	Log      *commit.Log
 	Counters *commit.Counters
 	Gate     func(fsm.GroupID) error // returns an error while nothing of a group may be written
@@ -66,6 +68,7 @@ type Merger struct {
 	since       time.Time
 	switchovers *switchovers
 	tables      *tables
+	cutOffs     cutOffs
 }
 
 // New returns the Merger for a node that was just elected. It takes over the switchovers that earlier leaders have not

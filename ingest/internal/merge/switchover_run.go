@@ -30,6 +30,9 @@ func (m *Merger) runSwitchover(ctx context.Context, s *switchover) {
 	if isNeeded := m.buildCutoffs(ctx, s); !isNeeded {
 		return
 	}
+	if isNeeded := m.compareSuccessor(ctx, s); !isNeeded {
+		return
+	}
 	if isCurrent := m.backfillSource(ctx, s); isCurrent {
 		m.endCutoffs(ctx, s)
 	}
@@ -62,7 +65,8 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	g, _ := m.deps.State.Group(id)
 	newest := max(g.NewestAccepted, g.NewestFilled)
 	of := cutoff.Switchover{
-		OpenSwitchover: s.state, Former: s.change.From, Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
+		OpenSwitchover: s.state, Former: s.change.From, Source: s.change.To,
+		Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
 		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+rebuild.SetBackSlack.Milliseconds()),
 	}
 	if s.change.Reason == fsm.ReasonPath {
@@ -76,7 +80,7 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	if !s.isContinued { // otherwise the table has seen samples of the new source too
 		m.tables.lendIfEqualToLog(ctx, id, s.change.Epoch, b.TakeTable)
 	}
-	job := &recent.Job{Group: id, From: s.state.From, Labels: options.Decode.Labels, Begin: b.Begin, Wants: b.Wants}
+	job := &recent.Job{Group: id, From: s.state.From, Labels: options.Decode.Labels, Begin: b.Begin, Wants: b.Wants, WithLate: true}
 	job.Use = func(d *recent.Decoded) {
 		if d.Err != nil {
 			m.deps.Logger.Warn("a batch cannot be decoded, so it sets no cutoffs; the new current source may send its samples again",
@@ -100,13 +104,17 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 		s.needed.Store(&s.liveAt)
 		close(s.backfilled)
 	}
+	backfill := m.backfill
+	if s.isOfUnrelated() {
+		backfill = m.backfillUnrelated
+	}
 	for warned := false; ; {
 		slots := m.switchovers.slots
 		if m.deps.Standbys.Bytes(s.source) <= smallBackfillBytes {
 			slots = m.switchovers.smallSlots
 		}
 		slots <- struct{}{} // one attempt only: a group whose backfill always fails must not block other groups
-		err := m.backfill(ctx, s, m.deps.Standbys.List(s.source))
+		err := backfill(ctx, s, m.deps.Standbys.List(s.source))
 		<-slots
 		isLive := false
 		if err == nil {
@@ -154,9 +162,12 @@ func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 		end := &fsm.SwitchoverEnd{Group: s.source.Group, Epoch: s.change.Epoch, Time: now.UnixMilli()}
 		switch open, _ := m.deps.State.OpenSwitchover(s.source.Group); {
 		case open.Index != s.state.Index:
+			if s.isOfUnrelated() {
+				sleep(ctx, s.margin) // see hasBackfilled
+			}
 			m.switchovers.remove(s)
 			return
-		case s.hasPassedCutoffs(now), m.areCutoffsAhead(s):
+		case s.isOfUnrelated(), s.hasPassedCutoffs(now), m.areCutoffsAhead(s):
 			_ = commit.Command(ctx, m.deps.Log, end)
 		case open.HoldsLog() && now.Sub(s.liveAt) >= holdMargins*s.margin:
 			// The new source may never send again. The log would fill the disks if it were kept for the cutoffs.

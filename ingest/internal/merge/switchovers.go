@@ -12,6 +12,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/cutoff"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -36,10 +38,15 @@ type switchover struct {
 	isContinued bool // an earlier leader began this switchover, and may have backfilled some requests
 	found       time.Time
 
-	backfilled chan struct{} // closed when live requests of the new source are accepted
-	replaced   chan struct{} // closed when the group has switched over again
+	awaitsRound chan struct{} // closed if more requests must be buffered until the new source can be compared
+	compared    chan struct{} // closed when that is over
+	backfilled  chan struct{} // closed when live requests of the new source are accepted
+	replaced    chan struct{} // closed when the group has switched over again
 	// These are set before backfilled is closed. Until then only the backfill uses them.
 	cutoffs      *cutoff.Cutoffs
+	succession   fill.Succession
+	unlogged     *unlogged.Samples      // takes the place of the cutoffs while backfillUnrelated runs
+	taken        map[fsm.RequestID]bool // the requests that it has finished
 	margin       time.Duration
 	liveAt       time.Time // when live requests were first accepted
 	total        fsm.SwitchoverCounters
@@ -94,6 +101,7 @@ func (m *switchovers) start(id fsm.GroupID) *switchover {
 	s := &switchover{
 		source: standby.Source{Group: g.ID, Name: change.To}, state: *g.OpenSwitchover, change: change,
 		isContinued: g.OpenSwitchover.Index <= m.since, found: time.Now(),
+		awaitsRound: make(chan struct{}), compared: make(chan struct{}), taken: map[fsm.RequestID]bool{},
 		backfilled: make(chan struct{}), replaced: make(chan struct{}),
 	}
 	m.groups[g.ID] = s
@@ -156,9 +164,15 @@ func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epo
 	if !isClosed(s.backfilled) {
 		rq.Release() // the backfill needs that memory
 	}
+	awaitsRound := s.awaitsRound
+	if isClosed(s.compared) {
+		awaitsRound = nil
+	}
 	select {
 	case <-s.backfilled:
 		return s, nil
+	case <-awaitsRound: // its next attempt goes into the buffer
+		return nil, commit.ErrCurrentChanged
 	case <-s.replaced:
 		return nil, commit.ErrCurrentChanged
 	case <-ctx.Done():

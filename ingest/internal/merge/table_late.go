@@ -1,12 +1,12 @@
 package merge
 
 import (
-	"slices"
+	"context"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/latebatch"
-	"github.com/highlander-io/highlander/ingest/standby"
 )
 
 // This file connects the tables with package latebatch, which writes what they cannot put in order.
@@ -17,7 +17,7 @@ func (f *tables) newLateWriter() *latebatch.Writer {
 	return latebatch.New(latebatch.Deps{
 		State: state, Tables: lateView{f}, Tracker: d.Tracker, Standbys: d.Standbys, Ready: d.Ready, Recent: d.Recent,
 		Log: d.Log, Memory: &f.memory, Gate: d.Gate, Options: func() *decode.Options { return d.Options().Decode },
-		Now: d.Now, Logger: d.Logger, Lines: d.Lines,
+		Unlogged: d.Unlogged, Now: d.Now, Logger: d.Logger, Lines: d.Lines,
 	})
 }
 
@@ -26,9 +26,16 @@ type lateView struct{ f *tables }
 
 func (v lateView) IsFilling(id fsm.GroupID) bool { return v.f.isFilling(id) }
 
-func (v lateView) IsUnrelated(source standby.Source) bool {
-	v.f.mu.Lock()
-	defer v.f.mu.Unlock()
-	g := v.f.groups[source.Group]
-	return g != nil && slices.Contains(g.status.Strangers, fsm.ServerOf(source.Name))
+func (v lateView) Inspect(ctx context.Context, id fsm.GroupID, use func(*fill.Table)) {
+	g := v.f.find(id)
+	if g == nil {
+		return
+	}
+	if o, err := v.f.tryTable(ctx, g); o != nil || err != nil {
+		return
+	}
+	defer g.release()
+	if !g.isClosed {
+		use(g.table)
+	}
 }

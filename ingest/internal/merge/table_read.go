@@ -100,8 +100,8 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	}
 	at := readPosition{arrived: next.item.Arrived}
 	if next.rq != nil {
-		f.late.Note(next.rq, next.item, next.body.Believed)
-		g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
+		hasLate := g.table.Hold(next.body, next.source, next.item, f.ageOf(next.item))
+		f.late.Show(next.rq.Source, next.item, next.body, hasLate)
 		if newest, isBelieved := next.body.Reached(); isBelieved {
 			at.newest = newest
 		}

@@ -143,6 +143,7 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 			batches[key] = append(batches[key], list[0])
 		}
 		var futures commit.Batches
+		var buffered []batchKey // those that are proposed
 		for _, key := range order {
 			isOptional := limit > 0 && key.own == nil && !slices.ContainsFunc(batches[key], isReplacement)
 			if isOptional && time.Since(began) >= limit {
@@ -153,9 +154,15 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 				return err
 			}
 			futures = append(futures, proposed...)
+			if err == nil && key.item != nil {
+				buffered = append(buffered, key)
+			}
 		}
 		if _, err := futures.Wait(ctx); err != nil {
 			return fmt.Errorf("fills: %w", err)
+		}
+		for _, key := range buffered {
+			key.item.Tally.AddCommitted(len(batches[key]))
 		}
 	}
 	return nil

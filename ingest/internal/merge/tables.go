@@ -148,6 +148,13 @@ func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 	}
 }
 
+// find returns the table of a group, or nil.
+func (f *tables) find(id fsm.GroupID) *groupTable {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.groups[id]
+}
+
 // openGroup returns the fills of a group, and records that it needs them. The caller holds mu.
 func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	g := f.groups[id]
@@ -320,9 +327,7 @@ const (
 // has seen the log. It does not if there is no table, or if that may know a sample which the log lacks: a cutoff from it
 // would make a hole.
 func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uint64, use func(t *fill.Table, from uint64)) {
-	f.mu.Lock()
-	g := f.groups[id]
-	f.mu.Unlock()
+	g := f.find(id)
 	if g == nil {
 		return
 	}

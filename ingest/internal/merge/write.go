@@ -9,6 +9,8 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
 )
 
 // write is a request of the current source on its way into the log.
@@ -16,12 +18,14 @@ type write struct {
 	*decode.Request
 	epoch      uint64
 	flags      fsm.BatchFlags
-	switchover *switchover // whose cutoffs apply; nil: none
+	switchover *switchover   // whose cutoffs apply; nil: none
+	item       *standby.Item // in a backfill
 
 	// prepare sets these.
 	parts        []wire.Part // bodies of the request's batches
 	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
 	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
+	unexamined   uint64      // those of them for which nothing shows that they were delivered
 
 	table       *groupTable // through which the batches have gone; nil: none
 	copies      commit.Batches
@@ -51,7 +55,9 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 	if err := m.prepare(w); err != nil {
 		return Written{}, err
 	}
-	if err := m.propose(ctx, w); err != nil {
+	if w.Scan.Counts.Samples() > 0 && m.switchovers.hasBackfilled(rq) {
+		w.isDuplicate = true
+	} else if err := m.propose(ctx, w); err != nil {
 		return Written{}, err
 	}
 	accepted, err := m.await(ctx, w)
@@ -63,6 +69,7 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 		written.Unwritten.Duplicate = w.stored()
 	}
 	if w.switchover != nil {
+		m.recordCutOff(w)
 		written.Unwritten.Switchover = w.switchover.figures(0, w.deduplicated)
 	}
 	return written, nil
@@ -91,12 +98,17 @@ func (m *Merger) prepare(w *write) (err error) {
 func (m *Merger) deduplicate(w *write) {
 	s := w.switchover
 	scan := w.Scan
-	needsCutoffs := s != nil && scan.Counts.Samples() > 0
+	needsCutoffs := s != nil && !s.isOfUnrelated() && scan.Counts.Samples() > 0
 	if needsCutoffs && !w.isBackfill() {
 		needsCutoffs = s.recordLiveRequest(scan.Counts, m.deps.Now())
 	}
 	if !needsCutoffs {
 		w.deduplicated = scan.DropUpTo(w.Labels, nil, nil) // drops nothing, and forgets what an earlier attempt has dropped
+		if w.isBackfill() && s.isOfUnrelated() {
+			var lacking uint64
+			lacking, w.passed = s.unlogged.KeepOnly(w.Request, w.item)
+			w.deduplicated = scan.Counts.Samples() - lacking
+		}
 		return
 	}
 	w.passed = w.passed[:0]
@@ -107,6 +119,9 @@ func (m *Merger) deduplicate(w *write) {
 		}
 		s.cutoffs.NoteFirstSample(hash, first)
 	})
+	if w.deduplicated > 0 && s.succession != fill.OfReplica {
+		w.unexamined = s.cutoffs.CountUnexamined(&scan.Request, w.Hashes(), cutoffs)
+	}
 }
 
 // obstacle is why a request cannot go through its table now.

@@ -60,7 +60,9 @@ func (p *pass) load(ctx context.Context, s *slot) bool {
 			if !p.next(ctx) {
 				return false
 			}
-			p.beginJobs()
+			if p.entry.Late == nil {
+				p.beginJobs()
+			}
 			p.offered = p.byGroup[p.entry.Group]
 			continue
 		}
@@ -86,7 +88,7 @@ func (p *pass) beginJobs() {
 // offer says whether the cursor's entry must be decoded for a job in this pass.
 func (p *pass) offer(j *Job) bool {
 	switch {
-	case j.isCut || p.entry.Index < j.From:
+	case j.isCut, p.entry.Index < j.From, p.entry.Late != nil && !j.WithLate:
 		return false
 	case j.bytes >= p.quota:
 		j.isCut = true

@@ -54,6 +54,7 @@ func New(log fsm.Log, state State) *Reader {
 type Entry struct {
 	fsm.Batch
 	Index uint64
+	Late  *fsm.LateBatch // not nil for a late batch
 }
 
 // Decoded is an Entry with its series.
@@ -67,9 +68,10 @@ type Decoded struct {
 // Job asks for the batches of one group, from an index up to the last applied entry. Its functions are called one at a
 // time, and each in the order of the log. Their arguments are valid during the call.
 type Job struct {
-	Group  fsm.GroupID
-	From   uint64 // if the log begins later, so does the job
-	Labels wire.Labels
+	Group    fsm.GroupID
+	From     uint64 // if the log begins later, so does the job
+	Labels   wire.Labels
+	WithLate bool // the job is offered late batches too
 	// Begin gets the first entry of any group. The entries that the job does not see were proposed before its time.
 	Begin func(*Entry)
 	// Wants says whether an entry of the group must be decoded for Use. It may run some entries ahead of Use.
@@ -131,12 +133,14 @@ func (r *Reader) passIfWaiting(ctx context.Context, q *queue, own *Job) {
 	}
 }
 
-// Each calls use for each entry from an index on, and decodes none.
+// Each calls use for each entry but late batches from an index on, and decodes none.
 func (r *Reader) Each(ctx context.Context, from uint64, use func(*Entry)) error {
 	c := r.open(max(from, r.log.First()))
 	defer c.reader.Close()
 	for c.next(ctx) {
-		use(&c.entry)
+		if c.entry.Late == nil {
+			use(&c.entry)
+		}
 	}
 	return c.err
 }
@@ -165,11 +169,12 @@ func (c *cursor) next(ctx context.Context) bool {
 			c.err = fmt.Errorf("read the log from index %d on: %w", c.from, err)
 			return false
 		}
-		if kind, err := fsm.PeekKind(data); err != nil || kind != fsm.KindBatch {
+		kind, err := fsm.PeekKind(data)
+		if err != nil || kind != fsm.KindBatch && kind != fsm.KindLateBatch {
 			continue
 		}
 		c.entry.Index = index
-		if c.entry.Batch, err = fsm.DecodeBatch(data); err != nil {
+		if err := c.entry.decode(kind, data); err != nil {
 			c.err = fmt.Errorf("entry %d: %w", index, err)
 			return false
 		}
@@ -179,4 +184,18 @@ func (c *cursor) next(ctx context.Context) bool {
 	}
 	c.err = context.Cause(ctx)
 	return false
+}
+
+func (e *Entry) decode(kind fsm.Kind, data []byte) (err error) {
+	e.Late = nil
+	if kind == fsm.KindBatch {
+		e.Batch, err = fsm.DecodeBatch(data)
+		return err
+	}
+	_, command, err := fsm.Decode(data)
+	if late, is := command.(*fsm.LateBatch); is {
+		e.Late = late
+		e.Batch = late.Batch
+	}
+	return err
 }

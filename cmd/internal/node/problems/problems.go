@@ -139,6 +139,7 @@ type Observation struct {
 	Verifications     []api.Verification
 
 	DiscardedStrangers map[fsm.GroupID][]string
+	CutOff             map[fsm.GroupID]ingest.CutOff
 	Crowded            []fsm.GroupID
 
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.

@@ -19,7 +19,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		switch f := &l.Fills[i]; {
 		case (len(f.Strangers) > 0 || f.SharesFewSeries) && l.hasUnnamedSenders(f.Group): // source_unnamed says it
 		case f.Differ:
-			report(l.explainByLabel(describeNoReplicas(f), f.Group))
+			report(l.explainByLabel(l.describeNoReplicas(f), f.Group))
 		case len(f.Configurations) > 0:
 			report(describeConfigurations(f))
 		}
@@ -63,13 +63,25 @@ func someNames(names []string) string {
 	return text.List(names)
 }
 
-func describeNoReplicas(f *ingest.FillStatus) api.Problem {
+// hasUnexamined says whether samples of a group's standbys were ever discarded without a look at the log.
+func (l *Observation) hasUnexamined(group fsm.GroupID) bool {
+	return l.CutOff[group].Samples > 0 || slices.ContainsFunc(l.Groups, func(g api.GroupStatus) bool {
+		return g.ID() == group && len(g.StandbySamples.Unexamined) > 0
+	})
+}
+
+const unexaminedText = "Some samples were discarded unexamined"
+
+func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
 	p := api.Problem{Subject: SubjectOf(f.Group, "")}
 	switch {
 	case len(f.Strangers) > 0:
-		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later. If they "+
+		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so what %s %s is stored too, but later. If they "+
 			"are a pair, it is stored twice, and sums are doubled",
 			GroupText(f.Group), someNames(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
+		if l.hasUnexamined(f.Group) {
+			p.Text += ". " + unexaminedText
+		}
 		p.Action = strangersAdvice
 	case f.SharesFewSeries:
 		p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored", GroupText(f.Group))
@@ -135,11 +147,21 @@ var withheldAdvice = map[string]string{
 }
 
 // findStandbyWithheld finds groups in which samples of standbys have been withheld for minutes, and no other problem says why.
+// It also finds those in which a switchover has cut off a sender that may be no replica.
 func findStandbyWithheld(l *Observation, report func(api.Problem)) {
+	for group, cut := range l.CutOff {
+		report(api.Problem{
+			Subject: SubjectOf(group, ""),
+			Text: fmt.Sprintf("Old samples of %s were not stored when it took over %s. They are lost unless it is a replica of "+
+				"the former source, which highlander could not tell", text.Name(cut.Source), GroupText(group)),
+			Detail: text.Count(cut.Samples, "sample"),
+			Action: "If the two are no pair, give each a group of its own: highlander_group in the URL. Then send that time again.",
+		})
+	}
 	for i := range l.Fills {
 		f := &l.Fills[i]
 		isExplained := f.Differ || len(f.Configurations) > 0 || len(f.Lacks) > 0 || f.DisorderedTargets > 0 || f.LacksUp
-		if !f.IsWithholding || isExplained {
+		if !f.IsWithholding || isExplained || l.CutOff[f.Group].Samples > 0 {
 			continue
 		}
 		what := jobsText([]string{f.Withheld.Job})
@@ -165,6 +187,8 @@ func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) 
 	case slices.Contains(l.Crowded, group):
 		return treated + ", which is full. Those that find no place in it are stored without deduplication",
 			ownGroups + " If none of them is part of a pair: sources.unidentified: pass."
+	case len(f.Strangers) > 0 && l.hasUnexamined(group):
+		return treated + ", though they are no replicas. " + unexaminedText + ". If two are a pair, it is stored twice", ownGroups
 	case len(f.Strangers) > 0:
 		return treated + ", though they are no replicas. All are stored, some later. If two are a pair, it is stored twice", ownGroups
 	case len(l.DiscardedStrangers[group]) > 0:

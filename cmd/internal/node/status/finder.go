@@ -191,6 +191,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.DiscardedStrangers, l.Crowded = f.deps.Ingest.DiscardedStrangers(), f.deps.Ingest.CrowdedGroups()
 	f.reachable = reachableSince(l.Members, f.reachable, l.Now)
 	l.ReachableSince = f.reachable
+	l.CutOff = f.deps.Ingest.RecentlyCutOff()
 	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

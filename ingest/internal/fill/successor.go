@@ -1,0 +1,168 @@
+package fill
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// A site returns with 18 minutes of backlog while the other site of its group is away, and takes over. The log lacks its
+// series. If it is a replica, they were delivered long ago or under other labels, and must be cut off. If not, nobody else
+// has sent them. The table has had no rounds of the current source to tell which, so it compares the buffered requests.
+
+// successorSeriesMax bounds the series and the targets that a Successor remembers.
+const successorSeriesMax = 1 << 16
+
+// Successor has what the requests of a new current source have shown. It stays valid if the table is built again.
+type Successor struct {
+	source, former string
+
+	isShared bool // it has a series or a target of another source
+	// Unrelated servers may have a rule with the same labels, such as a watchdog. But so has a replica that has not scraped yet.
+	sharesRule bool
+
+	times                  map[uint64]fsm.Period         // by series
+	span, spanBesidesRules int64                         // the longest of them
+	names                  map[holes.Address]*nameSketch // of its series that the log lacks, where another target has their instance
+}
+
+// NewSuccessor returns a Successor that has seen no request.
+func NewSuccessor(source, former string) *Successor {
+	return &Successor{source: source, former: former, times: map[uint64]fsm.Period{}, names: map[holes.Address]*nameSketch{}}
+}
+
+// Succession is the verdict on a Successor.
+type Succession uint8
+
+// The verdicts.
+const (
+	NoEvidence  Succession = iota // the log has no round to compare with, or the source may be a replica under new labels
+	NeedsRound                    // it has shared nothing, and has not sent a whole round yet
+	OfReplica                     // it overlaps with another source
+	OfUnrelated                   // no other source can have sent its samples
+)
+
+// CompareSuccessor compares a request of the new source with the table. It says whether any request has shown a replica.
+func (t *Table) CompareSuccessor(s *Successor, b Body) (isReplica bool) {
+	id := t.sourceID(s.source)
+	isOther := func(source sourceID) bool { return source != 0 && source != id }
+	for i := range b.Series {
+		if !isTracked(&b.Series[i]) {
+			continue
+		}
+		r := &vacantRow
+		if at := t.lookUp(b.Hashes[i]); at >= 0 {
+			r = &t.rows[at]
+		}
+		name := b.MetricName(i)
+		isOfRule := wire.IsAlert(name) || wire.IsRule(name) && !r.has(isScraped)
+		s.recordTimes(b.Hashes[i], b.Series[i].Counts, isOfRule)
+		switch {
+		case isOther(r.lastBy), isOther(r.seenBy):
+			s.sharesRule = s.sharesRule || isOfRule
+			s.isShared = s.isShared || !isOfRule
+		case r.last == never && !isOfRule:
+			t.compareTargetOf(s, id, b, i)
+		}
+	}
+	return s.isShared
+}
+
+func (s *Successor) recordTimes(hash uint64, c wire.Counts, isOfRule bool) {
+	p := fsm.Period{From: c.MinTime, To: c.MaxTime}
+	known, isKnown := s.times[hash]
+	if isKnown {
+		p = fsm.Period{From: min(p.From, known.From), To: max(p.To, known.To)}
+	}
+	if isKnown || len(s.times) < successorSeriesMax {
+		s.times[hash] = p
+	}
+	s.span = max(s.span, p.To-p.From)
+	if !isOfRule {
+		s.spanBesidesRules = max(s.spanBesidesRules, p.To-p.From)
+	}
+}
+
+// compareTargetOf looks for the target of a series that the log lacks among those of other sources.
+func (t *Table) compareTargetOf(s *Successor, id sourceID, b Body, i int) {
+	at := t.readAddress(b, i)
+	if b.Series[i].IsUp() { // a replica label that highlander does not remove makes other series, but no other target
+		t.hashLabels(b)
+		s.isShared = s.isShared || slices.ContainsFunc(t.targets.byAddress[at.hash], func(position uint32) bool {
+			g := &t.targets.list[position]
+			return g.isScrapedBesides(id) && slices.Equal(g.labels, t.labelHashes)
+		})
+		return
+	}
+	if at.Instance == "" || len(t.targets.byInstance[at.Instance]) == 0 || at.metric.Traits().Has(holes.Report) {
+		return
+	}
+	if s.names[at.Address] == nil && len(s.names) < successorSeriesMax {
+		s.names[holes.Address{Job: strings.Clone(at.Job), Instance: strings.Clone(at.Instance)}] = new(nameSketch)
+	}
+	if names := s.names[at.Address]; names != nil {
+		names.add(hashOfName(at.metric.Name))
+	}
+}
+
+func (g *target) isScrapedBesides(source sourceID) bool {
+	return slices.ContainsFunc(g.sources, func(p presence) bool { return p.source != source })
+}
+
+// JudgeSuccessor returns the verdict on what the table and the compared requests show so far.
+func (t *Table) JudgeSuccessor(s *Successor) Succession {
+	id := t.sourceID(s.source)
+	former := t.sourceID(s.former)
+	switch {
+	case id == 0, former == 0:
+		return NoEvidence
+	case s.isShared, !t.isAlone(id):
+		return OfReplica
+	}
+	span := s.span
+	var ignored rowFlags
+	if s.sharesRule {
+		span = s.spanBesidesRules
+		ignored = isRule | isAlert
+	}
+	// A source has had a round if it has continued a series.
+	isContinuedBy := func(r *row, source sourceID) bool { return r.lastBy == source && !r.has(followsHole|ignored) }
+	hasFormerRound := false
+	wasFilled := false
+	for i := range t.rows {
+		hasFormerRound = hasFormerRound || isContinuedBy(&t.rows[i], former)
+		wasFilled = wasFilled || isContinuedBy(&t.rows[i], id) && t.rows[i].has(isMixed)
+	}
+	switch {
+	case !hasFormerRound:
+		return NoEvidence
+	case wasFilled: // it was found to be unrelated while it was a standby
+		return OfUnrelated
+	case t.mayBeRenamed(s, id, former):
+		return NoEvidence
+	case span < cmp.Or(t.source(former).round, holes.PresumedInterval/2)*7/8:
+		return NeedsRound
+	}
+	return OfUnrelated
+}
+
+// mayBeRenamed is findRenamed for a Successor. It is false for senders without names: any two sites have a localhost:9100.
+func (t *Table) mayBeRenamed(s *Successor, id, former sourceID) bool {
+	if t.source(id).isUnnamed || t.source(former).isUnnamed {
+		return false
+	}
+	for address, names := range s.names {
+		for _, position := range t.targets.byInstance[address.Instance] {
+			g := &t.targets.list[position]
+			isOfOther := g.isScrapedBesides(id) || !g.hasScrapes() && g.newestOwn != never
+			if isOfOther && g.names.isMostlyLike(names) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,62 @@
+package fill
+
+import (
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// A sender that is no replica may send in any order: a highlander with newest_first sends its backlog after its live samples.
+// Nothing stands in for any of them. The table writes those that are in order, and leaves the others to late batches.
+
+// writesAlone says whether a standby shares nothing with another source so far, and the log has no other's sample of a series.
+func (t *Table) writesAlone(r *row, from sourceID) bool {
+	isOwn := r.lastBy == from || r.last == never
+	return isOwn && !r.has(isOfCurrent) && !t.isReplica(from) && t.isAlone(from)
+}
+
+// holdOfUnrelated is holdSample for a series that its source writes alone.
+func (t *Table) holdOfUnrelated(r *row, h held) (o standby.Outcome, isHeld bool) {
+	switch {
+	case h.time == r.last:
+		return standby.Covered, false
+	case h.time < r.last:
+		return standby.NotJudged, false
+	}
+	return standby.NotJudged, t.insertHeld(r, h)
+}
+
+// RoleOf returns what a standby is to the current source. hasNoReplica says that it is unrelated to all other standbys too.
+func (t *Table) RoleOf(source string) (role Role, hasNoReplica bool) {
+	id := t.sourceID(source)
+	if id == 0 {
+		return Undecided, false
+	}
+	return t.roleOf(id), t.hasNoReplica(id)
+}
+
+// LateBefore returns, for each series of a standby's request, the time before which only a late batch can store its samples.
+// A series that another source writes has no such time. isSettled is false while the table may still write a part of the request.
+func (t *Table) LateBefore(b Body, source string) (before []int64, isSettled bool) {
+	from := t.sourceID(source)
+	if from == 0 || !t.hasNoReplica(from) { // it may have become current since the caller has asked
+		return nil, false
+	}
+	before = slices.Repeat([]int64{math.MinInt64}, len(b.Series))
+	for i := range b.Series {
+		s := &b.Series[i]
+		at := t.lookUp(b.Hashes[i])
+		switch {
+		case !isTracked(s), at < 0 && t.IsFull():
+		case at < 0: // a new table has not read the request yet
+			return nil, false
+		case !t.writesAlone(&t.rows[at], from):
+		case s.Counts.MaxTime > t.rows[at].last && s.Counts.MaxTime <= b.Believed:
+			return nil, false
+		default:
+			before[i] = t.rows[at].last
+		}
+	}
+	return before, true
+}

@@ -1,0 +1,122 @@
+package merge
+
+import (
+	"context"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/unlogged"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// Cutoffs assume that the former source has delivered the new one's earlier samples, which holds only for a replica. So the
+// table compares the two before the backfill. A sender that is no replica gets no cutoffs: its backfill writes exactly what
+// the log lacks, and its live requests pass as they come.
+
+// roundWaitMax is how long the requests of a new source stay in the buffer until they make a whole round.
+const roundWaitMax = 2 * time.Minute
+
+// compareSuccessor sets s.succession. It returns false if the switchover is over.
+func (m *Merger) compareSuccessor(ctx context.Context, s *switchover) bool {
+	defer close(s.compared)
+	isSameServer := fsm.ServerOf(s.change.From) == fsm.ServerOf(s.change.To)
+	if isSameServer || !m.tables.isEnabled(s.source.Group) { // either is the operator's declaration
+		s.succession = fill.OfReplica
+		return true
+	}
+	if m.deps.Standbys.Bytes(s.source) > 0 && m.tables.find(s.source.Group) == nil {
+		m.OpenTables()
+	}
+	c := comparison{m: m, source: s.source, successor: fill.NewSuccessor(s.change.To, s.change.From), deadline: time.Now().Add(roundWaitMax)}
+	for {
+		s.succession = c.advance(ctx)
+		if s.succession != fill.NeedsRound || time.Now().After(c.deadline) {
+			return ctx.Err() == nil
+		}
+		if !isClosed(s.awaitsRound) {
+			close(s.awaitsRound)
+		}
+		if !sleep(ctx, upkeepInterval) || isClosed(s.replaced) {
+			return false
+		}
+	}
+}
+
+// comparison shows the table the buffered requests of a new source.
+type comparison struct {
+	m         *Merger
+	source    standby.Source
+	successor *fill.Successor
+	readUpTo  int64 // arrival time
+	deadline  time.Time
+}
+
+// advance compares the requests that have come since its last call. A replica is usually known, or shows in its first request.
+func (c *comparison) advance(ctx context.Context) fill.Succession {
+	verdict := fill.NoEvidence
+	judge := func(t *fill.Table) { verdict = t.JudgeSuccessor(c.successor) }
+	if hasTable := c.withTable(ctx, judge); !hasTable || verdict == fill.OfReplica {
+		return verdict
+	}
+	last := c.m.deps.Standbys.LatestArrival().UnixMicro()
+	for isReplica := false; !isReplica && c.readUpTo < last && ctx.Err() == nil; {
+		next := c.m.deps.Standbys.After(c.source, c.readUpTo)
+		if next == nil {
+			break
+		}
+		err := c.m.deps.Unlogged.Read(c.source, next, func(rq *decode.Request) error {
+			body := c.m.tables.bodyOf(rq)
+			c.withTable(ctx, func(t *fill.Table) { isReplica = t.CompareSuccessor(c.successor, body) })
+			return nil
+		})
+		if err != nil { // there is no memory now
+			return fill.NeedsRound
+		}
+		c.readUpTo = next.Arrived
+	}
+	c.withTable(ctx, judge)
+	return verdict
+}
+
+func (c *comparison) withTable(ctx context.Context, use func(*fill.Table)) (hasTable bool) {
+	g := c.m.tables.find(c.source.Group)
+	if g == nil || c.m.tables.acquireTable(ctx, g) != nil {
+		return false
+	}
+	defer g.release()
+	if !g.isClosed {
+		use(g.table)
+	}
+	return !g.isClosed
+}
+
+func (s *switchover) isOfUnrelated() bool { return s.succession == fill.OfUnrelated }
+
+// backfillUnrelated is backfill for a sender that is no replica. Fills and late batches have taken a part of its requests.
+func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*standby.Item) (err error) {
+	defer func() { s.unlogged = nil }()
+	if err := m.tables.late.AwaitWrites(ctx); err != nil {
+		return err
+	}
+	for len(items) > 0 {
+		if s.unlogged, err = m.deps.Unlogged.Find(ctx, s.source, items, unlogged.All); err != nil {
+			return err
+		}
+		if err := m.backfill(ctx, s, s.unlogged.Items); err != nil {
+			return err
+		}
+		items = items[len(s.unlogged.Items):]
+	}
+	return nil
+}
+
+// hasBackfilled says whether a live request is the retry of one that such a backfill has taken. The log does not know its
+// id if fills had stored it.
+func (m *switchovers) hasBackfilled(rq *decode.Request) bool {
+	m.mu.RLock()
+	s := m.groups[rq.Source.Group]
+	m.mu.RUnlock()
+	return s != nil && isClosed(s.backfilled) && s.taken[rq.ID()]
+}

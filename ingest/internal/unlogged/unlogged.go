@@ -1,0 +1,170 @@
+// Package unlogged finds the samples of buffered requests that the log lacks, by their series and their exact time.
+//
+// A table or a cutoff knows the newest sample of a series, which says nothing about a sender that sends in any order. The
+// id of a request does not help either: a second path, and some retries, cut the same samples into other requests. The log
+// itself says what has been taken from a server, also to a new leader. What it no longer has is stored again.
+package unlogged
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// samplesMax bounds one search, to about 32 MB.
+const samplesMax = 1 << 20
+
+// State is the part of the replicated state that a Finder reads.
+type State interface{ MarginStart() uint64 }
+
+// recentState lets a search reach beyond the margin, where the log still has that part.
+type recentState interface {
+	RecentStart(span time.Duration) uint64
+}
+
+var _ recentState = (*fsm.FSM)(nil)
+
+// Finder compares the standby buffer with the log.
+type Finder struct {
+	State    State
+	Standbys *standby.Buffer
+	Recent   *recent.Reader
+	Options  func() *decode.Options
+}
+
+// Read decodes a buffered request for use. It skips one that has left the buffer, or cannot be read.
+func (f *Finder) Read(source standby.Source, it *standby.Item, use func(*decode.Request) error) error {
+	rq, err := decode.Buffered(f.Standbys, source, it, f.Options())
+	if errors.Is(err, decode.ErrOverloaded) {
+		return err
+	}
+	if err != nil {
+		return nil
+	}
+	defer rq.Release()
+	rq.SetID(it.ID)
+	return use(rq)
+}
+
+// Filter returns, for each series of a request, the time before which its samples are searched for; nil means all. If
+// isWanted is false, the request is left out.
+type Filter func(*decode.Request) (before []int64, isWanted bool)
+
+// All is the Filter for every sample.
+func All(*decode.Request) (before []int64, isWanted bool) { return nil, true }
+
+// Samples is the result of a search.
+type Samples struct {
+	// Items are the requests that were compared: the first wanted ones, as many as there was room for.
+	Items []*standby.Item
+
+	lacking map[uint64]*standby.Item // the first request that has the sample
+	times   fsm.Period
+}
+
+// keyOf relies on the hash of the series being random already.
+func keyOf(series uint64, ms int64) uint64 { return series + uint64(ms)*0x9e3779b97f4a7c15 }
+
+// Find compares requests of a source with the batches that any path of its server has brought.
+func (f *Finder) Find(ctx context.Context, source standby.Source, items []*standby.Item, filter Filter) (*Samples, error) {
+	s := &Samples{lacking: map[uint64]*standby.Item{}, times: fsm.Period{From: math.MaxInt64, To: math.MinInt64}}
+	for _, it := range items {
+		if len(s.lacking) >= samplesMax {
+			break
+		}
+		if err := f.add(s, source, it, filter); err != nil {
+			return nil, err
+		}
+	}
+	if s.IsEmpty() {
+		return s, nil
+	}
+	job := &recent.Job{
+		Group: source.Group, From: f.start(), Labels: f.Options().Labels, WithLate: true,
+		Begin: func(*recent.Entry) {}, Use: s.removeLogged,
+		Wants: func(e *recent.Entry) bool {
+			overlaps := e.Counts.MinTime <= s.times.To && e.Counts.MaxTime >= s.times.From
+			return overlaps && e.Flags&fsm.FlagPostponed == 0 && fsm.ServerOf(e.Source) == fsm.ServerOf(source.Name)
+		},
+	}
+	f.Recent.Add(job)
+	return s, f.Recent.Wait(ctx, job)
+}
+
+func (f *Finder) start() uint64 {
+	if state, is := f.State.(recentState); is {
+		return state.RecentStart(fsm.MarginMax)
+	}
+	return f.State.MarginStart()
+}
+
+func (f *Finder) add(s *Samples, source standby.Source, it *standby.Item, filter Filter) error {
+	s.Items = append(s.Items, it)
+	if it.Tally.IsLogged() {
+		return nil
+	}
+	return f.Read(source, it, func(rq *decode.Request) error {
+		before, isWanted := filter(rq)
+		if !isWanted {
+			s.Items = s.Items[:len(s.Items)-1]
+			return nil
+		}
+		for i, hash := range rq.Hashes() {
+			if rq.Scan.Series[i].Reason != "" {
+				continue
+			}
+			rq.Scan.Times(i, func(ms int64) {
+				if key := keyOf(hash, ms); s.lacking[key] == nil && (before == nil || ms < before[i]) {
+					s.lacking[key] = it
+					s.times = fsm.Period{From: min(s.times.From, ms), To: max(s.times.To, ms)}
+				}
+			})
+		}
+		return nil
+	})
+}
+
+func (s *Samples) removeLogged(d *recent.Decoded) {
+	if d.Err != nil { // no destination gets the batch either
+		return
+	}
+	for i, hash := range d.Hashes {
+		d.Scan.Times(i, func(ms int64) { delete(s.lacking, keyOf(hash, ms)) })
+	}
+}
+
+// IsEmpty says whether the log has all samples that were searched for.
+func (s *Samples) IsEmpty() bool { return len(s.lacking) == 0 }
+
+// KeepOnly leaves in a decoded request the samples that the log lacks, and that no earlier request has. It returns their
+// number, and the hashes of their series.
+func (s *Samples) KeepOnly(rq *decode.Request, it *standby.Item) (samples uint64, series []uint64) {
+	var times []int64
+	for i, hash := range rq.Hashes() {
+		if rq.Scan.Series[i].Reason != "" {
+			continue
+		}
+		times = times[:0]
+		rq.Scan.Times(i, func(ms int64) {
+			if s.lacking[keyOf(hash, ms)] == it {
+				times = append(times, ms)
+			}
+		})
+		if uint64(len(times)) < rq.Scan.Series[i].Counts.Samples() {
+			slices.Sort(times)
+			rq.Scan.KeepOnly(i, times)
+		}
+		if len(times) > 0 {
+			samples += uint64(len(times))
+			series = append(series, hash)
+		}
+	}
+	return samples, series
+}
