@@ -61,7 +61,7 @@ func (g *group) choosePaths(current string) {
 		case !hasPaths:
 		case server == fsm.ServerOf(current):
 			g.pathInUse[server] = current
-		case g.sources[inUse] == nil, s.hasOvertaken(g.sources[inUse]):
+		case g.sources[inUse] == nil, s.hasOvertaken(g.sources[inUse]), s.hasOutlasted(g.sources[inUse]):
 			g.pathInUse[server] = name
 		}
 	}
@@ -73,4 +73,27 @@ func (s *Source) hasOvertaken(other *Source) bool {
 	lead := time.Duration(min(s.newest-other.newest, time.Hour.Milliseconds())) * time.Millisecond
 	keepSince(&s.leadsSince, s.newest > other.newest && lead > sparsePause, now)
 	return !s.leadsSince.IsZero() && now.Sub(s.leadsSince) > sparsePause
+}
+
+// hasOutlasted says whether a path has sent after another one that has fallen silent, and was not far behind it. The server
+// has stopped, and only this path may have its last samples.
+func (s *Source) hasOutlasted(other *Source) bool {
+	isUpToDate := s.newest >= other.newest-other.silenceTimeout().Milliseconds()
+	return s.pace.last.Sub(other.pace.last) > burstGap && isUpToDate && other.isSilent(s.group.deps.Now())
+}
+
+// IsGroupSilent says whether all sources of a group are silent.
+func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	g := t.groups[id]
+	if g == nil {
+		return false
+	}
+	for name, s := range g.sources {
+		if name != "" && !s.isSilent(t.deps.Now()) { // an empty name stands for metadata without a source
+			return false
+		}
+	}
+	return true
 }

@@ -14,7 +14,15 @@ import (
 
 // CheckGap returns nil if a decoded live request may be written. If the request begins long after the group's newest
 // sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
+// Another server goes before another path, because it also has the time in which this one did not scrape.
 func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
+	if err := e.checkSilence(ctx, rq, seen, epoch); err != nil {
+		return err
+	}
+	return e.checkSkip(ctx, rq, epoch)
+}
+
+func (e *Elector) checkSilence(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
 	counts := rq.Scan.Counts
 	isAfterGap, isGuess := seen.BeginsAfterGap(counts)
 	if isGuess {
@@ -36,7 +44,13 @@ func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracke
 		return e.awaitStandby(rq)
 	case !due:
 		return nil
-	case change.FromEpoch != epoch:
+	}
+	return e.switchBefore(ctx, rq, change, epoch)
+}
+
+// switchBefore commits a switchover that must precede a live request.
+func (e *Elector) switchBefore(ctx context.Context, rq *decode.Request, change fsm.Switchover, epoch uint64) error {
+	if change.FromEpoch != epoch {
 		return commit.ErrCurrentChanged
 	}
 	p := e.proposeChange(change, rq.Source.Name)

@@ -32,11 +32,15 @@ func (e *Elector) ChooseFirstSource(ctx context.Context, id fsm.GroupID) error {
 // waits for one. So many groups that lose their source at the same time share a few fsyncs.
 func (e *Elector) CheckGroups(ctx context.Context) {
 	var proposed []*proposedSwitchover
-	for _, id := range e.deps.Tracker.Groups() {
+	groups := e.deps.Tracker.Groups()
+	for _, id := range groups {
 		e.deps.Merger.StartSwitchover(id) // a switchover may be committed although its proposal has timed out
 		if p := e.proposeSwitchover(ctx, id); p != nil {
 			proposed = append(proposed, p)
 		}
+	}
+	if p := e.proposeFurthestPath(ctx, groups); p != nil {
+		proposed = append(proposed, p)
 	}
 	for _, p := range proposed {
 		if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {

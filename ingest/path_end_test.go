@@ -1,0 +1,116 @@
+package ingest_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func runSingleServer(t *testing.T, name string, test func(c *cluster)) {
+	t.Helper()
+	runFills(t, name, 3, func(c *cluster) {
+		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
+		c.sendVia(3*time.Minute, a1, a2)
+		test(c)
+	})
+}
+
+func (c *cluster) expectScrapesInOrder(key string, want int) {
+	c.Helper()
+	logged := c.loggedSamples()[key]
+	expect.Equal(c, "samples of "+key, len(logged), want)
+	for i := 1; i < len(logged); i++ {
+		expect.Equal(c, "is in order", logged[i].time > logged[i-1].time, true)
+	}
+}
+
+func TestServerStopsJustAfterTheNodeInUse(t *testing.T) {
+	for _, away := range []time.Duration{2 * time.Second, 20 * time.Second, 3 * time.Minute} {
+		for _, wasLeader := range []bool{false, true} {
+			runSingleServer(t, fmt.Sprint(away, wasLeader), func(c *cluster) {
+				c.sendVia(5*time.Second, a2)
+				if wasLeader {
+					c.crash(1)
+				}
+				pass(away)
+				if away > time.Minute {
+					c.expectScrapesInOrder("up/t", 37)
+				}
+				c.sendVia(time.Minute, a1, a2)
+				c.expectScrapesInOrder("up/t", 49)
+			})
+		}
+	}
+	runSingleServer(t, "in the middle of a scrape", func(c *cluster) {
+		scrape := scrapeOf(c.now(), "other", "work_total", "up")
+		c.expect(204, bodyV1(c, scrape[0]), via(a1))
+		c.expect(202, bodyV1(c, scrape...), via(a2))
+		pass(time.Minute)
+		c.expectScrapesInOrder("work_total/other", 1)
+		c.expectScrapesInOrder("up/other", 1)
+	})
+	runSingleServer(t, "with nothing left over", func(c *cluster) {
+		pass(time.Minute)
+		c.sendVia(time.Minute, a2, a1)
+		c.expectSwitchovers(0)
+	})
+}
+
+func TestServerRestartsWhileThePathInUseIsBehind(t *testing.T) {
+	runSingleServer(t, "", func(c *cluster) {
+		var queue [][]byte
+		for i := range 18 { // the path in use sends at half the speed
+			queue = append(queue, c.collected("t", "1", true))
+			c.expect(202, queue[i], via(a2))
+			if i%2 == 1 {
+				c.expect(204, queue[i/2], via(a1))
+			}
+			pass(5 * time.Second)
+		}
+		c.sendVia(time.Minute, a1, a2)
+		c.expectScrapesInOrder("up/t", 36+18+12)
+	})
+}
+
+func TestImportThroughTwoPathsIsStoredOnce(t *testing.T) {
+	for name, goesOn := range map[string][]string{"a path dies": {a1, a2, b2}, "the other path takes over": {b2}} {
+		runPaths(t, name, func(c *cluster) {
+			var all []prompb.TimeSeries
+			for minutes := range 60 {
+				all = append(all, series(c.now().Add(time.Duration(minutes-70)*time.Minute), "__name__", "imported"))
+			}
+			for path, size := range map[string]int{b1: 20, b2: 7} {
+				for part := range slices.Chunk(all, size) {
+					c.expect(202, bodyV1(c, part...), via(path))
+				}
+			}
+			c.sendVia(2*time.Minute, goesOn...)
+			_, late := c.lateSamples()
+			expect.Equal(c, "imported samples", late+len(c.loggedSamples()["imported/"]), 60)
+		})
+	}
+}
+
+// The other sender of the group takes over, and has nothing that could stand in.
+func TestSparePathOfAnUnrelatedServerSuppliesItsEnd(t *testing.T) {
+	runSingleServer(t, "", func(c *cluster) {
+		for i := range 60 {
+			c.leading().post(c.collected("other", "1", true), by("g", "site"))
+			switch {
+			case i < 24:
+				c.sendVia(5*time.Second, a1, a2)
+			case i == 24:
+				c.sendVia(5*time.Second, a2)
+			default:
+				pass(5 * time.Second)
+			}
+		}
+		c.expectScrapesInOrder("up/t", 36+25)
+	})
+}
