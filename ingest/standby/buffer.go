@@ -38,6 +38,8 @@ type Request struct {
 	Body     []byte // compressed body, with series of one source only; Add makes a copy
 	// JoinsBackfill says that the source is current already, and that its backfill will write the request.
 	JoinsBackfill bool
+	// IsCopy says that the source is a spare path of the current server, so its samples are none of a standby.
+	IsCopy bool
 }
 
 // Node is another node of the cluster.
@@ -127,7 +129,7 @@ func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, err
 	if err != nil {
 		return nil, err
 	}
-	it := &Item{ID: r.ID, Protocol: r.Protocol, Arrived: arrived, place: place}
+	it := &Item{ID: r.ID, Protocol: r.Protocol, Arrived: arrived, IsCopy: r.IsCopy, place: place}
 	b.changeIndex(func() (unneeded []*Item) {
 		if known, err = admit(); known != nil || err != nil {
 			return []*Item{it}

@@ -31,6 +31,7 @@ type Item struct {
 	ID       fsm.RequestID
 	Protocol wire.Protocol
 	Arrived  int64 // when the leader got the request, in Unix microseconds; unique among the requests of one leader
+	IsCopy   bool  // see Request; only the leader that got the request knows it
 	Tally    Tally
 
 	queue  *queue

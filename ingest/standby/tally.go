@@ -116,7 +116,11 @@ func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 }
 
 // EstimateSamples returns the number of a request's samples. Unless it has been read, that follows from its size.
+// Those of a copy do not count.
 func (it *Item) EstimateSamples(perByte float64) uint64 {
+	if it.IsCopy {
+		return 0
+	}
 	if it.Tally.isRead.Load() {
 		return uint64(it.Tally.samples.Load())
 	}

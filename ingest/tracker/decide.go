@@ -35,6 +35,7 @@ func (t *Tracker) DecideSwitchover(id fsm.GroupID, oldest func(source string) (a
 	arrivals, policy := g.ruleInput(&state, oldest), t.policy(id)
 	now := t.deps.Now()
 	policy.ClockBehind = g.presentAt(now).Sub(now)
+	g.leaveOutSpares(arrivals, &state)
 	t.mu.Unlock()
 	return fsm.Decide(state, arrivals, now, t.since, policy)
 }

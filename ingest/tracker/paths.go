@@ -97,3 +97,19 @@ func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
 	}
 	return true
 }
+
+// leaveOutSpares lets a standby take over through its path in use, whose requests have been examined and counted, unless
+// that one has missed a request or is behind.
+func (g *group) leaveOutSpares(arrivals map[string]fsm.Arrival, state *fsm.Group) {
+	for name, spare := range arrivals {
+		server := fsm.ServerOf(name)
+		inUse, isKnown := arrivals[g.pathInUse[server]]
+		if !isKnown || name == g.pathInUse[server] || state.Current == "" || server == fsm.ServerOf(state.Current) {
+			continue
+		}
+		pause := sparsePause + inUse.Interval
+		if spare.Last.Sub(inUse.Last) <= pause && spare.Newest-inUse.Newest <= pause.Milliseconds() {
+			delete(arrivals, name)
+		}
+	}
+}

@@ -25,6 +25,7 @@ type SourceStatus struct {
 	Newest     int64         // newest sample time of the source, also while it is a standby; Unix milliseconds
 	ClockAhead time.Duration // how far all recent samples were in the future; 0 if they were not
 	Coverage   float64       // the source's samples per second, divided by those of the current source; 0: not known yet
+	IsSpare    bool          // another path stands for its server
 }
 
 // Sources returns the status of each source in a group, sorted by name.
@@ -42,6 +43,7 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 			continue // an empty name stands for metadata without a source
 		}
 		status := SourceStatus{Name: name, State: StateStandby, Weight: s.weight, LastSeen: s.pace.last, Interval: s.pace.interval, Newest: s.newest}
+		status.IsSpare = g.isSpare(name)
 		status.ClockAhead = time.Duration(max(0, s.ahead.smallest())).Round(time.Millisecond)
 		if replicated := state.FindSource(name); replicated != nil {
 			status.Newest = max(status.Newest, replicated.Newest)

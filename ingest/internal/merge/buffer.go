@@ -21,7 +21,10 @@ func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 		withdraw := m.tables.scans.offer(rq)
 		defer withdraw()
 	}
-	err := m.deps.Standbys.Add(ctx, bufferedFrom(rq), func() error {
+	r := bufferedFrom(rq)
+	current, _, _ := m.deps.State.Current(rq.Source.Group)
+	r.IsCopy = isOtherPath(current, rq.Source.Name)
+	err := m.deps.Standbys.Add(ctx, r, func() error {
 		if current, _, elected := m.deps.State.Current(rq.Source.Group); !elected || current == rq.Source.Name {
 			return commit.ErrCurrentChanged
 		}

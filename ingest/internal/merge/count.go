@@ -28,7 +28,7 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 // countBackfilled counts the samples of a request that a backfill has taken out of the buffer.
 func (m *Merger) countBackfilled(b *backfilled) {
 	id := b.Source.Group
-	if b.switchover.change.Reason == fsm.ReasonPath {
+	if b.switchover.change.Reason == fsm.ReasonPath || b.item.IsCopy {
 		m.deps.Counters.AddOutcomes(id, standby.Outcomes{}, b.deduplicated)
 		return
 	}

@@ -13,6 +13,10 @@ import (
 // fillHoldMax is how much longer than usual a buffered request is kept for the table.
 const fillHoldMax = 10 * time.Minute
 
+// spareSlack is how much longer the requests of a spare path are kept. It may have brought a sample a batch_send_deadline
+// before the path in use, and must still have all that is needed or uncounted if it takes over.
+const spareSlack = 10 * time.Second
+
 // bufferNeeds has what is known about the need for a source's buffered requests. Its times are arrival times in Unix
 // microseconds.
 type bufferNeeds struct {
@@ -62,6 +66,9 @@ func (m *Merger) TidyBuffer() {
 		before, ok := releaseLimit(n)
 		if !ok {
 			continue
+		}
+		if !n.isForgotten && m.deps.Tracker.IsSpare(s.Group, s.Name) {
+			before -= spareSlack.Microseconds()
 		}
 		requests := m.dropBefore(s, before)
 		if n.isForgotten && m.deps.Lines.Allow() {
