@@ -75,13 +75,14 @@ const unexaminedText = "Some samples were discarded unexamined"
 func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
 	p := api.Problem{Subject: SubjectOf(f.Group, "")}
 	switch {
+	case len(f.Strangers) > 0 && l.hasUnexamined(f.Group):
+		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other. %s. If they are a pair, the rest is stored twice, "+
+			"and sums are doubled", GroupText(f.Group), unexaminedText)
+		p.Action = strangersAdvice
 	case len(f.Strangers) > 0:
-		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so what %s %s is stored too, but later. If they "+
+		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later. If they "+
 			"are a pair, it is stored twice, and sums are doubled",
 			GroupText(f.Group), someNames(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
-		if l.hasUnexamined(f.Group) {
-			p.Text += ". " + unexaminedText
-		}
 		p.Action = strangersAdvice
 	case f.SharesFewSeries:
 		p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored", GroupText(f.Group))
