@@ -94,6 +94,8 @@ type PrometheusOptions struct {
 	WriteURL string            // where the server writes its samples; empty: nowhere
 	Rules    []string          // rule files, evaluated at Interval
 	Prefix   []string          // command that starts the server, for instance in a network namespace; it must not fork
+	// MoreWriteURLs are further remote_write entries, such as paths.
+	MoreWriteURLs []string
 	// OutOfOrderWindow is its out_of_order_time_window; empty: none.
 	OutOfOrderWindow string
 }
@@ -132,10 +134,14 @@ func (o PrometheusOptions) config() Map {
 		}}
 	}
 	if o.WriteURL != "" {
-		config["remote_write"] = []Map{{
-			"url": o.WriteURL, "remote_timeout": "5s", "metadata_config": Map{"send": false},
-			"queue_config": Map{"min_shards": 2, "batch_send_deadline": "500ms", "min_backoff": "30ms", "max_backoff": "500ms"},
-		}}
+		var entries []Map
+		for _, url := range append([]string{o.WriteURL}, o.MoreWriteURLs...) {
+			entries = append(entries, Map{
+				"url": url, "remote_timeout": "5s", "metadata_config": Map{"send": false},
+				"queue_config": Map{"min_shards": 2, "batch_send_deadline": "500ms", "min_backoff": "30ms", "max_backoff": "500ms"},
+			})
+		}
+		config["remote_write"] = entries
 	}
 	return config
 }
