@@ -16,6 +16,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/internal/warm"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -51,6 +52,7 @@ type Handler struct {
 	leadership atomic.Pointer[leadership] // state that exists only while this node leads; nil unless Lead runs
 	budget     decode.Budget
 	standbys   *standby.Buffer
+	warm       *warm.Keeper
 
 	mu       sync.Mutex
 	stopping bool // true after Drain was called: new requests are answered 503
@@ -63,6 +65,7 @@ func New(o Options, d Deps) *Handler {
 		d.Now = time.Now
 	}
 	h := &Handler{state: d.State, node: d.Node, entries: d.Log, gate: d.Gate, groupGate: d.GroupGate, now: d.Now, log: d.Logger.With("component", "ingest")}
+	h.warm = h.newKeeper()
 	h.metrics = newMetrics(d.Registerer, &h.budget, h.fillBytes)
 	h.Reload(o)
 	h.standbys = standby.New(h.options.Load().StandbyBytes, standby.Deps{

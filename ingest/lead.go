@@ -72,6 +72,7 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 	l.merger = merge.New(merge.Deps{
 		State: h.state, Tracker: l.tracker, Standbys: h.standbys, Ready: ready, Recent: reader, Log: log, Counters: l.counters,
 		Gate:    func(id fsm.GroupID) error { return cmp.Or(h.gate(), h.groupGate(id)) },
+		Warm:    h.warm.HandOver(),
 		Options: func() *merge.Options { return &h.options.Load().merging },
 		Metrics: merge.Metrics{
 			CutoffSeconds: h.metrics.cutoffs, SwitchoverSeconds: h.metrics.switchovers,
@@ -98,6 +99,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 	}
 	ready := make(chan struct{})
 	l := h.newLeadership(ready)
+	defer h.warm.Resume()
 	h.leadership.Store(l)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()

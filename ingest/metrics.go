@@ -50,7 +50,7 @@ func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes func() fl
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highlander_fill_table_bytes",
-		Help: "Memory of the leader's tables of series for fills; 0 on other nodes.",
+		Help: "Memory of the tables of series for fills; on a follower, of those that it keeps warm for large pairs.",
 	}, fillBytes)
 	m.cutoffs = f.NewHistogram(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_cutoffs_build_duration_seconds",

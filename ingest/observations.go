@@ -112,5 +112,5 @@ func (h *Handler) fillBytes() float64 {
 	if l := h.leadership.Load(); l != nil {
 		return float64(l.merger.TableBytes())
 	}
-	return 0
+	return float64(h.warm.Bytes())
 }

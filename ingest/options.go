@@ -10,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/merge"
 	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/internal/warm"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
@@ -36,6 +37,7 @@ type Options struct {
 	ClockSkewGuard time.Duration // largest difference to expect between the clocks of two sources
 	StandbyBytes   int64         // size limit of the standby buffer on disk; Reload does not change it
 	FillBytes      int64         // largest memory of the tables of series for fills, all groups together; see Policy.Fill
+	WarmSeries     int64         // from how many series of all pairs together Follow keeps their tables; 1: always
 
 	Permissions []Permission // if empty, every client may write to every group
 
@@ -48,6 +50,7 @@ type Options struct {
 	tracked tracker.Options
 	routing route.Options
 	merging merge.Options
+	warming warm.Options
 }
 
 // tenantSourcesMax is the largest number of sources of one tenant. All tenants together may have twice as many.
@@ -66,6 +69,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.Margin, 90*time.Second)
 	setDefault(&o.StandbyBytes, 2<<30)
 	setDefault(&o.FillBytes, 256<<20)
+	setDefault(&o.WarmSeries, 250_000)
 	o.TenantHeaders = canonicalHeaders(o.TenantHeaders)
 	o.Policy.RequestWeight = o.RequestWeight
 	// When the buffer of a body grows, the old and the new buffer exist for a moment.
@@ -89,6 +93,9 @@ func (o *Options) derive(budget *decode.Budget) {
 		// Thanos tells the servers of a pair apart by the label `replica`. If this label is missing in highlander's configuration, each series
 		// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
 		SameTarget: append(slices.Clone(o.Pairs), wire.Pair{Replica: "replica"}),
+	}
+	o.warming = warm.Options{
+		Decode: o.merging.Decode, Policy: o.tracked.PolicyOf, ClockSkewGuard: o.ClockSkewGuard, FillBytes: o.FillBytes, SeriesMin: o.WarmSeries,
 	}
 }
 

@@ -94,8 +94,10 @@ func New(latest time.Time, d Deps) *Tracker {
 	}
 }
 
-func (t *Tracker) policy(id fsm.GroupID) fsm.Policy {
-	o := t.deps.Options()
+func (t *Tracker) policy(id fsm.GroupID) fsm.Policy { return t.deps.Options().PolicyOf(id) }
+
+// PolicyOf returns the policy of a group.
+func (o *Options) PolicyOf(id fsm.GroupID) fsm.Policy {
 	if o.Override == nil {
 		return o.Policy
 	}

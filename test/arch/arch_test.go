@@ -44,7 +44,7 @@ var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"replicas", 
 var roomsOf = map[string][]string{
 	"egress": {"chance", "backlog", "payload", "fixture", "flow", "verdict", "probe", "cursor", "plan", "send"},
 	"ingest": {
-		"offheap", "decode", "commit", "gaps", "recent", "unlogged", "fill", "rebuild", "cutoff", "late", "latebatch",
+		"offheap", "decode", "commit", "gaps", "recent", "unlogged", "fill", "rebuild", "warm", "cutoff", "late", "latebatch",
 		"merge", "elect", "route", "fixture",
 	},
 }

@@ -108,6 +108,11 @@ type Table struct {
 	outcomes    []outcome
 }
 
+// DelayFor returns Table.Delay for a source that counts as silent after a timeout: 5 s by default.
+func DelayFor(silenceTimeout time.Duration) time.Duration {
+	return min(silenceTimeout/3, 10*time.Second)
+}
+
 // row is what the table knows about one series. It takes 64 bytes.
 type row struct {
 	hash        uint64

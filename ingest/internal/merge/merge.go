@@ -14,6 +14,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 	"github.com/highlander-io/highlander/ingest/internal/unlogged"
+	"github.com/highlander-io/highlander/ingest/internal/warm"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
@@ -52,6 +53,7 @@ type Deps struct {
 	Ready    <-chan struct{}
 	Recent   *recent.Reader
 	Unlogged *unlogged.Finder
+	Warm     warm.Tables // what this node has prepared as a follower; it may be zero
 	Log      *commit.Log
 	Counters *commit.Counters
 	Gate     func(fsm.GroupID) error // returns an error while nothing of a group may be written

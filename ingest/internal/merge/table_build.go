@@ -81,10 +81,28 @@ type tableBuild struct {
 
 func (f *tables) beginBuild(g *groupTable) *tableBuild {
 	facts := func() rebuild.Facts { return f.factsOf(g.id) }
-	b := &tableBuild{g: g, Builder: rebuild.New(&f.memory, f.deps.Options().Decode, f.deps.State.MarginStart())}
+	b := &tableBuild{g: g, Builder: f.builderOf(g.id)}
 	b.job = b.Job(g.id, facts)
 	f.deps.Recent.Add(b.job)
 	return b
+}
+
+// builderOf returns the table that this node has kept warm, if that is still good, or else an empty one.
+func (f *tables) builderOf(id fsm.GroupID) *rebuild.Builder {
+	options := f.deps.Options().Decode
+	start := f.deps.State.MarginStart()
+	if b := f.deps.Warm.Builders[id]; b != nil {
+		delete(f.deps.Warm.Builders, id)
+		if b.Next >= max(start, f.deps.Recent.First()) && b.Continue(f.factsOf(id), options) {
+			b.ForgetPostponed(start)
+			if f.deps.Lines.Allow() {
+				f.deps.Logger.Info("a warm table is taken over", "tenant", id.Tenant, "group", id.Name, "series", b.Table.Series())
+			}
+			return b
+		}
+		b.Close()
+	}
+	return rebuild.New(f.memory, options, start)
 }
 
 func (f *tables) factsOf(id fsm.GroupID) rebuild.Facts {
@@ -130,7 +148,7 @@ func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.builtFrom = b.From
 	g.labels = b.Options.Labels
 	if len(g.postponed) == 0 { // otherwise this leader's last table has known them all, also if their copies have failed
-		g.postponed = b.Postponed
+		g.postponed = b.Postponed()
 	}
 	f.restorePostponed(g)
 	isFirst = !g.hasUpkeep

@@ -15,7 +15,6 @@ import (
 const (
 	upkeepInterval = 500 * time.Millisecond
 	patienceMax    = time.Minute
-	delayMax       = 10 * time.Second
 	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
 	// still send the samples for which the fills stand.
 	filledLinger = 15 * time.Minute
@@ -33,8 +32,9 @@ func (f *tables) patience(id fsm.GroupID) time.Duration {
 	return min(f.deps.Tracker.SilenceTimeout(id)*2/3, patienceMax)
 }
 
-// delay is how long a source usually takes at most to send a sample: 5 s by default.
-func (f *tables) delay(id fsm.GroupID) time.Duration { return min(f.patience(id)/2, delayMax) }
+func (f *tables) delay(id fsm.GroupID) time.Duration {
+	return fill.DelayFor(f.deps.Tracker.SilenceTimeout(id))
+}
 
 func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
 	t.Guard = f.deps.Options().ClockSkewGuard

@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/latebatch"
+	"github.com/highlander-io/highlander/ingest/internal/rebuild"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -34,7 +36,7 @@ var _ fillState = (*fsm.FSM)(nil)
 type tables struct {
 	deps      *Deps
 	state     fillState // nil: no fills
-	memory    fill.Memory
+	memory    *fill.Memory
 	late      *latebatch.Writer
 	scans     offeredScans
 	changed   chan struct{} // signals that a table must be built
@@ -90,18 +92,23 @@ type unknownOutcome struct {
 
 func newTables(d *Deps) *tables {
 	f := &tables{
-		deps: d, changed: make(chan struct{}, 1),
+		deps: d, memory: cmp.Or(d.Warm.Memory, new(fill.Memory)), changed: make(chan struct{}, 1),
 		groups: make(map[fsm.GroupID]*groupTable), bypassing: make(map[fsm.GroupID]int),
 	}
 	f.state, _ = d.State.(fillState)
 	f.late = f.newLateWriter()
 	for _, g := range d.State.Groups() {
-		isStandby := func(s fsm.Source) bool { return s.Standby.Buffered > 0 && !isOtherPath(s.Name, g.Current) }
-		if slices.ContainsFunc(g.Sources, isStandby) && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests
+		if rebuild.HasStandby(&g) && f.isEnabled(g.ID) { // even if a crash has lost the buffered requests
 			f.openGroup(g.ID)
 		}
 	}
 	f.openForStandbys(d.Standbys.Sources())
+	for id, b := range d.Warm.Builders {
+		if f.groups[id] == nil {
+			b.Close()
+			delete(d.Warm.Builders, id)
+		}
+	}
 	return f
 }
 
@@ -129,6 +136,10 @@ func (f *tables) openForStandbys(buffered []standby.Source) {
 		f.openGroup(id)
 	}
 	for id, g := range f.groups {
+		isNewPath := func(name string) bool { return fsm.PathOf(name) != "" && !slices.Contains(g.standbys, name) }
+		if slices.ContainsFunc(byGroup[id], isNewPath) {
+			g.oldestNeeded = 0 // until the upkeep has seen its requests, which may be old
+		}
 		g.standbys = byGroup[id]
 	}
 }

@@ -1,4 +1,4 @@
-// Package rebuild builds a group's table of series from the log. It needs nothing that only a leader has.
+// Package rebuild builds a group's table of series from the log, at once or in steps. It needs nothing that only a leader has.
 package rebuild
 
 import (
@@ -21,17 +21,27 @@ type Facts struct {
 	Current  string
 	Epoch    uint64
 	Takeover uint64 // the first epoch of the current server
+	TookOver int64  // when that began; epochs begin anew if a group is forgotten
 	Newest   int64  // the newest sample time in the state, which may have been set back
 	Clock    tracker.GroupClock
 
 	Guard, Delay time.Duration // see fill.Table
 }
 
+// HasStandby says whether the replicated state shows buffered requests of another server than the current one, or of a
+// backfill. Such a group needs a table.
+func HasStandby(g *fsm.Group) bool {
+	return slices.ContainsFunc(g.Sources, func(s fsm.Source) bool {
+		isSparePath := s.Name != g.Current && fsm.ServerOf(s.Name) == fsm.ServerOf(g.Current)
+		return s.Standby.Buffered > 0 && !isSparePath
+	})
+}
+
 // FactsOf returns the facts that the replicated state has.
 func FactsOf(g *fsm.Group) Facts {
 	return Facts{
 		Current: g.Current, Epoch: g.Epoch, Takeover: min(g.Epoch, g.Takeover().Epoch),
-		Newest: max(g.NewestAccepted, g.NewestFilled),
+		TookOver: g.Takeover().At, Newest: max(g.NewestAccepted, g.NewestFilled),
 	}
 }
 
@@ -40,39 +50,91 @@ type Builder struct {
 	Facts
 	Options *decode.Options
 	From    uint64      // the index from which the table has seen the log
+	Next    uint64      // the index at which the next Job begins; whoever builds in steps moves it on
 	Table   *fill.Table // nil before Begin
-	// Postponed has the requests of which the log has a copy because some of their samples waited for evidence.
-	Postponed []*fill.Own
 
-	memory *fill.Memory
+	memory    *fill.Memory
+	postponed []postponedCopy
+}
+
+type postponedCopy struct {
+	*fill.Own
+	index uint64
 }
 
 // New returns a Builder for the log from an index on.
 func New(memory *fill.Memory, o *decode.Options, from uint64) *Builder {
-	return &Builder{memory: memory, Options: o, From: from}
+	return &Builder{memory: memory, Options: o, From: from, Next: from}
 }
 
 // Job returns the pass over the log. It asks for the facts at its first batch, so they are not older than any that it
 // sees. If the log has no batch, the caller calls Begin.
 func (b *Builder) Job(id fsm.GroupID, facts func() Facts) *recent.Job {
 	return &recent.Job{
-		Group: id, From: b.From, Labels: b.Options.Labels,
-		Begin: func(first *recent.Entry) { b.Begin(facts(), first.Time) }, Wants: b.wants, Use: b.replay,
+		Group: id, From: b.Next, Labels: b.Options.Labels,
+		Wants: b.wants, Use: b.replay,
+		Begin: func(first *recent.Entry) {
+			if b.Table == nil {
+				b.Begin(facts(), first.Time)
+			}
+		},
 	}
 }
 
 // Begin makes the empty table. The batches that it will not see were proposed before the given time.
 func (b *Builder) Begin(f Facts, since int64) {
-	b.Facts = f
 	b.Table = fill.New(b.memory, f.Current, min(since, f.Newest))
+	b.setFacts(f)
+}
+
+func (b *Builder) setFacts(f Facts) {
+	b.Facts = f
 	b.Table.Guard = f.Guard
 	b.Table.Delay = f.Delay
+}
+
+// Continue prepares a table for its next Job, with facts that are not older than that job's batches. It returns false if a
+// table that is built at once would see the earlier batches differently. The caller then closes this one.
+func (b *Builder) Continue(f Facts, o *decode.Options) bool {
+	switch {
+	case b.Table == nil:
+		return false
+	case f.Takeover != b.Takeover, f.TookOver != b.TookOver: // another server is current; another path changes nothing
+		return false
+	case f.Newest < b.Newest, f.Clock.Jumps > 0, f.Clock.NodeAhead != 0: // it may have believed a wrong clock
+		return false
+	case !slices.Equal(o.Labels.Pairs, b.Options.Labels.Pairs): // the series have other hashes
+		return false
+	}
+	b.setFacts(f)
+	return !b.Table.IsFull() && b.Table.HasRoomForSources()
+}
+
+// ForgetPostponed forgets the copies before an index, which a table that begins there would not see.
+func (b *Builder) ForgetPostponed(before uint64) {
+	b.postponed = slices.DeleteFunc(b.postponed, func(c postponedCopy) bool { return c.index < before })
+}
+
+// Postponed returns the requests of which the log has a copy because some of their samples waited for evidence.
+func (b *Builder) Postponed() (list []*fill.Own) {
+	for _, c := range b.postponed {
+		list = append(list, c.Own)
+	}
+	return list
+}
+
+// Close gives the table's memory back.
+func (b *Builder) Close() {
+	if b.Table != nil {
+		b.Table.Close()
+	}
 }
 
 // wants says whether the table must see a batch. It keeps the copies of postponed samples for later.
 func (b *Builder) wants(e *recent.Entry) bool {
 	if e.Flags&fsm.FlagPostponed != 0 {
-		b.Postponed = append(b.Postponed, &fill.Own{Body: slices.Clone(e.Body), Protocol: e.Protocol, Source: e.Source})
+		own := &fill.Own{Body: slices.Clone(e.Body), Protocol: e.Protocol, Source: e.Source}
+		b.postponed = append(b.postponed, postponedCopy{own, e.Index})
 	}
 	return e.Flags&(fsm.FlagPostponed|fsm.FlagWithoutSource) == 0
 }

@@ -63,5 +63,5 @@ func TestPostponedCopyIsKeptApart(t *testing.T) {
 
 	b := buildAtOnce(t, log, 2000)
 	expect.Equal(t, "series", describe(b.Table), "a@1000 ")
-	expect.Equal(t, "postponed requests", len(b.Postponed), 1)
+	expect.Equal(t, "postponed requests", len(b.Postponed()), 1)
 }

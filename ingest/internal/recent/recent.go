@@ -50,6 +50,9 @@ func New(log fsm.Log, state State) *Reader {
 	return r
 }
 
+// First returns the first index of the log.
+func (r *Reader) First() uint64 { return r.log.First() }
+
 // Entry is a batch in the log that is accepted, or has fsm.FlagPostponed.
 type Entry struct {
 	fsm.Batch

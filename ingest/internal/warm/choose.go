@@ -1,0 +1,110 @@
+package warm
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/rebuild"
+)
+
+// A follower decodes nothing to find out how large a pair is. The replicated state has its accepted samples, its newest
+// sample time and its interval, and the samples of one interval are its series. So a small site pays nothing.
+
+const (
+	chooseEvery = 5 * time.Second
+	// presumedInterval is that of a group whose rhythm is not known.
+	presumedInterval = 15 * time.Second
+	// seriesBytes is about what a table takes for a series without held samples.
+	seriesBytes = 85
+	// excludedFor is how long a group goes without a table after it has not fitted.
+	excludedFor = 15 * time.Minute
+)
+
+// choice says which groups get a table.
+type choice struct {
+	groups map[fsm.GroupID]bool
+	pairs  map[fsm.GroupID]*pair
+	at     time.Time
+}
+
+// pair is a group that has a standby, and fills.
+type pair struct {
+	id     fsm.GroupID
+	series int64 // 0: not known yet
+	// The next estimate counts from these.
+	accepted uint64
+	newest   int64
+
+	excludedUntil time.Time
+}
+
+func (p *pair) measure(g *fsm.Group, interval int64) {
+	passed := g.NewestAccepted - p.newest
+	switch {
+	case p.newest == 0, passed < 0, g.Samples.Accepted < p.accepted:
+	case passed < interval:
+		return
+	default:
+		// After an outage, the first shard moves the time on alone. So an estimate falls slowly.
+		p.series = max(int64(g.Samples.Accepted-p.accepted)*interval/passed, p.series*15/16)
+	}
+	p.accepted = g.Samples.Accepted
+	p.newest = g.NewestAccepted
+}
+
+func (c *choice) update(state State, o *Options) {
+	if time.Since(c.at) < chooseEvery || state.FeatureLevel() < fsm.Level2 {
+		return
+	}
+	c.at = time.Now()
+	before := c.pairs
+	c.pairs = map[fsm.GroupID]*pair{}
+	var series int64
+	groups := state.Groups()
+	for i := range groups {
+		g := &groups[i]
+		if !rebuild.HasStandby(g) || !o.Policy(g.ID).Fill {
+			continue
+		}
+		watch, _ := state.GapWatch(g.ID)
+		p := cmp.Or(before[g.ID], &pair{id: g.ID})
+		p.measure(g, cmp.Or(watch.Interval, presumedInterval.Milliseconds()))
+		c.pairs[g.ID] = p
+		series += p.series
+	}
+	least := o.SeriesMin
+	if len(c.groups) > 0 { // a site near the threshold must not build its tables again and again
+		least -= least / 5
+	}
+	if series < least {
+		c.groups = nil
+		return
+	}
+	c.groups = c.largestWithin(o.FillBytes)
+}
+
+// largestWithin returns the pairs that fit into some memory, the largest first. An estimate can be far too high while a pair
+// catches up, so one that has a table keeps it until that is really full.
+func (c *choice) largestWithin(bytes int64) map[fsm.GroupID]bool {
+	chosen := map[fsm.GroupID]bool{}
+	bySize := func(a, b *pair) int { return cmp.Or(cmp.Compare(b.series, a.series), a.id.Compare(b.id)) }
+	for _, p := range slices.SortedFunc(maps.Values(c.pairs), bySize) {
+		fits := p.series*seriesBytes <= bytes || len(chosen) == 0 || c.groups[p.id]
+		if fits && p.series > 0 && c.at.After(p.excludedUntil) {
+			chosen[p.id] = true
+			bytes -= p.series * seriesBytes
+		}
+	}
+	return chosen
+}
+
+// exclude leaves out a group whose table has not fitted.
+func (c *choice) exclude(id fsm.GroupID) {
+	delete(c.groups, id)
+	if p := c.pairs[id]; p != nil {
+		p.excludedUntil = time.Now().Add(excludedFor)
+	}
+}

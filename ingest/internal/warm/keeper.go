@@ -1,0 +1,232 @@
+// Package warm keeps the tables of large pairs up to date on a follower, from its own log. A new leader needs a pair's table
+// before it accepts that pair's writes, and then reads only the last seconds of the log instead of its whole margin.
+//
+// A warm table is a cache. Package rebuild builds it with the leader's code, and it is thrown away in any doubt. The work
+// happens beside the path that applies entries, so a follower that is short of CPU lets only its tables fall behind.
+//
+//	keeper.go   Keeper: the steps, and the handover to a leadership
+//	choose.go   which groups get a table
+package warm
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/internal/rebuild"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+)
+
+const (
+	tick = time.Second
+	// stepEntries bounds one step, for which a new leadership waits. That is about a million samples.
+	stepEntries = 500
+)
+
+// State is the part of the replicated state that a Keeper reads.
+type State interface {
+	recent.State
+	Groups() []fsm.Group
+	Group(id fsm.GroupID) (fsm.Group, bool)
+	GapWatch(id fsm.GroupID) (w fsm.GapWatch, known bool)
+	FeatureLevel() uint64
+	MarginStart() uint64
+	Floor() uint64
+}
+
+var _ State = (*fsm.FSM)(nil)
+
+// Options are the operator's settings.
+type Options struct {
+	Decode         *decode.Options
+	Policy         func(fsm.GroupID) fsm.Policy
+	ClockSkewGuard time.Duration
+	FillBytes      int64
+	SeriesMin      int64 // how many series the pairs must have together
+}
+
+// Deps are the parts of the node that a Keeper uses.
+type Deps struct {
+	State   State // nil: no warm tables
+	Log     fsm.Log
+	Options func() *Options
+	Now     func() time.Time
+}
+
+// Keeper has the warm tables of one node.
+type Keeper struct {
+	deps   Deps
+	memory atomic.Pointer[fill.Memory]
+	isWarm atomic.Bool
+
+	lock     chan struct{} // held during a step; guards the next fields
+	isPaused bool
+	choice   choice
+	tables   map[fsm.GroupID]*table
+}
+
+type table struct {
+	*rebuild.Builder
+	expiredAt uint64 // Next when its series were last aged, or the end of the log when it began
+}
+
+// New returns a Keeper without tables.
+func New(d Deps) *Keeper {
+	k := &Keeper{deps: d, lock: make(chan struct{}, 1), tables: map[fsm.GroupID]*table{}}
+	k.memory.Store(new(fill.Memory))
+	return k
+}
+
+// Bytes returns the memory of the tables.
+func (k *Keeper) Bytes() int64 { return k.memory.Load().Used() }
+
+// IsWarm says whether there are tables, and the last step has brought all of them to the end of the log.
+func (k *Keeper) IsWarm() bool { return k.isWarm.Load() }
+
+// Run keeps the tables up to date until ctx ends. It works for half of the time at most.
+func (k *Keeper) Run(ctx context.Context) {
+	for pause := tick; k.deps.State != nil; {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+		began := time.Now()
+		isDone := k.Step(ctx)
+		pause = max(time.Since(began), time.Millisecond)
+		if isDone {
+			pause = max(pause, tick)
+		}
+	}
+}
+
+// logUpTo is the state for a pass that ends at an index.
+type logUpTo struct {
+	recent.State
+	last uint64
+}
+
+func (l logUpTo) Applied() uint64 { return l.last }
+
+// Step reads the next entries for the tables that are furthest behind. It returns false if there are more.
+func (k *Keeper) Step(ctx context.Context) (isDone bool) {
+	k.lock <- struct{}{}
+	defer func() { <-k.lock }()
+	if k.isPaused {
+		return true
+	}
+	o := k.deps.Options()
+	applied := k.deps.State.Applied() // before any facts are read
+	k.review(o, applied)
+	last := applied
+	for _, t := range k.tables {
+		last = min(last, t.Next+stepEntries)
+	}
+
+	reader := recent.New(k.deps.Log, logUpTo{k.deps.State, last})
+	var jobs []*recent.Job
+	for id, t := range k.tables {
+		if t.Next <= last {
+			job := t.Job(id, func() rebuild.Facts { return k.factsOf(id, o) })
+			reader.Add(job)
+			jobs = append(jobs, job)
+		}
+	}
+	hasFailed := false
+	for _, job := range jobs {
+		t := k.tables[job.Group]
+		if err := reader.Wait(ctx, job); err != nil || k.hasLostEntries(t) {
+			k.drop(job.Group)
+			hasFailed = true
+			continue
+		}
+		t.Next = last + 1
+		k.expire(t)
+	}
+	k.isWarm.Store(last == applied && len(k.tables) > 0 && !hasFailed)
+	return last == applied || hasFailed
+}
+
+// hasLostEntries says whether the log, or what the state knows about it, has gone past a table, as at a snapshot.
+func (k *Keeper) hasLostEntries(t *table) bool {
+	return t.Next < max(k.deps.Log.First(), k.deps.State.Floor())
+}
+
+// review drops the tables that are not wanted or in doubt, and begins those that are missing.
+func (k *Keeper) review(o *Options, applied uint64) {
+	k.memory.Load().SetMax(o.FillBytes)
+	k.choice.update(k.deps.State, o)
+	for id, t := range k.tables {
+		if t.Table != nil && t.Table.IsFull() {
+			k.choice.exclude(id)
+		}
+		if !k.choice.groups[id] || !t.Continue(k.factsOf(id, o), o.Decode) {
+			k.drop(id)
+		}
+	}
+	for id := range k.choice.groups {
+		if k.tables[id] == nil {
+			from := max(k.deps.State.MarginStart(), k.deps.Log.First())
+			k.tables[id] = &table{Builder: rebuild.New(k.memory.Load(), o.Decode, from), expiredAt: applied}
+		}
+	}
+}
+
+func (k *Keeper) drop(id fsm.GroupID) {
+	k.tables[id].Close()
+	delete(k.tables, id)
+}
+
+// factsOf returns what a leader would assume before it has heard any source.
+func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
+	state, _ := k.deps.State.Group(id)
+	facts := rebuild.FactsOf(&state)
+	facts.Clock.Present = time.UnixMilli(max(k.deps.Now().UnixMilli(), state.NewestAccepted))
+	facts.Guard = o.ClockSkewGuard
+	facts.Delay = fill.DelayFor(o.Policy(id).FailoverTimeout)
+	return facts
+}
+
+// expire ages a table once for each margin of the log, and not once a minute as a leader does. A table keeps all that it has
+// seen since the last time, so it never knows less than one that is built at once.
+func (k *Keeper) expire(t *table) {
+	start := k.deps.State.MarginStart()
+	t.ForgetPostponed(start)
+	if t.Table == nil || min(start, t.Next) <= t.expiredAt {
+		return
+	}
+	t.expiredAt = t.Next
+	for isDone := false; !isDone; {
+		isDone = t.Table.Expire()
+	}
+}
+
+// Tables are what a leadership takes over.
+type Tables struct {
+	Memory   *fill.Memory
+	Builders map[fsm.GroupID]*rebuild.Builder
+}
+
+// HandOver gives the tables away, and keeps none until Resume is called.
+func (k *Keeper) HandOver() Tables {
+	k.lock <- struct{}{}
+	defer func() { <-k.lock }()
+	all := Tables{Memory: k.memory.Swap(new(fill.Memory)), Builders: map[fsm.GroupID]*rebuild.Builder{}}
+	for id, t := range k.tables {
+		all.Builders[id] = t.Builder
+	}
+	clear(k.tables)
+	k.isPaused = true
+	k.isWarm.Store(false)
+	return all
+}
+
+// Resume ends the pause that HandOver has begun.
+func (k *Keeper) Resume() {
+	k.lock <- struct{}{}
+	defer func() { <-k.lock }()
+	k.isPaused = false
+}
