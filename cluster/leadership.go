@@ -109,12 +109,16 @@ func (l *Leadership) renewLease() {
 	}
 }
 
-// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, Raft chooses the voter that
-// has the most entries.
+// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, the first attempt goes to
+// a warm voter. Otherwise Raft chooses the voter that has the most entries.
 func (i *instance) transferLeadership(ctx context.Context, to *member) error {
 	var err error
-	for range transferAttempts {
+	for attempt := range transferAttempts {
 		future := i.raft.LeadershipTransfer
+		to := to
+		if to == nil && attempt == 0 {
+			to = i.warmVoter()
+		}
 		if to != nil {
 			future = func() raft.Future { return i.raft.LeadershipTransferToServer(serverID(to.Peer), to.RaftAddress()) }
 		}
@@ -123,6 +127,25 @@ func (i *instance) transferLeadership(ctx context.Context, to *member) error {
 		}
 	}
 	return fmt.Errorf("transfer leadership: %w", err)
+}
+
+// warmVoter returns another voter that has caught up and is warm, if some other is not. Otherwise it returns nil.
+func (i *instance) warmVoter() (warm *member) {
+	statuses := i.node.poller.last.Load().statuses
+	hasCold := false
+	for _, m := range votersOf(i.members()) {
+		switch {
+		case m.UUID == i.own.UUID:
+		case statuses[m.UUID].Info.IsWarm && i.node.poller.hasCaughtUp(m.UUID):
+			warm = &m
+		default:
+			hasCold = true
+		}
+	}
+	if !hasCold {
+		return nil
+	}
+	return warm
 }
 
 // A leader may have been replaced without knowing it. There are three ways to ask whether this node leads:

@@ -17,14 +17,16 @@ import (
 
 // Info is a node's report about itself that other nodes get. Package server fills it in; this package does not use it.
 type Info struct {
-	Version      string          `json:"version,omitempty"`
-	FeatureLevel uint64          `json:"feature_level,omitempty"`
-	ConfigHash   string          `json:"config_hash,omitempty"`
-	FreeBytes    int64           `json:"free_bytes,omitempty"`
-	WALBytes     int64           `json:"wal_bytes,omitempty"`
-	Full         bool            `json:"full,omitempty"`
-	NearlyFull   bool            `json:"nearly_full,omitempty"`
-	Extra        json.RawMessage `json:"extra,omitempty"`
+	Version      string `json:"version,omitempty"`
+	FeatureLevel uint64 `json:"feature_level,omitempty"`
+	ConfigHash   string `json:"config_hash,omitempty"`
+	FreeBytes    int64  `json:"free_bytes,omitempty"`
+	WALBytes     int64  `json:"wal_bytes,omitempty"`
+	Full         bool   `json:"full,omitempty"`
+	NearlyFull   bool   `json:"nearly_full,omitempty"`
+	// IsWarm says that the node would accept writes sooner than others as the leader. A transfer prefers it.
+	IsWarm bool            `json:"warm,omitempty"`
+	Extra  json.RawMessage `json:"extra,omitempty"`
 }
 
 // TLSFiles are the PEM files for the cluster port.

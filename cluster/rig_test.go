@@ -101,6 +101,7 @@ func others(all []*node, not ...*node) []*node {
 
 // node is a node with its disk and its configuration, which outlast a restart.
 type node struct {
+	isWarm        atomic.Bool
 	*cluster.Node // nil while the node is stopped
 
 	rig     *rig
@@ -158,7 +159,7 @@ func (n *node) options() cluster.Options {
 		Dir: n.dir, BindAddress: "127.0.0.1:0", AdvertiseAddress: n.address, Join: n.join,
 		Log: n.log, FSM: n.fsm, Floor: n.fsm.floor, SnapshotBytes: 1 << 20,
 		HoldsBatches: func() bool { return n.fsm.now().Batches > 0 },
-		Info:         func() cluster.Info { return cluster.Info{Version: "test"} },
+		Info:         func() cluster.Info { return cluster.Info{Version: "test", IsWarm: n.isWarm.Load()} },
 		ReloadedJoin: func() []string { return n.join },
 		Logger:       n.rig.logger.With("node", n.name),
 		Handler:      http.NotFoundHandler(), Registerer: n.metrics, Fatal: func(error) {},
