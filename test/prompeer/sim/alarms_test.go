@@ -44,6 +44,7 @@ func (w *world) watchAlarms() (stop func()) {
 			if leader == nil {
 				continue
 			}
+			w.watchPaths(leader.Handler)
 			raised := readAlarms(leader.Handler, missed)
 			for _, a := range raised {
 				if !slices.ContainsFunc(before, a.isSame) {
@@ -92,6 +93,9 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 	}
 	for id := range leader.DiscardedStrangers() {
 		raised = append(raised, alarm{group: id, kind: alarmDiffer})
+	}
+	for id := range leader.RecentlyCutOff() {
+		raised = append(raised, alarm{group: id, kind: alarmWithheld})
 	}
 	for _, c := range leader.NameConflicts() {
 		raised = append(raised, alarm{group: c.Group, kind: alarmTwice, source: c.Source})

@@ -19,13 +19,14 @@ func (v *view) checkStandbysAreCounted() {
 	var example *sample
 	for _, s := range v.all {
 		for i, m := range s.samples {
-			if m.status != 202 {
+			mayCount, mustCount := v.isOfStandby(m)
+			if !mayCount {
 				continue
 			}
 			sent++
 			// A server that federates may send the same request again, which is buffered once.
 			isRepeat := func(other *sample) bool { return other.from == m.from && other.time == m.time }
-			if !slices.ContainsFunc(s.samples[max(0, i-16):i], isRepeat) {
+			if mustCount && !slices.ContainsFunc(s.samples[max(0, i-16):i], isRepeat) {
 				distinct++
 			}
 			if v.isInNoHole(m) {
@@ -39,14 +40,13 @@ func (v *view) checkStandbysAreCounted() {
 	mayRepeat := slices.ContainsFunc(v.story, func(e event) bool {
 		return e.kind == eventUnanswered || e.kind == eventLeader || e.kind == eventRestart || e.kind == eventLogFails
 	})
-	// The path that is counted may change, or lose other last requests than its neighbours. A second one would double the count.
-	if v.group.hasPaths {
-		if counted.Sent() > sent+sent/2 && v.isOrdinary {
-			v.fail(kindUncounted, v.group, v.end, "%d samples got only 202, the counters have %d", sent, counted.Sent())
-		}
-		return
-	}
 	repeats := counted.Sent() - min(sent, counted.Sent())
+	if v.group.hasPaths { // to count a second path all the time would double the count
+		mayRepeat = mayRepeat || v.group.hasChangedPath
+		if v.isOrdinary && repeats > sent/2 {
+			v.fail(kindUncounted, v.group, v.end, "%d samples got 202, the counters have %d", sent, counted.Sent())
+		}
+	}
 	if v.group.isFill && v.isOrdinary && (counted.Sent() < distinct || repeats > 0 && !mayRepeat) {
 		v.fail(kindUncounted, v.group, v.end, "%d samples got 202, the counters have %d: %+v", sent, counted.Sent(), *counted)
 	}

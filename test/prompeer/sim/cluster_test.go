@@ -62,11 +62,12 @@ type node struct {
 // process is one run of highlander on a node.
 type process struct {
 	*ingest.Handler
-	cluster *cluster
-	node    *node
-	egress  *egress.Egress
-	peers   *http.ServeMux
-	resign  func()
+	cluster  *cluster
+	node     *node
+	egress   *egress.Egress
+	peers    *http.ServeMux
+	resign   func()
+	unfollow func()
 
 	clockMu     sync.Mutex
 	lastReading time.Duration
@@ -238,7 +239,19 @@ func (c *cluster) boot(n *node) {
 		HasLittleRoom: func() bool { return false }, Dial: w.link.dial, Random: rand.NewPCG(w.seed, uint64(n.number)),
 	})
 	expect.NoError(w.t, p.egress.Reload(c.settings.Destinations))
+	ctx, cancel := context.WithCancel(context.Background())
+	var following sync.WaitGroup
+	following.Go(func() { expect.NoError(w.t, p.Follow(ctx)) })
+	p.unfollow = func() { cancel(); following.Wait() }
+	w.t.Cleanup(p.unfollow)
 	n.process.Store(p)
+}
+
+// kill ends the process of a node that does not lead.
+func (n *node) kill() {
+	if p := n.process.Swap(nil); p != nil {
+		p.unfollow()
+	}
 }
 
 func (c *cluster) elect(n *node) {
@@ -265,7 +278,7 @@ func (c *cluster) depose() *node {
 func (c *cluster) changeLeader(crashes bool) {
 	old := c.depose()
 	if crashes {
-		old.process.Store(nil)
+		old.kill()
 	}
 	time.Sleep(electionTime)
 	if crashes {
@@ -279,7 +292,7 @@ func (c *cluster) changeLeader(crashes bool) {
 func (c *cluster) restart(away time.Duration) {
 	old := c.depose()
 	for _, n := range c.nodes {
-		n.process.Store(nil)
+		n.kill()
 	}
 	time.Sleep(away)
 	c.mu.Lock()

@@ -1,9 +1,16 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
+	"math/bits"
+	"net/http"
 	"slices"
 	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
 // This file has servers that write to every node, with a queue for each.
@@ -60,6 +67,34 @@ func (w *world) drawPaths() {
 	}
 }
 
+// watchPaths records whether the path that stands for a standby changes. The requests that the new one has in the buffer are
+// counted, although the old one has brought a part of their samples.
+func (w *world) watchPaths(leader *ingest.Handler) {
+	for _, g := range w.groups {
+		before := g.pathInUse
+		g.pathInUse = map[string]string{}
+		for _, s := range leader.Sources(g.id) {
+			if s.IsSpare {
+				continue
+			}
+			server := fsm.ServerOf(s.Name)
+			g.hasChangedPath = g.hasChangedPath || cmp.Or(before[server], s.Name) != s.Name
+			if s.State != tracker.StateCurrent {
+				g.pathInUse[server] = s.Name
+			}
+		}
+	}
+}
+
+// isOfStandby says whether a sample may count as a standby's, and whether it must. With paths the two differ for the seconds
+// around a switchover or a crash, in which only some of them have brought it as that.
+func (v *view) isOfStandby(m *sample) (may, must bool) {
+	if !v.group.hasPaths {
+		return m.status == http.StatusAccepted, m.status == http.StatusAccepted
+	}
+	return m.asStandby != 0, bits.OnesCount8(m.asStandby) == len(v.cluster.nodes)
+}
+
 // takeAway kills a node of three, and starts it again after a while.
 func (c *cluster) takeAway(n *node, away time.Duration) {
 	c.world.changeCluster(eventNodeAway, func() {
@@ -67,7 +102,7 @@ func (c *cluster) takeAway(n *node, away time.Duration) {
 			c.changeLeader(true)
 			c.world.note(event{at: began, until: c.world.now(), kind: eventLeader})
 		}
-		n.process.Store(nil)
+		n.kill()
 		time.Sleep(away)
 		c.boot(n)
 		time.Sleep(2 * time.Second) // until it has the standby buffer again

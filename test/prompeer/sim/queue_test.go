@@ -162,7 +162,9 @@ func (q *queue) attempt(ctx context.Context, body []byte, batch []*sample) (stat
 	if q.path != anyNode {
 		r.URL.RawQuery += fmt.Sprint("&highlander_path=n", q.path)
 	}
+	wasStandby := w.currentOf(s.group) != s
 	to.ServeHTTP(response, r)
+	isStandby := w.currentOf(s.group) != s
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	if hasLeader {
@@ -171,6 +173,9 @@ func (q *queue) attempt(ctx context.Context, body []byte, batch []*sample) (stat
 	for _, m := range batch {
 		if m.offered == 0 && hasLeader {
 			m.offered = began
+		}
+		if q.path != anyNode && response.Code == http.StatusAccepted && (wasStandby || isStandby) {
+			m.asStandby |= 1 << q.path
 		}
 		isOfPathInUse := response.Code == http.StatusNoContent && m.status == http.StatusAccepted
 		if m.acked == 0 && response.Code < 300 || isOfPathInUse {

@@ -33,11 +33,13 @@ type group struct {
 	isNoPair bool
 	// isStuck says that a lasting fault keeps the group's samples from the storage, and late by how much its servers
 	// send them late.
-	isStuck    bool
-	late       time.Duration
-	unlike     unlike
-	hasPaths   bool // its servers have a queue for each node
-	hasNewRule bool // its servers may get one more rule
+	isStuck        bool
+	late           time.Duration
+	unlike         unlike
+	hasPaths       bool              // its servers have a queue for each node
+	pathInUse      map[string]string // by server
+	hasChangedPath bool              // of a standby
+	hasNewRule     bool              // its servers may get one more rule
 
 	mu     sync.Mutex // guards series, and the samples and scrapes of the servers
 	series map[string]*series

@@ -62,6 +62,8 @@ type sample struct {
 	sent    time.Duration // the beginning of the attempt that got the 2xx
 	acked   time.Duration // the moment of the 2xx; 0: none
 	status  int
+	// asStandby has a bit for each path that has got 202 for it while another server was current.
+	asStandby uint8
 }
 
 func (m *sample) isMarker() bool { return value.IsStaleNaN(m.value) }

@@ -206,7 +206,12 @@ func (w *world) configure(s setup) hlserver.DataPath {
 	w.note(event{kind: eventWorld, text: text})
 	c, _, err := config.Parse([]byte(text))
 	expect.NoError(w.t, err)
-	return hlserver.NewDataPath(&c)
+	settings := hlserver.NewDataPath(&c)
+	if w.seed%3 != 0 {
+		settings.Ingest.WarmSeries = 1
+		w.note(event{kind: eventWorld, text: "followers keep their tables warm"})
+	}
+	return settings
 }
 
 // addGroup adds a group with fills, and without servers.
@@ -338,6 +343,7 @@ func (w *world) run() *outcome {
 			break
 		}
 	}
+	w.watchPaths(c.leader.Load().Handler) // another path may have brought the last request of a standby
 	c.depose()
 	w.link.reset()
 	time.Sleep(time.Minute) // until the storage has responded to all
