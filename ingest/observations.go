@@ -55,6 +55,17 @@ func (h *Handler) NameConflicts() []NameConflict {
 	return nil
 }
 
+// PathDifference describes paths of one server that do not bring the same samples.
+type PathDifference = tracker.PathDifference
+
+// PathDifferences lists the servers whose paths differ. Only the leader knows them.
+func (h *Handler) PathDifferences() []PathDifference {
+	if l := h.leadership.Load(); l != nil {
+		return l.tracker.PathDifferences()
+	}
+	return nil
+}
+
 // NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is zero
 // unless this node leads, and the sources of all groups that send contradict it.
 func (h *Handler) NodeClockAhead() time.Duration {

@@ -26,6 +26,7 @@ func (t *Tracker) DecideSwitchover(id fsm.GroupID, oldest func(source string) (a
 		return fsm.Switchover{}, false
 	}
 	g.choosePaths(state.Current)
+	g.checkPaths()
 	g.hearWitnesses()
 	g.uncompared = nil
 	if !t.policy(id).Fill || state.Pinned != "" {

@@ -12,6 +12,7 @@
 //	crowd.go      lets senders without names pass that find their group full
 //	forget.go     forgets silent sources, to make room for new ones
 //	paths.go      chooses the one path that stands for a server
+//	path_audit.go checks now and then that they bring the same samples; path_difference.go says which one does not
 //	servers.go    finds several servers that use one name
 //	status.go     returns the figures for the status page
 //

@@ -79,7 +79,7 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 func (s *Source) NeedsBodyCheck() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
-	isInDoubt := !s.wrongSince.IsZero() || !s.fullerSince.IsZero() || s.mayBeUnrelated()
+	isInDoubt := !s.wrongSince.IsZero() || !s.fullerSince.IsZero() || s.mayBeUnrelated() || s.isAudited()
 	return isInDoubt || !s.group.deps.Now().Before(s.nextBodyCheck)
 }
 

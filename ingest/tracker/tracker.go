@@ -63,15 +63,16 @@ type tenant struct {
 // group has the leader's observations of one group of sources.
 type group struct {
 	*Tracker
-	id        fsm.GroupID
-	sources   map[string]*Source
-	clock     groupClock        // see presentTime
-	delivered deliveryEstimate  // up to which sample time the current source has delivered everything
-	searched  time.Time         // when a search for silent sources of the group last found none
-	pathInUse map[string]string // by server, for those with paths; see paths.go
-	gapWait   gapWait
-	targets   comparedTargets
-	labels    labelSurvey
+	id         fsm.GroupID
+	sources    map[string]*Source
+	clock      groupClock            // see presentTime
+	delivered  deliveryEstimate      // up to which sample time the current source has delivered everything
+	searched   time.Time             // when a search for silent sources of the group last found none
+	pathInUse  map[string]string     // by server, for those with paths; see paths.go
+	pathChecks map[string]*pathCheck // by server; see path_audit.go
+	gapWait    gapWait
+	targets    comparedTargets
+	labels     labelSurvey
 	// uncompared is the current source if no table compares the standbys with it, and otherwise nil.
 	uncompared *Source
 	crowdedAt  time.Time // when a sender without a name last found no place

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/tracker"
@@ -23,11 +24,31 @@ func (rq *Request) noteDecoded(counts wire.Counts) {
 	if rq.seen.NeedsOverlap() {
 		rq.seen.NoteOverlap(rq.readScrapes(nil, (*wire.Series).IsUp))
 	}
+	if period, isNeeded := rq.seen.NeedsAudit(); isNeeded && rq.countedBytes > 0 && counts.Samples() > 0 {
+		rq.seen.NoteAudited(rq.readAudited(period))
+	}
 	if rq.seen.NeedsLabels() {
 		if common, hasSeries := rq.readCommonLabels(); hasSeries {
 			rq.seen.NoteLabels(common, rq.Host)
 		}
 	}
+}
+
+func (rq *Request) readAudited(p fsm.Period) tracker.Audited {
+	a := tracker.Audited{Newest: rq.Scan.Counts.MaxTime, Scrapes: rq.readScrapes(nil, (*wire.Series).IsUp)}
+	for i := range rq.Scan.Series {
+		rq.Scan.Times(i, func(ms int64) {
+			if p.From <= ms && ms < p.To {
+				a.Samples++
+			}
+		})
+	}
+	for _, named := range rq.Scan.Identities {
+		if named.Source != "" {
+			a.Labels = append(a.Labels, named.Source)
+		}
+	}
+	return a
 }
 
 // readUps finds the samples of the metric `up`. Of very many it takes the first ones.

@@ -97,6 +97,9 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 	for id := range leader.RecentlyCutOff() {
 		raised = append(raised, alarm{group: id, kind: alarmWithheld})
 	}
+	for _, d := range leader.PathDifferences() { // all queues of a simulated server get the same samples
+		raised = append(raised, alarm{group: d.Group, kind: alarmTwice, source: d.Source})
+	}
 	for _, c := range leader.NameConflicts() {
 		raised = append(raised, alarm{group: c.Group, kind: alarmTwice, source: c.Source})
 	}

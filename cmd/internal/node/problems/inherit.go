@@ -20,6 +20,7 @@ var foundAfter = map[string]time.Duration{
 	"group_lacks_up":        3 * time.Minute,
 	"sources_differ":        4 * time.Minute,
 	"standby_withheld":      7 * time.Minute,
+	"paths_differ":          5 * time.Minute,
 	"source_partial":        6 * time.Minute,
 	api.KindSourceTwice:     ingest.NameConflictsAfter,
 	api.KindSourceUnnamed:   ingest.NameConflictsAfter,

@@ -58,6 +58,7 @@ var (
 		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
 		{"node_down", findNodeDown, "%s is back"},
+		{"paths_differ", findPathsDiffer, ""},
 		{"path_silent", findPathSilent, ""},
 		{api.KindDropped, findSamplesDropped, ""},
 		{api.KindTooOld, findSamplesTooOld, ""},
@@ -140,6 +141,7 @@ type Observation struct {
 
 	DiscardedStrangers map[fsm.GroupID][]string
 	CutOff             map[fsm.GroupID]ingest.CutOff
+	PathDifferences    []ingest.PathDifference
 	Crowded            []fsm.GroupID
 
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.

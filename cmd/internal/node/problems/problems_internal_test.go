@@ -240,6 +240,17 @@ func TestKindsOfProblems(t *testing.T) {
 			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5, Jobs: []string{"node"}}}
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks}}
 		}},
+		{"an entry has a drop rule", "paths_differ", api.Warning, "Source a of group prod sends other samples via n1", "entry for n1", func(l *Observation) {
+			l.PathDifferences = []ingest.PathDifference{{
+				Group: fsm.GroupID{Name: "prod"}, Source: "a", Odd: []string{"n1"}, Samples: map[string]int{"n1": 60, "n2": 90, "n3": 90},
+			}}
+		}},
+		{"entries were not renamed", "paths_differ", api.Warning, "Another server sends as source a of group prod via n2 and n3", "entries for n2 and n3", func(l *Observation) {
+			l.PathDifferences = []ingest.PathDifference{{
+				Group: fsm.GroupID{Name: "prod"}, Source: "a", Odd: []string{"n2", "n3"}, HasOtherServer: true,
+				Samples: map[string]int{"n1": 90, "n2": 180, "n3": 180},
+			}}
+		}},
 		{"shards in one group", "sources_differ", api.Warning, "The sources of group prod scrape different targets", "each shard", func(l *Observation) {
 			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5}, {Source: "b", Other: "a", Targets: 4}}
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks, Differ: true}}

@@ -95,7 +95,8 @@ func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) stri
 		entries = append(entries, "`"+l.pathURL(&l.Members[i], group.Name, source)+"`")
 	}
 	slices.Sort(entries)
-	return "If a server has a remote_write entry for each node, give each entry a path, and keep its own address: " +
+	return "If a server has a remote_write entry for each node, give each entry a path whose name differs from the others', " +
+		"and keep its own address: " +
 		strings.Join(entries, ", ") + ". Upgrade all nodes first, and give every entry the same write_relabel_configs. " + ofServers
 }
 

@@ -192,6 +192,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	f.reachable = reachableSince(l.Members, f.reachable, l.Now)
 	l.ReachableSince = f.reachable
 	l.CutOff = f.deps.Ingest.RecentlyCutOff()
+	l.PathDifferences = f.deps.Ingest.PathDifferences()
 	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

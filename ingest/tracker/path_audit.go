@@ -1,0 +1,210 @@
+package tracker
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// The paths of a server are replicas by declaration, and a mistake in a spare entry would show only when the node in use
+// dies. An audit checks the declaration: it decodes all requests of the server for one round, and counts what each path brings
+// of the same period of sample time. That is exact, so the rates in bytes only say when an audit is worth its cost.
+
+const (
+	auditEvery = 15 * time.Minute
+	// auditAfter is how long the paths or their rates must have been different from those of the last audit.
+	auditAfter = 15 * time.Second
+	auditPause = time.Minute
+	// auditGrace is how long a scrape may take, and wait in its queue. A path that is later is catching up, and takes no part.
+	auditGrace = 20 * time.Second
+	// spreadChange is by how much the ratio of the smallest rate to the largest must change to ask for an audit.
+	spreadChange = 0.08
+
+	auditedTargetsMax, auditedScrapesMax, auditedLabelsMax = 256, 64, 8
+)
+
+// pathCheck is what is known about the paths of one server.
+type pathCheck struct {
+	audit   *audit // nil between audits
+	endedAt time.Time
+	// The paths that took part in the last audit, and the ratio of their rates.
+	audited      []string
+	spread       float64
+	changedSince time.Time
+
+	difference   *PathDifference // the last audit's; nil: none
+	differsSince time.Time
+}
+
+type audit struct {
+	began, ends time.Time
+	behind      int64 // how far the server's newest samples are behind the group's time, in milliseconds
+	period      fsm.Period
+	paths       map[string]*auditedPath
+	targets     map[uint64]bool
+}
+
+type auditedPath struct {
+	name     string
+	samples  int
+	scrapes  map[uint64][]int64 // times by target
+	labels   []string           // values of the replica label
+	isBehind bool
+}
+
+// Audited is what a request has for an audit.
+type Audited struct {
+	Samples int // within the audit's period
+	Newest  int64
+	Scrapes []Scrape
+	Labels  []string // values of the replica label
+}
+
+func (s *Source) runningAudit() *audit {
+	if c := s.group.pathChecks[fsm.ServerOf(s.Name)]; c != nil && c.audit != nil && c.audit.paths[s.Name] != nil {
+		return c.audit
+	}
+	return nil
+}
+
+// isAudited says whether each request of a source must be decoded now. The caller holds mu.
+func (s *Source) isAudited() bool {
+	a := s.runningAudit()
+	return a != nil && !a.paths[s.Name].isBehind
+}
+
+// NeedsAudit says whether NoteAudited should get a decoded request, and which of its samples count.
+func (s *Source) NeedsAudit() (p fsm.Period, isNeeded bool) {
+	s.group.mu.Lock()
+	defer s.group.mu.Unlock()
+	if !s.isAudited() {
+		return p, false
+	}
+	return s.runningAudit().period, true
+}
+
+// NoteAudited notes a request for the running audit.
+func (s *Source) NoteAudited(r Audited) {
+	s.group.mu.Lock()
+	defer s.group.mu.Unlock()
+	a := s.runningAudit()
+	if a == nil {
+		return
+	}
+	p := a.paths[s.Name]
+	p.samples += r.Samples
+	lag := s.group.presentTime().UnixMilli() - a.behind - r.Newest
+	hasServersTimes := len(r.Scrapes) > 0 || !s.sendsUp // an exporter's own may be minutes old
+	p.isBehind = p.isBehind || hasServersTimes && lag > auditGrace.Milliseconds()
+	for _, label := range r.Labels {
+		if r.Samples > 0 && len(p.labels) < auditedLabelsMax && !slices.Contains(p.labels, label) {
+			p.labels = sortedNames(append(p.labels, strings.Clone(label)))
+		}
+	}
+	for _, sc := range r.Scrapes {
+		isWithin := a.period.From <= sc.Time && sc.Time < a.period.To
+		hasRoom := a.targets[sc.Series] || len(a.targets) < auditedTargetsMax
+		if isWithin && hasRoom && len(p.scrapes[sc.Series]) < auditedScrapesMax {
+			a.targets[sc.Series] = true
+			p.scrapes[sc.Series] = append(p.scrapes[sc.Series], sc.Time)
+		}
+	}
+}
+
+// checkPaths begins and ends the audits of a group. The caller holds mu.
+func (g *group) checkPaths() {
+	if len(g.pathInUse) == 0 {
+		g.pathChecks = nil
+		return
+	}
+	now := g.deps.Now()
+	byServer := map[string][]string{}
+	for name, s := range g.sources {
+		if s.newest > 0 && !s.isSilent(now) {
+			byServer[fsm.ServerOf(name)] = append(byServer[fsm.ServerOf(name)], name)
+		}
+	}
+	before := g.pathChecks
+	g.pathChecks = map[string]*pathCheck{}
+	for server, names := range byServer {
+		if len(names) > 1 {
+			g.pathChecks[server] = cmp.Or(before[server], new(pathCheck))
+			g.pathChecks[server].advance(g, sortedNames(names), now)
+		}
+	}
+}
+
+// advance gets the paths that are sending.
+func (c *pathCheck) advance(g *group, names []string, now time.Time) {
+	if c.audit != nil {
+		if !now.Before(c.audit.ends) {
+			c.endAudit(g, names, now)
+		}
+		return
+	}
+	hasChanged := !slices.Equal(names, c.audited) || math.Abs(g.spreadOf(names, now)-c.spread) > spreadChange
+	keepSince(&c.changedSince, hasChanged, now)
+	rested := now.Sub(c.endedAt)
+	switch {
+	case c.difference != nil && (!c.isSure() || rested >= auditPause):
+	case hasChanged && now.Sub(c.changedSince) >= auditAfter:
+	case !hasChanged && rested >= auditEvery:
+	default:
+		return
+	}
+	c.audit = g.beginAudit(names, now)
+}
+
+func (g *group) spreadOf(names []string, now time.Time) float64 {
+	least, most := math.Inf(1), 1.0
+	for _, name := range names {
+		bytes := g.sources[name].flow.decayedSum(now)
+		least, most = min(least, bytes), max(most, bytes)
+	}
+	return least / most
+}
+
+// beginAudit chooses a period of which no path can have brought anything yet.
+func (g *group) beginAudit(names []string, now time.Time) *audit {
+	length := min(max(g.round(), 3*sendDeadline), presumedInterval)
+	a := &audit{
+		began: now, ends: now.Add(sendDeadline + length + auditGrace), behind: math.MaxInt64,
+		paths: map[string]*auditedPath{}, targets: map[uint64]bool{},
+	}
+	for _, name := range names {
+		a.behind = min(a.behind, g.sources[name].behind.smallest())
+		a.paths[name] = &auditedPath{name: name, scrapes: map[uint64][]int64{}}
+	}
+	a.period.From = g.presentAt(now).Add(sendDeadline).UnixMilli() - a.behind
+	a.period.To = a.period.From + length.Milliseconds()
+	return a
+}
+
+func (c *pathCheck) endAudit(g *group, names []string, now time.Time) {
+	a := c.audit
+	var paths []*auditedPath
+	c.audited = nil
+	for _, name := range names {
+		// A path that has paused is retrying, even if it has had no time to show that.
+		if p := a.paths[name]; p != nil && !p.isBehind && p.samples > 0 && !g.sources[name].steadySince.After(a.began) {
+			paths = append(paths, p)
+			c.audited = append(c.audited, name)
+		}
+	}
+	c.audit = nil
+	c.endedAt = now
+	c.spread = g.spreadOf(names, now)
+	c.changedSince = time.Time{}
+	if len(paths) < len(names) { // so that a path which stays behind does not keep the others under audit
+		c.changedSince = now.Add(auditPause)
+	}
+	if len(paths) < 2 && c.isSure() {
+		return
+	}
+	c.difference = g.comparePaths(paths)
+	keepSince(&c.differsSince, c.difference != nil, now)
+}

@@ -1,0 +1,119 @@
+package tracker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// samplesTolerance allows for samples with an exporter's timestamps, which reach the paths at the very end of an audit.
+	samplesTolerance = 0.05
+	// differsFor is how long audits must find different numbers of samples. One may have met a reload, or a shard that retries.
+	differsFor = 75 * time.Second
+)
+
+// PathDifference describes paths of one server that do not bring the same samples.
+type PathDifference struct {
+	Group  fsm.GroupID
+	Source string
+	Odd    []string // the paths to correct
+	// HasOtherServer says that they bring another server's scrapes. Otherwise only the number of samples differs.
+	HasOtherServer bool
+	Samples        map[string]int // by path, of the same period
+}
+
+func (c *pathCheck) isSure() bool {
+	return c.difference != nil && (c.difference.HasOtherServer || c.endedAt.Sub(c.differsSince) >= differsFor)
+}
+
+// PathDifferences lists the servers whose paths differ.
+func (t *Tracker) PathDifferences() (list []PathDifference) {
+	t.forEachGroup(func(g *group) {
+		for _, server := range slices.Sorted(maps.Keys(g.pathChecks)) {
+			if c := g.pathChecks[server]; c.isSure() {
+				list = append(list, *c.difference)
+			}
+		}
+	})
+	return list
+}
+
+func (p *auditedPath) hasMoreThan(other *auditedPath) bool {
+	return float64(p.samples-other.samples) > samplesTolerance*float64(p.samples)
+}
+
+// hasOtherServerThan says whether a path has a replica label that another lacks, or scrapes between the other's for most targets.
+// A scrape that the other has merely lost would be a whole round away from its neighbours.
+func (p *auditedPath) hasOtherServerThan(other *auditedPath, round time.Duration) bool {
+	isOtherLabel := func(label string) bool { return len(other.labels) > 0 && !slices.Contains(other.labels, label) }
+	lead := 0
+	for target, times := range p.scrapes {
+		theirs := other.scrapes[target]
+		liesBetween := func(at int64) bool {
+			isNear := func(their int64) bool { return max(at-their, their-at) < round.Milliseconds()*15/16 }
+			return !slices.Contains(theirs, at) && slices.ContainsFunc(theirs, isNear)
+		}
+		if slices.ContainsFunc(times, liesBetween) {
+			lead++
+		} else if len(theirs) > 0 {
+			lead--
+		}
+	}
+	return lead > 0 || slices.ContainsFunc(p.labels, isOtherLabel)
+}
+
+// comparePaths returns how the paths of an audit differ, or nil.
+func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
+	if len(paths) < 2 {
+		return nil
+	}
+	d := &PathDifference{Group: g.id, Source: fsm.ServerOf(paths[0].name), Samples: map[string]int{}}
+	round := g.roundOf(paths)
+	areAlike := func(a, b *auditedPath) bool {
+		hasOtherServer := a.hasOtherServerThan(b, round) || b.hasOtherServerThan(a, round)
+		return !hasOtherServer && !a.hasMoreThan(b) && !b.hasMoreThan(a)
+	}
+	// The measure is the path with which most others agree, or else the one in use. But it is never one that two servers write to.
+	votes := map[*auditedPath]int{}
+	for _, p := range paths {
+		d.Samples[fsm.PathOf(p.name)] = p.samples
+		if !g.isSpare(p.name) {
+			votes[p]++
+		}
+		for _, other := range paths {
+			hasOtherServer := p.hasOtherServerThan(other, round)
+			d.HasOtherServer = d.HasOtherServer || hasOtherServer
+			switch {
+			case areAlike(p, other):
+				votes[p] += 2
+			case hasOtherServer && p.hasMoreThan(other):
+				votes[p] -= 2 * len(paths)
+			}
+		}
+	}
+	measure := slices.MaxFunc(paths, func(a, b *auditedPath) int { return cmp.Compare(votes[a], votes[b]) })
+	for _, p := range paths {
+		if !areAlike(p, measure) {
+			d.Odd = append(d.Odd, fsm.PathOf(p.name))
+		}
+	}
+	if len(d.Odd) == 0 {
+		return nil
+	}
+	return d
+}
+
+// roundOf returns the scrape interval of a server. The group's says nothing if two servers write to the path in use.
+func (g *group) roundOf(paths []*auditedPath) time.Duration {
+	for _, p := range paths {
+		watched := &g.sources[p.name].servers
+		if _, several, apart := watched.detectSeveralServers(g.deps.Now()); several && !apart {
+			return presumedInterval
+		}
+	}
+	return g.round()
+}
