@@ -11,7 +11,7 @@
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
 # make release VERSION=v1.1.0   dist/: binaries, deb, rpm, image, Helm chart, list of what is in them, checksums; installs podman if it is missing
-# make publish VERSION=v1.1.0 REGISTRY=registry.example/team   a release, and then pushes its image and its chart
+# make publish VERSION=v1.1.0 REGISTRY=registry.example/team   a release; runs its binary, and then pushes its image and its chart
 # make image IMAGE=registry.example/highlander VERSION=dev   only the image, for ARCH; CONTAINERS=docker builds it with Docker
 # make clean
 
@@ -51,7 +51,7 @@ ON_BINARY := /test/(system|faults|switchover|fills|site|verify|docs|upgrade)$$
 QUICK     = ./egress $$(go list ./... | grep -v /test/) ./test/arch
 NEED_ROOT := ^(TestAnotherUserAtThePort|TestRecoverRefusesFilesOfAnotherUser)$$
 
-.PHONY: build test test-integration test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release image publish clean
+.PHONY: build test test-integration test-release check fmt vet macos lint race fuzz vulnerabilities sim mutations bench demo soak deps exporters release try-release image publish clean
 
 build:
 	$(BUILD) -o bin/highlander ./cmd/highlander
@@ -188,10 +188,17 @@ image:
 	GOOS=linux GOARCH=$(ARCH) $(BUILD) -o bin/image/highlander ./cmd/highlander
 	$(BUILD_IMAGE) --platform linux/$(ARCH) -t $(IMAGE):$(NUMBER) bin/image
 
+# Runs the binary that a release has for this machine: its version, and three nodes through an outage.
+try-release: RELEASED = $(abspath $(DIST))/highlander-$(NUMBER)-linux-$(shell go env GOHOSTARCH)
+try-release:
+	$(RELEASED) version | grep -F 'highlander $(NUMBER)'
+	HIGHLANDER_BINARY=$(RELEASED) CGO_ENABLED=0 go test -trimpath -count=1 ./test/smoke
+
 # Log in to the registry with podman and with helm first. The chart goes last: it is of no use without its image.
 publish:
 	@[ -n "$(REGISTRY)" ] || { echo "expected REGISTRY=registry.example/team"; exit 1; }
 	$(MAKE) release
+	$(MAKE) try-release
 	podman manifest rm highlander-list 2>/dev/null || true
 	podman manifest create highlander-list
 	for image in $(DIST)/*-image-*.tar; do podman manifest add highlander-list docker-archive:$$image; done

@@ -7,6 +7,12 @@ on:
   schedule:
     - cron: "17 3 * * 1"
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      targets:
+        description: The targets of the Makefile to run beside `make test`, as a JSON list
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -32,14 +38,14 @@ jobs:
   make:
     name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
         # Every change gets the other targets of .ci/run. What only a release needs, fresh seeds and the mutations run weekly
         # and on request.
         target: >-
-          ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
+          ${{ fromJSON(inputs.targets || contains(fromJSON('["push", "pull_request"]'), github.event_name)
           && '["fmt", "test-integration", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:

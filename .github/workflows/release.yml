@@ -8,8 +8,14 @@ permissions:
   contents: read
 
 jobs:
+  checks:
+    uses: ./.github/workflows/ci.yml
+    with:
+      targets: '["fmt", "test-release", "macos", "lint", "race", "vulnerabilities"]'
+
   publish:
     name: publish the image, the chart and the files
+    needs: checks
     runs-on: ubuntu-latest # it has podman and Helm
     timeout-minutes: 30
     permissions:
@@ -30,7 +36,7 @@ jobs:
         run: |
           podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-      # The names of images must be in lower case.
+      # This runs the built binary before it pushes anything. The names of images must be in lower case.
       - run: make publish VERSION="$GITHUB_REF_NAME" REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       # The release exists already if the tag was made with it, or if this job runs again.
       - name: Attach the binaries, the packages and their checksums to the release
