@@ -143,3 +143,27 @@ func TestCountersThatContradictTimestampsStopFills(t *testing.T) {
 		})
 	}
 }
+
+// All clocks were two hours ahead while the standby filled a hole, and the group's time is not set back yet.
+func TestFillsOfAWrongTimeKeepNoCorrectedSampleOut(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
+		c.leading().setClock(7200)
+		for i := range 30 {
+			ahead := c.now().Add(2 * time.Hour)
+			c.expect(204, bodyV1(c, scrapeOf(ahead, "other", "work_total", "up")...), by("g", "a"))
+			if i != 25 && i != 26 {
+				c.expect(204, bodyV1(c, scrapeOf(ahead, "t", "work_total", "up")...), by("g", "a"))
+			}
+			pass(time.Second)
+			c.expect(202, bodyV1(c, scrapeOf(ahead.Add(time.Second), "t", "work_total", "up")...), by("g", "b"))
+			pass(4 * time.Second)
+		}
+		expect.Equal(c, "there are fills", c.filled() > 0, true)
+
+		c.leading().setClock(0)
+		before := len(c.loggedSamples()["up/t"])
+		c.expect(204, bodyV1(c, scrapeOf(c.now(), "t", "work_total", "up")...), by("g", "a"))
+		expect.Equal(c, "samples of up", len(c.loggedSamples()["up/t"]), before+1)
+	})
+}

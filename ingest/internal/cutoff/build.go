@@ -1,6 +1,7 @@
 package cutoff
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -21,6 +22,8 @@ type Switchover struct {
 	// RulesLead is for how long before Boundary the new source's alerts and rules have been those of the group, in
 	// milliseconds. That is so if only the path changes.
 	RulesLead int64
+	// Reached is the new source's newest sample time at the switchover; 0: not known.
+	Reached int64
 }
 
 // Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
@@ -38,6 +41,7 @@ func NewBuilder(of Switchover) *Builder {
 		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
 		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(), rulesFrom: of.Boundary - of.RulesLead,
 	}
+	c.liveRulesFrom = min(c.rulesFrom, cmp.Or(of.Reached, c.rulesFrom))
 	c.gaps.hasUp.Store(of.SendsUp)
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
 }

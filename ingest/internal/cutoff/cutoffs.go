@@ -20,6 +20,9 @@ type Cutoffs struct {
 	guard      int64
 	rulesFrom  int64           // the new source's own alerts and rules begin after this time
 	scraped    map[string]bool // metrics that only look like rules
+	// liveRulesFrom is rulesFrom by the new source's own clock. If that is 30 s behind, the results that it computes in its first
+	// 30 s as the current source are older than the former source's last sample.
+	liveRulesFrom int64
 
 	passedOthers atomic.Bool // the new source has sent a sample well above others
 	begun        atomic.Int64

@@ -28,8 +28,10 @@ func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) 
 		n := c.series.get(hash)
 		cutoff := c.cutoffOf(n)
 		switch {
-		case alerts[hash]:
+		case alerts[hash] && isBuffered:
 			cutoff = max(cutoff, c.rulesFrom)
+		case alerts[hash]:
+			cutoff = max(cutoff, c.liveRulesFrom)
 		case isRecent && !n.has(isLogged):
 			cutoff = none
 		}

@@ -15,6 +15,9 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	if s.Time > a.body.Believed || s.Time <= never {
 		return true // its clock is wrong, and the storage will judge it
 	}
+	if a.followsCorrectedClock(r, s.Time) {
+		return true
+	}
 	g := a.targetOf(r)
 	var sc *scrape
 	if r.has(isScraped) {
@@ -37,6 +40,14 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 		return a.admitWithoutScrape(r, g, s)
 	}
 	return a.admitOfScrape(r, g, sc, s)
+}
+
+// followsCorrectedClock says whether a sample agrees with the node's clock, and the newest one of its series is far ahead of both.
+//
+// All clocks were two hours ahead, and are corrected. The table believes the samples of that time until the group's time is
+// set back, 15 s later at the earliest. None of them stands in for a sample of the present.
+func (a *admission) followsCorrectedClock(r *row, at int64) bool {
+	return r.last-at > stepMax && max(at-a.body.NodeTime, a.body.NodeTime-at) <= skewMax
 }
 
 func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept bool) {

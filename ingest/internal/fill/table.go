@@ -26,7 +26,8 @@ type Body struct {
 	Replicas []wire.Pair
 	Believed int64 // later sample times are wrong, and the table ignores them
 	// Present is set if later samples have another clock than their source's; see fsm.FlagAhead.
-	Present int64
+	Present  int64
+	NodeTime int64 // the leader's own clock, which the group's time follows only after a while; 0: not known
 }
 
 // Reached returns how far the source of a request has come.

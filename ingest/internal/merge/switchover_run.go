@@ -69,6 +69,11 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 		Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
 		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+rebuild.SetBackSlack.Milliseconds()),
 	}
+	for _, seen := range m.deps.Tracker.Sources(id) {
+		if fsm.ServerOf(seen.Name) == fsm.ServerOf(s.change.To) {
+			of.Reached = max(of.Reached, seen.Newest)
+		}
+	}
 	if s.change.Reason == fsm.ReasonPath {
 		of.Guard = 0 // there is only one clock
 		of.RulesLead = s.state.Boundary - g.Takeover().Boundary

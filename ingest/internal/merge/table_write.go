@@ -81,6 +81,7 @@ func (f *tables) proposeBatches(ctx context.Context, w *write) (err error) {
 func (f *tables) bodyOf(rq *decode.Request) fill.Body {
 	present := f.deps.Tracker.BatchTime(rq.Source.Group).UnixMilli()
 	body := fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Replicas: rq.SameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
+	body.NodeTime = f.deps.Now().UnixMilli()
 	if f.isAheadOfScrapes(rq) {
 		body.Present = present
 	}
