@@ -21,6 +21,14 @@ var budget = map[excuse]int{
 	lostShard: 2, lostBuffer: 1, noFills: 4, wrongMajority: 1,
 }
 
+// The same for known faults: how many there are, and in how many of those worlds each shows.
+const knownFaultsMax = 7
+
+var knownBudget = map[string]int{}
+
+// knownSlack is budgetSlack for all known faults together.
+const knownSlack = 1
+
 // budgetSlack allows for the order of goroutines, which a seed does not fix.
 const budgetSlack = 2
 
@@ -32,6 +40,10 @@ func TestManualNamesEachExcuse(t *testing.T) {
 			t.Errorf("test/README.md has no row for the excuse %s", why)
 		}
 	}
+}
+
+func TestKnownFaultsOnlyGetFewer(t *testing.T) {
+	expect.Equal(t, "known faults; fix a new one instead of listing it, and lower the number after a fix", len(known), knownFaultsMax)
 }
 
 // tally counts in how many worlds each excuse was needed, and each known fault showed.
@@ -50,6 +62,7 @@ const (
 	rowAnyException = "any exception"
 	rowAnyKnown     = "any known fault"
 	rowFailed       = "failed"
+	rowFaulty       = "failed, or a known fault"
 )
 
 func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
@@ -65,6 +78,9 @@ func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
 	}
 	if hasFailed {
 		names = append(names, rowFailed)
+	}
+	if hasFailed || len(shown) > 0 {
+		names = append(names, rowFaulty)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,6 +115,16 @@ func (r *row) add(o *outcome) {
 }
 
 func (t *tally) checkBudget(test *testing.T) {
+	difference := 0
+	for _, k := range known {
+		if shown := t.row(k.name).worlds; shown != knownBudget[k.name] {
+			test.Logf("%d worlds show the known fault %s, and the budget is %d", shown, k.name, knownBudget[k.name])
+			difference += max(shown-knownBudget[k.name], knownBudget[k.name]-shown)
+		}
+	}
+	if difference > knownSlack {
+		test.Error("the known faults differ from their budget: fix those above it, and lower it for the others")
+	}
 	for _, why := range exceptions {
 		switch needed := t.row(string(why)).worlds; {
 		case needed > budget[why]+budgetSlack:
@@ -130,7 +156,7 @@ func (t *tally) table() string {
 	for _, k := range known {
 		faults = append(faults, k.name)
 	}
-	section("known faults", append(faults, rowAnyKnown, rowFailed)...)
+	section("known faults", append(faults, rowAnyKnown, rowFailed, rowFaulty)...)
 	_ = columns.Flush() // a strings.Builder never fails
 	return text.String()
 }

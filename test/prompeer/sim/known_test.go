@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/prometheus/prometheus/model/value"
 
@@ -53,16 +55,7 @@ var known = []knownFault{
 		name:     "incomplete-without-size",
 		scenario: "targets gain series in a hole, and the sizes of their scrapes are not sent",
 		explains: func(v *view, f failure) bool {
-			return f.is(kindHole, kindFalseDown) && v.group.keeps == keepsUp && f.target.versionEvery > 0
-		},
-	},
-	{
-		// The alerts and rules of a new source begin at the switchover, by the leader's clock and not by its own.
-		name:     "rules-of-a-clock-behind",
-		scenario: "a server whose clock is behind takes over with rules of its own",
-		explains: func(v *view, f failure) bool {
-			isOfRule := f.is(kindMissing) && f.sample.scrape == nil
-			return isOfRule && f.sample.from.skew < -guard && v.currentAt(f.at) != f.sample.from
+			return f.is(kindHole, kindFalseDown) && v.group.keeps == keepsUp && v.gainsSeriesInHole(f.target, f.at)
 		},
 	},
 	{
@@ -124,6 +117,28 @@ var known = []knownFault{
 			return f.is(kindGapUnlisted) && v.haveAllTargetsEnded(unixMilli(f.at+2*longest))
 		},
 	},
+}
+
+// gainsSeriesInHole says whether a target gets more series between the current source's good scrapes around a moment.
+func (v *view) gainsSeriesInHole(t *target, at time.Duration) bool {
+	from, until := time.Duration(0), v.end
+	for _, s := range v.all {
+		for _, m := range s.samples {
+			switch scraped := momentOf(m.time); {
+			case s.kind != up || s.target != t, !m.isGood(), m.status != http.StatusNoContent:
+			case scraped <= at:
+				from = max(from, scraped)
+			default:
+				until = min(until, scraped)
+			}
+		}
+	}
+	for turn := 1; t.versionEvery > 0 && time.Duration(turn)*t.versionEvery <= until; turn++ {
+		if hasExtraSeries(turn) && time.Duration(turn)*t.versionEvery > from {
+			return true
+		}
+	}
+	return false
 }
 
 // haveAllTargetsEnded says whether the log has samples of `up` until a time, and the last one of each target is a stale marker.

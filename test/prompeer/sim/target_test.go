@@ -152,6 +152,9 @@ const (
 	spikeValue  = 12
 )
 
+// hasExtraSeries says whether a target has one more series in one of its versions.
+func hasExtraSeries(turn int) bool { return turn%3 == 1 }
+
 // read returns the target's response at a moment, or false if the target is down.
 func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 	t.mu.Lock()
@@ -173,7 +176,7 @@ func (t *target) read(at time.Duration) (lines []exposed, ok bool) {
 	if t.versionEvery > 0 {
 		turn := int(at / t.versionEvery)
 		lines = append(lines, exposed{name: "build_info", labels: []string{"version", fmt.Sprint(turn)}, kind: info, value: 1, target: t})
-		if turn%3 == 1 {
+		if hasExtraSeries(turn) {
 			lines = append(lines, exposed{name: "jobs_total", labels: []string{"id", fmt.Sprint(turn)}, kind: churn, value: t.eventsAt(at), target: t})
 		}
 	}
