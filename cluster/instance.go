@@ -174,6 +174,7 @@ func (i *instance) startRaft() (err error) {
 		network.Close()
 		return err
 	}
+	i.raft.RegisterObserver(i.node.elections.observer())
 	close(i.started)
 	return nil
 }
@@ -184,8 +185,8 @@ func (i *instance) raftConfig() *raft.Config {
 	config.LocalID = serverID(transport.Peer{Name: i.own.Name, UUID: i.own.UUID})
 	config.Logger = newRaftLogger(opts.Logger)
 	config.NotifyCh = i.notify
-	config.HeartbeatTimeout = opts.HeartbeatTimeout
-	config.ElectionTimeout = opts.HeartbeatTimeout
+	config.HeartbeatTimeout = opts.ElectionTimeout
+	config.ElectionTimeout = opts.ElectionTimeout
 	config.LeaderLeaseTimeout = opts.LeaseTimeout
 	config.CommitTimeout = min(50*time.Millisecond, opts.HeartbeatTimeout/4)
 	config.MaxAppendEntries = 64

@@ -18,6 +18,8 @@ import (
 
 // Node is this node in its cluster, or on its way into one. Each part has its own state and locks.
 type Node struct {
+	elections elections
+
 	opts     Options
 	dir      *Dir
 	logger   *slog.Logger

@@ -76,6 +76,9 @@ type Options struct {
 	Registerer       prometheus.Registerer
 	HeartbeatTimeout time.Duration // a follower that hears nothing from the leader for this long asks for votes; default 700 ms
 	LeaseTimeout     time.Duration // a leader that reaches no majority for this long steps down; default 350 ms
+	// ElectionTimeout, if it is longer than HeartbeatTimeout, takes its place in Raft, and half of it that of LeaseTimeout.
+	// Leadership.Lease keeps HeartbeatTimeout, so it stays true among nodes with different values.
+	ElectionTimeout time.Duration
 	// Fatal is called once when the disk fails or hangs, or the log is damaged. By then the node sends nothing more to other nodes. Run
 	// returns the same error.
 	Fatal func(error)
@@ -98,6 +101,10 @@ func (o *Options) setDefaults() {
 	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 128<<20)
 	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, 700*time.Millisecond)
 	o.LeaseTimeout = cmp.Or(o.LeaseTimeout, min(350*time.Millisecond, o.HeartbeatTimeout))
+	if o.ElectionTimeout > o.HeartbeatTimeout {
+		o.LeaseTimeout = o.ElectionTimeout / 2
+	}
+	o.ElectionTimeout = max(o.ElectionTimeout, o.HeartbeatTimeout)
 	o.seams.trailing = cmp.Or(o.seams.trailing, 128)
 	o.seams.pollInterval = cmp.Or(o.seams.pollInterval, time.Second)
 }

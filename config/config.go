@@ -77,6 +77,8 @@ type Cluster struct {
 	// MaxFeatureLevel keeps the cluster from agreeing on a higher feature level, so that an older release can take over
 	// again. 0: no limit.
 	MaxFeatureLevel int `yaml:"max_feature_level"`
+	// ElectionTimeout is how long a follower hears nothing from the leader until it asks for votes. Nodes may differ in it.
+	ElectionTimeout Duration `yaml:"election_timeout"`
 }
 
 // TLS names the files of the cluster port's mutual TLS: all three, or none.
@@ -176,7 +178,8 @@ func Default() Config {
 			DeprecatedNames: true,
 		},
 		Cluster: Cluster{
-			BindAddress: "127.0.0.1:6746",
+			ElectionTimeout: electionTimeoutMin,
+			BindAddress:     "127.0.0.1:6746",
 		},
 		Sources: Sources{
 			Labels: []LabelPair{

@@ -28,6 +28,7 @@ cluster:
   tls: {ca_file: /ca, cert_file: /cert, key_file: /key}
   insecure: true
   max_feature_level: 1
+  election_timeout: 8s
 sources:
   labels: [{group: a, replica: b}]
   default_group: g

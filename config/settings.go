@@ -86,6 +86,7 @@ var settings = []Setting{
 
 	{Key: "cluster.max_feature_level", Local: true,
 		Usage: "`LEVEL` use no newer formats than these, to keep the way back to an older release open (default: no limit)"},
+	{Key: "cluster.election_timeout", Local: true, Usage: "`DURATION` how long the leader may be silent until another one is elected"},
 	{Key: "sources.default_group", Usage: "`NAME` group of the sources that name none"},
 	{Key: "sources.unidentified", Usage: "`WHAT` writes that name no source: elect (the client's host is the source), pass (let all through) or reject"},
 	{Key: "sources.tenant", Usage: "`WHAT` accept or ignore the tenant that a request names"},

@@ -26,6 +26,7 @@ var rules = []func(*checker){
 	validateJoin,
 	validateTLS,
 	validateMaxFeatureLevel,
+	validateElectionTimeout,
 	validateLabels,
 	validateSources,
 	validateOverrides,
@@ -238,6 +239,16 @@ const StandbyMarginMax = Duration(15 * time.Minute)
 func validateStandby(c *checker) {
 	if got := c.Standby.Margin; got <= 0 || got > StandbyMarginMax {
 		c.fail("standby.margin", "expected more than the longest scrape interval and at most %s, got %s", StandbyMarginMax, got)
+	}
+}
+
+// electionTimeoutMin is the length of a leader's lease for delivery, in every release. No node may vote for another one sooner.
+const electionTimeoutMin = Duration(700 * time.Millisecond)
+
+func validateElectionTimeout(c *checker) {
+	// Zero is the default, as in a Cluster that a program has filled in itself.
+	if got := c.Cluster.ElectionTimeout; got != 0 && (got < electionTimeoutMin || got > Duration(time.Minute)) {
+		c.fail("cluster.election_timeout", "expected %s to 1m, got %s", electionTimeoutMin, got)
 	}
 }
 

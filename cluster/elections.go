@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// electionsKept bounds the elections that a node remembers.
+const electionsKept = 100
+
+// elections has the times at which this node has asked for votes, or was asked, because a leader was silent. A node that is
+// cut off gets no further than the pre-vote, and a transfer of the leadership does not count.
+type elections struct {
+	mu    sync.Mutex
+	term  uint64
+	times []time.Time
+}
+
+func (e *elections) record(request *raft.RequestVoteRequest) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if request.Term > e.term && !request.LeadershipTransfer {
+		e.times = append(e.times[max(0, len(e.times)+1-electionsKept):], time.Now())
+	}
+	e.term = max(e.term, request.Term)
+}
+
+// observer records the requests of other nodes.
+func (e *elections) observer() *raft.Observer {
+	return raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if request, is := o.Data.(raft.RequestVoteRequest); is {
+			e.record(&request)
+		}
+		return false
+	})
+}
+
+// RequestVote implements raft.Transport, and records this node's own requests.
+func (t *raftTransport) RequestVote(
+	id raft.ServerID, address raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse,
+) error {
+	t.instance.node.elections.record(request)
+	return t.NetworkTransport.RequestVote(id, address, request, response)
+}
+
+// Elections returns in how many unplanned elections this node has lately taken part.
+func (n *Node) Elections(within time.Duration) (count int) {
+	n.elections.mu.Lock()
+	defer n.elections.mu.Unlock()
+	for _, at := range n.elections.times {
+		if time.Since(at) <= within {
+			count++
+		}
+	}
+	return count
+}
