@@ -228,11 +228,14 @@ func (s *Server) openLog(ctx context.Context) error {
 	s.onClose("log", s.log.Close)
 	s.state = fsm.New(fsm.Options{Fatal: s.fatal})
 	s.storage, err = disk.Open(disk.Options{
-		Dir:            c.Storage.Path,
-		MaxBytes:       int64(c.Storage.MaxBytes),
-		MinFreeBytes:   int64(c.Storage.MinFreeBytes),
-		Log:            s.log,
-		BacklogBytes:   func() uint64 { return disk.LargestBacklog(s.state) },
+		Dir:          c.Storage.Path,
+		MaxBytes:     int64(c.Storage.MaxBytes),
+		MinFreeBytes: int64(c.Storage.MinFreeBytes),
+		Log:          s.log,
+		BacklogBytes: func() uint64 { return disk.LargestBacklog(s.state) },
+		LimitedBacklogs: func() map[string]disk.LimitedBacklog {
+			return disk.LimitedBacklogs(s.state, s.Config().RemoteWrite)
+		},
 		AwaitsDeadline: s.awaitsDeadline,
 		NeededBytes:    func() uint64 { return disk.NeededBytes(s.state) },
 		RetainedBytes:  func() uint64 { return s.state.Retained().Bytes },
@@ -287,6 +290,7 @@ func (s *Server) openCluster(ctx context.Context) (err error) {
 		Join:               c.Cluster.Join,
 		TLS:                cluster.TLSFiles(c.Cluster.TLS),
 		Insecure:           c.Cluster.Insecure,
+		ElectionTimeout:    time.Duration(c.Cluster.ElectionTimeout),
 		Log:                s.log,
 		FSM:                s.state,
 		Floor:              s.state.Floor,

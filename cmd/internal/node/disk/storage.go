@@ -47,6 +47,8 @@ type State struct {
 	Full       string    // the limit that is reached, in words; empty if none is
 	TimeToFull float64   // seconds until a limit is reached at the present growth; +Inf if the backlog does not grow
 	FillsSince time.Time // since when TimeToFull is below fullSoon; zero if it is not
+	// LimitedBy is the destination whose max_backlog_bytes is the nearest limit; empty if that is one of the disk.
+	LimitedBy  string
 	NearlyFull bool
 	// TakenByOthers says that the disk would be short without any backlog too: other files have the room.
 	TakenByOthers bool
@@ -61,6 +63,8 @@ type Options struct {
 	MinFreeBytes int64
 	Log          Segments
 	BacklogBytes func() uint64
+	// LimitedBacklogs returns those with a limit of their own, by destination. It may be nil.
+	LimitedBacklogs func() map[string]LimitedBacklog
 	// AwaitsDeadline says that the backlog grows on purpose, for batch_send_deadline. It may be nil.
 	AwaitsDeadline func() bool
 	NeededBytes    func() uint64 // bytes of the log that destinations still need
@@ -76,6 +80,7 @@ type Storage struct {
 	refilled      time.Time // when the log was last asked to make a spare segment
 	state         loop.Latest[State]
 	growth        backlogGrowth
+	limited       map[string]*backlogGrowth
 	retained      retainedSpace
 	spareReleased bool
 }
@@ -112,7 +117,10 @@ func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
 }
 
 // ForgetGrowth begins the measurement of the backlog's growth anew. Only the goroutine that calls Check may call it.
-func (s *Storage) ForgetGrowth() { s.growth = backlogGrowth{} }
+func (s *Storage) ForgetGrowth() {
+	s.growth = backlogGrowth{}
+	s.limited = nil
+}
 
 // State returns the result of the last check.
 func (s *Storage) State() State { return s.state.Load() }
@@ -149,12 +157,13 @@ func (s *Storage) Check(now time.Time) error {
 	next.TakenByOthers = s.isTakenByOthers(next, usedBytes)
 	// The size of the log does not show whether it will be full: it changes by whole segments while nothing is wrong.
 	if s.options.AwaitsDeadline != nil && s.options.AwaitsDeadline() {
-		s.growth = backlogGrowth{}
+		s.ForgetGrowth()
 	}
 	s.growth.addMeasurement(s.options.BacklogBytes(), now)
 	if next.Full == "" {
 		next.TimeToFull = s.growth.secondsUntil(room)
 	}
+	s.forecastLimited(&next, now)
 	if next.TimeToFull < fullSoon.Seconds() {
 		next.FillsSince = now
 		if !previous.FillsSince.IsZero() {

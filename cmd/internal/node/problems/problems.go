@@ -51,6 +51,7 @@ var (
 		{"destination_down", findDestinationDown, "%s accepts samples again"},
 		{"destination_gap", findDestinationGap, ""},
 		{api.KindUnconfigured, findDestinationUnconfigured, ""},
+		{"elections_frequent", findElectionsFrequent, ""},
 		{"feature_level_held", findLevelHeld, ""},
 		{"fills_limited", findFillsLimited, ""},
 		{"gap_given_up", findGapGivenUp, ""},
@@ -146,6 +147,9 @@ type Observation struct {
 
 	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
 	NodeClockAhead time.Duration
+
+	// Elections counts the unplanned ones within ElectionsWindow.
+	Elections int
 
 	// ReachableSince has, for each node that the leader reaches, since when it does.
 	ReachableSince map[string]time.Time

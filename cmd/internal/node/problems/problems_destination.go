@@ -48,7 +48,13 @@ var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses
 // backlogText describes the size of a destination's backlog, and when the log will be full.
 func (l *Observation) backlogText(name string) string {
 	d := l.Registered[name]
-	sentence := fmt.Sprintf("%s waiting: %s of %s", text.CountIs(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes), text.Size(int64(l.Config.Storage.MaxBytes)))
+	limit := l.Config.Storage.MaxBytes
+	for i := range l.Config.RemoteWrite {
+		if c := &l.Config.RemoteWrite[i]; c.Name == name && c.MaxBacklogBytes > 0 {
+			limit = min(limit, c.MaxBacklogBytes)
+		}
+	}
+	sentence := fmt.Sprintf("%s waiting: %s of %s", text.CountIs(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes), text.Size(int64(limit)))
 	full := api.FiniteOrNil(l.Disk.TimeToFull)
 	for _, report := range l.Reports {
 		if report.FullIn != nil && (full == nil || *report.FullIn < *full) {

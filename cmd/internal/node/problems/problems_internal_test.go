@@ -222,6 +222,13 @@ func TestKindsOfProblems(t *testing.T) {
 			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n1", LastRequestAt: l.Now}, {Name: "n2", LastRequestAt: after(3500)}}
 			l.ReachableSince = map[string]time.Time{"n1": began, "n2": began, "n3": began}
 		}},
+		{"a path to a removed node", "path_silent", api.Warning, "Source a of group prod sends nothing via n7, and the cluster has no such node", "one server at a time", func(l *Observation) {
+			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n1", LastRequestAt: l.Now}, {Name: "n7", LastRequestAt: after(3500)}}
+			l.ReachableSince = map[string]time.Time{"n1": began, "n2": began, "n3": began}
+		}},
+		{"many elections", "elections_frequent", api.Warning, "The cluster elects a leader again and again", "cluster.election_timeout (now 700ms)", func(l *Observation) {
+			l.Elections = 6
+		}},
 		{"a silent path whose node is just back", "", "", "", "", func(l *Observation) {
 			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n2", LastRequestAt: began}, {Name: "any", LastRequestAt: began}}
 			l.ReachableSince = map[string]time.Time{"n1": began, "n2": after(3590), "n3": began}

@@ -144,6 +144,7 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 		Subject: l.Self,
 		Action:  "Fix the destination with the largest backlog. Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload.",
 	}
+	fillsSoon := !l.Disk.FillsSince.IsZero() && l.Now.Sub(l.Disk.FillsSince) >= disk.GrowthWindow
 	switch {
 	case l.Disk.Full != "":
 		p.Effect = api.WritesRejected
@@ -151,9 +152,13 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 			p.Effect = api.DataLost
 		}
 		p.Detail = text.Capitalize(l.Disk.Full) + "."
-	case !l.Disk.FillsSince.IsZero() && l.Now.Sub(l.Disk.FillsSince) >= disk.GrowthWindow:
+	case fillsSoon && (l.Disk.LimitedBy == "" || l.Disk.TimeToFull > 0): // a limit that is reached has a problem of its own
 		p.Effect = api.DataAtRisk
 		p.Detail = fmt.Sprintf("It will be full in %s.", text.Seconds(l.Disk.TimeToFull))
+		if name := l.Disk.LimitedBy; name != "" {
+			p.Detail = fmt.Sprintf("The backlog of %s will reach its max_backlog_bytes in %s.", name, text.Seconds(l.Disk.TimeToFull))
+			p.Action = fmt.Sprintf("Fix the destination %s, or raise its max_backlog_bytes and reload.", name)
+		}
 	case l.Disk.NearlyFull || l.NoStandbyRoom != nil:
 		p.Detail = "It is more than three quarters full."
 		if l.NoStandbyRoom != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// findPathSilent finds paths that send nothing, although their server sends and their node is up.
+// findPathSilent finds paths that send nothing, although their server sends and their node is up or was removed.
 func findPathSilent(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
 		return
@@ -26,7 +26,7 @@ func findPathSilent(l *Observation, report func(api.Problem)) {
 		for k := range g.Sources {
 			server := &g.Sources[k]
 			if silent := l.silentPaths(server); len(silent) > 0 {
-				report(describeSilentPaths(g.ID(), server.Name, silent))
+				report(l.describeSilentPaths(g.ID(), server, silent))
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func (l *Observation) silentPaths(server *api.SourceStatus) (names []string) {
 // nodeUpSince returns since when the node of a path has been reachable, or the present if it is not. A path that is not
 // named after a node may lead to any of them.
 func (l *Observation) nodeUpSince(path string) (since time.Time) {
-	isOfNode := slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == path })
+	isOfNode := l.isNode(path)
 	for i := range l.Members {
 		name := l.Members[i].Name
 		if at := cmp.Or(l.ReachableSince[name], l.Now); at.After(since) && (name == path || !isOfNode) {
@@ -60,13 +60,28 @@ func (l *Observation) nodeUpSince(path string) (since time.Time) {
 	return since
 }
 
-func describeSilentPaths(group fsm.GroupID, server string, paths []string) api.Problem {
+func (l *Observation) isNode(name string) bool {
+	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == name })
+}
+
+// describeSilentPaths names the paths to running nodes first, because these are faults. The others may be left over.
+func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceStatus, paths []string) api.Problem {
+	toNodes := slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return !l.isNode(path) })
+	fact := "although all nodes are up"
+	action := "Look for errors of that remote_write entry in the log of Prometheus " + text.Name(server.Name) + "."
+	switch {
+	case len(toNodes) > 0:
+		paths = toNodes
+		fact = "although highlander is up there"
+	case slices.ContainsFunc(server.Paths, func(p api.PathStatus) bool { return l.isNode(p.Name) }):
+		fact = "and the cluster has no such node"
+		action = "If that node was removed, remove its remote_write entry from one server at a time, each while it is the standby: " +
+			"the reload stops its scrapes or alerts for a minute."
+	}
 	return api.Problem{
-		Subject: SubjectOf(group, server),
-		Text: fmt.Sprintf("Source %s of %s sends nothing via %s, although highlander is up there",
-			server, GroupText(group), text.List(paths)),
-		Action: fmt.Sprintf("Look for errors of that remote_write entry in the log of Prometheus %s. If the entry is gone for good: %s",
-			text.Name(server), sourceCommand("forget --path "+text.ShellWord(paths[0]), group, server)),
+		Subject: SubjectOf(group, server.Name),
+		Text:    fmt.Sprintf("Source %s of %s sends nothing via %s, %s", server.Name, GroupText(group), text.List(paths), fact),
+		Action:  action + " If the entry is gone for good: " + sourceCommand("forget --path "+text.ShellWord(paths[0]), group, server.Name),
 	}
 }
 

@@ -193,6 +193,7 @@ func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	l.ReachableSince = f.reachable
 	l.CutOff = f.deps.Ingest.RecentlyCutOff()
 	l.PathDifferences = f.deps.Ingest.PathDifferences()
+	l.Elections = f.deps.Node.Elections(problems.ElectionsWindow)
 	l.NodeClockAhead = f.deps.Ingest.NodeClockAhead()
 	l.Partials, l.NameConflicts, l.Past = f.deps.Ingest.PartialSources(), f.deps.Ingest.NameConflicts(), f.reporter.history.Read()
 	return view

@@ -26,7 +26,8 @@ func (r *Reporter) deliveryStatus() []egress.Status {
 	return list
 }
 
-// continueOutage lets an outage of the history go on until this leader has seen it end.
+// continueOutage keeps a destination in the outage that the replicated history has as open. A new leader has sent nothing yet,
+// so its egress would call the destination up, and would later count the outage from its own first failure.
 func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState string) {
 	outage, isOpen := uptime.OpenOutage(history)
 	if !isOpen {

@@ -49,7 +49,33 @@ func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
 	for i := range paths {
 		addPath(&server, &paths[i])
 	}
+	if hasLeftPaths(name, paths) {
+		server.Paths = nil
+	}
 	return server
+}
+
+// hasLeftPaths says whether a server has gone back to one entry without a path: that has sent last, and all paths are silent.
+// The sources are sorted by name.
+func hasLeftPaths(name string, sources []api.SourceStatus) bool {
+	plain := &sources[0]
+	return plain.Name == name && !slices.ContainsFunc(sources[1:], func(path api.SourceStatus) bool {
+		isSending := path.State != "silent" && !path.LastRequestAt.IsZero()
+		return isSending || !path.LastRequestAt.Before(plain.LastRequestAt)
+	})
+}
+
+// markSilentPaths lets the state of a path follow its last request. The path of a dead server stays current in the replicated
+// state, and a new leader gives each path time before it counts as silent.
+func markSilentPaths(servers []api.SourceStatus, now time.Time) []api.SourceStatus {
+	for i := range servers {
+		for k, path := range servers[i].Paths {
+			if s := path.AsSource(&servers[i]); !s.LastRequestAt.IsZero() && s.IsSilent(now) {
+				servers[i].Paths[k].State = api.PathSilent
+			}
+		}
+	}
+	return servers
 }
 
 func addPath(server, path *api.SourceStatus) {

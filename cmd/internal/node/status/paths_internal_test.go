@@ -31,3 +31,21 @@ func TestServerIsAsGoodAsItsBestPath(t *testing.T) {
 	}
 	expect.Equal(t, "its paths", fmt.Sprint(paths), "[n1 silent n2 ready n3 ready]")
 }
+
+func TestPathsFollowTheirLastRequests(t *testing.T) {
+	now := time.Now()
+	describe := func(plainState string, plainAge time.Duration, pathState string, pathAge time.Duration) (text string) {
+		servers := markSilentPaths(foldPaths([]api.SourceStatus{
+			{Name: fsm.JoinPath("a", "n1"), State: pathState, LastRequestAt: now.Add(-pathAge)},
+			{Name: "a", State: plainState, LastRequestAt: now.Add(-plainAge)},
+		}), now)
+		for _, p := range servers[0].Paths {
+			text += p.NameText() + " " + p.StateText() + ";"
+		}
+		return text
+	}
+	expect.Equal(t, "back to one URL", describe("current", 0, "silent", time.Minute), "")
+	expect.Equal(t, "and then stopped", describe("silent", time.Minute, "silent", time.Hour), "")
+	expect.Equal(t, "both kinds of entry", describe("current", 0, "standby", time.Second), "via no path in use;via n1 ready;")
+	expect.Equal(t, "a dead server", describe("silent", time.Hour, "current", 2*time.Minute), "via n1 silent;")
+}

@@ -343,7 +343,8 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		}
 	}
 	// Samples without a source are counted for a source without a name, which is not shown.
-	return foldPaths(slices.DeleteFunc(list, func(source api.SourceStatus) bool { return source.Name == "" }))
+	list = slices.DeleteFunc(list, func(source api.SourceStatus) bool { return source.Name == "" })
+	return markSilentPaths(foldPaths(list), r.deps.Now())
 }
 
 // timeOf converts Unix milliseconds; 0 becomes the zero time.

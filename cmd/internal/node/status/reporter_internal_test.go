@@ -14,7 +14,7 @@ import (
 // A new leader has not heard every source yet. For such a source it shows the weight that an operator has set, and not an older one from
 // the last leader.
 func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
-	r := Reporter{deps: Deps{Ingest: new(ingest.Handler)}} // it has heard no source
+	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}} // it has heard no source
 	weight, id := uint64(8), fsm.GroupID{Name: "prod"}
 	r.view.Store(newView([]api.GroupStatus{{Name: "prod", Sources: []api.SourceStatus{{Name: "b", State: "standby"}}}}, nil, nil))
 	sources := r.SourceStatus(fsm.Group{ID: id, Sources: []fsm.Source{{Name: "b", AdminWeight: &weight}}})
@@ -24,7 +24,7 @@ func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
 }
 
 func TestMissedScrapesAddUpAcrossLeaders(t *testing.T) {
-	r := Reporter{deps: Deps{Ingest: new(ingest.Handler)}}
+	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}}
 	id := fsm.GroupID{Name: "prod"}
 	r.view.Store(newView([]api.GroupStatus{{Name: "prod", MissedScrapes: 40}}, nil, nil))
 	for _, step := range []struct{ ofTable, want uint64 }{{0, 40}, {3, 43}, {3, 43}, {5, 45}, {1, 46}} { // the last table is new

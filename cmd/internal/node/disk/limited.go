@@ -1,0 +1,47 @@
+package disk
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// LimitedBacklog is the backlog of a destination with max_backlog_bytes.
+type LimitedBacklog struct{ Bytes, Limit int64 }
+
+// LimitedBacklogs returns such backlogs by destination. A replay does not count towards the limit.
+func LimitedBacklogs(state *fsm.FSM, configured []config.RemoteWrite) map[string]LimitedBacklog {
+	all := map[string]LimitedBacklog{}
+	for i := range configured {
+		if c := &configured[i]; c.MaxBacklogBytes > 0 {
+			d, _ := state.Destination(c.Name)
+			all[c.Name] = LimitedBacklog{int64(d.WithoutReplay().Backlog.Bytes), int64(c.MaxBacklogBytes)}
+		}
+	}
+	return all
+}
+
+// forecastLimited shortens the forecast to the nearest limit of a destination. Each has its own growth: a healthy one does
+// not come nearer to its limit while another is down.
+func (s *Storage) forecastLimited(next *State, now time.Time) {
+	if s.options.LimitedBacklogs == nil {
+		return
+	}
+	before := s.limited
+	s.limited = map[string]*backlogGrowth{}
+	for name, backlog := range s.options.LimitedBacklogs() {
+		growth := cmp.Or(before[name], new(backlogGrowth))
+		growth.addMeasurement(uint64(backlog.Bytes), now)
+		s.limited[name] = growth
+		seconds := 0.0
+		if backlog.Bytes < backlog.Limit {
+			seconds = growth.secondsUntil(backlog.Limit - backlog.Bytes)
+		}
+		if seconds < next.TimeToFull {
+			next.TimeToFull = seconds
+			next.LimitedBy = name
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package system
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
+)
+
+func TestPausesOfABusyMachine(t *testing.T) {
+	t.Parallel()
+	t.Run("cause no election with a long timeout", func(t *testing.T) {
+		harness.OnlyForRelease(t)
+		r := harness.NewRig(t, 3).Set("cluster", "election_timeout", "8s").Start()
+		current, _ := r.Pair()
+		leader := r.Leader()
+		term := func() float64 { return expect.Value(leader.Metrics()).Sum("highlander_raft_term") }
+		before := term()
+		for range 6 {
+			leader.Pause()
+			time.Sleep(2 * time.Second)
+			leader.Resume()
+			current.WaitAccepted(10)
+		}
+		expect.Equal(t, "the term is the same", term() == before && before > 0, true)
+		leader.Kill()
+		killed := time.Now()
+		r.Leader()
+		t.Logf("a dead leader is replaced after %s", time.Since(killed).Round(time.Second))
+	})
+	t.Run("are a problem with the default", func(t *testing.T) {
+		r := harness.NewRig(t, 3).Start()
+		isReported := func() bool { return strings.Contains(r.Leader().Command("status").Stdout, "cluster.election_timeout") }
+		for range 6 {
+			r.MakeLeader(r.Followers()[0])
+		}
+		time.Sleep(2 * time.Second)
+		expect.Equal(t, "transfers are reported", isReported(), false)
+		expect.EventuallyWithin(t, 2*time.Minute, "the problem", func() error {
+			leader := r.Leader()
+			leader.Pause()
+			time.Sleep(2 * time.Second)
+			leader.Resume()
+			time.Sleep(time.Second)
+			return expect.ErrorUnless(isReported(), "it is not reported")
+		})
+	})
+}
