@@ -1,9 +1,11 @@
 package switchover
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +44,7 @@ type rig struct {
 	receiver *harness.Prometheus
 	byURL    bool // servers name themselves by URL, otherwise by labels
 	hasFills bool
+	timeout  string // see setFailover
 	servers  []*server
 	parts    []part
 }
@@ -83,8 +86,9 @@ func startRig(t *testing.T, nodes int, byURL, hasFills bool) *rig {
 // server is a Prometheus server that scrapes the target and writes to a node through a tunnel.
 type server struct {
 	*harness.Prometheus
-	number int     // the server's number in the values that it scrapes: 1 for a, 2 for b
-	tunnel *tunnel // the way to its node
+	number   int     // the server's number in the values that it scrapes: 1 for a, 2 for b
+	tunnel   *tunnel // the way to its node
+	isFrozen bool
 }
 
 // startServer starts a Prometheus server. Its tunnel is closed, so it scrapes but cannot write. A weight of 0 means none.
@@ -121,6 +125,7 @@ func (r *rig) startPair() (current, standby *server) {
 
 // connectStandby opens a server's tunnel, and waits until the server is a standby with buffered samples that are newer than this call.
 func (r *rig) connectStandby(s *server) {
+	r.setFailover(never)
 	now := time.Now().UnixMilli()
 	s.tunnel.open()
 	r.WaitGroup(group, "to have the standby "+s.Name, func(g harness.Group) bool {
@@ -152,6 +157,10 @@ func (r *rig) waitFailover(s *server) {
 
 // setFailover sets sources.failover_timeout on all running nodes.
 func (r *rig) setFailover(timeout string) {
+	if timeout == cmp.Or(r.timeout, never) {
+		return
+	}
+	r.timeout = timeout
 	r.Set("sources", "failover_timeout", timeout)
 	for _, n := range r.Running() {
 		n.Reload()
@@ -169,6 +178,13 @@ func (r *rig) waitDelivered(s *server) {
 	r.WaitCurrent(group, s.Name)
 	p := &r.parts[len(r.parts)-1]
 	p.took = time.Since(p.begun)
+	// A source that misses a scrape waits a whole timeout for a standby that has just died. Nobody could take over from it now.
+	isStandby := func(other *server) bool {
+		return other != s && other.Process.Running() && other.tunnel.isOpen.Load() && !other.isFrozen
+	}
+	if !slices.ContainsFunc(r.servers, isStandby) {
+		r.setFailover(failover)
+	}
 	now := r.target.Clock(s.number)
 	expect.Eventually(r.T, "present samples of "+s.Name+" at the storage", func() error {
 		arrived := map[string]bool{}

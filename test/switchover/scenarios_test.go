@@ -136,7 +136,10 @@ func testSwitchoversByCommandAndWeight(t *testing.T, hasFills bool) {
 
 	r.beginPart("SIGSTOP", 1)
 	_ = a.Process.Signal(syscall.SIGSTOP)
+	a.isFrozen = true
 	r.waitFailover(b)
+	r.setFailover(never)
+	a.isFrozen = false
 	_ = a.Process.Signal(syscall.SIGCONT)
 	r.connectStandby(a)
 	r.WaitCurrent(group, "b")

@@ -1,10 +1,12 @@
 package switchover
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
 )
 
@@ -76,4 +78,36 @@ func TestComparisonFindsMissingSamples(t *testing.T) {
 			t.Errorf("%+v, %v; want %+v", s, err, want)
 		}
 	})
+}
+
+// scrapesOf returns a server with a counter, `up` and a duration in each scrape.
+func scrapesOf(number int, seconds float64, times ...int64) database {
+	w := database{server: fmt.Sprint(number), series: map[string]series{}}
+	for _, at := range times {
+		w.add(history.Sample{Series: "counter", Time: at, Value: float64(16*at) + float64(number)})
+		w.add(history.Sample{Series: `__name__="up"`, Time: at, Value: 1})
+		w.add(history.Sample{Series: `__name__="scrape_duration_seconds"`, Time: at, Value: seconds})
+	}
+	return w
+}
+
+func switchedAt(a, b database, last, first int64) []history.Sample {
+	return slices.Concat(
+		slices.DeleteFunc(a.samples(), func(s history.Sample) bool { return s.Time > last }),
+		slices.DeleteFunc(b.samples(), func(s history.Sample) bool { return s.Time < first }))
+}
+
+func TestOnlyASlowScrapeStandsForTheNextServersFirst(t *testing.T) {
+	for seconds, isWrong := range map[float64]bool{0.85: false, 0.55: true} {
+		a, b := scrapesOf(1, seconds, 1000), scrapesOf(2, 0.01, 2100, 3100)
+		c := comparison{slack: interval / 2}.of(switchedAt(a, b, 1000, 3100), []database{a, b})
+		expect.Equal(t, fmt.Sprint("a scrape is missing after one of ", seconds), len(c.wrong) > 0, isWrong)
+	}
+}
+
+// b takes over at 2000, where a has the same `up`. Its next scrape is 4 ms late.
+func TestScrapesInTheSameMillisecondDoNotMoveTheGap(t *testing.T) {
+	a, b := scrapesOf(1, 0.01, 1000, 2000, 3000), scrapesOf(2, 0.02, 1000, 2000, 3004)
+	c := comparison{}.of(switchedAt(a, b, 1000, 2000), []database{a, b})
+	expect.Equal(t, "gaps and errors", fmt.Sprint(c.gaps, c.wrong), "[1000] []")
 }

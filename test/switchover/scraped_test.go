@@ -100,14 +100,14 @@ func (w *database) isFailure(name string, at int64) bool {
 	return math.IsNaN(v) || v == 0 && strings.HasPrefix(name, `__name__="up"`)
 }
 
-// durationOf returns how long the server's scrape at a time took, or "unknown".
-func (w *database) durationOf(at int64) string {
+// durationOf returns how long the server's scrape at a time took, rounded up to a millisecond, or 0.
+func (w *database) durationOf(at int64) time.Duration {
 	for name, own := range w.series {
-		if seconds, ok := own.values[at]; ok && strings.HasPrefix(name, `__name__="scrape_duration_seconds"`) {
-			return fmt.Sprintf("%.3f s", seconds)
+		if seconds := own.values[at]; seconds > 0 && strings.HasPrefix(name, `__name__="scrape_duration_seconds"`) {
+			return time.Duration(math.Ceil(1000*seconds)) * time.Millisecond
 		}
 	}
-	return "unknown"
+	return 0
 }
 
 // comparison is the result of comparing the samples at the storage with the servers' databases.
@@ -149,6 +149,7 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 	var last *database
 	var before int64
 	epoch := 0
+	showsServers := !hasSharedSample(name, all, servers)
 	for _, at := range all.times {
 		w := serverOf(history.Sample{Series: name, Time: at, Value: all.values[at]}, last, servers)
 		if w == nil {
@@ -162,8 +163,10 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 			if at-before <= guard.Milliseconds() {
 				c.addError("SWO-4: %s: %s goes on at %d, within the guard above %d", name, w.server, at, before)
 			}
-			c.checkGap(name, last, w, before, before+(guard+c.slack).Milliseconds(), at)
-			c.addGap(epoch, at-before)
+			c.checkGap(name, last, w, before, c.standsUntil(last, before), at)
+			if showsServers {
+				c.addGap(epoch, at-before)
+			}
 			epoch++
 		}
 		last, before = w, at
@@ -177,6 +180,29 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 	if to, _ := slices.BinarySearch(own, newest+1); to-from > 1 {
 		c.addError("SWO-1: %s ends at %d, %d scrapes of %s before others", name, before, to-from, last.server)
 	}
+}
+
+// standsUntil returns the time up to which a server's scrape stands for those of the next server. With fills that includes its
+// duration: its values may have been read at the very end.
+func (c *comparison) standsUntil(w *database, at int64) int64 {
+	if c.slack == 0 {
+		return at + guard.Milliseconds()
+	}
+	return at + (guard + max(c.slack, w.durationOf(at))).Milliseconds()
+}
+
+// hasSharedSample says whether two servers have one of a series' stored samples, as when both have `up` = 1 in the same
+// millisecond. Such a series does not show where the server changes. The values of the counters always do.
+func hasSharedSample(name string, all series, servers []database) bool {
+	return slices.ContainsFunc(all.times, func(at int64) bool {
+		owners := 0
+		for i := range servers {
+			if servers[i].has(history.Sample{Series: name, Time: at, Value: all.values[at]}) {
+				owners++
+			}
+		}
+		return owners > 1
+	})
 }
 
 // serverOf returns the server that has scraped a sample. If several have, it prefers the server of the sample before.
