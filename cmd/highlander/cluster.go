@@ -55,15 +55,6 @@ func joinCluster(c *invocation) error {
 	return c.sendChange(joinPath, api.ClusterChange{Address: address}, "This node has joined the cluster at %s.", address)
 }
 
-func leaveCluster(c *invocation) error {
-	return c.sendChange("/v1/cluster/leave", api.ClusterChange{}, "This node has left its cluster. To start it again, use --cluster.rejoin.")
-}
-
-func removeNode(c *invocation) error {
-	name := c.Args().First()
-	return c.sendChange("/v1/cluster/remove", api.ClusterChange{Node: name, Force: c.Bool("force")}, "Node %s is removed.", name)
-}
-
 func transferLeadership(c *invocation) error {
 	name := c.Args().First()
 	next := "Another node"

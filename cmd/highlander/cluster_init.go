@@ -210,6 +210,14 @@ func (c *invocation) printNextSteps(plan *clusterPlan) {
 	if len(plan.existing) > 0 {
 		fmt.Fprintf(out, "\nNew nodes join by themselves. Then set cluster.join on the other nodes, and reload them:\n"+
 			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
+		fmt.Fprintln(out, "That list comes from the folders here. Check it against `highlander cluster status`, and take removed nodes\n"+
+			"out of it, also in the new files.")
+		fmt.Fprintln(out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
+		for _, n := range plan.added {
+			fmt.Fprintf(out, "    - url: http://%s/api/v1/write?highlander_group=GROUP&highlander_source=SOURCE&highlander_path=%s\n",
+				n.web, n.name)
+		}
+		fmt.Fprintln(out, "If they write through HAProxy, give it the new address instead.")
 		return
 	}
 	fmt.Fprintln(out, "\nLet each Prometheus write to every node; the second one of a pair has highlander_source=b:\n  remote_write:")
@@ -220,7 +228,7 @@ func (c *invocation) printNextSteps(plan *clusterPlan) {
 		}
 		fmt.Fprintf(out, "    - url: http://%s/api/v1/write?highlander_group=prod&highlander_source=a%s\n", n.web, path)
 	}
-	fmt.Fprintln(out, "With round_robin_dns, or a load balancer that checks /-/ready, one entry without highlander_path is enough.")
+	fmt.Fprintln(out, "Cheaper: scripts/haproxy.cfg on each server's own machine, and one entry without highlander_path. See docs/clusters.md.")
 }
 
 func quoteAll(texts []string) []string {

@@ -30,6 +30,7 @@ contents:
   - {src: bin/release/completion.bash, dst: /usr/share/bash-completion/completions/highlander, file_info: {mode: 0644}}
   - {src: bin/release/completion.zsh, dst: /usr/share/zsh/vendor-completions/_highlander, file_info: {mode: 0644}}
   - {src: bin/release/completion.fish, dst: /usr/share/fish/vendor_completions.d/highlander.fish, file_info: {mode: 0644}}
+  - {src: scripts/haproxy.cfg, dst: /usr/share/highlander/haproxy.cfg, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/highlander/copyright, file_info: {mode: 0644}}
 
 scripts:

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+func leaveCluster(c *invocation) error {
+	doc, _ := c.readStatus() // only for the advice; the command has an error of its own if the node does not respond
+	const done = "This node has left its cluster. To start it again, use --cluster.rejoin."
+	if err := c.sendChange("/v1/cluster/leave", api.ClusterChange{}, done); err != nil {
+		return err
+	}
+	c.advise(describePathRemoval(doc.Groups, doc.Node.ID))
+	return nil
+}
+
+func removeNode(c *invocation) error {
+	name := c.Args().First()
+	doc, _ := c.readStatus() // as above
+	change := api.ClusterChange{Node: name, Force: c.Bool("force")}
+	if err := c.sendChange("/v1/cluster/remove", change, "Node %s is removed.", name); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(doc.Cluster.Nodes, func(m api.MemberStatus) bool { return m.UUID == name }); i >= 0 {
+		name = doc.Cluster.Nodes[i].ID
+	}
+	c.advise(describePathRemoval(doc.Groups, name))
+	return nil
+}
+
+// describePathRemoval returns the steps for the servers that have a path to a node which is gone, or nothing if none has.
+// Prometheus waits for the dead queue under a lock, so reloading both servers at once would blind the pair for a minute.
+func describePathRemoval(groups []api.GroupStatus, node string) string {
+	hasPath := func(s api.SourceStatus) bool {
+		return slices.ContainsFunc(s.Paths, func(p api.PathStatus) bool { return p.Name == node })
+	}
+	var names []string
+	for i := range groups {
+		if slices.ContainsFunc(groups[i].Sources, hasPath) {
+			names = append(names, printable(groups[i].Name))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`
+Servers of %s have a path to %s. If they still have its remote_write entry, remove it from one server at a time,
+because that reload stops a server's scrapes or alerts for a minute:
+  1. Remove the entry from the standby, reload it, and wait two minutes.
+  2. highlander source promote GROUP STANDBY
+  3. Do the same with the other server, which is the standby now.
+  4. For each: highlander source forget --path %s GROUP SOURCE
+`, text.List(names), printable(node), text.ShellWord(printable(node)))
+}
+
+// advise prints text behind the result of a command, but never into its JSON.
+func (c *invocation) advise(advice string) {
+	if c.out.json {
+		fmt.Fprint(c.errOut, advice)
+		return
+	}
+	fmt.Fprint(c.out, advice)
+}
