@@ -6,7 +6,7 @@
 # .ci/run      what CI runs: make fmt, test, test-integration, macos, lint and race, with CI=true
 # make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
 #              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
-# make mutations  breaks rules of ingest, fsm and egress one at a time, and fails if the tests miss one
+# make mutations  breaks rules of ingest, fsm, egress, verify and refill one at a time, and fails if the tests miss one
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
