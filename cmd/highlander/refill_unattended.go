@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 )
 
 // ownBinary returns the path under which a node starts commands, or an empty one.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/config"
 )
 

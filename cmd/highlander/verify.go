@@ -10,10 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
-	"github.com/highlander-io/highlander/cmd/internal/tools/replicas"
-	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/config"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/config"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/tools/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/fetch"
-	"github.com/highlander-io/highlander/cmd/internal/tools/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 )

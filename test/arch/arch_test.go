@@ -38,7 +38,10 @@ var nodeParts = [][]string{
 }
 
 // tools orders the packages below cmd/internal/tools in the same way.
-var tools = [][]string{{"client", "compare"}, {"fetch", "doctor"}, {"replicas", "absence"}, {"walk"}, {"verify"}, {"refill"}}
+var tools = [][]string{
+	{"client", "audit/compare"}, {"audit/fetch", "doctor"}, {"audit/replicas", "audit/absence"}, {"audit/walk"},
+	{"audit/verify"}, {"audit/refill"},
+}
 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.
 var roomsOf = map[string][]string{
@@ -63,7 +66,9 @@ func isAgainstRooms(area, from, to string) bool {
 
 // placeOf returns the folder of a package below cmd/internal, and its layer there. The layer of any other package is -1.
 func placeOf(pkg string) (folder string, layer int) {
-	folder, name := path.Split(strings.TrimPrefix(pkg, module+"cmd/internal/"))
+	below := strings.TrimPrefix(pkg, module+"cmd/internal/")
+	folder = below[:strings.Index(below, "/")+1]
+	name := below[len(folder):]
 	layers := map[string][][]string{"": shared, "node/": nodeParts, "tools/": tools}[folder]
 	return folder, slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, name) })
 }
@@ -187,12 +192,12 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"cmd/internal/node/gate", "cmd/internal/node/status", true},
 		{"cmd/internal/node/web", "cmd/internal/node/admin", true},
 		{"cmd/internal/node/web", "cmd/server", true},
-		{"cmd/highlander", "cmd/internal/tools/verify", false},
-		{"cmd/internal/tools/compare", "cmd/internal/tools/fetch", true},
-		{"cmd/server", "cmd/internal/tools/fetch", true},
-		{"cmd/internal/tools/verify", "cmd/internal/api", false},
-		{"cmd/internal/tools/verify", "cmd/internal/node/loop", true},
-		{"cmd/internal/node/admin", "cmd/internal/tools/compare", true},
+		{"cmd/highlander", "cmd/internal/tools/audit/verify", false},
+		{"cmd/internal/tools/audit/compare", "cmd/internal/tools/audit/fetch", true},
+		{"cmd/server", "cmd/internal/tools/audit/fetch", true},
+		{"cmd/internal/tools/audit/verify", "cmd/internal/api", false},
+		{"cmd/internal/tools/audit/verify", "cmd/internal/node/loop", true},
+		{"cmd/internal/node/admin", "cmd/internal/tools/audit/compare", true},
 		{"cmd/internal/api", "cmd/internal/node/loop", true},
 		{"egress", "egress/internal/send", false},
 		{"egress", "egress/internal/unlisted", true},

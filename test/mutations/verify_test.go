@@ -1,6 +1,6 @@
 package mutations
 
-const tools = "cmd/internal/tools/"
+const tools = "cmd/internal/tools/audit/"
 
 var verdicts = in(tools+"absence", "Verdicts")
 

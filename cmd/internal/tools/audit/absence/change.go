@@ -1,0 +1,98 @@
+package absence
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// change says how the labels that a series had earlier differ from today's. It is sorted by label.
+type change []labelChange
+
+type labelChange struct {
+	name    string
+	how     changeKind
+	earlier string // for hadValue; empty if the series lacked the label
+}
+
+type changeKind int
+
+const (
+	hadValue     changeKind = iota // the same in all series, as an external label is
+	wasUntouched                   // the value in the server's database, which a rule of today changes
+	wasRewritten                   // some other value, from a rule that is gone
+)
+
+// changeBetween returns the change that would explain a stored series as the earlier form of a server's.
+func changeBetween(series *compare.Series, stored labels.Labels) (c change) {
+	add := func(name, earlier string) {
+		switch own := series.Own.Get(name); {
+		case earlier == "" || own == "":
+			c = append(c, labelChange{name, hadValue, earlier})
+		case earlier == own:
+			c = append(c, labelChange{name: name, how: wasUntouched})
+		default:
+			c = append(c, labelChange{name: name, how: wasRewritten})
+		}
+	}
+	stored.Range(func(l labels.Label) {
+		if series.Labels.Get(l.Name) != l.Value {
+			add(l.Name, l.Value)
+		}
+	})
+	series.Labels.Range(func(l labels.Label) {
+		if !stored.Has(l.Name) {
+			add(l.Name, "")
+		}
+	})
+	slices.SortFunc(c, func(a, b labelChange) int { return cmp.Compare(a.name, b.name) })
+	return c
+}
+
+func (c change) key() string { return fmt.Sprint([]labelChange(c)) }
+
+// earlierLabels returns the labels that a series had, without those whose values are not known.
+func (c change) earlierLabels(series *compare.Series) labels.Labels {
+	b := labels.NewBuilder(series.Labels)
+	for _, l := range c {
+		if l.how == wasUntouched {
+			b.Set(l.name, series.Own.Get(l.name))
+		} else {
+			b.Set(l.name, l.earlier)
+		}
+	}
+	return b.Labels()
+}
+
+func (c change) affects(series *compare.Series) bool {
+	return !labels.Equal(c.earlierLabels(series), series.Labels)
+}
+
+// rewritten returns the labels whose earlier values are not known.
+func (c change) rewritten() (names []string) {
+	for _, l := range c {
+		if l.how == wasRewritten {
+			names = append(names, l.name)
+		}
+	}
+	return names
+}
+
+// lacked returns the labels that the series did not have earlier.
+func (c change) lacked() (names []string) {
+	for _, l := range c {
+		if l.how == hadValue && l.earlier == "" {
+			names = append(names, l.name)
+		}
+	}
+	return names
+}
+
+// touches says whether the change is of one of these labels.
+func (c change) touches(set labels.Labels) bool {
+	return slices.ContainsFunc(c, func(l labelChange) bool { return set.Has(l.name) })
+}

@@ -1,0 +1,239 @@
+package absence
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// metricSet has names of metrics, as the storage has them.
+type metricSet map[string]bool
+
+func (m metricSet) has(series *compare.Series) bool {
+	return m[series.Labels.Get(model.MetricNameLabel)]
+}
+
+func (m metricSet) hasOnlyOtherJobs() bool { return len(m) == 1 && m[anyOfGroup] }
+
+type jobMoment struct {
+	job    string
+	moment compare.Period
+}
+
+// jobIndex says which metrics of a job the storage and the servers have at a time, and remembers the responses.
+type jobIndex struct {
+	reader       Reader
+	facts        *Facts
+	mu           sync.Mutex
+	stored, sent map[jobMoment]metricSet
+	groupStored  map[compare.Period]bool
+	beginnings   map[compare.JobMetric]compare.Period // the metric's first stored sample is known to lie in this period
+	// refilled has what this run has sent, which says nothing about the filters of the past. Its metrics have their
+	// names in the storage.
+	refilled map[compare.JobMetric][]compare.Period
+}
+
+func newJobIndex(reader Reader, facts *Facts) *jobIndex {
+	return &jobIndex{
+		reader: reader, facts: facts, stored: map[jobMoment]metricSet{}, sent: map[jobMoment]metricSet{},
+		groupStored: map[compare.Period]bool{},
+		beginnings:  map[compare.JobMetric]compare.Period{}, refilled: map[compare.JobMetric][]compare.Period{},
+	}
+}
+
+// momentsMax bounds the responses that are remembered.
+const momentsMax = 2000
+
+// recordRefill must be called before the fills are sent.
+func (j *jobIndex) recordRefill(fills []compare.Fill) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, fill := range fills {
+		keys := []compare.JobMetric{{Job: fill.Series.Job(), Metric: fill.Series.Labels.Get(model.MetricNameLabel)}, {Metric: anyOfGroup}}
+		for _, key := range keys {
+			if span := compare.SpanOf(fill.Samples); !compare.AnyContains(j.refilled[key], span) {
+				j.refilled[key] = compare.Join(append(j.refilled[key], span), minute)
+			}
+		}
+	}
+}
+
+// labelsOfJob returns the labels that all series of an absent one's job have in the storage.
+func (j *jobIndex) labelsOfJob(a *compare.Absence) labels.Labels {
+	names := slices.Collect(maps.Keys(j.facts.Common[a.Server].Map()))
+	return a.Series.Labels.MatchLabels(true, append(names, model.JobLabel)...)
+}
+
+// storedAt returns the metrics that the storage has of an absent series' job.
+func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment compare.Period) (metricSet, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key := jobMoment{a.Series.Job(), moment}
+	if metrics, isKnown := j.stored[key]; isKnown {
+		return metrics, nil
+	}
+	metrics, err := j.queryMetrics(ctx, key.job, j.labelsOfJob(a), moment)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(metrics, func(metric string, _ bool) bool {
+		return slices.ContainsFunc(j.refilled[compare.JobMetric{Job: key.job, Metric: metric}], moment.Overlaps)
+	})
+	if len(metrics) == 0 { // the whole job may have been dropped, or deleted
+		isStored, err := j.isGroupStored(ctx, a, moment)
+		if err != nil {
+			return nil, err
+		}
+		if isStored {
+			metrics[anyOfGroup] = true
+		}
+	}
+	if len(j.stored) == momentsMax {
+		clear(j.groupStored)
+		clear(j.stored)
+		clear(j.sent)
+	}
+	j.stored[key] = metrics
+	return metrics, nil
+}
+
+// isGroupStored says whether the storage had anything of the group at a time, before this run.
+func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment compare.Period) (bool, error) {
+	isStored, isKnown := j.groupStored[moment]
+	if isKnown || slices.ContainsFunc(j.refilled[compare.JobMetric{Metric: anyOfGroup}], moment.Overlaps) {
+		return isStored, nil
+	}
+	isStored, err := j.hasAny(ctx, j.facts.Common[a.Server], moment, nil) // within a gap, this spares the servers
+	if err != nil {
+		return false, err
+	}
+	if isStored {
+		found, err := findPresence(ctx, j.reader, len(j.facts.Common), moment)
+		if err != nil {
+			return false, err
+		}
+		isStored = len(found.times) > 0
+	}
+	j.groupStored[moment] = isStored
+	return isStored, nil
+}
+
+// queryMetrics returns the stored metrics of the series that have these labels of a job, and lack some others.
+func (j *jobIndex) queryMetrics(
+	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
+) (metricSet, error) {
+	metrics := metricSet{}
+	q := fetch.Query{Form: fetch.Metrics, Period: p, Without: without, Keep: func(s compare.Series) bool {
+		metrics[s.Labels.Get(model.MetricNameLabel)] = true
+		return false
+	}}
+	if !set.Has(model.JobLabel) {
+		isStored, err := j.hasAny(ctx, set, p, without)
+		if err != nil || !isStored {
+			return metrics, err
+		}
+		metrics[anyOfGroup] = true
+		q.Without = append(q.Without, model.JobLabel)
+	}
+	q.Series = []labels.Labels{set}
+	if _, err := j.reader.Query(ctx, q); !fetch.IsLimit(err) {
+		return metrics, err
+	}
+	names, err := j.reader.LabelValues(ctx, model.MetricNameLabel, p, fetch.OneOf(model.JobLabel, job))
+	if err != nil {
+		return nil, err
+	}
+	q.Series = nil
+	for _, name := range names { // now the query can be divided
+		q.Series = append(q.Series, withName(set, name))
+	}
+	_, err = j.reader.Query(ctx, q)
+	return metrics, err
+}
+
+// anyOfGroup stands among the metrics of a job for those of all other jobs. So a job that is lacking as a whole, or rules
+// that aggregate the job away, are judged like a metric that is lacking.
+const anyOfGroup = ""
+
+// hasAny says whether the storage has any series with these labels. It asks for `up` first, which costs little.
+func (j *jobIndex) hasAny(ctx context.Context, set labels.Labels, p compare.Period, without []string) (bool, error) {
+	for _, wanted := range []labels.Labels{withName(set, "up"), set} {
+		found, err := j.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{wanted}, Without: without})
+		if len(found) > 0 || fetch.IsLimit(err) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+func withName(set labels.Labels, metric string) labels.Labels {
+	return labels.NewBuilder(set).Set(model.MetricNameLabel, metric).Labels()
+}
+
+// sentAt returns the metrics of a job that the current server has, whichever that was: those that all servers with the
+// job have.
+func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period) (metricSet, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key := jobMoment{job, moment}
+	common, isKnown := j.sent[key]
+	if isKnown {
+		return common, nil
+	}
+	byServer := map[int]metricSet{}
+	err := j.reader.List(ctx, moment, []*labels.Matcher{fetch.OneOf(model.JobLabel, job)}, func(server int, series *compare.Series) {
+		if byServer[server] == nil {
+			byServer[server] = metricSet{}
+		}
+		byServer[server][series.Labels.Get(model.MetricNameLabel)] = true
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, own := range byServer {
+		maps.DeleteFunc(own, func(metric string, _ bool) bool { return common != nil && !common[metric] })
+		common = own
+	}
+	j.sent[key] = common
+	return common, nil
+}
+
+// wasStoredBefore says whether the storage has any series of an absent one's job and metric before the absence.
+func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (bool, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	key, t := a.Series.JobMetric(), a.Lacking.From
+	beginning := cmp.Or(j.beginnings[key], compare.Period{From: j.facts.Oldest, To: math.MaxInt64})
+	if t <= beginning.From || t >= beginning.To {
+		return t >= beginning.To, nil
+	}
+	metric := withName(j.labelsOfJob(a), a.Series.Labels.Get(model.MetricNameLabel))
+	q := fetch.Query{Form: fetch.Metrics, Series: []labels.Labels{metric}}
+	if !metric.Has(model.JobLabel) {
+		q.Without = []string{model.JobLabel}
+	}
+	for _, q.Period = range compare.StepsAway(t, beginning.From) {
+		found, err := j.reader.Query(ctx, q)
+		if err != nil {
+			return false, err
+		}
+		if len(found) > 0 {
+			j.beginnings[key] = compare.Period{From: beginning.From, To: q.Period.To}
+			return true, nil
+		}
+	}
+	j.beginnings[key] = compare.Period{From: t, To: beginning.To}
+	return false, nil
+}

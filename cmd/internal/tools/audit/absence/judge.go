@@ -1,0 +1,174 @@
+package absence
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// Times are in milliseconds.
+const minute = 60_000
+
+// Reader reads the servers of one group and their storage. Stored series come without the labels that the storage adds.
+type Reader interface {
+	// Query returns all stored series that a query selects.
+	Query(ctx context.Context, q fetch.Query) ([]compare.Series, error)
+	// QueryStored returns what the storage has of some series, which may have any value of the labels in unknown.
+	QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error)
+	// ReadSparse reads some series from all servers and from the storage. A weightMax of 0 is no bound.
+	ReadSparse(ctx context.Context, list []compare.Series, p compare.Period, weightMax int) (*compare.View, error)
+	// List visits the matching series that each server sends, without their samples.
+	List(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(server int, s *compare.Series)) error
+	// Scan visits the matching series that one server sends, with their samples.
+	Scan(ctx context.Context, server int, p compare.Period, matchers []*labels.Matcher, visit func(compare.Series)) error
+	// LabelValues returns the values that a label has on any server.
+	LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error)
+}
+
+// queryLast returns the last sample that the storage has of some series in a period, by the hash of their labels.
+func queryLast(ctx context.Context, reader Reader, p compare.Period, list []compare.Series) (map[uint64][]compare.Sample, error) {
+	stored, err := reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: p, IsNarrow: true}, list)
+	return compare.ByLabels(stored), err
+}
+
+// Facts are what is known of a group before its first comparison.
+type Facts struct {
+	Common   []labels.Labels // by server, the labels that all its series get on their way
+	Oldest   int64           // no server has an older sample
+	StoredIn compare.Period  // a few minutes in which the group is stored, as recent as possible
+	Now      func() time.Time
+	// AreRulesUnchanged is the operator's word that no filter explains an absence.
+	AreRulesUnchanged bool
+}
+
+// Judge gives the verdicts for one group, and remembers what it has read for them. Several calls may run at once.
+type Judge struct {
+	reader Reader
+	facts  *Facts
+	search *search
+	jobs   *jobIndex
+	gaps   *listedGaps
+}
+
+// NewJudge returns a judge that has read nothing yet.
+func NewJudge(reader Reader, facts Facts) *Judge {
+	jobs := newJobIndex(reader, &facts)
+	gaps := &listedGaps{reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}}
+	return &Judge{reader: reader, facts: &facts, jobs: jobs, gaps: gaps, search: newSearch(reader, &facts, jobs)}
+}
+
+// SetGaps must not be called while a comparison runs. A side that a gap lacked is looked for again afterwards.
+func (j *Judge) SetGaps(gaps Gaps) {
+	j.gaps.Gaps = gaps
+	maps.DeleteFunc(j.gaps.sides, func(_ compare.Period, sides []*side) bool { return len(sides) < 2 })
+}
+
+// GapsWithoutSide returns the gaps for which there was nothing to look at since SetGaps.
+func (j *Judge) GapsWithoutSide() (gaps []compare.Period) {
+	j.gaps.mu.Lock()
+	defer j.gaps.mu.Unlock()
+	for gap, sides := range j.gaps.sides {
+		if len(sides) == 0 {
+			gaps = append(gaps, gap)
+		}
+	}
+	return gaps
+}
+
+// StoredInstead returns an example of a substitute, or an empty text if none was found.
+func (j *Judge) StoredInstead() string {
+	j.search.mu.Lock()
+	defer j.search.mu.Unlock()
+	return j.search.storedInstead
+}
+
+// RecordRefill must be called before fills are sent: they say nothing about the filters of the past.
+func (j *Judge) RecordRefill(fills []compare.Fill) { j.jobs.recordRefill(fills) }
+
+// Compare compares a view, and again each time that its absences lead to more substitutes.
+func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
+	v.WantsPushed = j.facts.AreRulesUnchanged
+	for {
+		known := j.search.known()
+		var err error
+		if v.Substitutes, err = j.search.querySubstitutes(ctx, v, known); err != nil {
+			return compare.Result{}, err
+		}
+		result := site().Compare(*v)
+		if err := j.search.run(ctx, result.Absences, v.Seen); err != nil {
+			return compare.Result{}, err
+		}
+		if len(j.search.known()) == len(known) {
+			return result, nil
+		}
+	}
+}
+
+// Decide returns the result of a view again, with only those fills that are sure to be wanted.
+func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site, result compare.Result) (compare.Result, error) {
+	out, relabelled := verdicts{}, j.search.known()
+	var absences []*compare.Absence
+	for i := range result.Absences {
+		if a := &result.Absences[i]; relabelled.encloses(a) {
+			out.add(a, a.Lacking, compare.MissingUnderOtherLabels)
+		} else {
+			absences = append(absences, a)
+		}
+	}
+	j.gaps.decideSkipped(absences, site.Interval(), out)
+	if err := j.gaps.decideRespelled(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+		return compare.Result{}, err
+	}
+	if !j.facts.AreRulesUnchanged {
+		if err := j.gaps.decide(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+			return compare.Result{}, err
+		}
+		f := &filters{reader: j.reader, facts: j.facts, jobs: j.jobs, interval: site.Interval(), sendsUp: site.SendsUp}
+		never, err := f.findNeverStored(ctx, out.undecided(absences, v.Period), v.Seen.From)
+		if err != nil {
+			return compare.Result{}, err
+		}
+		for _, a := range never {
+			out.add(a, a.Lacking, compare.Absent)
+		}
+	}
+	if out.areAllMissing() {
+		return result, nil
+	}
+	v.Verdicts = out
+	return site.Compare(*v), nil
+}
+
+// verdicts are those of a view. The first one for a time counts.
+type verdicts map[uint64][]compare.Verdict
+
+// add gives a verdict on the part of an absence that lies in a period.
+func (vs verdicts) add(a *compare.Absence, p compare.Period, kind compare.Kind) {
+	if a.Lacking.Overlaps(p) {
+		key := a.Series.Labels.Hash()
+		vs[key] = append(vs[key], compare.Verdict{Period: compare.Clip(a.Lacking, p), Kind: kind})
+	}
+}
+
+// undecided returns the absences that no verdict covers within the judged period.
+func (vs verdicts) undecided(absences []*compare.Absence, judged compare.Period) []*compare.Absence {
+	return slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool {
+		covers := func(v compare.Verdict) bool { return v.Period.Contains(compare.Clip(a.Lacking, judged)) }
+		return slices.ContainsFunc(vs[a.Series.Labels.Hash()], covers)
+	})
+}
+
+func (vs verdicts) areAllMissing() bool {
+	for _, list := range vs {
+		if slices.ContainsFunc(list, func(v compare.Verdict) bool { return v.Kind != compare.Missing }) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,93 @@
+package absence
+
+import (
+	"context"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// witnessesMax is the number of series of a job's metric that are asked whether the group is stored.
+const witnessesMax = 5
+
+// presence says when a group is stored within a period, and from which servers.
+type presence struct {
+	times     []compare.Sample // of some stored series, in order
+	current   []int            // the servers whose scrapes those are; all of them if that cannot be told
+	instances []string         // of the series that were asked for
+}
+
+// findPresence asks for some of the group's own series. Labels alone would also match other groups.
+func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
+	found, err := askWitnesses(ctx, reader, servers, p, fetch.IsUp)
+	if err != nil || len(found.times) > 0 {
+		return found, err
+	}
+	// An allow-list drops `up`, or did so then. The other metrics of a few targets will do.
+	others := fetch.HasName
+	if len(found.instances) > 0 {
+		others = fetch.OneOf(model.InstanceLabel, found.instances...)
+	}
+	return askWitnesses(ctx, reader, servers, p, others)
+}
+
+// askWitnesses asks for a few matching series of each metric of each job.
+func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
+	var all []int
+	for server := range servers {
+		var witnesses []compare.Series
+		counts := map[compare.JobMetric]int{}
+		err := reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
+			if counts[series.JobMetric()] < witnessesMax {
+				counts[series.JobMetric()]++
+				witnesses = append(witnesses, series)
+				found.instances = append(found.instances, series.Instance())
+			}
+		})
+		if err != nil {
+			return found, err
+		}
+		stored, err := reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: true}, witnesses)
+		if err != nil {
+			return found, err
+		}
+		own, votes := compare.ByLabels(witnesses), 0
+		for _, series := range stored {
+			found.times = append(found.times, series.Samples...)
+			scrapes := own[series.Labels.Hash()]
+			for _, s := range series.Samples {
+				if len(compare.Within(scrapes, compare.Period{From: s.T, To: s.T + 1})) > 0 {
+					votes++
+				} else {
+					votes--
+				}
+			}
+		}
+		all = append(all, server)
+		if votes > 0 {
+			found.current = append(found.current, server)
+		}
+	}
+	if len(found.current) == 0 {
+		found.current = all
+	}
+	compare.SortByTime(found.times)
+	return found, nil
+}
+
+// longestRun returns the longest period in which stored samples follow each other without a hole.
+func (p presence) longestRun(interval int64) (longest compare.Period) {
+	first := 0
+	for i := range p.times {
+		if i > 0 && p.times[i].T-p.times[i-1].T > 2*interval {
+			first = i
+		}
+		if run := compare.SpanOf(p.times[first : i+1]); run.Length() > longest.Length() {
+			longest = run
+		}
+	}
+	return longest
+}

@@ -1,0 +1,147 @@
+package absence
+
+import (
+	"context"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// relabelling is a period in which series of a job were stored under other labels.
+type relabelling struct {
+	job       string
+	period    compare.Period
+	change    change
+	isOfGroup bool // it is of a label that all series get today, so it holds for every job
+	// isOfAlert says that the period may be too long: an alert can go on firing on the standby, and so stay absent, long
+	// after the change.
+	isOfAlert bool
+}
+
+// relabellings is what the searches for substitutes have found. It only grows.
+type relabellings []relabelling
+
+// with returns the list with one more relabelling, unless it has that already.
+func (list relabellings) with(found relabelling) relabellings {
+	for _, r := range list {
+		isAlike := r.job == found.job && r.isOfAlert == found.isOfAlert
+		if isAlike && slices.Equal(r.change, found.change) && r.period.Contains(found.period) {
+			return list
+		}
+	}
+	return append(list, found)
+}
+
+// has says whether a change is known for some job in a period.
+func (list relabellings) has(c change, p compare.Period) bool {
+	return slices.ContainsFunc(list, func(r relabelling) bool { return slices.Equal(r.change, c) && r.period.Overlaps(p) })
+}
+
+// encloses says whether an absence is part of a period with other labels. A pod that lived only within a hole of that
+// period has no substitute of its own, and follows its job.
+func (list relabellings) encloses(a *compare.Absence) bool {
+	if a.HasSubstitute {
+		return true
+	}
+	for _, r := range list {
+		if r.isOfAlert {
+			continue
+		}
+		if !r.isOfGroup && r.job != a.Series.Job() {
+			continue
+		}
+		if !r.period.Overlaps(a.Period) || !r.change.affects(a.Series) {
+			continue
+		}
+		if len(compare.Within(a.Stored, r.period.Widen(-minute))) == 0 { // otherwise the change has left this series alone
+			return true
+		}
+	}
+	return false
+}
+
+// querySubstitutes returns what the storage has of a view's series under their earlier labels.
+func (s *search) querySubstitutes(ctx context.Context, v *compare.View, known relabellings) (all []compare.Series, err error) {
+	isDone := map[string]bool{}
+	for _, r := range known {
+		if !r.period.Overlaps(v.Seen) || isDone[r.change.key()] {
+			continue
+		}
+		isDone[r.change.key()] = true
+		var period compare.Period
+		for _, same := range known {
+			if slices.Equal(same.change, r.change) && same.period.Overlaps(v.Seen) {
+				period = period.Union(same.period)
+			}
+		}
+		found, err := s.queryEarlier(ctx, v, r.change, compare.Clip(period.Widen(minute), v.Seen))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// queryEarlier returns the substitutes of one change, under today's labels.
+func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p compare.Period) ([]compare.Series, error) {
+	storedToday := compare.ByLabels(v.Stored)
+	absences := map[uint64]*compare.Absence{} // by today's labels
+	var wanted []compare.Series
+	for _, series := range slices.Concat(v.Servers...) {
+		if series.Labels.IsEmpty() || !c.affects(&series) {
+			continue
+		}
+		key := series.Labels.Hash()
+		if absences[key] == nil {
+			absences[key] = &compare.Absence{Series: &series, Period: p, Stored: storedToday[key]}
+			wanted = append(wanted, compare.Series{Own: series.Own, Labels: c.earlierLabels(&series), Histograms: series.Histograms})
+		}
+		absences[key].Versions = append(absences[key].Versions, &series)
+	}
+	rewritten := c.rewritten()
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: v.IsSparse, Without: c.lacked()}, wanted, rewritten...)
+	if err != nil {
+		return nil, err
+	}
+	candidates := map[uint64][]compare.Series{} // by what is known of the earlier labels
+	for _, series := range stored {
+		if len(rewritten) == 0 || absences[series.Labels.Hash()] == nil {
+			key := labels.NewBuilder(series.Labels).Del(rewritten...).Labels().Hash()
+			candidates[key] = append(candidates[key], series)
+		}
+	}
+	var substitutes []compare.Series
+	for _, a := range absences {
+		if samples := mostAlike(a, candidates[c.earlierLabels(a.Series).Hash()]); samples != nil {
+			substitutes = append(substitutes, compare.Series{Labels: a.Series.Labels, Samples: samples})
+		}
+	}
+	return substitutes, nil
+}
+
+// mostAlike returns the samples of the candidate that is most likely an absent series, or nil if none can be. There are
+// several only if a label was rewritten.
+func mostAlike(a *compare.Absence, candidates []compare.Series) (samples []compare.Sample) {
+	var life compare.Period
+	for _, v := range a.Versions {
+		life = life.Union(compare.SpanOf(v.Samples))
+	}
+	a.Period = life.Widen(a.Series.Interval())
+	best := compare.Different
+	for _, candidate := range candidates {
+		likeness := a.LikenessOf(candidate.Samples)
+		covered := compare.Within(candidate.Samples, a.Period)
+		if likeness == compare.Different {
+			continue
+		}
+		if likeness > best || likeness == best && len(covered) > len(compare.Within(samples, a.Period)) {
+			best = likeness
+			samples = candidate.Samples
+		}
+	}
+	return samples
+}

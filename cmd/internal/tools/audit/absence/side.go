@@ -1,0 +1,169 @@
+package absence
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// side is a few minutes before or after a gap in which the group is stored. It remembers what the storage lacks there.
+type side struct {
+	compare.Period
+	reader   Reader
+	jobs     *jobIndex
+	current  []int // the servers whose scrapes are stored
+	interval int64
+
+	metrics   map[compare.JobMetric]*metricBeside
+	isLacking map[uint64]bool // by the hash of a series' labels
+	lacksJob  map[string]bool // most of its metrics, or all
+}
+
+// metricBeside is what a side shows of a job's metric.
+type metricBeside struct {
+	scraped   compare.Period // encloses the current server's samples
+	isStored  bool           // any of its series is
+	lackedFor int64          // the sum of the times for which its other series were scraped
+}
+
+// isLasting says whether something was scraped for so long that its absence is no accident: for a minute, or throughout
+// a shorter side.
+func (s *side) isLasting(length int64) bool {
+	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
+}
+
+// findStored returns the absences whose series the storage has here.
+func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
+	stored, err := queryLast(ctx, s.reader, s.Period, seriesOf(absences))
+	isStored := map[*compare.Absence]bool{}
+	for _, a := range absences {
+		isStored[a] = stored[a.Series.Labels.Hash()] != nil
+	}
+	return isStored, err
+}
+
+// survey learns what the side has of the metrics of some absences, and of their jobs where the metrics say nothing.
+func (s *side) survey(ctx context.Context, absences []*compare.Absence) error {
+	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
+	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
+		if err := s.surveyMetrics(ctx, ofJob); err != nil {
+			return err
+		}
+	}
+	for _, a := range absences {
+		if metric := s.metricOf(a); metric.isStored || s.isLasting(metric.scraped.Length()) {
+			continue
+		}
+		if err := s.surveyJob(ctx, a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *side) metricOf(a *compare.Absence) *metricBeside { return s.metrics[a.Series.JobMetric()] }
+
+// surveyJob is for a metric that appears only within the gap. It is not wanted if its job is dropped, or is behind an
+// allow-list: if the storage lacks most of the job's other metrics.
+func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
+	job := a.Series.Job()
+	if _, isKnown := s.lacksJob[job]; isKnown {
+		return nil
+	}
+	stored, err := s.jobs.queryMetrics(ctx, job, s.jobs.labelsOfJob(a), s.Period)
+	if err != nil {
+		return err
+	}
+	delete(stored, anyOfGroup)
+	lacking := map[string]bool{}
+	err = s.scan(ctx, func(series compare.Series) {
+		if !stored.has(&series) && s.isLasting(compare.SpanOf(series.Samples).Length()) {
+			lacking[series.Metric()] = true
+		}
+	}, fetch.OneOf(model.JobLabel, job))
+	if err == nil {
+		s.lacksJob[job] = len(lacking) > len(stored)
+	}
+	return err
+}
+
+// surveyBatch is the number of series that a survey holds at once.
+const surveyBatch = 5000
+
+// surveyMetrics compares all series of the metrics of one job's absences.
+func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
+	job, found := absences[0].Series.Job(), map[string]*metricBeside{}
+	for _, a := range absences {
+		found[a.Series.Metric()] = &metricBeside{}
+	}
+	var batch []compare.Series
+	var queryErr error
+	flush := func() {
+		if queryErr == nil {
+			queryErr = s.compareBatch(ctx, batch, found)
+		}
+		batch = batch[:0]
+	}
+	err := s.scan(ctx, func(series compare.Series) {
+		batch = append(batch, series)
+		if len(batch) == surveyBatch {
+			flush()
+		}
+	}, fetch.OneOf(model.JobLabel, job), fetch.OneOf(model.MetricNameLabel, slices.Sorted(maps.Keys(found))...))
+	flush()
+	if err := cmp.Or(queryErr, err); err != nil {
+		return err
+	}
+	for name, metric := range found {
+		s.metrics[compare.JobMetric{Job: job, Metric: name}] = metric
+	}
+	return nil
+}
+
+func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricBeside) error {
+	stored, err := queryLast(ctx, s.reader, s.Period, batch)
+	if err != nil {
+		return err
+	}
+	for _, series := range batch {
+		metric, key, scraped := found[series.Metric()], series.Labels.Hash(), compare.SpanOf(series.Samples)
+		metric.scraped = metric.scraped.Union(scraped)
+		if stored[key] != nil {
+			metric.isStored = true
+			continue
+		}
+		metric.lackedFor += scraped.Length()
+		s.isLacking[key] = true
+	}
+	return nil
+}
+
+func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ...*labels.Matcher) error {
+	for _, server := range s.current {
+		if err := s.reader.Scan(ctx, server, s.Period, matchers, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leavesOut says whether the side shows that a surveyed series is not wanted: by itself, with its metric or with its job.
+func (s *side) leavesOut(a *compare.Absence) bool {
+	metric := s.metricOf(a)
+	if metric.isStored {
+		return s.filters(a) && s.isLacking[a.Series.Labels.Hash()]
+	}
+	return s.isLasting(metric.scraped.Length()) || s.lacksJob[a.Series.Job()]
+}
+
+// filters says whether the side has some series of a surveyed metric, and leaves out others.
+func (s *side) filters(a *compare.Absence) bool {
+	return s.metricOf(a).isStored && s.isLasting(s.metricOf(a).lackedFor)
+}

@@ -1,0 +1,60 @@
+package fetch
+
+import (
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// Form says what a query returns. All forms but Raw give one sample of a series, at the end of the period.
+type Form int
+
+// The forms of a query.
+const (
+	Raw     Form = iota // the samples of the period
+	Last                // the last value of each series that has a sample in the period
+	Metrics             // one series, with only a name, for each metric that has a sample in the period
+	Instant             // the series that a dashboard shows at the end of the period: those that no stale marker has ended
+)
+
+func (f Form) resultType() string {
+	if f == Raw {
+		return "matrix"
+	}
+	return "vector"
+}
+
+// Query says which samples to read from a storage.
+type Query struct {
+	Form   Form
+	Period compare.Period
+	// Series are the label sets that are looked for. A query selects them as MatchersOf does, and so may bring others.
+	Series   []labels.Labels
+	IsNarrow bool
+	// Without names labels that the series must not have.
+	Without []string
+	// Name returns the labels under which to keep a series of the response, or false to skip it. It may be nil.
+	Name func(labels.Labels) (labels.Labels, bool)
+	// Keep gets each series with its samples, and returns false to leave it out of the result. It may be nil.
+	Keep func(compare.Series) bool
+}
+
+func (q *Query) expression(only []*labels.Matcher) string {
+	matchers := append(MatchersOf(q.Series, q.IsNarrow), only...)
+	for _, name := range q.Without {
+		matchers = append(matchers, OneOf(name, ""))
+	}
+	selector, length := SelectorOf(matchers), q.Period.Length()
+	switch q.Form {
+	case Last: // unlike count_over_time, this function keeps the name of the metric
+		return fmt.Sprintf("last_over_time(%s[%dms])", selector, length)
+	case Metrics:
+		return fmt.Sprintf("count by (__name__) (last_over_time(%s[%dms]))", selector, length)
+	case Instant:
+		return selector
+	default: // storages differ in whether a range has its left edge, so it begins a little earlier
+		return fmt.Sprintf("%s[%ds]", selector, length/1000+2)
+	}
+}

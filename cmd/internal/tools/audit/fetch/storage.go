@@ -1,0 +1,172 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// Storage is the query API of a storage.
+type Storage struct {
+	*client
+	tenant Tenant
+	// Only restricts every query. It must not change while one runs.
+	Only []*labels.Matcher
+	// IsReplicated says that the storage shows each of its own copies of a series, so that equal samples count once.
+	IsReplicated bool
+	// seriesMax and lengthMax are the series and the milliseconds of one query, once the storage has refused more.
+	seriesMax, lengthMax bound
+}
+
+// Tenant says whose samples a query reads. The zero value is the storage's default.
+type Tenant struct {
+	Name   string
+	Header string // in which writes name it; it may be empty
+}
+
+// account matches a tenant of a VictoriaMetrics cluster.
+var account = regexp.MustCompile(`^(\d+)(?::(\d+))?$`)
+
+// headers names the tenant in the way of every storage.
+func (t Tenant) headers() http.Header {
+	if t.Name == "" {
+		return nil
+	}
+	header := http.Header{"X-Scope-Orgid": {t.Name}, "Thanos-Tenant": {t.Name}}
+	if t.Header != "" {
+		header.Set(t.Header, t.Name)
+	}
+	if parts := account.FindStringSubmatch(t.Name); parts != nil {
+		header.Set("AccountID", parts[1])
+		header.Set("ProjectID", cmp.Or(parts[2], "0"))
+	}
+	return header
+}
+
+// NewStorage returns a client for one tenant.
+func NewStorage(ctx context.Context, e Endpoint, tenant Tenant) (*Storage, error) {
+	c, err := newClient(ctx, e)
+	return &Storage{client: c, tenant: tenant}, err
+}
+
+// Name returns the storage's URL without secrets.
+func (s *Storage) Name() string { return s.name }
+
+// Query returns samples of the storage. It divides a query that exceeds a limit.
+func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) {
+	q.Series = slices.Clone(q.Series)
+	slices.SortFunc(q.Series, func(a, b labels.Labels) int { // so that the halves have narrow selectors
+		if order := strings.Compare(a.Get(model.InstanceLabel), b.Get(model.InstanceLabel)); order != 0 {
+			return order
+		}
+		return labels.Compare(a, b)
+	})
+	name := q.Name
+	q.Name = func(set labels.Labels) (labels.Labels, bool) {
+		if q.Form != Metrics && !Matches(set, s.Only) {
+			return set, false
+		}
+		if name == nil {
+			return set, true
+		}
+		return name(set)
+	}
+	found := &collection{index: map[uint64]int{}}
+	if err := s.divide(ctx, q, found); err != nil {
+		return nil, s.explain(err)
+	}
+	if s.IsReplicated {
+		for i := range found.list {
+			found.list[i].Samples = slices.Compact(found.list[i].Samples)
+		}
+	}
+	return found.list, nil
+}
+
+func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, error) {
+	form := url.Values{
+		"query": {q.expression(s.Only)},
+		"time":  {seconds(q.Period.To - 1)},
+		// These are for Thanos and VictoriaMetrics. Other storages ignore them.
+		"partial_response": {"false"}, "deny_partial_response": {"1"}, "nocache": {"1"}, "latency_offset": {"1ms"},
+		// The deduplication of Thanos skips scrapes wherever it changes the replica.
+		"dedup": {"false"},
+	}
+	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept-Encoding": {"gzip"}}
+	for name, values := range s.tenant.headers() {
+		if !s.ownHeaders[name] {
+			header[name] = values
+		}
+	}
+	response, err := s.do(ctx, request{path: "/api/v1/query", header: header, body: form.Encode()})
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := decompress(response)
+	if err != nil {
+		return nil, err
+	}
+	list, err := decodeMatrix(body, q)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	return list, err
+}
+
+func (s *Storage) explain(err error) error {
+	text := strings.ToLower(err.Error())
+	switch {
+	case strings.Contains(text, "no org id"):
+		return fmt.Errorf("%s requires a tenant, and the servers name none: add --tenant NAME", s.name)
+	case errors.Is(err, errNoAPI), strings.Contains(text, "unsupported path"), strings.Contains(text, "unsupported url"),
+		hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed):
+		return fmt.Errorf("%s has no query API (%w): %s takes the URL that Grafana uses. It ends in /prometheus for Mimir and "+
+			"Cortex, and in /select/0/prometheus for a VictoriaMetrics cluster; for Thanos it is that of the Querier",
+			s.name, err, s.URLFlag)
+	case IsLimit(err):
+		return fmt.Errorf("%s refuses even a query for a few minutes of one series (%w): raise that limit, or choose "+
+			"another period or fewer series with --since and --match", s.name, err)
+	}
+	return s.client.explain(err)
+}
+
+// collection joins the responses to the parts of a query.
+type collection struct {
+	list  []compare.Series
+	index map[uint64]int
+}
+
+// add takes the series of one response. Two of them with one name are both kept, as they were both stored. What an
+// earlier response has brought is not taken again.
+func (c *collection) add(part []compare.Series) {
+	earlier := map[int]int64{} // by series, the newest time before this response
+	for _, series := range part {
+		i, isKnown := c.index[series.Labels.Hash()]
+		if !isKnown {
+			c.index[series.Labels.Hash()] = len(c.list)
+			earlier[len(c.list)] = math.MinInt64
+			c.list = append(c.list, series)
+			continue
+		}
+		kept := &c.list[i]
+		if _, isNoted := earlier[i]; !isNoted {
+			earlier[i] = kept.Samples[len(kept.Samples)-1].T
+		}
+		isOld := func(s compare.Sample) bool { return s.T <= earlier[i] }
+		kept.Samples = append(kept.Samples, slices.DeleteFunc(series.Samples, isOld)...)
+		compare.SortByTime(kept.Samples)
+	}
+}

@@ -1,0 +1,197 @@
+package refill
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
+)
+
+// cluster has what a refill asks of the cluster, for one destination.
+type cluster struct {
+	*Options
+	run          string // makes a request that is sent again harmless, and names the lease
+	isLeased     bool
+	isUnattended bool
+
+	mu       sync.Mutex
+	rejected api.LateResult
+}
+
+func newCluster(o *Options) *cluster { return &cluster{Options: o, run: rand.Text()} }
+
+func call[Result any](ctx context.Context, c *cluster, request client.Request, result *Result) error {
+	request.Timeout = 2 * client.Timeout
+	wait := c.newWait(c.Tick / 4)
+	err := c.Node.DoPatiently(ctx, request, result, func(reason error) error {
+		return wait.pause(ctx, "Waiting: "+reason.Error())
+	})
+	var failed *client.Error
+	if errors.As(err, &failed) && failed.IsUnknownRoute {
+		return errors.New("the cluster does not take refills yet: upgrade all nodes")
+	}
+	return err
+}
+
+func (c *cluster) readStatus(ctx context.Context) (*api.Document, error) {
+	var doc api.Document
+	err := call(ctx, c, client.Request{Path: "/v1/status"}, &doc)
+	if err == nil && !doc.HasReplicatedState() {
+		err = errors.New("this node does not know any groups and destinations yet: `highlander status` says why")
+	}
+	return &doc, err
+}
+
+func post[Command, Result any](ctx context.Context, c *cluster, path string, command Command, result *Result) error {
+	body, err := json.Marshal(command)
+	if err != nil {
+		return err
+	}
+	return call(ctx, c, client.Request{Path: path, Body: body}, result)
+}
+
+func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, error) {
+	var status api.LateStatus
+	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil {
+		return api.LateDestination{}, err
+	}
+	if status.Unavailable != "" {
+		return api.LateDestination{}, errors.New(text.Printable(status.Unavailable))
+	}
+	i := slices.IndexFunc(status.Destinations, func(d api.LateDestination) bool { return d.Name == c.Destination })
+	if i < 0 {
+		return api.LateDestination{}, fmt.Errorf("the leader has no destination %q", c.Destination)
+	}
+	return status.Destinations[i], nil
+}
+
+// awaitDelivery waits until the destination has all late samples. Until then a comparison would miss them again.
+func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
+	began := c.Now()
+	wait := c.newWait(c.Tick / 8)
+	var first, last uint64
+	for {
+		d, err := c.readDestination(ctx)
+		if err != nil || d.WaitingSamples == 0 {
+			return err
+		}
+		first = max(first, d.WaitingSamples)
+		if d.WaitingSamples < last {
+			wait.recordProgress()
+		}
+		last = d.WaitingSamples
+		outlook := ""
+		switch {
+		case d.Paused:
+			outlook = "; the destination is paused"
+		case d.Error != "":
+			outlook = "; " + d.Error
+		case d.WaitingSamples < first:
+			seconds := c.Now().Sub(began).Seconds() * float64(d.WaitingSamples) / float64(first-d.WaitingSamples)
+			outlook = ", " + text.About(seconds) + " left"
+		}
+		reason := fmt.Sprintf("%s: %s still to be delivered to %s%s", situation, text.Count(d.WaitingSamples, "sample"),
+			c.Destination, outlook)
+		if err := wait.pause(ctx, reason); err != nil {
+			return err
+		}
+	}
+}
+
+// checkWindow returns an error unless the destination takes a tenant's samples of that time.
+func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Time) error {
+	d, err := c.readDestination(ctx)
+	if err != nil {
+		return err
+	}
+	age := c.Now().Sub(oldest)
+	tooOld := func(reason string) error {
+		return stop{api.RefillOutsideWindow, fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that "+
+			"and run this again, or leave the older samples out with --since", text.Duration(age), reason)}
+	}
+	if d.AgeLimitSeconds > 0 && age.Seconds() > d.AgeLimitSeconds {
+		return tooOld(fmt.Sprintf("queue_config.sample_age_limit of %s is %s", c.Destination, text.Seconds(d.AgeLimitSeconds)))
+	}
+	var check api.LateCheckResult
+	if err := post(ctx, c, api.LateCheckPath, api.LateCheck{Destination: c.Destination, Tenant: tenant, OldestAt: oldest}, &check); err != nil {
+		return err
+	}
+	switch {
+	case check.Verdict == api.LateRefused:
+		return tooOld(text.Printable(check.Detail))
+	case check.Verdict == api.LateUnconfirmed && d.WindowSeconds != nil && age.Seconds() > *d.WindowSeconds:
+		return tooOld(fmt.Sprintf("out_of_order_time_window of %s is %s", c.Destination, text.Seconds(*d.WindowSeconds)))
+	case check.Verdict != api.LateAccepted && check.Verdict != api.LateUnconfirmed:
+		return stop{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s takes samples that "+
+			"are %s old: %s", c.Destination, text.Duration(age), text.Printable(check.Detail))}
+	}
+	return nil
+}
+
+func (c *cluster) send(ctx context.Context, tenant, group string, body []byte) error {
+	query := url.Values{"destination": {c.Destination}, "tenant": {tenant}, "group": {group}, "run": {c.run}}
+	query.Set("leased", strconv.FormatBool(c.isLeased))
+	var result api.LateResult
+	request := client.Request{Path: api.LatePath + "?" + query.Encode(), Body: body, ContentType: "application/x-protobuf"}
+	err := call(ctx, c, request, &result)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rejected.Rejected += result.Rejected
+	c.rejected.Reason = cmp.Or(c.rejected.Reason, result.Reason)
+	return err
+}
+
+// errRejected returns an error if the cluster has left out samples of bad series.
+func (c *cluster) errRejected() error {
+	if c.rejected.Rejected == 0 {
+		return nil
+	}
+	return fmt.Errorf("the cluster has rejected %s, so no gap was closed: %s", text.Count(c.rejected.Rejected, "sample"),
+		text.Printable(c.rejected.Reason))
+}
+
+// countLost returns how many samples the destination has refused or dropped so far.
+func (c *cluster) countLost(ctx context.Context) (uint64, error) {
+	doc, err := c.readStatus(ctx)
+	samples := verify.DestinationIn(doc, c.Destination).Samples
+	lost := samples.DeadLetter
+	for reason, count := range samples.Dropped {
+		if !api.IsFiltered(reason) {
+			lost += count
+		}
+	}
+	return lost, err
+}
+
+func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
+	var list api.GapList
+	err := call(ctx, c, client.Request{Path: api.GapsPath}, &list)
+	for i := range list.Gaps {
+		if gap := &list.Gaps[i]; c.isUnattended && gap.State == api.GapOpen && !gap.IsOwnFault() {
+			gap.State = api.GapAcknowledged // so that not even the margins of the run reach into it
+		}
+	}
+	return list.Gaps, err
+}
+
+// closeGap tells the cluster that the destination has a period of a group, and returns how many gaps that has changed.
+func (c *cluster) closeGap(ctx context.Context, tenant, group string, p compare.Period) (int, error) {
+	var effect api.GapEffect
+	err := post(ctx, c, api.GapPath, api.GapChange{
+		Op: "close", Tenant: tenant, Group: group, Destination: c.Destination, From: time.UnixMilli(p.From), To: time.UnixMilli(p.To - 1),
+	}, &effect)
+	return len(effect.Gaps), err
+}

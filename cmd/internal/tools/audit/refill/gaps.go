@@ -1,0 +1,127 @@
+package refill
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// missingIn returns what is missing of the gaps that no operator has dismissed, and of the named one.
+func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
+	for i := range gaps {
+		if gaps[i].IsDismissed() && gaps[i].ID != named {
+			continue
+		}
+		for _, p := range gaps[i].Missing {
+			periods = append(periods, verify.PeriodOf(p))
+		}
+	}
+	return periods
+}
+
+// closablePart returns the part of a refilled period that the cluster may be told of, which may be empty, and whether a
+// gap reaches beyond the compared period. Such a gap must keep a rest so long that the cluster does not forget it.
+func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
+	closable = refilled
+	for i := range gaps {
+		rest := shortestRest(gaps[i])
+		for _, p := range gaps[i].Missing {
+			missing := verify.PeriodOf(p)
+			if !missing.Overlaps(refilled) {
+				continue
+			}
+			if missing.From < compared.From {
+				closable.From = max(closable.From, missing.From+rest)
+				cutsGap = true
+			}
+			if missing.To > compared.To {
+				closable.To = min(closable.To, missing.To-rest)
+				cutsGap = true
+			}
+		}
+	}
+	return closable, cutsGap
+}
+
+// describePartlyRead says why the gaps of a group stay open although its periods were refilled.
+func describePartlyRead(plan *verify.Plan, sources []string) string {
+	return fmt.Sprintf("The gaps of group %s stay open: it has the sources %s, and this run has read only %s. The others may have "+
+		"other targets, so name each with --prometheus. If one cannot be read, `highlander gap acknowledge` ends the problem.",
+		text.Name(plan.Group), text.Names(sources), text.Count(plan.Servers, "server"))
+}
+
+// closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
+// read may have other targets, so the gaps of its group stay open.
+func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return err
+	}
+	doc, err := r.cluster.readStatus(ctx)
+	if err != nil {
+		return err
+	}
+	for _, plan := range plans {
+		own := verify.GapsOf(gaps, r.Destination, plan.Tenant, plan.Group)
+		if sending := verify.GroupIn(doc, plan.Tenant, plan.Group).SendingSources(r.Now()); len(sending) > plan.Servers {
+			if len(missingIn(own, r.Gap)) > 0 {
+				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, describePartlyRead(plan, sending))
+			}
+			continue
+		}
+		complete := plan.Closed(r.Outcome.After, shortestRest(own...))
+		for _, p := range compare.Subtract(complete, verify.DescribeGaps(own, r.Gap).Skipped) {
+			closable, cutsGap := closablePart(p, r.Period, own)
+			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
+			if closable.From >= closable.To {
+				continue
+			}
+			closed, err := r.cluster.closeGap(ctx, plan.Tenant, plan.Group, closable)
+			if err != nil {
+				return err
+			}
+			r.Outcome.ClosedGaps += closed
+		}
+	}
+	return nil
+}
+
+// shortestRest returns the length, in milliseconds, that the rest of each gap needs to stay in the cluster's list.
+func shortestRest(gaps ...api.Gap) (rest int64) {
+	for i := range gaps {
+		rest = max(rest, fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000))+1)
+	}
+	return rest
+}
+
+// withWholeGaps extends a period to the edges of gaps that it misses by less than a second. The list of gaps prints
+// their times without the milliseconds.
+func withWholeGaps(p compare.Period, gaps []compare.Period) compare.Period {
+	const second = 1000
+	for _, missing := range gaps {
+		if p.Overlaps(missing) && missing.To <= p.To+second {
+			p.To = max(p.To, missing.To)
+		}
+	}
+	return p
+}
+
+// PeriodAround returns the period that a refill of a gap reads. Its From is 0 if the gap's beginning is not known.
+func PeriodAround(gap *api.Gap, now time.Time) compare.Period {
+	var p compare.Period
+	for _, missing := range gap.Missing {
+		p = p.Union(verify.PeriodOf(missing))
+	}
+	if len(gap.Missing) == 0 { // it is closed, and is checked once more
+		p = verify.PeriodOf(api.Period{From: gap.From, To: gap.To})
+	}
+	// The newest samples may still be on their way, and are no part of the gap.
+	settled := now.UnixMilli() - 2*verify.RefillMargin
+	return compare.Period{From: max(p.From-verify.RefillMargin, 0), To: max(p.To, min(p.To+verify.RefillMargin, settled))}
+}

@@ -1,0 +1,50 @@
+package refill
+
+import (
+	"context"
+	"sync"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// holdLease waits until this run alone may write old samples to the plans' groups, and keeps it so until release is called.
+// Below feature level 7 it does nothing, and isLeased stays false.
+func (c *cluster) holdLease(ctx context.Context, plans []*verify.Plan) (release func(), err error) {
+	var status api.LateStatus
+	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil || !status.HasLeases {
+		return func() {}, err
+	}
+	take := api.LeaseChange{Op: api.LeaseTake, Run: c.run}
+	for _, plan := range plans {
+		take.Groups = append(take.Groups, fsm.GroupID{Tenant: plan.Tenant, Name: plan.Group})
+	}
+	if err := post(ctx, c, api.LeasePath, take, &struct{}{}); err != nil {
+		return nil, err
+	}
+	c.isLeased = true
+	holding, stop := context.WithCancel(ctx)
+	var renewals sync.WaitGroup
+	renewals.Go(func() {
+		for fetch.Pause(holding, renewEvery) == nil {
+			c.tellLease(holding, api.LeaseRenew)
+		}
+	})
+	return func() {
+		stop()
+		renewals.Wait()
+		c.tellLease(context.WithoutCancel(ctx), api.LeaseRelease)
+	}, nil
+}
+
+const renewEvery = api.LeaseTerm / 5
+
+// tellLease needs no result. A lease that is not released expires, and without its lease a run's next batch is refused.
+func (c *cluster) tellLease(ctx context.Context, op string) {
+	ctx, cancel := context.WithTimeout(ctx, renewEvery)
+	defer cancel()
+	_ = post(ctx, c, api.LeasePath, api.LeaseChange{Op: op, Run: c.run}, &struct{}{})
+}

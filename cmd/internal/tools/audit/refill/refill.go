@@ -1,0 +1,233 @@
+// Package refill has the work of the command of that name: it hands what a storage lacks to the cluster, verifies the
+// result, and closes the cluster's gaps. Package verify says what is lacking.
+package refill
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
+)
+
+// Options say what to refill, and through which node.
+type Options struct {
+	Checker     *verify.Checker
+	Period      compare.Period
+	Node        *client.Client
+	Destination string
+	Gap         uint64 // the ID of the gap that the operator has named, or 0
+
+	Now func() time.Time
+	// Tick sets the pace at which the cluster is polled.
+	Tick time.Duration
+	// ShowingTime is how long a storage may need until a query shows what it has confirmed.
+	ShowingTime time.Duration
+	// Waiting is told why nothing happens, often and from several goroutines.
+	Waiting func(reason string)
+	// Progress returns the function that is told how far an activity has got.
+	Progress func(activity string) func(done float64)
+}
+
+// Outcome is what a run has done so far. Its JSON is the output of refill for programs.
+type Outcome struct {
+	Result string `json:"result"`
+	verify.Refilled
+	Before     *verify.Report `json:"before"`
+	After      *verify.Report `json:"after,omitempty"` // of the refilled periods
+	ClosedGaps int            `json:"closed_gaps"`     // also those that were narrowed
+	// WithoutLease says that the cluster is below feature level 7, and so could not keep other writers away.
+	WithoutLease bool `json:"without_lease,omitempty"`
+
+	CutsGap bool `json:"-"` // a refilled gap reaches beyond the period
+	// PartlyRead has a sentence for each group whose gaps stay open because not all its servers were named.
+	PartlyRead []string `json:"-"`
+}
+
+// Run is one refill. Its steps are Compare, Plan and Send, and only the last one changes anything.
+type Run struct {
+	*Options
+	Outcome Outcome
+	cluster *cluster
+	backlog verify.Backlog
+
+	hasSentAll bool
+}
+
+// New returns a run that has not begun.
+func New(o Options) *Run {
+	c := newCluster(&o)
+	return &Run{Options: &o, cluster: c, backlog: verify.Backlog{Destination: o.Destination, ReadStatus: c.readStatus, Now: o.Now, Tick: o.Tick}}
+}
+
+const earlierRefill = "An earlier refill is on its way"
+
+// Compare waits for the samples of earlier refills, and verifies the period.
+func (r *Run) Compare(ctx context.Context) error {
+	if err := r.Checker.CheckTenants(); err != nil {
+		return err
+	}
+	if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
+		return err
+	}
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return err
+	}
+	r.Period = withWholeGaps(r.Period, missingIn(gaps, r.Gap))
+	scope, err := r.scopeOf(ctx, r.Period, "Comparing")
+	if err != nil {
+		return err
+	}
+	report, err := r.Checker.Verify(ctx, scope) // what seems to be missing is compared again
+	if err != nil {
+		return err
+	}
+	r.Outcome.Before = report
+	r.Outcome.Result = report.Result
+	return nil
+}
+
+// Plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
+// gaps. A sample of the series may not show the latter. It fails unless the storage takes samples of that age.
+func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	plans := r.Checker.Plan(r.Outcome.Before, r.Period, func(tenant, group string) []compare.Period {
+		return missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
+	})
+	for _, plan := range plans {
+		if err := r.cluster.checkWindow(ctx, plan.Tenant, time.UnixMilli(plan.Oldest)); err != nil {
+			return nil, err
+		}
+	}
+	return plans, nil
+}
+
+func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity string) (verify.Scope, error) {
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return verify.Scope{}, err
+	}
+	scope := verify.Scope{Period: period, Backlog: r.backlog.PeriodsOf, Progress: r.Progress(activity)}
+	scope.Gaps = func(tenant, group string) absence.Gaps {
+		return verify.DescribeGaps(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
+	}
+	return scope, r.backlog.Update(ctx, period)
+}
+
+// awaitBacklog returns a scope in which nothing of the plans' periods is on its way. A hole among samples that may still
+// arrive cannot be filled, and late samples would wait for those anyway.
+func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Scope, error) {
+	wait := r.newWait(r.Tick / 2)
+	for {
+		if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
+			return verify.Scope{}, err
+		}
+		scope, err := r.scopeOf(ctx, r.Period, "Sending")
+		if err != nil {
+			return scope, err
+		}
+		if !slices.ContainsFunc(plans, func(p *verify.Plan) bool { return p.Awaits(scope) }) {
+			return scope, fetch.Pause(ctx, r.ShowingTime)
+		}
+		reason := fmt.Sprintf("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
+			"how far they have got, and --until leaves them out", r.Destination)
+		if err := wait.pause(ctx, reason); err != nil {
+			return scope, err
+		}
+	}
+}
+
+// Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has. A plan has only
+// periods: what is sent comes from a comparison under the lease, after all earlier late samples have arrived.
+func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
+	return r.sendWith(ctx, plans, r.cluster.send)
+}
+
+func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
+	release, err := r.cluster.holdLease(ctx, plans)
+	if err != nil {
+		return err
+	}
+	defer release()
+	r.Outcome.WithoutLease = !r.cluster.isLeased
+	scope, err := r.awaitBacklog(ctx, plans)
+	if err != nil {
+		return err
+	}
+	lostBefore, err := r.cluster.countLost(ctx)
+	if err != nil {
+		return err
+	}
+	if r.Outcome.Refilled, err = r.Checker.Refill(ctx, scope, plans, send); err != nil {
+		return err
+	}
+	r.hasSentAll = r.Outcome.Samples > 0
+	if err := r.cluster.awaitDelivery(ctx, "All is handed over"); err != nil {
+		return err
+	}
+	lost, err := r.cluster.countLost(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.verifyAgain(ctx, verify.SpanOf(plans), lost > lostBefore); err != nil {
+		return err
+	}
+	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && lost > lostBefore {
+		return fmt.Errorf("meanwhile %s has not stored %s, so no gap was closed; `highlander status` shows why",
+			r.Destination, text.Count(lost-lostBefore, "sample"))
+	}
+	if err := r.cluster.errRejected(); err != nil {
+		return err
+	}
+	return r.closeGaps(ctx, plans)
+}
+
+// verifyAgain gives the storage some time to show the samples. If the destination has lost any meanwhile, they may be of
+// this run or of some live series, and only a comparison of all series can tell.
+func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool) error {
+	check := r.Checker.Verify
+	if hasLost {
+		check = r.Checker.VerifyAll
+	}
+	const attempts = 4
+	for attempt := range attempts {
+		scope, err := r.scopeOf(ctx, span, "Comparing")
+		if err != nil {
+			return err
+		}
+		if err := fetch.Pause(ctx, time.Duration(attempt)*r.ShowingTime); err != nil {
+			return err
+		}
+		if r.Outcome.After, err = check(ctx, scope); err != nil {
+			return err
+		}
+		_, isMissing := r.Outcome.After.Span(compare.Missing, compare.Waiting)
+		_, isAbsent := r.Outcome.After.Span(compare.Absent)
+		mayStillShow := isMissing || isAbsent && r.Outcome.Absent == 0
+		if !mayStillShow || r.Outcome.Samples == 0 {
+			break
+		}
+	}
+	r.Outcome.Result = r.Outcome.After.Result
+	for _, kind := range compare.Faults {
+		found, isFound := r.Outcome.Before.Span(kind)
+		remains := isFound && kind != compare.Missing && !span.Contains(found)
+		if remains && r.Outcome.Result != verify.Findings {
+			r.Outcome.Result = verify.ResultOf(kind)
+		}
+	}
+	if r.Outcome.Absent+r.Outcome.UnderOtherLabels > 0 {
+		r.Outcome.Result = verify.Findings
+	}
+	return nil
+}

@@ -1,0 +1,36 @@
+package refill
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// waitMax is how long a run waits for something that makes no progress.
+const waitMax = 30 * time.Minute
+
+// wait is one wait of a run, with its deadline.
+type wait struct {
+	options *Options
+	step    time.Duration
+	since   time.Time // the beginning, or the last progress
+}
+
+func (o *Options) newWait(step time.Duration) *wait {
+	return &wait{options: o, step: step, since: o.Now()}
+}
+
+func (w *wait) recordProgress() { w.since = w.options.Now() }
+
+// pause says why nothing happens, and sleeps for a step. It returns an error once the deadline has passed.
+func (w *wait) pause(ctx context.Context, reason string) error {
+	if w.options.Now().Sub(w.since) >= waitMax {
+		return stop{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
+	}
+	w.options.Waiting(reason)
+	return fetch.Pause(ctx, w.step)
+}

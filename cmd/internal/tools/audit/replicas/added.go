@@ -1,0 +1,210 @@
+package replicas
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// addedLabels has the labels that a storage adds to every series, as Thanos does, with their values.
+type addedLabels map[string]map[string]bool
+
+const (
+	lookLength    = 5 * minute
+	lookSeries    = 20
+	lookWeightMax = 200_000
+	// thanosTenant is the label in which Thanos shows a tenant.
+	thanosTenant        = "tenant_id"
+	thanosDefaultTenant = "default-tenant"
+	thanosHeader        = "THANOS-TENANT"
+)
+
+// looksAt returns the times at which a group is looked for. The present comes first, because a label that older samples
+// have besides may be one of older rules.
+func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
+	for _, end := range []int64{g.options.Now().UnixMilli(), p.To, p.From} {
+		looks = append(looks, compare.Period{From: end - lookLength, To: end})
+	}
+	return looks
+}
+
+// storedCopy is a series that a query shows for one of a server's.
+type storedCopy struct {
+	samples    []compare.Sample
+	added      map[string]string
+	hasReplica bool // it has kept the replica label
+}
+
+// findInStorage looks for some series of the group. It learns which labels the storage adds to them, and restricts all
+// later queries to the storage's own copy.
+func (g *Group) findInStorage(ctx context.Context, p compare.Period) error {
+	hasSidecars := g.Storage.HasSidecars(ctx)
+	var only []*labels.Matcher
+	defer func() { g.Storage.Only = only }()
+	looks := g.looksAt(p)
+	g.StoredIn = looks[0]
+	for _, look := range looks {
+		var copies []storedCopy
+		for _, s := range g.Servers {
+			found, err := g.findCopies(ctx, s, look)
+			if err != nil {
+				return err
+			}
+			copies = append(copies, found...)
+		}
+		if len(copies) == 0 && !hasSidecars {
+			continue
+		}
+		if copies, only = g.ownCopies(copies, hasSidecars); len(copies) > 0 {
+			g.learnFrom(copies)
+			return nil
+		}
+	}
+	return nil
+}
+
+func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (copies []storedCopy, err error) {
+	own, err := s.someSeries(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := g.Storage.Query(ctx, fetch.Query{Period: p, Series: compare.LabelsOf(own), IsNarrow: true})
+	for k := range stored {
+		name := g.nameOfStored(stored[k].Labels)
+		for i := range own {
+			added, isPart := compare.SurplusOf(name, own[i].Labels)
+			// Another site may have the same series with one more label, but not with the same times.
+			isOnlyLongerName := len(added) > 0 && added[thanosTenant] == "" && !haveCommonTime(&own[i], &stored[k])
+			if isPart && !isOnlyLongerName {
+				copies = append(copies, storedCopy{stored[k].Samples, added, name.Len() < stored[k].Labels.Len()})
+			}
+		}
+	}
+	return copies, err
+}
+
+// ownCopies returns the copies that were written to the storage, and matchers that leave out the others.
+//
+// A Thanos Querier shows all tenants, and through sidecars also the servers' own databases. Comparing the servers with
+// those would find every gap complete.
+func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
+	keep := func(is func(storedCopy) bool) []storedCopy {
+		return slices.DeleteFunc(slices.Clone(copies), func(c storedCopy) bool { return !is(c) })
+	}
+	ofTenants := keep(func(c storedCopy) bool { return c.added[thanosTenant] != "" })
+	labelled := keep(func(c storedCopy) bool { return len(c.added) > 0 })
+	if hasSidecars && len(ofTenants) == 0 && len(labelled) > 0 { // the receivers have another name for the tenant's label
+		name := slices.Min(slices.Collect(maps.Keys(labelled[0].added)))
+		return labelled, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, name, "")}
+	}
+	if hasSidecars || len(ofTenants) > 0 {
+		tenant := g.thanosTenantAmong(ofTenants)
+		return keep(func(c storedCopy) bool { return c.added[thanosTenant] == tenant }), []*labels.Matcher{fetch.OneOf(thanosTenant, tenant)}
+	}
+	// A series that still has its replica label has not come through a node.
+	written := keep(func(c storedCopy) bool { return !c.hasReplica })
+	isOfServer := func(c storedCopy) bool {
+		if len(written) == 0 {
+			return g.options.Node != nil
+		}
+		return c.hasReplica && compare.AreSideBySide(written[0].samples, c.samples)
+	}
+	if !slices.ContainsFunc(copies, isOfServer) {
+		return copies, nil
+	}
+	var only []*labels.Matcher
+	for _, name := range g.replica {
+		only = append(only, fetch.OneOf(name, ""))
+	}
+	return written, only
+}
+
+// thanosTenantAmong returns the tenant in which Thanos has the group's samples.
+func (g *Group) thanosTenantAmong(copies []storedCopy) string {
+	has := map[string]bool{}
+	for _, c := range copies {
+		has[c.added[thanosTenant]] = true
+	}
+	switch wanted := g.QueryTenant.Name; {
+	case wanted == "" && len(has) == 1: // the default tenant may have any name
+		return copies[0].added[thanosTenant]
+	case wanted == "":
+		return thanosDefaultTenant
+	case has[wanted] || !has[thanosDefaultTenant]:
+		return wanted
+	case strings.EqualFold(g.QueryTenant.Header, "X-Scope-OrgID"): // Thanos ignores this header unless it is told otherwise
+		return thanosDefaultTenant
+	default:
+		return wanted
+	}
+}
+
+// learnFrom takes the copies with the fewest added labels for the group's. The others have come by another path.
+func (g *Group) learnFrom(copies []storedCopy) {
+	fewest := slices.MinFunc(copies, func(a, b storedCopy) int { return len(a.added) - len(b.added) })
+	g.IsInStorage = true
+	g.Storage.IsReplicated = fewest.added[thanosTenant] != ""
+	g.added = addedLabels{}
+	g.StoredIn = compare.Period{}
+	for _, c := range copies {
+		if len(c.added) == len(fewest.added) {
+			g.added.add(c.added)
+			g.StoredIn = g.StoredIn.Union(compare.SpanOf(c.samples))
+			g.KeepsReplicas = g.KeepsReplicas || c.hasReplica && g.Storage.IsReplicated
+		}
+	}
+	g.StoredIn.From += g.StoredIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
+}
+
+// someSeries returns a few series that the server sends: `up` if it can.
+func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Series, error) {
+	list, err := s.Read(ctx, s.NewRead(p, fetch.IsUp))
+	if err == nil && len(list) == 0 {
+		var instances []string
+		instances, err = s.LabelValues(ctx, model.InstanceLabel, p)
+		for _, instance := range instances[:min(len(instances), lookSeries)] {
+			read := s.NewRead(p, labels.MustNewMatcher(labels.MatchEqual, model.InstanceLabel, instance))
+			read.WeightMax = lookWeightMax
+			if list, err = s.Read(ctx, read); errors.Is(err, fetch.ErrTooMuch) {
+				err = nil
+			}
+			if err != nil || len(list) > 0 {
+				break
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b compare.Series) int { return cmp.Compare(a.Labels.Hash(), b.Labels.Hash()) })
+	return list[:min(len(list), lookSeries)], err
+}
+
+func (a addedLabels) add(set map[string]string) {
+	for name, value := range set {
+		if a[name] == nil {
+			a[name] = map[string]bool{}
+		}
+		a[name][value] = true
+	}
+}
+
+func haveCommonTime(a, b *compare.Series) bool {
+	for i, k := 0, 0; i < len(a.Samples) && k < len(b.Samples); {
+		switch cmp.Compare(a.Samples[i].T, b.Samples[k].T) {
+		case 0:
+			return true
+		case -1:
+			i++
+		default:
+			k++
+		}
+	}
+	return false
+}

@@ -1,0 +1,96 @@
+package replicas
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/config"
+)
+
+// chooseEntry returns the entry of a server's remote_write that leads to the storage.
+func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
+	entries := s.Config.RemoteWrite
+	if len(entries) == 0 {
+		return nil, fmt.Errorf("%s has no remote_write, so nothing says what a storage should have of it: leave this server out", s.Name())
+	}
+	isChosen := func(i int) bool { return entries[i].Name == o.RemoteWrite || strconv.Itoa(i+1) == o.RemoteWrite }
+	areOne := func(indexes []int) bool {
+		return len(indexes) > 0 && !slices.ContainsFunc(indexes[1:], func(i int) bool { return !arePaths(entries[indexes[0]], entries[i]) })
+	}
+	switch {
+	case o.RemoteWrite == "" && areOne(indexesOf(len(entries), func(int) bool { return true })):
+		return &entries[0], nil
+	case o.RemoteWrite == "" && o.Node != nil:
+		isChosen = func(i int) bool {
+			return nameIn(&entries[i], "group")+nameIn(&entries[i], "source")+nameIn(&entries[i], "path") != ""
+		}
+	case o.RemoteWrite == "":
+		isChosen = func(i int) bool { return hostOf(entries[i].URL) == hostOf(o.Storage.URL) }
+	}
+	chosen := indexesOf(len(entries), isChosen)
+	if len(chosen) == 0 && o.RemoteWrite != "" {
+		chosen = indexesOf(len(entries), func(i int) bool { return strings.Contains(entries[i].URL, o.RemoteWrite) })
+	}
+	if areOne(chosen) {
+		return &entries[chosen[0]], nil
+	}
+	var list strings.Builder
+	for i, entry := range entries {
+		fmt.Fprintf(&list, "\n  %d  %s", i+1, strings.TrimSpace(text.Name(entry.Name)+" "+text.Name(config.RedactURL(entry.URL))))
+	}
+	return nil, fmt.Errorf("which remote_write of %s leads to the storage? Give --remote-write its name, its number or a "+
+		"part of its URL:%s", s.Name(), list.String())
+}
+
+// arePaths says whether two entries send the same samples to two nodes: they differ only in their names, their hosts and
+// the parameter highlander_path.
+func arePaths(a, b fetch.RemoteWrite) bool {
+	const parameter = "highlander_path"
+	for _, entry := range []*fetch.RemoteWrite{&a, &b} {
+		address, err := url.Parse(entry.URL)
+		if err != nil || !address.Query().Has(parameter) {
+			return false
+		}
+		query := address.Query()
+		query.Del(parameter)
+		entry.Name = ""
+		entry.URL = address.Path + "?" + query.Encode()
+	}
+	shownA, errA := yaml.Marshal(a) // compiled expressions cannot be compared
+	shownB, errB := yaml.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(shownA, shownB)
+}
+
+func indexesOf(count int, is func(i int) bool) (indexes []int) {
+	for i := range count {
+		if is(i) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+func hostOf(address string) string {
+	if parsed, err := (fetch.Endpoint{URL: address}).Parse(); err == nil {
+		return parsed.Host
+	}
+	return address
+}
+
+// nameIn returns the group, the source or the path that an entry names in its URL or its headers.
+func nameIn(entry *fetch.RemoteWrite, what string) string {
+	inURL := ""
+	if parsed, err := url.Parse(entry.URL); err == nil {
+		inURL = parsed.Query().Get("highlander_" + what)
+	}
+	return cmp.Or(inURL, entry.Header("X-Highlander-"+what))
+}

@@ -1,0 +1,89 @@
+package replicas
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// Times are in milliseconds.
+const (
+	minute = 60_000
+	hour   = 60 * minute
+)
+
+// Group has the servers that are replicas of each other, or are taken for that. Other packages only read its fields.
+type Group struct {
+	route
+	Servers []*Server
+	Storage *fetch.Storage
+	options *Options
+	replica []string // the names of the replica labels
+
+	// Locate sets these.
+	added         addedLabels
+	IsInStorage   bool           // the storage has shown one of its series
+	StoredIn      compare.Period // when it has; a few minutes, as recent as possible
+	KeepsReplicas bool           // it stores each server, and deduplicates in queries
+	DedupInterval int64
+	Oldest        int64    // no server has an older sample
+	Differing     []string // the external labels that tell the servers' series apart in the storage
+}
+
+// Locate learns how the storage shows the group, and must come before any read. It returns the group, or several in its
+// place if the servers turn out to be of different sites.
+func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) {
+	if err := g.findInStorage(ctx, p); err != nil {
+		return nil, err
+	}
+	if err := g.findOldest(ctx); err != nil {
+		return nil, err
+	}
+	g.DedupInterval = g.Storage.DedupInterval(ctx)
+	g.Differing = g.differingLabels()
+	return g.splitSites(ctx, p)
+}
+
+// AddedLabels returns the names of the labels that the storage adds.
+func (g *Group) AddedLabels() []string { return slices.Sorted(maps.Keys(g.added)) }
+
+// CommonLabels returns, by server, the labels that all its series get on their way.
+func (g *Group) CommonLabels() (common []labels.Labels) {
+	for _, s := range g.Servers {
+		common = append(common, s.commonLabels())
+	}
+	return common
+}
+
+// findOldest finds the servers' retention, to within a factor of two.
+func (g *Group) findOldest(ctx context.Context) error {
+	for _, step := range compare.StepsAway(g.options.Now().UnixMilli()-hour, 0) {
+		g.Oldest = step.From
+		jobs, err := g.LabelValues(ctx, model.JobLabel, compare.Period{To: g.Oldest})
+		if err != nil || len(jobs) == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// differingLabels returns the external labels that tell the servers' series apart in the storage.
+func (g *Group) differingLabels() []string {
+	names := map[string]bool{}
+	for _, a := range g.Servers {
+		for name := range a.Config.Global.ExternalLabels {
+			for _, b := range g.Servers {
+				if a.commonLabels().Get(name) != b.commonLabels().Get(name) {
+					names[name] = true
+				}
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
+}

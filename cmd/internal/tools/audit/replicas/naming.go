@@ -1,0 +1,185 @@
+package replicas
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/config"
+)
+
+// Server is a Prometheus server with the way of its samples to the storage.
+type Server struct {
+	*fetch.Server
+	group       *Group
+	entry       *fetch.RemoteWrite
+	destination *Destination
+}
+
+// SeriesOf follows a series, which has the external labels already, through the server's rules, the removal of the replica
+// label, and the destination's rules.
+func (s *Server) SeriesOf(read labels.Labels) compare.Series {
+	b := labels.NewBuilder(read)
+	for name, value := range s.Config.Global.ExternalLabels {
+		if b.Get(name) == value {
+			b.Del(name)
+		}
+	}
+	series := compare.Series{Own: b.Labels(), MayBePushed: s.MayBePushed(read.Get(model.MetricNameLabel))}
+	for _, selector := range s.group.options.Ignored {
+		if fetch.Matches(read, selector) {
+			return series
+		}
+	}
+	b.Reset(read)
+	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
+		return series
+	}
+	series.Sent = b.Del(s.group.replica...).Labels()
+	if relabel.ProcessBuilder(b, s.destination.Rules...) && b.Get(model.MetricNameLabel) != "" {
+		for name := range s.group.added {
+			b.Del(name) // the storage overwrites it
+		}
+		series.Labels = b.Labels()
+	}
+	if labels.Equal(series.Labels, series.Sent) {
+		series.Labels = series.Sent // one copy in memory
+	}
+	return series
+}
+
+// externalUp returns the labels of an `up` of no target.
+func (s *Server) externalUp() labels.Labels {
+	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
+}
+
+// commonLabels returns the labels that all series of the server get on their way.
+func (s *Server) commonLabels() labels.Labels {
+	b := labels.NewBuilder(s.externalUp())
+	for _, rules := range []fetch.Rules{s.entry.Rules, s.destination.Rules} {
+		for _, rule := range rules {
+			relabel.ProcessBuilder(b, rule) // a rule that would drop `up` changes no label
+		}
+		b.Del(s.group.replica...)
+	}
+	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
+}
+
+// groupName returns the group in which a node has this server.
+func (s *Server) groupName(of *sources) string {
+	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
+		return cmp.Or(name, of.DefaultGroup)
+	}
+	b := labels.NewBuilder(s.externalUp())
+	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
+		b.Reset(s.externalUp())
+	}
+	for _, pair := range of.Labels {
+		if b.Get(pair.Replica) == "" {
+			continue
+		}
+		var values []string
+		for _, name := range pair.Group {
+			if value := b.Get(name); value != "" {
+				values = append(values, value)
+			}
+		}
+		return cmp.Or(strings.Join(values, "/"), of.DefaultGroup)
+	}
+	return of.DefaultGroup
+}
+
+// NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels.
+func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
+	isExternal := func(m *labels.Matcher) bool {
+		_, found := s.Config.Global.ExternalLabels[m.Name]
+		return found && m.Name != model.InstanceLabel // reads are divided by the instances in the database
+	}
+	isSent := s.entry.SendNativeHistograms || s.entry.ProtobufMessage == config.MessageV2
+	isDelivered := s.destination.SendNativeHistograms == nil || *s.destination.SendNativeHistograms
+	own := slices.DeleteFunc(slices.Clone(matchers), isExternal)
+	if fetch.Matches(labels.EmptyLabels(), own) {
+		own = append(own, fetch.HasName)
+	}
+	return fetch.Read{
+		Period: p, Matchers: own, Histograms: isSent && isDelivered, CustomBuckets: !s.entry.ConvertNHCBToClassic,
+		Name: func(read labels.Labels) (compare.Series, bool) {
+			for _, m := range matchers {
+				if isExternal(m) && !m.Matches(read.Get(m.Name)) {
+					return compare.Series{}, false
+				}
+			}
+			series := s.SeriesOf(read)
+			return series, !series.Labels.IsEmpty()
+		},
+	}
+}
+
+// nameOfStored returns the labels of a stored series without those that tell replicas apart, or that the storage adds.
+func (g *Group) nameOfStored(stored labels.Labels) labels.Labels {
+	b := labels.NewBuilder(stored).Del(g.replica...)
+	for name, values := range g.added {
+		if values[stored.Get(name)] || g.Storage.IsReplicated { // there may be more receivers than were seen
+			b.Del(name)
+		}
+	}
+	return b.Labels()
+}
+
+// NewReadOf returns a read of exactly these series.
+func (s *Server) NewReadOf(p compare.Period, list []compare.Series) fetch.Read {
+	isWanted := map[uint64]bool{}
+	var sets []labels.Labels
+	for i := range list {
+		isWanted[list[i].Own.Hash()] = true
+		sets = append(sets, list[i].Own)
+	}
+	read := s.NewRead(p, fetch.MatchersOf(sets, true)...)
+	read.Name = func(set labels.Labels) (compare.Series, bool) {
+		series := s.SeriesOf(set)
+		return series, isWanted[series.Own.Hash()] && !series.Labels.IsEmpty()
+	}
+	return read
+}
+
+// list calls visit for each matching series that the server sends, without its samples.
+func (s *Server) list(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(*compare.Series)) error {
+	read := s.NewRead(p, matchers...)
+	read.Name = func(set labels.Labels) (compare.Series, bool) {
+		if series := s.SeriesOf(set); !series.Labels.IsEmpty() {
+			visit(&series)
+		}
+		return compare.Series{}, false
+	}
+	_, err := s.Read(ctx, read)
+	return err
+}
+
+// DropsAll says whether a rule drops every series of a job's metric. Behind an allow-list, most of a server's database is
+// of such metrics, and need not be searched.
+func (s *Server) DropsAll(job, metric string) bool {
+	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
+	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)
+	b.Set(model.JobLabel, cmp.Or(job, b.Get(model.JobLabel)))
+	for _, rule := range slices.Concat(s.entry.Rules, s.destination.Rules) {
+		switch rule.Action {
+		case relabel.Keep, relabel.Drop:
+			if !slices.ContainsFunc(rule.SourceLabels, isOtherLabel) && !relabel.ProcessBuilder(b, rule) {
+				return true
+			}
+		default:
+			if rule.TargetLabel == "" || !isOtherLabel(model.LabelName(rule.TargetLabel)) {
+				return false // the later rules may see another name or job
+			}
+		}
+	}
+	return false
+}

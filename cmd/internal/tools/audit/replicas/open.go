@@ -1,0 +1,118 @@
+package replicas
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Options name the servers, the storage, and what lies between them.
+type Options struct {
+	Servers []fetch.Endpoint
+	Storage fetch.Endpoint
+	// RemoteWrite chooses each server's entry, by its name, its position or a part of its URL.
+	RemoteWrite   string
+	Tenant        string // for queries; empty: the one that the samples are written with
+	ReplicaLabels []string
+	Node          *Node // nil if none is named
+	// Group leaves out the servers of all other groups, unless it is nil.
+	Group *fsm.GroupID
+	// GroupSize is the number of servers that the cluster knows of Group, or 0.
+	GroupSize int
+	// Ignored selects series that count as dropped by a rule. It sees the labels of a server, with the external ones.
+	Ignored [][]*labels.Matcher
+	Now     func() time.Time
+}
+
+// Open reads the configuration of each server, and sorts the servers into groups.
+func Open(ctx context.Context, o Options) ([]*Group, error) {
+	node := cmp.Or(o.Node, DefaultNode(""))
+	op := &opener{options: &o, node: node, replica: slices.Clone(o.ReplicaLabels)}
+	for _, pair := range node.Sources.Labels {
+		op.replica = append(op.replica, pair.Replica)
+	}
+	pending := o.Servers
+	if o.GroupSize > 0 {
+		pending = op.addResponding(ctx)
+	}
+	for _, endpoint := range pending {
+		// Only a server itself can say of which group it is. But if the group is complete without it, it is of another one.
+		if o.GroupSize > 0 && len(op.groups) > 0 && len(op.groups[0].Servers) >= o.GroupSize {
+			break
+		}
+		if err := op.add(ctx, endpoint); err != nil {
+			return nil, err
+		}
+	}
+	if len(op.groups) == 0 {
+		return nil, fmt.Errorf("none of these servers writes to group %s of %s: name that group's servers with --prometheus",
+			text.Name(o.Group.Name), describeTenant(o.Group.Tenant))
+	}
+	return op.groups, nil
+}
+
+type opener struct {
+	options *Options
+	node    *Node
+	replica []string
+	groups  []*Group
+}
+
+// addResponding adds the servers that can be read at once, and returns the others.
+func (op *opener) addResponding(ctx context.Context) (others []fetch.Endpoint) {
+	const timeout = 10 * time.Second
+	for _, endpoint := range op.options.Servers {
+		once := endpoint
+		once.Patience = 0
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		if err := op.add(ctx, once); err != nil {
+			others = append(others, endpoint)
+		}
+		cancel()
+	}
+	return others
+}
+
+// add puts a server into its group, unless that is not wanted.
+func (op *opener) add(ctx context.Context, endpoint fetch.Endpoint) error {
+	o := op.options
+	remote, err := fetch.OpenServer(ctx, endpoint)
+	if err != nil {
+		return err
+	}
+	entry, err := chooseEntry(remote, o)
+	if err != nil {
+		return err
+	}
+	s := &Server{Server: remote, entry: entry, destination: &op.node.Destination}
+	r, err := op.node.routeOf(s, o.Tenant)
+	if err != nil {
+		return err
+	}
+	if o.Group != nil && *o.Group != r.ID() {
+		return nil
+	}
+	if err := remote.ReadRules(ctx); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(op.groups, func(g *Group) bool { return g.ID() == r.ID() })
+	if i < 0 {
+		storage, err := fetch.NewStorage(ctx, o.Storage, r.QueryTenant)
+		if err != nil {
+			return err
+		}
+		i = len(op.groups)
+		op.groups = append(op.groups, &Group{route: r, Storage: storage, options: o, replica: op.replica})
+	}
+	s.group = op.groups[i]
+	s.group.Servers = append(s.group.Servers, s)
+	return nil
+}

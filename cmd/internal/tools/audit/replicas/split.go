@@ -1,0 +1,101 @@
+package replicas
+
+import (
+	"context"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// rangeLabel names a bucket of a native histogram that VictoriaMetrics has split into NAME_count, NAME_sum and
+// NAME_bucket.
+const rangeLabel = "vmrange"
+
+// lackingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
+func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) {
+	samples := compare.ByLabels(stored)
+	for i := range list {
+		if set := list[i].Labels; list[i].Histograms != nil && samples[set.Hash()] == nil {
+			lacking = append(lacking, set)
+		}
+	}
+	return lacking
+}
+
+// querySplit returns those native histograms that the storage has in parts, each with its counts. A classic histogram
+// of the same name has a count too, so a count above 0 is taken only with a bucket that has a range.
+func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
+	ofCount, counts := renamed(histograms, "_count")
+	split, err := g.Storage.Query(ctx, fetch.Query{
+		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: counts,
+		Name: func(set labels.Labels) (labels.Labels, bool) {
+			histogram, isWanted := ofCount[g.nameOfStored(set).Hash()]
+			return histogram, isWanted
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	for some := range slices.Chunk(split, splitBatch) {
+		hasBucket, err := g.queryBuckets(ctx, q, compare.LabelsOf(some))
+		if err != nil {
+			return nil, err
+		}
+		for i := range some {
+			key := some[i].Labels.Hash()
+			some[i].Samples = slices.DeleteFunc(some[i].Samples, func(count compare.Sample) bool {
+				return count.V > 0 && !hasBucket[moment{key, count.T}]
+			})
+		}
+	}
+	return slices.DeleteFunc(split, func(s compare.Series) bool { return len(s.Samples) == 0 }), nil
+}
+
+// splitBatch is the number of histograms whose buckets are in memory at once.
+const splitBatch = 50
+
+// moment is a time of a series, which the hash of its labels names.
+type moment struct {
+	series uint64
+	time   int64
+}
+
+// queryBuckets returns the times at which histograms have a bucket with a range.
+func (g *Group) queryBuckets(ctx context.Context, q fetch.Query, histograms []labels.Labels) (map[moment]bool, error) {
+	ofBucket, sets := renamed(histograms, "_bucket")
+	histogramOf := func(bucket labels.Labels) (labels.Labels, bool) {
+		histogram, isWanted := ofBucket[labels.NewBuilder(g.nameOfStored(bucket)).Del(rangeLabel).Labels().Hash()]
+		return histogram, isWanted && bucket.Has(rangeLabel)
+	}
+	buckets, err := g.Storage.Query(ctx, fetch.Query{
+		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: sets,
+		Name: func(set labels.Labels) (labels.Labels, bool) {
+			_, isWanted := histogramOf(set)
+			return set, isWanted
+		},
+	})
+	hasBucket := map[moment]bool{}
+	for i := range buckets {
+		histogram, _ := histogramOf(buckets[i].Labels)
+		key := histogram.Hash()
+		for _, s := range buckets[i].Samples {
+			hasBucket[moment{key, s.T}] = true
+		}
+	}
+	return hasBucket, err
+}
+
+// renamed returns label sets with a suffix on their metric's name, and the original ones by the hashes of those.
+func renamed(sets []labels.Labels, suffix string) (originals map[uint64]labels.Labels, withSuffix []labels.Labels) {
+	originals = map[uint64]labels.Labels{}
+	for _, set := range sets {
+		part := labels.NewBuilder(set).Set(model.MetricNameLabel, set.Get(model.MetricNameLabel)+suffix).Labels()
+		originals[part.Hash()] = set
+		withSuffix = append(withSuffix, part)
+	}
+	return originals, withSuffix
+}

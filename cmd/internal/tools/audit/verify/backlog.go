@@ -1,0 +1,117 @@
+package verify
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// Backlog follows what a destination and the sources still have to send.
+//
+// One live series with old timestamps makes every backlog look hours old. But once all that was in the log at some moment is
+// delivered, the backlog has nothing of the time that the sources had passed by then.
+type Backlog struct {
+	Destination string
+	ReadStatus  func(context.Context) (*api.Document, error)
+	Now         func() time.Time
+	Tick        time.Duration // sets the pace of polling
+
+	// delivered is a status whose backlog has gone since, and awaited is the one that is watched for that.
+	latest, awaited, delivered *api.Document
+	latestAt, awaitedAt        time.Time
+}
+
+// Update reads the status. If the backlog seems to reach into a period, it gives the destination a few seconds to move on.
+func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
+	const polls = 8
+	for range polls {
+		doc, err := b.ReadStatus(ctx)
+		if err != nil {
+			return err
+		}
+		b.observe(doc)
+		if b.delivered != nil || DestinationIn(doc, b.Destination).State == "paused" || !since(b.oldestSample()).Overlaps(p) {
+			return nil
+		}
+		if err := fetch.Pause(ctx, b.Tick/4); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Backlog) observe(doc *api.Document) {
+	b.latest = doc
+	b.latestAt = b.Now()
+	d := DestinationIn(doc, b.Destination)
+	const statusAge = 1 // second
+	isAllNewer := !doc.Stale && d.Backlog.OldestSeconds > 0 && d.Backlog.OldestSeconds+statusAge < b.latestAt.Sub(b.awaitedAt).Seconds()
+	switch {
+	case d.Backlog.Samples == 0:
+		b.delivered = doc
+	case d.Replay != nil: // it sends old samples, whatever the sources have passed
+		b.delivered = nil
+	case isAllNewer || b.awaited == nil:
+		b.delivered = b.awaited
+	default:
+		return
+	}
+	b.awaited = doc
+	b.awaitedAt = b.latestAt
+}
+
+func (b *Backlog) oldestSample() time.Time {
+	backlog := DestinationIn(b.latest, b.Destination).Backlog
+	if backlog.OldestSampleAt.IsZero() {
+		return b.latestAt.Add(-time.Duration(backlog.OldestSeconds * float64(time.Second)))
+	}
+	return backlog.OldestSampleAt
+}
+
+func since(t time.Time) compare.Period {
+	return compare.Period{From: t.UnixMilli() - compare.ShardsApart, To: math.MaxInt64}
+}
+
+// PeriodsOf returns the periods of a group whose samples were on their way at the last Update.
+func (b *Backlog) PeriodsOf(tenant, group string) (periods []compare.Period) {
+	d := DestinationIn(b.latest, b.Destination)
+	if d.Backlog.Samples > 0 {
+		waiting := since(b.oldestSample())
+		if b.delivered != nil {
+			waiting.From = max(waiting.From, since(GroupIn(b.delivered, tenant, group).NewestSampleAt).From)
+		}
+		periods = append(periods, waiting)
+	}
+	if o := d.Overtaken; o != nil {
+		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
+		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
+	}
+	if g := GroupIn(b.latest, tenant, group); len(g.SendingSources(b.latestAt)) > 0 && !g.NewestSampleAt.IsZero() {
+		periods = append(periods, since(g.NewestSampleAt))
+	}
+	return periods
+}
+
+// GroupIn returns the status of a group. It is empty if the cluster does not know the group.
+func GroupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
+	for i := range doc.Groups {
+		if g := &doc.Groups[i]; g.Tenant == tenant && g.Name == group {
+			return g
+		}
+	}
+	return &api.GroupStatus{}
+}
+
+// DestinationIn returns the status of a destination. It is empty if the cluster does not know the destination.
+func DestinationIn(doc *api.Document, name string) *api.DestinationStatus {
+	for i := range doc.Destinations {
+		if d := &doc.Destinations[i]; d.Name == name {
+			return d
+		}
+	}
+	return &api.DestinationStatus{}
+}

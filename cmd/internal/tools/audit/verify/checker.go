@@ -1,0 +1,124 @@
+package verify
+
+import (
+	"context"
+	"errors"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Times are in milliseconds.
+const (
+	second = 1000
+	minute = 60 * second
+)
+
+// Options say what to compare.
+type Options struct {
+	replicas.Options
+	Selectors [][]*labels.Matcher // empty: every `up`, and every metric of every job
+	Reads     int                 // how many reads may run at once
+	// SliceWeight is about how many samples of a server are compared at once; 0 is the default. It changes no verdict.
+	SliceWeight int
+
+	AreRulesUnchanged bool
+	SendsOnlyMatching bool // a refill keeps to the Selectors
+}
+
+// Scope is the period of a run, and what is known to be on its way.
+type Scope struct {
+	Period compare.Period
+	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
+	Backlog func(tenant, group string) []compare.Period
+	// Gaps returns what the cluster lists for a group. It may be nil.
+	Gaps func(tenant, group string) absence.Gaps
+	// Progress is told which part of the work is done, from 0 to 1. It may be nil.
+	Progress func(done float64)
+}
+
+// Checker compares servers with a storage.
+type Checker struct {
+	options Options
+	groups  []*replicas.Group
+	judges  map[*replicas.Group]*absence.Judge // nil until the first comparison
+}
+
+// Open reads the configuration of each server, and sorts the servers into groups.
+func Open(ctx context.Context, o Options) (*Checker, error) {
+	groups, err := replicas.Open(ctx, o.Options)
+	if err != nil {
+		return nil, err
+	}
+	return &Checker{options: o, groups: groups}, nil
+}
+
+// CheckTenants returns an error if a refill might write to another tenant than the one that it reads.
+func (c *Checker) CheckTenants() error {
+	for _, g := range c.groups {
+		if g.Refusal != "" {
+			return errors.New("nothing was sent: " + g.Refusal)
+		}
+	}
+	return nil
+}
+
+// prepare learns, once, how the storage shows each group.
+func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
+	if c.judges != nil {
+		return nil
+	}
+	var all []*replicas.Group
+	for _, g := range c.groups {
+		sites, err := g.Locate(ctx, p)
+		if err != nil {
+			return err
+		}
+		all = append(all, sites...)
+	}
+	c.groups = all
+	c.judges = map[*replicas.Group]*absence.Judge{}
+	for _, g := range all {
+		c.judges[g] = absence.NewJudge(g, absence.Facts{
+			Common: g.CommonLabels(), Oldest: g.Oldest, StoredIn: g.StoredIn, Now: c.options.Now,
+			AreRulesUnchanged: c.options.AreRulesUnchanged,
+		})
+	}
+	return nil
+}
+
+func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *walk.Walk {
+	o := walk.Options{NeedsSample: needsSample, Reads: c.options.Reads, SliceWeight: c.options.SliceWeight, Now: c.options.Now}
+	if scope.Backlog != nil {
+		o.Backlog = scope.Backlog(g.Tenant, g.Name)
+	}
+	if scope.Gaps != nil {
+		c.judges[g].SetGaps(scope.Gaps(g.Tenant, g.Name))
+	}
+	return walk.New(g, c.judges[g], o)
+}
+
+// CountServers returns how many servers of a group are read.
+func (c *Checker) CountServers(id fsm.GroupID) (count int) {
+	for _, g := range c.groups {
+		if g.ID() == id {
+			count += len(g.Servers)
+		}
+	}
+	return count
+}
+
+// HasOldLabels says whether any comparison so far has found samples under other labels.
+func (c *Checker) HasOldLabels() bool {
+	for _, judge := range c.judges {
+		if judge.StoredInstead() != "" {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,46 @@
+package verify
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// GapsOf returns the final gaps that concern a group at a destination.
+func GapsOf(gaps []api.Gap, destination, tenant, group string) []api.Gap {
+	return slices.DeleteFunc(slices.Clone(gaps), func(gap api.Gap) bool {
+		return gap.ID == 0 || !gap.Concerns(api.GapChange{Tenant: tenant, Group: group, Destination: destination})
+	})
+}
+
+// PeriodOf converts a period of the API, which includes its end.
+func PeriodOf(p api.Period) compare.Period {
+	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
+}
+
+// DescribeGaps returns what the verdicts need of a group's gaps. named is the ID of the one that a run is about, or 0.
+func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
+	described := absence.Gaps{NeedsSide: named != 0}
+	var askedFor []compare.Period
+	for i := range gaps {
+		gap := &gaps[i]
+		if gap.From.IsZero() { // it would reach back over all history
+			continue
+		}
+		described.Listed = append(described.Listed, PeriodOf(api.Period{From: gap.From, To: gap.To}))
+		if !gap.IsDismissed() {
+			continue
+		}
+		for _, p := range gap.Missing {
+			if gap.ID == named {
+				askedFor = append(askedFor, PeriodOf(p))
+			} else {
+				described.Skipped = append(described.Skipped, PeriodOf(p))
+			}
+		}
+	}
+	described.Skipped = compare.Subtract(described.Skipped, askedFor)
+	return described
+}

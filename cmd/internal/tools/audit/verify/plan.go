@@ -1,0 +1,106 @@
+package verify
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+)
+
+// RefillMargin is how far a refill looks beyond what was found missing. The series that were not checked may lack a
+// scrape or an evaluation more.
+const RefillMargin = minute
+
+// Plan says which periods of a group a refill reads.
+type Plan struct {
+	Tenant, Group string
+	Servers       int // how many of the group's servers are read
+	Periods       []compare.Period
+	Oldest        int64 // the time of the oldest sample that is known to be missing
+	Estimate      int   // of the samples to send
+
+	group   *replicas.Group
+	scraped []compare.Period // the parts of Periods in which a server has scraped, and all series were compared
+	unsent  []compare.Period // the parts in which samples were left out
+}
+
+// Plan returns a plan for each group that has missing samples in a report of this checker, or gaps within the scope.
+func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
+	var plans []*Plan
+	for i, g := range c.groups {
+		r := report.Groups[i]
+		plan := &Plan{
+			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()),
+			Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
+		}
+		var periods []compare.Period
+		for _, p := range slices.Concat(r.missing, gapsOf(g.Tenant, g.Name)) {
+			if p.Overlaps(scope) {
+				plan.Oldest = min(plan.Oldest, max(p.From, scope.From))
+				periods = append(periods, compare.Clip(p.Widen(RefillMargin), scope))
+			}
+		}
+		// Reading the time between two near periods is cheaper than reading their margins.
+		if plan.Periods = compare.Join(periods, compare.MarginMax); len(plan.Periods) > 0 {
+			plans = append(plans, plan)
+		}
+	}
+	return plans
+}
+
+// Awaits says whether samples of the plan's periods may still arrive by themselves.
+func (p *Plan) Awaits(scope Scope) bool {
+	if scope.Backlog == nil {
+		return false
+	}
+	for _, backlog := range scope.Backlog(p.Tenant, p.Group) {
+		if slices.ContainsFunc(p.Periods, backlog.Overlaps) {
+			return true
+		}
+	}
+	return false
+}
+
+// SpanOf returns the period that encloses those of all plans.
+func SpanOf(plans []*Plan) compare.Period {
+	span := compare.Period{From: math.MaxInt64}
+	for _, plan := range plans {
+		span.From = min(span.From, plan.Periods[0].From)
+		span.To = max(span.To, plan.Periods[len(plan.Periods)-1].To)
+	}
+	return span
+}
+
+// Closed returns, after Refill, the periods that are no longer missing by a later report. They keep a distance from
+// whatever still is.
+func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
+	var lacking []compare.Period
+	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
+		lacking = append(lacking, lack.Widen(distance))
+	}
+	return compare.Subtract(p.scraped, lacking)
+}
+
+// EstimateAll returns about how many samples of all series the plans send. Their Estimate has only those that match.
+func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
+	for _, plan := range plans {
+		checker := &Checker{options: c.options, groups: []*replicas.Group{plan.group}, judges: c.judges}
+		report, err := checker.verify(ctx, Scope{Period: SpanOf([]*Plan{plan})}, nil)
+		if err != nil {
+			return 0, err
+		}
+		total += max(report.Groups[0].MissingEstimate, plan.Estimate)
+	}
+	return total, nil
+}
+
+func (p *Plan) recordScraped(w *walk.Window) {
+	for _, scraped := range w.Site.Scraped() {
+		if scraped = compare.Clip(scraped, w.Period); scraped.From < scraped.To {
+			p.scraped = append(p.scraped, scraped)
+		}
+	}
+}

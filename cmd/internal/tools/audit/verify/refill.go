@@ -1,0 +1,187 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/golang/snappy"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+)
+
+// Send hands a body of remote write 1.0 to the cluster, and returns once that has it for good. Several calls may run at
+// once.
+type Send func(ctx context.Context, tenant, group string, body []byte) error
+
+// Refilled is the outcome of Refill.
+type Refilled struct {
+	Samples int64 `json:"samples"` // that were sent
+	// Absent counts the samples that were not sent because the rules seem to have changed.
+	Absent        int64  `json:"absent"`
+	AbsentExample string `json:"absent_example,omitempty"`
+	// UnderOtherLabels counts those that were not sent because their period is stored under other labels.
+	UnderOtherLabels int64 `json:"under_other_labels"`
+	// LeftOut counts those that were not sent because the storage lacks their series beside their gap too.
+	LeftOut        int64  `json:"left_out"`
+	LeftOutExample string `json:"left_out_example,omitempty"`
+}
+
+// Refill compares all series of the plans' periods, and sends what fills their holes. It also returns what it has done
+// before an error.
+func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refilled, error) {
+	total := int64(0)
+	for _, plan := range plans {
+		for _, p := range plan.Periods {
+			total += p.To - p.From
+		}
+	}
+	meter := newMeter(scope, total)
+	f := &filler{options: &c.options, send: send}
+	for _, f.plan = range plans {
+		f.judge = c.judges[f.plan.group]
+		reading := c.newWalk(f.plan.group, scope, false)
+		for _, p := range f.plan.Periods {
+			err := reading.Windows(ctx, p, func(w *walk.Window) error {
+				defer meter.pass(w.Period)
+				return f.fillWindow(ctx, w, meter.within(w.Period))
+			})
+			if err != nil {
+				return f.done, err
+			}
+		}
+		f.plan.unsent = append(f.plan.unsent, f.judge.GapsWithoutSide()...)
+	}
+	return f.done, nil
+}
+
+// filler sends the fills of slices.
+type filler struct {
+	options *Options
+	plan    *Plan
+	judge   *absence.Judge
+	send    Send
+
+	mu   sync.Mutex
+	done Refilled
+	ups  []compare.Fill // of the window
+}
+
+// fillWindow sends `up` after all else. So a scrape that an interruption leaves incomplete is still missing for the next
+// run.
+func (f *filler) fillWindow(ctx context.Context, w *walk.Window, progress func(float64)) error {
+	f.ups = nil
+	s := walk.Sweep{Use: f.use, Progress: progress}
+	if f.options.SendsOnlyMatching {
+		s.Selectors = f.options.Selectors
+	} else {
+		f.plan.recordScraped(w)
+	}
+	if err := w.Sweep(ctx, s); err != nil {
+		return err
+	}
+	return f.sendFills(ctx, f.ups)
+}
+
+func (f *filler) use(ctx context.Context, result compare.Result) error {
+	markers, err := findLostMarkers(ctx, f.plan.group, result.Ends)
+	if err != nil {
+		return err
+	}
+	var others []compare.Fill
+	f.mu.Lock()
+	f.recordUnsent(result.Findings)
+	for _, fill := range append(result.Fills, markers...) {
+		if fill.Series.IsUp() {
+			fill.Series = new(*fill.Series) // so that the rest of the slice can be freed
+			f.ups = append(f.ups, fill)
+		} else {
+			others = append(others, fill)
+		}
+	}
+	f.mu.Unlock()
+	return f.sendFills(ctx, others)
+}
+
+func (f *filler) recordUnsent(findings []compare.Finding) {
+	for _, finding := range findings {
+		if finding.Kind == compare.LeftOut {
+			f.done.LeftOut += int64(finding.Count)
+			f.done.LeftOutExample = cmp.Or(f.done.LeftOutExample, finding.Series.Labels.String())
+		}
+		if finding.Kind == compare.Missing || !isLack(finding.Kind) {
+			continue
+		}
+		f.plan.unsent = append(f.plan.unsent, finding.Period)
+		if finding.Kind == compare.MissingUnderOtherLabels {
+			f.done.UnderOtherLabels += int64(finding.Count)
+		}
+		if finding.Kind == compare.Absent {
+			f.done.Absent += int64(finding.Count)
+			f.done.AbsentExample = cmp.Or(f.done.AbsentExample, finding.Series.Labels.String())
+		}
+	}
+	f.plan.unsent = compare.Join(f.plan.unsent, minute)
+}
+
+// findLostMarkers returns the stale markers after which a query still shows their series. Markers within ten seconds share
+// a query, unless a series begins again by then.
+func findLostMarkers(ctx context.Context, g *replicas.Group, ends []compare.End) (lost []compare.Fill, err error) {
+	const shared = 10 * second
+	checkedAt := func(e compare.End) int64 { return min(e.Marker.T-e.Marker.T%shared+shared, e.Until) }
+	for _, together := range compare.GroupBy(ends, checkedAt) {
+		var list []compare.Series
+		for _, end := range together {
+			list = append(list, *end.Series)
+		}
+		at := checkedAt(together[0])
+		shown, err := g.QueryStored(ctx, fetch.Query{Form: fetch.Instant, Period: compare.Period{From: at - 1, To: at}, IsNarrow: true}, list)
+		if err != nil {
+			return nil, err
+		}
+		values := compare.ByLabels(shown)
+		for _, end := range together {
+			if values[end.Series.Labels.Hash()] != nil {
+				lost = append(lost, compare.Fill{Series: end.Series, Samples: []compare.Sample{end.Marker}})
+			}
+		}
+	}
+	return lost, nil
+}
+
+// bodyBytes is the size, before compression, at which a body is sent.
+const bodyBytes = 1 << 20
+
+func (f *filler) sendFills(ctx context.Context, fills []compare.Fill) error {
+	f.judge.RecordRefill(fills)
+	var b body
+	flush := func() error {
+		if b.samples == 0 {
+			return nil
+		}
+		if err := f.send(ctx, f.plan.Tenant, f.plan.Group, snappy.Encode(nil, b.request)); err != nil {
+			return err
+		}
+		f.mu.Lock()
+		f.done.Samples += int64(b.samples)
+		f.mu.Unlock()
+		b.request, b.samples = b.request[:0], 0
+		return nil
+	}
+	for _, fill := range fills {
+		for samples := fill.Samples; len(samples) > 0; {
+			samples = b.add(fill.Series, samples)
+			if len(b.request) < bodyBytes {
+				continue
+			}
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return flush()
+}

@@ -1,0 +1,149 @@
+package verify
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// The results of a Report.
+const (
+	Complete = fsm.VerifyComplete
+	Findings = fsm.VerifyFindings // the storage lacks something, or has something false
+	Waiting  = fsm.VerifyWaiting  // all that it lacks is still on its way
+	Failed   = fsm.VerifyFailed   // the comparison could not be made
+)
+
+// Report is the outcome of Verify.
+type Report struct {
+	Result  string         `json:"result"`
+	From    time.Time      `json:"from"`
+	To      time.Time      `json:"to"`
+	Storage string         `json:"storage"`
+	Groups  []*GroupReport `json:"groups"`
+	// Ignored has the selectors of the series that were neither checked nor sent.
+	Ignored []string `json:"ignored,omitempty"`
+}
+
+// GroupReport is the part of a Report about one group of servers.
+type GroupReport struct {
+	Tenant  string   `json:"tenant"`
+	Name    string   `json:"name"`
+	Servers []string `json:"servers"`
+	Checked Checked  `json:"checked"`
+	// Findings are the faults by time, and Differences what is no fault, one for each kind.
+	Findings    []Finding `json:"findings"`
+	Differences []Finding `json:"differences"`
+	// MissingEstimate is the number of missing samples, with those of the series that were not checked.
+	MissingEstimate int `json:"missing_estimate"`
+
+	AddedLabels     []string `json:"added_labels,omitempty"`     // by the storage; they are ignored
+	DifferingLabels []string `json:"differing_labels,omitempty"` // external labels that tell the servers apart
+	StoredInstead   string   `json:"stored_instead,omitempty"`   // a series that is stored under other labels
+	EmptyServers    []string `json:"empty_servers,omitempty"`    // without a scrape in the period
+	// ReadingServers have a remote_read, so what they return may come from elsewhere.
+	ReadingServers []string `json:"reading_servers,omitempty"`
+
+	missing []compare.Period
+}
+
+// Checked says what was compared. A sample that several servers have counts once.
+type Checked struct {
+	// From and To enclose the scrapes that the servers have of the period.
+	From          time.Time `json:"from,omitzero"`
+	To            time.Time `json:"to,omitzero"`
+	Targets       int       `json:"targets"` // whose `up` was checked
+	UpSamples     int       `json:"up_samples"`
+	OtherSamples  int       `json:"other_samples"`
+	Instances     int       `json:"instances"`    // of the other samples
+	Metrics       int       `json:"metrics"`      // of the other samples, counted once for each job
+	IsEverySeries bool      `json:"every_series"` // all series were checked, or all that match
+}
+
+// Finding has the samples of one kind in one period.
+type Finding struct {
+	Kind      compare.Kind `json:"kind"`
+	From      time.Time    `json:"from"`
+	To        time.Time    `json:"to"`
+	Samples   int          `json:"samples"`
+	Instances int          `json:"instances"`
+	Jobs      []string     `json:"jobs"` // those with the most samples first
+	Example   string       `json:"example"`
+}
+
+func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+
+func (r *Report) judge() string {
+	result := Complete
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if result = ResultOf(f.Kind); result == Findings {
+				return result
+			}
+		}
+	}
+	return result
+}
+
+// ID returns the group as the cluster knows it. Several sites may share it.
+func (g *GroupReport) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
+
+// IsOfEverySeries says whether no group was checked by a selection of its series.
+func (r *Report) IsOfEverySeries() bool {
+	return !slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return !g.Checked.IsEverySeries })
+}
+
+// ResultOf returns the result of a report that has only faults of this kind.
+func ResultOf(kind compare.Kind) string {
+	if kind == compare.Waiting {
+		return Waiting
+	}
+	return Findings
+}
+
+// isLack says whether a finding of this kind keeps a gap open.
+func isLack(kind compare.Kind) bool {
+	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
+}
+
+// lacking returns the periods in which the storage lacks samples of a group.
+func (r *Report) lacking(tenant, group string) (periods []compare.Period) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if g.Tenant == tenant && g.Name == group && isLack(f.Kind) {
+				periods = append(periods, compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()})
+			}
+		}
+	}
+	return periods
+}
+
+// Span returns the period that encloses all findings of these kinds, and whether there are any.
+func (r *Report) Span(kinds ...compare.Kind) (span compare.Period, found bool) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if !slices.Contains(kinds, f.Kind) {
+				continue
+			}
+			p := compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}
+			if found {
+				p = compare.Period{From: min(span.From, p.From), To: max(span.To, p.To)}
+			}
+			span, found = p, true
+		}
+	}
+	return span, found
+}
+
+// byCount returns the keys of a map, those with the highest counts first.
+func byCount(counts map[string]int) []string {
+	keys := make([]string, 0, len(counts))
+	for key := range counts {
+		keys = append(keys, key)
+	}
+	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	return keys
+}

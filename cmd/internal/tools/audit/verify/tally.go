@@ -1,0 +1,243 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+)
+
+const (
+	// periodsMax bounds the periods of one kind while a run lasts, and shownMax those in its report. Beyond that, the two
+	// that are nearest to each other become one.
+	periodsMax = 200
+	shownMax   = 5
+)
+
+// tally adds up the results of a group.
+type tally struct {
+	group     *replicas.Group
+	walk      *walk.Walk
+	countsUps bool // apart from the other series
+
+	mu          sync.Mutex
+	periods     map[compare.Kind][]*period // by time
+	checked     Checked
+	scraped     compare.Period
+	hasScraped  []bool // by server
+	targets     map[uint64]bool
+	instances   map[string]bool
+	isInStorage bool
+	example     string // a series that the storage should have
+	metrics     map[compare.JobMetric]bool
+	missing     map[string]struct{ ups, others int } // by job
+}
+
+// period has the findings of one kind that follow each other closely.
+type period struct {
+	compare.Period
+	samples   int
+	jobs      map[string]int
+	instances map[uint64]struct{}
+	example   string
+}
+
+func newTally(g *replicas.Group, w *walk.Walk, countsUps bool) *tally {
+	return &tally{
+		group: g, walk: w, countsUps: countsUps,
+		periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
+		hasScraped: make([]bool, len(g.Servers)), targets: map[uint64]bool{}, instances: map[string]bool{},
+		metrics: map[compare.JobMetric]bool{}, missing: map[string]struct{ ups, others int }{},
+	}
+}
+
+// recordServers records which servers have scraped in a window, and when.
+func (t *tally) recordServers(w *walk.Window) {
+	for server, list := range w.Ups {
+		for i := range list {
+			samples := compare.Within(list[i].Samples, w.Period)
+			if len(samples) == 0 {
+				continue
+			}
+			t.hasScraped[server] = true
+			t.scraped.From = min(cmp.Or(t.scraped.From, samples[0].T), samples[0].T)
+			t.scraped.To = max(t.scraped.To, samples[len(samples)-1].T)
+		}
+	}
+}
+
+// use takes the result of a slice.
+func (t *tally) use(_ context.Context, result compare.Result) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, checked := range result.Checked {
+		series := checked.Series
+		t.isInStorage = t.isInStorage || checked.IsStored
+		if t.example == "" {
+			t.example = series.Labels.String()
+		}
+		if series.IsUp() && t.countsUps {
+			t.targets[series.Labels.Hash()] = true
+			t.checked.UpSamples += checked.Samples
+			continue
+		}
+		t.checked.OtherSamples += checked.Samples
+		t.metrics[series.JobMetric()] = true
+		if series.Instance() != "" {
+			t.instances[series.Instance()] = true
+		}
+	}
+	t.addFindings(result.Findings)
+	return nil
+}
+
+// estimateMissing returns the number of missing samples, with those of the series that were not checked.
+func (t *tally) estimateMissing() (total int) {
+	for job, found := range t.missing {
+		others := found.others
+		if !t.checked.IsEverySeries {
+			others = t.walk.Extrapolate(job, found.ups, found.others)
+		}
+		total += found.ups + others
+	}
+	return total
+}
+
+func (t *tally) addFindings(findings []compare.Finding) {
+	for _, f := range findings {
+		if t.group.KeepsReplicas && (f.Kind == compare.Twice || f.Kind == compare.FalseReset) {
+			continue
+		}
+		if f.Kind == compare.Missing {
+			found := t.missing[f.Series.Job()]
+			if f.Series.IsUp() {
+				found.ups += f.Count
+			} else {
+				found.others += f.Count
+			}
+			t.missing[f.Series.Job()] = found
+		}
+		p := t.periodFor(f)
+		p.samples += f.Count
+		p.jobs[f.Series.Job()] += f.Count
+		if instance := f.Series.Instance(); instance != "" {
+			p.instances[xxh3.HashString(instance)] = struct{}{}
+		}
+	}
+}
+
+// periodFor returns the period that has a finding from now on.
+func (t *tally) periodFor(f compare.Finding) *period {
+	list := t.periods[f.Kind]
+	near := f.Period.Widen(minute)
+	i, _ := slices.BinarySearchFunc(list, near.From, func(p *period, from int64) int { return cmp.Compare(p.To, from) })
+	if i == len(list) || list[i].From > near.To {
+		limit := periodsMax
+		if !f.Kind.IsFault() {
+			limit = 2
+		}
+		if len(list) >= limit {
+			t.periods[f.Kind] = mergeNearest(list, limit-1)
+			return t.periodFor(f)
+		}
+		list = slices.Insert(list, i, &period{
+			Period: f.Period, jobs: map[string]int{}, instances: map[uint64]struct{}{}, example: f.Series.Labels.String(),
+		})
+	}
+	p := list[i]
+	p.From, p.To = min(p.From, f.Period.From), max(p.To, f.Period.To)
+	for i+1 < len(list) && list[i+1].From <= p.To+minute {
+		list = mergeWithNext(list, i)
+	}
+	t.periods[f.Kind] = list
+	return p
+}
+
+func mergeWithNext(list []*period, i int) []*period {
+	p, next := list[i], list[i+1]
+	p.To = max(p.To, next.To)
+	p.samples += next.samples
+	maps.Copy(p.instances, next.instances)
+	for job, count := range next.jobs {
+		p.jobs[job] += count
+	}
+	return slices.Delete(list, i+1, i+2)
+}
+
+func mergeNearest(list []*period, limit int) []*period {
+	for len(list) > limit {
+		nearest := 0
+		for i := range len(list) - 1 {
+			if list[i+1].From-list[i].To < list[nearest+1].From-list[nearest].To {
+				nearest = i
+			}
+		}
+		list = mergeWithNext(list, nearest)
+	}
+	return list
+}
+
+// report ends the tally.
+func (t *tally) report(storedInstead string) *GroupReport {
+	g := t.group
+	r := &GroupReport{
+		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
+		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing,
+		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead,
+	}
+	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
+	if t.scraped.To > 0 {
+		r.Checked.From, r.Checked.To = timeOf(t.scraped.From), timeOf(t.scraped.To)
+	}
+	r.Checked.Metrics = len(t.metrics)
+	for i, s := range g.Servers {
+		r.Servers = append(r.Servers, s.Name())
+		if !t.hasScraped[i] {
+			r.EmptyServers = append(r.EmptyServers, s.Name())
+		}
+		if len(s.Config.RemoteRead) > 0 {
+			r.ReadingServers = append(r.ReadingServers, s.Name())
+		}
+	}
+	for _, p := range t.periods[compare.Missing] {
+		r.missing = append(r.missing, p.Period)
+	}
+	for kind, list := range t.periods {
+		if kind.IsFault() {
+			r.Findings = append(r.Findings, findingsOf(kind, mergeNearest(list, shownMax))...)
+		} else {
+			r.Differences = append(r.Differences, findingsOf(kind, mergeNearest(list, 1))...)
+		}
+	}
+	byTime := func(a, b Finding) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Kind, b.Kind)) }
+	slices.SortFunc(r.Findings, byTime)
+	slices.SortFunc(r.Differences, byTime)
+	return r
+}
+
+func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
+	for _, p := range list {
+		findings = append(findings, Finding{
+			Kind: kind, From: timeOf(p.From), To: timeOf(p.To), Samples: p.samples, Instances: len(p.instances),
+			Jobs: byCount(p.jobs), Example: p.example,
+		})
+	}
+	return findings
+}
+
+// isAllWaiting says whether the storage lacks something, and all of that is on its way.
+func (t *tally) isAllWaiting() bool {
+	for kind := range t.periods {
+		if kind.IsFault() && kind != compare.Waiting {
+			return false
+		}
+	}
+	return len(t.periods[compare.Waiting]) > 0
+}

@@ -1,0 +1,110 @@
+package verify
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+)
+
+// Verify compares the storage with the servers. It returns an error if there is nothing to compare.
+func (c *Checker) Verify(ctx context.Context, scope Scope) (*Report, error) {
+	return c.verify(ctx, scope, c.options.Selectors)
+}
+
+// VerifyAll is Verify for every series that a refill sends.
+func (c *Checker) VerifyAll(ctx context.Context, scope Scope) (*Report, error) {
+	if c.options.SendsOnlyMatching {
+		return c.Verify(ctx, scope)
+	}
+	return c.verify(ctx, scope, [][]*labels.Matcher{{fetch.HasName}})
+}
+
+func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels.Matcher) (*Report, error) {
+	if err := c.prepare(ctx, scope.Period); err != nil {
+		return nil, err
+	}
+	report := &Report{From: timeOf(scope.Period.From), To: timeOf(scope.Period.To), Storage: c.groups[0].Storage.Name()}
+	for _, selector := range c.options.Ignored {
+		report.Ignored = append(report.Ignored, fetch.SelectorOf(selector))
+	}
+	meter := newMeter(scope, int64(len(c.groups))*scope.Period.Length())
+	for _, g := range c.groups {
+		reading := c.newWalk(g, scope, len(selectors) == 0)
+		t := newTally(g, reading, len(selectors) == 0 || len(c.options.Selectors) == 0)
+		err := reading.Windows(ctx, scope.Period, func(w *walk.Window) error {
+			defer meter.pass(w.Period)
+			t.recordServers(w)
+			if len(selectors) > 0 || w.IsSmall(scope.Period) {
+				return w.Sweep(ctx, walk.Sweep{Selectors: selectors, Use: t.use, Progress: meter.within(w.Period)})
+			}
+			t.checked.IsEverySeries = false
+			return w.CheckOverview(ctx, t.use)
+		})
+		if err == nil {
+			err = c.explainEmpty(g, t)
+		}
+		if err != nil {
+			return nil, err
+		}
+		report.Groups = append(report.Groups, t.report(c.judges[g].StoredInstead()))
+	}
+	report.Result = report.judge()
+	return report, nil
+}
+
+// explainEmpty returns an error if the comparison had nothing on one side.
+func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
+	switch {
+	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
+		return fmt.Errorf("nothing to compare: in this period, no series that %s sends matches --match", g.Servers[0].Name())
+	case t.checked.UpSamples+t.checked.OtherSamples == 0:
+		return fmt.Errorf("nothing to compare: %s has no samples of this period that its rules would send; check --since, "+
+			"--until and the server's retention", g.Servers[0].Name())
+	case g.IsInStorage || t.isInStorage:
+		return nil
+	case t.isAllWaiting(): // the first samples are still in the backlog
+		return nil
+	}
+	tenant, advice := "without a tenant", "check --query-url and --tenant"
+	if g.QueryTenant.Name != "" {
+		tenant = "for the tenant " + text.Name(g.QueryTenant.Name)
+	}
+	if len(g.Storage.Only) > 0 {
+		advice += ". What it reads from the servers themselves, as Thanos does through sidecars, does not count"
+	}
+	if instead := c.judges[g].StoredInstead(); instead != "" {
+		advice = fmt.Sprintf("it has %s instead. If a label is removed on the way, name it with --replica-label; if a node "+
+			"relabels, name the node with --storage.path", instead)
+	}
+	return fmt.Errorf("nothing to compare: asked %s, %s has none of the series of %s, such as %s, neither in this period "+
+		"nor now; %s", tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
+}
+
+// meter turns the periods that are done into a part of the whole work.
+type meter struct {
+	report      func(done float64)
+	done, total int64
+}
+
+func newMeter(scope Scope, total int64) *meter {
+	if scope.Progress == nil {
+		return &meter{report: func(float64) {}, total: total}
+	}
+	return &meter{report: scope.Progress, total: total}
+}
+
+func (m *meter) within(p compare.Period) func(float64) {
+	return func(part float64) { m.report((float64(m.done) + part*float64(p.Length())) / float64(m.total)) }
+}
+
+func (m *meter) pass(p compare.Period) {
+	m.within(p)(1)
+	m.done += p.Length()
+}

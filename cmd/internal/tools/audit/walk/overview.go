@@ -1,0 +1,90 @@
+package walk
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+const (
+	// A run checks all series if they have no more samples than so many slices.
+	slicesForAll = 10
+	// doubtsMax is the number of instances for which a window looks at all series, before it calls a standby's scrapes
+	// missing. If there are more, the hole is not one that the values of a few targets explain.
+	doubtsMax = 10
+	// behindFilterMax is about how many more series a window checks in place of those that were never stored.
+	behindFilterMax = 5000
+)
+
+// IsSmall says whether the site is so small that a run over a period can check all its series.
+func (w *Window) IsSmall(p compare.Period) bool {
+	series := 0
+	for _, size := range w.sample.sizes {
+		series += size.series()
+	}
+	const interval = 15 * second
+	length := min(p.To-max(p.From, w.group.Oldest), 24*hour)
+	return int64(series)*length/interval <= int64(slicesForAll*w.size.weight)
+}
+
+// CheckOverview checks every `up` of the window, and the sample of the other series.
+func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
+	result, err := w.judge.Decide(ctx, w.overview, w.Site, w.result)
+	if err != nil {
+		return err
+	}
+	doubts := doubtsOf(result)
+	if len(doubts) > doubtsMax {
+		clear(doubts)
+	}
+	maps.Copy(doubts, w.instancesBehindFilter(result))
+	// The verdict on all series of such an instance replaces that on a few.
+	spans := map[string]compare.Period{}
+	for _, f := range result.Findings {
+		if instance := f.Series.Instance(); doubts[instance] {
+			spans[instance] = spans[instance].Union(f.Period)
+		}
+	}
+	result.Findings = slices.DeleteFunc(result.Findings, func(f compare.Finding) bool { return doubts[f.Series.Instance()] })
+	useFindings := func(ctx context.Context, whole compare.Result) error {
+		return use(ctx, compare.Result{Findings: whole.Findings})
+	}
+	for _, instance := range slices.Sorted(maps.Keys(spans)) {
+		if err := w.compareWhole(ctx, slice{instances: []string{instance}, period: spans[instance]}, useFindings); err != nil {
+			return err
+		}
+	}
+	return use(ctx, result)
+}
+
+// doubtsOf returns the instances whose other series may forbid what seems to be missing.
+func doubtsOf(result compare.Result) map[string]bool {
+	instances := map[string]bool{}
+	for _, f := range result.Findings {
+		if f.IsDoubtful {
+			instances[f.Series.Instance()] = true
+		}
+	}
+	return instances
+}
+
+// instancesBehindFilter returns some instances of which a checked series was never stored.
+//
+// A filter used to drop mode="idle", and that series was chosen for its metric. It cannot show whether mode="user" is lost.
+func (w *Window) instancesBehindFilter(result compare.Result) map[string]bool {
+	instances, room := map[string]bool{}, behindFilterMax
+	for _, f := range result.Findings {
+		isFiltered := f.Kind == compare.Absent || f.Kind == compare.LeftOut
+		if !isFiltered || instances[f.Series.Instance()] {
+			continue
+		}
+		size := w.sample.sizes[f.Series.Job()]
+		if series := 1 + size.perTarget + size.others; series <= room {
+			instances[f.Series.Instance()] = true
+			room -= series
+		}
+	}
+	return instances
+}

@@ -1,0 +1,177 @@
+package walk
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// A slice has all series of some instances if they fit, so that a scrape is judged whole. Weights are those of one server.
+const (
+	sliceWeight       = 200_000
+	sliceInstancesMax = 200
+)
+
+// sliceSize learns how many instances make a slice.
+type sliceSize struct {
+	weight    int // to aim at
+	mu        sync.Mutex
+	instances int
+}
+
+func (s *sliceSize) weightMax() int { return s.weight * 5 / 2 }
+
+func (s *sliceSize) get() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.instances, 1)
+}
+
+func (s *sliceSize) learn(instances, weight int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.instances = min(instances*s.weight/max(weight, 1), 4*max(instances, s.instances), sliceInstancesMax)
+}
+
+// slice says which series to compare, and when.
+type slice struct {
+	instances []string
+	period    compare.Period
+	selectors [][]*labels.Matcher // empty: all series
+	// part has the matchers of one part of an instance that is too large for a slice.
+	part        []*labels.Matcher
+	isUnbounded bool
+	withheld    map[compare.Scrape]compare.Kind // by the other parts
+}
+
+func (s *slice) matchers() []*labels.Matcher {
+	return append(slices.Clone(s.part), fetch.OneOf(model.InstanceLabel, s.instances...))
+}
+
+// compareSlice returns fetch.ErrTooMuch if the slice is too large.
+func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
+	seen := w.withMargin(s.period, w.Site.Margin())
+	servers, weight, err := w.readSlice(ctx, s, seen)
+	if errors.Is(err, fetch.ErrTooMuch) {
+		w.size.learn(len(s.instances), w.size.weightMax())
+	}
+	if err != nil {
+		return compare.Result{}, err
+	}
+	w.size.learn(len(s.instances), weight)
+	v := &compare.View{Period: s.period, Seen: seen, Servers: servers, Withheld: s.withheld, IsSparse: len(s.part) > 1}
+	if v.Stored, err = w.group.QueryStored(ctx, fetch.Query{Period: seen, IsNarrow: v.IsSparse}, slices.Concat(servers...)); err != nil {
+		return compare.Result{}, err
+	}
+	result, err := w.compareWithSubstitutes(ctx, v, func() *compare.Site { return w.Site })
+	if err != nil {
+		return result, err
+	}
+	return w.judge.Decide(ctx, v, w.Site, result)
+}
+
+func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
+	w.reading <- struct{}{}
+	defer func() { <-w.reading }()
+	selectors := s.selectors
+	if len(selectors) == 0 {
+		selectors = [][]*labels.Matcher{nil}
+	}
+	for _, server := range w.group.Servers {
+		var all []compare.Series
+		isRead := map[uint64]bool{}
+		for _, matchers := range selectors {
+			read := server.NewRead(seen, slices.Concat(matchers, s.matchers())...)
+			if !s.isUnbounded {
+				read.WeightMax = max(w.size.weightMax()-fetch.Weight(all), 1)
+			}
+			list, err := server.Read(ctx, read)
+			if err != nil {
+				return nil, 0, err
+			}
+			for i := range list {
+				if key := list[i].Own.Hash(); !isRead[key] {
+					isRead[key] = true
+					all = append(all, list[i])
+				}
+			}
+		}
+		servers, weight = append(servers, all), max(weight, fetch.Weight(all))
+	}
+	return servers, weight, nil
+}
+
+// UseResult takes the result of a slice.
+type UseResult func(context.Context, compare.Result) error
+
+// compareWhole compares all of a slice, in as many parts as its size needs.
+func (w *Window) compareWhole(ctx context.Context, s slice, use UseResult) error {
+	result, err := w.compareSlice(ctx, s)
+	if err == nil {
+		return use(ctx, result)
+	}
+	if !errors.Is(err, fetch.ErrTooMuch) {
+		return err
+	}
+	if len(s.instances) == 1 {
+		return w.compareLargeInstance(ctx, s, use)
+	}
+	for half := range slices.Chunk(s.instances, (len(s.instances)+1)/2) {
+		s.instances = half
+		if err := w.compareWhole(ctx, s, use); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Sweep says what to do with all slices of a window.
+type Sweep struct {
+	Selectors [][]*labels.Matcher
+	Use       UseResult          // several calls may run at once
+	Progress  func(done float64) // of the window
+}
+
+// Sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
+// for the storage. Instances without `up` are of other sizes than targets, and get slices of their own.
+func (w *Window) Sweep(ctx context.Context, s Sweep) error {
+	others, ofTargets, err := w.instances(ctx)
+	if err != nil {
+		return err
+	}
+	begun := 0
+	for _, instances := range [][]string{others, ofTargets} {
+		var mu sync.Mutex
+		take := func() (taken []string) {
+			mu.Lock()
+			defer mu.Unlock()
+			s.Progress(float64(begun) / float64(len(others)+len(ofTargets)))
+			n := min(w.size.get(), len(instances))
+			taken, instances, begun = instances[:n], instances[n:], begun+n
+			return taken
+		}
+		workers, ctx := errgroup.WithContext(ctx)
+		for range cap(w.reading) + 1 {
+			workers.Go(func() error {
+				for taken := take(); len(taken) > 0; taken = take() {
+					if err := w.compareWhole(ctx, slice{instances: taken, period: w.Period, selectors: s.Selectors}, s.Use); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		if err := workers.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

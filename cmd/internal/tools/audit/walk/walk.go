@@ -1,0 +1,94 @@
+package walk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
+)
+
+// Times are in milliseconds.
+const (
+	second = 1000
+	hour   = 3600 * second
+)
+
+// Options say how a group is read.
+type Options struct {
+	Backlog     []compare.Period // whose samples may still arrive by themselves
+	NeedsSample bool             // each window reads its sample, also where `up` is complete
+	Reads       int              // how many reads may run at once
+	SliceWeight int              // about how many samples of a server are compared at once; 0 is the default
+	Now         func() time.Time
+}
+
+// Walk goes through the periods of one group, and keeps what one window learns for the next.
+type Walk struct {
+	group   *replicas.Group
+	judge   *absence.Judge
+	options Options
+	sample  sample
+	size    sliceSize
+	length  int64 // of a window
+}
+
+// New returns a walk that has read nothing yet.
+func New(g *replicas.Group, judge *absence.Judge, o Options) *Walk {
+	return &Walk{
+		group: g, judge: judge, options: o, length: hour,
+		sample: sample{map[string][]compare.Series{}, map[string]jobSize{}},
+		size:   sliceSize{weight: cmp.Or(o.SliceWeight, sliceWeight)},
+	}
+}
+
+// Windows visits a period window by window. They begin at full hours.
+func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window) error) error {
+	current := compare.Unknown
+	for from := p.From; from < p.To; {
+		part := compare.Period{From: from, To: min(from-from%w.length+w.length, p.To)}
+		next := &Window{
+			Period: part, group: w.group, judge: w.judge, options: w.options, sample: w.sample, size: &w.size,
+			weightMax: w.weightMax(), reading: make(chan struct{}, max(w.options.Reads, 1)),
+		}
+		err := next.read(ctx, current)
+		if errors.Is(err, fetch.ErrTooMuch) {
+			w.length /= 2
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := visit(next); err != nil {
+			return err
+		}
+		from = part.To
+		current = compare.Unknown
+		if len(slices.Concat(next.Ups...)) > 0 { // so that a long gap is refilled from one server
+			current = next.Site.CurrentAt(part.To - compare.MarginMax)
+		}
+	}
+	return nil
+}
+
+// weightMax returns the bound on the series of a window, or 0 if it cannot be divided.
+func (w *Walk) weightMax() int {
+	if w.length > windowMin {
+		return upWeightMax
+	}
+	return 0
+}
+
+// Extrapolate returns about how many samples of a job are missing beside `up`, if so many of `up` and of the sample are.
+func (w *Walk) Extrapolate(job string, ups, others int) int {
+	size := w.sample.sizes[job]
+	if ups > 0 { // whole scrapes are missing
+		return max(others, ups*size.perTarget)
+	}
+	return max(others, others*(size.series()-size.targets)/max(size.metrics, 1))
+}
