@@ -60,6 +60,26 @@ func TestAdvisedDeduplicationIsNoLoss(t *testing.T) {
 	s.expectNothingSent(0, "deduplication has thinned out", "--query-url", withoutFlags)
 }
 
+func TestStaleMarkerThatDeduplicationKeepsIsNoLoss(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	s := newScene(t, startVictoriaMetricsWith(t, "-dedup.minScrapeInterval=30s"))
+	s.addTarget("app", "host")
+	for end := 100; end < 120; end++ {
+		life := func(server string, n int) float64 {
+			if n == end {
+				return staleMarker
+			}
+			return onlyIn(0, end)(server, n)
+		}
+		s.add("up", "pods", fmt.Sprint("pod-", end), life)
+		s.add("ready", "pods", fmt.Sprint("pod-", end), life)
+	}
+	s.fillServers(always, always)
+	s.store("a", always)
+	s.expectVerdict("complete")
+}
+
 func TestPassingFailuresEndNoRun(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()

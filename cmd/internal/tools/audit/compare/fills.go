@@ -96,6 +96,9 @@ func (c *comparison) mayBeOnItsWay(x *series, t int64) bool {
 // own timestamps, and often has two in one. If the setting is not known, the advised one is presumed for such a series,
 // where only a single sample is lacking.
 func (c *comparison) isDeduplicated(x *series, f *fill) bool {
+	if c.yieldsToMarker(x, f.T) {
+		return true
+	}
 	next, _ := search(x.stored, f.T)
 	if next == len(x.stored) {
 		return false
@@ -104,12 +107,21 @@ func (c *comparison) isDeduplicated(x *series, f *fill) bool {
 	if interval == 0 {
 		interval = c.presumedDedupInterval(x, f, next)
 	}
-	if interval == 0 {
-		return false
-	}
-	// Its versions differ in which end belongs to an interval.
-	kept := x.stored[next].T
-	return f.T/interval == kept/interval || (f.T-1)/interval == (kept-1)/interval
+	return shareInterval(f.T, x.stored[next].T, interval)
+}
+
+// yieldsToMarker is for a pod that is scraped at 10:00:05, and gone at 10:00:20. A storage that keeps the last sample of
+// each half minute has only the stale marker then, which is not compared.
+func (c *comparison) yieldsToMarker(x *series, t int64) bool {
+	return slices.ContainsFunc(x.versions, func(v *version) bool {
+		i, _ := search(v.NaNs, t)
+		return i < len(v.NaNs) && value.IsStaleNaN(v.NaNs[i].V) && shareInterval(t, v.NaNs[i].T, c.view.DedupInterval)
+	})
+}
+
+// shareInterval accepts both ends of an interval, because the versions of VictoriaMetrics differ in which belongs to it.
+func shareInterval(a, b, interval int64) bool {
+	return interval > 0 && (a/interval == b/interval || (a-1)/interval == (b-1)/interval)
 }
 
 func (c *comparison) presumedDedupInterval(x *series, f *fill, next int) int64 {
