@@ -23,7 +23,7 @@ func refillCommand(p *program) *cli.Command {
 		Name: "refill", Usage: "send what the Prometheus servers have and the storage lacks",
 		Description: "Run it on a node. It compares as verify does, and asks. Then it reads all series of the missing periods, and\n" +
 			"hands what fills their holes to the cluster, which delivers it like a backlog. The storage must accept samples\n" +
-			"of that age. After an interruption, run it again: it sends nothing twice.",
+			"of that age. After an interruption, run it again: it sends only what is still missing.",
 		Flags: adminFlags(append(comparisonFlags(), yesFlag(), wideFlag(),
 			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", in place of --since and --until"},
 			&cli.BoolFlag{Name: "only-matching", Usage: "send only the series of --match, and close no gap"},

@@ -20,7 +20,7 @@ import (
 func verifyCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "verify", Usage: "check that the storage has what the Prometheus servers have",
-		Description: "It sends nothing, and needs no node, so it can judge any path from the servers to a storage. If the flags name a\n" +
+		Description: "It sends nothing, and needs no node, so it can judge any route from the servers to a storage. If the flags name a\n" +
 			"node, it also applies the destination's relabelling, and tells the backlog from what is missing. The exit status\n" +
 			"is 0 only if the storage is complete. Without --prometheus and --query-url, it takes them from the section verify\n" +
 			"of the node's configuration.\n" +

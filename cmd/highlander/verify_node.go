@@ -20,7 +20,7 @@ import (
 )
 
 // namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to
-// do with the path that is to be judged.
+// do with the route that is to be judged.
 func (c *invocation) namesNode() bool {
 	return slices.ContainsFunc([]string{"url", "admin.socket", "storage.path", "config.file", "destination"}, func(flag string) bool {
 		return c.flagValue(flag) != ""

@@ -177,7 +177,7 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		r.say("What is in the backlog arrives by itself; `highlander status` shows how far it has got.")
 	}
 	if has(compare.Twice) {
-		r.say("Samples are stored twice where two servers, or two paths, wrote the same series. Sums over time count them twice.")
+		r.say("Samples are stored twice where two servers, or two routes, wrote the same series. Sums over time count them twice.")
 	}
 	if has(compare.FalseReset) {
 		r.say("At a false reset, rate() shows a spike. Usually two servers wrote the series in turn, or their clocks differ.")

@@ -95,7 +95,8 @@ func (r *Run) Compare(ctx context.Context) error {
 }
 
 // Plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
-// gaps. A sample of the series may not show the latter. It fails unless the storage takes samples of that age.
+// gaps. A gap is read even if the comparison misses nothing there, because that may have checked only some series. Plan
+// fails unless the storage accepts samples of that age.
 func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {

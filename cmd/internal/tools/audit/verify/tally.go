@@ -133,7 +133,7 @@ func (t *tally) addFindings(findings []compare.Finding) {
 	}
 }
 
-// periodFor returns the period that has a finding from now on.
+// periodFor returns the period in which to count a finding. It extends one that is at most a minute away, or adds one.
 func (t *tally) periodFor(f compare.Finding) *period {
 	list := t.periods[f.Kind]
 	near := f.Period.Widen(minute)
