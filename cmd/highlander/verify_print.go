@@ -34,6 +34,8 @@ var kindTexts = map[compare.Kind]string{
 	compare.OtherLabels:   "that are stored under the labels that they had then",
 	compare.Deduplicated:  "that the storage's deduplication has thinned out",
 	compare.LeftOut:       "in and around a gap, of series that the storage lacks beside it too (--rules-unchanged sends them)",
+	compare.JustScraped:   "with old timestamps that were scraped just now",
+	compare.Unrelated:     "from before the period that was asked for, which verify may report as missing",
 	compare.Repeated:      "that the storage shows more than once, with one time and value",
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/test/harness"
 )
 
-// The steps of docs/migration.md leave no hole and store nothing twice. On the direct path only server a is stored, as
+// The steps of docs/migration.md leave no hole and store nothing twice. On the direct route only server a is stored, as
 // behind an HA tracker, and the way back begins with a backlog.
 func TestMigration(t *testing.T) {
 	harness.OnlyForRelease(t)

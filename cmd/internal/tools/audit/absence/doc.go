@@ -10,6 +10,7 @@
 //	gaps.go        the verdicts within a gap that the cluster lists
 //	side.go        what the storage lacks in the minutes beside such a gap
 //	evidence.go    the verdict that follows from both sides
+//	early.go       losses that begin before their gap
 //	spelling.go    buckets that those sides have in another spelling
 //	presence.go    whether the group is stored at a time, and from which server
 //	filtered.go    elsewhere, whether a filter may have dropped a series

@@ -17,6 +17,9 @@ type Gaps struct {
 	// NeedsSide says that the run is about a gap, which gets nothing without a side to look at. Any other run may be moving
 	// history into a storage that has nothing of that time.
 	NeedsSide bool
+	// Asked is the period of a refill, and Named the gap that it is about. Each may be zero.
+	Asked, Named compare.Period
+	IsUnattended bool
 }
 
 // listedGaps gives the verdicts within gaps: a gap gets what was stored beside it.
@@ -26,8 +29,9 @@ type listedGaps struct {
 	jobs   *jobIndex
 	Gaps
 
-	mu    sync.Mutex
-	sides map[compare.Period][]*side // by gap, the earlier one first
+	mu           sync.Mutex
+	sides        map[compare.Period][]*side // by gap, the earlier one first
+	earliestLoss int64                      // of the named gap, if it is before the period that was asked for
 }
 
 // raggedEdge is how far from each other the series of a group may stop and resume at the edges of a gap.
@@ -45,29 +49,49 @@ func (l *listedGaps) decideSkipped(absences []*compare.Absence, interval int64, 
 		for _, p := range append(edges, skipped) {
 			for _, a := range absences {
 				out.add(a, p.Widen(1), compare.Skipped)
+				out.add(a, a.Series.Delay.Shift(p).Widen(1), compare.Skipped)
 			}
 		}
 	}
 }
 
-// decide gives the verdicts for each gap that absences reach.
+// decide gives the verdicts for each gap that absences reach. A delayed series is judged where its loss should be, and
+// elsewhere like any other.
 func (l *listedGaps) decide(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
+	for _, alike := range compare.GroupBy(absences, func(a *compare.Absence) compare.Delay { return a.Series.Delay }) {
+		if delay := alike[0].Series.Delay; delay.Max > 0 {
+			if err := l.decideWithDelay(ctx, alike, interval, delay, out); err != nil {
+				return err
+			}
+		}
+	}
+	return l.decideWithDelay(ctx, absences, interval, compare.Delay{}, out)
+}
+
+func (l *listedGaps) decideWithDelay(
+	ctx context.Context, absences []*compare.Absence, interval int64, delay compare.Delay, out verdicts,
+) error {
 	// Of two gaps that are near each other, the one that leaves a series out counts.
 	missing := verdicts{}
 	for _, gap := range l.Listed {
-		reach, looked := gap.Widen(raggedEdge(interval)), gap.Widen(lookLength(interval))
-		doubtful, err := l.withoutStoredAtBothEdges(ctx, gap, doubtfulIn(gap, absences, interval), interval)
+		lost, step := delay.Shift(gap), max(interval, delay.Blur())
+		reach, looked := lost.Widen(raggedEdge(step)), lost.Union(gap).Widen(lookLength(step))
+		doubtful, err := l.withoutStoredAtBothEdges(ctx, lost, doubtfulIn(lost, absences, step), step)
 		if err != nil {
 			return err
 		}
-		kinds, err := l.judgeBySides(ctx, gap, doubtful, absences, interval)
+		kinds, err := l.judgeBySides(ctx, gap, delay, doubtful, absences, interval)
 		if err != nil {
 			return err
 		}
-		for a, kind := range kinds {
-			if kind == compare.Missing {
-				missing.add(a, reach, kind)
-			} else { // a refill must not write to the sides, or the next one would find the series stored there
+		if err := l.reviseLeftOut(ctx, lost, kinds, step); err != nil {
+			return err
+		}
+		for _, a := range absences {
+			switch kind := kinds[a]; {
+			case kind == compare.Missing, kind == "" && delay.Max > 0 && !slices.Contains(doubtful, a):
+				missing.add(a, reach, compare.Missing)
+			case kind != "": // a refill must not write to the sides, or the next one would find the series stored there
 				out.add(a, looked, kind)
 			}
 		}
@@ -114,7 +138,7 @@ func (l *listedGaps) withoutStoredAtBothEdges(
 
 // judgeBySides returns what the doubtful ones among all absences are within a gap.
 func (l *listedGaps) judgeBySides(
-	ctx context.Context, gap compare.Period, doubtful, all []*compare.Absence, interval int64,
+	ctx context.Context, gap compare.Period, delay compare.Delay, doubtful, all []*compare.Absence, interval int64,
 ) (map[*compare.Absence]compare.Kind, error) {
 	if len(doubtful) == 0 {
 		return nil, nil
@@ -124,6 +148,10 @@ func (l *listedGaps) judgeBySides(
 	sides, err := l.sidesOf(ctx, gap, interval)
 	if err != nil || len(sides) == 0 && !l.NeedsSide {
 		return nil, err
+	}
+	sides = slices.Clone(sides)
+	for i := range sides {
+		sides[i] = sides[i].withDelay(delay, gap)
 	}
 	examined := withTheirHistograms(doubtful, all)
 	e, err := gatherEvidence(ctx, sides, examined)
@@ -191,10 +219,8 @@ func (l *listedGaps) findSide(ctx context.Context, looks []compare.Period, inter
 		}
 		// The first and the last scrape may be stored only in part.
 		if stored := found.longestRun(interval).Widen(-interval); stored.Length() >= interval {
-			return &side{
-				Period: l.withoutRaggedEdges(stored, interval), reader: l.reader, jobs: l.jobs, current: found.current, interval: interval,
-				metrics: map[compare.JobMetric]*metricBeside{}, isLacking: map[uint64]bool{}, lacksJob: map[string]bool{},
-			}, nil
+			template := side{reader: l.reader, jobs: l.jobs, current: found.current, interval: interval}
+			return template.at(l.withoutRaggedEdges(stored, interval)), nil
 		}
 		if look.Length() == lookLength(interval) {
 			break

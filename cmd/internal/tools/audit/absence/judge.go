@@ -81,6 +81,13 @@ func (j *Judge) GapsWithoutSide() (gaps []compare.Period) {
 	return gaps
 }
 
+// EarliestLoss returns the earliest beginning of the named gap's loss that comparisons have shown, or 0.
+func (j *Judge) EarliestLoss() int64 {
+	j.gaps.mu.Lock()
+	defer j.gaps.mu.Unlock()
+	return j.gaps.earliestLoss
+}
+
 // StoredInstead returns an example of a substitute, or an empty text if none was found.
 func (j *Judge) StoredInstead() string {
 	j.search.mu.Lock()
@@ -120,6 +127,9 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 		} else {
 			absences = append(absences, a)
 		}
+	}
+	if err := j.gaps.decideUnrelated(ctx, absences, v.Period, site.Interval(), out); err != nil {
+		return compare.Result{}, err
 	}
 	j.gaps.decideSkipped(absences, site.Interval(), out)
 	if err := j.gaps.decideRespelled(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {

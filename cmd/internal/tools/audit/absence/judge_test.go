@@ -73,6 +73,8 @@ func TestVerdictsInAListedGap(t *testing.T) {
 	}{
 		{"stored on both sides", compare.Missing, past{holedUp, kept}},
 		{"its shard stopped early", compare.Missing, past{holedUp, {"load app a", always, minutes(0, 48.5, 70, end)}}},
+		{"its shard stopped before the side", compare.Missing, past{holedUp, {"load app a", always, minutes(0, 40, 70, end)}}},
+		{"dropped from before the side until after the other", compare.LeftOut, past{holedUp, {"load app a", always, minutes(0, 40, 80, end)}}},
 		{"a pod lives within it", compare.Missing, past{holedUp, kept, {"load app pod", within, nil}}},
 		{"a job that was stored long ago", compare.LeftOut, past{holedUp, {"up db b", always, early}}},
 		{"a new metric of such a job", compare.LeftOut, past{holedUp, {"up db b", always, early}, {"load db b", within, nil}}},

@@ -24,6 +24,31 @@ type side struct {
 	metrics   map[compare.JobMetric]*metricBeside
 	isLacking map[uint64]bool // by the hash of a series' labels
 	lacksJob  map[string]bool // most of its metrics, or all
+	delayed   map[compare.Delay]*side
+}
+
+// at returns a side like this one, at a period of which nothing is known yet.
+func (s *side) at(p compare.Period) *side {
+	return &side{
+		Period: p, reader: s.reader, jobs: s.jobs, current: s.current, interval: s.interval,
+		metrics: map[compare.JobMetric]*metricBeside{}, isLacking: map[uint64]bool{}, lacksJob: map[string]bool{},
+		delayed: map[compare.Delay]*side{},
+	}
+}
+
+// withDelay returns the side for series with a delay. It keeps clear of the gap's loss, and has room for two samples.
+func (s *side) withDelay(d compare.Delay, gap compare.Period) *side {
+	if d.Max == 0 {
+		return s
+	}
+	if s.delayed[d] == nil {
+		from, length := s.From-d.Min, max(s.Length(), 2*d.Blur())
+		if s.From < gap.From {
+			from = s.To - d.Max - length
+		}
+		s.delayed[d] = s.at(compare.Period{From: from, To: from + length})
+	}
+	return s.delayed[d]
 }
 
 // metricBeside is what a side shows of a job's metric.

@@ -15,6 +15,7 @@
 //	missing.go  which samples of a series it should have
 //	counters.go falls that a refill would cause, and those that are stored
 //	fills.go    what becomes of those samples: findings, fills and absences
+//	delay.go    series whose timestamps are older than their scrapes
 //	pushed.go   samples that applications push to the servers
 //	histograms.go  the last check: classic histograms and summaries stay whole
 //	markers.go  the stale markers that go with them

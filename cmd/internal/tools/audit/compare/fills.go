@@ -38,7 +38,10 @@ func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) Kind {
 	if f.scrape.withheld != "" {
 		return f.scrape.withheld
 	}
-	if c.mayBeOnItsWay(x, f.T) {
+	if c.isJustScraped(x, f) {
+		return JustScraped
+	}
+	if c.mayBeOnItsWay(x, f) {
 		return Waiting
 	}
 	if c.isDeduplicated(x, f) {
@@ -77,13 +80,15 @@ const ShardsApart = 30 * second
 
 // mayBeOnItsWay says whether a sample that the storage lacks may be in a backlog. Each series is sent in order, so no
 // shard is late with a sample whose successor is stored.
-func (c *comparison) mayBeOnItsWay(x *series, t int64) bool {
-	hasSuccessor := SpanOf(x.stored).To > t
+func (c *comparison) mayBeOnItsWay(x *series, f *fill) bool {
+	hasSuccessor := SpanOf(x.stored).To > f.T
 	for _, p := range c.view.Backlog {
 		if hasSuccessor {
 			p.From += ShardsApart
+		} else {
+			p.From -= f.version.delay().Max
 		}
-		if p.Has(t) {
+		if p.Has(f.T) {
 			return true
 		}
 	}

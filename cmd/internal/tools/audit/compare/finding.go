@@ -35,6 +35,8 @@ const (
 	OtherLabels   Kind = "other_labels"   // the storage has the samples under the labels that they had then
 	Deduplicated  Kind = "deduplicated"   // the storage keeps one sample of each interval, and has kept another one
 	LeftOut       Kind = "left_out"       // series of a gap that the storage lacks beside that gap too
+	JustScraped   Kind = "just_scraped"   // the newest samples of a series with old timestamps
+	Unrelated     Kind = "unrelated"      // holes that a refill sees only because it looks back for the beginning of a loss
 	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once
 )
 

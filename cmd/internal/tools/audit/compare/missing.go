@@ -63,7 +63,8 @@ func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExa
 	if v.isPushed {
 		return min(at.before, at.after) > samePush
 	}
-	if scrape != nil && scrape.isCovered() {
+	// A delayed sample came with a much later scrape, which the current server may have missed.
+	if scrape != nil && scrape.isCovered() && v.delay().Max == 0 {
 		return c.replacesUnread(v, i, at)
 	}
 	// The current server has sent the samples before and after this one, so it has sent this one too.

@@ -32,6 +32,7 @@ type Series struct {
 	Histograms map[int64][]byte
 	// MayBePushed says that the server accepts pushed samples, and has no rule that records this metric.
 	MayBePushed bool
+	Delay       Delay
 
 	isScraped bool // a comparison has found its target
 }

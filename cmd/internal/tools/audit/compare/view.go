@@ -15,6 +15,7 @@ type View struct {
 	Seen    Period     // what was read: Period with the site's Margin
 	Servers [][]Series // by server
 	Stored  []Series
+	Now     int64 // when the delays of the series were measured
 	// IsSparse says that the view has a few series of many metrics, so that a query must name all their labels.
 	IsSparse bool
 	// Substitutes are stored under other labels, and have the labels of today here.

@@ -77,7 +77,7 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 		}
 		complete := plan.Closed(r.Outcome.After, shortestRest(own...))
 		for _, p := range compare.Subtract(complete, verify.DescribeGaps(own, r.Gap).Skipped) {
-			closable, cutsGap := closablePart(p, r.Period, own)
+			closable, cutsGap := closablePart(compare.Clip(p, r.Period), r.Period, own)
 			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
 			if closable.From >= closable.To {
 				continue

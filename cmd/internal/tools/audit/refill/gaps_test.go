@@ -84,10 +84,18 @@ func (w *gapWorld) checkUnattended() api.RefillReason {
 	case reason == api.RefillOldLabels && w.hasOtherLabels && len(w.sent) == 0:
 	case isUpgraded && reason != api.RefillFailed: // buckets that are spelled anew stay a hole
 		return reason + " after an upgrade"
+	case reason == api.RefillIncomplete && w.looksLikeAStuckShard():
+		w.checkMended(slices.DeleteFunc(due, func(r record) bool { return strings.HasPrefix(r.metric(), "wait_") }))
+		return reason + " after a rule that ended in the gap"
 	default:
 		w.fail("the gap is not closed: %s", reason)
 	}
 	return reason
+}
+
+// looksLikeAStuckShard says whether series were stored, dropped from before the gap, and are stored again right after it.
+func (w *gapWorld) looksLikeAStuckShard() bool {
+	return w.isFiltered && w.whole.Has(w.earlierIn.From) && w.lossIn.Has(w.earlierIn.To)
 }
 
 // isKeptBeside says whether the sides of the gap show that a lost sample is wanted.

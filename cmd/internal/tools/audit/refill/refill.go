@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
@@ -56,6 +57,7 @@ type Run struct {
 	Outcome Outcome
 	cluster *cluster
 	backlog verify.Backlog
+	read    compare.Period // Period, from where the losses of its gaps begin
 
 	hasSentAll bool
 }
@@ -81,7 +83,27 @@ func (r *Run) Compare(ctx context.Context) error {
 		return err
 	}
 	r.Period = withWholeGaps(r.Period, missingIn(gaps, r.Gap))
-	scope, err := r.scopeOf(ctx, r.Period, "Comparing")
+	r.read = r.Period
+	if err := r.compareOnce(ctx); err != nil {
+		return err
+	}
+	r.read.From = r.Checker.FindLossStart(r.Period, r.askedAmong(gaps))
+	if r.read == r.Period {
+		return nil
+	}
+	return r.compareOnce(ctx)
+}
+
+// askedAmong returns a function for the missing parts of a group's gaps that lie in the period.
+func (r *Run) askedAmong(gaps []api.Gap) func(tenant, group string) []compare.Period {
+	return func(tenant, group string) []compare.Period {
+		missing := missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
+		return slices.DeleteFunc(missing, func(p compare.Period) bool { return !p.Overlaps(r.Period) })
+	}
+}
+
+func (r *Run) compareOnce(ctx context.Context) error {
+	scope, err := r.scopeOf(ctx, r.read, "Comparing")
 	if err != nil {
 		return err
 	}
@@ -102,9 +124,7 @@ func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plans := r.Checker.Plan(r.Outcome.Before, r.Period, func(tenant, group string) []compare.Period {
-		return missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
-	})
+	plans := r.Checker.Plan(r.Outcome.Before, r.read, r.askedAmong(gaps))
 	for _, plan := range plans {
 		if err := r.cluster.checkWindow(ctx, plan.Tenant, time.UnixMilli(plan.Oldest)); err != nil {
 			return nil, err
@@ -120,7 +140,10 @@ func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity strin
 	}
 	scope := verify.Scope{Period: period, Backlog: r.backlog.PeriodsOf, Progress: r.Progress(activity)}
 	scope.Gaps = func(tenant, group string) absence.Gaps {
-		return verify.DescribeGaps(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
+		described := verify.DescribeGaps(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
+		described.Asked = r.Period
+		described.IsUnattended = r.cluster.isUnattended
+		return described
 	}
 	return scope, r.backlog.Update(ctx, period)
 }
@@ -133,7 +156,7 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 		if err := r.cluster.awaitDelivery(ctx, earlierRefill); err != nil {
 			return verify.Scope{}, err
 		}
-		scope, err := r.scopeOf(ctx, r.Period, "Sending")
+		scope, err := r.scopeOf(ctx, r.read, "Sending")
 		if err != nil {
 			return scope, err
 		}

@@ -34,6 +34,11 @@ type Group struct {
 	DedupInterval int64
 	Oldest        int64    // no server has an older sample
 	Differing     []string // the external labels that tell the servers' series apart in the storage
+
+	// MeasureDelays sets these.
+	delays   map[compare.JobMetric]compare.Delay
+	DelaysAt int64
+	Delay    int64 // the longest one
 }
 
 // Locate learns how the storage shows the group, and must come before any read. It returns the group, or several in its

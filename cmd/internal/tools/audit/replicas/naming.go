@@ -34,6 +34,9 @@ func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 		}
 	}
 	series := compare.Series{Own: b.Labels(), MayBePushed: s.MayBePushed(read.Get(model.MetricNameLabel))}
+	if len(s.group.delays) > 0 {
+		series.Delay = s.group.delays[series.JobMetric()]
+	}
 	for _, selector := range s.group.options.Ignored {
 		if fetch.Matches(read, selector) {
 			return series

@@ -81,6 +81,11 @@ func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
 		}
 		all = append(all, sites...)
 	}
+	for _, g := range all {
+		if err := g.MeasureDelays(ctx); err != nil {
+			return err
+		}
+	}
 	c.groups = all
 	c.judges = map[*replicas.Group]*absence.Judge{}
 	for _, g := range all {

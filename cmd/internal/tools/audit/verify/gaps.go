@@ -30,6 +30,9 @@ func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 			continue
 		}
 		described.Listed = append(described.Listed, PeriodOf(api.Period{From: gap.From, To: gap.To}))
+		if gap.ID == named {
+			described.Named = described.Listed[len(described.Listed)-1]
+		}
 		if !gap.IsDismissed() {
 			continue
 		}

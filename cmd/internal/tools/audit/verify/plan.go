@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -27,7 +28,20 @@ type Plan struct {
 	unsent  []compare.Period // the parts in which samples were left out
 }
 
-// Plan returns a plan for each group that has missing samples in a report of this checker, or gaps within the scope.
+// FindLossStart returns, after a comparison of a period, how far back the losses of its gaps may reach.
+func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group string) []compare.Period) int64 {
+	start := p.From
+	for _, g := range c.groups {
+		start = min(start, cmp.Or(c.judges[g].EarliestLoss(), start))
+		for _, gap := range gapsOf(g.Tenant, g.Name) {
+			start = min(start, max(gap.From-RefillMargin, p.From)-g.Delay)
+		}
+	}
+	return max(start, 0)
+}
+
+// Plan returns a plan for each group that has missing samples in a report of this checker, or gaps. Those must overlap
+// the scope.
 func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
 	var plans []*Plan
 	for i, g := range c.groups {
@@ -42,6 +56,9 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 				plan.Oldest = min(plan.Oldest, max(p.From, scope.From))
 				periods = append(periods, compare.Clip(p.Widen(RefillMargin), scope))
 			}
+		}
+		for _, gap := range gapsOf(g.Tenant, g.Name) {
+			periods = append(periods, compare.Clip(compare.Delay{Max: g.Delay}.Shift(gap).Widen(RefillMargin), scope))
 		}
 		// Reading the time between two near periods is cheaper than reading their margins.
 		if plan.Periods = compare.Join(periods, compare.MarginMax); len(plan.Periods) > 0 {

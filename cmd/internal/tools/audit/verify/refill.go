@@ -116,7 +116,7 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 		if finding.Kind == compare.Missing || !isLack(finding.Kind) {
 			continue
 		}
-		f.plan.unsent = append(f.plan.unsent, finding.Period)
+		f.plan.unsent = append(f.plan.unsent, untilScraped(finding.Period, finding.Series.Delay.Max))
 		if finding.Kind == compare.MissingUnderOtherLabels {
 			f.done.UnderOtherLabels += int64(finding.Count)
 		}

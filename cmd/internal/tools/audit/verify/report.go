@@ -72,6 +72,8 @@ type Finding struct {
 	Instances int          `json:"instances"`
 	Jobs      []string     `json:"jobs"` // those with the most samples first
 	Example   string       `json:"example"`
+
+	delay int64 // the longest of its series
 }
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
@@ -109,12 +111,17 @@ func isLack(kind compare.Kind) bool {
 	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }
 
+// untilScraped extends the period of delayed samples to their scrapes, whose gap they keep open.
+func untilScraped(p compare.Period, delay int64) compare.Period {
+	return compare.Period{From: p.From, To: p.To + delay}
+}
+
 // lacking returns the periods in which the storage lacks samples of a group.
 func (r *Report) lacking(tenant, group string) (periods []compare.Period) {
 	for _, g := range r.Groups {
 		for _, f := range g.Findings {
 			if g.Tenant == tenant && g.Name == group && isLack(f.Kind) {
-				periods = append(periods, compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()})
+				periods = append(periods, untilScraped(compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}, f.delay))
 			}
 		}
 	}

@@ -47,6 +47,7 @@ type period struct {
 	jobs      map[string]int
 	instances map[uint64]struct{}
 	example   string
+	delay     int64
 }
 
 func newTally(g *replicas.Group, w *walk.Walk, countsUps bool) *tally {
@@ -126,6 +127,7 @@ func (t *tally) addFindings(findings []compare.Finding) {
 		}
 		p := t.periodFor(f)
 		p.samples += f.Count
+		p.delay = max(p.delay, f.Series.Delay.Max)
 		p.jobs[f.Series.Job()] += f.Count
 		if instance := f.Series.Instance(); instance != "" {
 			p.instances[xxh3.HashString(instance)] = struct{}{}
@@ -164,6 +166,7 @@ func mergeWithNext(list []*period, i int) []*period {
 	p, next := list[i], list[i+1]
 	p.To = max(p.To, next.To)
 	p.samples += next.samples
+	p.delay = max(p.delay, next.delay)
 	maps.Copy(p.instances, next.instances)
 	for job, count := range next.jobs {
 		p.jobs[job] += count
@@ -226,7 +229,7 @@ func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
 	for _, p := range list {
 		findings = append(findings, Finding{
 			Kind: kind, From: timeOf(p.From), To: timeOf(p.To), Samples: p.samples, Instances: len(p.instances),
-			Jobs: byCount(p.jobs), Example: p.example,
+			Jobs: byCount(p.jobs), Example: p.example, delay: p.delay,
 		})
 	}
 	return findings

@@ -1,0 +1,164 @@
+package replicas
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// MeasureDelays finds the metrics whose timestamps are steadily older than their scrapes. A database does not say when a
+// sample was scraped, so only the newest ones show that.
+func (g *Group) MeasureDelays(ctx context.Context) error {
+	g.DelaysAt = g.options.Now().UnixMilli()
+	least := map[compare.JobMetric]compare.Delay{}
+	for server := range g.Servers {
+		m := &delayMeter{group: g, server: server, least: least, scrapes: map[string]lastScrape{}}
+		if err := m.measure(ctx); err != nil {
+			return err
+		}
+	}
+	maps.DeleteFunc(least, func(_ compare.JobMetric, d compare.Delay) bool { return d.Max == 0 })
+	for _, d := range least {
+		g.Delay = max(g.Delay, d.Max)
+	}
+	g.delays = least
+	return nil
+}
+
+// delayMeter measures at one server.
+type delayMeter struct {
+	group   *Group
+	server  int
+	least   map[compare.JobMetric]compare.Delay // of all servers: one that has restarted may lack a stale marker
+	scrapes map[string]lastScrape               // by job
+	newest  int64                               // of any job
+}
+
+// lastScrape is the newest good scrape of a job. It is zero if all have failed.
+type lastScrape struct {
+	at       int64
+	instance string
+}
+
+func (m *delayMeter) measure(ctx context.Context) error {
+	if err := m.findScrapes(ctx); err != nil || m.newest == 0 {
+		return err
+	}
+	jobs, err := m.group.Servers[m.server].LabelValues(ctx, model.JobLabel, m.since(m.newest-compare.DelayMax))
+	if err != nil {
+		return err
+	}
+	for _, job := range jobs {
+		if err := m.measureJob(ctx, job); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *delayMeter) since(t int64) compare.Period {
+	return compare.Period{From: t, To: m.group.DelaysAt + 1}
+}
+
+func (m *delayMeter) findScrapes(ctx context.Context) error {
+	s := m.group.Servers[m.server]
+	for _, step := range compare.StepsAway(m.group.DelaysAt, m.group.DelaysAt-2*hour) {
+		read := s.NewRead(step, fetch.IsUp)
+		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.SeriesOf(set), true }
+		read.Keep = func(up compare.Series) bool {
+			last := m.scrapes[up.Job()]
+			for _, scrape := range up.Samples {
+				if scrape.V != 0 && scrape.T > last.at {
+					last = lastScrape{scrape.T, up.Instance()}
+				}
+			}
+			m.scrapes[up.Job()] = last
+			m.newest = max(m.newest, last.at)
+			return false
+		}
+		if _, err := s.Read(ctx, read); err != nil || m.newest > 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureJob reads ever more, for ever fewer metrics: the last scrape of one target, that of all, and the last hour.
+func (m *delayMeter) measureJob(ctx context.Context, job string) error {
+	s, ofJob := m.group.Servers[m.server], fetch.OneOf(model.JobLabel, job)
+	last, hasUp := m.scrapes[job]
+	if !hasUp { // honor_labels has kept the exporter's own job
+		last.at = m.newest
+	}
+	if last.at == 0 {
+		return nil
+	}
+	recent, lastHour := m.since(last.at-compare.ShardsApart), m.since(last.at-compare.DelayMax-compare.MarginMax)
+	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, lastHour, ofJob)
+	if err != nil {
+		return err
+	}
+	metrics = slices.DeleteFunc(metrics, func(metric string) bool {
+		d, isKnown := m.least[compare.JobMetric{Job: job, Metric: metric}]
+		isOfServer := holes.Metric{Name: metric}.Traits().Has(holes.Up | holes.Report | holes.Rule | holes.Alert)
+		return isKnown && d.Max == 0 || isOfServer || s.DropsAll(job, metric)
+	})
+	for _, look := range []struct {
+		period  compare.Period
+		targets *labels.Matcher
+	}{{recent, fetch.OneOf(model.InstanceLabel, last.instance)}, {recent, ofJob}, {lastHour, ofJob}} {
+		newest, err := m.readNewest(ctx, look.period, metrics, ofJob, look.targets)
+		if err != nil {
+			return err
+		}
+		for _, series := range newest {
+			d := delayOf(series, last.at, hasUp)
+			if known, isKnown := m.least[series.JobMetric()]; !isKnown || d.Max < known.Max {
+				m.least[series.JobMetric()] = d
+			}
+		}
+		metrics = slices.DeleteFunc(metrics, func(metric string) bool { return newest[metric] != nil })
+	}
+	return nil
+}
+
+// readNewest returns, for each of some metrics, the series that has its newest sample.
+func (m *delayMeter) readNewest(
+	ctx context.Context, p compare.Period, metrics []string, matchers ...*labels.Matcher,
+) (map[string]*compare.Series, error) {
+	newest := map[string]*compare.Series{}
+	if len(metrics) == 0 {
+		return newest, nil
+	}
+	matchers = append(matchers, fetch.OneOf(model.MetricNameLabel, metrics...))
+	return newest, m.group.Scan(ctx, m.server, p, matchers, func(s compare.Series) {
+		if known := newest[s.Metric()]; known == nil || compare.SpanOf(s.Samples).To > compare.SpanOf(known.Samples).To {
+			newest[s.Metric()] = &s
+		}
+	})
+}
+
+// delayOf returns the delay of a series, given the time of its job's last scrape.
+func delayOf(s *compare.Series, scrapedAt int64, hasUp bool) compare.Delay {
+	const steadyMin = 3 // samples
+	newest := s.Samples[len(s.Samples)-1].T
+	age := scrapedAt - newest
+	switch {
+	case age <= compare.ShardsApart, age > compare.DelayMax+minute, len(s.Samples) < steadyMin:
+		return compare.Delay{}
+	case compare.SpanOf(s.NaNs).To > newest: // it has ended, or has no value at present
+		return compare.Delay{}
+	case !hasUp && age <= s.Interval()+compare.ShardsApart: // it may just be written seldom
+		return compare.Delay{}
+	}
+	// The newest sample may have come up to an interval ago. Rounding lets the metrics of an exporter share their queries.
+	const step = 5000
+	return compare.Delay{Min: max(age-s.Interval(), 0) / step * step, Max: (age/step + 1) * step}
+}
