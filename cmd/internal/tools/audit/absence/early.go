@@ -3,7 +3,11 @@ package absence
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
@@ -12,19 +16,25 @@ import (
 // A shard is stuck from 09:55, and the others send until 10:00, where the gap begins. The side before the gap lacks that
 // shard's series, just as if a rule had dropped them from 09:55 until some time within the gap.
 
+func firstScrapesAfter(gap compare.Period, interval int64) compare.Period {
+	return compare.Period{From: gap.To, To: gap.To + raggedEdge(interval) + interval}
+}
+
+func hourBefore(gap compare.Period) compare.Period {
+	return compare.Period{From: gap.From - compare.DelayMax, To: gap.From}
+}
+
 // findResumed returns the absences whose series is stored in the first scrapes after a gap and in the hour before it, each
 // with the time of its last sample in that hour.
 func (l *listedGaps) findResumed(
 	ctx context.Context, gap compare.Period, absences []*compare.Absence, interval int64,
 ) (map[*compare.Absence]int64, error) {
-	first := compare.Period{From: gap.To, To: gap.To + raggedEdge(interval) + interval}
-	after, err := queryLast(ctx, l.reader, first, seriesOf(absences))
+	after, err := queryLast(ctx, l.reader, firstScrapesAfter(gap, interval), seriesOf(absences))
 	if err != nil {
 		return nil, err
 	}
 	absences = slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return after[a.Series.Labels.Hash()] == nil })
-	hour := compare.Period{From: gap.From - compare.DelayMax, To: gap.From}
-	stored, err := l.reader.QueryStored(ctx, fetch.Query{Period: hour, IsNarrow: true}, seriesOf(absences))
+	stored, err := l.reader.QueryStored(ctx, fetch.Query{Period: hourBefore(gap), IsNarrow: true}, seriesOf(absences))
 	before, resumed := compare.ByLabels(stored), map[*compare.Absence]int64{}
 	for _, a := range absences {
 		if samples := before[a.Series.Labels.Hash()]; len(samples) > 0 {
@@ -46,13 +56,66 @@ func (l *listedGaps) reviseLeftOut(
 		}
 	}
 	resumed, err := l.findResumed(ctx, gap, excused, interval)
-	for a := range resumed {
-		kinds[a] = compare.Missing
-		if l.IsUnattended {
-			kinds[a] = compare.Absent
+	if err != nil || len(excused) == 0 {
+		return err
+	}
+	inGap := slices.DeleteFunc(slices.Collect(maps.Keys(kinds)), func(a *compare.Absence) bool { return a.Lacking.From >= gap.To })
+	for _, together := range compare.GroupBy(inGap, histogramOrSeries) {
+		isResumed := false
+		isDue := slices.ContainsFunc(together, func(a *compare.Absence) bool { return kinds[a] == compare.Missing })
+		for _, a := range together {
+			if kinds[a] != compare.LeftOut {
+				continue
+			}
+			isLost := resumed[a] != 0
+			if !isLost && isDue && a.Series.Histogram() != 0 {
+				if isLost, err = l.isBucketResumed(ctx, gap, a, interval); err != nil {
+					return err
+				}
+			}
+			if isLost {
+				kinds[a] = compare.Missing
+				isResumed = true
+			}
+		}
+		for _, a := range together { // the side has only a part of such a histogram, and cannot say what is whole
+			if isResumed && l.IsUnattended && kinds[a] == compare.Missing {
+				kinds[a] = compare.Absent
+			}
 		}
 	}
-	return err
+	return nil
+}
+
+// isBucketResumed is for a pod that ends within the gap, and whose histogram would be sent without the stuck shard's
+// buckets. The same bucket of the job's other pods stands for its own.
+func (l *listedGaps) isBucketResumed(ctx context.Context, gap compare.Period, a *compare.Absence, interval int64) (bool, error) {
+	b := labels.NewBuilder(l.jobs.labelsOfJob(a))
+	for _, name := range append([]string{model.MetricNameLabel}, boundLabels...) {
+		b.Set(name, a.Series.Labels.Get(name))
+	}
+	bucket := b.Labels()
+	key := bucketOfGap{bucket.Hash(), gap}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isResumed, isKnown := l.resumedBuckets[key]; isKnown {
+		return isResumed, nil
+	}
+	isResumed := true
+	for _, p := range []compare.Period{firstScrapesAfter(gap, interval), hourBefore(gap)} {
+		found, err := l.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{bucket}, IsNarrow: true})
+		if err != nil && !fetch.IsLimit(err) {
+			return false, err
+		}
+		isResumed = isResumed && (len(found) > 0 || err != nil)
+	}
+	l.resumedBuckets[key] = isResumed
+	return isResumed, nil
+}
+
+type bucketOfGap struct {
+	labels uint64
+	gap    compare.Period
 }
 
 // decideUnrelated keeps a refill to the period that was asked for. Before it, a series gets only what was scraped within

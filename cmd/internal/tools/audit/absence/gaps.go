@@ -29,9 +29,10 @@ type listedGaps struct {
 	jobs   *jobIndex
 	Gaps
 
-	mu           sync.Mutex
-	sides        map[compare.Period][]*side // by gap, the earlier one first
-	earliestLoss int64                      // of the named gap, if it is before the period that was asked for
+	mu             sync.Mutex
+	sides          map[compare.Period][]*side // by gap, the earlier one first
+	resumedBuckets map[bucketOfGap]bool
+	earliestLoss   int64 // of the named gap, if it is before the period that was asked for
 }
 
 // raggedEdge is how far from each other the series of a group may stop and resume at the edges of a gap.

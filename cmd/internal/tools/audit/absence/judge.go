@@ -59,7 +59,9 @@ type Judge struct {
 // NewJudge returns a judge that has read nothing yet.
 func NewJudge(reader Reader, facts Facts) *Judge {
 	jobs := newJobIndex(reader, &facts)
-	gaps := &listedGaps{reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}}
+	gaps := &listedGaps{
+		reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}, resumedBuckets: map[bucketOfGap]bool{},
+	}
 	return &Judge{reader: reader, facts: &facts, jobs: jobs, gaps: gaps, search: newSearch(reader, &facts, jobs)}
 }
 

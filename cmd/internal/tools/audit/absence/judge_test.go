@@ -101,6 +101,10 @@ func TestVerdictsInAListedGap(t *testing.T) {
 			holedUp, {"t_bucket app a le 0.5", always, minutes(0, 50)}, {"t_bucket app a le 1", minutes(0, 68), minutes(0, 50)},
 			{"t_bucket app a le +Inf", always, aroundHole},
 		}},
+		{"a stuck bucket of a pod that ends", compare.Missing, past{
+			holedUp, {"t_bucket app a le 1", always, aroundHole}, {"t_bucket app pod le +Inf", minutes(0, 60), minutes(0, 50)},
+			{"t_bucket app pod le 1", minutes(0, 60), minutes(0, 40)},
+		}},
 		{"one side", compare.Missing, past{{"up app a", always, afterHole}}},
 		{"a side of a few scrapes", compare.LeftOut, past{{"up app a", always, minutes(49, 50)}, {"load app a", always, early}}},
 		{"no side", compare.Absent, past{{"up app a", always, early}}},
