@@ -28,9 +28,12 @@ const Level6 = 6
 // a server, batches that are ahead of their source's scrapes, the lease of a refill, and the results of verify and refill.
 const Level7 = 7
 
+// Level8 is the feature level of everything that release 1.6.0 cannot read, or would misread.
+const Level8 = 8
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level7
+var FeatureLevel uint64 = Level8
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.
@@ -47,6 +50,9 @@ func (c *codec) level5() bool { return c.level >= Level5 }
 
 // level7 is level2 for the fields of Level7.
 func (c *codec) level7() bool { return c.level >= Level7 }
+
+// level8 is level2 for the fields of Level8.
+func (c *codec) level8() bool { return c.level >= Level8 }
 
 // ClusterOp raises the feature level of the cluster.
 type ClusterOp struct {

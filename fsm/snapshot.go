@@ -22,10 +22,13 @@ const (
 	snapshotVersion4 = 4
 	snapshotVersion5 = 5
 	snapshotVersion6 = 6 // Level7; Level6 has no fields of its own
+	snapshotVersion7 = 7 // Level8
 )
 
 func (s *state) snapshotVersion() byte {
 	switch c := (codec{level: s.featureLevel}); {
+	case c.level8():
+		return snapshotVersion7
 	case c.level7():
 		return snapshotVersion6
 	case c.level5():
@@ -113,7 +116,7 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion6 {
+	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion7 {
 		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 6", ErrVersion, v)
 	}
 	end := len(data) - crc32.Size
