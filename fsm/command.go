@@ -38,6 +38,8 @@ const (
 	KindLease       Kind = 25 // a refill takes or gives up its lease; Level7
 	KindVerifyRun   Kind = 26 // the result of a run of verify; Level7
 	KindGapAttempts Kind = 27 // what unattended refills have made of a gap; Level7
+
+	KindProof Kind = 28 // what the runs of verify have shown; Level8
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -68,6 +70,8 @@ var commands = []fielded{
 	KindLease:       (*LeaseOp)(nil),     // lease.go
 	KindVerifyRun:   (*VerifyRun)(nil),   // verification.go
 	KindGapAttempts: (*GapAttempts)(nil), // gap_attempts.go
+
+	KindProof: (*Proof)(nil), // proof.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

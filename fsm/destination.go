@@ -115,6 +115,7 @@ func (o *DestinationOp) applyTo(s *state, index uint64) error {
 	case o.Op == OpRegister && d != nil:
 		if d.URL != o.URL { // what was proven of a trial's storage says nothing about the next one
 			delete(s.verifications, d.Name)
+			delete(s.proofs, d.Name)
 		}
 		d.URL = o.URL
 	case o.Op == OpRegister && len(s.destinations) >= DestinationsMax:
@@ -139,6 +140,7 @@ func (s *state) forgetDestination(d *Destination) {
 	}
 	delete(s.destinations, d.Name)
 	delete(s.histories, d.Name)
+	delete(s.proofs, d.Name)
 	delete(s.verifications, d.Name)
 	for _, l := range s.deadLetters {
 		if l.Destination == d.Name {

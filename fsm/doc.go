@@ -32,7 +32,8 @@
 // Three files are about the commands verify and refill:
 //
 //	lease.go         one writer at a time adds old samples to a group
-//	verification.go  up to when a storage is proven
+//	proof.go         up to when a storage is proven, and the findings
+//	verification.go  the same below Level8
 //	gap_attempts.go  what unattended refills have made of each gap
 //
 // # Format

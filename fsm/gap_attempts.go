@@ -10,7 +10,8 @@ import (
 type GapAttempts struct {
 	Gap   uint64 `json:"gap"`
 	Count uint64 `json:"count"` // of the attempts that have ended
-	// Reason is one word for what the last run is doing, or has ended with.
+	// Reason is one word for what the last run is doing, or has ended with. From Level8 on, a colon and what has
+	// failed may follow.
 	Reason string `json:"reason"`
 	// MayResume says that a run may have sent a part of the gap, and HasSentAll that one has had all of it confirmed.
 	MayResume  bool  `json:"may_resume,omitempty"`

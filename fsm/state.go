@@ -61,6 +61,8 @@ type state struct {
 	refills       refills                 // Level7
 	verifications map[string]Verification // by destination; Level7
 	attempts      []GapAttempts           // Level7
+
+	proofs map[string]Proof // by destination; Level8
 }
 
 func newState() state {
@@ -95,6 +97,9 @@ func (s *state) encodeOrDecode(c *codec) {
 		s.refills.encodeOrDecode(c)
 		codeMapByName(c, &s.verifications, (*Verification).encodeOrDecode)
 		codeList(c, &s.attempts, (*GapAttempts).encodeOrDecode)
+	}
+	if c.level8() {
+		codeMapByName(c, &s.proofs, (*Proof).encodeOrDecode)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

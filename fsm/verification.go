@@ -21,7 +21,8 @@ const (
 	findingsKeptFor = 20 * time.Hour
 )
 
-// VerifyRun is the result of one run of `highlander verify`. It may be applied twice, and needs Level7.
+// VerifyRun is the result of one run of `highlander verify`. It may be applied twice, and needs Level7. From Level8
+// on the leader writes a Proof in its place, so the rules in this file never change.
 type VerifyRun struct {
 	Destination string `json:"destination"`
 	Result      string `json:"result"`
@@ -164,7 +165,5 @@ func (s *state) outdateFindings(destination string, refilled Period) {
 
 // Verification returns what is known of a destination. It is zero before the first run.
 func (f *FSM) Verification(destination string) Verification {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	return f.state.verifications[destination]
+	return f.Proof(destination).Verification
 }

@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"cmp"
+	"fmt"
 	"testing"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -54,4 +55,22 @@ func TestAttemptsOutlastARestart(t *testing.T) {
 	m.must(&attempts)
 	m.refuses(fsm.ErrUnknown, "gap 2", &fsm.GapAttempts{Gap: 2})
 	expect.Equal(t, "the attempts", restored(t, snapshotBytes(t, m.FSM)).GapAttempts()[1], attempts)
+}
+
+func TestProofReplacesOnlyItsPredecessor(t *testing.T) {
+	m := withGapAtLevel7(t)
+	by := fsm.ProofSelection{Match: []string{"a"}, Ignore: []string{"b"}, LacksServers: true, IsSample: true}
+	p := fsm.Proof{
+		Destination: "lts", Revision: 1, Failure: "it crashed", SettledTo: 1, AwaitedTo: 2, Delay: 3, Groups: []uint64{4},
+		Verification: fsm.Verification{Last: fsm.VerifyRun{Result: fsm.VerifyFailed}, Proven: hours(7, 9)},
+		Compared:     []fsm.ProofSpan{{Period: hours(5, 9), Groups: 1, IsEverySeries: true}},
+		Unmended:     []fsm.ProofFinding{{Period: hours(6, 7), Group: 4, FoundBy: by, IsAcknowledged: true}},
+	}
+	m.refuses(fsm.ErrFeatureLevel, "8", &p)
+	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level8})
+	m.must(&p)
+	m.refuses(fsm.ErrInUse, "expected revision 2", &p)
+	expect.Equal(t, "after a restart", fmt.Sprint(restored(t, snapshotBytes(t, m.FSM)).Proof("lts")), fmt.Sprint(p))
+	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: "http://another"})
+	expect.Equal(t, "of another storage", m.Verification("lts"), fsm.Verification{})
 }

@@ -214,6 +214,7 @@ var (
 		fsm.KindLease:         "lease",
 		fsm.KindVerifyRun:     "verify-run",
 		fsm.KindGapAttempts:   "gap-attempts",
+		fsm.KindProof:         "proof",
 		fsm.KindClock:         "clock",
 	}
 )
