@@ -76,11 +76,18 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 		return nil, err
 	}
 	c := &client{Endpoint: e, base: base, name: config.RedactURL(base.String()), ownHeaders: map[string]bool{}}
+	if err := c.configure(ctx); err != nil {
+		return nil, c.failAs("had an HTTP configuration that cannot be used", fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err))
+	}
+	return c, nil
+}
+
+func (c *client) configure(ctx context.Context) (err error) {
 	settings := &promconfig.DefaultHTTPClientConfig
 	var signing *sigv4.SigV4Config
-	if e.ConfigFile != "" {
-		if settings, signing, err = loadHTTPConfig(e.ConfigFile); err != nil {
-			return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
+	if c.ConfigFile != "" {
+		if settings, signing, err = loadHTTPConfig(c.ConfigFile); err != nil {
+			return err
 		}
 	}
 	if settings.HTTPHeaders != nil {
@@ -89,15 +96,15 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 		}
 	}
 	if c.http, err = promconfig.NewClientFromConfig(*settings, "highlander"); err != nil {
-		return nil, fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err)
+		return err
 	}
 	if signing != nil {
 		if c.http.Transport, err = sigv4.NewSigV4RoundTripper(signing, c.http.Transport, sigv4.WithContext(context.WithoutCancel(ctx))); err != nil {
-			return nil, fmt.Errorf("%s %s: sigv4: %w", e.ConfigFlag, e.ConfigFile, err)
+			return fmt.Errorf("sigv4: %w", err)
 		}
 	}
 	c.http.Timeout = requestTimeout
-	return c, nil
+	return nil
 }
 
 // loadHTTPConfig reads a file whose relative paths start at its own directory. As in an entry of remote_write, sigv4

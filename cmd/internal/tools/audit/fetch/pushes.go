@@ -17,7 +17,7 @@ func (s *Server) ReadRules(ctx context.Context) error {
 	if err == nil || errors.Is(err, errNoAPI) || isRefused && refused.status < http.StatusInternalServerError {
 		return nil
 	}
-	return s.explain(err)
+	return s.fail(err, s.explain(err))
 }
 
 func (s *Server) readRules(ctx context.Context) error {

@@ -81,18 +81,19 @@ func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error)
 		"Content-Type": {"application/x-protobuf"}, "Content-Encoding": {"snappy"}, "X-Prometheus-Remote-Read-Version": {"0.1.0"},
 	}})
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.fail(err, s.explain(err))
 	}
 	defer response.Body.Close()
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/x-streamed-protobuf") {
-		return nil, fmt.Errorf("%s does not stream at /api/v1/read, as Prometheus does since 2.13", s.name)
+		return nil, s.fail(errNoAPI, fmt.Errorf("%s does not stream at /api/v1/read, as Prometheus does since 2.13", s.name))
 	}
 	list, err := r.decode(bufio.NewReaderSize(response.Body, 16<<10))
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil && !errors.Is(err, ErrTooMuch):
-		return nil, fmt.Errorf("the samples from %s are %w (%w); its log may say why. Try again", s.name, errDamaged, err)
+		return nil, s.fail(errDamaged,
+			fmt.Errorf("the samples from %s are %w (%w); its log may say why. Try again", s.name, errDamaged, err))
 	}
 	return list, err
 }

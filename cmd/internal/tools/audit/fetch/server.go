@@ -115,14 +115,14 @@ func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 	s := &Server{client: c}
 	shown, err := getData[struct{ YAML string }](ctx, c, "/api/v1/status/config", nil)
 	if hasStatus(err, http.StatusNotFound, http.StatusBadRequest) || errors.Is(err, errNoAPI) || err == nil && shown.YAML == "" {
-		return nil, fmt.Errorf("%s does not show a Prometheus configuration at /api/v1/status/config: %s takes the address "+
-			"of a Prometheus server, with its route prefix if it has one", c.name, e.URLFlag)
+		return nil, c.fail(errNoAPI, fmt.Errorf("%s does not show a Prometheus configuration at /api/v1/status/config: %s takes the address "+
+			"of a Prometheus server, with its route prefix if it has one", c.name, e.URLFlag))
 	}
 	if err != nil {
-		return nil, c.explain(err)
+		return nil, c.fail(err, c.explain(err))
 	}
 	if err := yaml.Unmarshal([]byte(shown.YAML), &s.Config); err != nil {
-		return nil, fmt.Errorf("the configuration of %s: %w", c.name, err)
+		return nil, c.fail(errNoAPI, fmt.Errorf("the configuration of %s: %w", c.name, err))
 	}
 	return s, nil
 }
@@ -139,7 +139,7 @@ func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period,
 	}
 	values, err := getData[[]string](ctx, s.client, "/api/v1/label/"+name+"/values", query)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.fail(err, s.explain(err))
 	}
 	return values, nil
 }

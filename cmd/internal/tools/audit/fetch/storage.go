@@ -85,7 +85,7 @@ func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) 
 	}
 	found := &collection{index: map[uint64]int{}}
 	if err := s.divide(ctx, q, found); err != nil {
-		return nil, s.explain(err)
+		return nil, s.fail(err, s.explain(err))
 	}
 	if s.IsReplicated {
 		for i := range found.list {

@@ -1,0 +1,47 @@
+package fetch
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+)
+
+// Failure is an error of a server or a storage.
+type Failure struct {
+	error
+	// Summary has the host and the kind of error. Unlike the error, it quotes neither a file nor a response.
+	Summary string
+}
+
+func (f *Failure) Unwrap() error { return f.error }
+
+// fail returns the error that a person reads, with a summary of its cause.
+func (c *client) fail(cause, explained error) error { return c.failAs(kindOf(cause), explained) }
+
+func (c *client) failAs(kind string, err error) error { return &Failure{err, c.base.Host + " " + kind} }
+
+func kindOf(err error) string {
+	var refused *statusError
+	var certificate *tls.CertificateVerificationError
+	var file *os.PathError
+	var failed *url.Error
+	switch {
+	case IsLimit(err):
+		return "refused a query for a limit"
+	case errors.As(err, &refused):
+		return fmt.Sprint("responded with status ", refused.status)
+	case errors.As(err, &certificate):
+		return "had a certificate that is not trusted"
+	case errors.As(err, &file):
+		return "had credentials that cannot be read"
+	case errors.As(err, &failed) && failed.Timeout():
+		return "timed out"
+	case errors.As(err, &failed):
+		return "was unreachable"
+	case errors.Is(err, errNoAPI):
+		return "did not respond as Prometheus' API does"
+	}
+	return "sent a partial or damaged response"
+}
