@@ -29,8 +29,11 @@ func gapCommand(p *program) *cli.Command {
 			{Name: "list", Aliases: []string{"ls"}, Usage: "all gaps, with their causes",
 				Flags: readFlags(selection()...), Action: p.action(listGaps)},
 			{Name: "acknowledge", ArgsUsage: "[ID]", Usage: "end the problem of one gap, of a group's or destination's, or of all",
-				Description: "The gaps stay listed. Without this command, the problem ends after a day.",
-				Flags:       adminFlags(selection()...), Action: p.action(acknowledgeGaps)},
+				Description: "The gaps stay listed. Without this command, the problem ends after a day. That of verify's\n" +
+					"findings lasts until they are mended or acknowledged.",
+				Flags: adminFlags(append(selection(),
+					&cli.BoolFlag{Name: "findings", Usage: "acknowledge the findings of verify, in place of gaps"})...),
+				Action: p.action(acknowledgeGaps)},
 		},
 	}
 }
@@ -126,6 +129,9 @@ func acknowledgeGaps(c *invocation) error {
 	if err != nil {
 		return err
 	}
+	if c.Bool("findings") {
+		return acknowledgeFindings(c, command)
+	}
 	command.Op = "acknowledge"
 	if c.Args().Present() {
 		if command.ID, err = strconv.ParseUint(c.Args().First(), 10, 64); err != nil || command.ID == 0 {
@@ -140,4 +146,18 @@ func acknowledgeGaps(c *invocation) error {
 		return c.out.printDone(effect, "No such gap is open.")
 	}
 	return c.out.printDone(effect, "Acknowledged: %s.", text.Count(len(effect.Gaps), "gap"))
+}
+
+func acknowledgeFindings(c *invocation, selected api.GapChange) error {
+	if c.Args().Present() || selected.Group != "" {
+		return usageErrorf(c.Context, "--findings: expected neither an ID nor --group")
+	}
+	var effect api.FindingsEffect
+	if err := c.nodeClient().post(api.FindingsPath, api.FindingsChange{Destination: selected.Destination}, &effect); err != nil {
+		return err
+	}
+	if len(effect.Findings) == 0 {
+		return c.out.printDone(effect, "No finding is open.")
+	}
+	return c.out.printDone(effect, "Acknowledged: %s. That time is not proven complete.", text.Count(len(effect.Findings), "finding"))
 }

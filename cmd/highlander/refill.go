@@ -54,8 +54,9 @@ func refillStorage(c *invocation) error {
 		return r.runUnattended()
 	}
 	if err := r.run(); err != nil {
-		return c.printFailure(err)
+		return r.printFailure(err)
 	}
+	r.recordMended(r.result)
 	if err := c.out.print(r.result, r.printResult); err != nil || r.result.Result == verify.Complete {
 		return err
 	}
@@ -145,6 +146,14 @@ func (r *refilling) run() (err error) {
 		return fmt.Errorf("%w\nthe cluster has taken %s; to go on, run the same command again", err, text.Count(r.result.Samples, "sample"))
 	}
 	return err
+}
+
+// recordMended lets the last comparison end the findings that it no longer shows.
+func (r *refilling) recordMended(outcome *refill.Outcome) {
+	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
+		r.recorded.OnlyMends = true
+		r.record(report, nil)
+	}
 }
 
 func (r *refilling) newRun() *refill.Run {

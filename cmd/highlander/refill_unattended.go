@@ -33,13 +33,15 @@ func (r *refilling) runUnattended() error {
 
 func (r *refilling) attempt() (_ api.Attempt, err error) {
 	if err := r.aimAtGap(); err != nil {
-		return api.Attempt{Reason: api.RefillFailed}, err
+		return api.Attempt{Reason: api.RefillFailed, Failure: r.describeFailure(err)}, err
 	}
 	if err := r.readNode(); err != nil {
-		return api.Attempt{Reason: api.RefillFailed}, err
+		return api.Attempt{Reason: api.RefillFailed, Failure: r.describeFailure(err)}, err
 	}
 	if r.checker, err = verify.Open(r.ctx, r.options); err != nil {
-		return api.Attempt{Reason: api.RefillAwaitsServers}, err
+		return api.Attempt{Reason: api.RefillAwaitsServers, Failure: r.describeFailure(err)}, err
 	}
-	return r.newRun().Unattended(r.ctx, !r.Bool("send-nothing"))
+	work := r.newRun()
+	defer r.recordMended(&work.Outcome)
+	return work.Unattended(r.ctx, !r.Bool("send-nothing"))
 }

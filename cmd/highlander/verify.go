@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
@@ -57,9 +58,9 @@ func verifyStorage(c *invocation) error {
 		return err
 	}
 	report, err := run.verify()
-	run.record(report)
+	run.record(report, err)
 	if err != nil {
-		return c.printFailure(err)
+		return run.printFailure(err)
 	}
 	result := struct {
 		*verify.Report
@@ -75,12 +76,13 @@ func verifyStorage(c *invocation) error {
 }
 
 // printFailure tells a program that reads the JSON why the exit status is 1, and returns the error.
-func (c *invocation) printFailure(err error) error {
+func (r *comparison) printFailure(err error) error {
 	failure := struct {
-		Result string `json:"result"`
-		Error  string `json:"error"`
-	}{verify.Failed, err.Error()}
-	return errors.Join(err, c.out.print(failure, func() {}))
+		Result  string `json:"result"`
+		Error   string `json:"error"`
+		Failure string `json:"failure"` // unlike Error, it has no secret
+	}{verify.Failed, err.Error(), r.describeFailure(err)}
+	return errors.Join(err, r.out.print(failure, func() {}))
 }
 
 // comparison is a run of verify or refill.
@@ -89,10 +91,10 @@ type comparison struct {
 	options     verify.Options
 	period      compare.Period
 	checker     *verify.Checker
-	destination string // empty without a node
-	lacksRules  bool   // the node was reached over its web port, which does not show its configuration
-	isRecorded  bool   // the cluster keeps the result of verify
-	isNarrowed  bool   // flags leave out series or servers
+	destination string     // empty without a node
+	lacksRules  bool       // the node was reached over its web port, which does not show its configuration
+	level       uint64     // the cluster's feature level
+	recorded    *proof.Run // what the cluster is told; nil if it keeps nothing of this run
 }
 
 // showingTime is how long a storage may need until a query shows what it has confirmed.
@@ -101,7 +103,7 @@ func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 
 // firstPatience is how long a server that has not responded yet is tried: long enough for a restart, and not too long for
 // a mistyped address.
 func (r *comparison) firstPatience() time.Duration {
-	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again in a minute, and other gaps are waiting
+	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again, and other gaps are waiting
 		return 0
 	}
 	return 15 * r.watchInterval

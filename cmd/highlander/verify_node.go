@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
@@ -17,6 +18,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to
@@ -60,7 +62,10 @@ func (r *comparison) readNode() error {
 	if err := r.chooseDestination(&doc, shown.Verify); err != nil {
 		return err
 	}
-	r.decideRecording(&doc, shown.Verify)
+	r.level = doc.Cluster.FeatureLevel
+	if r.level >= fsm.Level7 && !r.lacksRules {
+		r.recorded = proof.NewRun(r.request(), &shown.Verify)
+	}
 	r.options.Node = replicas.DefaultNode(r.destination)
 	if !r.lacksRules {
 		if r.options.Node, err = replicas.ParseNode(inForce.YAML, r.destination); err != nil {
@@ -120,5 +125,48 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 		return &doc, err
 	}
 	scope.Backlog = backlog.PeriodsOf
+	scope.SentTo = backlog.SentTo
 	return scope, backlog.Update(r.ctx, period)
+}
+
+func (r *comparison) request() proof.Request {
+	asked := proof.Request{
+		Destination: r.destination, QueryURL: r.options.Storage.URL, Tenant: r.options.Tenant,
+		Match: r.StringSlice("match"), Ignore: r.StringSlice("ignore"),
+	}
+	for _, server := range r.options.Servers {
+		asked.Servers = append(asked.Servers, server.URL)
+	}
+	return asked
+}
+
+// record tells the cluster the report of a run on a node, or why there is none.
+func (r *comparison) record(report *verify.Report, failure error) {
+	run := r.recorded
+	if run == nil {
+		return
+	}
+	if failure == nil {
+		report.Record(run)
+	} else {
+		run.Period = fsm.Period(r.period)
+		run.Failure = r.describeFailure(failure)
+	}
+	if r.level < fsm.Level8 {
+		run = &proof.Run{VerifyRun: run.VerifyRun}
+	}
+	if err := r.nodeClient().post(api.VerifyRunPath, run, nil); err != nil {
+		fmt.Fprintln(r.errOut, "The cluster has not recorded this result:", escapeUnprintable(err.Error()))
+	}
+}
+
+func (r *comparison) describeFailure(err error) string {
+	step := "comparing"
+	if r.checker == nil {
+		step = "reading the servers' configurations"
+	}
+	if r.checker == nil && r.options.Node == nil && r.namesNode() {
+		step = "reading the node's configuration"
+	}
+	return verify.DescribeFailure(step, err)
 }

@@ -212,6 +212,9 @@ func (r *comparison) describeReach(report *verify.Report) string {
 	if !report.IsOfEverySeries() {
 		return "That covers every up and every metric of every job, but not every series."
 	}
+	if report.LeavesOut() {
+		return "That covers every series but those left out."
+	}
 	if len(report.Ignored) > 0 {
 		return "That covers every series that is not ignored."
 	}

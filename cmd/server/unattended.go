@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -15,7 +16,7 @@ func (o *Options) child() unattended.Child {
 func (s *Server) runner() *unattended.Runner {
 	return &unattended.Runner{
 		Facts: s.reporter.Unattended, Command: s.options.child().Run, Logger: s.logger,
-		CommitRun:      func(ctx context.Context, run *fsm.VerifyRun) error { return s.proposer().commit(ctx, run) },
+		Config: s.Config, Proofs: proof.Keeper{State: s.state, Commit: s.proposer().commit},
 		CommitAttempts: func(ctx context.Context, a *fsm.GapAttempts) error { return s.proposer().commit(ctx, a) },
 	}
 }

@@ -29,7 +29,7 @@ var allowed = map[string][]string{
 }
 
 // shared orders the packages directly below cmd/internal: all that a node and its tools have in common.
-var shared = [][]string{{"text"}, {"api"}}
+var shared = [][]string{{"text"}, {"api"}, {"proof"}}
 
 // nodeParts orders the packages below cmd/internal/node. Each imports only the shared ones, and earlier layers.
 var nodeParts = [][]string{

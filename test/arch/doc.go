@@ -3,11 +3,11 @@
 //	cmd/highlander ─▶ cmd/server ─▶ cmd/internal/… ─▶ { config, cluster, wal, fsm, ingest, egress }
 //	ingest ─▶ fsm      egress ─▶ fsm      fsm, wal, cluster, config ─▶ no sibling      test ─▶ cmd/server, fsm
 //
-// cmd/internal/node has what runs in a node, and cmd/internal/tools the commands that talk to one. They share only text
-// and api. Each package imports only those to its left, and cmd/server/port:
+// cmd/internal/node has what runs in a node, and cmd/internal/tools the commands that talk to one. They share only text,
+// api and proof. Each package imports only those to its left, and cmd/server/port:
 //
-//	node:   text ◀─ api ◀─ loop ◀─ disk ◀─ gate ◀─ problems ◀─ status ◀─ web, admin
-//	tools:  text ◀─ api ◀─ client, compare ◀─ fetch, doctor ◀─ replicas, absence ◀─ walk ◀─ verify ◀─ refill
+//	node:   text ◀─ api ◀─ proof ◀─ loop ◀─ disk ◀─ gate ◀─ problems ◀─ status ◀─ web, admin
+//	tools:  text ◀─ api ◀─ proof ◀─ client, compare ◀─ fetch, doctor ◀─ replicas, absence ◀─ walk ◀─ verify ◀─ refill
 //
 // The same holds for the rooms below egress/internal, and for those below ingest/internal:
 //

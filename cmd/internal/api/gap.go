@@ -47,6 +47,9 @@ type Period struct {
 	To   time.Time `json:"to"`
 }
 
+// NewPeriod converts a period of the state.
+func NewPeriod(p fsm.Period) Period { return Period{timeOf(p.From), timeOf(p.To)} }
+
 // GapList has gaps, in the order in which they were found.
 type GapList struct {
 	// Since is the time from which gaps are recorded. It is absent below feature level 5.
@@ -79,7 +82,7 @@ func NewGap(r *fsm.GapRecord) Gap {
 		g.LateSource = fsm.ServerOf(r.Source)
 	}
 	for _, p := range r.Missing {
-		g.Missing = append(g.Missing, Period{timeOf(p.From), timeOf(p.To)})
+		g.Missing = append(g.Missing, NewPeriod(p))
 	}
 	if r.IsClosed() {
 		g.State = GapClosed

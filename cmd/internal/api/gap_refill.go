@@ -9,7 +9,7 @@ import (
 )
 
 // RefillReason says what the unattended refill of a gap is doing, waits for, or has ended with. The state and the log have
-// only these words, because the text of an error may quote a secret.
+// only our own words, because the text of an error may quote a secret.
 type RefillReason string
 
 // The reasons.
@@ -54,6 +54,7 @@ var refillTexts = map[RefillReason]string{
 type Attempt struct {
 	Reason     RefillReason `json:"reason"`
 	HasSentAll bool         `json:"has_sent_all,omitempty"` // the storage has confirmed all that the run had to send
+	Failure    string       `json:"failure,omitempty"`      // which server or step has failed, and how
 }
 
 // GapRefill says how far the unattended refill of a gap has got.
@@ -61,6 +62,7 @@ type GapRefill struct {
 	Reason    RefillReason `json:"reason"`
 	Attempts  uint64       `json:"attempts"`
 	IsGivenUp bool         `json:"given_up"`
+	Failure   string       `json:"failure,omitempty"`
 }
 
 // IsOwnFault says whether highlander has caused the gap of a group. Any other gap may be an operator's decision.
@@ -79,6 +81,9 @@ func (g *Gap) RefillText() string {
 		return ""
 	}
 	reason, after := cmp.Or(refillTexts[r.Reason], string(r.Reason)), ""
+	if r.Failure != "" {
+		reason += " (" + r.Failure + ")"
+	}
 	if r.Attempts > 0 {
 		after = " after " + text.Count(r.Attempts, "attempt")
 	}

@@ -8,19 +8,40 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// VerifyRunPath takes an fsm.VerifyRun. Below feature level 7 the result is not kept.
+// VerifyRunPath takes a proof.Run. Below feature level 7 the result is not kept.
 const VerifyRunPath = "/v1/verify-run"
+
+// FindingsPath takes a FindingsChange, acknowledges the open findings, and returns a FindingsEffect.
+const FindingsPath = "/v1/findings"
+
+// FindingsChange selects findings.
+type FindingsChange struct {
+	Destination string `json:"destination,omitempty"` // empty: all
+}
+
+// FindingsEffect has the findings that a command has acknowledged.
+type FindingsEffect struct {
+	Findings []Period `json:"findings"`
+}
+
+// Finding is a period in which a storage differs from the servers.
+type Finding struct {
+	Period
+	Flags []string `json:"flags,omitempty"` // with which verify shows it
+}
 
 // Verification is what the runs of verify have shown of a destination.
 type Verification struct {
 	Destination string    `json:"destination"`
 	LastResult  string    `json:"last_result,omitempty"`
 	LastAt      time.Time `json:"last_at,omitzero"`
-	// Proven is the newest period that complete runs cover without a break.
-	Proven        Period `json:"proven,omitzero"`
-	ProvenGroups  uint64 `json:"proven_groups,omitempty"`
-	IsEverySeries bool   `json:"every_series"`
-	Findings      Period `json:"findings,omitzero"` // encloses those that still count
+	LastFailure string    `json:"last_failure,omitempty"`
+	// Proven is the newest period that was compared, and has neither a finding nor a gap.
+	Proven        Period    `json:"proven,omitzero"`
+	ProvenGroups  uint64    `json:"proven_groups,omitempty"`
+	IsEverySeries bool      `json:"every_series"`
+	Findings      Period    `json:"findings,omitzero"` // encloses those that still count
+	OpenFindings  []Finding `json:"open_findings,omitempty"`
 
 	EverySeconds float64 `json:"every_seconds,omitempty"` // verify.every, if it is about this destination
 	IsOverdue    bool    `json:"overdue"`                 // no run has finished for twice that time
@@ -30,10 +51,10 @@ type Verification struct {
 func NewVerification(destination string, v *fsm.Verification) Verification {
 	described := Verification{
 		Destination: destination, LastResult: v.Last.Result, LastAt: timeOf(v.Last.Time),
-		Findings: Period{timeOf(v.Findings.From), timeOf(v.Findings.To)},
+		Findings: NewPeriod(v.Findings),
 	}
 	if v.Proven.To != 0 {
-		described.Proven = Period{timeOf(v.Proven.From), timeOf(v.Proven.To)}
+		described.Proven = NewPeriod(v.Proven)
 		described.ProvenGroups = v.ProvenGroups
 		described.IsEverySeries = v.IsEverySeries
 	}
@@ -55,7 +76,11 @@ func (v *Verification) LastText() string {
 	if v.LastAt.IsZero() {
 		return "No verify has run yet."
 	}
-	return fmt.Sprintf("The last verify, at %s UTC, %s.", v.LastAt.Format(minuteLayout), cmp.Or(resultTexts[v.LastResult], v.LastResult))
+	result := cmp.Or(resultTexts[v.LastResult], v.LastResult)
+	if v.LastFailure != "" {
+		result += ": " + v.LastFailure
+	}
+	return fmt.Sprintf("The last verify, at %s UTC, %s.", v.LastAt.Format(minuteLayout), result)
 }
 
 // Proofs says, for each destination that is verified, up to when it is proven.

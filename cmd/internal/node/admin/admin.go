@@ -87,6 +87,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.HandleFunc("GET "+api.GapsPath, h.deps.Reporter.ServeGaps)
 	mux.Handle("POST "+api.GapPath, h.forwardToLeader(commandHandler(h, h.changeGaps)))
 	mux.Handle("POST "+api.VerifyRunPath, h.forwardToLeader(routineHandler(h.recordVerifyRun)))
+	mux.Handle("POST "+api.FindingsPath, h.forwardToLeader(commandHandler(h, h.acknowledgeFindings)))
 	h.addLateRoutes(mux)
 	mux.HandleFunc("GET /v1/dead-letters", h.serveDeadLetters)
 	mux.HandleFunc("GET /v1/dead-letters/{id}", h.serveDeadLetter)

@@ -7,15 +7,18 @@ import (
 	"net/http"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 )
+
+// routineBodyMax has room for the findings of hundreds of groups.
+const routineBodyMax = 4 << 20
 
 // routineHandler is commandHandler for what verify and refill tell the leader by themselves. That is no operator's command,
 // and is not logged as one.
-func routineHandler[T api.LeaseChange | fsm.VerifyRun](run func(context.Context, T) error) http.HandlerFunc {
+func routineHandler[T api.LeaseChange | proof.Run](run func(context.Context, T) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var arguments T
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, adminBodyMax)).Decode(&arguments); err != nil {
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, routineBodyMax)).Decode(&arguments); err != nil {
 			respondError(w, fmt.Errorf("%w: %w", api.ErrBadInput, err))
 			return
 		}

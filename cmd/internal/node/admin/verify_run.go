@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/fsm"
 )
 
 // recordVerifyRun keeps the result of a run of verify.
-func (h *adminHandler) recordVerifyRun(ctx context.Context, run fsm.VerifyRun) error {
+func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error {
 	if h.deps.State.FeatureLevel() < fsm.Level7 {
 		return nil
 	}
@@ -19,10 +20,42 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run fsm.VerifyRun) e
 	if run.Period.From > run.Period.To {
 		return fmt.Errorf("%w: expected a period in the past", api.ErrBadInput)
 	}
-	if err := h.deps.Commit(ctx, &run); err != nil {
+	every := h.deps.Reporter.Unattended().Every(run.Destination)
+	if err := h.proofs().Record(ctx, &run, every); err != nil || run.OnlyMends {
 		return err
+	}
+	if run.Failure != "" {
+		h.deps.Logger.Warn("a run of verify has failed", "destination", run.Destination, "failure", run.Failure)
+		return nil
 	}
 	h.deps.Logger.Info("a run of verify has ended", "destination", run.Destination, "result", run.Result,
 		"from", time.UnixMilli(run.Period.From).UTC(), "to", time.UnixMilli(run.Period.To).UTC())
 	return nil
+}
+
+func (h *adminHandler) proofs() proof.Keeper {
+	return proof.Keeper{State: h.deps.State, Commit: h.deps.Commit}
+}
+
+func (h *adminHandler) acknowledgeFindings(ctx context.Context, a api.FindingsChange) (api.FindingsEffect, error) {
+	effect := api.FindingsEffect{Findings: []api.Period{}}
+	if h.deps.State.FeatureLevel() < fsm.Level8 {
+		return effect, fmt.Errorf("acknowledging findings needs feature level 8: %w", fsm.ErrFeatureLevel)
+	}
+	if err := h.checkGapNames(api.GapChange{Destination: a.Destination}, nil); err != nil {
+		return effect, err
+	}
+	for _, v := range h.deps.Reporter.Unattended().Verifications() {
+		if a.Destination != "" && a.Destination != v.Destination {
+			continue
+		}
+		findings, err := h.proofs().Acknowledge(ctx, v.Destination)
+		if err != nil {
+			return effect, err
+		}
+		for _, f := range findings {
+			effect.Findings = append(effect.Findings, api.NewPeriod(f.Period))
+		}
+	}
+	return effect, nil
 }

@@ -3,6 +3,7 @@ package problems
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -13,14 +14,25 @@ import (
 // findVerifyFindings is for scheduled runs. A person has seen the report, and a timer's unit fails.
 func findVerifyFindings(l *Observation, report func(api.Problem)) {
 	for _, v := range l.Verifications {
-		if v.EverySeconds == 0 || !v.HasFindings() {
+		if v.EverySeconds == 0 || len(v.OpenFindings) == 0 {
 			continue
 		}
-		report(api.Problem{
+		last := v.OpenFindings[len(v.OpenFindings)-1]
+		command := fmt.Sprintf("highlander verify --since %s --until %s", last.From.Format(time.RFC3339),
+			last.To.Add(time.Second).Format(time.RFC3339))
+		for _, flag := range last.Flags {
+			name, selector, _ := strings.Cut(flag, "=")
+			command += " " + name + " " + text.ShellWord(selector)
+		}
+		p := api.Problem{
 			Subject: v.Destination, Text: fmt.Sprintf("The samples at %s differ from those of the Prometheus servers", v.Destination),
-			Action: fmt.Sprintf("For the findings and their remedy, run on a node: `highlander verify --since %s --until %s`",
-				v.Findings.From.Format(time.RFC3339), v.Findings.To.Add(time.Second).Format(time.RFC3339)),
-		})
+			Detail: fmt.Sprintf("Open: %s, from %s UTC on.", text.Count(len(v.OpenFindings), "finding"), v.Findings.From.Format(time.DateTime)),
+			Action: fmt.Sprintf("For the newest finding and its remedy, run on a node: `%s`", command),
+		}
+		if l.FeatureLevel >= fsm.Level8 {
+			p.Action += ". If you can do without those samples: `highlander gap acknowledge --findings`"
+		}
+		report(p)
 	}
 }
 

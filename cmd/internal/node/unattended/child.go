@@ -2,11 +2,13 @@ package unattended
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +39,8 @@ func (c Child) Run(ctx context.Context, args ...string) ([]byte, error) {
 	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, config.EnvName("")) })
 	var output bytes.Buffer
 	command.Stdout = &output
+	var trace crashTrace
+	command.Stderr = &trace
 	command.WaitDelay = time.Second
 	// The command exits when its input ends, and so does not outlive a node that is killed.
 	if _, err := command.StdinPipe(); err != nil {
@@ -47,6 +51,41 @@ func (c Child) Run(ctx context.Context, args ...string) ([]byte, error) {
 	}
 	// If memory runs out, Linux is to kill the command and not the node. Other systems have no such file.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
-	err := command.Wait()
-	return output.Bytes(), err
+	switch err := command.Wait(); {
+	case err == nil:
+		return output.Bytes(), nil
+	case trace.hasCrashed:
+		return nil, errors.New("it crashed at " + cmp.Or(trace.place, "an unknown place"))
+	case command.ProcessState.ExitCode() < 0:
+		return nil, errors.New("it was killed, as when memory runs out")
+	}
+	return output.Bytes(), fmt.Errorf("it exited with status %d", command.ProcessState.ExitCode())
+}
+
+// crashTrace takes a command's error output, and keeps only where it has crashed. A panic's message may quote a secret.
+type crashTrace struct {
+	line       []byte
+	hasCrashed bool
+	place      string
+}
+
+var (
+	traceBegins = regexp.MustCompile(`^goroutine \d+ .*\]:\n`)
+	traceFrame  = regexp.MustCompile(`^\t.*/(cmd/[\w/]{1,200}\.go:\d+)`)
+)
+
+func (c *crashTrace) Write(output []byte) (int, error) {
+	const lineMax = 1 << 10
+	for part := range bytes.Lines(output) {
+		c.line = append(c.line, part[:min(len(part), lineMax-len(c.line))]...)
+		if !bytes.HasSuffix(part, []byte("\n")) {
+			break
+		}
+		c.hasCrashed = c.hasCrashed || traceBegins.Match(c.line)
+		if frame := traceFrame.FindSubmatch(c.line); frame != nil && c.hasCrashed {
+			c.place = cmp.Or(c.place, string(frame[1]))
+		}
+		c.line = c.line[:0]
+	}
+	return len(output), nil
 }

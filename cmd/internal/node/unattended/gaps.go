@@ -3,6 +3,7 @@ package unattended
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -35,7 +36,8 @@ func (f *Facts) Gaps() api.GapList {
 
 // judgeGap returns nil for a gap that unattended refills are not about.
 func (f *Facts) judgeGap(g *api.Gap, past fsm.GapAttempts) (_ *api.GapRefill, isDue bool) {
-	r := &api.GapRefill{Reason: api.RefillReason(past.Reason), Attempts: past.Count}
+	r := &api.GapRefill{Attempts: past.Count}
+	r.Reason, r.Failure = reasonOf(past)
 	isExpired := f.Now.Sub(g.To) > gapAgeMax
 	switch {
 	case !g.IsOwnFault(), past.Gap == 0 && (isExpired || g.State != api.GapOpen):
@@ -51,6 +53,9 @@ func (f *Facts) judgeGap(g *api.Gap, past fsm.GapAttempts) (_ *api.GapRefill, is
 		obstacle := f.findObstacle(g)
 		if isOwnLease := obstacle == api.RefillAwaitsLease && r.Reason == api.RefillRunning; !isOwnLease {
 			r.Reason = cmp.Or(obstacle, r.Reason, api.RefillDue)
+		}
+		if obstacle != "" {
+			r.Failure = ""
 		}
 		return r, obstacle == ""
 	}
@@ -73,6 +78,19 @@ func (f *Facts) findObstacle(g *api.Gap) api.RefillReason {
 }
 
 func groupOf(g *api.Gap) fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Group} }
+
+// failureSeparator stands between the reason and the failure in the state.
+const failureSeparator = ": "
+
+func reasonOf(record fsm.GapAttempts) (_ api.RefillReason, failure string) {
+	reason, failure, _ := strings.Cut(record.Reason, failureSeparator)
+	return api.RefillReason(reason), failure
+}
+
+// isWaiting says whether a run has ended because it cannot begin yet.
+func isWaiting(reason api.RefillReason) bool {
+	return reason != "" && reason != api.RefillRunning && !isAttempt(reason)
+}
 
 // isAttempt says whether a run that ends for this reason counts.
 func isAttempt(reason api.RefillReason) bool {
@@ -110,6 +128,9 @@ func (f *Facts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm
 		record.Count++
 	}
 	record.Reason = string(attempt.Reason)
+	if attempt.Failure != "" && f.State.FeatureLevel() >= fsm.Level8 {
+		record.Reason += failureSeparator + attempt.Failure
+	}
 	record.HasSentAll = record.HasSentAll || attempt.HasSentAll
 	record.MayResume = record.MayResume && f.isRefilled(g)
 	record.Time = f.Now.UnixMilli()

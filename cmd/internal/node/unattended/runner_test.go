@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +16,10 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/holes"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -32,6 +36,8 @@ type cluster struct {
 	result   string // of each verify; empty: it crashes
 	hangs    bool
 	commands []string
+	lacking  []fsm.Period                  // what each verify finds, or waits for
+	reloaded atomic.Pointer[config.Config] // replaces config
 }
 
 func withCluster(t *testing.T, level uint64, test func(*testing.T, *cluster)) {
@@ -52,9 +58,15 @@ func (c *cluster) apply(entry []byte, err error) error {
 
 func (c *cluster) must(entry []byte, err error) { expect.NoError(c.t, c.apply(entry, err)) }
 
+func (c *cluster) inForce() *config.Config { return cmp.Or(c.reloaded.Load(), &c.config) }
+
+func (c *cluster) proofs() proof.Keeper {
+	return proof.Keeper{State: c.state, Commit: func(_ context.Context, command any) error { return c.apply(fsm.Encode(command)) }}
+}
+
 func (c *cluster) facts() *unattended.Facts {
 	return &unattended.Facts{
-		Now: time.Now(), Started: c.started, Config: &c.config, State: c.state,
+		Now: time.Now(), Started: c.started, Config: c.inForce(), State: c.state,
 		Destinations: []api.DestinationStatus{{Name: "lts", State: c.delivery}},
 	}
 }
@@ -66,7 +78,7 @@ func (c *cluster) lead(d time.Duration) []string {
 	defer cancel()
 	r := &unattended.Runner{
 		Facts: c.facts, Command: c.command, Logger: slog.New(slog.DiscardHandler),
-		CommitRun:      func(_ context.Context, run *fsm.VerifyRun) error { return c.apply(fsm.Encode(run)) },
+		Config: c.inForce, Proofs: c.proofs(),
 		CommitAttempts: func(_ context.Context, a *fsm.GapAttempts) error { return c.apply(fsm.Encode(a)) },
 	}
 	expect.NoError(c.t, r.RunOnLeader(ctx))
@@ -84,7 +96,15 @@ func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
 			return expect.Value(time.Parse(time.RFC3339, flag[len("--since="):])).UnixMilli()
 		}
 		p := fsm.Period{From: timeIn(args[1]), To: timeIn(args[2])}
-		c.must(fsm.Encode(&fsm.VerifyRun{Destination: "lts", Result: c.result, Period: p, Time: time.Now().UnixMilli()}))
+		seen := proof.Group{ID: shop, Scraped: []fsm.Period{p}, SettledTo: p.To, IsSample: true}
+		lacking := holes.Closed([]fsm.Period{p}, holes.Closed([]fsm.Period{p}, c.lacking))
+		if c.result == fsm.VerifyWaiting {
+			seen.Waiting = lacking
+		} else {
+			seen.Findings = lacking
+		}
+		run := fsm.VerifyRun{Destination: "lts", Result: c.result, Period: p, Time: time.Now().UnixMilli()}
+		expect.NoError(c.t, c.proofs().Record(ctx, &proof.Run{VerifyRun: run, ByGroup: []proof.Group{seen}}, c.facts().Every("lts")))
 	}
 	return []byte(c.output), nil
 }
@@ -146,7 +166,7 @@ func TestWaitingIsNoAttempt(t *testing.T) {
 		expect.Equal(t, "runs during an outage", len(c.lead(time.Hour)), 0)
 		c.delivery = "up"
 		c.output = `{"reason": "servers"}`
-		expect.Equal(t, "runs while a server is down", len(c.lead(time.Hour)), 60)
+		expect.Equal(t, "runs while a server is down", len(c.lead(time.Hour)), 6)
 		c.expectGap(api.GapRefill{Reason: api.RefillAwaitsServers})
 		time.Sleep(24 * time.Hour)
 		c.expectGap(api.GapRefill{Reason: api.RefillExpired, IsGivenUp: true})
@@ -189,7 +209,12 @@ func TestGapThatAPersonHasRefilledGetsNoMore(t *testing.T) {
 }
 
 func TestScheduledRunsCoverAllTimeOnce(t *testing.T) {
-	withCluster(t, fsm.Level7, func(t *testing.T, c *cluster) {
+	checkSchedule(t, fsm.Level7)
+	checkSchedule(t, fsm.Level8)
+}
+
+func checkSchedule(t *testing.T, level uint64) {
+	withCluster(t, level, func(t *testing.T, c *cluster) {
 		c.config.Verify.Every = config.Duration(time.Hour)
 		c.result = fsm.VerifyComplete
 		runs := 0
@@ -201,7 +226,7 @@ func TestScheduledRunsCoverAllTimeOnce(t *testing.T) {
 		expect.Equal(t, "overdue", before.IsOverdue, false)
 
 		c.result = ""
-		expect.Equal(t, "runs that crash", len(c.lead(90*time.Minute)), 9)
+		expect.Equal(t, "runs that crash", len(c.lead(90*time.Minute)), 4)
 		expect.Equal(t, "overdue then", c.facts().Verifications()[0].IsOverdue, true)
 
 		c.result = fsm.VerifyComplete
@@ -210,4 +235,57 @@ func TestScheduledRunsCoverAllTimeOnce(t *testing.T) {
 		expect.Equal(t, "the beginning of the proof", after.Proven.From, before.Proven.From)
 		expect.Equal(t, "whether it is up to date", time.Since(after.Proven.To) < 15*time.Minute, true)
 	})
+}
+
+func TestGapWithoutServersCostsFewRunsAndEntries(t *testing.T) {
+	withCluster(t, fsm.Level8, func(t *testing.T, c *cluster) {
+		c.addGap(away)
+		c.output = `{"reason": "servers", "failure": "b:9090 was unreachable"}`
+		before := c.state.Applied()
+		expect.Equal(t, "runs", len(c.lead(23*time.Hour)), 28)
+		expect.Equal(t, "entries", c.state.Applied()-before, 3)
+		c.expectGap(api.GapRefill{Reason: api.RefillAwaitsServers, Failure: "b:9090 was unreachable"})
+		c.output = `{"reason": "not_shown"}`
+		expect.Equal(t, "runs once it is back", fmt.Sprint(c.lead(time.Minute)), fmt.Sprint([]string{compares, sends}))
+	})
+}
+
+func TestRunsPauseAndDoNotGrowWhileTheDestinationIsBehind(t *testing.T) {
+	withCluster(t, fsm.Level8, func(t *testing.T, c *cluster) {
+		c.config.Verify.Every = config.Duration(24 * time.Hour)
+		c.result = fsm.VerifyWaiting
+		c.lacking = []fsm.Period{{From: time.Now().Add(-time.Hour).UnixMilli(), To: math.MaxInt64}}
+		runs := c.lead(24 * time.Hour)
+		expect.Equal(t, "runs", len(runs), 26)
+		expect.Equal(t, "the last one", runs[25], runs[1])
+	})
+}
+
+func TestFindingIsLookedAtUntilItIsMended(t *testing.T) {
+	withCluster(t, fsm.Level8, func(t *testing.T, c *cluster) {
+		c.config.Verify.Every = config.Duration(24 * time.Hour)
+		c.result = fsm.VerifyComplete
+		c.lacking = []fsm.Period{{From: time.Now().Add(-time.Hour).UnixMilli(), To: time.Now().Add(-45 * time.Minute).UnixMilli()}}
+		expect.Equal(t, "runs from Friday to Monday", len(c.lead(72*time.Hour)), 3+16)
+		expect.Equal(t, "the finding", c.facts().Verifications()[0].Findings, api.NewPeriod(c.lacking[0]))
+		c.lacking = nil
+		c.lead(time.Hour)
+		v := c.facts().Verifications()[0]
+		expect.Equal(t, "findings after a replay", v.HasFindings(), false)
+		expect.Equal(t, "the proven time", v.Proven.To.Sub(v.Proven.From).Round(time.Hour), 96*time.Hour)
+	})
+}
+
+func TestOnlyAChangeOfTheSectionEndsARun(t *testing.T) {
+	for refillsGaps, wantAttempts := range map[bool]uint64{true: 1, false: 0} {
+		withCluster(t, fsm.Level8, func(t *testing.T, c *cluster) {
+			c.addGap(away)
+			c.hangs = true
+			next := c.config
+			next.Verify.RefillGaps = refillsGaps
+			time.AfterFunc(20*time.Minute, func() { c.reloaded.Store(&next) })
+			expect.Equal(t, "runs", len(c.lead(4*time.Hour+20*time.Minute)), 1)
+			expect.Equal(t, "those that reach their deadline", c.state.GapAttempts()[1].Count, wantAttempts)
+		})
+	}
 }

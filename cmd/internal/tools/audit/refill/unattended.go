@@ -34,6 +34,9 @@ func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error)
 		attempt.Reason = stopped.reason
 	case fetch.IsUnavailable(err) && r.Outcome.Before == nil:
 		attempt.Reason = api.RefillAwaitsStorage
+		fallthrough
+	default:
+		attempt.Failure = verify.DescribeFailure("refilling", err)
 	}
 	return attempt, err
 }
@@ -65,7 +68,7 @@ func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	return r.checkClosed(ctx)
 }
 
-// checkReadiness has the checks that cost little, because a run that waits is repeated every minute.
+// checkReadiness has the checks that cost little, because a run that waits is repeated.
 func (r *Run) checkReadiness(ctx context.Context) error {
 	gap, err := r.readGap(ctx)
 	if err != nil {

@@ -96,6 +96,11 @@ func (b *Backlog) PeriodsOf(tenant, group string) (periods []compare.Period) {
 	return periods
 }
 
+// SentTo returns the time of a group's newest sample at the last Update, or 0.
+func (b *Backlog) SentTo(tenant, group string) int64 {
+	return max(GroupIn(b.latest, tenant, group).NewestSampleAt.UnixMilli(), 0)
+}
+
 // GroupIn returns the status of a group. It is empty if the cluster does not know the group.
 func GroupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
 	for i := range doc.Groups {

@@ -36,6 +36,8 @@ type Scope struct {
 	Period compare.Period
 	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
 	Backlog func(tenant, group string) []compare.Period
+	// SentTo returns how far the sources of a group have sent, or 0. It may be nil.
+	SentTo func(tenant, group string) int64
 	// Gaps returns what the cluster lists for a group. It may be nil.
 	Gaps func(tenant, group string) absence.Gaps
 	// Progress is told which part of the work is done, from 0 to 1. It may be nil.

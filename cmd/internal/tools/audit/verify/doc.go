@@ -7,6 +7,7 @@
 //	verify.go   which series are checked
 //	tally.go    findings, merged into periods
 //	report.go   the report
+//	record.go   what the cluster is told of it
 //	plan.go     the periods that a refill reads
 //	refill.go   their fills
 //	body.go     fills as remote-write bodies

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -48,6 +49,7 @@ type GroupReport struct {
 	ReadingServers []string `json:"reading_servers,omitempty"`
 
 	missing []compare.Period
+	seen    proof.Group
 }
 
 // Checked says what was compared. A sample that several servers have counts once.

@@ -31,7 +31,9 @@ type tally struct {
 	periods     map[compare.Kind][]*period // by time
 	checked     Checked
 	scraped     compare.Period
-	hasScraped  []bool // by server
+	scrapedIn   []compare.Period
+	sampled     compare.Period // encloses the samples of the checked series
+	hasScraped  []bool         // by server
 	targets     map[uint64]bool
 	instances   map[string]bool
 	isInStorage bool
@@ -61,6 +63,7 @@ func newTally(g *replicas.Group, w *walk.Walk, countsUps bool) *tally {
 
 // recordServers records which servers have scraped in a window, and when.
 func (t *tally) recordServers(w *walk.Window) {
+	t.scrapedIn = append(t.scrapedIn, w.Site.Scraped()...)
 	for server, list := range w.Ups {
 		for i := range list {
 			samples := compare.Within(list[i].Samples, w.Period)
@@ -80,6 +83,7 @@ func (t *tally) use(_ context.Context, result compare.Result) error {
 	defer t.mu.Unlock()
 	for _, checked := range result.Checked {
 		series := checked.Series
+		t.sampled = t.sampled.Union(compare.SpanOf(series.Samples))
 		t.isInStorage = t.isInStorage || checked.IsStored
 		if t.example == "" {
 			t.example = series.Labels.String()
@@ -188,12 +192,12 @@ func mergeNearest(list []*period, limit int) []*period {
 }
 
 // report ends the tally.
-func (t *tally) report(storedInstead string) *GroupReport {
+func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	g := t.group
 	r := &GroupReport{
 		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
 		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing,
-		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead,
+		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead, seen: t.seen(scope),
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
 	if t.scraped.To > 0 {

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -11,6 +12,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 )
 
 // Verify compares the storage with the servers. It returns an error if there is nothing to compare.
@@ -53,20 +55,36 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		if err != nil {
 			return nil, err
 		}
-		report.Groups = append(report.Groups, t.report(c.judges[g].StoredInstead()))
+		report.Groups = append(report.Groups, t.report(scope, c.judges[g].StoredInstead()))
 	}
 	report.Result = report.judge()
 	return report, nil
+}
+
+var errNothing = errors.New("nothing to compare")
+
+// DescribeFailure says which server or step has failed, and how. It quotes nothing of the error, which may have a secret.
+func DescribeFailure(step string, err error) string {
+	if failure, isOfEndpoint := errors.AsType[*fetch.Failure](err); isOfEndpoint {
+		return failure.Summary + " while " + step
+	}
+	if errors.Is(err, errNothing) {
+		return "the servers or the storage had nothing to compare"
+	}
+	if _, isOfNode := errors.AsType[*client.Error](err); isOfNode {
+		return "a request to the node failed while " + step
+	}
+	return "it stopped while " + step
 }
 
 // explainEmpty returns an error if the comparison had nothing on one side.
 func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 	switch {
 	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
-		return fmt.Errorf("nothing to compare: in this period, no series that %s sends matches --match", g.Servers[0].Name())
+		return fmt.Errorf("%w: in this period, no series that %s sends matches --match", errNothing, g.Servers[0].Name())
 	case t.checked.UpSamples+t.checked.OtherSamples == 0:
-		return fmt.Errorf("nothing to compare: %s has no samples of this period that its rules would send; check --since, "+
-			"--until and the server's retention", g.Servers[0].Name())
+		return fmt.Errorf("%w: %s has no samples of this period that its rules would send; check --since, "+
+			"--until and the server's retention", errNothing, g.Servers[0].Name())
 	case g.IsInStorage || t.isInStorage:
 		return nil
 	case t.isAllWaiting(): // the first samples are still in the backlog
@@ -83,8 +101,8 @@ func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 		advice = fmt.Sprintf("it has %s instead. If a label is removed on the way, name it with --replica-label; if a node "+
 			"relabels, name the node with --storage.path", instead)
 	}
-	return fmt.Errorf("nothing to compare: asked %s, %s has none of the series of %s, such as %s, neither in this period "+
-		"nor now; %s", tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
+	return fmt.Errorf("%w: asked %s, %s has none of the series of %s, such as %s, neither in this period "+
+		"nor now; %s", errNothing, tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
 }
 
 // meter turns the periods that are done into a part of the whole work.

@@ -1,0 +1,90 @@
+package unattended
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// lookPauseMax is the longest pause between two looks at findings that nobody mends.
+const lookPauseMax = 6 * time.Hour
+
+// verify starts the scheduled run if that is due, or else looks at findings again.
+func (r *Runner) verify(ctx context.Context) error {
+	f := r.Facts()
+	if !f.mayVerify() || ctx.Err() != nil {
+		return nil
+	}
+	name := f.destination().Name
+	p := proof.Load(f.State, name)
+	due, isDue := p.Due(f.Now, f.knownPeriod(), f.Every(name))
+	if !isDue || !r.pace.verify.isOver() {
+		return r.lookAgain(ctx, f, p)
+	}
+	err := r.runVerify(ctx, f, due, nil)
+	after := f.State.Proof(name)
+	if after.Last.IsFinished() && after.AwaitedTo <= after.CheckedTo {
+		r.pace.verify = pause{}
+	} else {
+		r.pace.verify = r.pace.verify.next(min(f.Every(name), retryAfter), pauseMax)
+	}
+	return err
+}
+
+// lookAgain checks one part of the open findings, each in its turn. A replay or a late shard may have mended it.
+func (r *Runner) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error {
+	looks := p.Looks(f.knownPeriod())
+	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {
+		r.pace.looks = looking{}
+		return nil
+	}
+	l, open := &r.pace.looks, p.Open()
+	if newest := open[len(open)-1].From; newest > l.newest {
+		*l = looking{newest: newest, pause: pause{retryAfter, time.Now()}}
+	}
+	if !l.isOver() {
+		return nil
+	}
+	look := looks[l.turn%len(looks)]
+	err := r.runVerify(ctx, f, look.Period, proof.Flags(look.FoundBy))
+	if hasMended := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod())) < len(looks); !hasMended {
+		l.turn++
+		l.pause = l.next(retryAfter, lookPauseMax)
+	}
+	return err
+}
+
+// looking is how far the looks at findings have got.
+type looking struct {
+	pause
+	turn   int
+	newest int64 // the beginning of the newest finding; a newer one starts the looks anew
+}
+
+// runVerify leaves it to the command to record its result, as that of a person does.
+func (r *Runner) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []string) error {
+	name, period := f.destination().Name, api.NewPeriod(p)
+	before := f.State.Verification(name).Last
+	result, err := r.run(ctx, append([]string{
+		"verify", "--since=" + period.From.Format(time.RFC3339), "--until=" + period.To.Format(time.RFC3339), "--destination=" + name,
+	}, flags...)...)
+	if err != nil {
+		return err
+	}
+	after := f.State.Proof(name)
+	isRecorded := after.Last != before
+	if isRecorded && (after.Last.Result != fsm.VerifyFailed || after.Failure != "") { // then it is logged too
+		return nil
+	}
+	run := proof.Run{Failure: cmp.Or(result.Failure, "its result was not recorded")}
+	r.Logger.Warn("a run of verify has failed", "destination", name, "failure", run.Failure)
+	if isRecorded {
+		return nil
+	}
+	run.VerifyRun = fsm.VerifyRun{Destination: name, Result: fsm.VerifyFailed, Time: r.Facts().Now.UnixMilli()}
+	return r.Proofs.Record(ctx, &run, f.Every(name))
+}

@@ -1,0 +1,84 @@
+package proof
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	spansMax  = 32
+	groupsMax = 4096
+)
+
+// addCompared records the time for which a run has read every group, whatever it has found there.
+func (p *Proof) addCompared(r *Run, every time.Duration) {
+	if r.IsNarrowed || len(r.ByGroup) == 0 {
+		return
+	}
+	settledTo, compared := r.judgedTo(), periods{r.Period}
+	p.Delay = 0
+	for _, g := range r.ByGroup {
+		settledTo = min(settledTo, g.SettledTo)
+		compared = compared.within(g.Scraped...)
+		p.Delay = max(p.Delay, g.Delay)
+		if !slices.Contains(p.Groups, keyOf(g.ID)) {
+			p.Groups = append(p.Groups, keyOf(g.ID))
+		}
+	}
+	p.Groups = p.Groups[max(len(p.Groups)-groupsMax, 0):]
+	for _, part := range compared.without(since(settledTo)) {
+		p.addSpan(fsm.ProofSpan{Period: part, Groups: r.Groups, IsEverySeries: r.IsEverySeries})
+	}
+	p.advance(r, settledTo, every)
+}
+
+func (p *Proof) addSpan(added fsm.ProofSpan) {
+	var spans []fsm.ProofSpan
+	for _, known := range p.Compared {
+		switch {
+		case distance(known.Period, added.Period) > 0:
+			spans = append(spans, known)
+		case contains(added.Period, known.Period):
+		case contains(known.Period, added.Period):
+			return
+		default:
+			added.Period = periods{known.Period, added.Period}.enclosure()
+			added.Groups = min(added.Groups, known.Groups)
+			added.IsEverySeries = added.IsEverySeries && known.IsEverySeries
+		}
+	}
+	spans = append(spans, added)
+	slices.SortFunc(spans, func(a, b fsm.ProofSpan) int { return cmp.Compare(a.From, b.From) })
+	if len(spans) > spansMax { // the shortest goes, unless it is the newest
+		shortest := slices.MinFunc(spans[:spansMax], func(a, b fsm.ProofSpan) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
+		spans = slices.DeleteFunc(spans, func(span fsm.ProofSpan) bool { return span == shortest })
+	}
+	p.Compared = spans
+}
+
+// provenSpan returns the newest part of the compared time that has neither a finding nor a gap.
+//
+// A person checks the last hour at noon. That part lies beyond SettledTo, and the next nightly run will join it to the
+// weeks before. Until then it must not take their place.
+func (p *Proof) provenSpan() (proven fsm.ProofSpan) {
+	lacking := periodsOf(p.Unmended)
+	for i := range p.gaps {
+		if g := &p.gaps[i]; g.Group == nil || len(p.Groups) == 0 || slices.Contains(p.Groups, keyOf(*g.Group)) {
+			lacking = append(lacking, g.Missing...)
+		}
+	}
+	lacking = lacking.widened()
+	for _, span := range p.Compared {
+		if span.From > p.SettledTo && proven.To != 0 {
+			break
+		}
+		if parts := (periods{span.Period}).without(lacking...); len(parts) > 0 {
+			proven = span
+			proven.Period = parts[len(parts)-1]
+		}
+	}
+	return proven
+}

@@ -1,0 +1,199 @@
+package proof
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	findingsMax      = 64
+	selectorBytesMax = 1 << 10 // of one finding
+)
+
+// Open returns the findings that are a problem, the oldest first.
+func (p *Proof) Open() []fsm.ProofFinding {
+	return slices.DeleteFunc(slices.Clone(p.Unmended), func(f fsm.ProofFinding) bool {
+		return f.IsAcknowledged || len(periods{f.Period}.without(p.dismissedGaps(f.Group)...)) == 0
+	})
+}
+
+// dismissedGaps returns what a group may lack because of gaps that an operator has acknowledged or skipped.
+func (p *Proof) dismissedGaps(group uint64) (lacking periods) {
+	for i := range p.gaps {
+		g := &p.gaps[i]
+		if g.Group != nil && !mayBeSame(keyOf(*g.Group), group) {
+			continue
+		}
+		if described := api.NewGap(g); described.IsDismissed() && g.From != 0 {
+			for _, part := range g.Missing {
+				lacking = append(lacking, fsm.Period{From: part.From - p.Delay - g.Interval, To: part.To + g.Interval})
+			}
+		}
+	}
+	return lacking.widened()
+}
+
+func mayBeSame(group, other uint64) bool { return group == other || group == 0 || other == 0 }
+
+func periodsOf(findings []fsm.ProofFinding) (all periods) {
+	for _, f := range findings {
+		all = append(all, f.Period)
+	}
+	return all
+}
+
+// appendParts appends a copy of a finding for each of some periods.
+func appendParts(list []fsm.ProofFinding, f fsm.ProofFinding, parts periods) []fsm.ProofFinding {
+	for _, f.Period = range parts {
+		list = append(list, f)
+	}
+	return list
+}
+
+// covers says whether a run with one selection checks all that a run with another one does.
+func covers(run, other fsm.ProofSelection) bool {
+	switch {
+	case run.LacksServers && !other.LacksServers, run.IsSample && !other.IsSample, !isSubset(run.Ignore, other.Ignore):
+		return false
+	case len(run.Match) == 0:
+		return true
+	}
+	return len(other.Match) > 0 && isSubset(other.Match, run.Match)
+}
+
+// Flags returns those of a run of verify that checks all that a run with a selection has.
+func Flags(s fsm.ProofSelection) (flags []string) {
+	if len(s.Match) == 0 && !s.IsSample {
+		s.Match = []string{everySeries}
+	}
+	for _, selector := range s.Match {
+		flags = append(flags, "--match="+selector)
+	}
+	for _, selector := range s.Ignore {
+		flags = append(flags, "--ignore="+selector)
+	}
+	return flags
+}
+
+func (p *Proof) mend(r *Run) (hasMended bool) {
+	var kept []fsm.ProofFinding
+	for _, f := range p.Unmended {
+		mended := r.mendedPartsOf(f)
+		hasMended = hasMended || len(mended) > 0
+		kept = appendParts(kept, f, periods{f.Period}.without(mended...))
+	}
+	p.Unmended = kept
+	return hasMended
+}
+
+// mendedPartsOf returns where the run would have seen a finding, and has seen nothing. What the servers have lost since
+// is not mended.
+func (r *Run) mendedPartsOf(f fsm.ProofFinding) periods {
+	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
+	if len(groups) == 0 || f.Group == 0 && r.OnlyMends {
+		return nil
+	}
+	mended := periods{f.Period}.within(r.Period)
+	for _, g := range groups {
+		if len(g.Scraped) == 0 || !covers(r.selectionOf(&g), f.FoundBy) {
+			return nil
+		}
+		lacking := periods(slices.Concat(g.Findings, g.Skipped, g.Waiting)).widened()
+		mended = mended.within(since(g.Scraped[0].From)).without(lacking...)
+	}
+	return mended
+}
+
+func (p *Proof) addFindings(r *Run) {
+	if len(r.ByGroup) == 0 && r.Result == fsm.VerifyFindings { // from the command of release 1.6.0, which says no more
+		p.addFinding(fsm.ProofFinding{FoundBy: fsm.ProofSelection{IsSample: !r.IsEverySeries}}, periods{r.Findings})
+	}
+	for _, g := range r.ByGroup {
+		f := fsm.ProofFinding{Group: keyOf(g.ID), FoundBy: r.selectionOf(&g)}
+		if len(fmt.Sprint(f.FoundBy.Match, f.FoundBy.Ignore)) > selectorBytesMax {
+			f.FoundBy = fsm.ProofSelection{IsSample: g.IsSample}
+		}
+		p.addFinding(f, g.Findings)
+		f.IsAcknowledged = true
+		p.Unmended = appendParts(p.Unmended, f, g.Skipped)
+	}
+	if r.result() == fsm.VerifyFindings {
+		p.FoundAt = r.Time
+	}
+}
+
+// addFinding adds a finding for some periods. It leaves out what was acknowledged before.
+func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
+	var acknowledged periods
+	for _, known := range p.Unmended {
+		if known.IsAcknowledged && mayBeSame(known.Group, f.Group) {
+			acknowledged = append(acknowledged, known.Period)
+		}
+	}
+	for _, whole := range found {
+		parts := periods{whole}
+		// Another run may check other series, which lack a scrape more. A loss that goes on is a new problem.
+		if len(parts.without(acknowledged.widened()...)) > 0 {
+			p.Unmended = appendParts(p.Unmended, f, parts.without(acknowledged...))
+		}
+	}
+}
+
+// mergeFindings joins findings that are alike and touch each other. Beyond the bound it joins the nearest too.
+func (p *Proof) mergeFindings() {
+	var merged []fsm.ProofFinding
+	slices.SortStableFunc(p.Unmended, func(a, b fsm.ProofFinding) int { return cmp.Compare(a.From, b.From) })
+	for _, f := range p.Unmended {
+		merged = append(merged, f)
+		if i, k, cost := cheapestPair(merged); cost <= 0 || len(merged) > findingsMax {
+			merged[i] = merge(merged[i], merged[k])
+			merged = slices.Delete(merged, k, k+1)
+		}
+	}
+	p.Unmended = merged
+}
+
+// cheapestPair returns the two findings that lose least by a merge. An acknowledged one is never paired with an open one.
+func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) {
+	const unlike = math.MaxInt64 / 2
+	least = math.MaxInt64
+	for k, b := range findings {
+		for i, a := range findings[:k] {
+			cost := distance(a.Period, b.Period)
+			if a.Group != b.Group || !covers(a.FoundBy, b.FoundBy) || !covers(b.FoundBy, a.FoundBy) {
+				cost += unlike
+			}
+			if cost < least && a.IsAcknowledged == b.IsAcknowledged {
+				first, second, least = i, k, cost
+			}
+		}
+	}
+	return first, second, least
+}
+
+// merge returns a finding that only a run which would see both can mend.
+func merge(a, b fsm.ProofFinding) fsm.ProofFinding {
+	a.Period = periods{a.Period, b.Period}.enclosure()
+	if a.Group != b.Group {
+		a.Group = 0
+	}
+	if !covers(a.FoundBy, b.FoundBy) {
+		a.FoundBy = fsm.ProofSelection{IsSample: a.FoundBy.IsSample && b.FoundBy.IsSample}
+	}
+	return a
+}
+
+// Describe returns the proof for the status.
+func (p *Proof) Describe() api.Verification {
+	v := api.NewVerification(p.Destination, new(p.Summary()))
+	v.LastFailure = p.Failure
+	for _, f := range p.Open() {
+		v.OpenFindings = append(v.OpenFindings, api.Finding{Period: api.NewPeriod(f.Period), Flags: Flags(f.FoundBy)})
+	}
+	return v
+}

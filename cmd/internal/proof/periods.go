@@ -1,0 +1,50 @@
+package proof
+
+import (
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// Times are in milliseconds. A period does not include its end.
+const (
+	minute = 60_000
+	hour   = 60 * minute
+	// margin is how far beyond a finding or a gap the series that were not checked may be lacking.
+	margin = minute
+)
+
+type periods []fsm.Period
+
+func (ps periods) without(others ...fsm.Period) periods {
+	return holes.Closed(slices.Clone(ps), slices.Clone(others))
+}
+
+func (ps periods) within(others ...fsm.Period) periods { return ps.without(ps.without(others...)...) }
+
+func (ps periods) widened() (wide periods) {
+	for _, p := range ps {
+		wide = append(wide, fsm.Period{From: p.From - margin, To: p.To + margin})
+	}
+	return wide
+}
+
+// enclosure is zero if there are no periods.
+func (ps periods) enclosure() (all fsm.Period) {
+	for i, p := range ps {
+		if i == 0 {
+			all = p
+		}
+		all = fsm.Period{From: min(all.From, p.From), To: max(all.To, p.To)}
+	}
+	return all
+}
+
+func since(t int64) fsm.Period { return fsm.Period{From: t, To: math.MaxInt64} }
+
+func contains(outer, inner fsm.Period) bool { return outer.From <= inner.From && inner.To <= outer.To }
+
+// distance is negative if the periods overlap.
+func distance(a, b fsm.Period) int64 { return max(a.From, b.From) - min(a.To, b.To) }

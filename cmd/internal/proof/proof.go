@@ -1,0 +1,141 @@
+package proof
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Proof is that of one destination, with the gaps that concern it.
+type Proof struct {
+	fsm.Proof
+	gaps []fsm.GapRecord
+}
+
+// Load returns a copy of what the state has.
+func Load(state *fsm.FSM, destination string) *Proof {
+	p := &Proof{Proof: state.Proof(destination)}
+	if p.Last.Result != "" { // the status asks often, also where verify has never run
+		p.readGaps(state)
+	}
+	p.Groups = slices.Clone(p.Groups)
+	p.Compared = slices.Clone(p.Compared)
+	p.Unmended = slices.Clone(p.Unmended)
+	if p.Revision == 0 {
+		p.inherit()
+	}
+	return p
+}
+
+func (p *Proof) readGaps(state *fsm.FSM) {
+	gaps, _ := state.Gaps()
+	p.gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool {
+		return len(g.Missing) == 0 || cmp.Or(g.Destination, p.Destination) != p.Destination
+	})
+}
+
+// inherit takes over what the rules of feature level 7 have left.
+func (p *Proof) inherit() {
+	p.SettledTo = p.CheckedTo
+	if p.Last.Result == fsm.VerifyWaiting && !p.Last.IsNarrowed {
+		p.AwaitedTo = p.Last.Period.To
+	}
+	if p.Proven.To != 0 {
+		p.Compared = []fsm.ProofSpan{{Period: p.Proven, Groups: p.ProvenGroups, IsEverySeries: p.IsEverySeries}}
+	}
+	if p.Findings.To != 0 {
+		p.Unmended = []fsm.ProofFinding{{Period: p.Findings, FoundBy: fsm.ProofSelection{IsSample: true}}}
+	}
+}
+
+// Summary has the proven period and the open findings, as they follow from the runs and from today's gaps.
+func (p *Proof) Summary() fsm.Verification {
+	v, proven := p.Verification, p.provenSpan()
+	v.Proven = proven.Period
+	v.ProvenGroups = proven.Groups
+	v.IsEverySeries = proven.IsEverySeries
+	v.Findings = periodsOf(p.Open()).enclosure()
+	return v
+}
+
+// Keeper changes proofs, on the leader.
+type Keeper struct {
+	State *fsm.FSM
+	// Commit writes an *fsm.Proof or an *fsm.VerifyRun to the log, and returns the error with which the state refuses it.
+	Commit func(ctx context.Context, command any) error
+}
+
+// Record keeps the result of a run. every is the time between the destination's scheduled runs, or 0.
+func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error {
+	switch level := k.State.FeatureLevel(); {
+	case level >= fsm.Level8:
+		return k.change(ctx, run.Destination, func(p *Proof) bool { return p.add(*run, every) })
+	case level == fsm.Level7 && !run.OnlyMends:
+		return k.Commit(ctx, &run.VerifyRun)
+	}
+	return nil
+}
+
+// Acknowledge ends the problem of a destination's open findings, and returns them.
+func (k Keeper) Acknowledge(ctx context.Context, destination string) (open []fsm.ProofFinding, err error) {
+	err = k.change(ctx, destination, func(p *Proof) bool {
+		open = p.Open()
+		for i := range p.Unmended {
+			p.Unmended[i].IsAcknowledged = true
+		}
+		return len(open) > 0
+	})
+	return open, err
+}
+
+// change begins anew if another change has come between its read and its entry.
+func (k Keeper) change(ctx context.Context, destination string, edit func(*Proof) (isChanged bool)) (err error) {
+	const attempts = 10
+	for range attempts {
+		p := Load(k.State, destination)
+		p.readGaps(k.State)
+		if !edit(p) {
+			return nil
+		}
+		p.Revision++
+		p.IsRefilled = false
+		p.Verification = p.Summary()
+		if err = k.Commit(ctx, &p.Proof); !errors.Is(err, fsm.ErrInUse) {
+			break
+		}
+	}
+	return err
+}
+
+func (p *Proof) add(r Run, every time.Duration) (isChanged bool) {
+	if p.Last.Time > r.Time+fsm.FutureMax.Milliseconds() { // a clock was ahead, and its times would outrank all later runs
+		p.Proof = fsm.Proof{Destination: p.Destination, Revision: p.Revision, Unmended: p.Unmended}
+	}
+	r.ByGroup = slices.Clone(r.ByGroup)
+	for i := range r.ByGroup {
+		r.ByGroup[i].awaitSources(r.Time)
+	}
+	hasMended := p.mend(&r)
+	if r.OnlyMends && !hasMended {
+		return false
+	}
+	if !r.OnlyMends {
+		p.addFindings(&r)
+		p.addCompared(&r, every)
+	}
+	p.mergeFindings()
+	for i := range p.Compared {
+		if span := &p.Compared[i]; r.LeavesOut && distance(span.Period, r.Period) < 0 {
+			span.IsEverySeries = false
+		}
+	}
+	p.Last = r.VerifyRun
+	p.Last.Result = r.result()
+	p.Failure = r.Failure
+	p.CheckedAt = cmp.Or(p.CheckedAt, r.Time)
+	return true
+}

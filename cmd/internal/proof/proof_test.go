@@ -1,0 +1,216 @@
+package proof_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/cmd/internal/proof"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+const hour = 3_600_000
+
+var shop, lab = fsm.GroupID{Name: "shop"}, fsm.GroupID{Name: "lab"}
+
+func hours(from, to int64) fsm.Period { return fsm.Period{From: from * hour, To: to * hour} }
+
+// cluster has a real state. Its clock is at the end of the newest run.
+type cluster struct {
+	proof.Keeper
+	t     *testing.T
+	now   int64
+	every time.Duration
+}
+
+func newCluster(t *testing.T, level uint64) *cluster {
+	c := &cluster{t: t, every: 24 * time.Hour}
+	c.State = fsm.New(fsm.Options{})
+	c.Commit = func(_ context.Context, command any) error {
+		err, _ := c.State.Apply(&raft.Log{Index: c.State.Applied() + 1, Data: expect.Value(fsm.Encode(command))}).(error)
+		return err
+	}
+	upgrade(level)(c)
+	expect.NoError(t, c.Commit(t.Context(), &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
+	return c
+}
+
+// String gives whole hours, and so leaves out the margins.
+func (c *cluster) String() string {
+	show := func(p fsm.Period) string { return fmt.Sprintf("%d-%d", (p.From+hour/2)/hour, (p.To+hour/2)/hour) }
+	p := proof.Load(c.State, "lts")
+	shown := "proven " + show(p.Summary().Proven)
+	for _, f := range p.Open() {
+		shown += ", open " + show(f.Period)
+	}
+	return shown
+}
+
+type (
+	step   func(*cluster)
+	option func(*proof.Run, *proof.Group)
+)
+
+// run is a complete one of a large site, unless options say otherwise.
+func run(from, to int64, options ...option) step {
+	return func(c *cluster) {
+		p := hours(from, to)
+		c.now = max(c.now, p.To)
+		r := &proof.Run{
+			VerifyRun: fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyComplete, Period: p, Groups: 1, Time: c.now},
+			ByGroup:   []proof.Group{{ID: shop, Scraped: []fsm.Period{p}, IsSample: true, SentTo: c.now, SettledTo: c.now}},
+		}
+		for _, change := range options {
+			change(r, &r.ByGroup[0])
+		}
+		expect.NoError(c.t, c.Record(c.t.Context(), r, c.every))
+	}
+}
+
+func finds(from, to int64) option {
+	return func(r *proof.Run, g *proof.Group) {
+		r.Result = fsm.VerifyFindings
+		r.Findings = hours(from, to)
+		g.Findings = append(g.Findings, r.Findings)
+	}
+}
+
+func matches(selector string) option {
+	return func(r *proof.Run, g *proof.Group) {
+		r.IsNarrowed = true
+		r.Selection.Match = []string{selector}
+		g.IsSample = false
+	}
+}
+
+func scrapedFrom(from int64) option {
+	return func(_ *proof.Run, g *proof.Group) { g.Scraped[0].From = from * hour }
+}
+func sentTo(to int64) option                     { return func(_ *proof.Run, g *proof.Group) { g.SentTo = to * hour } }
+func ofEverySeries(_ *proof.Run, g *proof.Group) { g.IsSample = false }
+func ofLab(_ *proof.Run, g *proof.Group)         { g.ID = lab }
+func delayed(_ *proof.Run, g *proof.Group)       { g.SettledTo -= hour }
+func refills(r *proof.Run, _ *proof.Group)       { r.OnlyMends = true }
+func ignores(r *proof.Run, _ *proof.Group)       { r.Selection.Ignore = []string{"a"} }
+
+func gap(op string, group fsm.GroupID, from, to int64) step {
+	return func(c *cluster) {
+		record := fsm.GapRecord{Group: &group, Period: hours(from, to), Cause: fsm.CauseAway}
+		expect.NoError(c.t, c.Commit(c.t.Context(), &fsm.GapOp{Op: op, Gaps: []fsm.GapRecord{record}}))
+	}
+}
+
+func upgrade(level uint64) step {
+	return func(c *cluster) { expect.NoError(c.t, c.Commit(c.t.Context(), &fsm.ClusterOp{FeatureLevel: level})) }
+}
+
+func acknowledge(c *cluster)     { expect.Value(c.Acknowledge(c.t.Context(), "lts")) }
+func withoutSchedule(c *cluster) { c.every = 0 }
+func correctClock(c *cluster)    { c.now = 0 }
+
+// Each sequence follows a complete run from hour 1 to hour 24.
+func TestWhatRunsProve(t *testing.T) {
+	friday, narrowed := run(24, 48, finds(30, 31)), run(24, 40, matches("a"), finds(30, 31))
+	const whole, cut, open = "proven 1-48", "proven 31-48", "proven 31-48, open 30-31"
+	for _, c := range []struct {
+		name, want string
+		steps      []step
+	}{
+		{"the next run", whole, []step{run(24, 48)}},
+		{"a narrowed run", "proven 1-24", []step{run(24, 48, matches("a"))}},
+		{"emptied disks", cut, []step{run(24, 48, scrapedFrom(31))}},
+		{"an open gap", cut, []step{run(24, 48), gap(fsm.OpAdd, shop, 30, 31)}},
+		{"a closed gap", whole, []step{gap(fsm.OpAdd, shop, 30, 31), run(24, 48), gap(fsm.OpClose, shop, 30, 31)}},
+		{"the gap of a group that is not compared", whole, []step{gap(fsm.OpAdd, lab, 30, 31), run(24, 48)}},
+		{"an acknowledged gap", cut, []step{gap(fsm.OpAdd, shop, 30, 31), friday, gap(fsm.OpAcknowledge, shop, 0, 0)}},
+		{"that of another group", open, []step{gap(fsm.OpAdd, lab, 30, 31), friday, gap(fsm.OpAcknowledge, lab, 0, 0)}},
+		{"old timestamps are still to come", "proven 1-47", []step{run(24, 48, delayed)}},
+
+		{"nobody mends a finding", "proven 31-999, open 30-31", []step{friday, run(48, 72), run(72, 999)}},
+		{"it is mended", whole, []step{friday, run(29, 32)}},
+		{"a refill mends it", whole, []step{friday, run(29, 32, refills)}},
+		{"a refill of another group", open, []step{friday, run(29, 32, refills, ofLab)}},
+		{"a run that ignores series", open, []step{friday, run(29, 32, ignores)}},
+		{"the servers no longer have it", open, []step{friday, run(24, 48, scrapedFrom(40))}},
+		{"it is acknowledged, and found again", cut, []step{friday, acknowledge, friday}},
+		{"it is acknowledged, and goes on", "proven 35-48, open 31-35", []step{friday, acknowledge, run(24, 48, finds(30, 35))}},
+		{"only a narrowed run finds it", open, []step{narrowed, run(24, 48), run(24, 48, matches("b"))}},
+		{"the same selection mends it", whole, []step{narrowed, run(24, 48), run(24, 48, matches("a"))}},
+		{"every series mends it", whole, []step{narrowed, run(24, 48, ofEverySeries)}},
+
+		{"the last hour, between two nights", "proven 1-24", []step{run(35, 36)}},
+		{"and the next night", whole, []step{run(35, 36), run(24, 48)}},
+		{"a lasting break", "proven 400-424", []step{run(400, 424)}},
+		{"the timer misses a night", "proven 44-72", []step{withoutSchedule, run(44, 72)}},
+		{"a clock was ahead", "proven 24-48", []step{run(700, 900), correctClock, run(24, 48)}},
+		{"the servers are an hour late", "proven 1-47", []step{run(24, 48, finds(47, 48), sentTo(47))}},
+		{"they are five hours late", "proven 1-43, open 43-46", []step{run(24, 48, finds(43, 48), sentTo(43))}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cluster := newCluster(t, fsm.Level8)
+			for _, step := range append([]step{run(1, 24)}, c.steps...) {
+				step(cluster)
+			}
+			expect.Equal(t, "the status", cluster.String(), c.want)
+		})
+	}
+}
+
+func TestUpgradeKeepsProofAndFindings(t *testing.T) {
+	c := newCluster(t, fsm.Level7)
+	for _, step := range []step{run(1, 24, finds(5, 6)), run(24, 30), upgrade(fsm.Level8), run(30, 99)} {
+		step(c)
+	}
+	expect.Equal(t, "the status", c.String(), "proven 24-99, open 5-6")
+}
+
+func TestFindingsAreMergedAtTheBound(t *testing.T) {
+	c := newCluster(t, fsm.Level8)
+	for n := int64(1); n <= 80; n++ {
+		run(2*n, 2*n+2, finds(2*n, 2*n+1), matches(fmt.Sprint(strings.Repeat("a", 1000), n)))(c)
+	}
+	open := proof.Load(c.State, "lts").Open()
+	expect.Equal(t, "the findings", len(open), 64)
+	expect.Equal(t, "the merged one", fmt.Sprint(open[0].Period, proof.Flags(open[0].FoundBy)), fmt.Sprint(hours(2, 35), ` [--match={__name__!=""}]`))
+}
+
+func TestChangesAtOnceAreBothKept(t *testing.T) {
+	c := newCluster(t, fsm.Level8)
+	other := *c
+	overtake := sync.OnceFunc(func() { run(1, 24, finds(5, 6))(&other) })
+	c.Commit = func(ctx context.Context, command any) error {
+		overtake()
+		return other.Commit(ctx, command)
+	}
+	run(24, 48)(c)
+	expect.Equal(t, "the status", c.String(), "proven 6-48, open 5-6")
+}
+
+func TestWhichRunsCount(t *testing.T) {
+	both := []string{"a", "b"}
+	for _, c := range []struct {
+		want  string
+		asked proof.Request
+	}{
+		{"whole", proof.Request{QueryURL: "lts", Servers: both}},
+		{"whole", proof.Request{QueryURL: "lts", Servers: both, Match: []string{`{__name__!=""}`}}},
+		{"narrowed", proof.Request{QueryURL: "lts", Servers: both, Match: []string{"up"}}},
+		{"narrowed", proof.Request{QueryURL: "lts", Servers: both, Ignore: []string{"up"}}},
+		{"narrowed", proof.Request{QueryURL: "lts", Servers: both[:1]}},
+		{"none", proof.Request{QueryURL: "trial", Servers: both}},
+		{"none", proof.Request{QueryURL: "lts", Servers: both, Tenant: "other"}},
+	} {
+		got := "none"
+		if r := proof.NewRun(c.asked, &config.Verify{Prometheus: both, QueryURL: "lts"}); r != nil {
+			got = map[bool]string{true: "narrowed", false: "whole"}[r.IsNarrowed]
+		}
+		expect.Equal(t, fmt.Sprint(c.asked), got, c.want)
+	}
+}

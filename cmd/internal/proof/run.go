@@ -1,0 +1,118 @@
+package proof
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Run is what verify or refill tells the leader. Below feature level 8, only its VerifyRun counts.
+type Run struct {
+	fsm.VerifyRun
+	Selection fsm.ProofSelection `json:"selection,omitzero"`
+	ByGroup   []Group            `json:"by_group,omitempty"`
+	LeavesOut bool               `json:"leaves_out,omitempty"` // some series count as left out of a gap on purpose
+	Failure   string             `json:"failure,omitempty"`    // in our own words
+	// OnlyMends is for the last comparison of a refill, which may be of one group, and of history from before the storage.
+	OnlyMends bool `json:"only_mends,omitempty"`
+}
+
+// Group is what a run has seen of one group.
+type Group struct {
+	ID       fsm.GroupID  `json:"id"`
+	Scraped  []fsm.Period `json:"scraped,omitempty"` // by any of its servers, in order
+	Findings []fsm.Period `json:"findings,omitempty"`
+	Skipped  []fsm.Period `json:"skipped,omitempty"` // holes in gaps that an operator has dismissed
+	Waiting  []fsm.Period `json:"waiting,omitempty"` // holes whose samples may be on their way
+	IsSample bool         `json:"sample,omitempty"`
+	// SentTo is how far its sources had sent when the run began, or 0 if that is not known.
+	SentTo int64 `json:"sent_to,omitempty"`
+	// Delay is the most by which timestamps are older than their scrapes. From SettledTo on, more of those are to come.
+	Delay     int64 `json:"delay,omitempty"`
+	SettledTo int64 `json:"settled_to"`
+}
+
+// Request is what a command was asked to compare, by its flags or else by the node's configuration.
+type Request struct {
+	Destination, QueryURL, Tenant string
+	Servers, Match, Ignore        []string
+}
+
+// NewRun returns a run that has seen nothing yet. It is nil for a request about another storage than the destination's.
+func NewRun(asked Request, configured *config.Verify) *Run {
+	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, asked.Destination) == asked.Destination
+	if isConfigured && (asked.QueryURL != configured.QueryURL || asked.Tenant != configured.Tenant) {
+		return nil
+	}
+	s := fsm.ProofSelection{Ignore: asked.Ignore, LacksServers: !isSubset(configured.Prometheus, asked.Servers)}
+	if !slices.ContainsFunc(asked.Match, selectsAll) {
+		s.Match = asked.Match
+	}
+	return &Run{Selection: s, VerifyRun: fsm.VerifyRun{
+		Destination: asked.Destination, Result: fsm.VerifyFailed, IsNarrowed: len(s.Match)+len(s.Ignore) > 0 || s.LacksServers,
+	}}
+}
+
+// everySeries is the selector with which verify checks all series of a large site too.
+const everySeries = `{__name__!=""}`
+
+func selectsAll(selector string) bool {
+	return selector == everySeries || selector == `{__name__=~".+"}`
+}
+
+func isSubset(some, all []string) bool {
+	return !slices.ContainsFunc(some, func(s string) bool { return !slices.Contains(all, s) })
+}
+
+func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | 1 }
+
+// sourcesKeep is for how long a server that cannot send keeps trying.
+const sourcesKeep = 2 * hour
+
+// awaitSources decides about the holes beyond what the sources have sent. A server that is cut off at 01:50 delivers those
+// minutes after the nightly run, so they are no finding. After two hours they are one.
+func (g *Group) awaitSources(now int64) {
+	lacking := periods(slices.Concat(g.Findings, g.Waiting))
+	if g.SentTo == 0 || lacking.enclosure().To <= g.SentTo-g.Delay+1 {
+		return
+	}
+	unsent, awaited := since(g.SentTo-g.Delay-margin), since(now-sourcesKeep)
+	lacking = lacking.within(unsent)
+	g.Findings = append(periods(g.Findings).without(unsent), lacking.without(awaited)...)
+	g.Waiting = append(periods(g.Waiting).without(unsent), lacking.within(awaited)...)
+}
+
+// judgedTo returns up to when the run has come to a verdict.
+func (r *Run) judgedTo() int64 {
+	to := r.Period.To
+	for _, g := range r.ByGroup {
+		for _, p := range g.Waiting {
+			to = min(to, p.From-margin)
+		}
+	}
+	return max(to, r.Period.From)
+}
+
+// result may differ from that of the report, by awaitSources.
+func (r *Run) result() string {
+	result := r.Result
+	for _, g := range r.ByGroup {
+		if len(g.Findings) > 0 {
+			return fsm.VerifyFindings
+		}
+		if len(g.Waiting) > 0 {
+			result = fsm.VerifyWaiting
+		}
+	}
+	return result
+}
+
+func (r *Run) selectionOf(g *Group) fsm.ProofSelection {
+	s := r.Selection
+	s.IsSample = g.IsSample
+	return s
+}

@@ -1,0 +1,61 @@
+package verify
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/proof"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Record adds what the report has seen to the run that the cluster is told of.
+func (r *Report) Record(run *proof.Run) {
+	findings, _ := r.Span(compare.Faults...)
+	run.Result = r.Result
+	run.Period = fsm.Period{From: r.From.UnixMilli(), To: r.To.UnixMilli()}
+	run.Findings = fsm.Period(findings)
+	run.Groups = uint64(len(compare.GroupBy(r.Groups, (*GroupReport).ID)))
+	run.LeavesOut = r.LeavesOut()
+	run.IsEverySeries = r.IsOfEverySeries() && len(r.Ignored) == 0 && !run.LeavesOut
+	for _, g := range r.Groups {
+		run.ByGroup = append(run.ByGroup, g.seen)
+	}
+}
+
+// LeavesOut says whether some series count as left out of a gap on purpose.
+func (r *Report) LeavesOut() bool {
+	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
+		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == compare.LeftOut })
+	})
+}
+
+// seen must be called before periods are merged for display.
+func (t *tally) seen(scope Scope) proof.Group {
+	g := t.group
+	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.DelaysAt - g.Delay}
+	if scope.SentTo != nil {
+		seen.SentTo = scope.SentTo(g.Tenant, g.Name)
+	}
+	scraped := compare.Join(t.scrapedIn, fsm.GapThreshold(0))
+	if len(scraped) == 0 && len(g.Servers[0].Config.Scrapes) == 0 { // all its samples are pushed to it
+		scraped = append(scraped, t.sampled.Widen(minute))
+	}
+	for _, p := range scraped {
+		seen.Scraped = append(seen.Scraped, fsm.Period(p))
+	}
+	for kind, list := range t.periods {
+		for _, p := range list {
+			switch {
+			case kind == compare.JustScraped:
+				seen.SettledTo = min(seen.SettledTo, p.From)
+			case kind == compare.Waiting:
+				seen.Waiting = append(seen.Waiting, fsm.Period(p.Period))
+			case kind == compare.Skipped:
+				seen.Skipped = append(seen.Skipped, fsm.Period(p.Period))
+			case kind.IsFault(), kind == compare.Unrelated:
+				seen.Findings = append(seen.Findings, fsm.Period(p.Period))
+			}
+		}
+	}
+	return seen
+}
