@@ -25,8 +25,9 @@ type gapWorld struct {
 	upgradedAt     [2]int64 // when a server became Prometheus 3; 0: never
 	hasOtherLabels bool
 	isFiltered     bool
-	storageDrops   string // a metric
-	showsNothing   bool   // the storage confirms late samples, and does not show them
+	storageDrops   string        // a metric
+	showsNothing   bool          // the storage confirms late samples, and does not show them
+	delay          compare.Delay // of the job cloud
 }
 
 // newGapWorld returns one in which nothing happens but the gap.

@@ -122,7 +122,7 @@ func (w *gapWorld) isKeptBeside(r record) bool {
 func (w *gapWorld) checkWanted() {
 	for _, sent := range w.sent {
 		own, s := labels.NewBuilder(sent.Labels).Del("cluster", "region").Labels(), sent.Samples[0]
-		wasOther := w.earlierIn.Has(s.T) && !labels.Equal(w.earlier.apply(own), sent.Labels)
+		wasOther := w.earlierIn.Contains(w.scrapesWith(own, s.T)) && !labels.Equal(w.earlier.apply(own), sent.Labels)
 		if wasOther && !isMarker(s) || own.Get("__name__") == w.storageDrops {
 			w.fail("unwanted: %s at %s", sent.Labels, w.clock(s.T))
 		}

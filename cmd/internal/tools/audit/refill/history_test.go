@@ -79,6 +79,9 @@ type site struct {
 	isLost         func(record) bool
 	shardLag       func(record) int64 // how much earlier than lossIn a series is lost; it may be nil
 	isLossOfJob    bool               // it takes an `up`, or a whole metric of a job
+	isLostToo      func(record) bool  // at any time; it may be nil
+	// play leaves out the scrapes from scrapedTo on, and delivers none from sentTo on. Each may be 0.
+	scrapedTo, sentTo int64
 
 	servers   [2]*database
 	delivered *database // by the servers' own labels
@@ -359,7 +362,7 @@ func (s *site) currentAt(t int64) int {
 // scrapesOf returns a server's scrapes of a target, with the stale markers that Prometheus writes.
 func (s *site) scrapesOf(g target, server int) (list []scrape) {
 	var previous []record
-	for at := s.whole.From + g.offsets[server]; at < s.whole.To; at += interval {
+	for at := s.whole.From + g.offsets[server]; at < cmp.Or(s.scrapedTo, s.whole.To); at += interval {
 		if s.down[server].Has(at) {
 			previous = nil // a server that starts does not know which series it had
 			continue
@@ -415,8 +418,8 @@ func (s *site) deliver(one scrape, storage *database) {
 			lossIn.From -= s.shardLag(r)
 		}
 		switch name := inForce.apply(r.own); {
-		case name.IsEmpty():
-		case lossIn.Has(one.at) && s.isLost(r):
+		case name.IsEmpty(), s.sentTo != 0 && one.at >= s.sentTo:
+		case lossIn.Has(one.at) && s.isLost(r), s.isLostToo != nil && s.isLostToo(r):
 			s.lost = append(s.lost, r)
 		default:
 			storage.add(name, r.Sample)

@@ -33,7 +33,7 @@ type gapNode struct {
 
 func newGapNode(now time.Time, deliver func(labels.Labels, compare.Sample)) *gapNode {
 	n := &gapNode{ServeMux: http.NewServeMux(), state: fsm.New(fsm.Options{}), began: now}
-	if err := apply(n, &fsm.ClusterOp{FeatureLevel: fsm.Level7}); err != nil {
+	if err := apply(n, &fsm.ClusterOp{FeatureLevel: fsm.Level8}); err != nil {
 		panic(err)
 	}
 	n.Handle("/", serveNode(deliver))
@@ -58,7 +58,7 @@ func newGapNode(now time.Time, deliver func(labels.Labels, compare.Sample)) *gap
 	return n
 }
 
-func apply[C fsm.ClusterOp | fsm.GapOp | fsm.LeaseOp](n *gapNode, command *C) error {
+func apply[C fsm.ClusterOp | fsm.GapOp | fsm.LeaseOp | fsm.DestinationOp | fsm.Proof](n *gapNode, command *C) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	err, _ := n.state.Apply(&raft.Log{Index: n.state.Applied() + 1, Data: expect.Value(fsm.Encode(command))}).(error)

@@ -1,0 +1,177 @@
+package refill_test
+
+import (
+	"flag"
+	"fmt"
+	"runtime/debug"
+	"testing"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+var proofHistories = flag.Uint64("proof-histories", 12, "how many histories TestHistoriesOfProofs generates")
+
+// No sample that verify would check is lacking in a proven period or a closed gap, unless a report names it as left out.
+// With -v it prints how the gaps have ended, and how much was proven.
+func TestHistoriesOfProofs(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	ends := map[string]int{}
+	for seed := *firstHistory; seed < *firstHistory+*proofHistories; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := newProofWorld(t, seed)
+			w.addEventsOfProof()
+			w.runBeforeGap()
+			w.emptyDisks()
+			w.setClock(w.whole.To, w.whole.To)
+			w.startWithGap(false).tell("the gap is listed")
+			w.checkProof()
+			w.runAfterGap()
+			ends[w.cluster.gap().State]++
+			if compare.Period(w.proof().Summary().Proven).Contains(w.lossIn) {
+				ends["proven across the gap"]++
+			}
+		})
+	}
+	t.Log("ends:", ends)
+}
+
+// runBeforeGap may meet servers that are late. What they have not sent yet is no finding.
+func (w *proofWorld) runBeforeGap() {
+	now := w.between(8, 11)
+	w.setClock(now, now-w.Int64N(2)*w.Int64N(5*minute))
+	w.start()
+	w.verify(compare.Period{From: w.whole.From, To: now - 2*minute})
+	summary := w.proof().Summary()
+	if summary.Proven.To > w.sentTo+interval && w.earlierIn.To == 0 {
+		w.fail("proven beyond what was sent: %s", w.span(compare.Period(summary.Proven)))
+	}
+	if summary.Findings.To != 0 && len(w.lost) == 0 && w.earlierIn.To == 0 {
+		w.fail("a finding without a loss: %s", w.span(compare.Period(summary.Findings)))
+	}
+}
+
+func (w *proofWorld) runAfterGap() {
+	last := compare.Period{From: w.between(45, 48), To: w.whole.To - 2*minute}
+	steps := []func(){w.verifyIfDue, func() { w.refillUnattended() }, []func(){
+		func() { w.verify(compare.Period{From: w.between(10, 56), To: last.To}) },
+		func() {
+			w.verify(last, oneSeries)
+			w.matchedIn = last
+		},
+		func() {
+			w.tell("the findings are acknowledged")
+			expect.Value(w.keeper.Acknowledge(w.t.Context(), "lts"))
+		},
+	}[w.IntN(3)]}
+	for _, i := range w.Perm(len(steps)) {
+		steps[i]()
+		w.checkProof()
+	}
+	isOrdinary := !w.isStuck && w.earlierIn.To == 0 && w.emptiedAt == [2]int64{} && w.upgradedAt == [2]int64{}
+	if isOrdinary && w.cluster.gap().State != api.GapClosed {
+		w.fail("the gap is not closed")
+	}
+}
+
+func (w *proofWorld) checkProof() {
+	summary, gap := w.proof().Summary(), w.cluster.gap()
+	proven, closed := compare.Period(summary.Proven), []compare.Period{w.lossIn}
+	for _, p := range gap.Missing {
+		closed = compare.Subtract(closed, []compare.Period{verify.PeriodOf(p)})
+		if proven.Overlaps(verify.PeriodOf(p)) {
+			w.fail("an open gap is proven: %s", w.span(proven))
+		}
+	}
+	w.period = compare.Period{From: w.whole.From - compare.DelayMax, To: w.whole.To}
+	for _, r := range w.lost {
+		isProven := proven.Has(r.T) && w.isChecked(r)
+		isClosed := compare.AnyContains(closed, w.scrapesWith(r.own, r.T))
+		if (isProven || isClosed) && w.isLacking(r) && !w.isLeftOut(r) {
+			w.fail("lacking (proven: %t, closed: %t): %s at %s", isProven, isClosed, r.own, w.clock(r.T))
+		}
+	}
+}
+
+// isChecked says whether the runs must have seen a loss. At a large site, they check only some series of each metric.
+func (w *proofWorld) isChecked(r record) bool {
+	if w.options.SliceWeight == 0 || r.metric() == "up" || r.job() == "cloud" || w.lossIn.Has(r.T) {
+		return true
+	}
+	return r.T > w.lossIn.To && (r.metric() == "load" || w.matchedIn.Has(r.T))
+}
+
+// isLacking says whether a lost sample still leaves a hole that a server could fill.
+func (w *proofWorld) isLacking(r record) bool {
+	reach := int64(interval)
+	if r.metric() == "usage_total" || r.job() == "cloud" { // with an exporter's timestamps, one missed scrape is no hole
+		reach += 20 * second
+	}
+	if len(withoutMarkers(w.delivered.between(r.own, r.T-reach, r.T+reach))) > 0 {
+		return false
+	}
+	if r.metric() == "aws_requests" {
+		return w.has(0, r.own, r.Sample) || w.has(1, r.own, r.Sample)
+	}
+	return w.isRecoverable(r)
+}
+
+// isLeftOut demands both a report that says so, and a reason: a rule, or a stuck series that does not span the gap.
+func (w *proofWorld) isLeftOut(r record) bool {
+	unfiltered := *w.gapWorld
+	unfiltered.isFiltered = false
+	if !unfiltered.isKeptBeside(r) { // it is ignored, or another server's to supply
+		return true
+	}
+	isStoredIn := func(from, to int64) bool { return len(withoutMarkers(w.delivered.between(r.own, from, to))) > 0 }
+	spansGap := isStoredIn(0, w.lossIn.From) && isStoredIn(w.lossIn.To, w.whole.To)
+	return w.namesLeftOut && (!w.isKeptBeside(r) || w.isStuck && !spansGap)
+}
+
+func (w *gapWorld) countSent(metric string) (count int64) {
+	for _, sent := range w.sent {
+		if sent.Labels.Get("__name__") == metric {
+			count++
+		}
+	}
+	return count
+}
+
+func newQuarterHourGap(t *testing.T) *proofWorld {
+	w := newProofWorld(t, 1)
+	w.lossIn = compare.Period{From: w.whole.From + 20*minute, To: w.whole.From + 35*minute}
+	return w
+}
+
+func TestOldTimestampsAreRefilledUnattended(t *testing.T) {
+	for _, delay := range []int64{10 * minute, 10*minute + 7, 50 * minute} {
+		w := newQuarterHourGap(t)
+		w.addCloudWatch(delay, 1)
+		// A rule may have made this hole, which the run passes while it looks back.
+		w.isLostToo = func(r record) bool {
+			return r.metric() == "load" && w.clock(r.T).Truncate(2*time.Minute) == 12*time.Minute
+		}
+		w.startWithGap(false)
+		expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillClosed)
+		expect.Equal(t, "the samples with old timestamps", w.countSent("aws_requests"), 60)
+		for _, sent := range w.sent {
+			if w.isLostToo(record{Sample: sent.Samples[0], own: sent.Labels}) {
+				w.fail("another hole gets %s", sent.Labels)
+			}
+		}
+	}
+}
+
+func TestStuckShardIsLeftToAPerson(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.shardLag = func(r record) int64 { return map[string]int64{"info": 10 * minute}[r.metric()] }
+	w.startWithGap(false)
+	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
+	expect.Equal(t, "its samples of that shard", w.countSent("info"), 0)
+	w.refill()
+	expect.Equal(t, "those of a person", w.countSent("info"), 2*25*minute/interval)
+	expect.Equal(t, "the gap", w.cluster.gap().State, api.GapClosed)
+}
