@@ -54,7 +54,7 @@ func onlyIn(from, to int) func(string, int) float64 {
 }
 
 func TestGapGetsWhatIsStoredBesideIt(t *testing.T) {
-	forEachScene(t, func(t *testing.T, s *scene) {
+	forEachSceneAndStart(t, func(t *testing.T, s *scene) {
 		s.addTarget("app", "host")
 		s.addTarget("dropped", "other")
 		s.add("dropped_total", "app", "host", s.seconds)
@@ -81,7 +81,7 @@ func TestGapGetsWhatIsStoredBesideIt(t *testing.T) {
 }
 
 func TestHistogramIsSentWholeOrNotAtAll(t *testing.T) {
-	forEachScene(t, func(t *testing.T, s *scene) {
+	forEachSceneAndStart(t, func(t *testing.T, s *scene) {
 		const upgrade = 70 // from this scrape on, a is Prometheus 3
 		s.addTarget("app", "host")
 		for bound, share := range map[string]float64{"0.1": 0, "0.5": 0.5, "1": 1, "1.0": 1, "2.5": 1, "5": 1, "5.0": 1, "+Inf": 1} {

@@ -48,6 +48,25 @@ func churnPods(t *testing.T) (file string) {
 	return file
 }
 
+// cloudDelay is the age of the timestamps of startCloudExporter.
+const cloudDelay = 10 * time.Minute
+
+func startCloudExporter(t *testing.T) (address string) {
+	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "aws_requests 1", time.Now().Add(-cloudDelay).Truncate(10*time.Second).UnixMilli())
+	}))
+	t.Cleanup(exporter.Close)
+	return exporter.Listener.Addr().String()
+}
+
+// expectEachCloudSample counts at the storage, for the scrapes between two times in seconds.
+func (r *rig) expectEachCloudSample(from, to float64) {
+	stored := slices.DeleteFunc(expect.Value(r.storage.storedTimes("aws_requests")), func(at float64) bool {
+		return at < from-cloudDelay.Seconds() || at >= to-cloudDelay.Seconds()
+	})
+	expect.Equal(r.t, "the samples with old timestamps", len(slices.Compact(stored)), int(to-from)/10)
+}
+
 // proxyTo forwards each request to the host that choose returns.
 func proxyTo(t *testing.T, choose func() string) string {
 	forward := &httputil.ReverseProxy{
@@ -68,14 +87,18 @@ func proxyTo(t *testing.T, choose func() string) string {
 func TestGapClosesByItself(t *testing.T) {
 	to, pods := startVictoriaMetrics(t), churnPods(t)
 	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
+	cloud := startCloudExporter(t)
 	var turn atomic.Int64
 	balancer := proxyTo(t, func() string { return r.Nodes[turn.Add(1)%3].Web })
 	var slowServers []string // so that the refill lasts long enough for a kill
 	start := func(name string) *server {
 		s := startServer(t, name, "", harness.Map{
-			"global":         harness.Map{"scrape_interval": liveInterval.String(), "external_labels": harness.Map{"cluster": "shop", "__replica__": name}},
-			"scrape_configs": []harness.Map{{"job_name": "pods", "file_sd_configs": []harness.Map{{"files": []string{pods}}}}},
-			"remote_write":   []harness.Map{{"url": balancer + "/api/v1/write"}},
+			"global": harness.Map{"scrape_interval": liveInterval.String(), "external_labels": harness.Map{"cluster": "shop", "__replica__": name}},
+			"scrape_configs": []harness.Map{
+				{"job_name": "pods", "file_sd_configs": []harness.Map{{"files": []string{pods}}}},
+				{"job_name": "cloud", "static_configs": []harness.Map{{"targets": []string{cloud}}}},
+			},
+			"remote_write": []harness.Map{{"url": balancer + "/api/v1/write"}},
 		})
 		slowServers = append(slowServers, proxyTo(t, func() string {
 			time.Sleep(700 * time.Millisecond)
@@ -115,7 +138,9 @@ func TestGapClosesByItself(t *testing.T) {
 	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
 	atEnd := countInGap(`{job="pods"}`)
 	t.Logf("the gap had %d samples when the leader was killed, and has %d now, with repeats", atKill, atEnd)
+	expect.Equal(t, "whether the next leader has sent the rest", atEnd > atKill, true)
 	r.expectEachIntervalOnce(died-60, died+180)
+	r.expectEachCloudSample(died-60, died+180)
 	r.waitPrinted(5*time.Minute, "is proven complete", "status")
 	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {
 		_, metrics, err := r.Running()[0].Get("/metrics")

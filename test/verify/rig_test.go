@@ -56,12 +56,26 @@ func newRigWithoutPast(t *testing.T, to storage, destination harness.Map) *rig {
 }
 
 func newRigOf(t *testing.T, to storage, cluster *harness.Cluster) *rig {
-	r := &rig{t: t, storage: to, began: time.Now().Add(-scrapes * interval).Truncate(time.Second)}
+	r := &rig{t: t, storage: to, began: startAt(withinAnHour)}
 	r.Cluster = cluster.Start().WaitReady()
 	r.a = startServer(t, "a", os.Getenv("HIGHLANDER_VERIFY_PROMETHEUS"), r.configOf("a"))
 	r.b = startServer(t, "b", "", r.configOf("b"))
 	return r
 }
+
+// A run compares an hour at a time. So a past begins at a fixed minute of an hour, whenever the test runs.
+const (
+	withinAnHour = 10 * time.Minute
+	acrossAnHour = 40 * time.Minute // the full hour is in the middle of the gap
+)
+
+// startAt returns the latest such beginning of a past that has ended before the default of --until.
+func startAt(minute time.Duration) time.Time {
+	return time.Now().Add(-scrapes*interval - 3*time.Minute - minute).Truncate(time.Hour).Add(minute)
+}
+
+// flagAt returns the time of a's nth scrape, for --since or --until.
+func (r *rig) flagAt(n int) string { return r.timeOf("a", n).Format(time.RFC3339) }
 
 func dropRule(metric string) harness.Map {
 	return harness.Map{"action": "drop", "source_labels": []string{"__name__"}, "regex": metric}
@@ -177,7 +191,7 @@ func request(method, address string, body []byte) ([]byte, error) {
 
 // storedTimes asks the storage for the times of all samples of a selector, in seconds. It shares no code with `verify`.
 func (s storage) storedTimes(selector string) (times []float64, err error) {
-	text, err := request(http.MethodGet, s.query+"/api/v1/query?nocache=1&query="+url.QueryEscape(selector+"[1h]"), nil)
+	text, err := request(http.MethodGet, s.query+"/api/v1/query?nocache=1&query="+url.QueryEscape(selector+"[2h]"), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +232,7 @@ func (r *rig) run(command string, args ...string) harness.Result {
 }
 
 func (r *rig) flags() []string {
-	return []string{"--prometheus", r.a.url, "--prometheus", r.b.url, "--query-url", r.storage.query, "--since", "1h"}
+	return []string{"--prometheus", r.a.url, "--prometheus", r.b.url, "--query-url", r.storage.query, "--since", "2h"}
 }
 
 // report is the JSON of verify.

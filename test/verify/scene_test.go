@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -155,4 +156,17 @@ func forEachScene(t *testing.T, test func(*testing.T, *scene)) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
 	forEachStorage(t, func(t *testing.T, to storage) { test(t, newScene(t, to)) })
+}
+
+// forEachSceneAndStart also runs it with a full hour inside the gap.
+func forEachSceneAndStart(t *testing.T, test func(*testing.T, *scene)) {
+	t.Parallel()
+	for name, minute := range map[string]time.Duration{"within an hour": withinAnHour, "across an hour": acrossAnHour} {
+		t.Run(name, func(t *testing.T) {
+			forEachScene(t, func(t *testing.T, s *scene) {
+				s.began = startAt(minute)
+				test(t, s)
+			})
+		})
+	}
 }

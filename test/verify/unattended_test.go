@@ -31,8 +31,8 @@ func TestLeaderVerifiesTheTimeSinceTheLastRun(t *testing.T) {
 	const proven = `highlander_verify_proven_timestamp_seconds{destination="lts"}`
 	beforeGap := r.timeOf("a", 40)
 	r.expectVerdict("complete", "--until", beforeGap.Format(time.RFC3339))
-	r.expectVerdict("complete", "--since", "10m", "--match", "up")
-	r.expectVerdict("complete", "--until", "35m")
+	r.expectVerdict("complete", "--since", r.flagAt(120), "--match", "up")
+	r.expectVerdict("complete", "--until", r.flagAt(20))
 	node.WaitMetric(proven, func(at float64) bool { return int64(at) == beforeGap.Unix() })
 
 	node.Set("verify", "prometheus", []string{r.a.url, r.b.url})

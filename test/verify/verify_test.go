@@ -21,14 +21,14 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 	forEachStorage(t, func(t *testing.T, to storage) {
 		r := newRig(t, to)
 		r.deliver(func(n int, metric string) bool { return n == 40 && metric == "work_total" })
-		r.expectVerdict("complete", "--since", "25m")
+		r.expectVerdict("complete", "--since", r.flagAt(60))
 		r.expectVerdict("findings: missing 3")
 		r.expectVerdict("complete", "--match", `up{cluster="shop"}`)
 
 		r.plant("app-1", r.timeOf("b", 80), r.timeOf("b", 80).Sub(r.began).Seconds()/3)
 		r.plant("app-2", r.timeOf("a", 40), 1)
 		r.expectVerdict("findings: false_reset 1, missing 2, twice 1")
-		r.expectVerdict("findings: twice 1", "--match", `{instance="app-1", __name__=~"work.*"}`, "--since", "25m")
+		r.expectVerdict("findings: twice 1", "--match", `{instance="app-1", __name__=~"work.*"}`, "--since", r.flagAt(60))
 		expectOutput(t, r.run("verify"), 1, "group shop, tenant team", "every up of 3 targets", "stored twice", "false reset",
 			"highlander refill --prometheus "+r.a.url)
 	})
@@ -50,7 +50,7 @@ func TestLostNativeHistogramIsFound(t *testing.T) {
 		write(t, to.write, []prompb.TimeSeries{sample(count, at, at.Sub(r.began).Seconds()+1)})
 		r.waitStored(`latency_count{instance="app-0"}`, func(times []float64) bool { return slices.Contains(times, float64(at.Unix())) })
 		r.expectVerdict("findings: missing 3")
-		r.expectVerdict("complete", "--match", "latency", "--since", "25m")
+		r.expectVerdict("complete", "--match", "latency", "--since", r.flagAt(60))
 	})
 }
 
