@@ -31,7 +31,7 @@ const (
 // looksAt returns the times at which a group is looked for. The present comes first, because a label that older samples
 // have besides may be one of older rules.
 func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
-	for _, end := range []int64{g.options.Now().UnixMilli(), p.To, p.From} {
+	for _, end := range []int64{g.present(), p.To, p.From} {
 		looks = append(looks, compare.Period{From: end - lookLength, To: end})
 	}
 	return looks

@@ -16,10 +16,9 @@ import (
 // MeasureDelays finds the metrics whose timestamps are steadily older than their scrapes. A database does not say when a
 // sample was scraped, so only the newest ones show that.
 func (g *Group) MeasureDelays(ctx context.Context) error {
-	g.DelaysAt = g.options.Now().UnixMilli()
 	least := map[compare.JobMetric]compare.Delay{}
 	for server := range g.Servers {
-		m := &delayMeter{group: g, server: server, least: least, scrapes: map[string]lastScrape{}}
+		m := &delayMeter{group: g, server: server, least: least}
 		if err := m.measure(ctx); err != nil {
 			return err
 		}
@@ -34,24 +33,17 @@ func (g *Group) MeasureDelays(ctx context.Context) error {
 
 // delayMeter measures at one server.
 type delayMeter struct {
-	group   *Group
-	server  int
-	least   map[compare.JobMetric]compare.Delay // of all servers: one that has restarted may lack a stale marker
-	scrapes map[string]lastScrape               // by job
-	newest  int64                               // of any job
-}
-
-// lastScrape is the newest good scrape of a job. It is zero if all have failed.
-type lastScrape struct {
-	at       int64
-	instance string
+	group  *Group
+	server int
+	least  map[compare.JobMetric]compare.Delay // of all servers: one that has restarted may lack a stale marker
 }
 
 func (m *delayMeter) measure(ctx context.Context) error {
-	if err := m.findScrapes(ctx); err != nil || m.newest == 0 {
-		return err
+	s := m.group.Servers[m.server]
+	if s.scrapedAt == 0 {
+		return nil
 	}
-	jobs, err := m.group.Servers[m.server].LabelValues(ctx, model.JobLabel, m.since(m.newest-compare.DelayMax))
+	jobs, err := s.LabelValues(ctx, model.JobLabel, m.since(s.scrapedAt-compare.DelayMax))
 	if err != nil {
 		return err
 	}
@@ -64,38 +56,15 @@ func (m *delayMeter) measure(ctx context.Context) error {
 }
 
 func (m *delayMeter) since(t int64) compare.Period {
-	return compare.Period{From: t, To: m.group.DelaysAt + 1}
-}
-
-func (m *delayMeter) findScrapes(ctx context.Context) error {
-	s := m.group.Servers[m.server]
-	for _, step := range compare.StepsAway(m.group.DelaysAt, m.group.DelaysAt-2*hour) {
-		read := s.NewRead(step, fetch.IsUp)
-		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.SeriesOf(set), true }
-		read.Keep = func(up compare.Series) bool {
-			last := m.scrapes[up.Job()]
-			for _, scrape := range up.Samples {
-				if scrape.V != 0 && scrape.T > last.at {
-					last = lastScrape{scrape.T, up.Instance()}
-				}
-			}
-			m.scrapes[up.Job()] = last
-			m.newest = max(m.newest, last.at)
-			return false
-		}
-		if _, err := s.Read(ctx, read); err != nil || m.newest > 0 {
-			return err
-		}
-	}
-	return nil
+	return compare.Period{From: t, To: m.group.LocatedAt + 1}
 }
 
 // measureJob reads ever more, for ever fewer metrics: the last scrape of one target, that of all, and the last hour.
 func (m *delayMeter) measureJob(ctx context.Context, job string) error {
 	s, ofJob := m.group.Servers[m.server], fetch.OneOf(model.JobLabel, job)
-	last, hasUp := m.scrapes[job]
+	last, hasUp := s.lastScrapes[job]
 	if !hasUp { // honor_labels has kept the exporter's own job
-		last.at = m.newest
+		last.at = s.scrapedAt
 	}
 	if last.at == 0 {
 		return nil

@@ -9,6 +9,7 @@
 //	group.go   what is learned of a group before its first comparison
 //	added.go   which of the series that a query shows are the storage's own, and which labels it adds
 //	sites.go   sites that only look like replicas
+//	present.go when the servers have last scraped
 //	delay.go   metrics whose timestamps are older than their scrapes
 //	read.go    reads of the servers and of the storage
 //	split.go   native histograms that a storage keeps as several series

@@ -27,6 +27,7 @@ type Group struct {
 	replica []string // the names of the replica labels
 
 	// Locate sets these.
+	LocatedAt     int64
 	added         addedLabels
 	IsInStorage   bool           // the storage has shown one of its series
 	StoredIn      compare.Period // when it has; a few minutes, as recent as possible
@@ -36,18 +37,23 @@ type Group struct {
 	Differing     []string // the external labels that tell the servers' series apart in the storage
 
 	// MeasureDelays sets these.
-	delays   map[compare.JobMetric]compare.Delay
-	DelaysAt int64
-	Delay    int64 // the longest one
+	delays map[compare.JobMetric]compare.Delay
+	Delay  int64 // the longest one
 }
 
 // Locate learns how the storage shows the group, and must come before any read. It returns the group, or several in its
 // place if the servers turn out to be of different sites.
 func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) {
-	if err := g.findInStorage(ctx, p); err != nil {
+	g.LocatedAt = g.options.Now().UnixMilli()
+	if err := g.findOldest(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.findOldest(ctx); err != nil {
+	for _, s := range g.Servers {
+		if err := s.findLastScrapes(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := g.findInStorage(ctx, p); err != nil {
 		return nil, err
 	}
 	g.DedupInterval = g.Storage.DedupInterval(ctx)

@@ -22,6 +22,8 @@ type Server struct {
 	group       *Group
 	entry       *fetch.RemoteWrite
 	destination *Destination
+	lastScrapes map[string]lastScrape // by job
+	scrapedAt   int64                 // the newest of those
 }
 
 // SeriesOf follows a series, which has the external labels already, through the server's rules, the removal of the replica

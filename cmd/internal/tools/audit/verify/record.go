@@ -32,7 +32,7 @@ func (r *Report) LeavesOut() bool {
 // seen must be called before periods are merged for display.
 func (t *tally) seen(scope Scope) proof.Group {
 	g := t.group
-	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.DelaysAt - g.Delay}
+	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.LocatedAt - g.Delay}
 	if scope.SentTo != nil {
 		seen.SentTo = scope.SentTo(g.Tenant, g.Name)
 	}

@@ -77,7 +77,7 @@ func (w *Window) read(ctx context.Context, current int) error {
 
 func (w *Window) compareWithSubstitutes(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
 	v.Backlog = w.options.Backlog
-	v.Now = w.group.DelaysAt
+	v.Now = w.group.LocatedAt
 	v.DedupInterval = w.group.DedupInterval
 	return w.judge.Compare(ctx, v, site)
 }

@@ -1,0 +1,51 @@
+package replicas
+
+import (
+	"context"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// lastScrape is the newest good scrape of a job. It is zero if all have failed.
+type lastScrape struct {
+	at       int64
+	instance string
+}
+
+func (s *Server) findLastScrapes(ctx context.Context) error {
+	s.lastScrapes = map[string]lastScrape{}
+	for _, step := range compare.StepsAway(s.group.LocatedAt, s.group.Oldest) {
+		read := s.NewRead(step, fetch.IsUp)
+		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.SeriesOf(set), true }
+		read.Keep = func(up compare.Series) bool {
+			last := s.lastScrapes[up.Job()]
+			for _, scrape := range up.Samples {
+				if scrape.V != 0 && scrape.T > last.at {
+					last = lastScrape{scrape.T, up.Instance()}
+				}
+			}
+			s.lastScrapes[up.Job()] = last
+			s.scrapedAt = max(s.scrapedAt, last.at)
+			return false
+		}
+		if _, err := s.Read(ctx, read); err != nil || len(s.lastScrapes) > 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// present returns the time of the servers' last scrape if they have stopped scraping, and otherwise that of the run.
+func (g *Group) present() int64 {
+	var last int64
+	for _, s := range g.Servers {
+		last = max(last, s.scrapedAt)
+	}
+	if last == 0 || g.LocatedAt-last < minute {
+		return g.LocatedAt
+	}
+	return last + 1
+}
