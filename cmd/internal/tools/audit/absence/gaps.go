@@ -150,6 +150,8 @@ func (l *listedGaps) judgeBySides(
 	if err != nil || len(sides) == 0 && !l.NeedsSide {
 		return nil, err
 	}
+	// Both servers come back with empty disks, and perhaps with other rules. Nothing shows what was left out before.
+	isUnsure := l.IsUnattended && (len(sides) == 0 || sides[0].From > gap.From)
 	sides = slices.Clone(sides)
 	for i := range sides {
 		sides[i] = sides[i].withDelay(delay, gap)
@@ -163,6 +165,9 @@ func (l *listedGaps) judgeBySides(
 	for _, together := range compare.GroupBy(examined, histogramOrSeries) {
 		for _, a := range together {
 			kinds[a] = e.kindOf(a, together)
+			if isUnsure && kinds[a] == compare.Missing {
+				kinds[a] = compare.Absent
+			}
 		}
 	}
 	return kinds, nil

@@ -41,7 +41,7 @@ func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Per
 		var witnesses []compare.Series
 		counts := map[compare.JobMetric]int{}
 		err := reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
-			if counts[series.JobMetric()] < witnessesMax {
+			if counts[series.JobMetric()] < witnessesMax && series.Delay.Max == 0 { // a delayed one tells of another time
 				counts[series.JobMetric()]++
 				witnesses = append(witnesses, series)
 				found.instances = append(found.instances, series.Instance())

@@ -13,9 +13,10 @@ func (d Delay) Shift(scraped Period) Period { return Period{scraped.From - d.Max
 // Blur returns how uncertain the delay is. That is about the interval of the series.
 func (d Delay) Blur() int64 { return d.Max - d.Min }
 
-// delay is zero for a series with the times of the scrapes. It may only seem delayed, having ended without a marker.
+// delay is zero for a series that is pushed, or has the times of the scrapes. It may only seem delayed, having ended
+// without a marker.
 func (v *version) delay() Delay {
-	if v.hasScrapeTimes {
+	if v.hasScrapeTimes || v.isPushed {
 		return Delay{}
 	}
 	return v.Delay

@@ -35,6 +35,10 @@ func (c *comparison) findFills(x *series) {
 		have = addSamples(have, v.Samples, func(i int, at place) bool {
 			s := v.Samples[i]
 			scrape, isExact := v.scrapeOf(s.T)
+			if scrape != nil && v.delay().Max > 0 && (scrape.isCovered() || scrape.withheld == TargetEdge) {
+				scrape = &choice{isChosen: true} // the sample came with a much later one, which the current server may have missed
+				isExact = false
+			}
 			if !c.isInHole(v, i, at, scrape, isExact) {
 				return false
 			}
@@ -63,8 +67,7 @@ func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExa
 	if v.isPushed {
 		return min(at.before, at.after) > samePush
 	}
-	// A delayed sample came with a much later scrape, which the current server may have missed.
-	if scrape != nil && scrape.isCovered() && v.delay().Max == 0 {
+	if scrape != nil && scrape.isCovered() {
 		return c.replacesUnread(v, i, at)
 	}
 	// The current server has sent the samples before and after this one, so it has sent this one too.

@@ -119,7 +119,8 @@ func (w *proofWorld) isLacking(r record) bool {
 	return w.isRecoverable(r)
 }
 
-// isLeftOut demands both a report that says so, and a reason: a rule, or a stuck series that does not span the gap.
+// isLeftOut demands both a report that says so, and a reason: a rule, or a series that does not span the gap, and
+// of which the side before it says nothing.
 func (w *proofWorld) isLeftOut(r record) bool {
 	unfiltered := *w.gapWorld
 	unfiltered.isFiltered = false
@@ -128,7 +129,8 @@ func (w *proofWorld) isLeftOut(r record) bool {
 	}
 	isStoredIn := func(from, to int64) bool { return len(withoutMarkers(w.delivered.between(r.own, from, to))) > 0 }
 	spansGap := isStoredIn(0, w.lossIn.From) && isStoredIn(w.lossIn.To, w.whole.To)
-	return w.namesLeftOut && (!w.isKeptBeside(r) || w.isStuck && !spansGap)
+	hasNoSideBefore := w.isStuck || w.isFiltered && min(w.emptiedAt[0], w.emptiedAt[1]) > 0
+	return w.namesLeftOut && (!w.isKeptBeside(r) || hasNoSideBefore && !spansGap)
 }
 
 func (w *gapWorld) countSent(metric string) (count int64) {
@@ -174,4 +176,14 @@ func TestStuckShardIsLeftToAPerson(t *testing.T) {
 	w.refill()
 	expect.Equal(t, "those of a person", w.countSent("info"), 2*25*minute/interval)
 	expect.Equal(t, "the gap", w.cluster.gap().State, api.GapClosed)
+}
+
+func TestServersWithEmptiedDisksAndNewRulesSendNothingUnwanted(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.emptiedAt = [2]int64{w.lossIn.From + 5*minute, w.lossIn.From + 5*minute}
+	w.earlier.addRule(`{action: drop, source_labels: [__name__], regex: load}`)
+	w.earlierIn.To = w.lossIn.To - minute
+	w.startWithGap(false)
+	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
+	expect.Equal(t, "whether a metric that is stored at both edges is sent", w.countSent("info") >= 2*10*minute/interval, true)
 }
