@@ -97,6 +97,20 @@ var ofVerify = []mutation{
 		caughtBy: in("fsm", "WhatRunsOfVerifyProve"),
 	},
 	{
+		name:     "a gap closes without the samples that have old timestamps",
+		file:     tools + "replicas/delay.go",
+		old:      `g.delays = least`,
+		new:      ``,
+		caughtBy: in(tools+"refill", "OldTimestampsAreRefilledUnattended"),
+	},
+	{
+		name:     "the proven period spans findings",
+		file:     "cmd/internal/proof/compared.go",
+		old:      `periodsOf(p.Unmended)`,
+		new:      `periodsOf(nil)`,
+		caughtBy: in(tools+"refill", "HistoriesOfProofs"),
+	},
+	{
 		name:     "an unattended refill repeats what was confirmed",
 		file:     "cmd/internal/node/unattended/gaps.go",
 		old:      `!record.HasSentAll && `,
