@@ -105,6 +105,7 @@ func (s *Server) webRoutes() http.Handler {
 func (s *Server) adminRoutes() *http.ServeMux {
 	return admin.New(admin.Deps{
 		Config: s.Config, ConfigFile: s.options.ConfigFile, Identity: s.dir.Identity, Node: s.node, State: s.state,
+		Proofs: s.proofs(),
 		Ingest: s.ingest, Egress: s.egress, Reporter: s.reporter, Commit: s.proposer().commit, Now: s.options.Now,
 		Logger: s.logger, ExpandsEnv: s.options.ExpandEnv != nil, Leases: s.leases,
 	})

@@ -15,8 +15,15 @@ func (o *Options) child() unattended.Child {
 // runner returns the part that runs verify and refill while this node leads.
 func (s *Server) runner() *unattended.Runner {
 	return &unattended.Runner{
-		Facts: s.reporter.Unattended, Command: s.options.child().Run, Logger: s.logger,
-		Config: s.Config, Proofs: proof.Keeper{State: s.state, Commit: s.proposer().commit},
+		Facts: s.reporter.Unattended, Command: s.options.child().Run, Config: s.Config, Proofs: s.proofs(), Logger: s.logger,
 		CommitAttempts: func(ctx context.Context, a *fsm.GapAttempts) error { return s.proposer().commit(ctx, a) },
+	}
+}
+
+func (s *Server) proofs() proof.Keeper {
+	return proof.Keeper{
+		State:     s.state,
+		Commit:    func(ctx context.Context, p *fsm.Proof) error { return s.proposer().commit(ctx, p) },
+		CommitRun: func(ctx context.Context, run *fsm.VerifyRun) error { return s.proposer().commit(ctx, run) },
 	}
 }

@@ -65,8 +65,9 @@ func (p *Proof) Summary() fsm.Verification {
 // Keeper changes proofs, on the leader.
 type Keeper struct {
 	State *fsm.FSM
-	// Commit writes an *fsm.Proof or an *fsm.VerifyRun to the log, and returns the error with which the state refuses it.
-	Commit func(ctx context.Context, command any) error
+	// These write to the log, and return the error with which the state refuses the entry.
+	Commit    func(context.Context, *fsm.Proof) error
+	CommitRun func(context.Context, *fsm.VerifyRun) error // at feature level 7
 }
 
 // Record keeps the result of a run. every is the time between the destination's scheduled runs, or 0.
@@ -75,7 +76,7 @@ func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error
 	case level >= fsm.Level8:
 		return k.change(ctx, run.Destination, func(p *Proof) bool { return p.add(*run, every) })
 	case level == fsm.Level7 && !run.OnlyMends:
-		return k.Commit(ctx, &run.VerifyRun)
+		return k.CommitRun(ctx, &run.VerifyRun)
 	}
 	return nil
 }

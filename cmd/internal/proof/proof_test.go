@@ -1,6 +1,7 @@
 package proof_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -33,13 +34,16 @@ type cluster struct {
 func newCluster(t *testing.T, level uint64) *cluster {
 	c := &cluster{t: t, every: 24 * time.Hour}
 	c.State = fsm.New(fsm.Options{})
-	c.Commit = func(_ context.Context, command any) error {
-		err, _ := c.State.Apply(&raft.Log{Index: c.State.Applied() + 1, Data: expect.Value(fsm.Encode(command))}).(error)
-		return err
-	}
+	c.Commit = func(_ context.Context, p *fsm.Proof) error { return c.apply(fsm.Encode(p)) }
+	c.CommitRun = func(_ context.Context, r *fsm.VerifyRun) error { return c.apply(fsm.Encode(r)) }
 	upgrade(level)(c)
-	expect.NoError(t, c.Commit(t.Context(), &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
+	expect.NoError(t, c.apply(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"})))
 	return c
+}
+
+func (c *cluster) apply(entry []byte, err error) error {
+	refused, _ := c.State.Apply(&raft.Log{Index: c.State.Applied() + 1, Data: entry}).(error)
+	return cmp.Or(err, refused)
 }
 
 // String gives whole hours, and so leaves out the margins.
@@ -65,7 +69,7 @@ func run(from, to int64, options ...option) step {
 		c.now = max(c.now, p.To)
 		r := &proof.Run{
 			VerifyRun: fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyComplete, Period: p, Groups: 1, Time: c.now},
-			ByGroup:   []proof.Group{{ID: shop, Scraped: []fsm.Period{p}, IsSample: true, SentTo: c.now, SettledTo: c.now}},
+			ByGroup:   []proof.Group{{ID: shop, Scraped: []fsm.Period{p}, IsSample: true, SettledTo: c.now}},
 		}
 		for _, change := range options {
 			change(r, &r.ByGroup[0])
@@ -93,7 +97,7 @@ func matches(selector string) option {
 func scrapedFrom(from int64) option {
 	return func(_ *proof.Run, g *proof.Group) { g.Scraped[0].From = from * hour }
 }
-func sentTo(to int64) option                     { return func(_ *proof.Run, g *proof.Group) { g.SentTo = to * hour } }
+func unsent(_ *proof.Run, g *proof.Group)        { g.Findings, g.Unsent = nil, g.Findings }
 func ofEverySeries(_ *proof.Run, g *proof.Group) { g.IsSample = false }
 func ofLab(_ *proof.Run, g *proof.Group)         { g.ID = lab }
 func delayed(_ *proof.Run, g *proof.Group)       { g.SettledTo -= hour }
@@ -103,12 +107,12 @@ func ignores(r *proof.Run, _ *proof.Group)       { r.Selection.Ignore = []string
 func gap(op string, group fsm.GroupID, from, to int64) step {
 	return func(c *cluster) {
 		record := fsm.GapRecord{Group: &group, Period: hours(from, to), Cause: fsm.CauseAway}
-		expect.NoError(c.t, c.Commit(c.t.Context(), &fsm.GapOp{Op: op, Gaps: []fsm.GapRecord{record}}))
+		expect.NoError(c.t, c.apply(fsm.Encode(&fsm.GapOp{Op: op, Gaps: []fsm.GapRecord{record}})))
 	}
 }
 
 func upgrade(level uint64) step {
-	return func(c *cluster) { expect.NoError(c.t, c.Commit(c.t.Context(), &fsm.ClusterOp{FeatureLevel: level})) }
+	return func(c *cluster) { expect.NoError(c.t, c.apply(fsm.Encode(&fsm.ClusterOp{FeatureLevel: level}))) }
 }
 
 func acknowledge(c *cluster)     { expect.Value(c.Acknowledge(c.t.Context(), "lts")) }
@@ -150,8 +154,8 @@ func TestWhatRunsProve(t *testing.T) {
 		{"a lasting break", "proven 400-424", []step{run(400, 424)}},
 		{"the timer misses a night", "proven 44-72", []step{withoutSchedule, run(44, 72)}},
 		{"a clock was ahead", "proven 24-48", []step{run(700, 900), correctClock, run(24, 48)}},
-		{"the servers are an hour late", "proven 1-47", []step{run(24, 48, finds(47, 48), sentTo(47))}},
-		{"they are five hours late", "proven 1-43, open 43-46", []step{run(24, 48, finds(43, 48), sentTo(43))}},
+		{"the servers are an hour late", "proven 1-47", []step{run(24, 48, finds(47, 48), unsent)}},
+		{"they are five hours late", "proven 1-43, open 43-46", []step{run(24, 48, finds(43, 48), unsent)}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cluster := newCluster(t, fsm.Level8)
@@ -185,7 +189,7 @@ func TestChangesAtOnceAreBothKept(t *testing.T) {
 	c := newCluster(t, fsm.Level8)
 	other := *c
 	overtake := sync.OnceFunc(func() { run(1, 24, finds(5, 6))(&other) })
-	c.Commit = func(ctx context.Context, command any) error {
+	c.Commit = func(ctx context.Context, command *fsm.Proof) error {
 		overtake()
 		return other.Commit(ctx, command)
 	}

@@ -27,10 +27,9 @@ type Group struct {
 	Scraped  []fsm.Period `json:"scraped,omitempty"` // by any of its servers, in order
 	Findings []fsm.Period `json:"findings,omitempty"`
 	Skipped  []fsm.Period `json:"skipped,omitempty"` // holes in gaps that an operator has dismissed
-	Waiting  []fsm.Period `json:"waiting,omitempty"` // holes whose samples may be on their way
+	Waiting  []fsm.Period `json:"waiting,omitempty"` // holes whose samples may be in the backlog
+	Unsent   []fsm.Period `json:"unsent,omitempty"`  // holes beyond what the sources had sent
 	IsSample bool         `json:"sample,omitempty"`
-	// SentTo is how far its sources had sent when the run began, or 0 if that is not known.
-	SentTo int64 `json:"sent_to,omitempty"`
 	// Delay is the most by which timestamps are older than their scrapes. From SettledTo on, more of those are to come.
 	Delay     int64 `json:"delay,omitempty"`
 	SettledTo int64 `json:"settled_to"`
@@ -76,14 +75,9 @@ const sourcesKeep = 2 * hour
 // awaitSources decides about the holes beyond what the sources have sent. A server that is cut off at 01:50 delivers those
 // minutes after the nightly run, so they are no finding. After two hours they are one.
 func (g *Group) awaitSources(now int64) {
-	lacking := periods(slices.Concat(g.Findings, g.Waiting))
-	if g.SentTo == 0 || lacking.enclosure().To <= g.SentTo-g.Delay+1 {
-		return
-	}
-	unsent, awaited := since(g.SentTo-g.Delay-margin), since(now-sourcesKeep)
-	lacking = lacking.within(unsent)
-	g.Findings = append(periods(g.Findings).without(unsent), lacking.without(awaited)...)
-	g.Waiting = append(periods(g.Waiting).without(unsent), lacking.within(awaited)...)
+	awaited := since(now - sourcesKeep)
+	g.Findings = append(periods(g.Unsent).without(awaited), g.Findings...)
+	g.Waiting = append(periods(g.Unsent).within(awaited), g.Waiting...)
 }
 
 // judgedTo returns up to when the run has come to a verdict.

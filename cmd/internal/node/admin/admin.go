@@ -21,6 +21,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/node/problems"
 	"github.com/highlander-io/highlander/cmd/internal/node/status"
 	"github.com/highlander-io/highlander/cmd/internal/node/uptime"
+	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -54,6 +55,7 @@ type Deps struct {
 	Leases     *lease.Keeper
 	// Commit writes a command to the log. It returns the error with which the FSM refused it, if it did.
 	Commit func(ctx context.Context, command any) error
+	Proofs proof.Keeper
 	Now    func() time.Time
 	Logger *slog.Logger
 }

@@ -21,7 +21,7 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error
 		return fmt.Errorf("%w: expected a period in the past", api.ErrBadInput)
 	}
 	every := h.deps.Reporter.Unattended().Every(run.Destination)
-	if err := h.proofs().Record(ctx, &run, every); err != nil || run.OnlyMends {
+	if err := h.deps.Proofs.Record(ctx, &run, every); err != nil || run.OnlyMends {
 		return err
 	}
 	if run.Failure != "" {
@@ -31,10 +31,6 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error
 	h.deps.Logger.Info("a run of verify has ended", "destination", run.Destination, "result", run.Result,
 		"from", time.UnixMilli(run.Period.From).UTC(), "to", time.UnixMilli(run.Period.To).UTC())
 	return nil
-}
-
-func (h *adminHandler) proofs() proof.Keeper {
-	return proof.Keeper{State: h.deps.State, Commit: h.deps.Commit}
 }
 
 func (h *adminHandler) acknowledgeFindings(ctx context.Context, a api.FindingsChange) (api.FindingsEffect, error) {
@@ -49,7 +45,7 @@ func (h *adminHandler) acknowledgeFindings(ctx context.Context, a api.FindingsCh
 		if a.Destination != "" && a.Destination != v.Destination {
 			continue
 		}
-		findings, err := h.proofs().Acknowledge(ctx, v.Destination)
+		findings, err := h.deps.Proofs.Acknowledge(ctx, v.Destination)
 		if err != nil {
 			return effect, err
 		}

@@ -61,7 +61,11 @@ func (c *cluster) must(entry []byte, err error) { expect.NoError(c.t, c.apply(en
 func (c *cluster) inForce() *config.Config { return cmp.Or(c.reloaded.Load(), &c.config) }
 
 func (c *cluster) proofs() proof.Keeper {
-	return proof.Keeper{State: c.state, Commit: func(_ context.Context, command any) error { return c.apply(fsm.Encode(command)) }}
+	return proof.Keeper{
+		State:     c.state,
+		Commit:    func(_ context.Context, p *fsm.Proof) error { return c.apply(fsm.Encode(p)) },
+		CommitRun: func(_ context.Context, run *fsm.VerifyRun) error { return c.apply(fsm.Encode(run)) },
+	}
 }
 
 func (c *cluster) facts() *unattended.Facts {

@@ -39,8 +39,8 @@ var oneSeriesMatchers = expect.Value(config.ParseSelector(oneSeries))
 func newProofWorld(t *testing.T, seed uint64) *proofWorld {
 	w := &proofWorld{gapWorld: newGapWorld(t, seed)}
 	expect.NoError(t, apply(w.cluster, &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
-	w.keeper = proof.Keeper{State: w.cluster.state, Commit: func(_ context.Context, command any) error {
-		return apply(w.cluster, command.(*fsm.Proof))
+	w.keeper = proof.Keeper{State: w.cluster.state, Commit: func(_ context.Context, p *fsm.Proof) error {
+		return apply(w.cluster, p)
 	}}
 	return w
 }

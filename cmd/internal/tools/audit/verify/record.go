@@ -33,8 +33,9 @@ func (r *Report) LeavesOut() bool {
 func (t *tally) seen(scope Scope) proof.Group {
 	g := t.group
 	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.LocatedAt - g.Delay}
+	var sentTo int64
 	if scope.SentTo != nil {
-		seen.SentTo = scope.SentTo(g.Tenant, g.Name)
+		sentTo = scope.SentTo(g.Tenant, g.Name)
 	}
 	scraped := compare.Join(t.scrapedIn, fsm.GapThreshold(0))
 	if len(scraped) == 0 && len(g.Servers[0].Config.Scrapes) == 0 { // all its samples are pushed to it
@@ -45,7 +46,10 @@ func (t *tally) seen(scope Scope) proof.Group {
 	}
 	for kind, list := range t.periods {
 		for _, p := range list {
-			switch {
+			switch sent, unsent := p.splitAt(sentTo); {
+			case kind == compare.Waiting && sentTo > 0 && p.To > sentTo+1: // the backlog cannot have all of it
+				seen.Waiting = append(seen.Waiting, sent...)
+				seen.Unsent = append(seen.Unsent, unsent...)
 			case kind == compare.JustScraped:
 				seen.SettledTo = min(seen.SettledTo, p.From)
 			case kind == compare.Waiting:
@@ -53,9 +57,23 @@ func (t *tally) seen(scope Scope) proof.Group {
 			case kind == compare.Skipped:
 				seen.Skipped = append(seen.Skipped, fsm.Period(p.Period))
 			case kind.IsFault(), kind == compare.Unrelated:
-				seen.Findings = append(seen.Findings, fsm.Period(p.Period))
+				seen.Findings = append(seen.Findings, sent...)
+				seen.Unsent = append(seen.Unsent, unsent...)
 			}
 		}
 	}
 	return seen
+}
+
+// splitAt returns the part that the sources must have sent by a time, and the part that they may not have. Each may be
+// empty. A time of 0 is not known.
+func (p *period) splitAt(sentTo int64) (sent, unsent []fsm.Period) {
+	cut := sentTo - p.delay - RefillMargin
+	switch {
+	case sentTo == 0 || p.To <= cut:
+		return []fsm.Period{fsm.Period(p.Period)}, nil
+	case p.From >= cut:
+		return nil, []fsm.Period{fsm.Period(p.Period)}
+	}
+	return []fsm.Period{{From: p.From, To: cut}}, []fsm.Period{{From: cut, To: p.To}}
 }
