@@ -34,8 +34,6 @@ type proofWorld struct {
 
 const oneSeries = `cpu_total{instance="web:9100",mode="user"}`
 
-var oneSeriesMatchers = expect.Value(config.ParseSelector(oneSeries))
-
 func newProofWorld(t *testing.T, seed uint64) *proofWorld {
 	w := &proofWorld{gapWorld: newGapWorld(t, seed)}
 	expect.NoError(t, apply(w.cluster, &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
