@@ -22,6 +22,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang/snappy"
+
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
@@ -68,15 +70,16 @@ func (r *rig) expectEachCloudSample(from, to float64) {
 }
 
 // proxyTo forwards each request to the host that choose returns.
-func proxyTo(t *testing.T, choose func() string) string {
+func proxyTo(t *testing.T, choose func(body []byte) string) string {
 	forward := &httputil.ReverseProxy{
-		Rewrite:      func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: choose()}) },
+		Rewrite:      func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: r.In.Host}) },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Otherwise a quick response closes the request's body while the proxy still reads it.
 		body, _ := io.ReadAll(r.Body) // one that is cut short fails in the proxy
 		r.Body = io.NopCloser(bytes.NewReader(body))
+		r.Host = choose(body)
 		forward.ServeHTTP(w, r)
 	}))
 	t.Cleanup(proxy.Close)
@@ -89,8 +92,10 @@ func TestGapClosesByItself(t *testing.T) {
 	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
 	cloud := startCloudExporter(t)
 	var turn atomic.Int64
-	balancer := proxyTo(t, func() string { return r.Nodes[turn.Add(1)%3].Web })
-	var slowServers []string // so that the refill lasts long enough for a kill
+	balancer := proxyTo(t, func([]byte) string { return r.Nodes[turn.Add(1)%3].Web })
+	// The servers are slow to show all series of the pod that is read last. So the kill comes when others are sent already.
+	var isSlow atomic.Bool
+	var slowServers []string
 	start := func(name string) *server {
 		s := startServer(t, name, "", harness.Map{
 			"global": harness.Map{"scrape_interval": liveInterval.String(), "external_labels": harness.Map{"cluster": "shop", "__replica__": name}},
@@ -100,8 +105,11 @@ func TestGapClosesByItself(t *testing.T) {
 			},
 			"remote_write": []harness.Map{{"url": balancer + "/api/v1/write"}},
 		})
-		slowServers = append(slowServers, proxyTo(t, func() string {
-			time.Sleep(700 * time.Millisecond)
+		slowServers = append(slowServers, proxyTo(t, func(body []byte) string {
+			read, _ := snappy.Decode(nil, body) // other requests have no body
+			if isSlow.Load() && bytes.Contains(read, []byte("pod-9")) && !bytes.Contains(read, []byte("__name__")) {
+				time.Sleep(15 * time.Second)
+			}
 			return strings.TrimPrefix(s.url, "http://")
 		}))
 		return s
@@ -121,6 +129,7 @@ func TestGapClosesByItself(t *testing.T) {
 	}
 	r.Start().WaitReady()
 	r.waitPrinted(5*time.Minute, "has not been over for 15 minutes", "gap", "list")
+	isSlow.Store(true)
 	r.waitPrinted(20*time.Minute, "is being refilled", "gap", "list")
 
 	leader := r.Leader()
@@ -133,6 +142,7 @@ func TestGapClosesByItself(t *testing.T) {
 		return expect.ErrorUnless(countInGap(`clock_total{series="7"}`) > 0, "there are none")
 	})
 	leader.Kill()
+	isSlow.Store(false)
 	r.waitPrinted(time.Minute, "is being refilled", "gap", "list") // so the kill came before the run had ended
 	atKill := countInGap(`{job="pods"}`)
 	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
