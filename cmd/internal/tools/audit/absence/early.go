@@ -78,10 +78,8 @@ func (l *listedGaps) reviseLeftOut(
 				isResumed = true
 			}
 		}
-		for _, a := range together { // the side has only a part of such a histogram, and cannot say what is whole
-			if isResumed && l.IsUnattended && kinds[a] == compare.Missing {
-				kinds[a] = compare.Absent
-			}
+		if isResumed { // the side has only a part of such a histogram, and cannot say what is whole
+			l.leaveToPerson(together, kinds)
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func (l *listedGaps) judgeBySides(
 		return nil, err
 	}
 	// Both servers come back with empty disks, and perhaps with other rules. Nothing shows what was left out before.
-	isUnsure := l.IsUnattended && (len(sides) == 0 || sides[0].From > gap.From)
+	isUnsure := len(sides) == 0 || sides[0].From > gap.From
 	sides = slices.Clone(sides)
 	for i := range sides {
 		sides[i] = sides[i].withDelay(delay, gap)
@@ -165,12 +165,21 @@ func (l *listedGaps) judgeBySides(
 	for _, together := range compare.GroupBy(examined, histogramOrSeries) {
 		for _, a := range together {
 			kinds[a] = e.kindOf(a, together)
-			if isUnsure && kinds[a] == compare.Missing {
-				kinds[a] = compare.Absent
-			}
+		}
+		if isUnsure || slices.ContainsFunc(together, func(a *compare.Absence) bool { return kinds[a] == compare.Absent }) {
+			l.leaveToPerson(together, kinds)
 		}
 	}
 	return kinds, nil
+}
+
+// leaveToPerson keeps an unattended run from sending a series, or any part of a histogram. The gap then stays open.
+func (l *listedGaps) leaveToPerson(together []*compare.Absence, kinds map[*compare.Absence]compare.Kind) {
+	for _, a := range together {
+		if l.IsUnattended && kinds[a] == compare.Missing {
+			kinds[a] = compare.Absent
+		}
+	}
 }
 
 func histogramOrSeries(a *compare.Absence) uint64 {

@@ -1,5 +1,7 @@
 package compare
 
+import "slices"
+
 // Delay says how much older than their scrape the timestamps of a series are, in milliseconds. CloudWatch's are ten
 // minutes old, so an outage from 10:00 to 10:15 loses its samples from 09:50 to 10:05. The zero value is no delay.
 type Delay struct{ Min, Max int64 }
@@ -27,4 +29,16 @@ func (v *version) delay() Delay {
 func (c *comparison) isJustScraped(x *series, f *fill) bool {
 	delay, storedTo := f.version.delay(), SpanOf(x.stored).To
 	return delay.Max > 0 && f.T >= storedTo && storedTo+delay.Max+delay.Blur() > c.view.Now-ShardsApart
+}
+
+// cameWithLaterScrape says whether the scrape at a sample's timestamp must not keep it out. The current server may have
+// that scrape, and have missed the one that brought the sample. Or this server may have started in between.
+func (x *series) cameWithLaterScrape(v *version, scrape *choice) bool {
+	if v.delay().Max == 0 {
+		return false
+	}
+	if scrape == nil {
+		return slices.ContainsFunc(x.versions, func(other *version) bool { return other.plan != nil })
+	}
+	return scrape.isCovered() || scrape.withheld == TargetEdge
 }

@@ -35,8 +35,8 @@ func (c *comparison) findFills(x *series) {
 		have = addSamples(have, v.Samples, func(i int, at place) bool {
 			s := v.Samples[i]
 			scrape, isExact := v.scrapeOf(s.T)
-			if scrape != nil && v.delay().Max > 0 && (scrape.isCovered() || scrape.withheld == TargetEdge) {
-				scrape = &choice{isChosen: true} // the sample came with a much later one, which the current server may have missed
+			if x.cameWithLaterScrape(v, scrape) {
+				scrape = &choice{isChosen: true}
 				isExact = false
 			}
 			if !c.isInHole(v, i, at, scrape, isExact) {
@@ -136,7 +136,7 @@ func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *cho
 	if scrape.isStored && x.isReport() && c.hasFailedForOneServer(v, i) {
 		return FailedScrape
 	}
-	if isAuthoritative {
+	if isAuthoritative || v.plan == nil {
 		return ""
 	}
 	for other, isReplica := range c.areReplica[v.server][:c.unread] {

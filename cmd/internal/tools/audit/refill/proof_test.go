@@ -187,3 +187,15 @@ func TestServersWithEmptiedDisksAndNewRulesSendNothingUnwanted(t *testing.T) {
 	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
 	expect.Equal(t, "whether a metric that is stored at both edges is sent", w.countSent("info") >= 2*10*minute/interval, true)
 }
+
+func TestOldTimestampsThatWereJustScrapedAreNeitherMissingNorProven(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.addCloudWatch(10*minute+7, 1)
+	now := w.whole.From + 18*minute
+	w.setClock(now, now-interval)
+	w.start()
+	w.verify(compare.Period{From: w.whole.From, To: now - 2*minute})
+	summary := w.proof().Summary()
+	expect.Equal(t, "the result", summary.Last.Result, verify.Complete)
+	expect.Equal(t, "the end of the proof", w.clock(summary.Proven.To).Truncate(time.Minute), 7*time.Minute)
+}
