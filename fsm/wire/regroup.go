@@ -2,7 +2,6 @@ package wire
 
 import (
 	"bytes"
-	"encoding/binary"
 	"iter"
 
 	"github.com/klauspost/compress/s2"
@@ -15,51 +14,40 @@ import (
 // Labels are read only once more, in that order, so they wait compressed. Texts of 2.0 are kept written out, as in 1.0.
 type Regrouper struct {
 	protocol Protocol
-	index    map[xxh3.Uint128]int32 // the latest slot of each series, by its labels
-	slots    []slot
+	slots    slotTable
+	items    itemStore
 	samples  uint64
 	sum      uint64
 
 	heads      [][]byte // compressed blocks with the heads of the slots
 	openHeads  []byte   // heads that are not compressed yet
-	items      [][]byte // chunks with items: the position of the slot's next item, and a field of the series
 	memory     int
 	others     []byte // metadata of 1.0, each entry once
 	seenOthers map[uint64]bool
 	head, item []byte
 }
 
-// slot is one series of the result. Its head has the labels and all other fields that do not repeat.
-type slot struct {
-	hash        uint64 // Request.WrittenHash
-	shape       uint64 // a series gets a new slot when its kind of samples or the rest of its head changes
-	first, last uint32 // positions of items; zero: none
-	samples     uint32
-}
-
-const (
-	chunkBits  = 16 // a position is the number of a chunk, counted from 1, and an offset of this many bits
-	chunkBytes = 1 << chunkBits
-	linkBytes  = 4
-	slotBytes  = 72 // a slot with its entry in the index
-)
+// headBlockBytes is how many bytes of heads are compressed together.
+const headBlockBytes = 1 << 16
 
 // Series returns the number of series that Parts writes.
-func (g *Regrouper) Series() int { return len(g.slots) }
+func (g *Regrouper) Series() int { return g.slots.len }
 
 // Samples returns the number of collected samples.
 func (g *Regrouper) Samples() uint64 { return g.samples }
 
 // Memory returns about how many bytes the collected series take.
-func (g *Regrouper) Memory() int { return g.memory + len(g.openHeads) + len(g.others) }
+func (g *Regrouper) Memory() int {
+	return g.memory + g.items.blocks.len*itemBlockBytes + len(g.openHeads) + len(g.others)
+}
 
 // Sum is equal for two Regroupers only if they have the same series in the same order, with samples at the same times.
 func (g *Regrouper) Sum() uint64 { return g.sum }
 
 // Add adds all series of a scanned or indexed body whose labels are in order.
 func (g *Regrouper) Add(r *Request) {
-	if g.index == nil {
-		g.protocol, g.index, g.seenOthers = r.Protocol, map[xxh3.Uint128]int32{}, map[uint64]bool{}
+	if g.seenOthers == nil {
+		g.protocol, g.seenOthers = r.Protocol, map[uint64]bool{}
 	}
 	for _, x := range r.extra {
 		entry := r.raw[x.start:x.end]
@@ -82,13 +70,11 @@ func (g *Regrouper) addSeries(r *Request, i int) {
 	if len(g.head) > labelBytes {
 		shape += xxh3.Hash(g.head[labelBytes:])
 	}
-	n, known := g.index[key]
-	if !known || s.Counts.Samples() > 0 && g.slots[n].shape != shape {
-		n = int32(len(g.slots))
-		g.index[key], g.slots = n, append(g.slots, slot{hash: r.WrittenHash(i), shape: shape})
+	at := g.slots.find(key)
+	if at == nil || s.Counts.Samples() > 0 && at.shape != shape {
+		at = g.slots.insert(slot{key: key, hash: r.WrittenHash(i), shape: shape})
 		g.storeHead()
 	}
-	at := &g.slots[n]
 	at.samples += uint32(s.Counts.Samples())
 	g.samples += s.Counts.Samples()
 	g.sum = (g.sum + key.Lo + uint64(s.Counts.MinTime) + s.Counts.Samples()) * 0x9e3779b97f4a7c15
@@ -101,10 +87,10 @@ func (g *Regrouper) addSeries(r *Request, i int) {
 					g.item = appendLabel(g.item, Label{r.symbolText(refs[0]), r.symbolText(refs[1])})
 				}
 				g.item = frameField(appendFieldsBelow(g.item, &rest, 4), 0, exemplarsV2)
-				g.storeItem(at, g.item)
+				g.items.add(&at.items, g.item)
 			}
 		case k == exemplarField, k.isSample():
-			g.storeItem(at, rest.b[rest.head:rest.end])
+			g.items.add(&at.items, rest.b[rest.head:rest.end])
 		}
 	}
 }
@@ -147,32 +133,11 @@ func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 func (g *Regrouper) storeHead() {
 	g.memory += slotBytes
 	g.openHeads = append(appendTag(g.openHeads, 1, len(g.head)), g.head...)
-	if len(g.openHeads) >= chunkBytes {
+	if len(g.openHeads) >= headBlockBytes {
 		g.item = Compress(g.item, g.openHeads)
 		g.heads, g.openHeads = append(g.heads, bytes.Clone(g.item)), g.openHeads[:0]
 		g.memory += len(g.item)
 	}
-}
-
-func (g *Regrouper) storeItem(at *slot, field []byte) {
-	n, size := len(g.items), linkBytes+len(field)
-	if n == 0 || len(g.items[n-1])+size > chunkBytes {
-		g.items = append(g.items, make([]byte, 0, min(n, 1)*chunkBytes)) // the first chunk grows: most groups are small
-		n++
-	}
-	position := uint32(n<<chunkBits | len(g.items[n-1]))
-	g.items[n-1] = append(append(g.items[n-1], 0, 0, 0, 0), field...)
-	g.memory += size
-	if at.first == 0 {
-		at.first = position
-	} else {
-		binary.LittleEndian.PutUint32(g.itemAt(at.last), position)
-	}
-	at.last = position
-}
-
-func (g *Regrouper) itemAt(position uint32) []byte {
-	return g.items[position>>chunkBits-1][position&(chunkBytes-1):]
 }
 
 // Metadata returns the collected metadata of 1.0 as a body of its own. It has no bytes if there is none.
@@ -204,19 +169,19 @@ func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Se
 		out := regroupedWriter{g: g, limits: limits, ratio: 4}
 		for n, head := range g.eachHead() {
 			skips := skip(n)
-			if n > out.part.From && (skips != out.skips || !skips && out.isFull(&g.slots[n], len(head))) {
+			if n > out.part.From && (skips != out.skips || !skips && out.isFull(g.slots.at(n), len(head))) {
 				if !yield(out.finish(n)) {
 					return
 				}
 			}
 			if out.skips = skips; skips {
-				out.part.Counts.Floats += g.slots[n].samples
+				out.part.Counts.Floats += g.slots.at(n).samples
 			} else {
-				out.writeSlot(&g.slots[n], head)
+				out.writeSlot(g.slots.at(n), head)
 			}
 		}
-		if len(g.slots) > 0 {
-			yield(out.finish(len(g.slots)))
+		if g.slots.len > 0 {
+			yield(out.finish(g.slots.len))
 		}
 	}
 }

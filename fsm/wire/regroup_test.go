@@ -1,7 +1,9 @@
 package wire_test
 
 import (
+	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -153,5 +155,57 @@ func TestSelectionsOfAdjoiningTimesHaveEachItemOnce(t *testing.T) {
 			left.Histograms == 0 || left.Histograms == body.Counts.Histograms {
 			t.Errorf("%s: %+v is left of %+v", p, left, body.Counts)
 		}
+	}
+}
+
+// regroupScrapes returns a Regrouper that got each sample of the series in a scrape of its own.
+func regroupScrapes(t *testing.T, all []prompb.TimeSeries) *wire.Regrouper {
+	t.Helper()
+	var g wire.Regrouper
+	for n := range all[0].Samples {
+		scrape := prompb.WriteRequest{Timeseries: slices.Clone(all)}
+		for i := range all {
+			scrape.Timeseries[i].Samples = all[i].Samples[n : n+1]
+		}
+		g.Add(scannedWhole(t, expect.Value(scrape.Marshal()), wire.V1))
+	}
+	return &g
+}
+
+func seriesWithSamples(sample func(scrape int64) prompb.Sample) []prompb.TimeSeries {
+	all := make([]prompb.TimeSeries, 3000)
+	for i := range all {
+		all[i].Labels = []prompb.Label{{Name: "__name__", Value: fmt.Sprint("m", i)}}
+		for scrape := range int64(25) {
+			all[i].Samples = append(all[i].Samples, sample(scrape))
+		}
+	}
+	return all
+}
+
+func TestRegroupingKeepsEachBitOfASample(t *testing.T) {
+	const now = 1_800_000_000_000
+	r := rand.New(rand.NewPCG(5, 6))
+	all := seriesWithSamples(func(scrape int64) prompb.Sample {
+		times := []int64{now + 15_000*scrape, now + r.Int64N(1<<33) - 1<<32, now, r.Int64() >> r.IntN(64), -scrape}
+		values := []uint64{0, 0x7ff0000000000002, r.Uint64(), r.Uint64() >> r.IntN(64) << r.IntN(64)}
+		return prompb.Sample{Timestamp: times[r.IntN(len(times))], Value: math.Float64frombits(values[r.IntN(len(values))])}
+	})
+	all[0].Samples[0].Timestamp = now
+	var got []byte
+	limits := wire.PartLimits{Samples: 9000, Decoded: 1 << 20, Stored: 1 << 20}
+	for part := range regroupScrapes(t, all).Parts(limits, func(int) bool { return false }) {
+		got = append(got, expect.Value(wire.Decompress(nil, part.Body, 1<<20))...)
+	}
+	want := prompb.WriteRequest{Timeseries: all}
+	expect.Equal(t, "the bodies have the same bytes", bytes.Equal(got, expect.Value(want.Marshal())), true)
+}
+
+func TestRegrouperKeepsACounterInAFewBytesASample(t *testing.T) {
+	g := regroupScrapes(t, seriesWithSamples(func(scrape int64) prompb.Sample {
+		return prompb.Sample{Timestamp: 1_800_000_000_000 + 15_000*scrape, Value: float64(1e6 + 100*scrape)}
+	}))
+	if each := g.Memory() / g.Series(); each > 200 {
+		t.Errorf("a series with 25 samples takes %d bytes, want at most 200", each)
 	}
 }

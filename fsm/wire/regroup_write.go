@@ -2,7 +2,6 @@ package wire
 
 import (
 	"bytes"
-	"encoding/binary"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -14,6 +13,7 @@ type regroupedWriter struct {
 	limits PartLimits
 	ratio  float64 // decoded bytes for each stored byte in the last body
 	part   Regrouped
+	items  itemReader
 	skips  bool // the part is a run of skipped series
 }
 
@@ -49,11 +49,15 @@ func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
 	} else {
 		w.writeWithRefs(fields{b: head})
 	}
-	for position := at.first; position != 0; {
-		item := w.g.itemAt(position)
-		position = binary.LittleEndian.Uint32(item)
-		f := fields{b: item, pos: linkBytes}
-		f.next()
+	for w.items.open(&w.g.items, &at.items); len(w.items.rest) > 0; {
+		if w.items.isPlain() {
+			valueBits, ms := w.items.takePlain()
+			w.series = appendPlainSample(w.series, valueBits, ms)
+			c.noteTime(ms)
+			c.Floats++
+			continue
+		}
+		f := w.items.takeField()
 		switch k := p.seriesField(f.num); k {
 		case sampleField:
 			c.noteTime(sampleTimeOf(&f, p, k))
@@ -64,12 +68,12 @@ func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
 		default:
 			if c.Exemplars++; p == V2 {
 				from := len(w.series)
-				w.writeWithRefs(f.nested())
+				w.writeWithRefs(fields{b: bytes.Clone(f.b[f.start:f.end])}) // the symbols refer to it until the body ends
 				w.series = frameField(w.series, from, exemplarsV2)
 				continue
 			}
 		}
-		w.series = append(w.series, item[f.head:f.end]...)
+		w.series = append(w.series, f.b[f.head:f.end]...)
 	}
 	w.endSeries(p, start)
 }

@@ -1,0 +1,154 @@
+package wire
+
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
+// itemStore has the samples and exemplars of a Regrouper, and gives each back byte for byte. A plain sample is kept as
+// its difference to the one before: a mark, the change of the step if there is one, and the bytes in which the values differ.
+type itemStore struct {
+	blocks paged[itemBlock]
+	origin int64 // the time of the first plain sample, from which each series begins
+}
+
+// itemBlock has some bytes of one series. It has no pointer, so the garbage collector does not read it.
+type itemBlock struct {
+	bytes [itemBlockRoom]byte
+	next  uint32
+}
+
+const itemBlockRoom, itemBlockBytes = 28, 32
+
+// itemList is the chain of blocks of one series.
+type itemList struct {
+	previous          plainSample
+	first, last, size uint32
+}
+
+// plainSample is a float sample as Prometheus writes it. Its value is an array so that a slot needs no padding.
+type plainSample struct {
+	value      [8]byte
+	time, step int32 // milliseconds since the origin, and since the sample before
+}
+
+// The lowest three bits of a mark count the equal bytes at the low end of two values, and the next four the bytes that follow.
+const (
+	markNewStep    = 0x80
+	markVerbatim   = 0xff // a whole field follows
+	plainSampleMax = 18
+)
+
+func (s *itemStore) add(to *itemList, field []byte) {
+	valueBits, ms, isPlain := readPlainSample(field)
+	if isPlain && s.origin == 0 {
+		s.origin = ms
+	}
+	time := int32(ms - s.origin)
+	if !isPlain || int64(time) != ms-s.origin {
+		s.write(to, []byte{markVerbatim})
+		s.write(to, field)
+		return
+	}
+	difference := valueBits ^ binary.LittleEndian.Uint64(to.previous.value[:])
+	equal := bits.TrailingZeros64(difference) / 8 % 8
+	difference >>= 8 * equal
+	size := (bits.Len64(difference) + 7) / 8
+	var room [plainSampleMax]byte
+	packed := append(room[:0], byte(size<<3|equal))
+	if change := time - to.previous.time - to.previous.step; change != 0 {
+		packed[0] |= markNewStep
+		packed = binary.AppendVarint(packed, int64(change))
+	}
+	s.write(to, binary.LittleEndian.AppendUint64(packed, difference)[:len(packed)+size])
+	to.previous.moveTo(time, valueBits)
+}
+
+func (p *plainSample) moveTo(time int32, valueBits uint64) {
+	p.step = time - p.time
+	p.time = time
+	binary.LittleEndian.PutUint64(p.value[:], valueBits)
+}
+
+func (s *itemStore) write(to *itemList, b []byte) {
+	for len(b) > 0 {
+		used := to.size % itemBlockRoom
+		if used == 0 {
+			block := uint32(s.blocks.add(itemBlock{}))
+			if to.size == 0 {
+				to.first = block
+			} else {
+				s.blocks.at(int(to.last)).next = block
+			}
+			to.last = block
+		}
+		n := copy(s.blocks.at(int(to.last)).bytes[used:], b)
+		to.size += uint32(n)
+		b = b[n:]
+	}
+}
+
+// itemReader reads the items of one series after the other.
+type itemReader struct {
+	all, rest []byte
+	origin    int64
+	previous  plainSample
+}
+
+func (r *itemReader) open(s *itemStore, list *itemList) {
+	all := r.all[:0]
+	for n := list.first; len(all) < int(list.size); {
+		block := s.blocks.at(int(n))
+		all = append(all, block.bytes[:]...)
+		n = block.next
+	}
+	*r = itemReader{all: all, rest: all[:list.size], origin: s.origin}
+}
+
+func (r *itemReader) isPlain() bool { return r.rest[0] != markVerbatim }
+
+// takeField removes the next item, which is not plain.
+func (r *itemReader) takeField() fields {
+	f := fields{b: r.rest, pos: 1}
+	f.next()
+	r.rest = r.rest[f.end:]
+	return f
+}
+
+// takePlain removes the next item, which is plain.
+func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
+	mark, rest := r.rest[0], r.rest[1:]
+	time := r.previous.time + r.previous.step
+	if mark&markNewStep != 0 {
+		change, n := binary.Varint(rest)
+		time += int32(change)
+		rest = rest[n:]
+	}
+	var difference [8]byte
+	r.rest = rest[copy(difference[mark&7:], rest[:mark>>3&15]):]
+	valueBits = binary.LittleEndian.Uint64(r.previous.value[:]) ^ binary.LittleEndian.Uint64(difference[:])
+	r.previous.moveTo(time, valueBits)
+	return valueBits, r.origin + int64(time)
+}
+
+// readPlainSample reads a field if appendPlainSample would write the same bytes.
+func readPlainSample(field []byte) (valueBits uint64, ms int64, isPlain bool) {
+	const valueBytes, sixByteTimeMin = 9, 1 << 35
+	valueBits, ms, end := readUsualSample(field, 0)
+	size := plainSampleMax
+	if valueBits == 0 {
+		size -= valueBytes
+	}
+	return valueBits, ms, end == size && ms >= sixByteTimeMin
+}
+
+func appendPlainSample(dst []byte, valueBits uint64, ms int64) []byte {
+	dst = append(dst, tagSample, 0)
+	start := len(dst)
+	if valueBits != 0 {
+		dst = binary.LittleEndian.AppendUint64(append(dst, tagSampleValue), valueBits)
+	}
+	dst = binary.AppendUvarint(append(dst, tagSampleTime), uint64(ms))
+	dst[start-1] = byte(len(dst) - start)
+	return dst
+}

@@ -1,0 +1,89 @@
+package wire
+
+import "github.com/zeebo/xxh3"
+
+// slot is one series of a Regrouper's result. Its head has the labels and all other fields that do not repeat.
+type slot struct {
+	key     xxh3.Uint128 // of the labels
+	hash    uint64       // Request.WrittenHash
+	shape   uint64       // a series gets a new slot when its kind of samples or the rest of its head changes
+	items   itemList
+	samples uint32
+	// isReplaced says that the series has a later slot.
+	isReplaced bool
+}
+
+// slotBytes is the size of a slot with its part of the index.
+const slotBytes = 80
+
+// paged is a list that grows without being copied, which would take twice its memory.
+type paged[T slot | itemBlock] struct {
+	pages [][]T
+	len   int
+}
+
+const pageLength = 1 << 10
+
+func (p *paged[T]) at(n int) *T { return &p.pages[uint(n)/pageLength][uint(n)%pageLength] }
+
+// add returns the number of the new element. Pointers to the others are no longer valid.
+func (p *paged[T]) add(element T) int {
+	page := p.len / pageLength
+	if page == len(p.pages) {
+		p.pages = append(p.pages, make([]T, 0, min(page, 1)*pageLength)) // the first page grows: most groups are small
+	}
+	p.pages[page] = append(p.pages[page], element)
+	p.len++
+	return p.len - 1
+}
+
+// slotTable finds the latest slot of a series. A map would keep each key a second time.
+type slotTable struct {
+	paged[slot]
+	index []uint32 // numbers of slots, counted from 1, by linear probing; its length is a power of two
+	next  int      // the slot behind the last one that was found
+}
+
+// find returns nil for a new series.
+func (t *slotTable) find(key xxh3.Uint128) *slot {
+	if t.len == 0 {
+		return nil
+	}
+	// A scrape lists its series in the same order as the last one, which saves two misses of the CPU's cache.
+	n := t.next
+	if n >= t.len || t.at(n).key != key || t.at(n).isReplaced {
+		n = int(*t.placeOf(key)) - 1
+	}
+	if n < 0 {
+		return nil
+	}
+	t.next = n + 1
+	return t.at(n)
+}
+
+// placeOf returns the place of a key in the index, or the free one where it belongs.
+func (t *slotTable) placeOf(key xxh3.Uint128) *uint32 {
+	mask := uint64(len(t.index) - 1)
+	i := key.Hi & mask
+	for t.index[i] != 0 && t.at(int(t.index[i])-1).key != key {
+		i = (i + 1) & mask
+	}
+	return &t.index[i]
+}
+
+// insert adds the latest slot of a series.
+func (t *slotTable) insert(s slot) *slot {
+	if 3*t.len >= 2*len(t.index) {
+		t.index = make([]uint32, max(2*len(t.index), 8))
+		for n := range t.len {
+			*t.placeOf(t.at(n).key) = uint32(n + 1)
+		}
+	}
+	place := t.placeOf(s.key)
+	if *place != 0 {
+		t.at(int(*place) - 1).isReplaced = true
+	}
+	n := t.add(s)
+	*place = uint32(n + 1)
+	return t.at(n)
+}
