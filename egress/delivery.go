@@ -217,7 +217,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
 		return plan.Run(ctx, plan.Deps{
-			Log: log, Lane: d.lane, Filter: d.filter, Health: d.health, Lanes: lanes, Share: share,
+			Log: log, Lane: d.lane, Filter: d.filter, Health: d.health, Lanes: lanes, Share: share, Budget: m.budget,
 			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
 			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
 			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline, HurryUntil: hurryUntil,

@@ -57,6 +57,9 @@ type Options struct {
 	// Random decides the jitter of pauses and the choice of probes, so that a simulation can seed them. Nothing else may
 	// use it. Nil means the runtime's source.
 	Random rand.Source
+	// RegroupBytes returns how much resident memory all destinations together may use to regroup samples by series.
+	// Each cursor gets about 200 MB even if that is less, or if the function is nil.
+	RegroupBytes func() int64
 }
 
 // Egress sends the batches of the log to the configured destinations while its node leads.
@@ -243,8 +246,11 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 	e.mu.Unlock()
 	e.registerDestinations(ctx, targets)
 	gone := e.currentDeliveries()
-	for _, dest := range e.options.State.Destinations() {
+	destinations := e.options.State.Destinations()
+	regroupBytes := e.regroupBytesOfLane(destinations)
+	for _, dest := range destinations {
 		m := e.memoryFor(dest.Name, targets[dest.Name])
+		m.budget.Set(regroupBytes)
 		lanes := backlog.Lanes(&dest)
 		m.share.SetLanes(countIsolated(lanes))
 		for _, lane := range lanes {
@@ -270,6 +276,22 @@ func (e *Egress) updateDeliveries(ctx context.Context) {
 			delete(e.memories, lane.Destination)
 		}
 	}
+}
+
+// regroupBytesOfLane divides the memory equally among the lanes that may send. One link often carries them all, so they
+// catch up at the same time.
+func (e *Egress) regroupBytesOfLane(destinations []fsm.Destination) int64 {
+	if e.options.RegroupBytes == nil {
+		return 0
+	}
+	lanes := 0
+	for i := range destinations {
+		if dest := &destinations[i]; !dest.Paused {
+			waiting := max(len(dest.Overtaken())-1, 0) // overtaken parts go one after the other
+			lanes += len(backlog.Lanes(dest)) - waiting
+		}
+	}
+	return e.options.RegroupBytes() / int64(max(lanes, 1))
 }
 
 func countIsolated(lanes []backlog.Lane) (n int) {

@@ -16,6 +16,7 @@ type memory struct {
 	evidence *flow.Evidence
 	drops    *flow.Drops
 	share    *plan.Share
+	budget   *plan.Budget
 
 	// These are learned again with new settings. Only the refused series exist without a target.
 	refused *probe.Refused
@@ -43,10 +44,12 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 		m.evidence = old.evidence
 		m.drops = old.drops
 		m.share = old.share
+		m.budget = old.budget
 	} else {
 		m.evidence = flow.NewEvidence()
 		m.drops = flow.NewDrops(e.options.Logger.With("destination", name), e.options.Now)
 		m.share = plan.NewShare()
+		m.budget = &plan.Budget{}
 	}
 	if t != nil {
 		m.limits = t.limits()

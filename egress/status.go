@@ -56,6 +56,8 @@ type Status struct {
 	// OutOfOrder is the last minute in which this leader has dropped more than 1 % of a group's samples as
 	// DroppedOutOfOrder, not counting those that may be repeats. It is zero if there was none.
 	OutOfOrder GroupLoss
+	// RegroupLimit is the number of series at which regrouping has lately ended for lack of memory; zero if it has not.
+	RegroupLimit uint64
 }
 
 // GroupLoss says how many of a group's samples of one minute were dropped.
@@ -155,6 +157,7 @@ func (s *Status) describeDeliveries(d *delivery, dest *fsm.Destination, deliveri
 	if why := d.inOrder.Load(); why != nil {
 		s.WhyInOrder = *why
 	}
+	s.RegroupLimit = d.memory.budget.ExhaustedAt()
 	s.WindowRefusal = d.describeContradiction()
 	if d.target != nil {
 		s.Speed, s.SamplesPerSecond, s.Cuts = d.memory.pace.Measured()

@@ -277,6 +277,7 @@ func (s *Server) openDataPath() error {
 		Version:            s.options.Version,
 		DeadLetterMaxBytes: int64(c.Storage.DeadLetterMaxBytes),
 		HasLittleRoom:      s.reserve.IsOnlyReserveLeft,
+		RegroupBytes:       s.regroupBytes,
 	})
 	return s.egress.Load(egressDestinations(c))
 }

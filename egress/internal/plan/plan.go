@@ -49,6 +49,7 @@ type Deps struct {
 	Repeats          *probe.Repeats
 	Lanes            *cursor.Lanes
 	Share            *Share
+	Budget           *Budget
 	Committer        *cursor.Committer
 	Now              func() time.Time
 	OutOfOrderWindow time.Duration // zero: not known
@@ -85,6 +86,8 @@ type planner struct {
 	repeatZone repeatZone
 	// regroupAgain is the end of a time without regrouping.
 	regroupAgain time.Time
+	// windowBytes is the weight of the requests that the last stretch has regrouped.
+	windowBytes int
 }
 
 // openStretch is a stretch whose tasks may not all have ended.
@@ -124,9 +127,12 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 		next := &stretch{
 			after: at, to: at, begin: math.MinInt64, until: math.MaxInt64, lead: 2 * stretchTimeMax, groups: map[fsm.GroupID]*groupPart{},
 		}
-		err := p.waitUntil(ctx, p.mayPlanMore)
+		err := p.waitUntil(ctx, p.mayRead)
 		if err == nil {
 			err = p.readStretch(ctx, next)
+		}
+		if err == nil {
+			err = p.fillUntilNeeded(ctx, next)
 		}
 		if err == nil {
 			err = p.startStretch(ctx, next)
@@ -144,6 +150,31 @@ func (p *planner) mayPlanMore(bytes int) bool {
 		return bytes == 0
 	}
 	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
+}
+
+// mayRead is mayPlanMore, but also true while only the last window is being sent. With a million series, reading the next
+// one takes half a minute, in which the link would be idle.
+func (p *planner) mayRead(bytes int) bool {
+	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
+}
+
+// isEarly says whether the last window still keeps the link busy for longer than it takes to write the next one's requests.
+func (p *planner) isEarly(bytes int) bool {
+	return p.windowBytes > 0 && bytes > p.windowBytes/4 && !p.mayPlanMore(bytes)
+}
+
+// fillUntilNeeded keeps a stretch open that was read early. So it gets as many samples of a series as a later one would,
+// and the requests of two whole windows are never in memory.
+func (p *planner) fillUntilNeeded(ctx context.Context, next *stretch) error {
+	for p.isEarly(int(p.unfinished.Load())) {
+		if err := flow.Sleep(ctx, checkInterval); err != nil {
+			return err
+		}
+		if err := p.fillStretch(ctx, next); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // waitUntil waits until a condition holds for the bytes of the tasks that have not ended.
@@ -245,7 +276,7 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 		if entry.Kind != backlog.Other {
 			next.entries++
 		}
-		next.isFull = next.to == end || next.bookkeeping >= bookkeepingMax || next.entries >= stretchEntriesMax
+		next.isFull = next.to == end || next.hasTooManyEntries()
 	}
 	return nil, context.Cause(ctx)
 }
@@ -260,6 +291,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	}
 	following, hasWaited := limit-first.Index, age.Abs() > behindTime
 	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
+	next.isBehind = next.isBehind || p.isEarly(int(p.unfinished.Load()))
 	isLearning := func() bool {
 		_, isOpen := p.Repeats.Span(first.Group.Tenant)
 		return next.isBehind && isOpen && !p.Pace.IsQuick()
@@ -305,9 +337,10 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	if next.window != nil {
 		p.placeWindow(next, plan)
 	}
+	p.windowBytes = plan.bytes
 	p.placePlain(next, plan)
 	p.unfinished.Add(int64(plan.bytes))
-	if err := p.Committer.Add(ctx, next.steps(plan.tasksOf)...); err != nil {
+	if err := p.Committer.Add(ctx, next.steps(plan.tasksOf, p.Log.State.FeatureLevel())...); err != nil {
 		return err
 	}
 	p.open = append(p.open, openStretch{next.until, plan.tasks})

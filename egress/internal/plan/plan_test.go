@@ -40,6 +40,7 @@ func newSession(t *testing.T) *session {
 		Pace:           flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
 		Health:         flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
 		Repeats:        &probe.Repeats{IsConfigured: true},
+		Budget:         &plan.Budget{},
 		IsSparing:      func() bool { return false },
 		MayOvertake:    func() bool { return false },
 		LeadFor:        func(*backlog.Batch) time.Duration { return 0 },

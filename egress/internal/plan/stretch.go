@@ -17,6 +17,7 @@ const (
 	// stretchBytesMax bounds the bodies that a stretch holds, besides those that are regrouped.
 	stretchBytesMax = 4 << 20
 	// stretchEntriesMax bounds the batches of a stretch of the log, with those that are dropped unread.
+	// Regrouped ones do not count: they share one account.
 	stretchEntriesMax = 1 << 14
 	// stretchTimeMax bounds how far a stretch moves the newest sample time on, because requests may overtake each other.
 	stretchTimeMax = probe.SpanMax
@@ -84,7 +85,17 @@ func (g *groupPart) timeSpan() time.Duration {
 // behind it, and that command is an entry of the log as well. So a stretch without batches must wait.
 func (s *stretch) isWorthSending() bool { return s.entries > 0 || s.bookkeeping >= bookkeepingMax }
 
-// takes adds a batch to a stretch if that has room. A window that an earlier leader has begun takes all.
+// hasTooManyEntries says whether the stretch must end for the entries beside its window.
+func (s *stretch) hasTooManyEntries() bool {
+	entries := s.entries
+	if s.window != nil {
+		entries -= s.window.batches
+	}
+	return entries >= stretchEntriesMax || s.bookkeeping >= bookkeepingMax
+}
+
+// takes adds a batch to a stretch if that has room. A window that an earlier leader has begun takes all, unless that
+// leader had much more memory.
 func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
@@ -93,8 +104,8 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 		return false
 	case part != nil && part.protocol != p.Filter.ProtocolFor(b.Protocol):
 		return false
-	case next.window.isResumed():
-	case next.weight >= next.bytesMax, next.window.isFull(), at > next.until:
+	case next.window.isResumed() && next.window.memory < p.Budget.windowMemory()*3/2:
+	case next.weight >= next.bytesMax, next.window.isFull(p.Budget.windowMemory()), at > next.until:
 		return false
 	case part != nil && part.span > 0 && backlog.IsLater(at, part.first, part.span):
 		return false
@@ -197,7 +208,7 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 }
 
 // steps divides a stretch whose pieces have their tasks. The cursor may stop behind each batch, but not within a window.
-func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task) (list []*cursor.Step) {
+func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task, featureLevel uint64) (list []*cursor.Step) {
 	if s.window != nil || len(s.accounts) == 0 {
 		whole := &cursor.Step{After: s.after, To: s.to, Accounts: s.accounts}
 		for _, a := range s.accounts {
@@ -206,7 +217,7 @@ func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task) (list []*curs
 		if s.window != nil {
 			whole.Weight = cursor.UncommittedMax
 		}
-		if s.window != nil && len(s.plain) == 0 {
+		if s.window != nil && len(s.plain) == 0 && s.window.mayRecord(featureLevel) {
 			whole.Progress = &s.window.progress
 		}
 		return []*cursor.Step{whole}

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// A window ends at windowDepth samples for each series, if it has windowSamplesMin; or at windowMemory.
+	// A window ends at windowDepth samples for each series, if it has windowSamplesMin; or at the memory of its Budget.
 	windowDepth      = 25
 	windowSamplesMin = 100_000
-	windowMemory     = 48 << 20
+	// level7SamplesMax is the most that a window of release 1.6.0 has. That release needs 22 bytes for each.
+	level7SamplesMax = 4 << 20
 	// regroupedDecodedMax bounds a regrouped request. A larger one would have no fewer bytes for each sample.
 	regroupedDecodedMax = 1 << 20
 	// regroupRest is for how long nothing is regrouped after a window that has saved nothing.
@@ -26,14 +27,20 @@ const (
 type window struct {
 	groups          []*groupPart
 	series, samples uint64
-	memory          int
+	batches, memory int
 	progress        cursor.Progress
 }
 
 func (w *window) isResumed() bool { return w != nil && w.progress.Record.To > 0 }
 
-func (w *window) isFull() bool {
-	return w != nil && (w.memory >= windowMemory || w.samples >= max(windowDepth*w.series, windowSamplesMin))
+func (w *window) isFull(memoryMax int) bool {
+	return w != nil && (w.memory >= memoryMax || w.samples >= max(windowDepth*w.series, windowSamplesMin))
+}
+
+// mayRecord says whether the progress of a window may go into the log. A leader of release 1.6.0 would read all of a
+// recorded window into memory, whatever its size. Without a record it sends the samples again.
+func (w *window) mayRecord(featureLevel uint64) bool {
+	return featureLevel > fsm.Level7 || w.samples <= level7SamplesMax && w.memory < 2*windowMemoryMin
 }
 
 // endAtRecordedWindow makes a stretch the window that an earlier leader began at the same index, or lets it end where the
@@ -76,6 +83,7 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 	series, memory := g.regrouped.Series(), g.regrouped.Memory()
 	g.regrouped.Add(p.decoder.Body())
 	w.series, w.memory = w.series+uint64(g.regrouped.Series()-series), w.memory+g.regrouped.Memory()-memory
+	w.batches++
 	w.samples += p.decoder.Body().Counts.Samples()
 	return nil
 }
@@ -84,8 +92,9 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 // leader had the same samples in the window.
 func (p *planner) placeWindow(next *stretch, plan *plan) {
 	w := next.window
-	if w.memory >= windowMemory && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
+	if w.memory >= p.Budget.windowMemory() && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
 		p.regroupAgain = time.Now().Add(regroupRest)
+		p.Budget.shortage.Store(&shortage{w.series, time.Now()})
 	}
 	sum, record := uint64(0), &w.progress.Record
 	for _, g := range w.groups {

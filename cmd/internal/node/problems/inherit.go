@@ -17,6 +17,7 @@ var foundAfter = map[string]time.Duration{
 	"series_refused":        2 * time.Minute,
 	"tenant_refused":        time.Minute,
 	"window_differs":        2 * time.Minute,
+	"regrouping_limited":    2 * time.Minute,
 	"group_lacks_up":        3 * time.Minute,
 	"sources_differ":        4 * time.Minute,
 	"standby_withheld":      7 * time.Minute,

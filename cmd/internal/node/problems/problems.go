@@ -76,6 +76,7 @@ var (
 		{"verify_findings", findVerifyFindings, ""},
 		{"verify_overdue", findVerifyOverdue, ""},
 		{"window_differs", findWindowDiffers, ""},
+		{"regrouping_limited", findRegroupingLimited, ""},
 	}
 	// leaderlessProblems are the kinds that a node without a leader finds.
 	leaderlessProblems = []kind{

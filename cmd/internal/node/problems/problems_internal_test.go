@@ -139,6 +139,10 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a window that the storage lacks", "window_differs", api.Warning, "and lts disagree about out_of_order_time_window: refused", "Give the storage that window", func(l *Observation) {
 			l.Destinations[0].WindowRefusal = "refused"
 		}},
+		{"too many series to regroup", "regrouping_limited", api.Warning, "has memory for only 320,000 series", "GOMEMLIMIT", func(l *Observation) {
+			l.Destinations[0].RegroupLimit = 320_000
+			l.Destinations[0].Deadline = time.Minute
+		}},
 		{"refused series", "series_refused", api.Warning, `lts refuses 3 series of job "node": label value too long; and series of 1 more job`, "out-of-order window: `highlander dead-letter retry --destination lts`", func(l *Observation) {
 			l.Destinations[0].Refused = []egress.RefusedJob{{Job: "node", Series: 3, Answer: "label value too long"}, {Job: "x", Series: 1}}
 		}},

@@ -1,0 +1,27 @@
+package problems
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// findRegroupingLimited finds destinations whose samples are not regrouped by series, because these do not fit into memory.
+func findRegroupingLimited(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		needsFewBytes := d.Deadline > 0 || d.Oldest >= time.Minute // a link that has caught up can do without
+		if d.RegroupLimit == 0 || !needsFewBytes {
+			continue
+		}
+		report(api.Problem{
+			Subject: d.Name,
+			Text: fmt.Sprintf("Samples for %s are not regrouped by series: the leader has memory for only %s series",
+				d.Name, text.Number(d.RegroupLimit)),
+			Detail: "They take several times the bytes on the link, also with batch_send_deadline. No sample is lost.",
+			Action: "Raise the memory limit of every node, or GOMEMLIMIT outside a container, by 1 GiB for each million series " +
+				"and destination. Beyond three million series, divide the groups among several clusters.",
+		})
+	}
+}
