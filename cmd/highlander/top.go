@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -15,7 +16,7 @@ import (
 func topCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "top", Usage: "which groups, jobs and metrics send the most, and have the most series",
-		Description: "It reads the last minute of the log, or an evenly spread part of it. The bytes are those of the log, before\n" +
+		Description: "It reads the last minute of the log, which takes seconds at a large site. The bytes are those of the log, before\n" +
 			"write_relabel_configs. NEW counts the series that the minute before did not have. With --metric, it also names\n" +
 			"the label with the most values.\n" +
 			"\n" +
@@ -64,8 +65,8 @@ func showTop(c *invocation) error {
 	if wantsRule && (len(match) == 0 || query.Has("group") || query.Has("tenant")) {
 		return usageErrorf(c.Context, "--drop-rule: expected --job or --metric, and neither --group nor --tenant: a rule sees only labels")
 	}
-	var top api.Top
-	if err := c.nodeClient().read(api.TopPath+"?"+query.Encode(), &top); err != nil {
+	top, err := awaitTop(c, query)
+	if err != nil {
 		return err
 	}
 	if len(top.Groups) == 0 && !c.out.json { // for a program, an empty result says it
@@ -83,6 +84,21 @@ func showTop(c *invocation) error {
 	}{rule, top.Selected}, func() {
 		fmt.Fprintf(c.out, "# drops %s samples/s, %s of the bytes\n%s", text.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText(), rule)
 	})
+}
+
+// awaitTop asks until the node has read its log. The node holds each request for a second meanwhile.
+func awaitTop(c *invocation, query url.Values) (api.Top, error) {
+	const requestsMax = 600
+	query.Set(api.TopProgressKey, "1")
+	node, showProgress := c.nodeClient(), c.progressPrinter("counting the series")
+	for range requestsMax {
+		var top api.Top
+		if err := node.read(api.TopPath+"?"+query.Encode(), &top); err != nil || top.Progress == nil {
+			return top, err
+		}
+		showProgress(*top.Progress)
+	}
+	return api.Top{}, errors.New("the node has not read its log within ten minutes; try a node that is less busy")
 }
 
 func printTop(out *printer, top *api.Top, isFiltered bool) {

@@ -15,12 +15,18 @@ const (
 	DestinationHistoryPath = "/v1/destination/history"
 )
 
+// TopProgressKey in a query asks for fresh counts, and for Top.Progress instead of a wait.
+const TopProgressKey = "progress"
+
 // TopLinesMax bounds each list of a Top.
 const TopLinesMax = 1000
 
 // Top says where the samples and bytes of the recent log come from. Each list has its largest lines first.
 type Top struct {
-	Seconds float64 `json:"seconds"` // the period that the figures are about; it ends now
+	Seconds    float64 `json:"seconds"`     // the period that the figures are about
+	AgeSeconds float64 `json:"age_seconds"` // how long ago it ended
+	// Progress, from 0 to 1, is present instead of all figures while the log is being read.
+	Progress *float64 `json:"progress,omitempty"`
 	// Estimated is true if only a part of the period's entries was read, or if there are too many names to keep.
 	Estimated bool      `json:"estimated"`
 	Total     Traffic   `json:"total"`
@@ -31,6 +37,8 @@ type Top struct {
 	// SeriesAtLeast is true if the counts of series are lower bounds, because not all series were read or kept.
 	SeriesAtLeast bool      `json:"series_at_least"`
 	Label         *TopLabel `json:"label,omitempty"` // only for one metric
+	// SeriesSampled is true if the counts of series are scaled up from a sample of them.
+	SeriesSampled bool `json:"series_sampled"`
 }
 
 // TopLabel is the label of a metric that has the most values.
@@ -63,7 +71,7 @@ func (t *Top) SeriesText(of Traffic) string {
 	if t.Total.Series == 0 {
 		return "unknown"
 	}
-	return countText(of.Series, t.SeriesAtLeast)
+	return t.seriesCountText(of.Series)
 }
 
 // NewSeriesText returns the number of a line's new series.
@@ -71,7 +79,14 @@ func (t *Top) NewSeriesText(of Traffic) string {
 	if of.NewSeries == nil {
 		return "unknown"
 	}
-	return countText(*of.NewSeries, t.SeriesAtLeast)
+	return t.seriesCountText(*of.NewSeries)
+}
+
+func (t *Top) seriesCountText(count int) string {
+	if t.SeriesSampled && !t.SeriesAtLeast {
+		return "about " + text.Number(count)
+	}
+	return countText(count, t.SeriesAtLeast)
 }
 
 func countText(count int, isLowerBound bool) string {
@@ -103,12 +118,19 @@ type TopLine struct {
 
 // Summary describes all traffic in a sentence.
 func (t *Top) Summary() string {
+	if t.Progress != nil {
+		return fmt.Sprintf("Counting the series: %.0f %%.", *t.Progress*100)
+	}
 	if t.Total.SamplesPerSecond == 0 {
 		return fmt.Sprintf("No samples were accepted in the last %s.", text.Seconds(t.Seconds))
 	}
 	how := ""
 	if t.Estimated {
 		how = ", estimated from a part of the log"
+	}
+	const worthMentioning = 15 // seconds
+	if t.AgeSeconds >= worthMentioning {
+		how += ". Counted " + text.Seconds(t.AgeSeconds) + " ago"
 	}
 	return fmt.Sprintf("%s samples/s and %s/s in the last %s%s.",
 		text.Rate(t.Total.SamplesPerSecond), text.Size(int64(t.Total.BytesPerSecond)), text.Seconds(t.Seconds), how)

@@ -2,11 +2,13 @@ package traffic
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
@@ -34,10 +36,40 @@ func (f filter) has(l line) bool {
 // Top returns the largest groups, jobs and metric names, at most limit of each. The query has a filter, and may say by
 // what to sort.
 func (m *Meter) Top(query url.Values, limit int) api.Top {
-	r := m.read()
+	r, _ := m.await(context.Background(), false)
+	return m.describe(r, query, limit)
+}
+
+// patience is how long a page, or a command that shows the progress, waits for a reading.
+const patience = time.Second
+
+// TopForPage is Top without a filter. While a large log is read, it returns the last result, or only the progress.
+func (m *Meter) TopForPage(ctx context.Context, limit int) api.Top {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	r, progress := m.await(ctx, false)
+	if r == nil {
+		return api.Top{Progress: &progress}
+	}
+	return m.describe(r, nil, limit)
+}
+
+// topOrProgress is Top for the command, which asks again until there is a fresh result.
+func (m *Meter) topOrProgress(ctx context.Context, query url.Values, limit int) api.Top {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	r, progress := m.await(ctx, true)
+	if progress < 1 {
+		return api.Top{Progress: &progress}
+	}
+	return m.describe(r, query, limit)
+}
+
+func (m *Meter) describe(r *reading, query url.Values, limit int) api.Top {
 	var selected amount
 	groups, jobs, metrics := sums{}, sums{}, sums{}
-	for l, a := range r.lines {
+	for l, n := range r.lines {
+		a := &r.amounts[n]
 		if !filter(query).has(l) {
 			continue
 		}
@@ -52,7 +84,7 @@ func (m *Meter) Top(query url.Values, limit int) api.Top {
 	top := api.Top{
 		Seconds: r.span.Seconds(), Estimated: r.isEstimated, Total: r.describe(r.total), Selected: r.describe(selected),
 		Groups: r.listLargest(groups, by, limit), Jobs: r.listLargest(jobs, by, limit), Metrics: r.listLargest(metrics, by, limit),
-		SeriesAtLeast: r.isEstimated || r.lacksSeries,
+		SeriesAtLeast: r.isEstimated, SeriesSampled: r.isSampled, AgeSeconds: max(m.Now().Sub(r.at), 0).Seconds(),
 	}
 	if query.Has("metric") && selected.samples > 0 {
 		top.Label = m.largestLabel(r, filter(query))
@@ -104,6 +136,10 @@ func (m *Meter) ServeTop(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := api.CheckTopSort(cmp.Or(query.Get("sort"), api.SortByBytes)); err != nil {
 		api.Respond(w, http.StatusBadRequest, map[string]string{"error": "sort: " + err.Error()})
+		return
+	}
+	if query.Has(api.TopProgressKey) {
+		api.Respond(w, http.StatusOK, m.topOrProgress(r.Context(), query, limit))
 		return
 	}
 	api.Respond(w, http.StatusOK, m.Top(query, limit))

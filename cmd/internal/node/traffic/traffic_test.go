@@ -25,6 +25,7 @@ type node struct {
 	*raft.InmemStore
 	now   time.Time
 	reads int
+	delay time.Duration // of each read
 }
 
 func newNode() *node {
@@ -37,6 +38,7 @@ func newNode() *node {
 
 func (n *node) GetLog(index uint64, entry *raft.Log) error {
 	n.reads++
+	time.Sleep(n.delay)
 	return n.InmemStore.GetLog(index, entry)
 }
 
@@ -108,6 +110,7 @@ func TestTopCountsTheAcceptedSamplesOfTheLastMinute(t *testing.T) {
 
 func TestTopOfALargeLogReadsAnEvenPart(t *testing.T) {
 	n := newNode()
+	n.EntriesMax = 20_000
 	const entries = 48_000
 	for i := range entries {
 		n.now = n.now.Add(time.Minute / entries)

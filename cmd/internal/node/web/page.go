@@ -189,7 +189,7 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	data := newPageData(document, h.deps.Reporter.Past(), h.deps.Now(), r.FormValue("search"), r.FormValue("all") != "")
 	data.Base = linkBase(h.deps.Config().Web)
 	data.setGaps(api.NewGapList(api.ShownGaps(h.deps.State, h.deps.Now())))
-	data.setTop(h.deps.Reporter.Meter.Top(nil, pageTopLines))
+	data.setTop(h.deps.Reporter.Meter.TopForPage(r.Context(), pageTopLines))
 	for _, d := range document.Destinations {
 		if document.Cluster.FeatureLevel >= fsm.Level3 {
 			data.setHistory(uptime.Describe(d.Name, h.deps.State.DeliveryHistory(d.Name), data.Now))

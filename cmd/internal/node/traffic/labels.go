@@ -1,0 +1,83 @@
+package traffic
+
+import (
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+)
+
+const (
+	// A search for the label with the most values ends at labelDecodedMax decoded bytes, or at valuesBytesMax of memory, in
+	// which a value takes hashBytes. Its count is a lower bound then.
+	labelDecodedMax = 64 << 20
+	valuesBytesMax  = 12 << 20
+	hashBytes       = 36
+	// labelSearchesMax is how many different questions about labels one reading answers.
+	labelSearchesMax = 16
+)
+
+// largestLabel returns the label with the most values among the series of one metric, or nil.
+func (m *Meter) largestLabel(r *reading, f filter) *api.TopLabel {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := url.Values(f).Encode()
+	if known, isKnown := r.labels[key]; isKnown || len(r.labels) >= labelSearchesMax {
+		return known
+	}
+	var d decoder
+	now := m.Now()
+	count := labelCount{seen: map[uint64]bool{}, values: map[string]int{}}
+	part := m.newPass(period, glanceEntriesMax, labelDecodedMax).visit(func(b *fsm.Batch) int {
+		if !f.hasGroup(b.Group) || now.Sub(time.UnixMilli(b.Time)) >= period {
+			return 0
+		}
+		size, err := d.scan(b)
+		for i := 0; err == nil && i < len(d.request.Series); i++ {
+			if isActive(&d.request.Series[i]) && f.has(d.readLine(b, i)) {
+				count.add(d.labels)
+			}
+		}
+		return size
+	})
+	r.labels[key] = count.largest(part < 1)
+	return r.labels[key]
+}
+
+// labelCount counts the values of each label.
+type labelCount struct {
+	seen   map[uint64]bool
+	values map[string]int
+	bytes  int
+}
+
+func (c *labelCount) isFull() bool { return c.bytes >= valuesBytesMax }
+
+func (c *labelCount) add(labels []wire.Label) {
+	for _, l := range labels {
+		hash := xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name))
+		if l.Name == "__name__" || c.seen[hash] || c.isFull() {
+			continue
+		}
+		c.seen[hash] = true
+		c.bytes += hashBytes
+		if c.values[l.Name] == 0 {
+			c.bytes += lineBytes + len(l.Name)
+		}
+		c.values[strings.Clone(l.Name)]++ // an assignment replaces the key, and the name is a part of the decoder's buffer
+	}
+}
+
+func (c *labelCount) largest(isPart bool) (found *api.TopLabel) {
+	for name, values := range c.values {
+		if found == nil || values > found.Values || values == found.Values && name < found.Name {
+			found = &api.TopLabel{Name: name, Values: values, AtLeast: isPart || c.isFull()}
+		}
+	}
+	return found
+}

@@ -1,0 +1,91 @@
+package traffic
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// keepFor is how long a reading is used again in any case.
+	keepFor = 10 * time.Second
+	// For open pages and scripts it is used for restFactor times as long as it took, so that they cost 4 % of a core.
+	restFactor = 24
+	// showFor is how much longer it is kept, for a page to show while the next one is made.
+	showFor = time.Minute
+)
+
+// readings has the last reading of a Meter, and the one that is being made.
+type readings struct {
+	mu       sync.Mutex
+	last     *reading
+	ended    time.Time
+	rest     time.Duration
+	running  chan struct{} // closed when the next reading is there; nil if none is being made
+	progress float64
+}
+
+// await returns a reading that is recent enough, with the progress 1. If ctx ends before there is one, it returns the last
+// one or nil, and the log is read on. wantsFresh is for a person, who does not ask all day.
+func (m *Meter) await(ctx context.Context, wantsFresh bool) (r *reading, progress float64) {
+	now := m.Now()
+	// The recent part of the log ends with its last batch, however long ago that came.
+	if now.Sub(time.UnixMilli(m.State.LogClock())) >= period {
+		return &reading{at: now, span: period}, 1
+	}
+	s := &m.readings
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isRecent(wantsFresh) {
+		return s.last, 1
+	}
+	if s.running == nil {
+		s.running = make(chan struct{})
+		s.progress = 0
+		go m.refresh(now)
+	}
+	running := s.running
+	s.mu.Unlock()
+	select {
+	case <-running:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	if s.running == running {
+		return s.last, min(s.progress, 0.99)
+	}
+	return s.last, 1
+}
+
+func (s *readings) isRecent(wantsFresh bool) bool {
+	if s.last == nil || s.last.total.samples == 0 {
+		return false
+	}
+	age := time.Since(s.ended)
+	return age < keepFor || age < s.rest && !wantsFresh
+}
+
+func (m *Meter) refresh(now time.Time) {
+	s, began := &m.readings, time.Now()
+	r := m.read(now, func(progress float64) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.progress = progress
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = r
+	s.ended = time.Now()
+	s.rest = restFactor * s.ended.Sub(began)
+	close(s.running)
+	s.running = nil
+	time.AfterFunc(s.rest+showFor, s.forgetIfOld)
+}
+
+func (s *readings) forgetIfOld() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.ended) >= s.rest+showFor {
+		s.last = nil
+	}
+}

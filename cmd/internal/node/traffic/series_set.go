@@ -1,0 +1,72 @@
+package traffic
+
+// seriesSet has the series of two minutes, each with its line, in eight bytes. If there are more than its limit, it keeps
+// an even sample by hash. A series is in the sample in both minutes or in neither, so new ones can still be told.
+type seriesSet struct {
+	limit   int
+	entries []seriesEntry // by linear probing; the length is a power of two
+	len     int
+	halved  int // how often; the sample has the hashes that begin with so many ones
+}
+
+// seriesEntry has the upper bits of a hash, and the number of a line below them. Zero is a free place.
+type seriesEntry uint64
+
+const (
+	lineBits = 20
+	lineMask = 1<<lineBits - 1
+	// noLine is the line of a series that the last minute has not had so far.
+	noLine = lineMask
+)
+
+func (e *seriesEntry) line() int { return int(*e & lineMask) }
+
+// setLine takes a number from 1 to noLine.
+func (e *seriesEntry) setLine(n int) { *e = *e&^lineMask | seriesEntry(n) }
+
+// weight returns for how many series one of the sample stands.
+func (s *seriesSet) weight() int { return 1 << s.halved }
+
+func (s *seriesSet) isInSample(hash uint64) bool { return ^hash>>(64-s.halved) == 0 }
+
+// add returns the entry of a series, which is valid until the next call, or nil if the series is not in the sample.
+func (s *seriesSet) add(hash uint64) (e *seriesEntry, isNew bool) {
+	switch {
+	case s.len >= s.limit:
+		s.halved++
+		s.rebuild(len(s.entries))
+	case 4*s.len >= 3*len(s.entries):
+		s.rebuild(max(2*len(s.entries), 1<<10))
+	}
+	if !s.isInSample(hash) {
+		return nil, false
+	}
+	e = s.placeOf(hash)
+	if *e != 0 {
+		return e, false
+	}
+	*e = seriesEntry(hash | noLine)
+	s.len++
+	return e, true
+}
+
+func (s *seriesSet) placeOf(hash uint64) *seriesEntry {
+	key, mask := hash>>lineBits, uint64(len(s.entries)-1)
+	i := key & mask
+	for s.entries[i] != 0 && uint64(s.entries[i])>>lineBits != key {
+		i = (i + 1) & mask
+	}
+	return &s.entries[i]
+}
+
+func (s *seriesSet) rebuild(size int) {
+	old := s.entries
+	s.entries = make([]seriesEntry, size)
+	s.len = 0
+	for _, e := range old {
+		if e != 0 && s.isInSample(uint64(e)) {
+			*s.placeOf(uint64(e)) = e
+			s.len++
+		}
+	}
+}
