@@ -55,7 +55,7 @@
 //     second copy is answered like the first. A request with metadata alone gets a new id every four minutes, because senders repeat their
 //     metadata unchanged.
 //   - ING-7: the answer to a divided body is the worst answer to its parts. The order is 503, 403, 400, 204, 202.
-//   - ING-8: a request is forwarded at most once.
+//   - ING-8: a request makes at most one hop. A follower repeats it only within two seconds, while the leader changes.
 //   - ING-9: the memory of requests in flight has a limit in bytes. Memory is reserved before it is allocated. If it is short, highlander
 //     stops reading bodies that have been arriving for more than a second.
 //   - ING-10: each change of the counters keeps their equations true, and is applied once.

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -30,16 +31,47 @@ const (
 	reasonBytesMax = 16 << 10
 )
 
-// forward sends a write request to the leader, with an unchanged body, and returns the leader's answer.
+// forward brings a write request to the leader, and returns the leader's answer. While the leader changes it tries again,
+// which is as safe as the sender's own retry. If this node is elected meanwhile, it admits the request itself.
 func (h *Handler) forward(w http.ResponseWriter, r *http.Request, rq *request) (a route.Answer, err error) {
-	transport := h.node.Leader()
-	if transport == nil {
-		return a, cutOffError(commit.ErrNoLeader)
+	arrived := time.Now()
+	for h.node.Leader() == nil && !h.Leads() { // a node that is cut off reads no body
+		if !h.change.hold(r.Context(), arrived) {
+			return a, cutOffError(commit.ErrNoLeader)
+		}
 	}
 	if err = h.readBody(w, r, rq); err != nil {
 		return a, err
 	}
-	body := &forwardedBody{buffer: rq.received}
+	body := &sharedBody{buffer: rq.received}
+	body.users.Store(1)
+	defer body.release()
+	for {
+		if l := h.currentLeadership(); l != nil {
+			if err = h.passGate(l, rq); err != nil {
+				return route.Answer{}, err
+			}
+			return admit(r.Context(), l, rq)
+		}
+		a, err = h.forwardOnce(r, rq, body)
+		if err == nil && !isFromNonLeader(a) {
+			h.change.end()
+			return a, nil
+		}
+		if r.Context().Err() != nil || !h.change.hold(r.Context(), arrived) {
+			return a, err
+		}
+	}
+}
+
+// forwardOnce sends a request to the node that is known to lead, with an unchanged body.
+func (h *Handler) forwardOnce(r *http.Request, rq *request, shared *sharedBody) (a route.Answer, err error) {
+	transport := h.node.Leader()
+	if transport == nil {
+		return a, cutOffError(commit.ErrNoLeader)
+	}
+	shared.users.Add(1)
+	body := &forwardedBody{shared: shared}
 	body.Reset(rq.Body)
 	ctx, cancel := context.WithTimeout(r.Context(), forwardTimeout)
 	defer cancel()
@@ -85,16 +117,33 @@ func (rq *request) forwardedHeader(r *http.Request) http.Header {
 	return header
 }
 
+// sharedBody is the memory of a body, which the handler and each attempt to forward it use.
+type sharedBody struct {
+	buffer      *decode.Buffer
+	users       atomic.Int32
+	isAbandoned atomic.Bool
+}
+
+func (b *sharedBody) release() {
+	if b.users.Add(-1) > 0 {
+		return
+	}
+	if b.isAbandoned.Load() {
+		b.buffer.Bytes = nil
+	}
+	b.buffer.Release()
+}
+
 // forwardedBody is the body of a forwarded request. The HTTP transport may still use the body after the handler has returned.
 type forwardedBody struct {
 	bytes.Reader
-	buffer *decode.Buffer
+	shared *sharedBody
 	once   sync.Once
 }
 
 // Close releases the memory of the body. A second call does nothing.
 func (b *forwardedBody) Close() error {
-	b.once.Do(b.buffer.Release)
+	b.once.Do(b.shared.release)
 	return nil
 }
 
@@ -102,8 +151,8 @@ func (b *forwardedBody) Close() error {
 // memory.
 func (b *forwardedBody) abandon() {
 	b.once.Do(func() {
-		b.buffer.Bytes = nil
-		b.buffer.Release()
+		b.shared.isAbandoned.Store(true)
+		b.shared.release()
 	})
 }
 

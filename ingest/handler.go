@@ -53,6 +53,7 @@ type Handler struct {
 	budget     decode.Budget
 	standbys   *standby.Buffer
 	warm       *warm.Keeper
+	change     leaderChange
 
 	mu       sync.Mutex
 	stopping bool // true after Drain was called: new requests are answered 503
@@ -150,17 +151,30 @@ func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *req
 	case l == nil:
 		return h.forward(w, r, rq)
 	}
-	if err = h.gate(); err != nil {
-		l.tracker.NoteAllRejected()
-	} else {
-		err = h.readBody(w, r, rq)
+	if err = h.passGate(l, rq); err != nil {
+		return a, err
 	}
-	if err != nil {
+	if err = h.readBody(w, r, rq); err != nil {
 		l.router.NoteAlive(&rq.Request)
 		return a, err
 	}
 	defer rq.received.Release()
-	ctx, cancel := context.WithTimeout(r.Context(), commit.Timeout)
+	return admit(r.Context(), l, rq)
+}
+
+// passGate is the first step of a request on the leader. It returns an error while no write can be accepted.
+func (h *Handler) passGate(l *leadership, rq *request) error {
+	h.change.end()
+	err := h.gate()
+	if err != nil {
+		l.tracker.NoteAllRejected()
+		l.router.NoteAlive(&rq.Request)
+	}
+	return err
+}
+
+func admit(ctx context.Context, l *leadership, rq *request) (route.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, commit.Timeout)
 	defer cancel()
 	return l.router.Admit(ctx, &rq.Request)
 }
