@@ -125,3 +125,20 @@ func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
 		expect.Equal(t, "open only for another tenant", !isOpen && isOtherOpen, true)
 	}
 }
+
+func TestSearchForAScoutRestsOnlyForSafeRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r probe.Repeats
+		r.RecordRepeat("t", time.Second, client.Answer{Status: 204, Outcome: client.Delivered})
+		isDue := func(span time.Duration) bool {
+			_, isScoutDue := r.Check("t", span, time.Now().Add(-span).UnixMilli(), time.Now().UnixMilli())
+			return isScoutDue
+		}
+		expect.Equal(t, "a safe request at first", isDue(time.Second), true)
+		r.RecordNoScout("t")
+		expect.Equal(t, "the next one", isDue(time.Second), false)
+		expect.Equal(t, "one that spans more than was shown", isDue(time.Minute), true)
+		time.Sleep(10 * time.Second)
+		expect.Equal(t, "a safe one after the rest", isDue(time.Second), true)
+	})
+}

@@ -16,6 +16,8 @@ const (
 	SpanMax = 15 * time.Minute
 	// How long a destination counts as accepting repeats, as refusing them, and as refusing them after no response at all.
 	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
+	// scoutRest is how long safe requests are not searched for a scout, after one has had none.
+	scoutRest = 5 * time.Second
 )
 
 // Repeats knows for each tenant over how much time a request may have samples of a series, and still be sent twice.
@@ -42,6 +44,8 @@ type tenantRepeats struct {
 
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
+	// scoutAgain is the end of a time in which safe requests get no scout.
+	scoutAgain time.Time
 
 	reference
 }
@@ -134,8 +138,19 @@ func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64,
 	if !isShownSafe {
 		return true
 	}
+	if time.Now().Before(t.scoutAgain) {
+		return false
+	}
 	// Another repeat shows more only once delivery has moved on.
 	return backlog.IsLater(newest, t.newest, span/2)
+}
+
+// RecordNoScout records a request in which no series has two samples. A large site's requests are all like that while it
+// keeps up, and the search decodes each of them.
+func (r *Repeats) RecordNoScout(tenant string) {
+	t := r.lockTenant(tenant)
+	defer r.mu.Unlock()
+	t.scoutAgain = time.Now().Add(scoutRest)
 }
 
 // Want asks for a repeat as soon as there is a sample for it.

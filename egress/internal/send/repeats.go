@@ -66,6 +66,7 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 	r, best := p.request, p.request.Inspect().Longest
 	p.hadScout = true
 	if best.Samples < 2 {
+		s.Repeats.RecordNoScout(r.Tenant)
 		return nil
 	}
 	if isTooOld, err := s.isScoutTooOld(ctx, r, best); isTooOld || err != nil {
