@@ -79,7 +79,7 @@ type group struct {
 func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
 	var fewScrapes [64]scrape
 	var fewTimes [64]int64
-	scrapes, rest := readScrapes(fewScrapes[:0], rq, labels, true)
+	scrapes, rest := readScrapes(fewScrapes[:0], rq, labels, true, nil)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	hadGaps := len(g.provisional) > 0
@@ -95,7 +95,7 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 			times = append(times, counts.MaxTime)
 		}
 	case g.needsAllTimes(counts):
-		scrapes, rest = readScrapes(scrapes, rq, labels, false)
+		scrapes, rest = readScrapes(scrapes, rq, labels, false, g.wanted())
 		times = timesOf(times, scrapes, rest)
 	default: // no gap fits between these two
 		times = append(times, counts.MinTime, counts.MaxTime)
@@ -149,7 +149,7 @@ func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present i
 		return
 	}
 	if rq := scanPart(part.Body, protocol); rq != nil {
-		scrapes, rest := readScrapes(nil, rq, wire.Labels{}, g.hasUp)
+		scrapes, rest := readScrapes(nil, rq, wire.Labels{}, g.hasUp, nil)
 		g.addScrapes(timesOf(nil, scrapes, rest), present, now)
 	}
 }

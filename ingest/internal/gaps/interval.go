@@ -53,6 +53,26 @@ func (r *intervalEstimator) setHasUp(hasUp bool) {
 	}
 }
 
+// seriesFilter has a bit for the lowest ten bits of a series' hash. A nil filter has all series.
+type seriesFilter [16]uint64
+
+func (f *seriesFilter) mayHave(series uint64) bool {
+	return f == nil || f[series>>6&15]>>(series&63)&1 != 0
+}
+
+// wanted returns the series from which learn can learn something: any while there is room, and then the watched ones.
+func (r *intervalEstimator) wanted() *seriesFilter {
+	if len(r.watched) < watchedMax {
+		return nil
+	}
+	f := new(seriesFilter)
+	for i := range r.watched {
+		series := r.watched[i].series
+		f[series>>6&15] |= 1 << (series & 63)
+	}
+	return f
+}
+
 // learn takes the samples of a request that has arrived now. newest is the time of the group's newest scrape.
 func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64, now time.Time) {
 	for _, s := range scrapes {

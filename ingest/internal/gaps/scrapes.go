@@ -23,8 +23,9 @@ type scrape struct {
 }
 
 // readScrapes appends the samples that are written of the series `up`, or of all series. Those beyond scrapesMax
-// are only counted in rest.
-func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool) (_ []scrape, rest wire.Counts) {
+// are only counted in rest. A sample is left out if its series is not wanted, and its time is that of the one before.
+func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool, wanted *seriesFilter,
+) (_ []scrape, rest wire.Counts) {
 	var few [8]wire.Sample
 	for i := range rq.Series {
 		s := &rq.Series[i]
@@ -39,11 +40,22 @@ func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyU
 			continue
 		}
 		hash := rq.SeriesHash(i, labels)
+		if !wanted.mayHave(hash) && addsNoTime(scrapes, s) {
+			continue
+		}
 		for _, sample := range rq.AppendSamples(few[:0], i) {
 			scrapes = append(scrapes, scrape{hash, sample.Time, sample.Kind == wire.StaleMarker})
 		}
 	}
 	return scrapes, rest
+}
+
+func addsNoTime(scrapes []scrape, s *wire.Series) bool {
+	if len(scrapes) == 0 {
+		return false
+	}
+	last := &scrapes[len(scrapes)-1]
+	return !last.isEnd && s.Counts.MinTime == last.time && s.Counts.MaxTime == last.time
 }
 
 // timesOf returns the times of some samples in ascending order. A stale marker is no scrape. The period of the rest
