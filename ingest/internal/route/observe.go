@@ -19,7 +19,7 @@ const scrapesMax = 4096
 func (rq *Request) noteDecoded(counts wire.Counts) {
 	rq.seen.NoteCounts(counts, readUps(rq.Scan), rq.countedBytes)
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
-		rq.seen.NoteSeries(rq.readScrapes(nil, func(s *wire.Series) bool { return !isOnlyUp || s.IsUp() }))
+		rq.seen.NoteSeries(rq.readSeriesOfRound(isOnlyUp))
 	}
 	if rq.seen.NeedsOverlap() {
 		rq.seen.NoteOverlap(rq.readScrapes(nil, (*wire.Series).IsUp))
@@ -51,6 +51,16 @@ func (rq *Request) readAudited(p fsm.Period) tracker.Audited {
 	return a
 }
 
+// readSeriesOfRound returns samples from which the length of a round can be learned. The tracker watches only a few series, so
+// a large request gives a sixteenth of them, always the same ones.
+func (rq *Request) readSeriesOfRound(isOnlyUp bool) []tracker.Scrape {
+	const large, share = 1000, 16
+	if isOnlyUp {
+		return rq.readScrapes(nil, (*wire.Series).IsUp)
+	}
+	return rq.readScrapesAt(nil, func(i int) bool { return len(rq.Scan.Series) < large || rq.Scan.SeriesHash(i, rq.Labels)%share == 0 })
+}
+
 // readUps finds the samples of the metric `up`. Of very many it takes the first ones.
 func readUps(s *decode.Scan) tracker.Ups {
 	times := make([]int64, 0, 64)
@@ -69,9 +79,13 @@ func readUps(s *decode.Scan) tracker.Ups {
 // readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
 // many, those of the series with the smallest hashes stay, which the tracker watches.
 func (rq *Request) readScrapes(room []tracker.Scrape, isWanted func(*wire.Series) bool) []tracker.Scrape {
+	return rq.readScrapesAt(room, func(i int) bool { return isWanted(&rq.Scan.Series[i]) })
+}
+
+func (rq *Request) readScrapesAt(room []tracker.Scrape, isWanted func(series int) bool) []tracker.Scrape {
 	s, scrapes := rq.Scan, room[:0]
 	for i := range s.Series {
-		if !isWanted(&s.Series[i]) || s.Series[i].Reason != "" {
+		if s.Series[i].Reason != "" || !isWanted(i) {
 			continue
 		}
 		series := s.SeriesHash(i, wire.Labels{Pairs: rq.SameTarget})
