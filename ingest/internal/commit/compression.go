@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 )
 
 // A batch is stored as it came, which costs no CPU. While a backlog grows it is stored in columns or as zstd, which
@@ -52,9 +53,31 @@ func newCompression(state State) *compression {
 // newEntry returns a batch as an entry of the log. Each entry has its own memory, because the log keeps entries in a
 // cache.
 func (c *compression) newEntry(b *fsm.Batch) []byte {
-	if now := time.Now(); !c.backlogGrows(now) || !c.cpu.AllowN(now, len(b.Body)) {
+	if b.IsZstd() || !c.takeBudget(len(b.Body)) {
 		return b.Append(nil)
 	}
+	return c.newPackedEntry(b)
+}
+
+// Pack compresses the only batch of a request ahead of ProposeRequest, which runs under the lock of the group's table.
+// Several batches stay as they are, because their sizes are part of their id.
+func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
+	if len(parts) != 1 || !l.compression.takeBudget(len(parts[0].Body)) {
+		return
+	}
+	plain := fsm.Batch{Protocol: protocol, Part: 1, Parts: 1, Counts: parts[0].Counts, Body: parts[0].Body}
+	if packed, err := fsm.DecodeBatch(l.compression.newPackedEntry(&plain)); err == nil {
+		parts[0].Body = packed.Body
+	}
+}
+
+// takeBudget says whether a body is to be compressed, and if so charges the CPU for it.
+func (c *compression) takeBudget(bytes int) bool {
+	now := time.Now()
+	return c.backlogGrows(now) && c.cpu.AllowN(now, bytes)
+}
+
+func (c *compression) newPackedEntry(b *fsm.Batch) []byte {
 	c.turns <- struct{}{}
 	defer func() { <-c.turns }()
 	return b.AppendForBacklog(nil, c.state.FeatureLevel())
