@@ -23,7 +23,7 @@ type largeRun struct {
 }
 
 // measureLargePair runs this build and the last release side by side, each with a large pair that is named by labels. It
-// compares the CPU time of their leaders in the steady state, and then kills one leader after the other.
+// compares the CPU time of their leaders in the steady state, and how long writes wait when one is killed or stopped.
 func measureLargePair(s *harness.Stage, o options) {
 	for labels := range strings.SplitSeq(*largeLabels, ",") {
 		if labels != "short" && labels != "long" {
@@ -64,8 +64,17 @@ func compareLargePairs(s *harness.Stage, o options, site largeSite) {
 			s.Fatalf("%s has accepted %d of %.0f samples: the machine is too busy for this scenario", r.name, accepted, scraped)
 		}
 	}
+	compareLeaderChanges(s, runs, "killed", (*harness.Node).Kill)
+	compareLeaderChanges(s, runs, "stopped", (*harness.Node).Stop)
+}
+
+func compareLeaderChanges(s *harness.Stage, runs []*largeRun, how string, end func(*harness.Node)) {
+	var waits []float64
 	for _, r := range runs {
-		r.killLeader(s)
+		waits = append(waits, r.changeLeader(s, how, end).Seconds())
+	}
+	if len(waits) == 2 {
+		fmt.Printf("  against %s: %.2f, aim 0.33\n", lastRelease, waits[1]/waits[0])
 	}
 }
 
@@ -87,23 +96,49 @@ func (r *largeRun) startServers(s *harness.Stage, site largeSite) {
 	}
 }
 
-// killLeader measures the time until the current source's writes are accepted again, and the CPU time that the other
-// nodes need until then. The second figure depends less on what else the machine does.
-func (r *largeRun) killLeader(s *harness.Stage) {
-	const settle = 15 * time.Second // for the servers to catch up before the next cluster's turn
+// changeLeader measures the longest wait of a write when the leader ends, and the CPU time that the other nodes need
+// meanwhile. The second figure depends less on what else the machine does. Then it starts the node again.
+func (r *largeRun) changeLeader(s *harness.Stage, how string, end func(*harness.Node)) time.Duration {
 	leader := r.cluster.Leader()
 	var others []*harness.Process
 	for _, n := range r.cluster.Others(leader) {
 		others = append(others, n.Process)
 	}
-	before, killed := cpuSeconds(s, others), time.Now()
-	leader.Kill()
+	takeWait := func() time.Duration { return max(r.servers[0].takeLongestWait(), r.servers[1].takeLongestWait()) }
+	takeWait()
+	countFailures := sendWithoutRetries(s, r.cluster.Others(leader)[0].WriteURL()+"?highlander_group=small&highlander_source=a")
+	before := cpuSeconds(s, others)
+	end(leader)
 	time.Sleep(time.Second) // responses that were on their way have arrived by then
 	since := time.Now()
 	expect.EventuallyWithin(s, 5*time.Minute, "writes at the new leader", func() error {
 		return errorUnless(r.servers[0].wasAcceptedAfter(since) && r.servers[1].wasAcceptedAfter(since), "a server waits")
 	})
-	fmt.Printf("  %-5s the leader is killed: writes wait %.1f s, in which the other nodes take %.1f s of CPU time\n",
-		r.name, time.Since(killed).Seconds(), cpuSeconds(s, others)-before)
-	time.Sleep(settle)
+	wait := takeWait()
+	fmt.Printf("  %-5s the leader is %s: writes wait %.1f s, in which the other nodes take %.1f s of CPU time\n",
+		r.name, how, wait.Seconds(), cpuSeconds(s, others)-before)
+	fmt.Printf("        a small sender that never retries loses %d requests\n", countFailures())
+	leader.Start().WaitReady()
+	time.Sleep(min(afterFault, *failoverHealthy)) // for the servers and the node to catch up
+	return wait
+}
+
+// sendWithoutRetries sends up to twenty requests a second, until the returned function is called.
+func sendWithoutRetries(s *harness.Stage, url string) (countFailures func() int) {
+	ctx, stop := context.WithCancel(context.Background())
+	s.Cleanup(stop)
+	result := make(chan int, 1)
+	go func() {
+		failures := 0
+		for sleepUntil(ctx, time.Now().Add(50*time.Millisecond)) {
+			if sendOnce(url, smallScrape()) != nil {
+				failures++
+			}
+		}
+		result <- failures
+	}()
+	return func() int {
+		stop()
+		return <-result
+	}
 }

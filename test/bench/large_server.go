@@ -140,16 +140,20 @@ func runLargeServer(ctx context.Context, site largeSite, phase int, to *writer) 
 // runSmallServer sends one target, five times a second, until ctx ends.
 func runSmallServer(ctx context.Context, to *writer) {
 	for sleepUntil(ctx, time.Now().Add(200*time.Millisecond)) {
-		req := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-			Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "instance", Value: "small"}, {Name: "job", Value: "small"}},
-			Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().UnixMilli()}},
-		}}}
-		raw, err := req.Marshal()
-		if err != nil {
-			panic("BUG: " + err.Error())
-		}
-		to.send(ctx, snappy.Encode(nil, raw))
+		to.send(ctx, smallScrape())
 	}
+}
+
+func smallScrape() []byte {
+	req := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "instance", Value: "small"}, {Name: "job", Value: "small"}},
+		Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().UnixMilli()}},
+	}}}
+	raw, err := req.Marshal()
+	if err != nil {
+		panic("BUG: " + err.Error())
+	}
+	return snappy.Encode(nil, raw)
 }
 
 // sleepUntil returns false if ctx has ended.

@@ -50,7 +50,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "servers,disk,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,apart,failover,verify,refill", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "servers,disk,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,apart,failover,regroup,million,verify,refill", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -62,7 +62,7 @@ func main() {
 	flag.IntVar(&o.rate, "rate", 150_000, "samples per second of each source of the lasting pair")
 	flag.DurationVar(&o.lasting, "lasting", 10*time.Minute, "how long the scenarios lasting and apart send")
 	flag.IntVar(&o.series, "series", 0, "series in cpu, most, far, outage and refused, from 2000 to 2000000; 0: a row for several numbers")
-	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused and failover, such as "vmagent;standalone"; empty: all`)
+	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused, most, regroup, million and failover, such as "vmagent;standalone"; empty: all`)
 	flag.StringVar(&o.congestion, "congestion", "cubic", "TCP's congestion control in the scenarios lossy and apart")
 	flag.StringVar(&o.stretch, "stretch", "1,10", "how many days verify compares, and how many hours refill sends; a row for each")
 	o.link.defineFlags()
@@ -75,9 +75,10 @@ func main() {
 			run, ok := map[string]func(*harness.Stage, options){"cpu": measureCPU, "standby": measureStandby, "backlog": measureBacklog, "joiner": measureJoiner, "far": measureFarStorage, "refused": measureRefusedSeries, "outage": measureOutage, "lasting": measureLastingPair, "link": measureBadLink,
 				"fills": measureFills, "single": measureSingleSource, "pair": measurePairAgainstRelease, "pairs": measureManyPairs, "most": measureMost, "sizes": measureSizes, "site": measureSmallSite,
 				"servers": measureRealPair, "disk": measureDisk, "drain": measureDrain, "large": measureLargePair,
+				"regroup": measureRegrouping, "million": measureMillion,
 				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want servers, disk, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, apart, failover, verify or refill", scenario)
+				s.Fatalf("unknown scenario %q: want servers, disk, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, apart, failover, regroup, million, verify or refill", scenario)
 			}
 			rows := seriesRows[scenario]
 			if o.series > 0 || rows == nil {

@@ -24,18 +24,72 @@ func measureMost(s *harness.Stage, o options) {
 	for i := range bodies {
 		bodies[i] = t.body(i)
 	}
-	for range o.rounds {
-		for _, nodes := range []int{1, 3} {
-			onOwnStage(s, func(s *harness.Stage) { sendAsFastAsPossible(s, nodes, bodies) })
-		}
+	compareMost(s, o, mostLoad{bodies: bodies})
+	if o.series == manySeries {
+		fmt.Printf("%d lasting groups of %d series with `up`:\n", lastingGroups, lastingSeries)
+		compareMost(s, o, newLastingLoad())
 	}
 	fmt.Println()
 }
 
-func sendAsFastAsPossible(s *harness.Stage, nodes int, bodies [][]byte) {
+// mostLoad is the traffic of one row.
+type mostLoad struct {
+	bodies [][]byte
+	groups int // that send each body in turn; zero: one group after the other sends them all
+}
+
+func (l mostLoad) request(i int) (group int, body []byte) {
+	groups := max(l.groups, 1)
+	round := i / groups / len(l.bodies)
+	return round*groups + i%groups, l.bodies[i/groups%len(l.bodies)]
+}
+
+// The bodies of these groups last for a run at two million samples a second.
+const lastingGroups, lastingSeries = 32, 100_000
+
+func newLastingLoad() mostLoad {
+	f, start := newFleet(lastingSeries, 0, ""), time.Now().Add(-time.Minute)
+	load := mostLoad{groups: lastingGroups}
+	for i := range mostBodies {
+		load.bodies = append(load.bodies, f.request(start, i))
+	}
+	return load
+}
+
+// fastestRelease is the one whose rate is the aim.
+const fastestRelease = "1.5.0"
+
+func compareMost(s *harness.Stage, o options, load mostLoad) {
+	commits := map[string]string{lastRelease: lastReleaseCommit, fastestRelease: harness.Release150}
+	programs := o.chosen([]competitor{{name: "this"}, {name: lastRelease}, {name: fastestRelease}})
+	for _, nodes := range []int{1, 3} {
+		rates, costs := make([][]float64, len(programs)), make([][]float64, len(programs))
+		for range o.rounds {
+			for i, p := range programs {
+				var change []func(*harness.Cluster)
+				if commit := commits[p.name]; commit != "" {
+					change = append(change, asRelease(s, commit))
+				}
+				fmt.Printf("  %-5s ", p.name)
+				onOwnStage(s, func(s *harness.Stage) {
+					rate, cost := sendAsFastAsPossible(s, nodes, load, change)
+					rates[i] = append(rates[i], rate)
+					costs[i] = append(costs[i], cost)
+				})
+			}
+		}
+		for i := 1; i < len(programs); i++ {
+			fmt.Printf("  against %s: rate %s; CPU for a sample %s\n",
+				programs[i].name, describeRatios(rates[0], rates[i]), describeRatios(costs[0], costs[i]))
+		}
+	}
+}
+
+// sendAsFastAsPossible returns the delivered samples per second, and the CPU seconds of all nodes for each.
+func sendAsFastAsPossible(s *harness.Stage, nodes int, load mostLoad, change []func(*harness.Cluster)) (rate, cost float64) {
 	to := newSink(s)
 	to.counting = true
-	c := startCluster(s, nodes, to)
+	c := startCluster(s, nodes, to, change...)
 	leader := c.Leader()
 	var all []*harness.Process
 	for _, n := range c.Nodes {
@@ -48,9 +102,9 @@ func sendAsFastAsPossible(s *harness.Stage, nodes int, bodies [][]byte) {
 	for range mostConnections {
 		senders.Go(func() {
 			for time.Since(began) < mostLasts {
-				i := int(next.Add(1)) - 1
-				address := fmt.Sprintf("%s?highlander_source=a&highlander_group=g%d", leader.WriteURL(), i/len(bodies))
-				sendUntilTaken(s, address, bodies[i%len(bodies)])
+				group, body := load.request(int(next.Add(1)) - 1)
+				address := fmt.Sprintf("%s?highlander_source=a&highlander_group=g%d", leader.WriteURL(), group)
+				sendUntilTaken(s, address, body)
 			}
 		})
 	}
@@ -63,4 +117,5 @@ func sendAsFastAsPossible(s *harness.Stage, nodes int, bodies [][]byte) {
 	fmt.Printf("%d nodes: %.0f samples/s accepted, %.0f delivered; cores: %.2f for the leader, %.2f for all nodes\n",
 		nodes, samples/accepting, samples/delivering,
 		(cpuSeconds(s, own)-ownBefore)/delivering, (cpuSeconds(s, all)-allBefore)/delivering)
+	return samples / delivering, (cpuSeconds(s, all) - allBefore) / samples
 }
