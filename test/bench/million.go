@@ -17,6 +17,7 @@ import (
 var (
 	millionSeries = flag.Int("million.series", 1_000_000, "series of the pair in the scenario million")
 	millionShards = flag.Int("million.shards", 1, "shards of its servers")
+	millionFlight = flag.Int("million.in-flight", 1, "requests that each has in flight; with one, a response may take only 30 ms")
 	millionMemory = flag.Int("million.memory", 5120, "memory limit of its nodes, in MiB")
 	millionOutage = flag.Duration("million.outage", 25*checkedInterval, "how long its link is down")
 	millionPaths  = flag.Bool("million.paths", false, "its servers write to every node")
@@ -31,8 +32,9 @@ type millionRun struct {
 	site    *checkedSite
 	sink    *checkedSink
 	cluster *harness.Cluster
-	servers [2][]*writer // each has one for each path
-	scrapes atomic.Int64 // after which the servers end
+	servers [2][]*writer                       // each has one for each path
+	scrapes atomic.Int64                       // after which the servers end
+	begun   [checkedScrapesMax + 1]atomic.Bool // the scrapes that a server has reached
 	running sync.WaitGroup
 }
 
@@ -111,11 +113,21 @@ func (r *millionRun) startPair(ctx context.Context) {
 }
 
 func (r *millionRun) send(ctx context.Context, to *writer, delay time.Duration) {
-	for at, body := range r.site.requests(*millionShards, delay, func(scrape int) bool { return int64(scrape) < r.scrapes.Load() }) {
+	// Requests in flight are neighbours within half a scrape, so they share no series.
+	flight := make([]sync.WaitGroup, max(min(*millionFlight, len(r.site.series)/seriesPerRequest/2 / *millionShards), 1))
+	sent := 0
+	goesOn := func(scrape int) bool {
+		r.begun[scrape].Store(true)
+		return int64(scrape) < r.scrapes.Load()
+	}
+	for at, body := range r.site.requests(*millionShards, delay, goesOn) {
 		if !sleepUntil(ctx, at) {
 			return
 		}
-		to.send(ctx, body)
+		place := &flight[sent%len(flight)]
+		place.Wait()
+		place.Go(func() { to.send(ctx, body) })
+		sent++
 	}
 }
 
@@ -165,7 +177,11 @@ func (r *millionRun) runTop() {
 	}
 	follower, extraCPU := r.watchFollower(1)
 	began := time.Now()
-	expect.NoError(r.s, json.Unmarshal([]byte(follower.Must("top", "-o", "json")), &top))
+	result := follower.Command("top", "-o", "json")
+	if err := json.Unmarshal([]byte(result.Stdout), &top); err != nil { // the other steps do not depend on it
+		r.s.Errorf("top has ended with status %d after %.0f s: %v\n%s", result.Code, time.Since(began).Seconds(), err, result.Stderr)
+		return
+	}
 	if top.Total.NewSeries == nil {
 		r.s.Errorf("top counts %d series, and does not know the new ones", top.Total.Series)
 		return
@@ -235,7 +251,10 @@ func (r *millionRun) killLeader() {
 }
 
 func (r *millionRun) finish() {
-	scrapes := min(int(time.Since(r.site.start)/checkedInterval)+2, checkedScrapesMax)
+	scrapes := 1
+	for scrapes < checkedScrapesMax && r.begun[scrapes-1].Load() {
+		scrapes++
+	}
 	r.scrapes.Store(int64(scrapes))
 	r.sink.checkAll(r.s, scrapes)
 	r.report("at the storage, of %d scrapes: %+v", scrapes, r.sink.counted())
