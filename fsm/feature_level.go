@@ -28,7 +28,8 @@ const Level6 = 6
 // a server, batches that are ahead of their source's scrapes, the lease of a refill, and the results of verify and refill.
 const Level7 = 7
 
-// Level8 is the feature level of everything that release 1.6.0 cannot read, or would misread.
+// Level8 is the feature level of everything that release 1.6.0 cannot read, or would misread: proofs with their
+// findings, the record of a large regrouped window, and whether a follower is warm.
 const Level8 = 8
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only

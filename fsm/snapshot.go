@@ -117,7 +117,7 @@ func decodeSnapshot(data []byte) (state, error) {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
 	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion7 {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to 6", ErrVersion, v)
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to %d", ErrVersion, v, snapshotVersion7)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {

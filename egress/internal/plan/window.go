@@ -40,7 +40,7 @@ func (w *window) isFull(memoryMax int) bool {
 // mayRecord says whether the progress of a window may go into the log. A leader of release 1.6.0 would read all of a
 // recorded window into memory, whatever its size. Without a record it sends the samples again.
 func (w *window) mayRecord(featureLevel uint64) bool {
-	return featureLevel > fsm.Level7 || w.samples <= level7SamplesMax && w.memory < 2*windowMemoryMin
+	return featureLevel >= fsm.Level8 || w.samples <= level7SamplesMax && w.memory < 2*windowMemoryMin
 }
 
 // endAtRecordedWindow makes a stretch the window that an earlier leader began at the same index, or lets it end where the

@@ -427,7 +427,7 @@ func (r *Reporter) NodeInfo() cluster.Info {
 	info := cluster.Info{
 		Version: r.deps.Version, FeatureLevel: r.featureLevel(), ConfigHash: r.configHash(),
 		FreeBytes: room.FreeBytes, WALBytes: room.WALBytes, Full: room.Full != "", NearlyFull: room.NearlyFull,
-		IsWarm: r.deps.State.FeatureLevel() > fsm.Level7 && r.deps.Ingest.IsWarm(),
+		IsWarm: r.deps.State.FeatureLevel() >= fsm.Level8 && r.deps.Ingest.IsWarm(),
 	}
 	report := r.own.Load()
 	if report.Hashes == nil {
