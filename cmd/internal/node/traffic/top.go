@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -80,6 +81,8 @@ func (m *Meter) describe(r *reading, query url.Values, limit int) api.Top {
 			metrics.add(fsm.GroupID{Name: l.metric}, *a)
 		}
 	}
+	// Metadata has no labels. That of a pair which is named by labels is logged for the default group, which is no group then.
+	maps.DeleteFunc(groups, func(_ fsm.GroupID, a amount) bool { return a.samples == 0 })
 	by := query.Get("sort")
 	top := api.Top{
 		Seconds: r.span.Seconds(), Estimated: r.isEstimated, Total: r.describe(r.total), Selected: r.describe(selected),

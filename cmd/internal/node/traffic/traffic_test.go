@@ -108,6 +108,18 @@ func TestTopCountsTheAcceptedSamplesOfTheLastMinute(t *testing.T) {
 	expect.Equal(t, "reads for a second question", n.reads, reads)
 }
 
+func TestMetadataAloneMakesNoGroup(t *testing.T) {
+	n := newNode()
+	metadata := n.batch("default", "", "", 0, wire.V1)
+	request := prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "cpu", Help: "Seconds of CPU time."}}}
+	metadata.Body = wire.Compress(nil, expect.Value(request.Marshal()))
+	n.apply(metadata)
+	n.apply(n.batch("prod", "node", "cpu", 15, wire.V1))
+	top := n.Top(nil, 10)
+	expect.Equal(t, "groups", rates(top.Groups), "prod 15")
+	expect.Equal(t, "the total has the metadata's bytes", top.Groups[0].BytesShare < 1, true)
+}
+
 func TestTopOfALargeLogReadsAnEvenPart(t *testing.T) {
 	n := newNode()
 	n.EntriesMax = 20_000
