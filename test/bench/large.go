@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -49,14 +50,17 @@ func compareLargePairs(s *harness.Stage, o options, site largeSite) {
 		r.startServers(s, site)
 	}
 	time.Sleep(*failoverHealthy - time.Duration(o.rounds)*site.interval)
-	var leaders []system
+	var leaders, followers []system
 	for _, r := range runs {
 		leaders = append(leaders, system{processes: []*harness.Process{r.cluster.Leader().Process}})
+		followers = append(followers, system{processes: []*harness.Process{r.cluster.Others(r.cluster.Leader())[0].Process}})
 	}
-	cores := measureCores(s, leaders, o.rounds, site.interval)
+	cores := measureCores(s, slices.Concat(leaders, followers), o.rounds, site.interval)
 	for i, r := range runs {
 		fmt.Printf("  %-5s the leader takes %.3f cores, against %s %s; %d samples accepted\n", r.name, medianOf(cores[i]),
 			runs[0].name, describeRatios(cores[i], cores[0]), r.cluster.Destination("sink").Samples.Accepted)
+		fmt.Printf("        a follower takes %.3f cores and at most %d MiB, the leader %d MiB\n", medianOf(cores[len(runs)+i]),
+			peakRSS(s, followers[i].processes)>>20, peakRSS(s, leaders[i].processes)>>20)
 	}
 	scraped := float64(site.series) * failoverHealthy.Seconds() / site.interval.Seconds()
 	for _, r := range runs {
