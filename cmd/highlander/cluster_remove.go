@@ -33,7 +33,7 @@ func removeNode(c *invocation) error {
 }
 
 // describePathRemoval returns the steps for the servers that have a path to a node which is gone, or nothing if none has.
-// Prometheus waits for the dead queue under a lock, so reloading both servers at once would blind the pair for a minute.
+// Prometheus waits for the dead queue under a lock, so reloading both servers at once would blind the pair meanwhile.
 func describePathRemoval(groups []api.GroupStatus, node string) string {
 	hasPath := func(s api.SourceStatus) bool {
 		return slices.ContainsFunc(s.Paths, func(p api.PathStatus) bool { return p.Name == node })
@@ -49,8 +49,8 @@ func describePathRemoval(groups []api.GroupStatus, node string) string {
 	}
 	return fmt.Sprintf(`
 Servers of %s have a path to %s. If they still have its remote_write entry, remove it from one server at a time,
-because that reload stops a server's scrapes or alerts for a minute:
-  1. Remove the entry from the standby, reload it, and wait two minutes.
+because that reload stops a server's scrapes or alerts for up to two minutes:
+  1. Remove the entry from the standby, reload it, and wait until it logs "Completed loading of configuration file".
   2. highlander source promote GROUP STANDBY
   3. Do the same with the other server, which is the standby now.
   4. For each: highlander source forget --path %s GROUP SOURCE

@@ -51,10 +51,8 @@ func replaceWithPaths(t *testing.T) {
 	for _, step := range []struct{ current, standby string }{{"a", "b"}, {"b", "a"}} {
 		p.CommandUntilDone("source", "promote", "prod", step.current)
 		p.WaitCurrent("prod", step.current)
-		twoMinutes := time.After(2 * time.Minute)
 		p.servers[step.standby].usePaths(p.Nodes...)
 		p.servers[step.standby].reload()
-		<-twoMinutes
 		p.CommandUntilDone("source", "forget", "--path", dead.ID, "prod", step.standby)
 	}
 	p.expectNoHole("both reloads")

@@ -76,7 +76,7 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	case slices.ContainsFunc(server.Paths, func(p api.PathStatus) bool { return l.isNode(p.Name) }):
 		fact = "and the cluster has no such node"
 		action = "If that node was removed, remove its remote_write entry from one server at a time, each while it is the standby: " +
-			"the reload stops its scrapes or alerts for a minute."
+			"the reload stops its scrapes or alerts for up to two minutes."
 	}
 	return api.Problem{
 		Subject: SubjectOf(group, server.Name),
