@@ -36,6 +36,7 @@ type realServer struct {
 	space   *Space
 	home    string
 	target  string
+	extra   string // more keys for the last remote_write entry
 	process *harness.Process
 	proxy   *harness.Process
 }
@@ -68,16 +69,20 @@ func (s *realServer) configure(urls ...string) {
 global: {scrape_interval: %[1]s, evaluation_interval: %[1]s, external_labels: {cluster: prod, __replica__: %[2]s}}
 rule_files: [rules.yml]
 scrape_configs: [{job_name: app, static_configs: [{targets: [%[3]q]}]}]
-remote_write: [{url: "%[4]s"}]
-`, pairInterval, s.name, s.target, strings.Join(urls, `"}, {url: "`)))
+remote_write: [{url: "%[4]s", %[5]s}]
+`, pairInterval, s.name, s.target, strings.Join(urls, `"}, {url: "`), s.extra))
 }
 
 func (s *realServer) usePaths(nodes ...*harness.Node) {
 	var urls []string
 	for _, n := range nodes {
-		urls = append(urls, n.WriteURL()+"?highlander_group=prod&highlander_source="+s.name+"&highlander_path="+n.ID)
+		urls = append(urls, pathURL(n, s.name))
 	}
 	s.configure(urls...)
+}
+
+func pathURL(n *harness.Node, source string) string {
+	return n.WriteURL() + "?highlander_group=prod&highlander_source=" + source + "&highlander_path=" + n.ID
 }
 
 // useProxy starts the server's own HAProxy, or starts it again.
