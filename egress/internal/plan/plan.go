@@ -335,7 +335,9 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	}
 	plan := p.order.begin(p.Pace.Limit())
 	if next.window != nil {
-		p.placeWindow(next, plan)
+		if err := p.placeWindow(ctx, next, plan); err != nil {
+			return err
+		}
 	}
 	p.windowBytes = plan.bytes
 	p.placePlain(next, plan)

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -90,7 +91,7 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 
 // placeWindow writes the requests of a window. It leaves out the series that an earlier leader has delivered, if that
 // leader had the same samples in the window.
-func (p *planner) placeWindow(next *stretch, plan *plan) {
+func (p *planner) placeWindow(ctx context.Context, next *stretch, plan *plan) error {
 	w := next.window
 	if w.memory >= p.Budget.windowMemory() && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
 		p.regroupAgain = time.Now().Add(regroupRest)
@@ -107,6 +108,9 @@ func (p *planner) placeWindow(next *stretch, plan *plan) {
 	plan.limit.Decoded = min(limit.Decoded, regroupedDecodedMax)
 	for _, g := range w.groups {
 		for part := range g.regrouped.Parts(wire.PartLimits(plan.limit), func(n int) bool { return record.Has(uint64(first + n)) }) {
+			if ctx.Err() != nil { // a large window takes seconds, for which a leader that stops must not wait
+				return context.Cause(ctx)
+			}
 			carried := cursor.Carried{SeriesRange: fsm.SeriesRange{From: uint64(first + part.From), To: uint64(first + part.To)}}
 			if part.Body == nil {
 				g.account.Tally.Delivered += part.Counts.Samples()
@@ -122,4 +126,5 @@ func (p *planner) placeWindow(next *stretch, plan *plan) {
 		first, g.regrouped = first+g.regrouped.Series(), nil
 	}
 	plan.limit = limit
+	return nil
 }
