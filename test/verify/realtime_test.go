@@ -32,7 +32,7 @@ const liveInterval = 5 * time.Second
 
 // churnPods keeps ten pods in a file for service discovery, and replaces one every 20 seconds.
 func churnPods(t *testing.T) (file string) {
-	exporter, file := harness.StartExporter(t, 20), filepath.Join(t.TempDir(), "pods.json")
+	exporter, file := harness.StartExporter(t, 500), filepath.Join(t.TempDir(), "pods.json") // too much for one read of a refill
 	var churn sync.WaitGroup
 	t.Cleanup(churn.Wait)
 	churn.Go(func() {
@@ -144,9 +144,9 @@ func TestGapClosesByItself(t *testing.T) {
 	leader.Kill()
 	isSlow.Store(false)
 	r.waitPrinted(time.Minute, "is being refilled", "gap", "list") // so the kill came before the run had ended
-	atKill := countInGap(`{job="pods"}`)
+	atKill := countInGap(`{job="pods",series=~"7|"}`)
 	r.waitPrinted(5*time.Minute, "closed", "gap", "list")
-	atEnd := countInGap(`{job="pods"}`)
+	atEnd := countInGap(`{job="pods",series=~"7|"}`)
 	t.Logf("the gap had %d samples when the leader was killed, and has %d now, with repeats", atKill, atEnd)
 	expect.Equal(t, "whether the next leader has sent the rest", atEnd > atKill, true)
 	r.expectEachIntervalOnce(died-60, died+180)
