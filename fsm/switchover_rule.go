@@ -44,6 +44,8 @@ type Arrival struct {
 	GainedAt     time.Time
 	BufferedFrom int64   // time of the source's oldest sample in the standby buffer, Unix milliseconds, or NoneBuffered
 	Rate         float64 // estimated samples per second; NaN if not known yet, so that every comparison with it is false
+	// IsBackfilling says that the source is current, and its buffered requests are still on their way into the log.
+	IsBackfilling bool
 	// ResumedAt is the time of the oldest sample in the first decoded request after the source's last silence, or since
 	// this node leads. Unix milliseconds; 0 if there is none.
 	ResumedAt int64
@@ -159,7 +161,11 @@ func (r *rule) isAheadOfLaggingSource(_ string, a Arrival) bool {
 	lag := max(r.p.MaxLag, 2*current.Interval, 2*a.Interval)
 	gained := latestTime(current.GainedAt, r.leaderSince, r.currentSince())
 	clock := max(0, a.ClockAhead-current.ClockAhead)
-	return a.Newest-clock.Milliseconds()-r.g.NewestAccepted >= lag.Milliseconds() && r.bufferLeavesNoGap(a) && r.sendsEnough(a) &&
+	reached := r.g.NewestAccepted
+	if current.IsBackfilling { // it is the leader that lags, and another source's backfill would begin anew
+		reached = max(reached, current.Newest)
+	}
+	return a.Newest-clock.Milliseconds()-reached >= lag.Milliseconds() && r.bufferLeavesNoGap(a) && r.sendsEnough(a) &&
 		r.now.Sub(gained) >= r.p.FailoverTimeout
 }
 

@@ -176,6 +176,17 @@ func TestLaggingSourceIsReplaced(t *testing.T) {
 	})
 }
 
+func TestSlowBackfillIsNoLag(t *testing.T) {
+	backfilling := func(a *fsm.Arrival) { a.IsBackfilling = true }
+	upTo := func(s float64) arrivals {
+		return arrivals{"a": arrivalAt(200, newest(s), backfilling), "b": arrivalAt(200)}
+	}
+	runScripts(t, []script{
+		{name: "the source has sent what the log lacks", group: inGroup(100), now: 200, arrivals: upTo(200)},
+		{name: "the source itself is behind", group: inGroup(100), now: 200, arrivals: upTo(140), want: "b lag"},
+	})
+}
+
 // A standby's clock may be ahead of the current source's clock. That difference does not count as lag.
 func TestLagBesideAClockThatIsAhead(t *testing.T) {
 	pair := func(newestAccepted float64, a, b time.Duration) arrivals {

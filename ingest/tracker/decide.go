@@ -65,6 +65,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 		if arrived, buffered := oldest(name); buffered {
 			a.BufferedFrom = time.UnixMicro(arrived).Add(bufferSlack - s.believedLag(g.sources[state.Current])).UnixMilli()
 			a.BufferedFrom = min(a.BufferedFrom, cmp.Or(s.newest, a.BufferedFrom)) // its lag may have grown
+			a.IsBackfilling = name == state.Current
 		}
 		if s.metadata.isTooLong(g.deps.Now()) {
 			a.Last = latestTime(s.metadata.since, g.allRejected)
