@@ -160,6 +160,7 @@ func testReplicatedReceivers(t *testing.T) {
 	s.fillServers(always, always)
 	s.store("a", except(40, 60))
 	s.send(other.write, "a", except(100, 120), "cluster", "shop")
+	// The Querier skips no scrape if the past crosses an even hour, where the receivers cut their chunks. This one never does.
 	s.waitStored("up", func(times []float64) bool { return len(times) > scrapes-20 && len(times) < scrapes })
 	s.expectNothingSent(0, "The storage is complete.")
 }
