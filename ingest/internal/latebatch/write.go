@@ -79,10 +79,10 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 	switch {
 	case found.IsEmpty(), !r.deps.Lines.Allow():
 	case isPossible:
-		r.logger().Info("a standby has sent "+what+"; they are stored as late batches", "requests", len(found.Items))
+		r.logger().Info("samples of a standby are stored as late batches", "what", what, "requests", len(found.Items))
 	default:
-		r.logger().Warn("a standby has sent "+what+", which are not stored: late batches wait for the upgrade to "+
-			"feature level 5; send them again then", "requests", len(found.Items))
+		r.logger().Warn("samples of a standby are not stored: late batches wait for the upgrade to feature level 5; send them again then",
+			"what", what, "requests", len(found.Items))
 	}
 	return nil
 }
