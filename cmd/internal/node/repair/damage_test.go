@@ -88,6 +88,8 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.LeaseOp{Run: "r", Groups: []fsm.GroupID{prod}})
 	n.apply(&fsm.GapAttempts{Gap: 1, Count: 1, Reason: "failed"})
 	n.apply(&fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyFailed})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level8, Time: 1})
+	n.apply(&fsm.Proof{Destination: "lts", Revision: 1, Verification: n.state.Verification("lts")})
 	n.send(prod, "b", 2)
 	return n
 }
