@@ -37,6 +37,25 @@ func TestOldTimestampsAreRefilledWithTheirGap(t *testing.T) {
 	})
 }
 
+// Prometheus sends no sample whose timestamp is older than its start.
+func TestOldTimestampsThatARestartSkipsAreRefilled(t *testing.T) {
+	forEachSceneAndStart(t, func(t *testing.T, s *scene) {
+		delays := map[string]time.Duration{"aws_requests": 10 * time.Minute, "aws_errors": 4 * time.Minute}
+		s.addTarget("app", "host")
+		for metric, delay := range delays {
+			s.addCloudWatch(metric, delay)
+		}
+		s.fillServers(always, always)
+		s.storeWithListedGap("a", func(n int, set labels.Labels) bool {
+			return n < gapTo || n >= gapTo+int(delays[set.Get("__name__")]/interval)
+		})
+		expectOutput(t, s.refillGap(), 0, "Sent 296 samples", "That covers every series.")
+		expect.Equal(t, "the gaps", s.listedGaps(), "closed")
+		s.waitCount(`{__name__=~"aws_.*"}`, 2*scrapes)
+		s.expectVerdict("complete")
+	})
+}
+
 func TestStuckShardIsRefilledWithItsGap(t *testing.T) {
 	forEachScene(t, func(t *testing.T, s *scene) {
 		s.addTarget("app", "host")

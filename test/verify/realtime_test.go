@@ -86,7 +86,7 @@ func proxyTo(t *testing.T, choose func(body []byte) string) string {
 	return proxy.URL
 }
 
-// All nodes die while both servers restart, and the leader is killed again during the refill. This takes 25 minutes.
+// All nodes die while both servers restart, and the leader is killed again during the refill. This takes 35 minutes.
 func TestGapClosesByItself(t *testing.T) {
 	to, pods := startVictoriaMetrics(t), churnPods(t)
 	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
@@ -117,7 +117,7 @@ func TestGapClosesByItself(t *testing.T) {
 	r.a, r.b = start("a"), start("b")
 	r.Set("verify", "prometheus", slowServers).Set("verify", "query_url", to.query).Set("verify", "every", "5m")
 	r.Set("verify", "refill_gaps", true).Start().WaitReady()
-	time.Sleep(3 * time.Minute)
+	time.Sleep(cloudDelay + 3*time.Minute) // Prometheus sends no sample whose timestamp is older than its own start
 
 	r.Kill()
 	died := float64(time.Now().Unix())

@@ -11,6 +11,7 @@
 //	side.go        what the storage lacks in the minutes beside such a gap
 //	evidence.go    the verdict that follows from both sides
 //	early.go       losses that begin before their gap
+//	restart.go     old timestamps that a restarted server does not send
 //	spelling.go    buckets that those sides have in another spelling
 //	presence.go    whether the group is stored at a time, and from which server
 //	filtered.go    elsewhere, whether a filter may have dropped a series

@@ -88,6 +88,13 @@ func (l *listedGaps) decideWithDelay(
 		if err := l.reviseLeftOut(ctx, lost, kinds, step); err != nil {
 			return err
 		}
+		skipped, err := l.reviseAfterRestart(ctx, gap, delay, absences, kinds, interval)
+		if err != nil {
+			return err
+		}
+		for _, a := range skipped {
+			missing.add(a, lost.Union(gap).Widen(raggedEdge(step)), compare.Missing)
+		}
 		for _, a := range absences {
 			switch kind := kinds[a]; {
 			case kind == compare.Missing, kind == "" && delay.Max > 0 && !slices.Contains(doubtful, a):
