@@ -30,7 +30,7 @@ import (
 
 const liveInterval = 5 * time.Second
 
-// churnPods keeps ten pods in a file for service discovery, and replaces one every 20 seconds.
+// churnPods keeps ten pods in a file for service discovery, and after cloudDelay replaces one every 20 seconds.
 func churnPods(t *testing.T) (file string) {
 	exporter, file := harness.StartExporter(t, 500), filepath.Join(t.TempDir(), "pods.json") // too much for one read of a refill
 	var churn sync.WaitGroup
@@ -43,6 +43,9 @@ func churnPods(t *testing.T) (file string) {
 			}
 			if err := errors.Join(os.WriteFile(file+".new", expect.Value(json.Marshal(pods)), 0o600), os.Rename(file+".new", file)); err != nil {
 				t.Error(err)
+			}
+			if first == 0 {
+				time.Sleep(cloudDelay)
 			}
 			time.Sleep(20 * time.Second)
 		}
