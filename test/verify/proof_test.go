@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,18 +38,43 @@ func TestOldTimestampsAreRefilledWithTheirGap(t *testing.T) {
 	})
 }
 
-// Prometheus sends no sample whose timestamp is older than its start.
+// storeCloudWatchAroundRestart leaves out, as Prometheus does, each sample whose timestamp is older than the server's start.
+func (s *scene) storeCloudWatchAroundRestart(inGap func()) {
+	inGap = sync.OnceFunc(inGap)
+	delays := map[string]time.Duration{"aws_requests": 10 * time.Minute, "aws_errors": 4 * time.Minute}
+	s.addTarget("app", "host")
+	for metric, delay := range delays {
+		s.addCloudWatch(metric, delay)
+	}
+	s.fillServers(always, always)
+	s.storeWithListedGap("a", func(n int, set labels.Labels) bool {
+		if n == gapTo {
+			inGap()
+		}
+		return n < gapTo || n >= gapTo+int(delays[set.Get("__name__")]/interval)
+	})
+}
+
+func TestOldTimestampsAreRefilledUnattended(t *testing.T) {
+	forEachScene(t, func(t *testing.T, s *scene) {
+		s.Set("verify", "prometheus", []string{s.a.url, s.b.url}).Set("verify", "query_url", s.storage.query)
+		s.Set("verify", "refill_gaps", true)
+		s.storeCloudWatchAroundRestart(func() { // the cluster refills only the gaps for which it was away
+			time.Sleep(interval) // the past has come in seconds, and the node must record the group's interval first
+			s.Nodes[0].Stop()
+			s.Nodes[0].Start().WaitReady()
+		})
+		expect.EventuallyWithin(t, 5*time.Minute, "the closed gap", func() error {
+			time.Sleep(time.Second)
+			return expect.ErrorUnless(s.listedGaps() == "closed", "%s", s.Nodes[0].Command("gap", "list").Stdout)
+		})
+		s.waitCount(`{__name__=~"aws_.*"}`, 2*scrapes)
+	})
+}
+
 func TestOldTimestampsThatARestartSkipsAreRefilled(t *testing.T) {
 	forEachSceneAndStart(t, func(t *testing.T, s *scene) {
-		delays := map[string]time.Duration{"aws_requests": 10 * time.Minute, "aws_errors": 4 * time.Minute}
-		s.addTarget("app", "host")
-		for metric, delay := range delays {
-			s.addCloudWatch(metric, delay)
-		}
-		s.fillServers(always, always)
-		s.storeWithListedGap("a", func(n int, set labels.Labels) bool {
-			return n < gapTo || n >= gapTo+int(delays[set.Get("__name__")]/interval)
-		})
+		s.storeCloudWatchAroundRestart(func() {})
 		expectOutput(t, s.refillGap(), 0, "Sent 296 samples", "That covers every series.")
 		expect.Equal(t, "the gaps", s.listedGaps(), "closed")
 		s.waitCount(`{__name__=~"aws_.*"}`, 2*scrapes)
