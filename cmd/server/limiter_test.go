@@ -97,9 +97,11 @@ func TestRefusedTenantDoesNotFillTheLog(t *testing.T) {
 				n.writeNoise("good", 0, 1)
 				n.eventually("delivered", func() bool { return n.destination("lts").Backlog.Samples == 1 })
 			}
-			n.eventually("dropped", func() bool {
+			// Filling the log is work, not a wait: with the race detector on a busy machine it takes over a minute.
+			expect.EventuallyWithin(t, 5*time.Minute, "the drop", func() error {
 				n.writeNames("good", 0, 90, longName)
-				return n.destination("lts").Samples.Dropped["full"] > 0
+				samples := n.destination("lts").Samples
+				return expect.ErrorUnless(samples.Dropped["full"] > 0, "the samples are %+v", samples)
 			})
 			n.eventually("accepting writes", func() bool { return n.writeNoise("good", 0, 1) })
 			expect.Equal(t, "dropped samples", n.destination("lts").Samples.Dropped["full"], 1)
