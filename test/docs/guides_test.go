@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -109,9 +110,12 @@ func TestMigrationPageShowsRealOutput(t *testing.T) {
 	}
 
 	site.node.Must("source", "pin", "prod", "a")
-	for _, server := range site.servers {
-		server.Terminate(t)
-	}
+	// The servers are reloaded one after the other. Without the pin, b would take over once a has been silent for long enough.
+	site.servers[0].Terminate(t)
+	site.WaitGroup("prod", "b to be well ahead of a", func(g harness.Group) bool {
+		return g.Source("b").NewestSampleAt.Sub(g.Source("a").NewestSampleAt) > 3*time.Second
+	})
+	site.servers[1].Terminate(t)
 	for range 3 { // the end of the way back; a source can be forgotten only once it is silent
 		s.await(site.node.Command)
 	}
