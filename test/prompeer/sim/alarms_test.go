@@ -32,33 +32,37 @@ type alarm struct {
 	jobs   []string // the jobs that it names, if any
 }
 
-// watchAlarms asks the leader every two seconds, until stop is called.
-func (w *world) watchAlarms() (stop func()) {
+// watchLeader calls look at an interval while there is a leader, until stop is called.
+func (w *world) watchLeader(interval time.Duration, look func(*ingest.Handler)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		var before []alarm
-		missed := map[fsm.GroupID]uint64{}
-		for sleep(ctx, 2*time.Second) {
-			leader := w.cluster.leader.Load()
-			if leader == nil {
-				continue
+		for sleep(ctx, interval) {
+			if leader := w.cluster.leader.Load(); leader != nil {
+				look(leader.Handler)
 			}
-			w.watchPaths(leader.Handler)
-			raised := readAlarms(leader.Handler, missed)
-			for _, a := range raised {
-				if !slices.ContainsFunc(before, a.isSame) {
-					a.at = w.now()
-					w.alarms = append(w.alarms, a)
-				}
-			}
-			before = raised
 		}
 	})
 	return func() {
 		cancel()
 		watcher.Wait()
 	}
+}
+
+// watchAlarms asks the leader every two seconds, until stop is called.
+func (w *world) watchAlarms() (stop func()) {
+	var before []alarm
+	missed := map[fsm.GroupID]uint64{}
+	return w.watchLeader(2*time.Second, func(leader *ingest.Handler) {
+		raised := readAlarms(leader, missed)
+		for _, a := range raised {
+			if !slices.ContainsFunc(before, a.isSame) {
+				a.at = w.now()
+				w.alarms = append(w.alarms, a)
+			}
+		}
+		before = raised
+	})
 }
 
 func (a alarm) isSame(other alarm) bool {

@@ -68,8 +68,12 @@ func (w *world) drawPaths() {
 }
 
 // watchPaths records whether the path that stands for a standby changes. The requests that the new one has in the buffer are
-// counted, although the old one has brought a part of their samples.
-func (w *world) watchPaths(leader *ingest.Handler) {
+// counted, although the old one has brought a part of their samples. It looks as often as the leader decides, until stop is called.
+func (w *world) watchPaths() (stop func()) {
+	return w.watchLeader(500*time.Millisecond, w.recordPaths)
+}
+
+func (w *world) recordPaths(leader *ingest.Handler) {
 	for _, g := range w.groups {
 		before := g.pathInUse
 		g.pathInUse = map[string]string{}

@@ -316,6 +316,7 @@ func (w *world) run() *outcome {
 	}
 	c.elect(c.nodes[0])
 	stopWatching := w.watchAlarms()
+	stopWatchingPaths := w.watchPaths()
 	for _, s := range w.servers() {
 		w.faults.Go(func() {
 			time.Sleep(s.startsAt)
@@ -343,7 +344,7 @@ func (w *world) run() *outcome {
 			break
 		}
 	}
-	w.watchPaths(c.leader.Load().Handler) // another path may have brought the last request of a standby
+	stopWatchingPaths() // only now: another path may have brought the last request of a standby
 	c.depose()
 	w.link.reset()
 	time.Sleep(time.Minute) // until the storage has responded to all
