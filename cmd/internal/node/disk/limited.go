@@ -23,25 +23,32 @@ func LimitedBacklogs(state *fsm.FSM, configured []config.RemoteWrite) map[string
 	return all
 }
 
-// forecastLimited shortens the forecast to the nearest limit of a destination. Each has its own growth: a healthy one does
-// not come nearer to its limit while another is down.
-func (s *Storage) forecastLimited(next *State, now time.Time) {
+// forecastLimited returns State.TimeToLimit. Each destination has its own growth: a healthy one does not come nearer to its
+// limit while another is down.
+func (s *Storage) forecastLimited(now time.Time) map[string]float64 {
 	if s.options.LimitedBacklogs == nil {
-		return
+		return nil
 	}
+	seconds := map[string]float64{}
 	before := s.limited
 	s.limited = map[string]*backlogGrowth{}
 	for name, backlog := range s.options.LimitedBacklogs() {
 		growth := cmp.Or(before[name], new(backlogGrowth))
 		growth.addMeasurement(uint64(backlog.Bytes), now)
 		s.limited[name] = growth
-		seconds := 0.0
+		seconds[name] = 0
 		if backlog.Bytes < backlog.Limit {
-			seconds = growth.secondsUntil(backlog.Limit - backlog.Bytes)
-		}
-		if seconds < next.TimeToFull {
-			next.TimeToFull = seconds
-			next.LimitedBy = name
+			seconds[name] = growth.secondsUntil(backlog.Limit - backlog.Bytes)
 		}
 	}
+	return seconds
+}
+
+// TimeToNearestLimit returns the seconds until the disk is full, or any backlog reaches its own limit.
+func (s State) TimeToNearestLimit() float64 {
+	nearest := s.TimeToFull
+	for _, seconds := range s.TimeToLimit {
+		nearest = min(nearest, seconds)
+	}
+	return nearest
 }

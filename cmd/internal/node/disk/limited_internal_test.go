@@ -13,12 +13,11 @@ func TestForecastTakesTheNearestLimit(t *testing.T) {
 	s := &Storage{options: Options{LimitedBacklogs: func() map[string]LimitedBacklog { return backlogs }}}
 	forecastAt := func(second int64, ofDisk float64) string {
 		backlogs["down"] = LimitedBacklog{Bytes: 1000 * second, Limit: 160_000}
-		next := State{TimeToFull: ofDisk}
-		s.forecastLimited(&next, time.Unix(second, 0))
-		return fmt.Sprint(next.TimeToFull, " ", next.LimitedBy)
+		next := State{TimeToFull: ofDisk, TimeToLimit: s.forecastLimited(time.Unix(second, 0))}
+		return fmt.Sprint(next.TimeToNearestLimit(), " ", next.TimeToLimit)
 	}
-	expect.Equal(t, "without growth", forecastAt(0, 9000), "9000 ")
-	expect.Equal(t, "the destination's is nearer", forecastAt(10, 9000), "150 down")
-	expect.Equal(t, "the disk's is nearer", forecastAt(20, 50), "50 ")
-	expect.Equal(t, "it is reached", forecastAt(161, 9000), "0 down")
+	expect.Equal(t, "without growth", forecastAt(0, 9000), "9000 map[down:+Inf healthy:+Inf]")
+	expect.Equal(t, "the destination's is nearer", forecastAt(10, 9000), "150 map[down:150 healthy:+Inf]")
+	expect.Equal(t, "the disk's is nearer", forecastAt(20, 50), "50 map[down:140 healthy:+Inf]")
+	expect.Equal(t, "it is reached", forecastAt(161, 9000), "0 map[down:0 healthy:+Inf]")
 }

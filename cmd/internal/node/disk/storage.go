@@ -31,8 +31,8 @@ const (
 	refillInterval = time.Second
 	// spareBytesMax bounds the spare file that is emptied when the disk is full.
 	spareBytesMax = 16 << 20
-	// fullSoon is how long before the log is full this becomes a problem: enough time to act, also at night.
-	fullSoon = 4 * time.Hour
+	// FullSoon is how long before the log is full this becomes a problem: enough time to act, also at night.
+	FullSoon = 4 * time.Hour
 	// SegmentBytesMin is the size of the smallest segments of the log.
 	SegmentBytesMin = 1 << 20
 	// DerivedBytesMin is the smallest limit that is derived from the disk. If the disk has less room, storage.min_free_bytes protects it.
@@ -43,13 +43,13 @@ const (
 type State struct {
 	FreeBytes  int64
 	WALBytes   int64
-	Scarce     bool      // the log could not get another segment
-	Full       string    // the limit that is reached, in words; empty if none is
-	TimeToFull float64   // seconds until a limit is reached at the present growth; +Inf if the backlog does not grow
-	FillsSince time.Time // since when TimeToFull is below fullSoon; zero if it is not
-	// LimitedBy is the destination whose max_backlog_bytes is the nearest limit; empty if that is one of the disk.
-	LimitedBy  string
-	NearlyFull bool
+	Scarce     bool    // the log could not get another segment
+	Full       string  // the limit that is reached, in words; empty if none is
+	TimeToFull float64 // seconds until a limit of the disk is reached at the present growth; +Inf if the backlog does not grow
+	// TimeToLimit is the same for each destination with max_backlog_bytes.
+	TimeToLimit map[string]float64
+	FillsSince  time.Time // since when any of these times is below FullSoon; zero if none is
+	NearlyFull  bool
 	// TakenByOthers says that the disk would be short without any backlog too: other files have the room.
 	TakenByOthers bool
 	// RetainedBytes is the part of WALBytes that is kept only for replays. It counts as free.
@@ -163,8 +163,8 @@ func (s *Storage) Check(now time.Time) error {
 	if next.Full == "" {
 		next.TimeToFull = s.growth.secondsUntil(room)
 	}
-	s.forecastLimited(&next, now)
-	if next.TimeToFull < fullSoon.Seconds() {
+	next.TimeToLimit = s.forecastLimited(now)
+	if next.TimeToNearestLimit() < FullSoon.Seconds() {
 		next.FillsSince = now
 		if !previous.FillsSince.IsZero() {
 			next.FillsSince = previous.FillsSince

@@ -56,6 +56,9 @@ func (l *Observation) backlogText(name string) string {
 	}
 	sentence := fmt.Sprintf("%s waiting: %s of %s", text.CountIs(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes), text.Size(int64(limit)))
 	full := api.FiniteOrNil(l.Disk.TimeToFull)
+	if seconds, hasLimit := l.Disk.TimeToLimit[name]; hasLimit {
+		full = api.FiniteOrNil(min(l.Disk.TimeToFull, seconds))
+	}
 	for _, report := range l.Reports {
 		if report.FullIn != nil && (full == nil || *report.FullIn < *full) {
 			full = report.FullIn

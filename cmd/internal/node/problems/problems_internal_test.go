@@ -308,6 +308,15 @@ func TestKindsOfProblems(t *testing.T) {
 		{"a log that is full soon", "disk_short", api.Critical, "The log of n1 will soon be full", "", func(l *Observation) {
 			l.Disk.TimeToFull, l.Disk.FillsSince = 3600, l.Now.Add(-disk.GrowthWindow)
 		}},
+		{"a backlog near its own limit", "disk_short", api.Critical, "The log of n1 will soon be full", "destination lts", func(l *Observation) {
+			l.Disk.TimeToLimit = map[string]float64{"lts": 150}
+			l.Disk.FillsSince = l.Now.Add(-disk.GrowthWindow)
+		}},
+		{"a log that fills beside a full backlog", "disk_short", api.Critical, "The log of n1 will soon be full", "more room", func(l *Observation) {
+			l.Disk.TimeToFull = 3600
+			l.Disk.TimeToLimit = map[string]float64{"trial": 0}
+			l.Disk.FillsSince = l.Now.Add(-disk.GrowthWindow)
+		}},
 		{"a log that fills for a moment", "", "", "", "", func(l *Observation) { l.Disk.TimeToFull, l.Disk.FillsSince = 3600, l.Now }},
 		{"a bad file", "reload_failed", api.Warning, "n1 cannot use its configuration file: line 3", "`highlander config check /etc/h.yml`", func(l *Observation) { l.Reload = errors.New("line 3") }},
 		{"nodes that do not belong to the cluster", "node_down", api.Warning, "cluster.join names 3 nodes, but only 1 belongs to the cluster: n1", "Start the others on empty disks", func(l *Observation) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/cmd/internal/node/gate"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/server/port"
@@ -144,7 +143,7 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 		Subject: l.Self,
 		Action:  "Fix the destination with the largest backlog. Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload.",
 	}
-	fillsSoon := !l.Disk.FillsSince.IsZero() && l.Now.Sub(l.Disk.FillsSince) >= disk.GrowthWindow
+	forecasts, action := l.listForecasts()
 	switch {
 	case l.Disk.Full != "":
 		p.Effect = api.WritesRejected
@@ -152,13 +151,10 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 			p.Effect = api.DataLost
 		}
 		p.Detail = text.Capitalize(l.Disk.Full) + "."
-	case fillsSoon && (l.Disk.LimitedBy == "" || l.Disk.TimeToFull > 0): // a limit that is reached has a problem of its own
+	case len(forecasts) > 0:
 		p.Effect = api.DataAtRisk
-		p.Detail = fmt.Sprintf("It will be full in %s.", text.Seconds(l.Disk.TimeToFull))
-		if name := l.Disk.LimitedBy; name != "" {
-			p.Detail = fmt.Sprintf("The backlog of %s will reach its max_backlog_bytes in %s.", name, text.Seconds(l.Disk.TimeToFull))
-			p.Action = fmt.Sprintf("Fix the destination %s, or raise its max_backlog_bytes and reload.", name)
-		}
+		p.Detail = strings.Join(forecasts, " ")
+		p.Action = cmp.Or(action, p.Action)
 	case l.Disk.NearlyFull || l.NoStandbyRoom != nil:
 		p.Detail = "It is more than three quarters full."
 		if l.NoStandbyRoom != nil {

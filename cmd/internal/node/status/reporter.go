@@ -149,7 +149,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 		Gaps:         r.summarizeGaps(),
 		Storage: api.StorageStatus{
 			FirstIndex: log.FirstIndex, LastIndex: log.LastIndex, WALBytes: log.Bytes, MaxBytes: int64(r.deps.Config().Storage.MaxBytes),
-			FreeBytes: room.FreeBytes, Full: room.Full != "", TimeToFullSeconds: api.FiniteOrNil(room.TimeToFull),
+			FreeBytes: room.FreeBytes, Full: room.Full != "", TimeToFullSeconds: api.FiniteOrNil(room.TimeToNearestLimit()),
 			OutageCoveredSeconds: r.flow.Load().cover,
 		},
 	}
