@@ -111,6 +111,7 @@ func (h *Handler) Lead(ctx context.Context) error {
 	defer endBuffering()
 	tasks.Go(func() { h.standbys.Lead(buffering, h.replicatedStandbyCounts(), func() { close(ready) }) })
 	tasks.Go(func() { l.merger.Run(ctx) })
+	tasks.Go(func() { l.elector.WatchPathEnds(ctx, tickInterval) })
 	if l.gaps != nil {
 		tasks.Go(func() { l.gaps.Run(ctx) })
 	}

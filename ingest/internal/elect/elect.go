@@ -57,8 +57,6 @@ type Elector struct {
 	deps  Deps
 	since time.Time
 
-	examined map[fsm.GroupID]examinedEnd // only CheckGroups uses it
-
 	learning   chan struct{} // locked while learnIntervals runs; guards hasLearned
 	hasLearned bool
 

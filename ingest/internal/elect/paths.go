@@ -142,38 +142,56 @@ type examinedEnd struct {
 	accepted int64
 }
 
-// proposeFurthestPath examines one of the groups whose current server has paths and has fallen silent. That reads the log,
-// so the others wait for the next calls. It returns nil unless a path takes over.
-func (e *Elector) proposeFurthestPath(ctx context.Context, groups []fsm.GroupID) *proposedSwitchover {
+// WatchPathEnds lets a spare path take over in each group that has fallen silent, if it has samples that the log lacks. It returns
+// when ctx ends. Each examination reads the log, which takes seconds at a large site, so it must not hold up CheckGroups.
+func (e *Elector) WatchPathEnds(ctx context.Context, interval time.Duration) {
 	select {
 	case <-e.deps.Ready:
-	default:
-		return nil
+	case <-ctx.Done():
+		return
 	}
-	before := e.examined
-	e.examined = map[fsm.GroupID]examinedEnd{}
-	var next *fsm.Group
-	for _, id := range groups {
-		current, epoch, _ := e.deps.State.Current(id)
-		switch {
-		case fsm.PathOf(current) == "", !e.deps.Tracker.IsGroupSilent(id):
-		case before[id] == examinedEnd{epoch, e.deps.State.NewestAccepted(id)}:
-			e.examined[id] = before[id]
-		case next == nil && e.deps.Standbys.Bytes(standby.Source{Group: id, Name: current}) == 0: // its own backfill is over
-			g, _ := e.deps.State.Group(id)
-			next = &g
+	var examined map[fsm.GroupID]examinedEnd
+	for ticks := time.Tick(interval); ; {
+		select {
+		case <-ticks:
+			examined = e.examineSilentGroups(ctx, examined)
+		case <-ctx.Done():
+			return
 		}
 	}
-	if next == nil {
-		return nil
+}
+
+// examineSilentGroups gets its own last result, and leaves out the groups that have not changed since.
+func (e *Elector) examineSilentGroups(ctx context.Context, before map[fsm.GroupID]examinedEnd) map[fsm.GroupID]examinedEnd {
+	examined := map[fsm.GroupID]examinedEnd{}
+	isDue := true // for one group: all may fall silent at once
+	for _, id := range e.deps.Tracker.Groups() {
+		current, epoch, _ := e.deps.State.Current(id)
+		state := examinedEnd{epoch, e.deps.State.NewestAccepted(id)}
+		switch {
+		case fsm.PathOf(current) == "", !e.deps.Tracker.IsGroupSilent(id):
+		case before[id] == state:
+			examined[id] = state
+		case isDue && e.deps.Standbys.Bytes(standby.Source{Group: id, Name: current}) == 0: // its own backfill is over
+			isDue = false
+			if hasNothingMore := e.examineGroup(ctx, id); hasNothingMore {
+				examined[id] = state
+			}
+		}
 	}
-	switch to, isFound, err := e.findPathWithMore(ctx, next); {
-	case isFound:
-		return e.proposeChange(e.changeOfPath(next, to), next.Current)
-	case err == nil:
-		e.examined[next.ID] = examinedEnd{next.Epoch, next.NewestAccepted}
+	return examined
+}
+
+func (e *Elector) examineGroup(ctx context.Context, id fsm.GroupID) (hasNothingMore bool) {
+	g, _ := e.deps.State.Group(id)
+	to, isFound, err := e.findPathWithMore(ctx, &g)
+	if !isFound {
+		return err == nil
 	}
-	return nil
+	if p := e.proposeChange(e.changeOfPath(&g, to), g.Current); p != nil {
+		e.awaitOrWarn(ctx, p)
+	}
+	return false
 }
 
 // findPathWithMore returns the furthest spare path with samples that the log lacks. They need not be newer: the path in use may

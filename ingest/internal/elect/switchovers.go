@@ -32,21 +32,22 @@ func (e *Elector) ChooseFirstSource(ctx context.Context, id fsm.GroupID) error {
 // waits for one. So many groups that lose their source at the same time share a few fsyncs.
 func (e *Elector) CheckGroups(ctx context.Context) {
 	var proposed []*proposedSwitchover
-	groups := e.deps.Tracker.Groups()
-	for _, id := range groups {
+	for _, id := range e.deps.Tracker.Groups() {
 		e.deps.Merger.StartSwitchover(id) // a switchover may be committed although its proposal has timed out
 		if p := e.proposeSwitchover(ctx, id); p != nil {
 			proposed = append(proposed, p)
 		}
 	}
-	if p := e.proposeFurthestPath(ctx, groups); p != nil {
-		proposed = append(proposed, p)
-	}
 	for _, p := range proposed {
-		if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
-			e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",
-				"tenant", p.Group.Tenant, "group", p.Group.Name, "source", fsm.ServerOf(p.To), "err", err)
-		}
+		e.awaitOrWarn(ctx, p)
+	}
+}
+
+// awaitOrWarn is awaitSwitchover for a switchover for which no request waits.
+func (e *Elector) awaitOrWarn(ctx context.Context, p *proposedSwitchover) {
+	if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
+		e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",
+			"tenant", p.Group.Tenant, "group", p.Group.Name, "source", fsm.ServerOf(p.To), "err", err)
 	}
 }
 
