@@ -50,13 +50,16 @@ func (r *row) isExpired() bool {
 
 // Expire forgets the series that no source has sent for a while. It leaves them until they are worth moving the other
 // rows. If isDone is false, the caller must call again. The table may be used in between.
-func (t *Table) Expire() (isDone bool) {
+func (t *Table) Expire() (isDone bool) { return t.ExpireAfter(ExpireInterval) }
+
+// ExpireAfter is Expire for a caller that lets more time pass between two runs. It keeps every series that was sent in that time.
+func (t *Table) ExpireAfter(passed time.Duration) (isDone bool) {
 	e := &t.expiry
 	if e.phase == notBegun {
 		t.beginPeriod()
 	}
 	if e.phase == ageing {
-		if hasAged := t.ageRows(); hasAged {
+		if hasAged := t.ageRows(uint8(min(max(passed/ExpireInterval, 1), idleMax))); hasAged {
 			t.ageTargets()
 		}
 	}
@@ -86,11 +89,15 @@ func (t *Table) beginPeriod() {
 	t.expiry = expiry{phase: ageing}
 }
 
-func (t *Table) ageRows() (isDone bool) {
+func (t *Table) ageRows(intervals uint8) (isDone bool) {
 	e := &t.expiry
 	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
 		r := &t.rows[e.next]
-		r.idle = min(r.idle, idleMax) + 1
+		if r.idle == 0 { // it may have been sent a moment ago
+			r.idle = 1
+		} else {
+			r.idle = min(r.idle+intervals, idleMax+1)
+		}
 		if r.isExpired() {
 			e.expired++
 		}

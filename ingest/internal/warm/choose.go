@@ -17,6 +17,9 @@ const (
 	chooseEvery = 5 * time.Second
 	// presumedInterval is that of a group whose rhythm is not known.
 	presumedInterval = 15 * time.Second
+	// intervalMin is the least that is assumed. The state has the shortest interval of a group, and one job that is scraped every
+	// second must not make two million series look small. If all are that fast, the log takes as long to read as for more series.
+	intervalMin = 10 * time.Second
 	// seriesBytes is about what a table takes for a series without held samples.
 	seriesBytes = 85
 	// excludedFor is how long a group goes without a table after it has not fitted.
@@ -71,7 +74,7 @@ func (c *choice) update(state State, o *Options) {
 		}
 		watch, _ := state.GapWatch(g.ID)
 		p := cmp.Or(before[g.ID], &pair{id: g.ID})
-		p.measure(g, cmp.Or(watch.Interval, presumedInterval.Milliseconds()))
+		p.measure(g, max(cmp.Or(watch.Interval, presumedInterval.Milliseconds()), intervalMin.Milliseconds()))
 		c.pairs[g.ID] = p
 		series += p.series
 	}

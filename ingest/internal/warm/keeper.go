@@ -70,7 +70,9 @@ type Keeper struct {
 
 type table struct {
 	*rebuild.Builder
-	expiredAt uint64 // Next when its series were last aged, or the end of the log when it began
+	// Next and the time when its series were last aged, or the end of the log and the time when it began.
+	agedAtIndex uint64
+	agedAt      time.Time
 }
 
 // New returns a Keeper without tables.
@@ -170,7 +172,7 @@ func (k *Keeper) review(o *Options, applied uint64) {
 	for id := range k.choice.groups {
 		if k.tables[id] == nil {
 			from := max(k.deps.State.MarginStart(), k.deps.Log.First())
-			k.tables[id] = &table{Builder: rebuild.New(k.memory.Load(), o.Decode, from), expiredAt: applied}
+			k.tables[id] = &table{Builder: rebuild.New(k.memory.Load(), o.Decode, from), agedAtIndex: applied, agedAt: time.Now()}
 		}
 	}
 }
@@ -195,12 +197,14 @@ func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
 func (k *Keeper) expire(t *table) {
 	start := k.deps.State.MarginStart()
 	t.ForgetPostponed(start)
-	if t.Table == nil || min(start, t.Next) <= t.expiredAt {
+	if t.Table == nil || min(start, t.Next) <= t.agedAtIndex {
 		return
 	}
-	t.expiredAt = t.Next
+	passed := time.Since(t.agedAt).Round(fill.ExpireInterval)
+	t.agedAtIndex = t.Next
+	t.agedAt = time.Now()
 	for isDone := false; !isDone; {
-		isDone = t.Table.Expire()
+		isDone = t.Table.ExpireAfter(passed)
 	}
 }
 

@@ -38,9 +38,15 @@ type follower struct {
 	first   uint64
 	random  *rand.Rand
 	pods    [4]int
+	// interval is the shortest of the group, in milliseconds; 0: not known.
+	interval int64
 }
 
 func (f *follower) First() uint64 { return f.first }
+
+func (f *follower) GapWatch(fsm.GroupID) (fsm.GapWatch, bool) {
+	return fsm.GapWatch{Interval: f.interval}, true
+}
 
 // Groups gives each group a standby with buffered requests.
 func (f *follower) Groups() []fsm.Group {
@@ -212,10 +218,16 @@ func TestTableIsThrownAwayInAnyDoubt(t *testing.T) {
 
 func TestOnlyLargePairsThatFitAreKeptWarm(t *testing.T) {
 	for name, test := range map[string]struct {
-		seriesMin, bytes int64
-		isWarm           bool
-	}{"large": {8, 1 << 20, true}, "small": {20, 1 << 20, false}, "too large": {8, 2000, false}} {
+		seriesMin, bytes, interval int64
+		isWarm                     bool
+	}{
+		"large":                    {8, 1 << 20, 0, true},
+		"large, with one fast job": {6, 1 << 20, 1000, true},
+		"small":                    {20, 1 << 20, 0, false},
+		"too large":                {8, 2000, 0, false},
+	} {
 		withFollower(t, name, 1, func(f *follower) {
+			f.interval = test.interval
 			f.options.SeriesMin = test.seriesMin
 			f.options.FillBytes = test.bytes
 			f.rounds(10)
@@ -223,4 +235,17 @@ func TestOnlyLargePairsThatFitAreKeptWarm(t *testing.T) {
 			expect.Equal(f.t, "takes memory", f.Bytes() > 0, test.isWarm)
 		})
 	}
+}
+
+func TestWarmTableForgetsPodsAsSoonAsALeader(t *testing.T) {
+	withFollower(t, "", 1, func(f *follower) {
+		f.rounds(10)
+		var rollout []prompb.TimeSeries
+		for pod := range 1000 {
+			rollout = append(rollout, fixture.Series("m", time.Now().UnixMilli(), "pod", fmt.Sprint(pod)))
+		}
+		f.Append(fixture.Group, time.Now().UnixMilli(), rollout...)
+		f.rounds(4 * 26) // a quarter of an hour, and two margins
+		expect.Equal(t, "the pods are forgotten", f.HandOver().Builders[fixture.Group].Table.Series() < len(rollout), true)
+	})
 }
