@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -145,6 +146,30 @@ func TestSiteReturnsWithABacklog(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The backfill takes so long that the log's margin has nothing of the former source any more.
+func TestElectionDuringTheBackfillOfASite(t *testing.T) {
+	runSenders(t, "", func(s senders) {
+		a, b := s.newSite(unnamed(0), "east"), s.newSite(unnamed(1), "west")
+		allSendLive(8, a, b)
+		outage(a, b)
+		rounds(40, func(int) { b.collect() })
+		hasBegun := func() bool { return slices.ContainsFunc(s.ofKind(fsm.KindBatch), isBackfill) }
+		s.fail(func(entry []byte) bool { return isBackfill(entry) && hasBegun() }, errLost)
+		for range 4 {
+			b.sendRange(0, 20)
+		}
+		b.sendLive()
+		rounds(24, func(int) { s.expect(204, s.sample("__name__", "m"), by("other", "c")) })
+		expect.Equal(s, "the backfill has begun", hasBegun(), true)
+		s.leading().resign()
+		s.heal()
+		s.elect(0)
+		b.drain()
+		allSendLive(12, a, b)
+		s.expectEachOnce()
+	})
 }
 
 var siteSeeds = flag.Uint64("sites", 12, "number of seeds for the test with unrelated senders")

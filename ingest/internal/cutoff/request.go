@@ -110,12 +110,13 @@ func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts ma
 // CountUnexamined returns how many samples a result of ForRequest drops of series that the log lacks.
 func (c *Cutoffs) CountUnexamined(r *wire.Request, hashes []uint64, upTo func(hash uint64) int64) (samples uint64) {
 	for i, hash := range hashes {
-		if r.Series[i].Reason != "" || c.series.get(hash).has(isLogged) || c.backfilledUpTo(hash) != none {
+		if r.Series[i].Reason != "" || c.series.get(hash).has(isLogged) {
 			continue
 		}
+		backfilled := c.backfilledUpTo(hash)
 		cutoff := upTo(hash)
 		r.Times(i, func(ms int64) {
-			if ms <= cutoff {
+			if backfilled < ms && ms <= cutoff {
 				samples++
 			}
 		})

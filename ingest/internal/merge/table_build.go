@@ -75,26 +75,26 @@ func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable)
 // tableBuild is a table on its way, from the part of the log that is kept for switchovers.
 type tableBuild struct {
 	*rebuild.Builder
-	g   *groupTable
-	job *recent.Job
+	g           *groupTable
+	job         *recent.Job
+	marginStart uint64
 }
 
 func (f *tables) beginBuild(g *groupTable) *tableBuild {
 	facts := func() rebuild.Facts { return f.factsOf(g.id) }
-	b := &tableBuild{g: g, Builder: f.builderOf(g.id)}
+	b := &tableBuild{g: g, marginStart: f.deps.State.MarginStart()}
+	b.Builder = f.builderOf(g.id, b.marginStart)
 	b.job = b.Job(g.id, facts)
 	f.deps.Recent.Add(b.job)
 	return b
 }
 
 // builderOf returns the table that this node has kept warm, if that is still good, or else an empty one.
-func (f *tables) builderOf(id fsm.GroupID) *rebuild.Builder {
+func (f *tables) builderOf(id fsm.GroupID, start uint64) *rebuild.Builder {
 	options := f.deps.Options().Decode
-	start := f.deps.State.MarginStart()
 	if b := f.deps.Warm.Builders[id]; b != nil {
 		delete(f.deps.Warm.Builders, id)
 		if b.Next >= max(start, f.deps.Recent.First()) && b.Continue(f.factsOf(id), options) {
-			b.ForgetPostponed(start)
 			if f.deps.Lines.Allow() {
 				f.deps.Logger.Info("a warm table is taken over", "tenant", id.Tenant, "group", id.Name, "series", b.Table.Series())
 			}
@@ -102,7 +102,8 @@ func (f *tables) builderOf(id fsm.GroupID) *rebuild.Builder {
 		}
 		b.Close()
 	}
-	return rebuild.New(f.memory, options, start)
+	state, _ := f.deps.State.Group(id)
+	return rebuild.New(f.memory, options, rebuild.StartOf(&state, start))
 }
 
 func (f *tables) factsOf(id fsm.GroupID) rebuild.Facts {
@@ -148,6 +149,7 @@ func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.builtFrom = b.From
 	g.labels = b.Options.Labels
 	if len(g.postponed) == 0 { // otherwise this leader's last table has known them all, also if their copies have failed
+		b.ForgetPostponed(b.marginStart)
 		g.postponed = b.Postponed()
 	}
 	f.restorePostponed(g)

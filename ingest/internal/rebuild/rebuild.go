@@ -37,6 +37,15 @@ func HasStandby(g *fsm.Group) bool {
 	})
 }
 
+// StartOf returns the index from which a group's table is built, given the start of the log's margin. A switchover that is not
+// over compares its two sources, and during a long backfill the margin moves past all that the former one has sent.
+func StartOf(g *fsm.Group, marginStart uint64) uint64 {
+	if open := g.OpenSwitchover; open != nil && open.HoldsLog() {
+		return min(marginStart, open.From)
+	}
+	return marginStart
+}
+
 // FactsOf returns the facts that the replicated state has.
 func FactsOf(g *fsm.Group) Facts {
 	return Facts{

@@ -171,7 +171,8 @@ func (k *Keeper) review(o *Options, applied uint64) {
 	}
 	for id := range k.choice.groups {
 		if k.tables[id] == nil {
-			from := max(k.deps.State.MarginStart(), k.deps.Log.First())
+			state, _ := k.deps.State.Group(id)
+			from := max(rebuild.StartOf(&state, k.deps.State.MarginStart()), k.deps.Log.First())
 			k.tables[id] = &table{Builder: rebuild.New(k.memory.Load(), o.Decode, from), agedAtIndex: applied, agedAt: time.Now()}
 		}
 	}
