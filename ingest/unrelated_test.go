@@ -172,6 +172,27 @@ func TestElectionDuringTheBackfillOfASite(t *testing.T) {
 	})
 }
 
+// Each late batch takes so long that the last request waits for twice the time for which a table may keep one.
+func TestSlowLateBatchesLoseNothing(t *testing.T) {
+	runSenders(t, "", func(s senders) {
+		a, b := s.newSite(named("a"), "east"), s.newSite(named("b"), "west")
+		allSendLive(8, a, b)
+		s.promote("a") // or b would take over as the larger one
+		outage(a, b)
+		s.interfere(isA(fsm.KindLateBatch), func() error {
+			time.Sleep(5 * time.Second)
+			return nil
+		})
+		allSendLive(3, a, b)
+		for len(b.backlog) > 0 {
+			b.sendRange(0, 1)
+		}
+		allSendLive(110, a, b)
+		expect.Equal(s, "epoch", s.group("g").Epoch, 1)
+		s.expectEachOnce()
+	})
+}
+
 var siteSeeds = flag.Uint64("sites", 12, "number of seeds for the test with unrelated senders")
 
 // Senders that were never replicas and share no series lose nothing, in any order and across switchovers.

@@ -24,6 +24,8 @@ const (
 	tablePatience = 15 * time.Second
 	// listedPerTick bounds the requests of a server that the Writer decodes in a row.
 	listedPerTick = 500
+	// The Writer is behind for behindFor after it has written a request that had waited for behindAfter.
+	behindAfter, behindFor = 5 * time.Minute, time.Minute
 )
 
 // server has the buffered requests of the one path that stands for a standby. Writer.mu guards it.
@@ -38,6 +40,7 @@ type server struct {
 
 	shownAt    time.Time // when a table last showed a request that was not listed
 	restsUntil time.Time
+	behindAt   time.Time // when a request was last written that had waited for behindAfter
 }
 
 // request is a buffered request with samples. Once it is listed, only the background work reads and changes it.
@@ -168,4 +171,12 @@ func (w *Writer) OldestNeeded(source standby.Source) int64 {
 		return s.neededFrom // also for a spare path, which may have to take over
 	}
 	return math.MaxInt64
+}
+
+// IsBehind says whether a server's requests are old only because they come faster than they are written. They will have their turn.
+func (w *Writer) IsBehind(source standby.Source) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.servers[keyOf(source)]
+	return s != nil && w.deps.Now().Sub(s.behindAt) < behindFor
 }

@@ -29,6 +29,7 @@ type round struct {
 	source   standby.Source
 	requests []*request
 	gaps     []fsm.GapRecord // of its group
+	hasMore  bool            // its search had no room for all requests that are ready
 }
 
 func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
@@ -88,7 +89,9 @@ func (r *round) run(ctx context.Context) {
 	if err != nil && ctx.Err() == nil && r.deps.Lines.Allow() {
 		r.logger().Warn("late samples of a standby are not stored yet; highlander tries again", "err", err)
 	}
-	r.locked(func() { r.server.restsUntil = r.deps.Now().Add(rest * time.Since(began)) })
+	if !r.hasMore { // a site that catches up can send faster than rounds with rests could write
+		r.locked(func() { r.server.restsUntil = r.deps.Now().Add(rest * time.Since(began)) })
+	}
 }
 
 // storeByRole does the work that fits what the standby is to the current source.

@@ -67,6 +67,9 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 	}
 	isPossible := found.IsEmpty() || r.deps.State.FeatureLevel() >= fsm.Level5
 	for _, item := range found.Items {
+		if r.isOfCurrent(r.source) { // its backfill waits for this round, and takes the rest
+			return nil
+		}
 		if isPossible {
 			if err := r.storeLacking(ctx, found, item); err != nil {
 				return err
@@ -75,7 +78,11 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 		}
 		byItem[item].isSuspect = false
 		byItem[item].hasLate.Store(false)
+		if r.ageOf(item) >= behindAfter {
+			r.locked(func() { r.server.behindAt = r.deps.Now() })
+		}
 	}
+	r.hasMore = found.IsCut
 	switch {
 	case found.IsEmpty(), !r.deps.Lines.Allow():
 	case isPossible:

@@ -27,14 +27,19 @@ type bufferNeeds struct {
 	delivered int64
 	tableFrom int64 // the oldest request that the group's table may need
 	ledFor    time.Duration
+	// isLateBehind says that requests wait for their turn as late batches.
+	isLateBehind bool
 }
 
 // releaseLimit returns the arrival time before which a standby's buffered requests are dropped. ok is false if all must stay.
 //
 // A request is needed for a switchover until the current source has sent the same period. The table of fills may keep it for
-// longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer.
+// longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer. A queue that moves is not
+// stuck: it may fill the buffer, and its sender then gets 503.
 func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 	switch {
+	case n.isLateBehind:
+		return min(n.delivered, n.tableFrom), n.delivered != 0
 	case n.isForgotten:
 		return n.latest + 1, !n.isBackfilling
 	case n.delivered == 0:
@@ -58,6 +63,7 @@ func (m *Merger) TidyBuffer() {
 	for _, s := range buffered {
 		n := bufferNeeds{latest: latest, tableFrom: m.tables.oldestNeeded(s.Group), ledFor: m.deps.Now().Sub(m.since)}
 		n.tableFrom = min(n.tableFrom, m.tables.late.OldestNeeded(s))
+		n.isLateBehind = m.tables.late.IsBehind(s)
 		n.isForgotten = forgotten.Has(s.Group, s.Name)
 		if n.isForgotten {
 			n.isBackfilling = m.switchovers.backfilling(s.Group) != nil

@@ -83,8 +83,11 @@ func TestWhenBufferedRequestsMayGo(t *testing.T) {
 		"the table needs more":             {bufferNeeds{delivered: 30 * minute, tableFrom: 25 * minute, ledFor: time.Hour}, 25 * minute},
 		"the table needs too much":         {bufferNeeds{delivered: 30 * minute, tableFrom: minute, ledFor: time.Hour}, 20 * minute},
 		"the same under a new leader":      {bufferNeeds{delivered: 30 * minute, tableFrom: minute}, minute},
-		"forgotten":                        {bufferNeeds{isForgotten: true, latest: 40 * minute}, 40*minute + 1},
-		"forgotten during a backfill":      {bufferNeeds{isForgotten: true, isBackfilling: true, latest: 40 * minute}, 0},
+		"late batches are behind": {
+			bufferNeeds{delivered: 30 * minute, tableFrom: minute, ledFor: time.Hour, isLateBehind: true}, minute,
+		},
+		"forgotten":                   {bufferNeeds{isForgotten: true, latest: 40 * minute}, 40*minute + 1},
+		"forgotten during a backfill": {bufferNeeds{isForgotten: true, isBackfilling: true, latest: 40 * minute}, 0},
 	} {
 		if before, ok := releaseLimit(tt.needs); ok != (tt.before != 0) || ok && before != tt.before {
 			t.Errorf("%s: before %d, %t; want %d", name, before, ok, tt.before)

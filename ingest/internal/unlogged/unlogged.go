@@ -64,6 +64,7 @@ func All(*decode.Request) (before []int64, isWanted bool) { return nil, true }
 type Samples struct {
 	// Items are the requests that were compared: the first wanted ones, as many as there was room for.
 	Items []*standby.Item
+	IsCut bool // there was no room for all
 
 	lacking map[uint64]*standby.Item // the first request that has the sample
 	times   fsm.Period
@@ -77,6 +78,7 @@ func (f *Finder) Find(ctx context.Context, source standby.Source, items []*stand
 	s := &Samples{lacking: map[uint64]*standby.Item{}, times: fsm.Period{From: math.MaxInt64, To: math.MinInt64}}
 	for _, it := range items {
 		if len(s.lacking) >= samplesMax {
+			s.IsCut = true
 			break
 		}
 		if err := f.add(s, source, it, filter); err != nil {
