@@ -79,8 +79,7 @@ const (
 type order struct {
 	numbers uint32
 	open    map[uint32]*task
-	series  map[uint64]uint32 // the number of the last task with a series
-	kept    int               // entries that were left in series when it was last cleaned
+	series  lastTasks
 	groups  map[fsm.GroupID]*groupOrder
 }
 
@@ -129,15 +128,8 @@ func (o *order) begin(limit payload.Size) *plan {
 			delete(o.groups, id)
 		}
 	}
-	const small = 1 << 16
-	switch {
-	case len(o.open) == 0 && len(o.series) > small:
-		o.series, o.kept = map[uint64]uint32{}, 0
-	case len(o.open) == 0:
-		clear(o.series)
-	case len(o.series) > 2*o.kept+small:
-		maps.DeleteFunc(o.series, func(_ uint64, number uint32) bool { return o.open[number] == nil })
-		o.kept = len(o.series)
+	if len(o.open) == 0 {
+		o.series.reset()
 	}
 	return &plan{
 		order: o, limit: limit, first: o.numbers,
@@ -171,6 +163,7 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 		g.protocol, g.unread = protocol, slices.Clone(g.all)
 	}
 	salt, hashes := seriesSalt(id), piece.Hashes
+	p.series.makeRoom(len(hashes), p.open)
 	before := p.tasksBefore(g, shares, hashes, salt)
 	for _, t := range before {
 		if p.owns(t) {
@@ -183,7 +176,7 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 		g.unread = appendNew(g.unread, t)
 	}
 	for _, hash := range hashes {
-		p.series[hash^salt] = t.number
+		p.series.set(hash^salt, t.number)
 	}
 	return t
 }
@@ -194,7 +187,7 @@ func (p *plan) tasksBefore(g *groupOrder, shares sharing, hashes []uint64, salt 
 	}
 	before, last := slices.Clone(g.unread), p.numbers
 	for _, hash := range hashes {
-		if number, known := p.series[hash^salt]; known && number != last {
+		if number, known := p.series.find(hash ^ salt); known && number != last {
 			if last = number; p.open[number] != nil {
 				before = appendNew(before, p.open[number])
 			}

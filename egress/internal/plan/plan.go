@@ -119,7 +119,7 @@ func (z *repeatZone) covers(b *backlog.Batch) bool {
 func Run(ctx context.Context, d Deps, at uint64) error {
 	p := &planner{
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
-		order:  &order{open: map[uint32]*task{}, series: map[uint64]uint32{}, groups: map[fsm.GroupID]*groupOrder{}},
+		order:  &order{open: map[uint32]*task{}, groups: map[fsm.GroupID]*groupOrder{}},
 		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
 	}
 	defer p.reader.Close()

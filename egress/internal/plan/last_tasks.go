@@ -1,0 +1,70 @@
+package plan
+
+import "math/bits"
+
+// lastTasks has the number of the last task of each series, by its hash. Every sample of a large site that is not joined
+// unread passes through it twice. A Go map would take twice the time, because it hashes the hashes again and cannot shrink.
+type lastTasks struct {
+	slots []lastTask // by linear probing; the length is a power of two
+	used  int
+}
+
+type lastTask struct {
+	key    uint64 // never zero, which marks a free slot
+	number uint32
+}
+
+// slotOf returns the slot of a series, or the free one in which it belongs. There must be slots.
+func (l *lastTasks) slotOf(hash uint64) (slot *lastTask, key uint64) {
+	key = hash | 1<<63
+	mask := uint64(len(l.slots) - 1)
+	i := key & mask
+	for l.slots[i].key != key && l.slots[i].key != 0 {
+		i = (i + 1) & mask
+	}
+	return &l.slots[i], key
+}
+
+// find needs a call of makeRoom before.
+func (l *lastTasks) find(hash uint64) (number uint32, isKnown bool) {
+	slot, _ := l.slotOf(hash)
+	return slot.number, slot.key != 0
+}
+
+// set needs room for a new series.
+func (l *lastTasks) set(hash uint64, number uint32) {
+	slot, key := l.slotOf(hash)
+	if slot.key == 0 {
+		l.used++
+	}
+	*slot = lastTask{key, number}
+}
+
+// makeRoom makes room for more series. If it has to, it forgets those whose last task is not open any more.
+func (l *lastTasks) makeRoom(series int, open map[uint32]*task) {
+	if 4*(l.used+series) <= 3*len(l.slots) {
+		return
+	}
+	kept := l.slots[:0]
+	for _, slot := range l.slots {
+		if slot.key != 0 && open[slot.number] != nil {
+			kept = append(kept, slot)
+		}
+	}
+	*l = lastTasks{slots: make([]lastTask, 1<<bits.Len(uint(2*(len(kept)+series))))}
+	for _, slot := range kept {
+		l.set(slot.key, slot.number)
+	}
+}
+
+// reset forgets all series, and gives back the memory of a large backlog.
+func (l *lastTasks) reset() {
+	const keptMax = 1 << 17
+	switch {
+	case len(l.slots) > keptMax:
+		l.slots = nil
+	case l.used > 0:
+		clear(l.slots)
+	}
+	l.used = 0
+}
