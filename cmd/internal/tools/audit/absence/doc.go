@@ -12,7 +12,7 @@
 //	evidence.go    the verdict that follows from both sides
 //	early.go       losses that begin before their gap
 //	restart.go     old timestamps that a restarted server does not send
-//	spelling.go    buckets that those sides have in another spelling
+//	spelling.go    buckets that the storage has in another spelling
 //	presence.go    whether the group is stored at a time, and from which server
 //	filtered.go    elsewhere, whether a filter may have dropped a series
 //	jobs.go        which metrics of a job are stored at a time

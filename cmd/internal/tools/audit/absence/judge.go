@@ -150,11 +150,11 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 			out.add(a, a.Lacking, compare.Absent)
 		}
 	}
-	if out.areAllMissing() {
-		return result, nil
+	if !out.areAllMissing() {
+		v.Verdicts = out
+		result = site.Compare(*v)
 	}
-	v.Verdicts = out
-	return site.Compare(*v), nil
+	return result, reviseBucketsOfUnread(ctx, j.reader, result.Findings)
 }
 
 // verdicts are those of a view. The first one for a time counts.

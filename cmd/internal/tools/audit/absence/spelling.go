@@ -19,9 +19,7 @@ var boundLabels = []string{model.BucketLabel, model.QuantileLabel}
 // decideRespelled marks the buckets that are stored beside their gap only in another spelling. That is no filter, so the
 // verdict holds whatever the operator says about the rules.
 func (l *listedGaps) decideRespelled(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
-	buckets := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool {
-		return !slices.ContainsFunc(boundLabels, a.Series.Labels.Has)
-	})
+	buckets := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return !hasBound(a.Series) })
 	for _, gap := range l.Listed {
 		respelled, err := l.findRespelled(ctx, gap, doubtfulIn(gap, buckets, interval), interval)
 		if err != nil {
@@ -46,24 +44,80 @@ func (l *listedGaps) findRespelled(
 	if err != nil {
 		return nil, err
 	}
-	var histograms []compare.Series
-	for _, a := range buckets {
-		histograms = append(histograms, compare.Series{Own: a.Series.Own, Labels: labels.NewBuilder(a.Series.Labels).Del(boundLabels...).Labels()})
-	}
-	isStored, hasBound := map[uint64]bool{}, map[uint64]bool{}
+	var periods []compare.Period
 	for _, s := range sides {
-		stored, err := l.reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: s.Period, IsNarrow: true}, histograms, boundLabels...)
+		periods = append(periods, s.Period)
+	}
+	stored, err := querySpellings(ctx, l.reader, seriesOf(buckets), periods...)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(buckets, func(a *compare.Absence) bool {
+		return stored.has(a.Series) || !stored.hasOther(a.Series)
+	}), nil
+}
+
+// reviseBucketsOfUnread makes a fault of each hole in a stored histogram that no other spelling explains.
+//
+// A shard of a is stuck and loses some buckets, and then the disk of a is emptied. Those of b are of other scrapes, and
+// cannot complete the histogram. The hole stays, like that of a bucket which is spelled anew.
+func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compare.Finding) error {
+	var buckets []compare.Series
+	var span compare.Period
+	for _, f := range findings {
+		if f.IsOfUnread && hasBound(f.Series) {
+			buckets = append(buckets, *f.Series)
+			span = span.Union(f.Period)
+		}
+	}
+	stored, err := querySpellings(ctx, reader, buckets, span)
+	if err != nil {
+		return err
+	}
+	for i, f := range findings {
+		if f.IsOfUnread && !stored.hasOther(f.Series) {
+			findings[i].Kind = compare.MissingUnderOtherLabels
+		}
+	}
+	return nil
+}
+
+func hasBound(s *compare.Series) bool { return slices.ContainsFunc(boundLabels, s.Labels.Has) }
+
+// spellings has the hashes of stored buckets, by hashInAnySpelling.
+type spellings map[uint64][]uint64
+
+// querySpellings returns what the storage has of the histograms of some buckets, in any of some periods.
+func querySpellings(
+	ctx context.Context, reader Reader, buckets []compare.Series, periods ...compare.Period,
+) (spellings, error) {
+	var histograms []compare.Series
+	for i := range buckets {
+		set := labels.NewBuilder(buckets[i].Labels).Del(boundLabels...).Labels()
+		histograms = append(histograms, compare.Series{Own: buckets[i].Own, Labels: set})
+	}
+	found := spellings{}
+	for _, p := range periods {
+		q := fetch.Query{Form: fetch.Last, Period: p, IsNarrow: true}
+		stored, err := reader.QueryStored(ctx, q, histograms, boundLabels...)
 		if err != nil {
 			return nil, err
 		}
 		for i := range stored {
-			isStored[stored[i].Labels.Hash()] = true
-			hasBound[hashInAnySpelling(stored[i].Labels)] = true
+			key := hashInAnySpelling(stored[i].Labels)
+			found[key] = append(found[key], stored[i].Labels.Hash())
 		}
 	}
-	return slices.DeleteFunc(buckets, func(a *compare.Absence) bool {
-		return isStored[a.Series.Labels.Hash()] || !hasBound[hashInAnySpelling(a.Series.Labels)]
-	}), nil
+	return found, nil
+}
+
+func (s spellings) has(bucket *compare.Series) bool {
+	return slices.Contains(s[hashInAnySpelling(bucket.Labels)], bucket.Labels.Hash())
+}
+
+func (s spellings) hasOther(bucket *compare.Series) bool {
+	isOther := func(stored uint64) bool { return stored != bucket.Labels.Hash() }
+	return slices.ContainsFunc(s[hashInAnySpelling(bucket.Labels)], isOther)
 }
 
 // hashInAnySpelling is the same for series that differ only in how their bound is written.

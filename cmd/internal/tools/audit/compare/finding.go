@@ -55,6 +55,9 @@ type Finding struct {
 	// IsDoubtful says that missing samples are a standby's, or of a histogram that a stored scrape lacks. The other
 	// series of their scrapes may forbid them.
 	IsDoubtful bool
+	// IsOfUnread says that the stored scrapes which lack a standby's Buckets are those of a server that is not read. No
+	// view shows whether that server named them differently, or whether they were lost.
+	IsOfUnread bool
 }
 
 // Fill has samples of a server that belong in the storage, with their stale markers.
@@ -113,16 +116,17 @@ type Checked struct {
 // runBreak is the pause after which a finding of a series is a new one.
 const runBreak = minute
 
-// addFinding adds a sample to the findings.
-func (r *Result) addFinding(kind Kind, series *Series, t int64, isDoubtful bool) {
+// addFinding adds that of one sample to the findings.
+func (r *Result) addFinding(f Finding) {
 	if n := len(r.Findings); n > 0 {
 		last := &r.Findings[n-1]
-		if last.Kind == kind && last.Series == series && last.Period.Widen(runBreak).Has(t) {
-			last.Period = Period{min(last.Period.From, t), max(last.Period.To, t+1)}
+		if last.Kind == f.Kind && last.Series == f.Series && last.Period.Widen(runBreak).Overlaps(f.Period) {
+			last.Period = last.Period.Union(f.Period)
 			last.Count++
-			last.IsDoubtful = last.IsDoubtful || isDoubtful
+			last.IsDoubtful = last.IsDoubtful || f.IsDoubtful
+			last.IsOfUnread = last.IsOfUnread || f.IsOfUnread
 			return
 		}
 	}
-	r.Findings = append(r.Findings, Finding{kind, series, Period{t, t + 1}, 1, isDoubtful})
+	r.Findings = append(r.Findings, f)
 }

@@ -103,6 +103,12 @@ func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 // isCovered says whether another server's scrape stands for this one. That server then supplies all series.
 func (c *choice) isCovered() bool { return !c.isStored && !c.isChosen && c.withheld == "" }
 
+// isCoveredAt says the same of the scrape that brought a sample. If such a sample lies in a hole, it replacesUnread.
+func (v *version) isCoveredAt(t int64) bool {
+	scrape, _ := v.scrapeOf(t)
+	return scrape != nil && scrape.isCovered()
+}
+
 // replacesUnread is for a metric that was lost from the scrapes of a server whose disk has since been emptied. Only the
 // standby can supply it then.
 func (c *comparison) replacesUnread(v *version, i int, at place) bool {

@@ -154,7 +154,11 @@ func (c *comparison) count(x *series) {
 // report adds a sample to the findings, unless it is in the margin.
 func (c *comparison) report(kind Kind, v *version, t int64) {
 	if c.view.Period.Has(t) {
-		c.result.addFinding(kind, v.Series, t, kind == Missing && c.isDoubtful(v, t))
+		c.result.addFinding(Finding{
+			Kind: kind, Series: v.Series, Period: Period{t, t + 1}, Count: 1,
+			IsDoubtful: kind == Missing && c.isDoubtful(v, t),
+			IsOfUnread: kind == Buckets && v.isCoveredAt(t),
+		})
 	}
 }
 

@@ -199,3 +199,55 @@ func TestOldTimestampsThatWereJustScrapedAreNeitherMissingNorProven(t *testing.T
 	expect.Equal(t, "the result", summary.Last.Result, verify.Complete)
 	expect.Equal(t, "the end of the proof", w.clock(summary.Proven.To).Truncate(time.Minute), 7*time.Minute)
 }
+
+// The standby's buckets do not fit the stored ones, which are of other scrapes. They are lacking all the same.
+func TestBucketsThatOnlyAnEmptiedServerHadAreNotProven(t *testing.T) {
+	for _, c := range []struct {
+		name, bound                 string
+		isUpgraded, beginsInTheLoss bool
+	}{
+		{name: "the last bucket", bound: "+Inf"},
+		{name: "the count"},
+		{name: "of a pod that begins meanwhile", bound: "1", beginsInTheLoss: true},
+		{name: "the server comes back as Prometheus 3", bound: "0.5", isUpgraded: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newQuarterHourGap(t)
+			life, stuck := w.whole, compare.Period{From: w.lossIn.From - 5*minute, To: w.lossIn.From}
+			if c.beginsInTheLoss {
+				life.From = stuck.From + minute
+			}
+			w.addTarget("app", "app:80", life, w.histogram()...)
+			w.addTarget("app", "other:80", w.whole, w.histogram()...)
+			w.isLostToo = func(r record) bool {
+				isOfHistogram := r.own.Get("instance") == "app:80" && r.metric() != "up"
+				return stuck.Has(r.T) && isOfHistogram && r.own.Get("le") == c.bound
+			}
+			w.emptiedAt[w.first] = w.lossIn.From + 5*minute
+			if c.isUpgraded {
+				w.upgradedAt[w.first] = w.emptiedAt[w.first]
+			}
+			w.startWithGap(false)
+			w.verify(compare.Period{From: w.whole.From, To: w.whole.To - 2*minute})
+			isFound := compare.Period(w.proof().Summary().Findings).Has(stuck.From + 2*minute)
+			expect.Equal(t, "whether the loss is found", isFound, true)
+			w.refillUnattended()
+			w.checkProof()
+		})
+	}
+}
+
+// A rolling upgrade empties the disk of the current server last. Until then, the standby alone has le="1.0".
+func TestUpgradeThatEmptiesTheCurrentServerIsProven(t *testing.T) {
+	w := newProofWorld(t, 1)
+	w.lossIn = compare.Period{}
+	upgrade := w.whole.From + 30*minute
+	w.upgradedAt[1-w.first] = w.whole.From
+	w.upgradedAt[w.first] = upgrade
+	w.emptiedAt[w.first] = upgrade
+	w.switches = []int64{upgrade}
+	w.addTarget("app", "app:80", w.whole, w.histogram()...)
+	w.start()
+	w.verify(compare.Period{From: w.whole.From, To: w.whole.To - 2*minute})
+	expect.Equal(t, "the result", w.proof().Summary().Last.Result, verify.Complete)
+}
