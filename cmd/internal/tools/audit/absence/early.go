@@ -116,6 +116,38 @@ type bucketOfGap struct {
 	gap    compare.Period
 }
 
+// hasLackEnded says whether a series is lacking at the end of the side before a gap, and stored on the side after it. It
+// asks for a few series of each metric, because those of one metric may all end within the gap. The caller holds mu.
+func (l *listedGaps) hasLackEnded(ctx context.Context, gap compare.Period) (bool, error) {
+	if hasEnded, isKnown := l.endedLacks[gap]; isKnown {
+		return hasEnded, nil
+	}
+	before, after := l.sides[gap][0], l.sides[gap][1]
+	end := before.at(compare.Period{From: max(before.From, before.To-2*before.interval), To: before.To})
+	var witnesses []compare.Series
+	counts := map[compare.JobMetric]int{}
+	err := end.scan(ctx, func(series compare.Series) {
+		isSteady := len(series.Samples) > 1 && series.Delay.Max == 0
+		if isSteady && counts[series.JobMetric()] < witnessesMax && len(witnesses) < surveyBatch {
+			counts[series.JobMetric()]++
+			witnesses = append(witnesses, series)
+		}
+	}, fetch.HasName)
+	if err != nil {
+		return false, err
+	}
+	stored, err := queryLast(ctx, l.reader, end.Period, witnesses)
+	if err != nil {
+		return false, err
+	}
+	lacking := slices.DeleteFunc(witnesses, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
+	if stored, err = queryLast(ctx, l.reader, after.Period, lacking); err != nil {
+		return false, err
+	}
+	l.endedLacks[gap] = len(stored) > 0
+	return len(stored) > 0, nil
+}
+
 // decideUnrelated keeps a refill to the period that was asked for. Before it, a series gets only what was scraped within
 // it, and the beginning of a hole that lasts into the named gap.
 func (l *listedGaps) decideUnrelated(

@@ -13,6 +13,9 @@ import (
 type evidence struct {
 	sides    []*side
 	isStored []map[*compare.Absence]bool // by side
+	// hasLackEnded says that a series is lacking before the gap and stored after it. Then a shard was stuck or a rule has
+	// changed, and what the earlier side lacks does not show that the filter of the later one held there.
+	hasLackEnded bool
 }
 
 // gatherEvidence reads the servers only for the metrics of series that a side lacks.
@@ -79,6 +82,11 @@ func (e evidence) mayBeFiltered(a *compare.Absence, side int, isStoredBefore boo
 	if e.isStored[side][a] || !e.sides[side].filters(a) {
 		return false
 	}
-	isKnown := isStoredBefore && e.sides[0].filters(a)
+	isKnown := isStoredBefore && e.sides[0].filters(a) && !e.hasLackEnded
 	return !isKnown
+}
+
+// isFilteredOnBothSides says whether a series that the later side lacks is of a metric that both sides have in part.
+func (e evidence) isFilteredOnBothSides(a *compare.Absence) bool {
+	return len(e.sides) == 2 && !e.isStored[1][a] && e.sides[0].filters(a) && e.sides[1].filters(a)
 }

@@ -32,7 +32,8 @@ type listedGaps struct {
 	mu             sync.Mutex
 	sides          map[compare.Period][]*side // by gap, the earlier one first
 	resumedBuckets map[bucketOfGap]bool
-	earliestLoss   int64 // of the named gap, if it is before the period that was asked for
+	endedLacks     map[compare.Period]bool // by gap
+	earliestLoss   int64                   // of the named gap, if it is before the period that was asked for
 }
 
 // raggedEdge is how far from each other the series of a group may stop and resume at the edges of a gap.
@@ -167,6 +168,11 @@ func (l *listedGaps) judgeBySides(
 	e, err := gatherEvidence(ctx, sides, examined)
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(examined, e.isFilteredOnBothSides) {
+		if e.hasLackEnded, err = l.hasLackEnded(ctx, gap); err != nil {
+			return nil, err
+		}
 	}
 	kinds := map[*compare.Absence]compare.Kind{}
 	for _, together := range compare.GroupBy(examined, histogramOrSeries) {

@@ -61,6 +61,7 @@ func NewJudge(reader Reader, facts Facts) *Judge {
 	jobs := newJobIndex(reader, &facts)
 	gaps := &listedGaps{
 		reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}, resumedBuckets: map[bucketOfGap]bool{},
+		endedLacks: map[compare.Period]bool{},
 	}
 	return &Judge{reader: reader, facts: &facts, jobs: jobs, gaps: gaps, search: newSearch(reader, &facts, jobs)}
 }

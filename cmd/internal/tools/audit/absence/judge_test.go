@@ -91,6 +91,14 @@ func TestVerdictsInAListedGap(t *testing.T) {
 		{"ending, of a metric that is filtered only afterwards", compare.LeftOut, past{
 			holedUp, kept, {"load app b", always, minutes(0, 50)}, {"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},
+		{"ending, of a metric that a stuck shard lacks before and a filter afterwards", compare.LeftOut, past{
+			holedUp, kept, {"info app a", always, minutes(0, 40, 70, end)}, {"load app stuck", minutes(0, 60), minutes(0, 40)},
+			{"load app b", minutes(60, end), nil}, {"load app pod", minutes(0, 60), minutes(0, 50)},
+		}},
+		{"ending, of a metric whose filter is replaced by another", compare.LeftOut, past{
+			holedUp, kept, {"load app b", always, afterHole}, {"load app c", always, minutes(0, 50)},
+			{"load app pod", minutes(0, 60), minutes(0, 50)},
+		}},
 		{"a new metric behind an allow-list", compare.LeftOut, past{
 			{"up app a", always, nil}, {"info app a", always, nil}, kept, {"brief app a", within, nil},
 		}},
