@@ -62,6 +62,27 @@ var ofVerify = []mutation{
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
 	{
+		name:     "a stuck shard passes for an old filter",
+		file:     tools + "absence/evidence.go",
+		old:      ` && !e.hasLackEnded`,
+		new:      ``,
+		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
+	},
+	{
+		name:     "buckets that only an emptied server had are no finding",
+		file:     tools + "compare/view.go",
+		old:      `kind == Buckets && v.isCoveredAt(t)`,
+		new:      `false`,
+		caughtBy: in(tools+"refill", "BucketsThatOnlyAnEmptiedServerHadAreNotProven"),
+	},
+	{
+		name:     "a standby's spelling is a finding",
+		file:     tools + "absence/spelling.go",
+		old:      `f.IsOfUnread && !stored.hasOther(f.Series)`,
+		new:      `f.IsOfUnread && stored != nil`,
+		caughtBy: in(tools+"refill", "UpgradeThatEmptiesTheCurrentServerIsProven"),
+	},
+	{
 		name:     "a skipped gap is refilled",
 		file:     tools + "absence/gaps.go",
 		old:      `p.Widen(1), compare.Skipped`,
