@@ -115,12 +115,20 @@ func (l *listedGaps) decideWithDelay(
 func doubtfulIn(gap compare.Period, absences []*compare.Absence, interval int64) (doubtful []*compare.Absence) {
 	reach, looked := gap.Widen(raggedEdge(interval)), gap.Widen(lookLength(interval))
 	for _, a := range absences {
-		isStoredAtBothEdges := a.IsStoredBefore && a.IsStoredAfter && reach.Contains(a.Lacking)
-		if !isStoredAtBothEdges && a.Lacking.Overlaps(looked) {
+		if !isEnclosed(a, reach, interval) && a.Lacking.Overlaps(looked) {
 			doubtful = append(doubtful, a)
 		}
 	}
 	return doubtful
+}
+
+// isEnclosed says whether an absence lies in a period, and so do its stored neighbours, give or take a scrape.
+//
+// A rule drops a series from 09:50, and both disks are emptied in a gap from 10:00. The servers then have nothing to mend
+// before the gap, although the series is not stored at its edge.
+func isEnclosed(a *compare.Absence, p compare.Period, interval int64) bool {
+	near := compare.SpanOf(compare.Within(a.Stored, p.Widen(interval)))
+	return p.Contains(a.Lacking) && near.Contains(a.Lacking)
 }
 
 // withoutStoredAtBothEdges asks the storage about the edges that a view may not reach, as when a full hour cuts the gap.

@@ -92,8 +92,9 @@ func TestVerdictsInAListedGap(t *testing.T) {
 			holedUp, kept, {"load app b", always, minutes(0, 50)}, {"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},
 		{"ending, of a metric that a stuck shard lacks before and a filter afterwards", compare.LeftOut, past{
-			holedUp, kept, {"info app a", always, minutes(0, 40, 70, end)}, {"load app stuck", minutes(0, 60), minutes(0, 40)},
-			{"load app b", minutes(60, end), nil}, {"load app pod", minutes(0, 60), minutes(0, 50)},
+			holedUp, kept, {"info app a", always, minutes(0, 40, 70, end)},
+			{"load app stuck", minutes(0, 60), minutes(0, 40)}, {"load app b", minutes(60, end), nil},
+			{"load app pod", minutes(0, 60), minutes(0, 50)},
 		}},
 		{"ending, of a metric whose filter is replaced by another", compare.LeftOut, past{
 			holedUp, kept, {"load app b", always, afterHole}, {"load app c", always, minutes(0, 50)},

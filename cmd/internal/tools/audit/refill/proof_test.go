@@ -251,3 +251,15 @@ func TestUpgradeThatEmptiesTheCurrentServerIsProven(t *testing.T) {
 	w.verify(compare.Period{From: w.whole.From, To: w.whole.To - 2*minute})
 	expect.Equal(t, "the result", w.proof().Summary().Last.Result, verify.Complete)
 }
+
+// The hole of a series begins where the servers' disks do. That does not make it stored up to the gap.
+func TestSeriesThatWasDroppedLongBeforeDisksWereEmptiedIsNotSent(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.addCloudWatch(15*minute, 1) // so that the run looks back to when the series was stored
+	w.emptiedAt = [2]int64{w.lossIn.From + minute, w.lossIn.From + minute}
+	w.earlier.addRule(`{action: drop, source_labels: [__name__], regex: load}`)
+	w.earlierIn = compare.Period{From: w.lossIn.From - 10*minute, To: w.lossIn.To - minute}
+	w.startWithGap(false)
+	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
+	expect.Equal(t, "its samples of the dropped metric", w.countSent("load"), 0)
+}
