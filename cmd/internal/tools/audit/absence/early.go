@@ -44,10 +44,19 @@ func (l *listedGaps) findResumed(
 	return resumed, err
 }
 
+// kindOfEarlyLoss returns what the minutes are by which a loss begins before its gap. An operator who does without the gap
+// does without them too.
+func (l *listedGaps) kindOfEarlyLoss(gap compare.Period) compare.Kind {
+	if slices.ContainsFunc(l.Skipped, func(p compare.Period) bool { return p.Has(gap.From) }) {
+		return compare.Skipped
+	}
+	return compare.Missing
+}
+
 // reviseLeftOut makes a finding of each series that seems left out, and resumes with the gap's end. Only a person can
 // know that no rule has dropped it, so an unattended run does not send it.
 func (l *listedGaps) reviseLeftOut(
-	ctx context.Context, gap compare.Period, kinds map[*compare.Absence]compare.Kind, interval int64,
+	ctx context.Context, gap compare.Period, finding compare.Kind, kinds map[*compare.Absence]compare.Kind, interval int64,
 ) error {
 	var excused []*compare.Absence
 	for a, kind := range kinds {
@@ -74,7 +83,7 @@ func (l *listedGaps) reviseLeftOut(
 				}
 			}
 			if isLost {
-				kinds[a] = compare.Missing
+				kinds[a] = finding
 				isResumed = true
 			}
 		}

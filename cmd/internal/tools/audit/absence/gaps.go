@@ -86,7 +86,7 @@ func (l *listedGaps) decideWithDelay(
 		if err != nil {
 			return err
 		}
-		if err := l.reviseLeftOut(ctx, lost, kinds, step); err != nil {
+		if err := l.reviseLeftOut(ctx, lost, l.kindOfEarlyLoss(gap), kinds, step); err != nil {
 			return err
 		}
 		skipped, err := l.reviseAfterRestart(ctx, gap, delay, absences, kinds, interval)

@@ -263,3 +263,13 @@ func TestSeriesThatWasDroppedLongBeforeDisksWereEmptiedIsNotSent(t *testing.T) {
 	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
 	expect.Equal(t, "its samples of the dropped metric", w.countSent("load"), 0)
 }
+
+// A rule may have dropped the series just as well, so only the gap's ID sends the minutes before it.
+func TestLossThatBeginsBeforeAnAcknowledgedGapIsSkippedWithIt(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.shardLag = func(r record) int64 { return map[string]int64{"info": 10 * minute}[r.metric()] }
+	w.startWithGap(true).checkLeftAlone()
+	w.gap = 1
+	w.refill()
+	expect.Equal(t, "the samples of that shard", w.countSent("info"), 2*25*minute/interval)
+}
