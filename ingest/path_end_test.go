@@ -78,6 +78,31 @@ func TestServerRestartsWhileThePathInUseIsBehind(t *testing.T) {
 	})
 }
 
+// The shard with an exporter's older timestamp happens to be sent first on the spare path, and last on the one in use.
+func TestShardThatIsStillOnItsWayIsNoSkip(t *testing.T) {
+	runSingleServer(t, "", func(c *cluster) {
+		pass(9 * time.Second)
+		stamped := bodyV1(c, scrapeOf(c.now().Add(-8*time.Second), "t", "cpu_total")...)
+		scrape := c.collected("t", "1", true)
+		c.expect(202, stamped, via(a2))
+		c.expect(204, scrape, via(a1))
+		pass(time.Second)
+		c.expect(204, stamped, via(a1))
+		c.expect(202, scrape, via(a2))
+		c.sendVia(time.Minute, a1, a2)
+		c.expectSwitchovers(0)
+	})
+}
+
+func TestRuleResultsOfASparePathSurviveARestart(t *testing.T) {
+	runSingleServer(t, "", func(c *cluster) {
+		c.expect(202, bodyV1(c, scrapeOf(c.now(), "t", "job:work:sum")...), via(a2))
+		pass(6 * time.Second)
+		c.sendVia(time.Minute, a1, a2)
+		c.expectScrapesInOrder("job:work:sum/t", 1)
+	})
+}
+
 func TestImportThroughTwoPathsIsStoredOnce(t *testing.T) {
 	for name, goesOn := range map[string][]string{"a path dies": {a1, a2, b2}, "the other path takes over": {b2}} {
 		runPaths(t, name, func(c *cluster) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/unlogged"
@@ -66,7 +67,7 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 					known++
 				}
 				end.items = append(end.items, it)
-				end.within = extendWithin(end.within, rq.Scan, p)
+				end.within = extendWithin(end.within, rq.Scan, p, e.showsSkip(it))
 			}
 			return context.Cause(ctx)
 		})
@@ -77,10 +78,22 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 	return nil
 }
 
-// extendWithin extends found by the sample times of a request that lie within a period.
-func extendWithin(found fsm.Period, scan *decode.Scan, p fsm.Period) fsm.Period {
+// showsSkip says which series of a spare path's request can show that the path in use has skipped something. An exporter's
+// timestamp may be older than its scrape, and the shard that has it may still be filling on the other path. So of a request
+// that has only just arrived, only `up` counts.
+func (e *Elector) showsSkip(it *standby.Item) func(*wire.Series) bool {
+	if age := e.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived)); age < skipMin {
+		return (*wire.Series).IsUp
+	}
+	return anySeries
+}
+
+func anySeries(*wire.Series) bool { return true }
+
+// extendWithin extends found by the sample times that some series of a request have within a period.
+func extendWithin(found fsm.Period, scan *decode.Scan, p fsm.Period, counts func(*wire.Series) bool) fsm.Period {
 	for i := range scan.Series {
-		if scan.Series[i].Reason != "" {
+		if s := &scan.Series[i]; s.Reason != "" || !counts(s) {
 			continue
 		}
 		scan.Times(i, func(ms int64) {
@@ -113,7 +126,7 @@ func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint6
 	if skipped.From == 0 || rq.Scan.Counts.MaxTime <= skipped.From+skipMin.Milliseconds() {
 		return nil
 	}
-	skipped.To = extendWithin(fsm.Period{}, rq.Scan, skipped).From // an exporter's old timestamps do not hide a skip
+	skipped.To = extendWithin(fsm.Period{}, rq.Scan, skipped, anySeries).From // an exporter's old timestamps do not hide a skip
 	if skipped.To <= skipped.From+skipMin.Milliseconds() {
 		return nil
 	}
