@@ -305,3 +305,19 @@ func TestRefillCompletesAnyStorage(t *testing.T) {
 		}
 	})
 }
+
+// The exporter shows each sample for two scrapes. Server a misses both in a restart, and b has them.
+func TestOldTimestampThatOnlyTheStandbyHasIsMissing(t *testing.T) {
+	w := newWorld(6)
+	cloud := named("aws_requests", "instance=x")
+	for server := range 2 {
+		for at := 2.0; at < end; at += 2 * interval {
+			w.servers[server].add(cloud, at, 1)
+		}
+		w.servers[server][cloud.String()].Delay = compare.Delay{Min: 120_000, Max: 150_000}
+	}
+	w.servers[a].remove(600, 603, "aws_requests")
+	w.store(a, 0, end)
+	w.view.Now = 2 * end * 1000
+	expect.Equal(t, "the result", summary(w.compare()), "fills of b 1, missing 1")
+}

@@ -88,8 +88,8 @@ func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExa
 func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 	interval := c.intervalOf(v, i)
 	hasExportersTimes := v.plan != nil && !hasTime(v.plan.scrapes[v.server], v.Samples[i].T)
-	// CloudWatch shows each sample for a minute, so a healthy server misses none.
-	isSlow := hasExportersTimes && v.delay().Max > 0 && interval > 2*c.intervalAt(v.plan.target, v.Samples[i].T)
+	// CloudWatch shows each sample for a minute. If that is two scrapes or more, a healthy server misses none.
+	isSlow := hasExportersTimes && v.delay().Max > 0 && holes.IsClearHole(interval, c.intervalAt(v.plan.target, v.Samples[i].T))
 	if hasExportersTimes && !isSlow && !holes.IsHole(at.filled+at.before+at.after, 2*interval) {
 		return false
 	}
