@@ -183,15 +183,25 @@ func (l *listedGaps) findLossStarts(
 	if !l.Asked.Has(l.Named.From - compare.ShardsApart) { // no gap is named, or --since leaves its beginning out
 		return nil, nil
 	}
-	starts, err := l.findResumed(ctx, l.Named, absences, interval)
+	starts := map[*compare.Absence]int64{}
+	for _, alike := range compare.GroupBy(absences, delayOf) {
+		delay := delayOf(alike[0])
+		step := max(interval, delay.Blur())
+		resumed, err := l.findResumed(ctx, l.Named, alike, step)
+		if err != nil {
+			return nil, err
+		}
+		for a, start := range resumed {
+			if l.IsUnattended { // the sides explain nothing beyond themselves, and those of a delayed series lie earlier
+				start = max(start, delay.Shift(l.Named).From-lookLength(step))
+			}
+			starts[a] = min(start, l.Asked.From)
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for a, start := range starts {
-		if l.IsUnattended { // the sides explain nothing beyond themselves
-			start = max(start, l.Named.From-lookLength(interval))
-		}
-		starts[a] = min(start, l.Asked.From)
-		l.earliestLoss = min(cmp.Or(l.earliestLoss, starts[a]), starts[a])
+	for _, start := range starts {
+		l.earliestLoss = min(cmp.Or(l.earliestLoss, start), start)
 	}
-	return starts, err
+	return starts, nil
 }

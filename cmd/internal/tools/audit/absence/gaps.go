@@ -60,7 +60,7 @@ func (l *listedGaps) decideSkipped(absences []*compare.Absence, interval int64, 
 // decide gives the verdicts for each gap that absences reach. A delayed series is judged where its loss should be, and
 // elsewhere like any other.
 func (l *listedGaps) decide(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
-	for _, alike := range compare.GroupBy(absences, func(a *compare.Absence) compare.Delay { return a.Series.Delay }) {
+	for _, alike := range compare.GroupBy(absences, delayOf) {
 		if delay := alike[0].Series.Delay; delay.Max > 0 {
 			if err := l.decideWithDelay(ctx, alike, interval, delay, out); err != nil {
 				return err
@@ -202,6 +202,8 @@ func (l *listedGaps) leaveToPerson(together []*compare.Absence, kinds map[*compa
 		}
 	}
 }
+
+func delayOf(a *compare.Absence) compare.Delay { return a.Series.Delay }
 
 func histogramOrSeries(a *compare.Absence) uint64 {
 	return cmp.Or(a.Series.Histogram(), a.Series.Labels.Hash())

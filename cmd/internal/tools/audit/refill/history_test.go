@@ -407,6 +407,12 @@ func (s *site) play(storage *database) {
 	}
 }
 
+// isSkipped says whether a server leaves an old timestamp of a scrape out, because it has started since.
+func (s *site) isSkipped(r record, scraped int64) bool {
+	started := s.down[r.server].To
+	return r.metric() == "aws_requests" && r.T < started && scraped >= started
+}
+
 func (s *site) deliver(one scrape, storage *database) {
 	inForce := s.today
 	if s.earlierIn.Has(one.at) {
@@ -419,7 +425,7 @@ func (s *site) deliver(one scrape, storage *database) {
 		}
 		switch name := inForce.apply(r.own); {
 		case name.IsEmpty(), s.sentTo != 0 && one.at >= s.sentTo:
-		case lossIn.Has(one.at) && s.isLost(r), s.isLostToo != nil && s.isLostToo(r):
+		case lossIn.Has(one.at) && s.isLost(r), s.isLostToo != nil && s.isLostToo(r), s.isSkipped(r, one.at):
 			s.lost = append(s.lost, r)
 		default:
 			storage.add(name, r.Sample)

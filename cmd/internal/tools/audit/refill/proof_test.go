@@ -89,7 +89,8 @@ func (w *proofWorld) checkProof() {
 	w.period = compare.Period{From: w.whole.From - compare.DelayMax, To: w.whole.To}
 	for _, r := range w.lost {
 		isProven := proven.Has(r.T) && w.isChecked(r)
-		isClosed := compare.AnyContains(closed, w.scrapesWith(r.own, r.T))
+		scraped := w.scrapesWith(r.own, r.T)
+		isClosed := compare.AnyContains(closed, scraped) || gap.State == api.GapClosed && w.isSkipped(r, scraped.From)
 		if (isProven || isClosed) && w.isLacking(r) && !w.isLeftOut(r) {
 			w.fail("lacking (proven: %t, closed: %t): %s at %s", isProven, isClosed, r.own, w.clock(r.T))
 		}
@@ -163,6 +164,30 @@ func TestOldTimestampsAreRefilledUnattended(t *testing.T) {
 			if w.isLostToo(record{Sample: sent.Samples[0], own: sent.Labels}) {
 				w.fail("another hole gets %s", sent.Labels)
 			}
+		}
+	}
+}
+
+// After a restart, Prometheus sends no sample whose timestamp is older than its start. With a gap that is shorter than the
+// delay, most of those are neither scraped nor stamped within it.
+func TestOldTimestampsThatARestartSkipsAreRefilledUnattended(t *testing.T) {
+	for _, length := range []int64{2 * minute, 15 * minute} {
+		for _, step := range []int64{1, minute, 5 * minute} {
+			t.Run(fmt.Sprintf("a gap of %d s, steps of %d ms", length/second, step), func(t *testing.T) {
+				w := newQuarterHourGap(t)
+				w.lossIn.To = w.lossIn.From + length
+				w.addCloudWatch(10*minute, step)
+				w.isLostToo = func(r record) bool {
+					return r.metric() == "aws_requests" && r.T >= w.lossIn.From-10*minute && r.T < w.lossIn.To
+				}
+				w.startWithGap(false)
+				expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillClosed)
+				for _, r := range w.lost {
+					if r.metric() == "aws_requests" && w.isLacking(r) {
+						w.fail("lacking: %s at %s", r.own, w.clock(r.T))
+					}
+				}
+			})
 		}
 	}
 }
