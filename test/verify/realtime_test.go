@@ -136,12 +136,12 @@ func TestGapClosesByItself(t *testing.T) {
 	r.waitPrinted(20*time.Minute, "is being refilled", "gap", "list")
 
 	leader := r.Leader()
-	countInGap := func(selector string) int {
+	countInGap := func(selector string) int { // without its first scrapes, which a standby may have brought
 		expect.Value(harness.Get(to.flush))
-		return len(slices.DeleteFunc(expect.Value(to.storedTimes(selector)), func(at float64) bool { return at < died || at > died+80 }))
+		return len(slices.DeleteFunc(expect.Value(to.storedTimes(selector)), func(at float64) bool { return at < died+10 || at > died+80 }))
 	}
 	expect.EventuallyWithin(t, 5*time.Minute, "the first refilled samples", func() error {
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(time.Second)
 		return expect.ErrorUnless(countInGap(`clock_total{series="7"}`) > 0, "there are none")
 	})
 	leader.Kill()
@@ -174,7 +174,7 @@ func (r *rig) expectEachIntervalOnce(from, to float64) {
 			repeats += len(all) - len(stored)
 			for i := 2; i < len(stored); i++ {
 				if stored[i]-stored[i-2] < step*1.05 {
-					r.t.Errorf("%s is stored twice at %.0f", selector, stored[i]-from)
+					r.t.Errorf("%s is stored twice at %.0f:%s", selector, stored[i]-from, r.samplesAround(selector, stored[i]))
 				}
 			}
 			for _, s := range []*server{r.a, r.b} {
@@ -186,7 +186,7 @@ func (r *rig) expectEachIntervalOnce(from, to float64) {
 					}
 					checked++
 					if !slices.ContainsFunc(stored, func(t float64) bool { return math.Abs(t-at) < step }) {
-						r.t.Errorf("%s lacks the scrape of %s at %.0f", selector, s.name, at-from)
+						r.t.Errorf("%s lacks the scrape of %s at %.0f:%s", selector, s.name, at-from, r.samplesAround(selector, at))
 					}
 				}
 			}
@@ -194,4 +194,13 @@ func (r *rig) expectEachIntervalOnce(from, to float64) {
 	}
 	r.t.Logf("%d samples of the servers were checked; the storage has %d identical repeats", checked, repeats)
 	expect.Equal(r.t, "whether any were checked", checked > 0, true)
+}
+
+// samplesAround shows what the storage and each server have near a time in seconds.
+func (r *rig) samplesAround(selector string, at float64) (text string) {
+	query := fmt.Sprintf("/api/v1/query?nocache=1&time=%.3f&query=%s", at+15, url.QueryEscape(selector+"[35s]"))
+	for _, address := range []string{r.storage.query, r.a.url, r.b.url} {
+		text += fmt.Sprintf("\n%s", expect.Value(request(http.MethodGet, address+query, nil)))
+	}
+	return text
 }
