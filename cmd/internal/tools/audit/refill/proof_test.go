@@ -192,6 +192,20 @@ func TestOldTimestampsThatARestartSkipsAreRefilledUnattended(t *testing.T) {
 	}
 }
 
+// The servers have nothing from before the gap then, and the series is still lacking after it, as if a rule had dropped it.
+func TestOldTimestampsThatServersWithEmptiedDisksSkipKeepTheGapOpen(t *testing.T) {
+	w := newQuarterHourGap(t)
+	w.addCloudWatch(14*minute, 1)
+	restart := w.lossIn.To - 3*minute
+	w.down = [2]compare.Period{{From: restart - interval, To: restart}, {From: restart - interval, To: restart}}
+	w.emptiedAt = [2]int64{restart, restart}
+	w.startWithGap(false)
+	expect.Equal(t, "the attempt", w.refillUnattended(), api.RefillIncomplete)
+	w.checkProof()
+	w.refill()
+	expect.Equal(t, "whether a person's refill sends them", w.countSent("aws_requests") >= 3*minute/interval, true)
+}
+
 func TestStuckShardIsLeftToAPerson(t *testing.T) {
 	w := newQuarterHourGap(t)
 	w.shardLag = func(r record) int64 { return map[string]int64{"info": 10 * minute}[r.metric()] }
