@@ -15,35 +15,43 @@ const (
 	switchoverBlur = 15 * second
 )
 
-// timeline has the state of a group in steps of time.
-type timeline struct {
+// Timeline has the state of a group in steps of time.
+type Timeline struct {
 	from     int64
 	current  []int
 	isStored []bool   // the storage has a scrape of the step
 	scraping [][]bool // by server, whether it has a scrape of the step
 }
 
-func (l *timeline) stepOf(t int64) int {
+func (l *Timeline) stepOf(t int64) int {
 	return int(min(max((t-l.from)/step, 0), int64(len(l.current)-1)))
 }
 
 // isInGap says whether the storage has no scrape of any target within an interval of a time.
-func (l *timeline) isInGap(t, interval int64) bool {
+func (l *Timeline) isInGap(t, interval int64) bool {
 	return !slices.Contains(l.isStored[l.stepOf(t-interval):l.stepOf(t+interval)+1], true)
 }
 
-// newTimeline finds the current server of each step.
-func (s *Site) newTimeline(p Period, current int) timeline {
+func (l *Timeline) timeOf(i int) int64 { return l.from + int64(i)*step }
+
+// newTimeline finds the current server of each step. It goes on from an earlier timeline, if there is one, so that a long gap
+// is refilled from one server.
+func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	steps := int(p.Length()/step) + 1
-	l := timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
-	votes, stored := s.countVotes(&l)
+	l := &Timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
+	votes, stored := s.countVotes(l)
 	votes = sumNearby(votes, int(s.interval/step))
-	if current == Unknown {
-		current = firstWinner(votes, slices.Index(stored, slices.Max(stored)))
+	current := firstWinner(votes, slices.Index(stored, slices.Max(stored)))
+	if earlier != nil {
+		current = earlier.current[earlier.stepOf(p.From)]
+		l.keepGapsOf(earlier, s.interval)
 	}
 	for i := range steps {
-		current = winner(votes[i], current)
-		l.current[i] = s.serverInCharge(&l, i, current)
+		if next := winner(votes[i], current); next != current {
+			l.switchAtRestart(i, current, next, s.interval)
+			current = next
+		}
+		l.current[i] = s.serverInCharge(l, i, current)
 		// Within a gap there was no switchover, so another server only stands in until the current one is back.
 		if l.isStored[i] {
 			current = l.current[i]
@@ -52,12 +60,35 @@ func (s *Site) newTimeline(p Period, current int) timeline {
 	return l
 }
 
+// keepGapsOf is for a gap across a full hour. A refill has sent the scrapes up to that hour when it reads the next one, and
+// must not take them for the end of the gap.
+func (l *Timeline) keepGapsOf(earlier *Timeline, interval int64) {
+	for i := range l.stepOf(l.from+MarginMax) + 1 {
+		l.isStored[i] = l.isStored[i] && !earlier.isInGap(l.timeOf(i), interval)
+	}
+}
+
+// switchAtRestart is for a switchover at step i, at the end of a gap in which the former server has just restarted. The next
+// one supplies the scrapes of that pause, and so stays current: the former one's alerts would lie among its scrapes.
+func (l *Timeline) switchAtRestart(i, former, next int, interval int64) {
+	end, blur := l.timeOf(i), switchoverBlur+interval
+	for k := l.stepOf(end - 2*blur); k < i; k++ {
+		rest := Period{l.timeOf(k), end}
+		isPaused := l.hasPause(former, Period{rest.From, rest.From + interval + step - 1}, interval)
+		if isPaused && !slices.Contains(l.isStored[k:i], true) && !l.hasPause(next, rest, interval) {
+			for ; k < i; k++ {
+				l.current[k] = next
+			}
+		}
+	}
+}
+
 // countVotes marks the steps that have scrapes. It returns the votes for each server in each step, and the number of each
 // server's stored scrapes.
 //
 // Where a and b have both reached a target, the storage has the scrape of the current one, and that is a vote. A scrape
 // that only b has may be a fill, and does not make b current.
-func (s *Site) countVotes(l *timeline) (votes [][]int, stored []int) {
+func (s *Site) countVotes(l *Timeline) (votes [][]int, stored []int) {
 	votes = make([][]int, len(l.current))
 	for i := range votes {
 		votes[i] = make([]int, s.servers)
@@ -98,11 +129,11 @@ func sumNearby(votes [][]int, reach int) [][]int {
 }
 
 // serverInCharge returns the current server of a step, or another one that scrapes if the current one has stopped.
-func (s *Site) serverInCharge(l *timeline, i, current int) int {
+func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
 	// Of the unread server only the stored scrapes are known, so it has nothing for a gap.
-	hasNothing := current == s.unread && l.isInGap(l.from+int64(i)*step, s.interval)
+	hasNothing := current == s.unread && l.isInGap(l.timeOf(i), s.interval)
 	if isRunning(l.scraping[current]) && !hasNothing {
 		return current
 	}
@@ -159,17 +190,20 @@ func firstWinner(votes [][]int, otherwise int) int {
 	return otherwise
 }
 
+// Timeline returns what the site of the next period needs of this one.
+func (s *Site) Timeline() *Timeline { return s.timeline }
+
 // CurrentAt returns the server that was current at a time.
 func (s *Site) CurrentAt(t int64) int { return s.timeline.current[s.timeline.stepOf(t)] }
 
 // Scraped returns the periods in which a server has scraped, in order.
 func (s *Site) Scraped() (periods []Period) {
-	l := &s.timeline
+	l := s.timeline
 	for i := range l.current {
 		if !slices.ContainsFunc(l.scraping[:s.unread], func(at []bool) bool { return at[i] }) {
 			continue
 		}
-		from := l.from + int64(i)*step
+		from := l.timeOf(i)
 		p := Period{from, from + step}.Widen(s.interval)
 		if last := len(periods) - 1; last >= 0 && p.From <= periods[last].To {
 			periods[last].To = p.To
@@ -194,7 +228,7 @@ func (s *Site) isAuthoritative(server int, t int64) bool {
 }
 
 // hasPause says whether a server has scraped no target at all for an interval within a period, as when it restarts.
-func (l *timeline) hasPause(server int, p Period, interval int64) bool {
+func (l *Timeline) hasPause(server int, p Period, interval int64) bool {
 	silence := int64(0)
 	for _, isScraping := range l.scraping[server][l.stepOf(p.From):l.stepOf(p.To)] {
 		silence += step

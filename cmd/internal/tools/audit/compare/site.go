@@ -18,12 +18,9 @@ type Ups struct {
 	// Others has some more series of each server, or is nil. They show the stored scrapes where `up` is not stored.
 	Others [][]Series
 	Stored []Series // of both, with their substitutes
-	// Current is the server that was current before the period, or Unknown.
-	Current int
+	// Earlier is the timeline of the period before, which overlaps this one by its margins. It may be nil.
+	Earlier *Timeline
 }
-
-// Unknown stands for no server.
-const Unknown = -1
 
 // Site knows the targets of a group over a period, their scrapes, and which server was current. It does not change,
 // so several comparisons may use it at once.
@@ -37,7 +34,7 @@ type Site struct {
 	areReplica [][]bool // by two servers
 	interval   int64    // the median of the targets' intervals
 	longest    int64
-	timeline   timeline
+	timeline   *Timeline
 	sendsUp    map[string]bool // by job
 	// scrapedAt returns, by server and time, the target that was scraped then; nil if there are several.
 	scrapedAt func() []map[int64]*target
@@ -73,7 +70,7 @@ func NewSite(ups Ups) *Site {
 		g.scrapes[s.unread] = g.storedOfNoServer()
 	}
 	s.findReplicas(ups.Others)
-	s.timeline = s.newTimeline(ups.Period, ups.Current)
+	s.timeline = s.newTimeline(ups.Period, ups.Earlier)
 	return s
 }
 

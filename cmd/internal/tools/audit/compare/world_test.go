@@ -141,7 +141,7 @@ func (w *world) compare() compare.Result {
 	seen := compare.Period{From: 0, To: end * 1000}
 	site := compare.NewSite(compare.Ups{
 		Period: seen, Servers: [][]compare.Series{w.servers[a].list(isUp), w.servers[b].list(isUp)},
-		Others: [][]compare.Series{w.servers[a].list(all), w.servers[b].list(all)}, Stored: w.stored.list(all), Current: compare.Unknown,
+		Others: [][]compare.Series{w.servers[a].list(all), w.servers[b].list(all)}, Stored: w.stored.list(all),
 	})
 	view := w.view
 	view.Period, view.Seen = judged, seen

@@ -49,14 +49,14 @@ func New(g *replicas.Group, judge *absence.Judge, o Options) *Walk {
 
 // Windows visits a period window by window. They begin at full hours.
 func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window) error) error {
-	current := compare.Unknown
+	var earlier *compare.Timeline
 	for from := p.From; from < p.To; {
 		part := compare.Period{From: from, To: min(from-from%w.length+w.length, p.To)}
 		next := &Window{
 			Period: part, group: w.group, judge: w.judge, options: w.options, sample: w.sample, size: &w.size,
 			weightMax: w.weightMax(), reading: make(chan struct{}, max(w.options.Reads, 1)),
 		}
-		err := next.read(ctx, current)
+		err := next.read(ctx, earlier)
 		if errors.Is(err, fetch.ErrTooMuch) {
 			w.length /= 2
 			continue
@@ -68,9 +68,9 @@ func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window
 			return err
 		}
 		from = part.To
-		current = compare.Unknown
-		if len(slices.Concat(next.Ups...)) > 0 { // so that a long gap is refilled from one server
-			current = next.Site.CurrentAt(part.To - compare.MarginMax)
+		earlier = nil
+		if len(slices.Concat(next.Ups...)) > 0 {
+			earlier = next.Site.Timeline()
 		}
 	}
 	return nil

@@ -43,12 +43,12 @@ func (w *Window) withMargin(p compare.Period, margin int64) compare.Period {
 	return compare.Period{From: p.From - margin, To: max(p.To, min(p.To+margin, w.options.Now().UnixMilli()))}
 }
 
-func (w *Window) read(ctx context.Context, current int) error {
+func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 	if err := w.readUps(ctx); err != nil {
 		return err
 	}
 	v := w.overview
-	ups := compare.Ups{Period: v.Seen, Servers: w.Ups, Current: current}
+	ups := compare.Ups{Period: v.Seen, Servers: w.Ups, Earlier: earlier}
 	newSite := func() *compare.Site {
 		ups.Stored = slices.Concat(v.Stored, v.Substitutes)
 		w.Site = compare.NewSite(ups)
