@@ -96,6 +96,7 @@ type Absence struct {
 type End struct {
 	Series *Series
 	Marker Sample
+	Latest int64 // the storage may have a replica's marker instead, which scrapes up to an interval later
 	Until  int64 // the time of the next sample, or one far ahead
 }
 

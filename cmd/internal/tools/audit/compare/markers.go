@@ -37,7 +37,8 @@ func (c *comparison) findMarkers(x *series) map[*version][]Sample {
 			case !isStored && c.view.Period.Has(last):
 				markers[v] = append(markers[v], marker)
 			case isStored && c.view.Period.Has(marker.T):
-				c.result.Ends = append(c.result.Ends, End{v.Series, marker, next})
+				own, _ := search(v.Samples, marker.T)
+				c.result.Ends = append(c.result.Ends, End{v.Series, marker, marker.T + c.intervalOf(v, own-1), next})
 			}
 		}
 	}

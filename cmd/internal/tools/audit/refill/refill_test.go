@@ -230,6 +230,7 @@ func (w *world) checkSent() {
 		case !w.has(r.server, r.own, r.Sample):
 			w.fail("no server has %s at %s", sent.Labels, w.clock(r.T))
 		case isMarker(r.Sample):
+			w.checkMarker(r)
 		case len(withoutMarkers(w.delivered.between(r.own, r.T-interval/3, r.T+interval/3))) > 0:
 			w.fail("doubled: %s at %s", sent.Labels, w.clock(r.T))
 		case r.metric() == "ALERTS" && !w.has(1-r.server, r.own, r.Sample):
@@ -244,6 +245,15 @@ func (w *world) checkSent() {
 		if w.currentAt(r.T) != r.server && len(beside) > 1 && !slices.ContainsFunc(beside, isOwn) {
 			w.fail("a standby's alert is sent: %s at %s", r.own, w.clock(r.T))
 		}
+	}
+}
+
+// checkMarker demands that a series which was delivered to its end does not get the other server's stale marker too.
+func (w *world) checkMarker(marker record) {
+	isNear := func(r record) bool { return labels.Equal(r.own, marker.own) && r.T > marker.T-3*interval }
+	next := w.delivered.between(marker.own, marker.T, marker.T+interval)
+	if len(next) > 0 && isMarker(next[0]) && next[0].T > marker.T && !slices.ContainsFunc(w.lost, isNear) {
+		w.fail("a second stale marker: %s at %s", marker.own, w.clock(marker.T))
 	}
 }
 

@@ -132,7 +132,7 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 // a query, unless a series begins again by then.
 func findLostMarkers(ctx context.Context, g *replicas.Group, ends []compare.End) (lost []compare.Fill, err error) {
 	const shared = 10 * second
-	checkedAt := func(e compare.End) int64 { return min(e.Marker.T-e.Marker.T%shared+shared, e.Until) }
+	checkedAt := func(e compare.End) int64 { return min(e.Latest-e.Latest%shared+shared, e.Until) }
 	for _, together := range compare.GroupBy(ends, checkedAt) {
 		var list []compare.Series
 		for _, end := range together {
