@@ -18,6 +18,7 @@ type presence struct {
 	times     []compare.Sample // of some stored series, in order
 	current   []int            // the servers whose scrapes those are; all of them if that cannot be told
 	instances []string         // of the series that were asked for
+	scraped   compare.Period   // encloses what the servers have of those
 }
 
 // findPresence asks for some of the group's own series. Labels alone would also match other groups.
@@ -44,6 +45,7 @@ func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Per
 			if counts[series.JobMetric()] < witnessesMax && series.Delay.Max == 0 { // a delayed one tells of another time
 				counts[series.JobMetric()]++
 				witnesses = append(witnesses, series)
+				found.scraped = found.scraped.Union(compare.SpanOf(series.Samples))
 				found.instances = append(found.instances, series.Instance())
 			}
 		})
@@ -78,14 +80,15 @@ func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Per
 	return found, nil
 }
 
-// longestRun returns the longest period in which stored samples follow each other without a hole.
+// longestRun returns the longest period in which stored samples follow each other without a hole. It keeps to the time that
+// the servers still have: only beside their series does the storage show what a rule has dropped.
 func (p presence) longestRun(interval int64) (longest compare.Period) {
-	first := 0
-	for i := range p.times {
-		if i > 0 && p.times[i].T-p.times[i-1].T > 2*interval {
+	times, first := compare.Within(p.times, p.scraped), 0
+	for i := range times {
+		if i > 0 && times[i].T-times[i-1].T > 2*interval {
 			first = i
 		}
-		if run := compare.SpanOf(p.times[first : i+1]); run.Length() > longest.Length() {
+		if run := compare.SpanOf(times[first : i+1]); run.Length() > longest.Length() {
 			longest = run
 		}
 	}
