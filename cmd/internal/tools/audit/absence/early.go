@@ -20,21 +20,32 @@ func firstScrapesAfter(gap compare.Period, interval int64) compare.Period {
 	return compare.Period{From: gap.To, To: gap.To + raggedEdge(interval) + interval}
 }
 
-func hourBefore(gap compare.Period) compare.Period {
-	return compare.Period{From: gap.From - compare.DelayMax, To: gap.From}
+// edges are the periods in which the storage has a series that it lacks because of a gap.
+type edges struct {
+	gap    compare.Period
+	before compare.Period // the hour before the loss
+	after  compare.Period // the first scrapes after it
 }
 
-// findResumed returns the absences whose series is stored in the first scrapes after a gap and in the hour before it, each
-// with the time of its last sample in that hour.
-func (l *listedGaps) findResumed(
-	ctx context.Context, gap compare.Period, absences []*compare.Absence, interval int64,
-) (map[*compare.Absence]int64, error) {
-	after, err := queryLast(ctx, l.reader, firstScrapesAfter(gap, interval), seriesOf(absences))
+// edgesOf returns those of the series with a delay. They resume at the end of their loss or, if their server has restarted,
+// with the timestamps that follow the gap.
+func edgesOf(gap compare.Period, delay compare.Delay, interval int64) edges {
+	lost := delay.Shift(gap)
+	return edges{
+		gap:    gap,
+		before: compare.Period{From: lost.From - compare.DelayMax, To: lost.From},
+		after:  firstScrapesAfter(lost, interval).Union(firstScrapesAfter(gap, interval)),
+	}
+}
+
+// findResumed returns the absences whose series is stored at both edges, each with the time of its last sample at the first.
+func (l *listedGaps) findResumed(ctx context.Context, e edges, absences []*compare.Absence) (map[*compare.Absence]int64, error) {
+	after, err := queryLast(ctx, l.reader, e.after, seriesOf(absences))
 	if err != nil {
 		return nil, err
 	}
 	absences = slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return after[a.Series.Labels.Hash()] == nil })
-	stored, err := l.reader.QueryStored(ctx, fetch.Query{Period: hourBefore(gap), IsNarrow: true}, seriesOf(absences))
+	stored, err := l.reader.QueryStored(ctx, fetch.Query{Period: e.before, IsNarrow: true}, seriesOf(absences))
 	before, resumed := compare.ByLabels(stored), map[*compare.Absence]int64{}
 	for _, a := range absences {
 		if samples := before[a.Series.Labels.Hash()]; len(samples) > 0 {
@@ -56,19 +67,19 @@ func (l *listedGaps) kindOfEarlyLoss(gap compare.Period) compare.Kind {
 // reviseLeftOut makes a finding of each series that seems left out, and resumes with the gap's end. Only a person can
 // know that no rule has dropped it, so an unattended run does not send it.
 func (l *listedGaps) reviseLeftOut(
-	ctx context.Context, gap compare.Period, finding compare.Kind, kinds map[*compare.Absence]compare.Kind, interval int64,
+	ctx context.Context, e edges, finding compare.Kind, kinds map[*compare.Absence]compare.Kind,
 ) error {
 	var excused []*compare.Absence
 	for a, kind := range kinds {
-		if kind == compare.LeftOut && a.Lacking.From < gap.To {
+		if kind == compare.LeftOut && a.Lacking.From < e.gap.To {
 			excused = append(excused, a)
 		}
 	}
-	resumed, err := l.findResumed(ctx, gap, excused, interval)
+	resumed, err := l.findResumed(ctx, e, excused)
 	if err != nil || len(excused) == 0 {
 		return err
 	}
-	inGap := slices.DeleteFunc(slices.Collect(maps.Keys(kinds)), func(a *compare.Absence) bool { return a.Lacking.From >= gap.To })
+	inGap := slices.DeleteFunc(slices.Collect(maps.Keys(kinds)), func(a *compare.Absence) bool { return a.Lacking.From >= e.gap.To })
 	for _, together := range compare.GroupBy(inGap, histogramOrSeries) {
 		isResumed := false
 		isDue := slices.ContainsFunc(together, func(a *compare.Absence) bool { return kinds[a] == compare.Missing })
@@ -78,7 +89,7 @@ func (l *listedGaps) reviseLeftOut(
 			}
 			isLost := resumed[a] != 0
 			if !isLost && isDue && a.Series.Histogram() != 0 {
-				if isLost, err = l.isBucketResumed(ctx, gap, a, interval); err != nil {
+				if isLost, err = l.isBucketResumed(ctx, e, a); err != nil {
 					return err
 				}
 			}
@@ -95,22 +106,23 @@ func (l *listedGaps) reviseLeftOut(
 }
 
 // isBucketResumed is for a pod that ends within the gap, and whose histogram would be sent without the stuck shard's
-// buckets. The same bucket of the job's other pods stands for its own.
-func (l *listedGaps) isBucketResumed(ctx context.Context, gap compare.Period, a *compare.Absence, interval int64) (bool, error) {
+// buckets. The same bucket of the job's other pods stands for its own, also if the server comes back as Prometheus 3 and
+// spells it anew.
+func (l *listedGaps) isBucketResumed(ctx context.Context, e edges, a *compare.Absence) (bool, error) {
 	b := labels.NewBuilder(l.jobs.labelsOfJob(a))
 	for _, name := range append([]string{model.MetricNameLabel}, boundLabels...) {
 		b.Set(name, a.Series.Labels.Get(name))
 	}
 	bucket := b.Labels()
-	key := bucketOfGap{bucket.Hash(), gap}
+	key := bucketOfGap{bucket.Hash(), e}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if isResumed, isKnown := l.resumedBuckets[key]; isKnown {
 		return isResumed, nil
 	}
-	isResumed := true
-	for _, p := range []compare.Period{firstScrapesAfter(gap, interval), hourBefore(gap)} {
-		found, err := l.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{bucket}, IsNarrow: true})
+	isResumed, spelled := true, []labels.Labels{bucket, spellAsPrometheus3(bucket)}
+	for _, p := range []compare.Period{e.after, e.before} {
+		found, err := l.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: spelled, IsNarrow: true})
 		if err != nil && !fetch.IsLimit(err) {
 			return false, err
 		}
@@ -122,7 +134,7 @@ func (l *listedGaps) isBucketResumed(ctx context.Context, gap compare.Period, a 
 
 type bucketOfGap struct {
 	labels uint64
-	gap    compare.Period
+	edges  edges
 }
 
 // hasLackEnded says whether a series is lacking at the end of the side before a gap, and stored on the side after it. It
@@ -187,7 +199,7 @@ func (l *listedGaps) findLossStarts(
 	for _, alike := range compare.GroupBy(absences, delayOf) {
 		delay := delayOf(alike[0])
 		step := max(interval, delay.Blur())
-		resumed, err := l.findResumed(ctx, l.Named, alike, step)
+		resumed, err := l.findResumed(ctx, edgesOf(l.Named, compare.Delay{}, step), alike)
 		if err != nil {
 			return nil, err
 		}

@@ -86,11 +86,8 @@ func (l *listedGaps) decideWithDelay(
 		if err != nil {
 			return err
 		}
-		// After a restart, a delayed series resumes only with the timestamps that follow the gap.
-		for _, loss := range slices.Compact([]compare.Period{lost, lost.Union(gap)}) {
-			if err := l.reviseLeftOut(ctx, loss, l.kindOfEarlyLoss(gap), kinds, step); err != nil {
-				return err
-			}
+		if err := l.reviseLeftOut(ctx, edgesOf(gap, delay, step), l.kindOfEarlyLoss(gap), kinds); err != nil {
+			return err
 		}
 		skipped, err := l.reviseAfterRestart(ctx, gap, delay, absences, kinds, interval)
 		if err != nil {

@@ -121,12 +121,14 @@ func (s spellings) hasOther(bucket *compare.Series) bool {
 }
 
 // hashInAnySpelling is the same for series that differ only in how their bound is written.
-func hashInAnySpelling(set labels.Labels) uint64 {
+func hashInAnySpelling(set labels.Labels) uint64 { return spellAsPrometheus3(set).Hash() }
+
+func spellAsPrometheus3(set labels.Labels) labels.Labels {
 	b := labels.NewBuilder(set)
 	for _, name := range boundLabels {
 		if bound, err := strconv.ParseFloat(set.Get(name), 64); err == nil {
-			b.Set(name, strconv.FormatFloat(bound, 'g', -1, 64))
+			b.Set(name, labels.FormatOpenMetricsFloat(bound))
 		}
 	}
-	return b.Labels().Hash()
+	return b.Labels()
 }

@@ -108,13 +108,16 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 		}
 	}
 	scraped := slices.DeleteFunc(slices.Clone(h), func(x *series) bool { return !x.hasSample(at) })
-	if !scraped.isWholeAt(at) {
+	isWhole := scraped.isWholeAt(at)
+	if !isWhole {
 		reason = cmp.Or(reason, Buckets)
 	} else if c.isAuthoritative(at.server, at.time) {
 		return ""
 	}
 	before, after := h.keptIn(Period{-never, at.time}), h.keptIn(Period{at.time + 1, never})
-	if before.isWholeAt(at) || after.isWholeAt(at) {
+	// A part of a scrape must be just the part that is kept beside it. If it has more, a stuck shard has cut that one short.
+	fits := func(kept histogram) bool { return kept.isWholeAt(at) && (isWhole || len(kept) == h.countSupplied(at)) }
+	if fits(before) || fits(after) {
 		return ""
 	}
 	if len(before)+len(after) > 0 {
@@ -154,6 +157,15 @@ func (x *series) hasSample(at sampleOf) bool {
 // isWholeAt says whether there are series, and all of them are stored or about to be sent at a scrape.
 func (h histogram) isWholeAt(at sampleOf) bool {
 	return len(h) > 0 && !slices.ContainsFunc(h, func(x *series) bool { return !x.isSupplied(at) })
+}
+
+func (h histogram) countSupplied(at sampleOf) (count int) {
+	for _, x := range h {
+		if x.isSupplied(at) {
+			count++
+		}
+	}
+	return count
 }
 
 func (x *series) isSupplied(at sampleOf) bool {
