@@ -22,10 +22,13 @@ const (
 	Release140 = "bfebe06"
 	Release150 = "15e49f8"
 	Release160 = "1fcc131"
+	Release170 = "5adaeb0"
 )
 
 // Releases lists the commits of all releases, oldest first.
-var Releases = []string{Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160}
+var Releases = []string{
+	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
+}
 
 var releaseBuilds sync.Mutex
 

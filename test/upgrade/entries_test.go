@@ -45,7 +45,7 @@ func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 		}
 		expect.Equal(t, fmt.Sprintf("bytes of %T", command), hex.EncodeToString(expect.Value(fsm.Encode(command))), frozen.Entry)
 	}
-	expect.Equal(t, "kinds of levels 1 to 7", len(kinds), 24)
+	expect.Equal(t, "kinds of levels 1 to 8", len(kinds), 25)
 }
 
 func listFields(v reflect.Value, path string, fields map[string]string) {

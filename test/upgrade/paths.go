@@ -40,6 +40,8 @@ type Verification struct {
 	Destination string
 	LastResult  string `json:"last_result"`
 	Proven      struct{ From, To string }
+	// OpenFindings is empty in the description of a release before 1.7.0.
+	OpenFindings []struct{ From, To string } `json:"open_findings,omitempty"`
 }
 
 // NewPathScenario is NewScenario for the fixture with paths. A proof ends when its destination gets another URL, so there
@@ -69,9 +71,12 @@ func (s *Scenario) FillWithPaths() PathFixture {
 	time.Sleep(3 * time.Second) // a standby enters the state with the next counters
 
 	ago := func(hours time.Duration) int64 { return begin.Add(-hours * time.Hour).UnixMilli() }
-	const run = `{"destination":"verified","groups":1,"result":%q,"period":{"from":%d,"to":%d},"findings":{"from":%d,"to":%d}}`
+	period := func(from, to time.Duration) string { return fmt.Sprintf(`{"from":%d,"to":%d}`, ago(from), ago(to)) }
+	const run = `{"destination":"verified","groups":1,"result":%q,"period":%[2]s,"findings":%[3]s,` +
+		`"by_group":[{"id":{"group":"g"},"scraped":[%[2]s],"findings":[%[4]s],"settled_to":%[5]d}]}`
 	for _, body := range []string{
-		fmt.Sprintf(run, "complete", ago(9), ago(5), 0, 0), fmt.Sprintf(run, "findings", ago(5), ago(1), ago(3), ago(2)),
+		fmt.Sprintf(run, "complete", period(9, 5), "{}", "", ago(5)),
+		fmt.Sprintf(run, "findings", period(5, 1), period(3, 2), period(3, 2), ago(1)),
 	} {
 		status, response := Request(s.T, s.Nodes[0], "admin", http.MethodPost, "/v1/verify-run", body)
 		expect.Equal(s.T, "status of a result of verify ("+response+")", status, http.StatusOK)

@@ -28,7 +28,11 @@ func TestFixturesKeepTheirPathsLeaseAndProof(t *testing.T) {
 			expect.Equal(t, "servers", fmt.Sprint(s.Servers()), fmt.Sprint(want.Servers))
 			expect.Equal(t, "status of another run's lease", s.TakeLease("other"), http.StatusServiceUnavailable)
 			expect.Equal(t, "status of the holder's lease", s.TakeLease("holder"), http.StatusOK)
-			expect.Equal(t, "results of verify", fmt.Sprint(s.Verifications()), fmt.Sprint(want.Verifications))
+			got := s.Verifications()
+			for i := 0; commit == harness.Release160 && i < len(got); i++ { // that release did not list them
+				got[i].OpenFindings = nil
+			}
+			expect.Equal(t, "results of verify", fmt.Sprint(got), fmt.Sprint(want.Verifications))
 
 			s.WaitDrained("lts")
 			var times []int64
