@@ -40,7 +40,7 @@ cluster:
     cert_file: ""
     key_file: ""
   insecure: false                   # without TLS: trusts anyone who can connect, even from other machines
-  max_feature_level: 0              # 7 keeps a rollback to 1.6.0 possible, 6 to 1.5.0, and so on; 0: no limit
+  max_feature_level: 0              # 8 keeps a rollback to 1.7.0 possible, 7 to 1.6.0, and so on; 0: no limit
 
 sources:
   labels:                           # labels that name a series' group and source; the replica label is removed

@@ -40,6 +40,8 @@ const (
 	KindGapAttempts Kind = 27 // what unattended refills have made of a gap; Level7
 
 	KindProof Kind = 28 // what the runs of verify have shown; Level8
+
+	KindReplicas Kind = 29 // two sources of a group are replicas; Level9
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -72,6 +74,8 @@ var commands = []fielded{
 	KindGapAttempts: (*GapAttempts)(nil), // gap_attempts.go
 
 	KindProof: (*Proof)(nil), // proof.go
+
+	KindReplicas: (*ReplicasSeen)(nil), // replicas.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

@@ -32,9 +32,13 @@ const Level7 = 7
 // findings, the record of a large regrouped window, and whether a follower is warm.
 const Level8 = 8
 
+// Level9 is the feature level of everything that release 1.7.0 cannot read, or would misread: the record that a group
+// has had replicas.
+const Level9 = 9
+
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only
 // after all nodes have agreed on it. Only tests change this variable, see seams.go.
-var FeatureLevel uint64 = Level8
+var FeatureLevel uint64 = Level9
 
 // level2 says whether the snapshot that is read or written has the fields of Level2. It is false for every entry: the
 // fields of a kind never change.
@@ -54,6 +58,9 @@ func (c *codec) level7() bool { return c.level >= Level7 }
 
 // level8 is level2 for the fields of Level8.
 func (c *codec) level8() bool { return c.level >= Level8 }
+
+// level9 is level2 for the fields of Level9.
+func (c *codec) level9() bool { return c.level >= Level9 }
 
 // ClusterOp raises the feature level of the cluster.
 type ClusterOp struct {

@@ -44,6 +44,8 @@ type Group struct {
 	touched   int64    // latest time at which the group received samples or was changed
 	watch     GapWatch // Level5
 	uncounted uncounted
+
+	hasHadReplicas bool // Level9
 }
 
 func (g *Group) encodeOrDecode(c *codec) {
@@ -64,6 +66,9 @@ func (g *Group) encodeOrDecode(c *codec) {
 		g.watch.encodeOrDecode(c)
 		g.StandbySamples.encodeOrDecode(c)
 		c.uints(&g.uncounted.received, &g.uncounted.accepted)
+	}
+	if c.level9() {
+		c.bool(&g.hasHadReplicas)
 	}
 	c.require(g.Samples.Balanced() && g.Standby.Balanced() && len(g.History) <= HistoryMax && (g.Current == "" || g.FindSource(g.Current) != nil),
 		"group contradicts itself")

@@ -23,10 +23,13 @@ const (
 	snapshotVersion5 = 5
 	snapshotVersion6 = 6 // Level7; Level6 has no fields of its own
 	snapshotVersion7 = 7 // Level8
+	snapshotVersion8 = 8 // Level9
 )
 
 func (s *state) snapshotVersion() byte {
 	switch c := (codec{level: s.featureLevel}); {
+	case c.level9():
+		return snapshotVersion8
 	case c.level8():
 		return snapshotVersion7
 	case c.level7():
@@ -116,8 +119,8 @@ func decodeSnapshot(data []byte) (state, error) {
 	if len(data) < frame+crc32.Size || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return state{}, fmt.Errorf("%w: it does not begin like one", ErrSnapshot)
 	}
-	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion7 {
-		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to %d", ErrVersion, v, snapshotVersion7)
+	if v := data[frame-1]; v < SnapshotVersion || v > snapshotVersion8 {
+		return state{}, fmt.Errorf("%w: snapshot has version %d, this build reads 1 to %d", ErrVersion, v, snapshotVersion8)
 	}
 	end := len(data) - crc32.Size
 	if got, want := crc32.Checksum(data[:end], castagnoli), binary.LittleEndian.Uint32(data[end:]); got != want {

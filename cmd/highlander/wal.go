@@ -215,6 +215,7 @@ var (
 		fsm.KindVerifyRun:     "verify-run",
 		fsm.KindGapAttempts:   "gap-attempts",
 		fsm.KindProof:         "proof",
+		fsm.KindReplicas:      "replicas",
 		fsm.KindClock:         "clock",
 	}
 )
