@@ -63,27 +63,29 @@ func (s *splits) add(hasRepeats bool) {
 }
 
 // isAddressOfCurrent says whether a source is the current one under another address. Retries cause a few repeats.
-func (t *Table) isAddressOfCurrent(id sourceID) bool {
-	s := t.source(id).splits
-	return id != t.current && s.complementary > s.repeated
+func (ss *sourceList) isAddressOfCurrent(id sourceID) bool {
+	s := ss.source(id).splits
+	return id != ss.current && s.complementary > s.repeated
 }
 
 // looksForAddresses says whether the current source may have another address.
-func (t *Table) looksForAddresses() bool { return t.current != 0 && t.source(t.current).isUnnamed }
+func (ss *sourceList) looksForAddresses() bool {
+	return ss.current != 0 && ss.source(ss.current).isUnnamed
+}
 
 // swapAddresses lets the former source be an address of the new one, if that was an address of the former.
-func (t *Table) swapAddresses(former sourceID) {
-	if former != 0 && t.current != 0 {
-		t.source(former).splits = t.source(t.current).splits
+func (ss *sourceList) swapAddresses(former sourceID) {
+	if former != 0 && ss.current != 0 {
+		ss.source(former).splits = ss.source(ss.current).splits
 	}
-	t.reviewAddresses()
+	ss.reviewAddresses()
 }
 
 // reviewAddresses notices that no source is an address of the current one any more.
-func (t *Table) reviewAddresses() {
-	t.hasAddresses = false
-	for i := range t.sources {
-		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(sourceID(i+1))
+func (ss *sourceList) reviewAddresses() {
+	ss.hasAddresses = false
+	for i := range ss.sources {
+		ss.hasAddresses = ss.hasAddresses || ss.isAddressOfCurrent(sourceID(i+1))
 	}
 }
 

@@ -33,22 +33,31 @@ type source struct {
 	round      int64 // the shortest distance between two scrapes of a target; 0: not known
 }
 
-func (t *Table) source(id sourceID) *source { return &t.sources[id-1] }
+// sourceList has the sources of a table, and knows which of them are replicas.
+type sourceList struct {
+	sources []source // a sourceID is a position in this list plus one
+	current sourceID
+	// The number of replica sets, and the last one that was made; see source.replicaSet.
+	replicaSets, lastReplicaSet int
+	hasAddresses                bool // some source is the current one under another address
+}
+
+func (ss *sourceList) source(id sourceID) *source { return &ss.sources[id-1] }
 
 // sourceID returns the id of a source, or 0 if the table has too many sources. The paths of a server are one source
 // here, so the caller shows the table only one of them.
-func (t *Table) sourceID(name string) sourceID {
+func (ss *sourceList) sourceID(name string) sourceID {
 	name = fsm.ServerOf(name)
-	if i := slices.IndexFunc(t.sources, func(s source) bool { return s.name == name }); i >= 0 {
+	if i := slices.IndexFunc(ss.sources, func(s source) bool { return s.name == name }); i >= 0 {
 		return sourceID(i + 1)
 	}
-	if len(t.sources) == sourcesMax {
+	if len(ss.sources) == sourcesMax {
 		return 0
 	}
-	id := sourceID(len(t.sources) + 1)
+	id := sourceID(len(ss.sources) + 1)
 	_, err := netip.ParseAddr(name)
-	t.sources = append(t.sources, source{
-		name: name, replicaSet: t.newReplicaSet(), isUnnamed: err == nil,
+	ss.sources = append(ss.sources, source{
+		name: name, replicaSet: ss.newReplicaSet(), isUnnamed: err == nil,
 		first: forever, heard: forever, newest: never, buffered: never, newestUp: never, resumed: never, overlapped: never,
 	})
 	return id
@@ -57,12 +66,12 @@ func (t *Table) sourceID(name string) sourceID {
 const sourcesMax = int(someSource) - 1
 
 // HasRoomForSources says whether the table can tell many more sources from those that it knows.
-func (t *Table) HasRoomForSources() bool { return len(t.sources) < sourcesMax*3/4 }
+func (ss *sourceList) HasRoomForSources() bool { return len(ss.sources) < sourcesMax*3/4 }
 
-func (t *Table) newReplicaSet() int {
-	t.replicaSets++
-	t.lastReplicaSet++
-	return t.lastReplicaSet
+func (ss *sourceList) newReplicaSet() int {
+	ss.replicaSets++
+	ss.lastReplicaSet++
+	return ss.lastReplicaSet
 }
 
 // resumeEvery bounds how often a pause in a source's requests counts as a start. A source that has lost its fast targets
@@ -109,8 +118,8 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 
 // areKnownUnrelated says whether two sources have been compared for long enough, and share nothing. A target that moves from one
 // to the other does not change that: both must go on scraping it.
-func (t *Table) areKnownUnrelated(a, b sourceID) bool {
-	isSettled := func(id sourceID) bool { return id != 0 && (id == t.current || t.isUnrelated(id)) }
+func (ss *sourceList) areKnownUnrelated(a, b sourceID) bool {
+	isSettled := func(id sourceID) bool { return id != 0 && (id == ss.current || ss.isUnrelated(id)) }
 	return isSettled(a) && isSettled(b)
 }
 
@@ -130,44 +139,44 @@ func (t *Table) joinIfShared(r *row, from sourceID) {
 	}
 }
 
-func (t *Table) join(a, b sourceID) {
-	if a == 0 || b == 0 || t.source(a).replicaSet == t.source(b).replicaSet {
+func (ss *sourceList) join(a, b sourceID) {
+	if a == 0 || b == 0 || ss.source(a).replicaSet == ss.source(b).replicaSet {
 		return
 	}
-	kept := t.source(a).replicaSet
-	ended := t.source(b).replicaSet
-	for i := range t.sources {
-		if t.sources[i].replicaSet == ended {
-			t.sources[i].replicaSet = kept
+	kept := ss.source(a).replicaSet
+	ended := ss.source(b).replicaSet
+	for i := range ss.sources {
+		if ss.sources[i].replicaSet == ended {
+			ss.sources[i].replicaSet = kept
 		}
 	}
-	t.replicaSets--
+	ss.replicaSets--
 }
 
 // isReplica says whether a source has been seen to overlap with the current one.
-func (t *Table) isReplica(id sourceID) bool {
-	return t.current == 0 || t.source(id).replicaSet == t.source(t.current).replicaSet
+func (ss *sourceList) isReplica(id sourceID) bool {
+	return ss.current == 0 || ss.source(id).replicaSet == ss.source(ss.current).replicaSet
 }
 
 // isUnrelated says whether a source has shared nothing while the current one went through two rounds of scrapes, however
 // little it has sent. All that such a source sends is filled.
-func (t *Table) isUnrelated(id sourceID) bool {
-	if t.isReplica(id) {
+func (ss *sourceList) isUnrelated(id sourceID) bool {
+	if ss.isReplica(id) {
 		return false
 	}
-	s := t.source(id)
-	current := t.source(t.current)
+	s := ss.source(id)
+	current := ss.source(ss.current)
 	round := max(cmp.Or(s.round, holes.PresumedInterval/2), cmp.Or(current.round, holes.PresumedInterval/2))
 	return current.newest-max(s.heard, current.first) >= 2*round
 }
 
-func (t *Table) roleOf(id sourceID) Role {
+func (ss *sourceList) roleOf(id sourceID) Role {
 	switch {
-	case t.isAddressOfCurrent(id):
+	case ss.isAddressOfCurrent(id):
 		return SameServer
-	case t.isReplica(id):
+	case ss.isReplica(id):
 		return Replica
-	case t.isUnrelated(id):
+	case ss.isUnrelated(id):
 		return Unrelated
 	}
 	return Undecided
@@ -177,12 +186,12 @@ func (t *Table) roleOf(id sourceID) Role {
 const startMax = 5 * 60_000
 
 // mayBeStarting says whether a source may be a replica that has evaluated rules, and has not scraped yet.
-func (t *Table) mayBeStarting(id sourceID) bool {
-	s := t.source(id)
-	if t.isReplica(id) || s.newestUp != never {
+func (ss *sourceList) mayBeStarting(id sourceID) bool {
+	s := ss.source(id)
+	if ss.isReplica(id) || s.newestUp != never {
 		return false
 	}
-	current := t.source(t.current)
+	current := ss.source(ss.current)
 	return current.newestUp != never && current.newest-max(s.heard, current.first) < startMax
 }
 
@@ -209,9 +218,9 @@ func (t *Table) reviewReplica(id sourceID, o overlap) {
 }
 
 // isAlone says whether no other source overlaps with one.
-func (t *Table) isAlone(id sourceID) bool {
-	for i := range t.sources {
-		if sourceID(i+1) != id && t.sources[i].replicaSet == t.source(id).replicaSet {
+func (ss *sourceList) isAlone(id sourceID) bool {
+	for i := range ss.sources {
+		if sourceID(i+1) != id && ss.sources[i].replicaSet == ss.source(id).replicaSet {
 			return false
 		}
 	}
@@ -219,7 +228,7 @@ func (t *Table) isAlone(id sourceID) bool {
 }
 
 // hasNoReplica says whether a source shares no target with any other, so that its samples need no wait.
-func (t *Table) hasNoReplica(id sourceID) bool { return t.isUnrelated(id) && t.isAlone(id) }
+func (ss *sourceList) hasNoReplica(id sourceID) bool { return ss.isUnrelated(id) && ss.isAlone(id) }
 
 // LooksScraped says whether most series have a job and an instance, and are no results of rules.
 func (t *Table) LooksScraped() bool { return t.ofTargets > 0 }

@@ -63,6 +63,8 @@ type Table struct {
 	// Delay is how long a source usually takes at most to send a sample.
 	Delay time.Duration
 
+	sourceList
+
 	memory  *Memory
 	mapped  *offheap.Lists
 	charged int64 // the table's part of memory
@@ -81,19 +83,15 @@ type Table struct {
 	expiry  expiry
 	hasSeen bool // some row knows a sample of a standby
 
-	sources                     []source // a sourceID is a position in this list plus one
-	replicaSets, lastReplicaSet int      // the number of replicaSets, and the last one that was made; see source.replicaSet
-	current                     sourceID
-	since                       int64 // the first value of clock, or the last one of the source before if that is later
-	clock                       int64 // newest sample time of the current source
-	formerClock                 int64 // newest sample time of the sources that were current before
+	since       int64 // the first value of clock, or the last one of the source before if that is later
+	clock       int64 // newest sample time of the current source
+	formerClock int64 // newest sample time of the sources that were current before
 	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
-	unknownUpTo  int64
-	hasReplayed  bool
-	skewSeenAt   int64  // time of the last scrape that was read later than any duration explains
-	missed       uint64 // see MissedScrapes
-	withheld     withheldCounts
-	hasAddresses bool // some source is the current one under another address
+	unknownUpTo int64
+	hasReplayed bool
+	skewSeenAt  int64  // time of the last scrape that was read later than any duration explains
+	missed      uint64 // see MissedScrapes
+	withheld    withheldCounts
 	// ofTargets is by how many the series that look scraped outnumber the others, such as the results of rules.
 	ofTargets int
 
