@@ -59,7 +59,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 		targets, isCompared := g.compareTargets(state, name)
 		// The rates of a few series are rough. Where targets are compared, the current source must lack one too.
 		if s.isFarLarger && (!isCompared || !s.sendsUp || targets.CurrentLacksFor > 0) {
-			a.SendsFarMoreFor = g.deps.Now().Sub(s.largerSince)
+			a.SendsFarMoreFor = max(0, g.deps.Now().Sub(s.largerSince)-g.slowRound()) // rates swing within a slow round
 		}
 		a.LacksTargets, a.CurrentLacksFor = targets.LacksTargets, targets.CurrentLacksFor
 		if arrived, buffered := oldest(name); buffered {
@@ -99,7 +99,7 @@ func (s *Source) NoteDelivered(epoch uint64, c wire.Counts, scrapes []Scrape, ho
 	s.servers.noteEpoch(epoch)
 	s.servers.noteScrapes(scrapes, host, now)
 	g.knownRound = cmp.Or(s.servers.shortestInterval(), g.knownRound)
-	g.watchedTargets = cmp.Or(len(s.servers.targets), g.watchedTargets)
+	g.targetCount = cmp.Or(s.servers.estimateTargets(), g.targetCount)
 	s.timeoutBefore = s.silenceTimeout()
 	if reached, isBelieved := s.reachedTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
 		g.delivered.noteRequest(epoch, now, reached, s.timeForAllShards())
@@ -128,6 +128,18 @@ func (t *Tracker) DeliveredBefore(id fsm.GroupID, standby string) (arrived int64
 	}
 	lag := min(s.believedLag(current), max(current.lag, 0)) // a standby that lags more may have caught up since its last decoded body
 	return time.UnixMilli(reached).Add(-t.deps.Options().Margin - bufferSlack + lag).UnixMicro(), true
+}
+
+// DeliveredUpTo returns the sample time that the slowest shard of the source had reached when an epoch ended, or has
+// reached now. ok is false if this leader has seen no request of that epoch, or has seen one of a later epoch.
+func (t *Tracker) DeliveredUpTo(id fsm.GroupID, epoch uint64) (ms int64, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	g := t.groups[id]
+	if g == nil {
+		return 0, false
+	}
+	return g.delivered.deliveredUpTo(epoch, t.deps.Now(), 0)
 }
 
 // deliveryEstimate estimates up to which sample time the current source has delivered everything. The shards of a source send in parallel,

@@ -34,6 +34,8 @@ type intervalEstimate struct {
 	longest     time.Duration // longest gap between requests so far, while the interval is not known
 	pauses      longestGaps
 	learned     time.Duration // for how long earlier leaders have seen the source send
+	// learnedSending is learned without the pauses of minutes.
+	learnedSending time.Duration
 }
 
 // longestGaps has the longest gap between requests in this period, and in the two before it. A source with few targets

@@ -18,7 +18,10 @@ const sparseSpacing = 2500 * time.Millisecond
 // leastInterval returns the shortest usual interval that the group's sources are granted. With long rounds and few
 // targets, the pauses so far say little about those after some pods are deleted.
 func (g *group) leastInterval() time.Duration {
-	targets := time.Duration(g.watchedTargets)
+	if slow := g.slowInterval(); slow > 0 {
+		return slow
+	}
+	targets := time.Duration(g.targetCount)
 	if targets >= watchedTargets || g.knownRound <= 4*sendDeadline || g.knownRound < targets*sparseSpacing {
 		return 0
 	}
@@ -42,6 +45,9 @@ func (s *Source) NoteSeries(samples []Scrape) {
 	s.sampled.noteScrapes(samples, "", g.deps.Now())
 	if shortest := s.sampled.shortestInterval(); shortest > 0 {
 		g.seriesRound = min(shortest, presumedInterval)
+		if g.hasUp {
+			g.seriesRound = min(shortest, slowestRound)
+		}
 		s.sampled = servers{}
 	}
 }

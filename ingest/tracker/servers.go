@@ -65,7 +65,7 @@ type Scrape struct {
 
 // noteScrapes notes all scrapes in an accepted request.
 func (s *servers) noteScrapes(scrapes []Scrape, host string, now time.Time) {
-	s.targets = slices.DeleteFunc(s.targets, func(t target) bool { return now.Sub(t.last) > hostMemory })
+	s.targets = slices.DeleteFunc(s.targets, func(t target) bool { return now.Sub(t.last) > gapMax })
 	s.requests++
 	for len(scrapes) > 0 {
 		series, n := scrapes[0].Series, 1

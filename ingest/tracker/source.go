@@ -219,7 +219,7 @@ func (s *Source) usualInterval() time.Duration {
 			g.longest = max(g.longest, other.pace.interval)
 		}
 	}
-	return max(cmp.Or(g.longest, presumedInterval), s.pace.usual(g.round()))
+	return max(cmp.Or(g.longest, presumedInterval), s.pace.usual(g.round()), g.slowInterval())
 }
 
 // samplesPerSecond returns how many samples the source sends per second, or NaN while that is not known. The time in which all requests

@@ -80,7 +80,7 @@ type group struct {
 	// distance between two samples of any series. Both are 0 until one has come twice.
 	knownRound, seriesRound time.Duration
 	hasUp                   bool // some source has sent the metric `up`
-	watchedTargets          int  // how many targets the current source has, up to the constant of that name
+	targetCount             int  // about how many targets the current source has
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool
@@ -181,10 +181,12 @@ func (t *Tracker) NoteAccepting(period time.Duration) {
 // would notice late that a source has died together with the old leader.
 func (t *Tracker) LearnInterval(id fsm.GroupID, source string, arrivals []int64) {
 	var p intervalEstimate
+	var paused time.Duration
 	for _, micros := range arrivals {
 		at := time.UnixMicro(micros)
 		if !p.first.IsZero() && at.Sub(p.last) > max(t.deps.Options().Margin, 2*presumedInterval) {
-			p.last = at // no interval is longer than the margin, so this was an outage
+			paused += at.Sub(p.last)
+			p.last = at // an outage, or the pause of a slow job; see slowRound
 		}
 		p.noteRequest(at)
 	}
@@ -193,6 +195,7 @@ func (t *Tracker) LearnInterval(id fsm.GroupID, source string, arrivals []int64)
 	if s, err := t.findOrAddSource(id, source); err == nil && s.pace.isNew() {
 		s.pace.pauses.add(p.pauses, t.deps.Now())
 		s.pace.learned = max(s.pace.learned, p.last.Sub(p.first))
+		s.pace.learnedSending = max(s.pace.learnedSending, p.last.Sub(p.first)-paused)
 		s.pace.interval, s.group.longestKnown = max(s.pace.interval, p.interval), false
 		if s.timeoutBefore > 0 {
 			s.timeoutBefore = max(s.timeoutBefore, 2*p.usual(s.group.round()))

@@ -1,0 +1,76 @@
+package tracker
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// A server that scrapes a few targets every five minutes sends nothing for minutes, while its standby sends newer samples.
+
+const (
+	// slowestRound is the longest scrape interval that does not look like silence.
+	slowestRound = 5 * time.Minute
+	// pauseInSpacings bounds a pause between two scrapes of a server, as a multiple of their mean distance. Servers choose
+	// the offsets of their targets by a hash, so a longer pause is very unlikely.
+	pauseInSpacings = 16
+)
+
+// watchState is the part of the replicated state that keeps the interval of a group across elections.
+type watchState interface {
+	GapWatch(id fsm.GroupID) (w fsm.GapWatch, known bool)
+}
+
+var _ watchState = (*fsm.FSM)(nil)
+
+// slowInterval returns the usual interval that the sources of a group with only slow jobs are granted, or else 0.
+func (g *group) slowInterval() time.Duration {
+	return intervalFor(g.slowRound() * pauseInSpacings / time.Duration(max(g.targetCount, pauseInSpacings)))
+}
+
+// slowRound returns the shortest scrape interval of the group if that is, or may be, over a minute. Otherwise it returns 0.
+func (g *group) slowRound() time.Duration {
+	round := g.round()
+	if round == 0 && !g.hasBusySource() {
+		round = g.presumedRound()
+	}
+	if round <= presumedInterval+sendDeadline {
+		return 0
+	}
+	return min(round, slowestRound)
+}
+
+// presumedRound is for a group of which this leader has not seen any target twice.
+func (g *group) presumedRound() time.Duration {
+	var watch fsm.GapWatch
+	if state, hasWatch := g.deps.State.(watchState); hasWatch {
+		watch, _ = state.GapWatch(g.id)
+	}
+	if !watch.HasUp && !g.hasUp {
+		return 0
+	}
+	return cmp.Or(time.Duration(watch.Interval)*time.Millisecond, slowestRound)
+}
+
+// hasBusySource reports whether some source has sent for a minute with hardly a pause.
+func (g *group) hasBusySource() bool {
+	for _, s := range g.sources {
+		p := &s.pace
+		if p.interval > 0 && p.interval <= sparsePause && max(p.last.Sub(p.first), p.learnedSending) >= presumedInterval {
+			return true
+		}
+	}
+	return false
+}
+
+// estimateTargets returns about how many targets the source has. The watched ones have the smallest hashes, so the
+// largest of those says how dense all hashes are.
+func (s *servers) estimateTargets() int {
+	if len(s.targets) < watchedTargets {
+		return len(s.targets)
+	}
+	spacing := max(s.targets[watchedTargets-1].series/watchedTargets, 1)
+	return int(min(math.MaxUint64/spacing, math.MaxInt32))
+}
