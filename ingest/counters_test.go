@@ -128,6 +128,7 @@ func TestEndOfLeadershipCommitsCounters(t *testing.T) {
 func switched(t *testing.T, test func(c *cluster)) {
 	run(t, 1, func(c *cluster) {
 		c.expect(204, c.sample("__name__", "m"), by("g", "a"))
+		pass(time.Millisecond) // with equal timestamps and values, the series would count as pushed to both
 		c.expect(202, c.sample("__name__", "m"), by("g", "b"))
 		c.promote("b")
 		test(c)

@@ -21,11 +21,17 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// runFills is run for a cluster at feature level 2, with fills.
+// runFills is run for a cluster at the newest feature level, with fills.
 func runFills(t *testing.T, name string, nodes int, test func(c *cluster), change ...func(*ingest.Options)) {
 	t.Helper()
+	runFillsAt(t, fsm.FeatureLevel, name, nodes, test, change...)
+}
+
+// runFillsAt is runFills for a cluster that is held at a feature level.
+func runFillsAt(t *testing.T, level uint64, name string, nodes int, test func(c *cluster), change ...func(*ingest.Options)) {
+	t.Helper()
 	runCase(t, name, nodes, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level2})
+		c.commit(&fsm.ClusterOp{FeatureLevel: level})
 		test(c)
 	}, append([]func(*ingest.Options){func(o *ingest.Options) { o.Policy.Fill = true }}, change...)...)
 }
@@ -45,6 +51,8 @@ type scraper struct {
 	metrics  []string // the series of a target besides `up`; "native" is a histogram
 	weight   int
 	via      int
+	// firstInstance is the number of its first target.
+	firstInstance int
 
 	targets []scrapeTarget
 	shards  []shard
@@ -117,7 +125,7 @@ func (c *cluster) scrape(d time.Duration, servers ...*scraper) {
 		for _, s := range servers {
 			for i := range s.targets {
 				for t := &s.targets[i]; !t.next.After(c.now()); t.next = t.next.Add(s.interval) {
-					s.scrapeTarget(t, fmt.Sprint("t", i))
+					s.scrapeTarget(t, fmt.Sprint("t", s.firstInstance+i))
 				}
 			}
 			for i := range s.shards {

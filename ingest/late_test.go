@@ -18,13 +18,12 @@ import (
 func runLate(t *testing.T, name string, test func(c *cluster, a, b *scraper)) {
 	t.Helper()
 	runLateAt(t, fsm.Level5, name+", at level 5", test)
-	runLateAt(t, fsm.Level6, name, test)
+	runLateAt(t, fsm.FeatureLevel, name, test)
 }
 
 func runLateAt(t *testing.T, level uint64, name string, test func(c *cluster, a, b *scraper)) {
 	t.Helper()
-	runFills(t, name, 3, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: level})
+	runFillsAt(t, level, name, 3, func(c *cluster) {
 		a, b := c.newScrapers()
 		a.metrics = []string{"requests_total", "native"}
 		b.metrics = a.metrics
@@ -194,7 +193,7 @@ func TestImportWithTheNameOfAStandby(t *testing.T) {
 		c.scrape(time.Minute, a, b)
 		expectLate(c, 0)
 	})
-	runFills(t, "below its feature level", 1, func(c *cluster) {
+	runFillsAt(t, fsm.Level4, "below its feature level", 1, func(c *cluster) {
 		a, b := c.newScrapers()
 		c.scrape(time.Minute, a, b)
 		c.importHour(60, "__name__", "job:up:sum")

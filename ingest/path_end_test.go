@@ -8,14 +8,12 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
 func runSingleServer(t *testing.T, name string, test func(c *cluster)) {
 	t.Helper()
 	runFills(t, name, 3, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 		c.sendVia(3*time.Minute, a1, a2)
 		test(c)
 	})

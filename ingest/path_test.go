@@ -32,7 +32,6 @@ func (c *cluster) sendVia(d time.Duration, paths ...string) {
 func runPaths(t *testing.T, name string, test func(c *cluster)) {
 	t.Helper()
 	runFills(t, name, 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 		c.sendVia(3*time.Minute, a1, a2, b1, b2)
 		c.current("g", a1)
 		test(c)
@@ -92,8 +91,7 @@ func TestNamesOfPaths(t *testing.T) {
 		}
 		c.expect(400, c.collected("t", "1", true), by("g", "a%1Fn1"))
 	})
-	runFills(t, "below feature level 7", 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level6})
+	runFillsAt(t, fsm.Level6, "below feature level 7", 1, func(c *cluster) {
 		c.sendVia(time.Minute, a1, a2)
 		c.current("g", "a")
 		expect.Equal(c, "why it is ignored", c.leading().RecentlyIgnored()[0].Reason, ingest.IgnoredBelowLevel)

@@ -70,7 +70,6 @@ func TestMistakeInASparePathIsReported(t *testing.T) {
 	} {
 		for _, healthyFor := range []time.Duration{0, 3 * time.Minute} {
 			runFills(t, fmt.Sprint(name, " after ", healthyFor), 1, func(c *cluster) {
-				c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 				entries := entriesOfAPair()
 				expect.Equal(c, "report before", c.sendUntilPathsDiffer(healthyFor, entries), "")
 				test.mistake(entries)
@@ -88,7 +87,6 @@ func TestMistakeInASparePathIsReported(t *testing.T) {
 
 func TestHealthyPathsAreNeitherReportedNorAllDecoded(t *testing.T) {
 	runFills(t, "", 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 		entries := entriesOfAPair()
 		expect.Equal(c, "report", c.sendUntilPathsDiffer(5*time.Minute, entries), "")
 		share := c.leading().metric("highlander_ingest_standby_requests_decoded_total") / (5 * 300)

@@ -24,7 +24,6 @@ type senders struct {
 func runSenders(t *testing.T, name string, test func(s senders), change ...func(*ingest.Options)) {
 	t.Helper()
 	runFills(t, name, 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level5})
 		test(senders{c, map[string][]int64{}})
 	}, change...)
 }

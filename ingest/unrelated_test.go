@@ -21,6 +21,7 @@ type site struct {
 	who      []func(*http.Request)
 	instance string
 	metrics  []string
+	labels   []prompb.Label // of all series; the names sort behind "job"
 	backlog  []prompb.TimeSeries
 	last     []prompb.TimeSeries // its last request
 }
@@ -30,7 +31,10 @@ func (s senders) newSite(who []func(*http.Request), instance string) *site {
 }
 
 func (s *site) collect() {
-	s.backlog = append(s.backlog, scrapeOf(s.now(), s.instance, s.metrics...)...)
+	for _, ts := range scrapeOf(s.now(), s.instance, s.metrics...) {
+		ts.Labels = append(ts.Labels, s.labels...)
+		s.backlog = append(s.backlog, ts)
+	}
 }
 
 // sendRange sends a part of the backlog.

@@ -13,7 +13,6 @@ import (
 // An application pushes to the current server, and its clock is 50 s ahead.
 func TestPushedSamplesFromTheFutureDelayNoFailover(t *testing.T) {
 	runFills(t, "", 3, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 		a, b := c.newScrapers()
 		c.scrape(time.Minute, a, b)
 		atStart := c.filled()

@@ -12,7 +12,6 @@ import (
 func runLevel3(t *testing.T, name string, test func(c *cluster)) {
 	t.Helper()
 	runFills(t, name, 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
 		test(c)
 	})
 }
@@ -44,7 +43,7 @@ func (c *cluster) expectNoTimeAhead() {
 // The node and the current source are two hours ahead for a moment. At level 2 that is what a directory of 1.1.0 has.
 func TestCorrectedClocksEndNoFailover(t *testing.T) {
 	for name, isUpgraded := range map[string]bool{"while it leads": false, "in a directory of level 2": true} {
-		runFills(t, name, 1, func(c *cluster) {
+		runFillsAt(t, fsm.Level2, name, 1, func(c *cluster) {
 			if !isUpgraded {
 				c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
 			}
@@ -147,7 +146,6 @@ func TestCountersThatContradictTimestampsStopFills(t *testing.T) {
 // All clocks were two hours ahead while the standby filled a hole, and the group's time is not set back yet.
 func TestFillsOfAWrongTimeKeepNoCorrectedSampleOut(t *testing.T) {
 	runFills(t, "", 1, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level7})
 		c.leading().setClock(7200)
 		for i := range 30 {
 			ahead := c.now().Add(2 * time.Hour)

@@ -202,6 +202,13 @@ func (b *Buffer) Bytes(s Source) int64 {
 	return 0
 }
 
+// IsHalfFull reports whether the requests of all sources take more than half of the buffer.
+func (b *Buffer) IsHalfFull() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.index.used > b.index.max/2
+}
+
 // errGone means that a request is no longer in the buffer.
 var errGone = errors.New("the request is not buffered any more")
 

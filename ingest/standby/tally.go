@@ -21,6 +21,7 @@ const (
 	FailedScrape  // only the standby could not scrape the target
 	UnsafeFill    // its scrape is incomplete or too close to another, a counter would fall, or a clock is wrong
 	TooLate       // it fits a hole, and the log has gone on
+	OldBacklog    // it is older than the table, and its source may be a replica
 
 	// Nobody has compared a sample that is unexamined with the log.
 
@@ -37,14 +38,14 @@ const (
 var outcomeNames = [outcomes]string{
 	Stored: "stored", Covered: "covered",
 	RenamedTarget: "renamed_target", OnlyOnStandby: "only_on_standby", RuleOrAlert: "rule_or_alert",
-	FailedScrape: "failed_scrape", UnsafeFill: "unsafe_fill", TooLate: "too_late",
+	FailedScrape: "failed_scrape", UnsafeFill: "unsafe_fill", TooLate: "too_late", OldBacklog: "old_backlog",
 	FillsOff: "fills_off", Pinned: "pinned", TableFull: "table_full", TooOld: "too_old", NotJudged: "not_judged",
 }
 
 func (o Outcome) String() string { return outcomeNames[o] }
 
 // IsWithheld says whether the outcome is a reason to withhold a sample.
-func (o Outcome) IsWithheld() bool { return o >= RenamedTarget && o <= TooLate }
+func (o Outcome) IsWithheld() bool { return o >= RenamedTarget && o <= OldBacklog }
 
 // Outcomes counts samples by their outcome.
 type Outcomes [outcomes]uint64
@@ -75,6 +76,9 @@ func (t *Tally) Begin(samples uint64) {
 // Add counts samples.
 func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)) }
 
+// Has reports whether any sample has an outcome.
+func (t *Tally) Has(o Outcome) bool { return t.counts[o].Load() > 0 }
+
 // AddStoredApart counts samples that were stored in another way than as fills. That overrules their earlier outcomes.
 func (t *Tally) AddStoredApart(samples uint64) { t.storedApart.Add(uint32(samples)) }
 
@@ -104,12 +108,15 @@ func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 		result[Stored] += moved
 	}
 	overrule(&open)
+	overrule(&result[OldBacklog])
 	overrule(&result[TooLate])
 	for o := Covered; o < outcomes; o++ {
 		overrule(&result[o])
 	}
 	if t.IsLogged() {
 		rest = Covered
+		open += result[OldBacklog]
+		result[OldBacklog] = 0
 	}
 	result[rest] += open
 	return result

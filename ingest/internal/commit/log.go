@@ -69,7 +69,7 @@ func NewLog(node Node, state State, clock Clock, now func() time.Time) *Log {
 
 // command lists the commands that ingest writes.
 type command interface {
-	*fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp | *fsm.LateBatch |
+	*fsm.ReplicasSeen | *fsm.Switchover | *fsm.SwitchoverEnd | *fsm.ClockOp | *fsm.ClusterOp | *fsm.TenantOp | *fsm.LateBatch |
 		*fsm.GapWatch | *fsm.GapOp
 }
 

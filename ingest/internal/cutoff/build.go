@@ -19,11 +19,11 @@ type Switchover struct {
 	Guard   time.Duration // how far the clocks of two sources may differ
 	Present int64         // batches with later times come from a clock that has been set back since
 	SendsUp bool          // the group is known to have the metric `up`
-	// RulesLead is for how long before Boundary the new source's alerts and rules have been those of the group, in
-	// milliseconds. That is so if only the path changes.
-	RulesLead int64
 	// Reached is the new source's newest sample time at the switchover; 0: not known.
 	Reached int64
+	// IsLikelyReplica is set in a group that has had replicas, unless the new source has no name.
+	IsLikelyReplica bool
+	Path            *PathChange // nil unless both sources are paths of one server
 }
 
 // Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
@@ -33,14 +33,20 @@ type Builder struct {
 	// A table has supplied all that the log has from this index on, and after this sample time.
 	tableFrom  uint64
 	tableAfter int64
+	readings   []wire.Reading
 }
 
 // NewBuilder returns a Builder that knows no series yet.
 func NewBuilder(of Switchover) *Builder {
 	c := &Cutoffs{
 		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
-		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(), rulesFrom: of.Boundary - of.RulesLead,
+		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(), rulesFrom: of.Boundary,
+		path: of.Path, scrapeTimes: map[int64]bool{},
 	}
+	if of.Path != nil {
+		c.rulesFrom = of.Path.TookOverAt
+	}
+	c.progress = progress{reached: none, mayHaveBacklog: of.IsLikelyReplica}
 	c.liveRulesFrom = min(c.rulesFrom, cmp.Or(of.Reached, c.rulesFrom))
 	c.gaps.hasUp.Store(of.SendsUp)
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
@@ -66,12 +72,25 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 		if !s.IsFill && s.Source != fsm.ServerOf(b.of.Former) {
 			n |= isOfOther
 		}
+		if !s.IsScraped && b.mayBeCopied(s.Source) {
+			n |= fingerprintOf(s.Value)
+		}
 		series.raise(s.Hash, n)
 		highest = max(highest, s.Time)
 	}
 	if highest <= b.believed(b.of.Present) {
 		b.cutoffs.series, b.cutoffs.highest = series, highest
 		b.tableFrom, b.tableAfter = from, t.UnknownUpTo()
+		for address, at := range t.LoggedScrapes() {
+			b.addScrape(address, at)
+		}
+	}
+}
+
+// addScrape records a scrape in the log, if the new source may have the same one under other labels.
+func (b *Builder) addScrape(address uint64, at int64) {
+	if b.of.IsLikelyReplica && b.of.Path == nil {
+		b.cutoffs.targets.addScrape(address, at)
 	}
 }
 
@@ -110,7 +129,10 @@ func (b *Builder) Use(d *recent.Decoded) {
 		if isOfOtherSource {
 			n |= isOfOther
 		}
-		c.series.raise(d.Hashes[i], n)
+		if s.IsUp() && !s.HasStaleMarker() {
+			b.addScrape(addressOf(d.Scan, i), at)
+		}
+		c.series.raise(d.Hashes[i], n|b.describeValue(d, i, at))
 		c.highest = max(c.highest, at)
 	}
 }

@@ -49,7 +49,7 @@ func build(boundary int64, table *fill.Table, log ...*recent.Decoded) (c *cutoff
 // cutoffOf returns the cutoff for a buffered request with one series.
 func cutoffOf(t *testing.T, c *cutoff.Cutoffs, s prompb.TimeSeries) int64 {
 	d := batch(t, 0, "", 0, s)
-	return c.ForRequest(d.Scan, d.Hashes, true)(d.Hashes[0])
+	return c.ForRequest(cutoff.Request{Request: d.Scan, Hashes: d.Hashes, BufferedAt: 1}, cutoff.Pushed{})(d.Hashes[0])
 }
 
 // The log has lost the entries of a series. Then samples of this series may have been delivered up to the beginning of the log, or up to
@@ -139,7 +139,7 @@ func TestOnlySamplesOfScrapesShowAGap(t *testing.T) {
 	c, _ := build(395_000, nil, old)
 	write := func(series prompb.TimeSeries) {
 		d := batch(t, 0, "", 0, series)
-		c.ForRequest(d.Scan, d.Hashes, false)
+		c.ForRequest(cutoff.Request{Request: d.Scan, Hashes: d.Hashes}, cutoff.Pushed{})
 		c.NoteFirstSample(d.Hashes[0], series.Samples[0].Timestamp)
 	}
 	write(fixture.Series("up", 402_000))

@@ -24,9 +24,12 @@ type Cutoffs struct {
 	// 30 s as the current source are older than the former source's last sample.
 	liveRulesFrom int64
 
-	passedOthers atomic.Bool // the new source has sent a sample well above others
-	begun        atomic.Int64
-	gaps         gapMeter
+	path        *PathChange
+	scrapeTimes map[int64]bool // of the samples of `up` that were read from the log
+	targets     renamedTargets
+	progress    progress
+	begun       atomic.Int64
+	gaps        gapMeter
 }
 
 // Series returns the number of series that have a cutoff of their own.

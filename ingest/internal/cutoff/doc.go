@@ -5,5 +5,8 @@
 //	series.go    the one list that has them
 //	cutoffs.go   Cutoffs, and the cutoff of one series
 //	request.go   the cutoffs for the series of one request
+//	unlogged.go  the cutoff of series that the log lacks
+//	renamed.go   series that the log has under other labels
+//	pushed.go    series that both sources receive, perhaps out of order
 //	gap.go       the largest gap between the two sources
 package cutoff

@@ -6,34 +6,46 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-const (
-	// alertSilence is how long the old source may have sent nothing of an alert that it still had.
-	alertSilence = time.Minute
-	// shardSkew is how far one shard of a source is expected to be behind another.
-	shardSkew = 15 * time.Second
-)
+// alertSilence is how long the old source may have sent nothing of an alert that it still had.
+const alertSilence = time.Minute
 
-// ForRequest returns the cutoffs for the series of one request of the new source, by their hashes. Those of a buffered
-// request are later if the log already has samples of the series from the new source. Two kinds of series that the old
-// source has not sent lately have a rule of their own:
+// Request is a request of the new source.
+type Request struct {
+	*wire.Request
+	Hashes []uint64
+	// BufferedAt is when the request entered the standby buffer, in Unix milliseconds. It is 0 for a live request.
+	BufferedAt int64
+}
+
+// ForRequest returns the cutoffs for the series of one request, by their hashes. Those of a buffered request are later if the
+// log already has samples of the series from the new source. Three kinds of series have a rule of their own:
 //
-//   - An alert or the result of a recording rule begins at the switchover. Before it, those of the old source counted.
-//   - Any other series has no cutoff if the request was scraped after the log's part began. Its samples are new even if
-//     their times are old, as with exporters of cloud metrics.
-func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) func(hash uint64) int64 {
-	c.NoteRequest(r.Counts)
-	c.gaps.noteScrapes(r)
-	isRecent, alerts := c.isScrapedAfterOthers(r, hashes), c.alertsOfNewSource(r, hashes)
+//   - An alert or the result of a recording rule that the old source did not have begins at the switchover.
+//   - Any other series that the log lacks has no cutoff unless the old source has delivered the request's period; see unlogged.go.
+//   - A pushed series has no cutoff where the new source goes back in time; see pushed.go.
+func (c *Cutoffs) ForRequest(r Request, pushed Pushed) func(hash uint64) int64 {
+	c.NoteRequest(r)
+	c.gaps.noteScrapes(r.Request)
+	ofUnlogged, alerts := c.cutoffOfUnlogged(r), c.alertsOfNewSource(r.Request, r.Hashes)
+	renamed := c.cutoffsOfRenamed(r)
+	isBuffered := r.BufferedAt != 0
 	return func(hash uint64) int64 {
+		if pushed.GoesBack[hash] {
+			return c.copiesAfter()
+		}
 		n := c.series.get(hash)
 		cutoff := c.cutoffOf(n)
+		if !n.has(isLogged) && (!alerts[hash] || c.path != nil) {
+			cutoff = ofUnlogged
+		}
+		if upTo, isRenamed := renamed[hash]; isRenamed {
+			cutoff = max(cutoff, upTo)
+		}
 		switch {
 		case alerts[hash] && isBuffered:
 			cutoff = max(cutoff, c.rulesFrom)
 		case alerts[hash]:
 			cutoff = max(cutoff, c.liveRulesFrom)
-		case isRecent && !n.has(isLogged):
-			cutoff = none
 		}
 		if isBuffered {
 			cutoff = max(cutoff, c.backfilledUpTo(hash))
@@ -42,7 +54,7 @@ func (c *Cutoffs) ForRequest(r *wire.Request, hashes []uint64, isBuffered bool) 
 	}
 }
 
-// Covers says whether a request has nothing but samples that ForRequest would deduplicate. It changes no cutoff, so it may
+// Covers says whether a request has nothing but samples at or below the cutoffs of their series. It changes no cutoff, so it may
 // look at requests in any order. It may say no where ForRequest would leave nothing either.
 func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 	if r.Counts.MaxTime > c.highest || r.Protocol == wire.V1 && r.Counts.Metadata > 0 {
@@ -58,28 +70,6 @@ func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 		}
 	}
 	c.gaps.noteScrapes(r) // the old source may have lost another shard of these scrapes
-	return true
-}
-
-// NoteRequest notes how far the new source has come. ForRequest includes that.
-func (c *Cutoffs) NoteRequest(counts wire.Counts) {
-	if counts.MaxTime > c.others+shardSkew.Milliseconds() {
-		c.passedOthers.Store(true)
-	}
-}
-
-// isScrapedAfterOthers says whether all samples of a request were scraped after the time others. The new source must
-// be well past that time, and no series that has ordinary times in the log may show the opposite.
-func (c *Cutoffs) isScrapedAfterOthers(r *wire.Request, hashes []uint64) bool {
-	if !c.state.HoldsLog() || !c.passedOthers.Load() {
-		return false
-	}
-	for i := range r.Series {
-		s := &r.Series[i]
-		if s.Counts.Samples() > 0 && s.Counts.MinTime <= c.others && c.cutoffOf(c.series.get(hashes[i])) > c.others {
-			return false
-		}
-	}
 	return true
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/offheap"
 )
 
-// newest is the newest sample of a series in the log: its time in the upper bits, and flags in the lowest eight. It is
-// zero for a series that the log lacks.
+// newest is the newest sample of a series in the log: its time in the upper bits, then a fingerprint of its value, and
+// flags. It is zero for a series that the log lacks.
 type newest int64
 
 const (
@@ -17,12 +17,15 @@ const (
 	isEnded          // the sample is a stale marker
 	isOfOther        // it is from a source that was current before the one that is replaced
 	hasBegun         // the new source has sent a later sample
+	isCopied         // the new source has sent that very sample; see pushed.go
 
-	flagBits = 8
+	fingerprintMask newest = 0xffe0 // zero unless the series may be pushed
+
+	flagBits = 16
 	timeMin  = -1 << (63 - flagBits)
 )
 
-func newestAt(ms int64) newest { return newest(max(ms, timeMin)<<flagBits) | isLogged }
+func newestAt(ms int64) newest { return newest(min(max(ms, timeMin), -timeMin-1)<<flagBits) | isLogged }
 
 func (n newest) time() int64 { return int64(n) >> flagBits }
 

@@ -26,7 +26,7 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 		return drop(hasEndedAlready)
 	case h.kind == wire.StaleMarker:
 	case r.last == never && from != t.current:
-		if h.time <= t.unknownUpTo+t.Guard.Milliseconds() {
+		if h.time <= t.oldUpTo() {
 			return drop(olderThanTable)
 		}
 	case t.wouldFall(r, from, h.reading()):

@@ -71,6 +71,7 @@ func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i := range t.sources {
 		if standby := sourceID(i + 1); standby != t.current {
 			c, o := t.compareWith(standby, horizon)
+			t.reviewRenamed(standby, o)
 			t.reviewReplica(standby, o)
 			list = append(list, c)
 		}
@@ -127,6 +128,12 @@ func (c *comparing) sortTarget(g *target) {
 	ofCurrent := g.presenceOf(c.current)
 	ofStandby := g.presenceOf(c.standby)
 	c.longest = max(c.longest, g.step.interval())
+	if c.Kinship == Undecided && ofStandby.newest() > c.oldUpTo() {
+		c.ownTargets++
+		if c.findRenamed(g, c.standby, c.current, ofStandby.newest()) != nil {
+			c.renamedTargets++
+		}
+	}
 	currentHas := c.isScraping(g, ofCurrent)
 	standbyHas := c.isScraping(g, ofStandby)
 	if currentHas && ofCurrent.isUp() {
@@ -280,6 +287,22 @@ func (c *comparing) compareMetrics() {
 // failure. A metric that the target gains just then looks as if the current source had dropped it.
 func (c *comparing) liesAtFailure(p fsm.Period) bool {
 	return p.From > c.failingFrom && p.To <= c.failingFrom+2*c.longest+c.Delay.Milliseconds()
+}
+
+// SlowestJob returns the job with the longest scrape interval among the current source's targets. The interval is 0 if no
+// target has a known one.
+func (t *Table) SlowestJob() (job string, interval time.Duration) {
+	for i := range t.targets.list {
+		g := &t.targets.list[i]
+		if !g.step.isConfirmed() || g.presenceOf(t.current).hasLeft {
+			continue
+		}
+		if own := (time.Duration(g.step.measured()) * time.Millisecond).Round(time.Second); own > interval {
+			job = g.job
+			interval = own
+		}
+	}
+	return job, interval
 }
 
 // Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It

@@ -11,7 +11,12 @@ import (
 // Each sample of a standby gets one standby.Outcome, in the tally of its request. The rules say why a sample is not
 // written. Whether it is covered is a fact about the log, which this file finds out.
 
-func (t *Table) usualIntervalOf(r *row) int64 { return cmp.Or(t.intervalOf(r), holes.PresumedInterval) }
+func (t *Table) usualIntervalOf(r *row) int64 {
+	if r.has(hasOwnTimes) {
+		return cmp.Or(t.intervalOf(r), holes.PresumedInterval)
+	}
+	return t.targetOf(r).interval()
+}
 
 // outcomeOfDropped returns the outcome of a held sample that is not written. next is the current source's next sample,
 // or nil.
@@ -32,6 +37,8 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 		return standby.Covered
 	case next != nil && next.Kind != wire.StaleMarker && holes.Covers(next.Time-h.time, interval):
 		return standby.Covered
+	case why == sourceNeverCaughtUp:
+		return standby.OldBacklog
 	case why == olderThanTable:
 		return standby.TooOld
 	case why == scrapeIsUnknown:
@@ -113,6 +120,9 @@ const withheldShareMin = 0.01
 // countForStatus records the outcome of a sample for the status. The first one in a row that is withheld does not count:
 // wherever a series begins or ends, one server sees it for a moment longer.
 func (t *Table) countForStatus(r *row, o standby.Outcome) {
+	if o == standby.OldBacklog { // it may yet be stored
+		return
+	}
 	isFirst := o.IsWithheld() && !r.has(wasWithheld)
 	r.set(wasWithheld, o.IsWithheld())
 	if isFirst {

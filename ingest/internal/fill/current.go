@@ -36,6 +36,8 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 		return a.admitBesideAddresses(r, s)
 	case s.Time < r.last && r.lastBy == a.current && a.isAlone(a.current):
 		return true // it sends its backlog after newer samples, and no replica has stood in for it
+	case s.Time < r.last && a.body.GoesBack[r.hash]:
+		return true
 	case sc == nil:
 		return a.admitWithoutScrape(r, g, s)
 	}

@@ -13,8 +13,9 @@
 // table, g a target, sc a scrape, r the row of a series, and h a held sample.
 //
 //	table.go     Table, and the rows of its series; index.go finds them
-//	sources.go   the sources as wholes: which of them are replicas; addresses.go finds one that has several addresses
-//	unrelated.go a standby that is no replica; successor.go says whether a new current source is one
+//	sources.go   the list of sources; addresses.go finds one that has several addresses
+//	replicas.go  decides which sources are replicas; successor.go collects the evidence for a new current source
+//	unrelated.go a standby that is not a replica; backlog.go has one whose samples are older than the table
 //	relation.go  whether a standby's target is shared, renamed or extra; metrics.go has the names of metrics for that
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
 //	federation.go  federated targets, of which a healthy source leaves out scrapes
@@ -28,7 +29,7 @@
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
-//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
+//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence; own_wait.go limits that
 //	exchange.go  a sample of the current source is left out only for another one of its series
 //	await.go     when a request waits for another source
 //	release.go   Release; due.go says which targets it can skip

@@ -23,7 +23,7 @@ type heldOfTarget struct {
 func (t *Table) countHeld(g *target, h *held) {
 	rq := &t.held.requests[h.request]
 	at := min(h.time, rq.scraped)
-	if h.kind == wire.StaleMarker || rq.own != nil { // see isOvertakenEnd and ageOwn
+	if h.kind == wire.StaleMarker || rq.own != nil { // see isOvertakenEnd and hasExpiredOwn
 		at = never
 	}
 	if g.held.count == 0 || at < g.held.earliest {
@@ -71,7 +71,7 @@ func (g *target) mayHaveDue(horizon Horizon) bool {
 // mayHaveDue is false if the current source is not yet overdue for any held sample.
 func (t *Table) mayHaveDue(horizon Horizon) bool {
 	isOld := func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }
-	if !slices.ContainsFunc(t.held.requests, isOld) {
+	if !t.hasOldOwn() && !slices.ContainsFunc(t.held.requests, isOld) {
 		return false
 	}
 	for i := range t.targets.list {

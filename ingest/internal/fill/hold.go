@@ -66,11 +66,11 @@ func (t *Table) OldestHeld() (arrived int64, ok bool) {
 // outcomes in the item's tally. Before the same request is shown again, ForgetHeld must be called. age is the time since
 // the request arrived.
 //
-// hasLate says that a source without a replica has sent samples that the table cannot put in order. They have no outcome yet.
+// hasLate says that the request has samples that only a late batch can store, if their source is not a replica.
 func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) (hasLate bool) {
 	item.Tally.Begin(b.Counts.Samples())
 	settled := t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
-	hasLate = settled[standby.NotJudged] > 0
+	hasLate = settled[standby.NotJudged]+settled[standby.OldBacklog] > 0
 	settled[standby.NotJudged] = 0
 	for o, samples := range settled {
 		item.Tally.Add(standby.Outcome(o), samples)
@@ -95,6 +95,7 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	t.hasSeen = true
 	sender := t.source(from)
 	sender.buffered = max(sender.buffered, newest)
+	t.recordUpsOfStandby(from, b)
 	t.recordRequest(from, newest, of.scraped)
 	of.scraped = max(of.scraped, newest)
 	of.holds = 1
@@ -141,6 +142,9 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 		return standby.Covered, false
 	}
 	t.recordOfStandby(r, from, s)
+	if s.Time <= t.backlogUpTo(from) {
+		return standby.OldBacklog, false
+	}
 	if t.writesAlone(r, from) {
 		return t.holdOfUnrelated(r, h)
 	}
@@ -343,6 +347,7 @@ func (t *Table) ForgetHeld() { t.forgetHeld(t.current) }
 
 // forgetHeld keeps the counts of one source's scrapes, whose requests are in the log and will not be shown again.
 func (t *Table) forgetHeld(logged sourceID) {
+	t.needsRereading = false
 	for i := 0; t.hasSeen && i < len(t.rows); i++ {
 		r := &t.rows[i]
 		if r.seenBy != t.current {

@@ -58,6 +58,7 @@ const (
 	scrapeIsSkipped                             // its scrape is not needed, or cannot be trusted
 	scrapeIsUnknown                             // the table had no room for its scrape, or has forgotten it
 	olderThanTable                              // the log may have the series at that time without the table knowing
+	sourceNeverCaughtUp                         // see hasWaitedInVain
 	counterWouldFall                            // see judgeFall
 	alertOfStandby                              // alerts are never filled
 	notBetweenNeighbours                        // see liesBetween

@@ -189,28 +189,3 @@ func (t *Table) freeOwn() {
 		return !isHeld[own]
 	})
 }
-
-// ownIdleMax is how many calls of Expire a postponed sample waits at most. A source that has died makes nothing overdue.
-const ownIdleMax = 3
-
-func (t *Table) ageOwn() {
-	for i := range t.held.requests {
-		if rq := &t.held.requests[i]; rq.own != nil {
-			rq.own.idle++
-			if rq.own.idle >= ownIdleMax {
-				rq.scraped = never
-			}
-		}
-	}
-}
-
-// hasExpiredOwn says whether a series has a postponed sample of the current source that may wait no longer.
-func (t *Table) hasExpiredOwn(r *row) bool {
-	if len(t.own.requests) == 0 || t.own.requests[0].idle < ownIdleMax { // the first is the oldest
-		return false
-	}
-	return t.held.contains(r, forever, func(h *held) bool {
-		rq := &t.held.requests[h.request]
-		return rq.own != nil && rq.source == t.current && rq.own.idle >= ownIdleMax
-	})
-}

@@ -60,6 +60,7 @@ type delay struct {
 
 func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	g := t.targetOf(r)
+	g.reviewUnknownInterval(t.clock)
 	d := delay{interval: g.interval()}
 	if !g.hasScrapes() {
 		d.interval = cmp.Or(t.intervalOf(r), d.interval)
@@ -114,6 +115,9 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 		return wait(notDue)
 	}
 	isTooEarlyToTell := t.roleOf(from) == Undecided
+	if isTooEarlyToTell && t.hasWaitedInVain(from, d) {
+		return drop(sourceNeverCaughtUp)
+	}
 	// In a group without `up`, finding that out takes a minute. A target that the current source lacks need not wait so long:
 	// it is filled either way, unless the rules for a replica would drop the sample.
 	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h) || t.judgeOrder(r, h).isDecided()) {

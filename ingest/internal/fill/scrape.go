@@ -155,6 +155,7 @@ func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 		}
 		g.scrapes = append(make([]scrape, 0, size+more), g.scrapes...)
 	}
+	g.reviewUnknownInterval(at)
 	g.found = g.search(at)
 	g.scrapes = slices.Insert(g.scrapes, g.found, scrape{time: at, source: source})
 	return &g.scrapes[g.found]

@@ -31,6 +31,8 @@ type source struct {
 	newestUp   int64
 	resumed    int64 // when it began to send or to scrape, or began again after a pause
 	round      int64 // the shortest distance between two scrapes of a target; 0: not known
+	ups        upTimes
+	isReviewed bool // Compare has looked for renamed targets since the source caught up
 }
 
 // sourceList has the sources of a table, and knows which of them are replicas.
@@ -40,6 +42,8 @@ type sourceList struct {
 	// The number of replica sets, and the last one that was made; see source.replicaSet.
 	replicaSets, lastReplicaSet int
 	hasAddresses                bool // some source is the current one under another address
+	hadReplicas                 bool // see SetHadReplicas
+	needsRereading              bool
 }
 
 func (ss *sourceList) source(id sourceID) *source { return &ss.sources[id-1] }
@@ -55,12 +59,17 @@ func (ss *sourceList) sourceID(name string) sourceID {
 		return 0
 	}
 	id := sourceID(len(ss.sources) + 1)
-	_, err := netip.ParseAddr(name)
 	ss.sources = append(ss.sources, source{
-		name: name, replicaSet: ss.newReplicaSet(), isUnnamed: err == nil,
+		name: name, replicaSet: ss.newReplicaSet(), isUnnamed: IsUnnamed(name),
 		first: forever, heard: forever, newest: never, buffered: never, newestUp: never, resumed: never, overlapped: never,
 	})
 	return id
+}
+
+// IsUnnamed reports whether a source is known only by its address.
+func IsUnnamed(source string) bool {
+	_, err := netip.ParseAddr(fsm.ServerOf(source))
+	return err == nil
 }
 
 const sourcesMax = int(someSource) - 1
@@ -115,120 +124,6 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 		}
 	}
 }
-
-// areKnownUnrelated says whether two sources have been compared for long enough, and share nothing. A target that moves from one
-// to the other does not change that: both must go on scraping it.
-func (ss *sourceList) areKnownUnrelated(a, b sourceID) bool {
-	isSettled := func(id sourceID) bool { return id != 0 && (id == ss.current || ss.isUnrelated(id)) }
-	return isSettled(a) && isSettled(b)
-}
-
-// joinIfShared records that a source has a series, which another one may have had before. Where there are targets, a rule
-// proves nothing: unrelated servers may have one with the same labels, such as a watchdog.
-func (t *Table) joinIfShared(r *row, from sourceID) {
-	if t.replicaSets == 1 || r.has(isAlert) {
-		return
-	}
-	if r.has(isRule) && len(t.targets.byMoment) > 0 {
-		return
-	}
-	for _, other := range [...]sourceID{r.lastBy, r.seenBy} {
-		if other != from && (!t.targetOf(r).hasScrapes() || !t.areKnownUnrelated(from, other)) {
-			t.join(from, other)
-		}
-	}
-}
-
-func (ss *sourceList) join(a, b sourceID) {
-	if a == 0 || b == 0 || ss.source(a).replicaSet == ss.source(b).replicaSet {
-		return
-	}
-	kept := ss.source(a).replicaSet
-	ended := ss.source(b).replicaSet
-	for i := range ss.sources {
-		if ss.sources[i].replicaSet == ended {
-			ss.sources[i].replicaSet = kept
-		}
-	}
-	ss.replicaSets--
-}
-
-// isReplica says whether a source has been seen to overlap with the current one.
-func (ss *sourceList) isReplica(id sourceID) bool {
-	return ss.current == 0 || ss.source(id).replicaSet == ss.source(ss.current).replicaSet
-}
-
-// isUnrelated says whether a source has shared nothing while the current one went through two rounds of scrapes, however
-// little it has sent. All that such a source sends is filled.
-func (ss *sourceList) isUnrelated(id sourceID) bool {
-	if ss.isReplica(id) {
-		return false
-	}
-	s := ss.source(id)
-	current := ss.source(ss.current)
-	round := max(cmp.Or(s.round, holes.PresumedInterval/2), cmp.Or(current.round, holes.PresumedInterval/2))
-	return current.newest-max(s.heard, current.first) >= 2*round
-}
-
-func (ss *sourceList) roleOf(id sourceID) Role {
-	switch {
-	case ss.isAddressOfCurrent(id):
-		return SameServer
-	case ss.isReplica(id):
-		return Replica
-	case ss.isUnrelated(id):
-		return Unrelated
-	}
-	return Undecided
-}
-
-// startMax is how long a server may take from its first rule to its first scrape.
-const startMax = 5 * 60_000
-
-// mayBeStarting says whether a source may be a replica that has evaluated rules, and has not scraped yet.
-func (ss *sourceList) mayBeStarting(id sourceID) bool {
-	s := ss.source(id)
-	if ss.isReplica(id) || s.newestUp != never {
-		return false
-	}
-	current := ss.source(ss.current)
-	return current.newestUp != never && current.newest-max(s.heard, current.first) < startMax
-}
-
-// overlap is what a comparison has found of the present targets of a standby and the current source.
-type overlap struct {
-	hasCommon                      bool // one is shared or renamed
-	currentScrapes, standbyScrapes bool // it has a good one
-}
-
-// overlapMemory is how long two sources stay replicas while each scrapes well, and none of the other's targets.
-const overlapMemory = 3 * 60_000
-
-// reviewReplica ends the memory that a source is a replica. Agents that share out targets look like replicas when one
-// moves. A new external label does not end it, because it only renames.
-func (t *Table) reviewReplica(id sourceID, o overlap) {
-	s := t.source(id)
-	areDisjoint := o.currentScrapes && o.standbyScrapes && !o.hasCommon
-	switch {
-	case !areDisjoint, !t.isReplica(id), s.overlapped == never:
-		s.overlapped = t.clock
-	case t.clock-s.overlapped >= overlapMemory && t.current != 0:
-		s.replicaSet = t.newReplicaSet()
-	}
-}
-
-// isAlone says whether no other source overlaps with one.
-func (ss *sourceList) isAlone(id sourceID) bool {
-	for i := range ss.sources {
-		if sourceID(i+1) != id && ss.sources[i].replicaSet == ss.source(id).replicaSet {
-			return false
-		}
-	}
-	return true
-}
-
-// hasNoReplica says whether a source shares no target with any other, so that its samples need no wait.
-func (ss *sourceList) hasNoReplica(id sourceID) bool { return ss.isUnrelated(id) && ss.isAlone(id) }
 
 // LooksScraped says whether most series have a job and an instance, and are no results of rules.
 func (t *Table) LooksScraped() bool { return t.ofTargets > 0 }

@@ -2,6 +2,8 @@ package fill
 
 const (
 	stepMax = 10 * 60_000
+	// slowestInterval is the longest scrape interval that the waits for a standby allow for.
+	slowestInterval = 5 * 60_000
 	// A confirmed interval is replaced by a distance that comes so often in a row. Until a longer one is
 	// known, a standby's scrapes are stored between those of the current source. Two holes of one length are rare.
 	repeatsToShorten  = 3
@@ -17,6 +19,8 @@ type step struct {
 	other int32
 	// isThinned says that a healthy source leaves out single scrapes; see federation.go.
 	isThinned bool
+	// seemsSlow says that the target has been known for over a minute before any source scraped it twice.
+	seemsSlow bool
 }
 
 const (

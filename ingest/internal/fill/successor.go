@@ -1,7 +1,6 @@
 package fill
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -24,6 +23,7 @@ type Successor struct {
 	isShared bool // it has a series or a target of another source
 	// Unrelated servers may have a rule with the same labels, such as a watchdog. But so has a replica that has not scraped yet.
 	sharesRule bool
+	ups        upTimes
 
 	times                  map[uint64]fsm.Period         // by series
 	span, spanBesidesRules int64                         // the longest of them
@@ -49,6 +49,7 @@ const (
 // CompareSuccessor compares a request of the new source with the table. It says whether any request has shown a replica.
 func (t *Table) CompareSuccessor(s *Successor, b Body) (isReplica bool) {
 	id := t.sourceID(s.source)
+	t.recordUpTimes(&s.ups, b)
 	isOther := func(source sourceID) bool { return source != 0 && source != id }
 	for i := range b.Series {
 		if !isTracked(&b.Series[i]) {
@@ -117,12 +118,25 @@ func (g *target) isScrapedBesides(source sourceID) bool {
 func (t *Table) JudgeSuccessor(s *Successor) Succession {
 	id := t.sourceID(s.source)
 	former := t.sourceID(s.former)
-	switch {
-	case id == 0, former == 0:
+	if id == 0 || former == 0 {
 		return NoEvidence
-	case s.isShared, !t.isAlone(id):
-		return OfReplica
 	}
+	e := evidence{overlaps: s.isShared || !t.isAlone(id), ups: s.ups}
+	isComparable := e.overlaps || t.completeEvidence(&e, s, id, former)
+	switch role := t.judge(id, e); {
+	case role == Replica:
+		return OfReplica
+	case !isComparable, e.looksRenamed:
+		return NoEvidence
+	case role == Undecided:
+		return NeedsRound
+	}
+	return OfUnrelated
+}
+
+// completeEvidence adds what the table shows about a Successor that shares nothing. It reports whether the log has a round
+// of the former source to compare with.
+func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID) (hasFormerRound bool) {
 	span := s.span
 	var ignored rowFlags
 	if s.sharesRule {
@@ -131,23 +145,18 @@ func (t *Table) JudgeSuccessor(s *Successor) Succession {
 	}
 	// A source has had a round if it has continued a series.
 	isContinuedBy := func(r *row, source sourceID) bool { return r.lastBy == source && !r.has(followsHole|ignored) }
-	hasFormerRound := false
 	wasFilled := false
 	for i := range t.rows {
 		hasFormerRound = hasFormerRound || isContinuedBy(&t.rows[i], former)
 		wasFilled = wasFilled || isContinuedBy(&t.rows[i], id) && t.rows[i].has(isMixed)
 	}
-	switch {
-	case !hasFormerRound:
-		return NoEvidence
-	case wasFilled: // it was found to be unrelated while it was a standby
-		return OfUnrelated
-	case t.mayBeRenamed(s, id, former):
-		return NoEvidence
-	case span < cmp.Or(t.source(former).round, holes.PresumedInterval/2)*7/8:
-		return NeedsRound
+	if wasFilled { // it was found to be unrelated while it was a standby
+		*e = evidence{isComplete: true}
+		return hasFormerRound
 	}
-	return OfUnrelated
+	e.looksRenamed = t.mayBeRenamed(s, id, former)
+	e.isComplete = span >= t.source(former).usualRound()*7/8
+	return hasFormerRound
 }
 
 // mayBeRenamed is findRenamed for a Successor. It is false for senders without names: any two sites have a localhost:9100.

@@ -28,6 +28,8 @@ type Body struct {
 	// Present is set if later samples have another clock than their source's; see fsm.FlagAhead.
 	Present  int64
 	NodeTime int64 // the leader's own clock, which the group's time follows only after a while; 0: not known
+	// GoesBack has the hashes of pushed series whose older samples must be stored although another source has sent newer ones.
+	GoesBack map[uint64]bool
 }
 
 // Reached returns how far the source of a request has come.
@@ -238,11 +240,13 @@ func (t *Table) Series() int { return len(t.rows) }
 
 // LoggedSeries is the newest sample that the log has of a series.
 type LoggedSeries struct {
-	Hash    uint64
-	Time    int64
-	Source  string
-	IsEnded bool // it is a stale marker
-	IsFill  bool
+	Hash      uint64
+	Time      int64
+	Value     float64
+	Source    string
+	IsEnded   bool // it is a stale marker
+	IsFill    bool
+	IsScraped bool // the series has the times of its target's scrapes
 }
 
 // Logged yields each series that has a row, and a sample in the log.
@@ -254,10 +258,24 @@ func (t *Table) Logged() iter.Seq[LoggedSeries] {
 				continue
 			}
 			s := LoggedSeries{Hash: r.hash, Time: r.last, IsEnded: r.has(isEnded), IsFill: r.has(isFilled)}
+			s.Value = r.value
+			s.IsScraped = r.has(isScraped)
 			if r.lastBy != 0 {
 				s.Source = t.source(r.lastBy).name
 			}
 			if !yield(s) {
+				return
+			}
+		}
+	}
+}
+
+// LoggedScrapes yields the hash of each target's job and instance, with the time of its newest good scrape in the log.
+func (t *Table) LoggedScrapes() iter.Seq2[uint64, int64] {
+	return func(yield func(address uint64, at int64) bool) {
+		for i := range t.targets.list {
+			g := &t.targets.list[i]
+			if last := g.before(forever, isTakenAndGood); last != nil && !yield(g.address, last.time) {
 				return
 			}
 		}

@@ -155,8 +155,23 @@ func (t *Table) removeUnusedTargets() {
 	slices.Sort(ts.unused) // not in the order of the map
 }
 
-// interval returns the scrape interval, or Prometheus' default while it is not known.
-func (g *target) interval() int64 { return cmp.Or(g.step.interval(), holes.PresumedInterval) }
+// interval returns the scrape interval. Until that is known, it returns Prometheus' default, or a long one if the target
+// has gone without a second scrape for longer than the default.
+func (g *target) interval() int64 {
+	if g.step.seemsSlow {
+		return cmp.Or(g.step.interval(), slowestInterval)
+	}
+	return cmp.Or(g.step.interval(), holes.PresumedInterval)
+}
+
+// reviewUnknownInterval is called with a sample time that some source has reached.
+func (g *target) reviewUnknownInterval(reached int64) {
+	if g.step.usual == 0 && !g.hasLeft && !g.step.seemsSlow {
+		g.step.seemsSlow = slices.ContainsFunc(g.sources, func(p presence) bool { return reached-p.first > slowAfter })
+	}
+}
+
+const slowAfter = holes.PresumedInterval + holes.PresumedInterval/8
 
 // hasScrapes says whether the group has the metric `up` of the target.
 func (g *target) hasScrapes() bool { return len(g.sources) > 0 }

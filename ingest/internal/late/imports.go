@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
 )
 
 const (
@@ -62,6 +63,32 @@ func (m *Imports) Suspects(b Body, believed int64) bool {
 		m.importingUntil = sourceNewest + followFor
 	}
 	return true
+}
+
+// HasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a series.
+func (m *Imports) HasOldScrape(b Body) bool {
+	if b.Counts.MinTime >= m.newest-farBehind && m.importing == nil {
+		return false
+	}
+	for i := range b.Series {
+		s := &b.Series[i]
+		if s.IsUp() && b.hasSamples(i) && (s.Counts.MinTime < m.newest-farBehind || m.importing[b.Hashes[i]]) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasSeriesOfTargets reports whether any series has a job and an instance.
+func (b Body) HasSeriesOfTargets() bool {
+	var labels []wire.Label
+	for i := range b.Series {
+		labels = b.Labels(i, labels[:0])
+		if _, address := holes.Describe(&b.Series[i], labels); address.IsOfTarget() {
+			return true
+		}
+	}
+	return false
 }
 
 func hasAlerts(b Body) bool {

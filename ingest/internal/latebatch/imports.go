@@ -39,7 +39,10 @@ func (r *round) searchSuspects(ctx context.Context) (suspects []*request, search
 	search = new(late.Search)
 	hasRoom := true
 	for _, q := range r.requests {
-		if !q.isSuspect || !hasRoom {
+		if q.isSuspect && r.isBacklogOfScrapes(q) {
+			q.isSuspect = false
+		}
+		if !q.isSuspect || !hasRoom || r.mayBeBacklogOfScrapes(q) {
 			continue
 		}
 		err := r.readBuffered(q, func(_ *decode.Request, body late.Body) error {

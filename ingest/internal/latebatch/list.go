@@ -35,8 +35,9 @@ type server struct {
 	imports  late.Imports
 
 	// These are arrival times, in Unix microseconds.
-	listedUpTo int64
-	neededFrom int64 // of the first listed request that must stay in the buffer
+	listedUpTo   int64
+	neededFrom   int64 // of the first listed request that must stay in the buffer
+	oldScrapesAt int64 // of the last request with an `up` that was far behind the source's newest sample
 
 	shownAt    time.Time // when a table last showed a request that was not listed
 	restsUntil time.Time
@@ -45,9 +46,10 @@ type server struct {
 
 // request is a buffered request with samples. Once it is listed, only the background work reads and changes it.
 type request struct {
-	item      *standby.Item
-	samples   fsm.Period // the times of its oldest and its newest sample
-	isSuspect bool       // it may be an import, and has not been examined
+	item       *standby.Item
+	samples    fsm.Period // the times of its oldest and its newest sample
+	isSuspect  bool       // it may be an import, and has not been examined
+	hasTargets bool       // it is a suspect with series that may have been scraped
 	// hasLate says that the table has left samples of it to late batches. A table that starts over sets it again.
 	hasLate atomic.Bool
 	// The IDs of the last gap for which the request was examined, for which it was found to need another shard's
@@ -94,7 +96,12 @@ func (s *server) list(item *standby.Item, body fill.Body, hasLate bool) {
 	at, isListed := s.search(item.Arrived)
 	if !isListed {
 		q := &request{item: item, samples: fsm.Period{From: body.Counts.MinTime, To: min(body.Counts.MaxTime, body.Believed)}}
-		q.isSuspect = s.imports.Suspects(late.Body{Request: body.Request, Hashes: body.Hashes}, body.Believed)
+		b := late.Body{Request: body.Request, Hashes: body.Hashes}
+		q.isSuspect = s.imports.Suspects(b, body.Believed)
+		q.hasTargets = q.isSuspect && b.HasSeriesOfTargets()
+		if s.imports.HasOldScrape(b) {
+			s.oldScrapesAt = max(s.oldScrapesAt, item.Arrived)
+		}
 		s.requests = slices.Insert(s.requests, at, q)
 	}
 	if hasLate {

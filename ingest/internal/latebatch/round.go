@@ -103,6 +103,7 @@ func (r *round) storeByRole(ctx context.Context) error {
 	case hasNoReplica:
 		return r.storeUnrelated(ctx)
 	case role == fill.Undecided: // the table may yet write an import itself
+		r.giveUpBacklogIfCrowded()
 		return r.closeGap(ctx)
 	}
 	for _, q := range r.requests {

@@ -7,6 +7,7 @@
 //	gap.go        a replica's samples of a gap
 //	imports.go    a replica's old samples of new series
 //	unrelated.go  all that a sender without a replica sends out of order
+//	backlog.go    the old scrapes of a source that may be a replica
 //	write.go      writes them, each sample once
 package latebatch
 
@@ -33,6 +34,7 @@ import (
 type State interface {
 	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
 	FeatureLevel() uint64
+	HasHadReplicas(id fsm.GroupID) bool
 	Gaps() (gaps []fsm.GapRecord, since int64)
 	Leases() map[fsm.GroupID]string
 	RecentStart(span time.Duration) uint64

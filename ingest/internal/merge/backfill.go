@@ -7,6 +7,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/cutoff"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
@@ -91,9 +92,13 @@ type backfillRound struct {
 // add proposes a request. If the round has no room for it, it finishes the round first.
 func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 	defer b.Release()
+	if b.isCovered {
+		b.pushed = r.s.cutoffs.FindPushed(b.forCutoffs())
+		b.isCovered = len(b.pushed.GoesBack) == 0
+	}
 	switch {
 	case b.isCovered:
-		r.s.cutoffs.NoteRequest(b.Scan.Counts)
+		r.s.cutoffs.NoteRequest(b.forCutoffs())
 		b.deduplicated = b.Scan.Counts.Samples()
 	case b.err == nil:
 		b.err = r.m.prepare(&b.write)
@@ -116,6 +121,8 @@ func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 		}
 		r.bytes += b.Scan.Reserved()
 	}
+	r.s.cutoffs.Confirm(b.pushed)
+	b.pushed = cutoff.Pushed{}
 	b.counts = b.unwritten()
 	b.stored = b.write.stored()
 	if r.series == nil {
@@ -176,7 +183,7 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			r.s.taken[b.item.ID] = true
 			b.item.Tally.SetLogged()
 		}
-		r.m.recordCutOff(&b.write)
+		r.m.recordCutOff(b.Source, b.unexamined)
 		if r.m.deps.Standbys.Remove(b.item, true) {
 			r.m.countBackfilled(b)
 		}

@@ -23,6 +23,7 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 		}
 	}
 	m.deps.Counters.AddOutcomes(s.Group, sum, sum[standby.Stored])
+	m.recordWithheldBacklog(s, sum[standby.OldBacklog])
 }
 
 // countBackfilled counts the samples of a request that a backfill has taken out of the buffer.

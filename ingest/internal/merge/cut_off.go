@@ -2,17 +2,19 @@ package merge
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/standby"
 )
 
 // cutOffMemory is for how long samples that were cut off unexamined are reported.
 const cutOffMemory = time.Hour
 
-// CutOff counts the samples that switchovers of a group have left out without evidence: the log lacks their series, and
-// their source is not known to be a replica.
+// CutOff counts the old samples of a group that were left out without evidence: the log lacks their series, and their
+// source is not known to be a replica. A switchover has cut them off, or a standby did not catch up in time.
 type CutOff struct {
 	Source  string // the last such server
 	Samples uint64
@@ -24,29 +26,53 @@ type cutOffs struct {
 	groups map[fsm.GroupID]CutOff
 }
 
-// recordCutOff is called for each request of a new source that is committed.
-func (m *Merger) recordCutOff(w *write) {
-	if w.unexamined == 0 {
+// recordCutOff adds to the CutOff of a source's group.
+func (m *Merger) recordCutOff(source standby.Source, samples uint64) {
+	if samples == 0 {
 		return
 	}
-	c := &m.cutOffs
+	c := &m.tables.cutOffs
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	id := w.Source.Group
-	server := fsm.ServerOf(w.Source.Name)
+	id := source.Group
+	server := fsm.ServerOf(source.Name)
 	if c.groups[id].Samples == 0 {
-		m.deps.Logger.Warn("old samples of the new current source are not stored; they are lost unless it is a replica of the former one",
+		m.deps.Logger.Warn("old samples of a source are not stored; they are lost unless another source of its group has sent them",
 			"tenant", id.Tenant, "group", id.Name, "source", server)
 	}
 	if c.groups == nil {
 		c.groups = map[fsm.GroupID]CutOff{}
 	}
-	c.groups[id] = CutOff{Source: server, Samples: c.groups[id].Samples + w.unexamined, at: m.deps.Now()}
+	c.groups[id] = CutOff{Source: server, Samples: c.groups[id].Samples + samples, at: m.deps.Now()}
+}
+
+// recordWithheldBacklog is recordCutOff for samples with the outcome standby.OldBacklog. Their source may have been found
+// to be a replica while they waited in the buffer.
+func (m *Merger) recordWithheldBacklog(source standby.Source, samples uint64) {
+	if samples > 0 && !m.tables.isKnownReplica(source.Group, fsm.ServerOf(source.Name)) {
+		m.recordCutOff(source, samples)
+	}
+}
+
+// isKnownReplica reports whether the last comparison of a group's sources has found a standby to be a replica.
+func (f *tables) isKnownReplica(id fsm.GroupID, server string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.groups[id] != nil && slices.Contains(f.groups[id].replicas, server)
+}
+
+// forgetOfReplicas ends the report about a standby that has turned out to be a replica.
+func (c *cutOffs) forgetOfReplicas(id fsm.GroupID, replicas []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(replicas, c.groups[id].Source) {
+		delete(c.groups, id)
+	}
 }
 
 // RecentlyCutOff returns what has been cut off of each group lately.
 func (m *Merger) RecentlyCutOff() map[fsm.GroupID]CutOff {
-	c := &m.cutOffs
+	c := &m.tables.cutOffs
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.groups, func(_ fsm.GroupID, cut CutOff) bool { return m.deps.Now().Sub(cut.at) > cutOffMemory })

@@ -70,7 +70,6 @@ type Merger struct {
 	since       time.Time
 	switchovers *switchovers
 	tables      *tables
-	cutOffs     cutOffs
 }
 
 // New returns the Merger for a node that was just elected. It takes over the switchovers that earlier leaders have not

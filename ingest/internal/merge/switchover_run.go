@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 	"github.com/highlander-io/highlander/ingest/internal/cutoff"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/internal/rebuild"
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 )
@@ -69,6 +70,7 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 		Guard: options.ClockSkewGuard, SendsUp: g.SendsUp(),
 		Present: min(m.deps.Tracker.BatchTime(id).UnixMilli(), newest+rebuild.SetBackSlack.Milliseconds()),
 	}
+	of.IsLikelyReplica = m.tables.state != nil && m.tables.state.HasHadReplicas(id) && !fill.IsUnnamed(s.change.To)
 	for _, seen := range m.deps.Tracker.Sources(id) {
 		if fsm.ServerOf(seen.Name) == fsm.ServerOf(s.change.To) {
 			of.Reached = max(of.Reached, seen.Newest)
@@ -76,7 +78,10 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	}
 	if s.change.Reason == fsm.ReasonPath {
 		of.Guard = 0 // there is only one clock
-		of.RulesLead = s.state.Boundary - g.Takeover().Boundary
+		of.Path = &cutoff.PathChange{TookOverAt: g.Takeover().Boundary, Delivered: s.state.Boundary}
+		if slowest, isKnown := m.deps.Tracker.DeliveredUpTo(id, s.change.Epoch-1); isKnown {
+			of.Path.Delivered = min(of.Path.Delivered, slowest)
+		}
 	}
 	b := cutoff.NewBuilder(of)
 	if !s.state.HoldsLog() {

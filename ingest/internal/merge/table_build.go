@@ -142,6 +142,7 @@ func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 		f.rememberFormer(g)
 	}
 	g.table = b.Table
+	f.configure(g.id, g.table)
 	g.current = b.Current
 	g.epoch = b.Epoch
 	g.built = nil

@@ -110,6 +110,9 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 		g.read = make(map[string]readPosition)
 	}
 	g.read[next.source] = at
+	if g.table.NeedsRereading() {
+		g.forgetHeld()
+	}
 }
 
 // readUpTo shows the table the buffered requests that a live request with samples up to a time may need. The caller

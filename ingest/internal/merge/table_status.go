@@ -42,6 +42,9 @@ type FillStatus struct {
 	// LacksUp says that the sources seem to scrape, and none has sent the metric `up` for twice MaxLag. Then there are no
 	// scrapes to fill or compare.
 	LacksUp bool
+	// SlowestJob has the longest scrape interval, SlowestInterval. That is 0 until a target has been scraped three times.
+	SlowestJob      string
+	SlowestInterval time.Duration
 	// DisorderedTargets get no fills at the moment, because the sources' counters contradict their timestamps.
 	DisorderedTargets int
 	DisorderedJobs    []string // their jobs, or the first of them by name
@@ -75,6 +78,8 @@ func (u *upkeep) compare() {
 	g := u.g
 	now := u.deps.Now()
 	status := FillStatus{Series: g.table.Series(), IsFull: g.table.IsFull()}
+	status.SlowestJob, status.SlowestInterval = g.table.SlowestJob()
+	var replicas []string
 	horizon, hasHorizon := u.horizon()
 	switch {
 	case !u.isFilling(g.id):
@@ -91,6 +96,9 @@ func (u *upkeep) compare() {
 		comparisons := g.table.Compare(horizon.Usual)
 		u.deps.Tracker.NoteTargets(g.id, g.epoch, forSwitchovers(comparisons))
 		u.describe(comparisons, &status)
+		u.hasReplicas = g.table.HasReplicas()
+		replicas = replicasAmong(comparisons)
+		u.cutOffs.forgetOfReplicas(g.id, replicas)
 		disordered := g.table.Disordered(horizon.Usual)
 		status.DisorderedTargets = disordered.Count
 		status.DisorderedJobs = disordered.Names
@@ -105,6 +113,16 @@ func (u *upkeep) compare() {
 		status.LastMissed = now
 	}
 	g.status = status
+	g.replicas = replicas
+}
+
+func replicasAmong(list []fill.Comparison) (names []string) {
+	for i := range list {
+		if list[i].Kinship == fill.Replica {
+			names = append(names, list[i].Standby)
+		}
+	}
+	return names
 }
 
 // withheldPeriods is for how many minutes samples are withheld until that is reported.

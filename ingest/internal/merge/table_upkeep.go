@@ -39,6 +39,7 @@ func (f *tables) delay(id fsm.GroupID) time.Duration {
 func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
 	t.Guard = f.deps.Options().ClockSkewGuard
 	t.Delay = f.delay(id)
+	t.SetHadReplicas(f.state.HasHadReplicas(id))
 }
 
 // upkeep is the background work for one group.
@@ -46,6 +47,7 @@ type upkeep struct {
 	*tables
 	g            *groupTable
 	wasReady     bool
+	hasReplicas  bool // as of the last comparison
 	expiredAt    time.Time
 	differsSince time.Time // see FillStatus.Differ
 	changedSince time.Time // see FillStatus.Configurations
@@ -77,12 +79,21 @@ func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 		if isOver {
 			return
 		}
+		u.recordReplicas(ctx)
 		select {
 		case <-ticks.C:
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// recordReplicas commits that the group has replicas, once. If that fails, the next tick tries again.
+func (u *upkeep) recordReplicas(ctx context.Context) {
+	if !u.hasReplicas || u.state.FeatureLevel() < fsm.Level9 || u.state.HasHadReplicas(u.g.id) {
+		return
+	}
+	_ = commit.Command(ctx, u.deps.Log, &fsm.ReplicasSeen{Group: u.g.id, Time: u.deps.Now().UnixMilli()})
 }
 
 // stepsMax bounds the repeats of one step, so that a standby that catches up does not keep the other steps from running.

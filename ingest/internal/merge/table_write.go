@@ -39,6 +39,7 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 		return nil, f.proposeBatches(ctx, w)
 	}
 	body := f.bodyOf(w.Request)
+	body.GoesBack = w.pushed.GoesBack
 	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
 		return o, err
 	}

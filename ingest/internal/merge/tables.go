@@ -28,6 +28,7 @@ type fillState interface {
 	FeatureLevel() uint64
 	NewestFilled(id fsm.GroupID) int64
 	IsPinned(id fsm.GroupID) bool
+	HasHadReplicas(id fsm.GroupID) bool
 }
 
 var _ fillState = (*fsm.FSM)(nil)
@@ -39,6 +40,7 @@ type tables struct {
 	memory    *fill.Memory
 	late      *latebatch.Writer
 	scans     offeredScans
+	cutOffs   cutOffs
 	changed   chan struct{} // signals that a table must be built
 	isFailing atomic.Bool   // the last attempt to build one has failed
 
@@ -82,6 +84,7 @@ type groupTable struct {
 	neededAt     time.Time // when the group last needed a table
 	oldestNeeded int64     // arrival time of the oldest buffered request that the table may need, Unix microseconds
 	status       FillStatus
+	replicas     []string // the standbys that are replicas of the current source
 }
 
 // unknownOutcome is a batch that was proposed in an epoch, and that the log may or may not have accepted.

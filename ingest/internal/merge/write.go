@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/cutoff"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 	"github.com/highlander-io/highlander/ingest/standby"
@@ -26,6 +27,7 @@ type write struct {
 	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
 	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
 	unexamined   uint64      // those of them for which nothing shows that they were delivered
+	pushed       cutoff.Pushed
 
 	table       *groupTable // through which the batches have gone; nil: none
 	copies      commit.Batches
@@ -34,6 +36,14 @@ type write struct {
 }
 
 func (w *write) isBackfill() bool { return w.flags&fsm.FlagBackfill != 0 }
+
+func (w *write) forCutoffs() cutoff.Request {
+	r := cutoff.Request{Request: &w.Scan.Request, Hashes: w.Hashes()}
+	if w.isBackfill() {
+		r.BufferedAt = w.item.Arrived / 1000
+	}
+	return r
+}
 
 func (w *write) origin() commit.Origin {
 	return commit.Origin{Source: w.Source, Protocol: w.Protocol, Epoch: w.epoch, Flags: w.flags}
@@ -70,7 +80,8 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 		written.Unwritten.Duplicate = w.stored()
 	}
 	if w.switchover != nil {
-		m.recordCutOff(w)
+		w.switchover.cutoffs.Confirm(w.pushed)
+		m.recordCutOff(w.Source, w.unexamined)
 		written.Unwritten.Switchover = w.switchover.figures(0, w.deduplicated)
 	}
 	return written, nil
@@ -113,7 +124,9 @@ func (m *Merger) deduplicate(w *write) {
 		return
 	}
 	w.passed = w.passed[:0]
-	cutoffs := s.cutoffs.ForRequest(&scan.Request, w.Hashes(), w.isBackfill())
+	scan.DropUpTo(w.Labels, nil, nil) // FindPushed must see what an earlier attempt has dropped
+	w.pushed = s.cutoffs.FindPushed(w.forCutoffs())
+	cutoffs := s.cutoffs.ForRequest(w.forCutoffs(), w.pushed)
 	w.deduplicated = scan.DropUpTo(w.Labels, cutoffs, func(hash uint64, first int64) {
 		if w.isBackfill() {
 			w.passed = append(w.passed, hash)

@@ -1,0 +1,93 @@
+package cutoff
+
+import (
+	"math"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/recent"
+)
+
+// An application pushes to both servers, and retries an export that has failed. The retry is older than samples that the
+// former source has delivered, yet only the new source has it.
+//
+// A series counts as pushed once the new source has sent the log's newest sample of it, with the same time and value. What
+// it has sent before that sample is cut off as usual, so an ordinary switchover repeats nothing. An older sample that it
+// sends afterwards is delivered: if the storage has it already, it is an exact copy.
+
+// fingerprintOf is never zero.
+func fingerprintOf(value float64) newest {
+	const lowestBit = fingerprintMask & -fingerprintMask
+	return max(newest(math.Float64bits(value)*0x9e3779b97f4a7c15>>48)&fingerprintMask, lowestBit)
+}
+
+// mayBeCopied reports whether it means anything if the new source sends a sample that the log has from a source. It does
+// not for the new source's own fills.
+func (b *Builder) mayBeCopied(source string) bool {
+	return b.of.Path != nil || fsm.ServerOf(source) != fsm.ServerOf(b.of.Source)
+}
+
+// describeValue returns the fingerprint of a logged sample. It records the time of an `up` instead: without a table, only
+// that shows which series are scraped.
+func (b *Builder) describeValue(d *recent.Decoded, series int, at int64) newest {
+	if d.Scan.Series[series].IsUp() {
+		b.cutoffs.scrapeTimes[at] = true
+		return 0
+	}
+	if !b.mayBeCopied(d.Source) {
+		return 0
+	}
+	b.readings = d.Scan.AppendReadings(b.readings[:0], series)
+	for _, s := range b.readings {
+		if s.Time == at {
+			return fingerprintOf(s.Value)
+		}
+	}
+	return 0
+}
+
+// Pushed describes the pushed series of a request, by their hashes.
+type Pushed struct {
+	GoesBack map[uint64]bool // the request has a sample that is older than one that the source has sent before
+	copied   map[uint64]bool // the request has the log's newest sample
+}
+
+// FindPushed must get the requests of a series in order, each after the Confirm of the one before.
+func (c *Cutoffs) FindPushed(r Request) (p Pushed) {
+	var readings []wire.Reading
+	for i, hash := range r.Hashes {
+		n := c.series.get(hash)
+		mayBePushed := n&fingerprintMask != 0 && r.Series[i].Reason == "" && r.Series[i].Counts.MinTime <= n.time()
+		if !mayBePushed || c.scrapeTimes[n.time()] {
+			continue
+		}
+		if metric := r.MetricName(i); wire.IsAlert(metric) || wire.IsRule(metric) {
+			continue
+		}
+		readings = r.AppendReadings(readings[:0], i)
+		for _, s := range readings {
+			switch {
+			case s.Time == n.time() && fingerprintOf(s.Value) == n&fingerprintMask:
+				p.copied = with(p.copied, hash)
+			case s.Time < n.time() && (n.has(isCopied) || p.copied[hash]):
+				p.GoesBack = with(p.GoesBack, hash)
+			}
+		}
+	}
+	return p
+}
+
+func with(set map[uint64]bool, hash uint64) map[uint64]bool {
+	if set == nil {
+		set = map[uint64]bool{}
+	}
+	set[hash] = true
+	return set
+}
+
+// Confirm records that a request will not be sent again. Otherwise its own earlier samples would seem to go back.
+func (c *Cutoffs) Confirm(p Pushed) {
+	for hash := range p.copied {
+		c.series.setFlag(hash, isCopied)
+	}
+}

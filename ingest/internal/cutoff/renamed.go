@@ -1,0 +1,71 @@
+package cutoff
+
+import (
+	"sync"
+
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// The former source got a new external label, and its replica missed that change. The log then lacks every series of the
+// replica, although it has their scrapes under other labels. Such series are cut off by their job and instance.
+
+// renamedTargets has the newest scrape in the log of each job and instance, by holes.Address.Hash.
+type renamedTargets struct {
+	logged map[uint64]int64 // it does not change once the cutoffs are built
+
+	mu      sync.Mutex
+	renamed map[uint64]bool // the new source has sent an `up` with this address that the log has not continued
+}
+
+func (t *renamedTargets) addScrape(address uint64, at int64) {
+	if t.logged == nil {
+		t.logged = map[uint64]int64{}
+	}
+	t.logged[address] = max(t.logged[address], at)
+}
+
+func addressOf(r *wire.Request, series int) uint64 {
+	var room [32]wire.Label
+	_, address := holes.Describe(&r.Series[series], r.Labels(series, room[:0]))
+	return address.Hash()
+}
+
+// cutoffsOfRenamed returns the cutoffs for the series of a request whose targets the log has under other labels.
+func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
+	t := &c.targets
+	if len(t.logged) == 0 || r.Counts.MinTime > c.highest {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range r.Series {
+		if !r.Series[i].IsUp() {
+			continue
+		}
+		if address, isBehind := c.isBehindItsAddress(r, i); isBehind {
+			t.renamed = with(t.renamed, address)
+		}
+	}
+	for i := 0; len(t.renamed) > 0 && i < len(r.Series); i++ {
+		if address, isBehind := c.isBehindItsAddress(r, i); isBehind && t.renamed[address] {
+			if byHash == nil {
+				byHash = map[uint64]int64{}
+			}
+			byHash[r.Hashes[i]] = t.logged[address] + c.guard
+		}
+	}
+	return byHash
+}
+
+// isBehindItsAddress reports whether the log has gone on with the job and instance of a series, but without the series.
+func (c *Cutoffs) isBehindItsAddress(r Request, series int) (address uint64, is bool) {
+	const usualDistanceMax = holes.PresumedInterval * 3 / 2 // between the last scrapes of two targets with one address
+	n := c.series.get(r.Hashes[series])
+	if r.Series[series].Reason != "" || n.time() >= c.highest-usualDistanceMax && n.has(isLogged) {
+		return 0, false
+	}
+	address = addressOf(r.Request, series)
+	scraped, isScraped := c.targets.logged[address]
+	return address, isScraped && (!n.has(isLogged) || n.time() < scraped-usualDistanceMax)
+}

@@ -1,0 +1,120 @@
+package cutoff
+
+import (
+	"math"
+	"sync"
+	"time"
+)
+
+// A series that the last minutes of the log lack has no cutoff of its own. It may have ended earlier, or belong to a slow job,
+// and then the old source has delivered its older samples. Or its samples are new although their times are old, as with
+// exporters of cloud metrics. Only the request as a whole can tell.
+
+const (
+	// shardSkew is how far one shard of a source is expected to be behind another.
+	shardSkew = 15 * time.Second
+	// backlogPause is how long a source must send no old `up` until it counts as having no backlog.
+	backlogPause = time.Minute
+)
+
+// PathChange describes a switchover between two paths of one server. Its times are sample times.
+type PathChange struct {
+	TookOverAt int64 // the newest sample of the server that was current before this one; 0 if there was none
+	// Delivered is how far the slowest shard of the former path is known to have come.
+	Delivered int64
+}
+
+// cutoffOfUnlogged returns the cutoff for the series of a request that the log lacks.
+func (c *Cutoffs) cutoffOfUnlogged(r Request) int64 {
+	switch {
+	case c.path != nil && !c.hasFormerPathPassed(r):
+		return min(c.others, c.copiesAfter())
+	case c.path == nil && c.isScrapedAfterOthers(r):
+		return none
+	}
+	return c.others
+}
+
+// copiesAfter returns the time after which the new source's samples can only be exact copies of those in the log. Another
+// server may have delivered earlier ones with its own timestamps.
+func (c *Cutoffs) copiesAfter() int64 {
+	if c.path == nil {
+		return none
+	}
+	return c.path.TookOverAt
+}
+
+// hasFormerPathPassed reports whether the former path has delivered all samples of a request. A repeat is harmless, since
+// both paths send the same samples, so the answer is no when in doubt.
+func (c *Cutoffs) hasFormerPathPassed(r Request) bool {
+	return c.scrapedBy(r) <= min(c.others, c.path.Delivered)-shardSkew.Milliseconds()
+}
+
+// scrapedBy returns a time by which all samples of a request had been scraped. The samples' own times show that only if
+// the request has `up`, or a series that has had ordinary times in the log.
+func (c *Cutoffs) scrapedBy(r Request) int64 {
+	for i := range r.Series {
+		n := c.series.get(r.Hashes[i])
+		if r.Series[i].IsUp() || n.has(isLogged) && n.time() > c.others {
+			return r.Counts.MaxTime
+		}
+	}
+	if r.BufferedAt == 0 {
+		return math.MaxInt64
+	}
+	return max(r.BufferedAt, r.Counts.MaxTime)
+}
+
+// isScrapedAfterOthers reports whether all samples of a request were scraped after the time others. The new source must
+// be well past that time, and no series that has ordinary times in the log may show the opposite.
+func (c *Cutoffs) isScrapedAfterOthers(r Request) bool {
+	if !c.state.HoldsLog() || !c.progress.hasPassed(c.others) {
+		return false
+	}
+	for i := range r.Series {
+		s := &r.Series[i]
+		if s.Counts.Samples() > 0 && s.Counts.MinTime <= c.others && c.cutoffOf(c.series.get(r.Hashes[i])) > c.others {
+			return false
+		}
+	}
+	return true
+}
+
+// progress says how far the new source has come. vmagent sends new samples ahead of its backlog, so its newest sample
+// does not show that the old ones have all been sent. A minute without an old `up` does.
+type progress struct {
+	mayHaveBacklog bool
+
+	mu           sync.Mutex
+	reached      int64 // its newest sample time
+	backlogUntil int64 // it may still send a backlog until it has reached this time
+}
+
+// NoteRequest notes how far the new source has come. ForRequest includes that.
+func (c *Cutoffs) NoteRequest(r Request) {
+	p := &c.progress
+	hasOldUp := p.mayHaveBacklog && hasUpUpTo(r, c.others)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isFirst := p.reached == none
+	p.reached = max(p.reached, r.Counts.MaxTime)
+	goesBack := hasOldUp && p.reached > c.others+shardSkew.Milliseconds()
+	if p.mayHaveBacklog && (isFirst || goesBack) {
+		p.backlogUntil = p.reached + backlogPause.Milliseconds()
+	}
+}
+
+func hasUpUpTo(r Request, at int64) bool {
+	for i := 0; r.Counts.MinTime <= at && i < len(r.Series); i++ {
+		if s := &r.Series[i]; s.IsUp() && s.Counts.Samples() > 0 && s.Counts.MinTime <= at {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *progress) hasPassed(at int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reached > max(at+shardSkew.Milliseconds(), p.backlogUntil)
+}

@@ -1,0 +1,74 @@
+package fill
+
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// After a long partition, a sender's backlog is older than the table. If the sender may be a replica, the table does not
+// hold those samples: hours of them would fill its memory. They stay in the standby buffer, and become late batches if the
+// sender turns out to be unrelated.
+
+// upTimes summarizes the times of a source's samples of `up`.
+type upTimes struct {
+	hasOld bool       // some are older than the table
+	recent fsm.Period // encloses the others; zero without any
+}
+
+func (u upTimes) hasAny() bool { return u.hasOld || u.recent != fsm.Period{} }
+
+// hasCaughtUp reports whether the source has sent no backlog, or a round of scrapes that the table can compare.
+func (u upTimes) hasCaughtUp(round int64) bool {
+	return !u.hasOld || u.recent.To-u.recent.From >= round*7/8
+}
+
+// oldUpTo returns the newest sample time that counts as older than the table.
+func (t *Table) oldUpTo() int64 { return t.unknownUpTo + t.Guard.Milliseconds() }
+
+// recordUpTimes adds the samples of `up` in a request.
+func (t *Table) recordUpTimes(u *upTimes, b Body) {
+	for i := range b.Series {
+		if !b.Series[i].IsUp() || !isTracked(&b.Series[i]) {
+			continue
+		}
+		b.Times(i, func(ms int64) {
+			switch {
+			case ms <= t.oldUpTo():
+				u.hasOld = true
+			case ms <= b.Believed:
+				u.recent = fsm.Period{From: min(ms, cmp.Or(u.recent.From, ms)), To: max(ms, u.recent.To)}
+			}
+		})
+	}
+}
+
+// recordUpsOfStandby must see a request before its samples are held.
+func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
+	if t.isReplica(from) {
+		return
+	}
+	s := t.source(from)
+	before := t.backlogUpTo(from)
+	t.recordUpTimes(&s.ups, b)
+	if before == never && s.first <= t.backlogUpTo(from) { // its first requests had no `up`, and are held
+		t.needsRereading = true
+	}
+}
+
+// NeedsRereading reports whether the caller should call ForgetHeld, and show the buffered requests again.
+func (t *Table) NeedsRereading() bool { return t.needsRereading }
+
+// backlogUpTo returns the time up to which a standby's samples are left in the buffer, or never.
+func (t *Table) backlogUpTo(from sourceID) int64 {
+	if t.isReplica(from) || !t.mayBeFormerReplica(from, t.source(from).ups) {
+		return never
+	}
+	return t.oldUpTo()
+}
+
+// hasWaitedInVain reports whether a held sample's source has not caught up within minutes. It may never send again, and
+// its samples must not stay in the table forever.
+func (t *Table) hasWaitedInVain(from sourceID, d delay) bool {
+	return d.overdue > startMax && t.backlogUpTo(from) != never
+}

@@ -1,0 +1,64 @@
+package fill
+
+import (
+	"slices"
+
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// A postponed sample normally waits in sample time, like any held sample. That time stands still when the current source
+// dies, so the wait also has a limit in calls of Expire.
+
+// ownIdleMax is the limit for targets that are scraped at least once a minute.
+const ownIdleMax = 3
+
+func (t *Table) ageOwn() {
+	for i := range t.held.requests {
+		rq := &t.held.requests[i]
+		if rq.own == nil {
+			continue
+		}
+		rq.own.idle++
+		if rq.own.idle >= ownIdleMax && rq.source != t.current { // after a switchover it is a standby's, and overdue
+			rq.scraped = never
+		}
+	}
+}
+
+// hasOldOwn reports whether any postponed sample may have reached its limit.
+func (t *Table) hasOldOwn() bool {
+	return len(t.own.requests) > 0 && t.own.requests[0].idle >= ownIdleMax // the first is the oldest
+}
+
+// hasExpiredOwn reports whether a series has a postponed sample of the current source that may wait no longer.
+func (t *Table) hasExpiredOwn(r *row) bool {
+	if !t.hasOldOwn() {
+		return false
+	}
+	limit := t.ownIdleLimit(t.targetOf(r))
+	return t.held.contains(r, forever, func(h *held) bool {
+		rq := &t.held.requests[h.request]
+		return rq.own != nil && rq.source == t.current && rq.own.idle >= limit
+	})
+}
+
+// ownIdleLimit returns the limit for a target. While a standby is sending, its next scrape of a slow target may take an
+// interval to come, and the current source's next one another interval.
+func (t *Table) ownIdleLimit(g *target) int {
+	if !slices.ContainsFunc(g.sources, t.isSendingStandby) {
+		return ownIdleMax
+	}
+	return max(ownIdleMax, int(2*min(g.interval(), slowestInterval)/ExpireInterval.Milliseconds())+1)
+}
+
+func (t *Table) isSendingStandby(p presence) bool {
+	if p.source == t.current || p.source == 0 || p.hasLeft {
+		return false
+	}
+	s := t.source(p.source)
+	round := s.round
+	if round == 0 {
+		round = slowestInterval
+	}
+	return t.clock-s.buffered <= max(round, holes.PresumedInterval)*9/8+t.Delay.Milliseconds()
+}

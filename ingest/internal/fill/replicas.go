@@ -1,0 +1,183 @@
+package fill
+
+import (
+	"cmp"
+
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// This file decides which sources are replicas, for standbys and for a source that takes over.
+
+// evidence is the result of comparing a source with the other sources of its group.
+type evidence struct {
+	overlaps     bool // it has a series or a target of another source
+	looksRenamed bool // another source scrapes its targets under other labels
+	isComplete   bool // the comparison has lasted long enough to find an overlap
+	ups          upTimes
+}
+
+// judge returns the role that follows from a comparison.
+//
+// Server b is cut off for an hour, and meanwhile all pods are replaced or a gets a new external label. b's backlog then
+// shares nothing with the present, although a has delivered that hour. So in a group that has had replicas, only scrapes
+// of the same period can show that a source is unrelated.
+func (ss *sourceList) judge(id sourceID, e evidence) Role {
+	mayBeFormerReplica := ss.mayBeFormerReplica(id, e.ups)
+	switch {
+	case e.overlaps, e.looksRenamed && mayBeFormerReplica:
+		return Replica
+	case !e.isComplete:
+		return Undecided
+	case mayBeFormerReplica && !e.ups.hasCaughtUp(ss.source(id).usualRound()):
+		return Undecided
+	}
+	return Unrelated
+}
+
+// mayBeFormerReplica reports whether a source may be a replica that the table is too young to know. That takes a name and
+// scrapes: senders that are known only by their address, and jobs that push, usually share a group by accident.
+func (ss *sourceList) mayBeFormerReplica(id sourceID, ups upTimes) bool {
+	return ss.hadReplicas && !ss.source(id).isUnnamed && ups.hasAny()
+}
+
+// SetHadReplicas tells the table whether the replicated state records that its group has had replicas.
+func (ss *sourceList) SetHadReplicas(had bool) { ss.hadReplicas = had }
+
+// HasReplicas reports whether the table has found two sources to be replicas, and not addresses of one server.
+func (ss *sourceList) HasReplicas() bool { return ss.replicaSets < len(ss.sources) && !ss.hasAddresses }
+
+func (s *source) usualRound() int64 { return cmp.Or(s.round, holes.PresumedInterval/2) }
+
+// areKnownUnrelated says whether two sources have been compared for long enough, and share nothing. A target that moves from one
+// to the other does not change that: both must go on scraping it.
+func (ss *sourceList) areKnownUnrelated(a, b sourceID) bool {
+	isSettled := func(id sourceID) bool { return id != 0 && (id == ss.current || ss.isUnrelated(id)) }
+	return isSettled(a) && isSettled(b)
+}
+
+// joinIfShared records that a source has a series, which another one may have had before. Where there are targets, a rule
+// proves nothing: unrelated servers may have one with the same labels, such as a watchdog.
+func (t *Table) joinIfShared(r *row, from sourceID) {
+	if t.replicaSets == 1 || r.has(isAlert) {
+		return
+	}
+	if r.has(isRule) && len(t.targets.byMoment) > 0 {
+		return
+	}
+	for _, other := range [...]sourceID{r.lastBy, r.seenBy} {
+		if other != from && (!t.targetOf(r).hasScrapes() || !t.areKnownUnrelated(from, other)) {
+			t.join(from, other)
+		}
+	}
+}
+
+func (ss *sourceList) join(a, b sourceID) {
+	if a == 0 || b == 0 || ss.source(a).replicaSet == ss.source(b).replicaSet {
+		return
+	}
+	kept := ss.source(a).replicaSet
+	ended := ss.source(b).replicaSet
+	for i := range ss.sources {
+		if ss.sources[i].replicaSet == ended {
+			ss.sources[i].replicaSet = kept
+		}
+	}
+	ss.replicaSets--
+}
+
+// isReplica says whether a source has been seen to overlap with the current one.
+func (ss *sourceList) isReplica(id sourceID) bool {
+	return ss.current == 0 || ss.source(id).replicaSet == ss.source(ss.current).replicaSet
+}
+
+// isUnrelated reports whether a standby has been shown not to be a replica of the current source. All that it sends is filled.
+func (ss *sourceList) isUnrelated(id sourceID) bool {
+	return !ss.isReplica(id) && ss.judge(id, ss.evidenceOf(id)) == Unrelated
+}
+
+// evidenceOf returns what the table has seen of a standby that shares nothing with the current source. Two rounds of
+// the current source are enough, however little the standby has sent.
+func (ss *sourceList) evidenceOf(id sourceID) evidence {
+	s := ss.source(id)
+	current := ss.source(ss.current)
+	round := max(s.usualRound(), current.usualRound())
+	if current.round == 0 && current.newestUp != never && s.newestUp != never { // both may have only slow jobs
+		round = max(round, slowestInterval*9/16)
+	}
+	isCompared := current.newest-max(s.heard, current.first) >= 2*round
+	return evidence{isComplete: isCompared && (s.isReviewed || !ss.mayBeFormerReplica(id, s.ups)), ups: s.ups}
+}
+
+func (ss *sourceList) roleOf(id sourceID) Role {
+	switch {
+	case ss.isAddressOfCurrent(id):
+		return SameServer
+	case ss.isReplica(id):
+		return Replica
+	case ss.isUnrelated(id):
+		return Unrelated
+	}
+	return Undecided
+}
+
+// startMax is how long a server may take from its first rule to its first scrape.
+const startMax = 5 * 60_000
+
+// mayBeStarting says whether a source may be a replica that has evaluated rules, and has not scraped yet.
+func (ss *sourceList) mayBeStarting(id sourceID) bool {
+	s := ss.source(id)
+	if ss.isReplica(id) || s.newestUp != never {
+		return false
+	}
+	current := ss.source(ss.current)
+	return current.newestUp != never && current.newest-max(s.heard, current.first) < startMax
+}
+
+// overlap is what a comparison has found of the present targets of a standby and the current source.
+type overlap struct {
+	hasCommon                      bool // one is shared or renamed
+	currentScrapes, standbyScrapes bool // it has a good one
+	// Of a standby that is not known to be a replica: its targets, and those that the current source has under other labels.
+	ownTargets, renamedTargets int
+}
+
+// overlapMemory is how long two sources stay replicas while each scrapes well, and none of the other's targets.
+const overlapMemory = 3 * 60_000
+
+// reviewRenamed recognizes a replica that shares no series because all of its targets have other labels.
+func (ss *sourceList) reviewRenamed(id sourceID, o overlap) {
+	s := ss.source(id)
+	if ss.isReplica(id) || ss.isUnrelated(id) {
+		return
+	}
+	s.isReviewed = s.ups.hasAny() && s.ups.hasCaughtUp(s.usualRound())
+	if ss.judge(id, evidence{looksRenamed: 2*o.renamedTargets > o.ownTargets, ups: s.ups}) == Replica {
+		ss.join(ss.current, id)
+	}
+}
+
+// reviewReplica ends the memory that a source is a replica. Agents that share out targets look like replicas when one
+// moves. A new external label does not end it, because it only renames.
+func (t *Table) reviewReplica(id sourceID, o overlap) {
+	s := t.source(id)
+	areDisjoint := o.currentScrapes && o.standbyScrapes && !o.hasCommon
+	switch {
+	case !areDisjoint, !t.isReplica(id), s.overlapped == never:
+		s.overlapped = t.clock
+	case t.clock-s.overlapped >= overlapMemory && t.current != 0:
+		s.replicaSet = t.newReplicaSet()
+	}
+}
+
+// isAlone says whether no other source overlaps with one.
+func (ss *sourceList) isAlone(id sourceID) bool {
+	for i := range ss.sources {
+		if sourceID(i+1) != id && ss.sources[i].replicaSet == ss.source(id).replicaSet {
+			return false
+		}
+	}
+	return true
+}
+
+// hasNoReplica says whether a source shares no target with any other, so that its samples need no wait.
+func (ss *sourceList) hasNoReplica(id sourceID) bool { return ss.isUnrelated(id) && ss.isAlone(id) }
