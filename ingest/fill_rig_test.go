@@ -123,15 +123,20 @@ func (c *cluster) scrape(d time.Duration, servers ...*scraper) {
 	for end := c.now().Add(d); c.now().Before(end); {
 		pass(scrapeTick)
 		for _, s := range servers {
-			for i := range s.targets {
-				for t := &s.targets[i]; !t.next.After(c.now()); t.next = t.next.Add(s.interval) {
-					s.scrapeTarget(t, fmt.Sprint("t", s.firstInstance+i))
-				}
-			}
-			for i := range s.shards {
-				s.sendShard(c, &s.shards[i])
-			}
+			s.tick(c)
 		}
+	}
+}
+
+// tick makes the scrapes and sends the requests that are due.
+func (s *scraper) tick(c *cluster) {
+	for i := range s.targets {
+		for t := &s.targets[i]; !t.next.After(c.now()); t.next = t.next.Add(s.interval) {
+			s.scrapeTarget(t, fmt.Sprint("t", s.firstInstance+i))
+		}
+	}
+	for i := range s.shards {
+		s.sendShard(c, &s.shards[i])
 	}
 }
 

@@ -76,7 +76,7 @@ func (h *Handler) newLeadership(ready <-chan struct{}) *leadership {
 		Options: func() *merge.Options { return &h.options.Load().merging },
 		Metrics: merge.Metrics{
 			CutoffSeconds: h.metrics.cutoffs, SwitchoverSeconds: h.metrics.switchovers,
-			TableBuilds: h.metrics.fillBuilds, MissedScrapes: h.metrics.missedScrapes,
+			TableBuilds: h.metrics.fillBuilds, MissedScrapes: h.metrics.missedScrapes, FillDecodes: h.metrics.fillDecodes,
 		},
 		Unlogged: finder, Now: h.now, Logger: h.log, Lines: lines,
 	})

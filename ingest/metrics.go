@@ -16,6 +16,7 @@ type metrics struct {
 	standbysDecoded           prometheus.Counter
 	exemplarsRejected         prometheus.Counter
 	fillBuilds, missedScrapes prometheus.Counter
+	fillDecodes               prometheus.Counter
 	groups                    prometheus.Gauge
 	cutoffs, switchovers      prometheus.Histogram
 }
@@ -43,6 +44,10 @@ func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes func() fl
 	m.fillBuilds = f.NewCounter(prometheus.CounterOpts{
 		Name: "highlander_fill_table_builds_total",
 		Help: "Passes over the log that built tables of series for fills: for a new leader or standby, or after a failed write.",
+	})
+	m.fillDecodes = f.NewCounter(prometheus.CounterOpts{
+		Name: "highlander_fill_requests_decoded_total",
+		Help: "Times that a whole request was decoded to take fills out of it.",
 	})
 	m.missedScrapes = f.NewCounter(prometheus.CounterOpts{
 		Name: "highlander_fill_missed_scrapes_total",

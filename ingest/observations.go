@@ -100,6 +100,18 @@ func (h *Handler) RecentlyCutOff() map[fsm.GroupID]CutOff {
 	return nil
 }
 
+// Overload describes a group with which the leader does not keep up.
+type Overload = merge.Overload
+
+// Overloads returns the groups whose samples wait on this node for over a minute, or whose fills it has had to suspend.
+// Only the leader has any.
+func (h *Handler) Overloads() []Overload {
+	if l := h.leadership.Load(); l != nil {
+		return l.merger.Overloads()
+	}
+	return nil
+}
+
 // DiscardedStrangers returns the standbys that are plainly no replicas, of each group that has no fills or is pinned.
 // Their samples are not stored. Only the leader knows them.
 func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {

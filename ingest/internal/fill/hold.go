@@ -51,6 +51,17 @@ const walkMax = 1024
 // Held returns the number of held samples.
 func (t *Table) Held() int { return t.held.count }
 
+// Holders yields the requests that have held samples.
+func (t *Table) Holders() iter.Seq[Holder] {
+	return func(yield func(Holder) bool) {
+		for i := range t.held.requests {
+			if rq := &t.held.requests[i]; rq.holds > 0 && !yield(Holder{rq.item, rq.own}) {
+				return
+			}
+		}
+	}
+}
+
 // OldestHeld returns the arrival time of the oldest buffered request that has a held sample, in Unix microseconds.
 func (t *Table) OldestHeld() (arrived int64, ok bool) {
 	arrived = forever

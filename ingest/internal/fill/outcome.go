@@ -165,6 +165,6 @@ func (t *Table) addFill(r *row, request, series uint32, at int64) {
 	}
 	t.lastFills[r] = len(t.fills)
 	t.fills = append(t.fills, Fill{
-		Item: rq.item, Own: rq.own, Source: t.source(from).name, Series: int(series), Time: at, Round: round,
+		Holder: Holder{rq.item, rq.own}, Source: t.source(from).name, Series: int(series), Time: at, Round: round,
 	})
 }

@@ -43,10 +43,15 @@ func (b Body) Reached() (ms int64, isBelieved bool) {
 
 func isTracked(s *wire.Series) bool { return s.Reason == "" && s.Counts.Samples() > 0 }
 
-// Fill names one sample that must be written to the log. It is in a buffered request, or in one of the current source.
+// Holder is the request that has a held sample: a buffered one, or one of the current source.
+type Holder struct {
+	Item *standby.Item
+	Own  *Own // instead of Item
+}
+
+// Fill names one sample that must be written to the log.
 type Fill struct {
-	Item   *standby.Item
-	Own    *Own // instead of Item
+	Holder
 	Source string
 	Series int // index of the series in the request's body; see Own.IndexOf
 	Time   int64

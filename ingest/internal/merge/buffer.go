@@ -47,7 +47,7 @@ func (m *Merger) IsFarBehind(source standby.Source) bool {
 	if s == nil || s.source != source {
 		return false
 	}
-	return isClosed(s.awaitsRound) && !isClosed(s.compared) || m.deps.Standbys.Bytes(source) > caughtUpBytes
+	return s.isAwaitingRound() || m.deps.Standbys.Bytes(source) > caughtUpBytes
 }
 
 // BufferBehindBackfill is Buffer for a request of the current source, which its backfill then writes. It returns

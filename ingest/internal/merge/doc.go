@@ -14,7 +14,9 @@
 //	table_build.go    lets package rebuild build tables from the log
 //	table_read.go     shows a table the standbys' requests
 //	table_scans.go    hands it those that are decoded already
-//	table_write.go    takes a request through a table, and writes fills
+//	table_write.go    takes a request through a table
+//	fill_write.go     writes fills; fill_cache.go keeps their requests at hand, and fill_batch.go joins them
+//	fill_budget.go    suspends fills that cannot keep up; waiting.go reports that, and samples that wait
 //	table_wait.go     for how long a request may wait for another source
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
 //	table_status.go   what the operator and the switchover rule learn from a table

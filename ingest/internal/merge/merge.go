@@ -42,6 +42,7 @@ type Options struct {
 type Metrics struct {
 	CutoffSeconds, SwitchoverSeconds prometheus.Observer // time to build cutoffs, and time until live requests go on
 	TableBuilds, MissedScrapes       prometheus.Counter
+	FillDecodes                      prometheus.Counter // whole requests that were decoded to take fills out of them
 }
 
 // Deps are the parts of the node that a Merger uses.

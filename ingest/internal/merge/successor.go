@@ -92,6 +92,9 @@ func (c *comparison) withTable(ctx context.Context, use func(*fill.Table)) (hasT
 	return !g.isClosed
 }
 
+// isAwaitingRound reports whether the backfill waits for more requests of the new source, to compare it.
+func (s *switchover) isAwaitingRound() bool { return isClosed(s.awaitsRound) && !isClosed(s.compared) }
+
 func (s *switchover) isOfUnrelated() bool { return s.succession == fill.OfUnrelated }
 
 // backfillUnrelated is backfill for a sender that is no replica. Fills and late batches have taken a part of its requests.

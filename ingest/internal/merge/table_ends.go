@@ -9,19 +9,18 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
-// markersFor returns bodies of remote write 1.0 with a stale marker in the place of each of some samples of a buffered
+// markersFor returns series of remote write 1.0 with a stale marker in the place of each of some samples of a buffered
 // request. They end series that fills have continued, and that the standby would not end.
-func markersFor(rq *decode.Request, samples []fill.Fill) ([]wire.Part, error) {
+func markersFor(scan *wire.Request, o *decode.Options, samples []fill.Fill) ([]byte, error) {
 	var markers prompb.WriteRequest
 	for _, sample := range samples {
 		markers.Timeseries = append(markers.Timeseries, prompb.TimeSeries{
-			Labels:  storedLabels(rq, sample.Series),
+			Labels:  storedLabels(scan, o, sample.Series),
 			Samples: []prompb.Sample{{Timestamp: sample.Time, Value: math.Float64frombits(value.StaleNaN)}},
 		})
 	}
@@ -29,21 +28,13 @@ func markersFor(rq *decode.Request, samples []fill.Fill) ([]wire.Part, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode stale markers: %w", err)
 	}
-	scan := wire.Request{MaxStored: fsm.MaxBodyBytes}
-	if err := scan.Scan(raw, wire.V1, wire.Labels{}); err != nil {
-		return nil, fmt.Errorf("read stale markers: %w", err)
-	}
-	parts, err := scan.Parts(nil, false, fsm.MaxBodyBytes)
-	if err != nil {
-		return nil, fmt.Errorf("divide stale markers: %w", err)
-	}
-	return parts, nil
+	return raw, nil
 }
 
 // storedLabels returns the labels that a series of a request has in the log.
-func storedLabels(rq *decode.Request, series int) (labels []prompb.Label) {
-	for _, l := range rq.Scan.Labels(series, nil) {
-		if !rq.IsReplicaLabel(l.Name) && l.Value != "" {
+func storedLabels(scan *wire.Request, o *decode.Options, series int) (labels []prompb.Label) {
+	for _, l := range scan.Labels(series, nil) {
+		if !o.IsReplicaLabel(l.Name) && l.Value != "" {
 			labels = append(labels, prompb.Label{Name: l.Name, Value: l.Value})
 		}
 	}

@@ -80,9 +80,7 @@ func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	return !errors.Is(err, decode.ErrOverloaded)
 }
 
-func (f *tables) ageOf(it *standby.Item) time.Duration {
-	return f.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived))
-}
+func (f *tables) ageOf(it *standby.Item) time.Duration { return f.ageAt(it.Arrived) }
 
 func (r *unreadRequest) release() {
 	if r.rq != nil {

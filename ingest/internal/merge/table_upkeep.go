@@ -147,7 +147,7 @@ func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	g := u.g
 	horizon, ok := u.horizon()
-	if !ok || !u.wasReady || u.deps.Gate(g.id) != nil {
+	if !ok || !u.wasReady || g.budget.isSuspended || u.deps.Gate(g.id) != nil {
 		return false
 	}
 	list, isDone := g.table.Release(horizon)
@@ -179,16 +179,19 @@ func (u *upkeep) expire() (again bool) {
 func (u *upkeep) tidy() {
 	g := u.g
 	u.configure(g.id, g.table)
+	g.cache.keepOnlyHeld(g.table)
+	g.budget.creditIfIdle(u.deps.Now())
 	if u.deps.Tracker.Clock(g.id).Jumps != g.clockJumps {
 		g.isBroken.Store(true) // the table has believed other samples
 	}
 	oldestNeeded := int64(math.MaxInt64)
+	oldestUnread := int64(math.MaxInt64)
 	if u.isFilling(g.id) {
 		oldestNeeded, _ = g.table.OldestHeld()
 		for _, name := range u.standbysOf(g) {
 			unread := u.deps.Standbys.After(standby.Source{Group: g.id, Name: name}, g.read[name].arrived)
 			if unread != nil && name != g.current {
-				oldestNeeded = min(oldestNeeded, unread.Arrived)
+				oldestUnread = min(oldestUnread, unread.Arrived)
 			}
 		}
 	} else if g.read != nil {
@@ -196,7 +199,11 @@ func (u *upkeep) tidy() {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	g.oldestNeeded = oldestNeeded
+	g.oldestNeeded = min(oldestNeeded, oldestUnread)
+	u.recordUnread(oldestUnread)
+	if g.budget.isSuspended {
+		g.suspendedAt = u.deps.Now()
+	}
 }
 
 // closeIfUnneeded frees the table of a group that has had no standby for a while.

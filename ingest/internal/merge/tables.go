@@ -35,14 +35,15 @@ var _ fillState = (*fsm.FSM)(nil)
 
 // tables has the tables of all groups while this node leads.
 type tables struct {
-	deps      *Deps
-	state     fillState // nil: no fills
-	memory    *fill.Memory
-	late      *latebatch.Writer
-	scans     offeredScans
-	cutOffs   cutOffs
-	changed   chan struct{} // signals that a table must be built
-	isFailing atomic.Bool   // the last attempt to build one has failed
+	deps       *Deps
+	state      fillState // nil: no fills
+	memory     *fill.Memory
+	late       *latebatch.Writer
+	scans      offeredScans
+	cacheBytes atomic.Int64 // see fillCache
+	cutOffs    cutOffs
+	changed    chan struct{} // signals that a table must be built
+	isFailing  atomic.Bool   // the last attempt to build one has failed
 
 	mu        sync.Mutex
 	groups    map[fsm.GroupID]*groupTable
@@ -77,6 +78,8 @@ type groupTable struct {
 	clockJumps int // tracker.GroupClock.Jumps when the table was built
 	catchUps   catchUpBudget
 	pauses     pauseBudget
+	budget     fillBudget
+	cache      fillCache
 	deadlines  map[fsm.RequestID]time.Time // until when each request that has paused may do so
 
 	// tables.mu guards these fields.
@@ -84,7 +87,9 @@ type groupTable struct {
 	neededAt     time.Time // when the group last needed a table
 	oldestNeeded int64     // arrival time of the oldest buffered request that the table may need, Unix microseconds
 	status       FillStatus
-	replicas     []string // the standbys that are replicas of the current source
+	unread       unreadBacklog
+	suspendedAt  time.Time // when fills were last suspended; see fillBudget
+	replicas     []string  // the standbys that are replicas of the current source
 }
 
 // unknownOutcome is a batch that was proposed in an epoch, and that the log may or may not have accepted.
@@ -174,6 +179,7 @@ func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	g := f.groups[id]
 	if g == nil {
 		g = &groupTable{id: id, lock: make(chan struct{}, 1), deadlines: make(map[fsm.RequestID]time.Time)}
+		g.cache.used = &f.cacheBytes
 		f.groups[id] = g
 		f.requestBuild(g)
 	}
@@ -312,7 +318,7 @@ func (f *tables) restorePostponed(g *groupTable) {
 		f.readUpTo(g, clock)
 	}
 	for _, own := range g.postponed {
-		if rq, err := f.decodeFor(g.id, fill.Fill{Own: own, Source: g.current}); err == nil {
+		if rq, err := f.decodeFor(g.id, fill.Fill{Holder: fill.Holder{Own: own}, Source: g.current}); err == nil {
 			if g.table.Postpone(f.bodyOf(rq), own) != nil {
 				g.isBroken.Store(true)
 			}
@@ -325,6 +331,7 @@ func (f *tables) restorePostponed(g *groupTable) {
 func (g *groupTable) dropTable() {
 	g.table.Close()
 	g.table = nil
+	g.cache.keepOnlyHeld(nil)
 	g.clocks = nil
 	g.read = nil
 }

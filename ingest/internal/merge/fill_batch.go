@@ -1,0 +1,119 @@
+package merge
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+)
+
+// The fills of one round have no series in common, so those of many requests can share an entry of the log.
+
+// fillBatches collects the fills of one round.
+type fillBatches struct {
+	options *decode.Options
+	list    []*fillBatch
+}
+
+// fillBatch has the fills with one origin.
+type fillBatch struct {
+	origin commit.Origin
+	raw    []byte   // remote write 1.0, whose series can simply follow each other
+	bodies [][]byte // remote write 2.0, each with its own symbols
+}
+
+func (bs *fillBatches) of(origin commit.Origin) *fillBatch {
+	if i := slices.IndexFunc(bs.list, func(b *fillBatch) bool { return b.origin == origin }); i >= 0 {
+		return bs.list[i]
+	}
+	bs.list = append(bs.list, &fillBatch{origin: origin})
+	return bs.list[len(bs.list)-1]
+}
+
+// add copies samples out of a scanned body. Their field Series is an index into that body.
+func (bs *fillBatches) add(origin commit.Origin, scan *wire.Request, list []fill.Fill) error {
+	b := bs.of(origin)
+	var pick []int32
+	var ends []fill.Fill
+	for _, sample := range list {
+		switch {
+		case sample.IsEnd:
+			ends = append(ends, sample)
+		case scan.Protocol == wire.V1 && !scan.Rewrite && scan.Series[sample.Series].Counts.Samples() == 1:
+			b.raw = scan.AppendSeries(b.raw, sample.Series)
+		default:
+			pick = append(pick, int32(sample.Series))
+			scan.KeepOnly(sample.Series, []int64{sample.Time})
+		}
+	}
+	if len(ends) > 0 {
+		markers, err := markersFor(scan, bs.options, ends)
+		if err != nil {
+			return err
+		}
+		origin.Protocol = wire.V1
+		ofMarkers := bs.of(origin)
+		ofMarkers.raw = append(ofMarkers.raw, markers...)
+	}
+	if len(pick) == 0 {
+		return nil
+	}
+	parts, err := scan.Parts(pick, false, fsm.MaxBodyBytes)
+	if err != nil {
+		return fmt.Errorf("cut fills out of a buffered request: %w", err)
+	}
+	return b.addParts(parts)
+}
+
+func (b *fillBatch) addParts(parts []wire.Part) error {
+	for _, part := range parts {
+		if b.origin.Protocol == wire.V2 {
+			b.bodies = append(b.bodies, part.Body)
+			continue
+		}
+		raw, err := wire.Decompress(nil, part.Body, math.MaxInt32)
+		if err != nil {
+			return fmt.Errorf("join fills: %w", err)
+		}
+		b.raw = append(b.raw, raw...)
+	}
+	return nil
+}
+
+// parts returns the bodies of the batch's entries.
+func (b *fillBatch) parts() (parts []wire.Part, err error) {
+	if len(b.bodies) > 0 {
+		var merged []byte
+		if merged, err = wire.MergeV2(nil, b.bodies...); err == nil {
+			b.raw, err = wire.Decompress(nil, merged, math.MaxInt32)
+		}
+	}
+	scan := wire.Request{MaxStored: wire.Unbounded}
+	if err == nil {
+		err = scan.Scan(b.raw, b.origin.Protocol, wire.Labels{})
+	}
+	if err == nil {
+		parts, err = scan.Parts(nil, false, fsm.MaxBodyBytes)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("join fills: %w", err)
+	}
+	return parts, nil
+}
+
+// propose proposes all batches.
+func (bs *fillBatches) propose(log *commit.Log) (proposed commit.Batches, err error) {
+	for _, b := range bs.list {
+		parts, err := b.parts()
+		if err != nil {
+			return proposed, err
+		}
+		proposed = append(proposed, log.ProposeExcerpt(b.origin, parts)...)
+	}
+	return proposed, nil
+}

@@ -1,0 +1,162 @@
+package merge
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+)
+
+// Two servers divide their series among shards differently. With 50 shards on each, the fills before one request of the
+// current source come from hundreds of buffered requests, and each of those supplies hundreds of the current source's.
+// Keeping them decoded would take gigabytes. So a request that is decoded again and again is cut into small compressed
+// slices, and a fill decodes only its slice.
+
+const (
+	seriesPerSlice = 16
+	// decodesMax is how often a request is decoded for fills while the cache has room. Slicing costs about two decodes.
+	decodesMax = 2
+	// cacheShare is the size of the caches of all groups, as a divisor of Options.FillBytes.
+	cacheShare = 2
+)
+
+// fillCache has the sliced requests of one group. The group's lock guards it.
+type fillCache struct {
+	used     *atomic.Int64 // bytes, of all groups
+	requests map[fill.Holder]*slicedRequest
+
+	// Memory that each slice uses again.
+	scan wire.Request
+	raw  []byte
+}
+
+// slicedRequest has the series of a request that have samples.
+type slicedRequest struct {
+	decodes  int
+	protocol wire.Protocol
+	series   []int32 // their indices in the request
+	data     []byte  // the slices, each a stored body; nil if the request is not sliced
+	ends     []int32 // where each slice ends in data
+}
+
+func (r *slicedRequest) bytes() int64 { return int64(cap(r.data) + 4*(cap(r.series)+cap(r.ends))) }
+
+// find returns a request if it is sliced, and otherwise nil.
+func (c *fillCache) find(key fill.Holder) *slicedRequest {
+	if r := c.requests[key]; r != nil && r.data != nil {
+		return r
+	}
+	return nil
+}
+
+// recordDecode slices a request that has been decoded often enough, if there is room. Nothing may be dropped from scan yet.
+func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int64) {
+	if c.requests == nil {
+		c.requests = map[fill.Holder]*slicedRequest{}
+	}
+	r := c.requests[key]
+	if r == nil {
+		r = &slicedRequest{protocol: scan.Protocol}
+		c.requests[key] = r
+	}
+	r.decodes++
+	if r.decodes < decodesMax || c.used.Load() >= limit {
+		return
+	}
+	if isSliced := r.slice(scan); isSliced {
+		c.used.Add(r.bytes())
+	} else {
+		r.decodes = math.MinInt32
+	}
+}
+
+// slice fails if some series are too large to share an entry.
+func (r *slicedRequest) slice(scan *wire.Request) bool {
+	series := make([]int32, 0, len(scan.Series))
+	for i := range scan.Series {
+		if s := &scan.Series[i]; s.Reason == "" && s.Counts.Samples() > 0 {
+			series = append(series, int32(i))
+		}
+	}
+	var bodies [][]byte
+	var ends []int32
+	size := 0
+	for pick := range slices.Chunk(series, seriesPerSlice) {
+		parts, err := scan.Parts(pick, false, fsm.MaxBodyBytes)
+		if err != nil || len(parts) != 1 || int(parts[0].Counts.Series) != len(pick) {
+			return false
+		}
+		size += len(parts[0].Body)
+		bodies = append(bodies, parts[0].Body)
+		ends = append(ends, int32(size))
+	}
+	r.series = series
+	r.data = slices.Concat(bodies...)
+	r.ends = ends
+	return true
+}
+
+// forEachSlice decodes the slices that have some samples. It calls use with each of them and with its samples, whose field
+// Series it has changed to an index into the slice. The list must be in order of series.
+func (c *fillCache) forEachSlice(r *slicedRequest, list []fill.Fill, use func(*wire.Request, []fill.Fill) error) error {
+	for len(list) > 0 {
+		first, _ := slices.BinarySearch(r.series, int32(list[0].Series))
+		slice := first / seriesPerSlice
+		series := r.series[slice*seriesPerSlice : min(len(r.series), (slice+1)*seriesPerSlice)]
+		n := 0
+		for ; n < len(list); n++ {
+			at := slices.Index(series, int32(list[n].Series))
+			if at < 0 {
+				break
+			}
+			list[n].Series = at
+		}
+		if n == 0 {
+			return fmt.Errorf("series %d of a buffered request has no sample to fill", list[0].Series)
+		}
+		if err := c.decodeSlice(r, slice); err != nil {
+			return fmt.Errorf("read a slice of a buffered request: %w", err)
+		}
+		if err := use(&c.scan, list[:n]); err != nil {
+			return err
+		}
+		list = list[n:]
+	}
+	return nil
+}
+
+func (c *fillCache) decodeSlice(r *slicedRequest, slice int) (err error) {
+	var start int32
+	if slice > 0 {
+		start = r.ends[slice-1]
+	}
+	if c.raw, err = wire.Decompress(c.raw, r.data[start:r.ends[slice]], math.MaxInt32); err != nil {
+		return err
+	}
+	c.scan.MaxStored = wire.Unbounded
+	return c.scan.Scan(c.raw, r.protocol, wire.Labels{})
+}
+
+// keepOnlyHeld forgets the requests of which a table holds no sample any more. Without a table it forgets all.
+func (c *fillCache) keepOnlyHeld(t *fill.Table) {
+	if len(c.requests) == 0 {
+		return
+	}
+	kept := map[fill.Holder]*slicedRequest{}
+	if t != nil {
+		for key := range t.Holders() {
+			if r := c.requests[key]; r != nil {
+				kept[key] = r
+				delete(c.requests, key)
+			}
+		}
+	}
+	for _, r := range c.requests {
+		c.used.Add(-r.bytes())
+	}
+	*c = fillCache{used: c.used, requests: kept}
+}

@@ -1,0 +1,145 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/ingest/internal/commit"
+	"github.com/highlander-io/highlander/ingest/internal/decode"
+	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/standby"
+)
+
+// A buffered request that finds no memory to be decoded is tried so often, with this pause.
+const (
+	decodeAttempts = 100
+	decodePause    = 10 * time.Millisecond
+)
+
+// write commits fills, round by round. So each batch has one sample of each series, and a failed proposal is followed by
+// no later sample of its series. With a time limit, write is for the holes before a live request: it gives up the
+// standbys' samples that take longer, or cannot be read, unless they replace one of the current source.
+func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, limit time.Duration) error {
+	if len(list) == 0 {
+		return nil
+	}
+	began := time.Now()
+	defer func() { g.budget.spend(time.Since(began)) }()
+	slices.SortStableFunc(list, func(a, b fill.Fill) int { return cmp.Compare(a.Round, b.Round) })
+	for len(list) > 0 {
+		n := 1
+		for n < len(list) && list[n].Round == list[0].Round {
+			n++
+		}
+		if err := f.writeRound(ctx, g, list[:n], began, limit); err != nil {
+			return err
+		}
+		list = list[n:]
+	}
+	return nil
+}
+
+func (f *tables) writeRound(ctx context.Context, g *groupTable, list []fill.Fill, began time.Time, limit time.Duration) error {
+	batches := fillBatches{options: f.deps.Options().Decode}
+	var buffered [][]fill.Fill // those of standbys that are proposed
+	for _, ofRequest := range groupByRequest(list) {
+		isOptional := limit > 0 && ofRequest[0].Own == nil && !slices.ContainsFunc(ofRequest, isReplacement)
+		if isOptional && time.Since(began) >= limit {
+			continue
+		}
+		err := f.collect(g, &batches, ofRequest)
+		if err != nil && !isOptional {
+			return err
+		}
+		if err == nil && ofRequest[0].Item != nil {
+			buffered = append(buffered, ofRequest)
+			g.hasFilled = true
+		}
+	}
+	proposed, err := batches.propose(f.deps.Log)
+	if err == nil {
+		_, err = proposed.Wait(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("fills: %w", err)
+	}
+	for _, ofRequest := range buffered {
+		ofRequest[0].Item.Tally.AddCommitted(len(ofRequest))
+	}
+	return nil
+}
+
+func isReplacement(f fill.Fill) bool { return f.IsReplacement }
+
+// groupByRequest returns the fills of each request in order of their series, whose indices refer to the body that is kept.
+func groupByRequest(list []fill.Fill) (byRequest [][]fill.Fill) {
+	positions := map[fill.Holder]int{}
+	for _, sample := range list {
+		at, isKnown := positions[sample.Holder]
+		if !isKnown {
+			at = len(byRequest)
+			positions[sample.Holder] = at
+			byRequest = append(byRequest, nil)
+		}
+		if sample.Own != nil {
+			sample.Series = sample.Own.IndexOf(sample.Series)
+		}
+		byRequest[at] = append(byRequest[at], sample)
+	}
+	for _, ofRequest := range byRequest {
+		slices.SortFunc(ofRequest, func(a, b fill.Fill) int { return cmp.Compare(a.Series, b.Series) })
+	}
+	return byRequest
+}
+
+// collect adds the fills of one request to the batches.
+func (f *tables) collect(g *groupTable, batches *fillBatches, list []fill.Fill) error {
+	first := list[0]
+	origin := commit.Origin{Source: standby.Source{Group: g.id, Name: first.Source}, Epoch: g.epoch, Flags: fsm.FlagFill}
+	if first.Own != nil {
+		origin.Source.Name = g.current // with its path
+		origin.Flags = 0
+	}
+	add := func(scan *wire.Request, list []fill.Fill) error {
+		origin.Protocol = scan.Protocol
+		return batches.add(origin, scan, list)
+	}
+	if sliced := g.cache.find(first.Holder); sliced != nil {
+		return g.cache.forEachSlice(sliced, list, add)
+	}
+	rq, err := f.decodeFor(g.id, first)
+	for attempt := 1; errors.Is(err, decode.ErrOverloaded) && attempt < decodeAttempts; attempt++ {
+		time.Sleep(decodePause)
+		rq, err = f.decodeFor(g.id, first)
+	}
+	if err != nil {
+		return fmt.Errorf("read a buffered request for a fill: %w", err)
+	}
+	defer rq.Release()
+	f.deps.Metrics.FillDecodes.Inc()
+	g.cache.recordDecode(first.Holder, &rq.Scan.Request, f.deps.Options().FillBytes/cacheShare)
+	return add(&rq.Scan.Request, list)
+}
+
+// decodeFor decodes the request that has a fill. The caller releases it.
+func (f *tables) decodeFor(id fsm.GroupID, sample fill.Fill) (*decode.Request, error) {
+	if sample.Own == nil {
+		return f.decode(id, sample.Source, sample.Item)
+	}
+	rq := &decode.Request{
+		Options: f.deps.Options().Decode, Source: standby.Source{Group: id, Name: sample.Source},
+		Protocol: sample.Own.Protocol, Body: sample.Own.Body,
+	}
+	return rq, rq.Decode()
+}
+
+// decode reads and decodes a buffered request. The caller releases it.
+func (f *tables) decode(id fsm.GroupID, source string, it *standby.Item) (*decode.Request, error) {
+	return decode.Buffered(f.deps.Standbys, standby.Source{Group: id, Name: source}, it, f.deps.Options().Decode)
+}

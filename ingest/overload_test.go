@@ -1,0 +1,129 @@
+package ingest_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// newShardedPair returns two servers that divide 24 series of each target among 7 and 8 shards.
+func (c *cluster) newShardedPair(protocol wire.Protocol) (a, b *scraper) {
+	a, b = c.newScraper("a", 15*time.Second, 16, 7), c.newScraper("b", 15*time.Second, 16, 8)
+	for i := range 21 {
+		a.metrics = append(a.metrics, fmt.Sprint("gauge", i))
+	}
+	b.metrics = a.metrics
+	b.protocol = protocol
+	b.byLabels = true
+	c.scrape(20*time.Second, a)
+	c.scrape(time.Minute, a, b)
+	return a, b
+}
+
+// failAtRandom lets 30 % of a server's scrapes fail for some rounds.
+func (c *cluster) failAtRandom(rounds int, failing *scraper, all ...*scraper) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for round := range rounds + 1 {
+		for i := range failing.targets {
+			failing.targets[i].fails = round < rounds && !failing.targets[i].fails && random.IntN(7) < 3
+		}
+		c.scrape(failing.interval, all...)
+	}
+}
+
+func isFill(entry []byte) bool {
+	b, err := fsm.DecodeBatch(entry)
+	return err == nil && b.Flags&fsm.FlagFill != 0
+}
+
+func TestCostOfFillsDoesNotGrowWithTheShards(t *testing.T) {
+	for _, protocol := range []wire.Protocol{wire.V1, wire.V2} {
+		runFills(t, protocol.String(), 1, func(c *cluster) {
+			a, b := c.newShardedPair(protocol)
+			before := c.group("g").Standby.Requests
+			c.failAtRandom(12, a, a, b)
+			requests := float64(c.group("g").Standby.Requests - before)
+			c.scrape(2*time.Minute, a, b)
+			c.expectWhole(a, b)
+
+			entries := 0
+			for _, batch := range c.batches() {
+				if batch.Flags&fsm.FlagFill != 0 {
+					entries++
+				}
+			}
+			decodes := c.leading().metric("highlander_fill_requests_decoded_total")
+			c.Logf("%d fills in %d entries; %.0f decodes of %.0f requests", c.filled(), entries, decodes, requests)
+			expect.Equal(c, "has filled", c.filled() > 1000, true)
+			expect.Equal(c, "decodes each request at most twice", decodes <= 2*requests, true)
+			expect.Equal(c, "has at least five fills per entry", c.filled() >= 5*uint64(entries), true)
+		})
+	}
+}
+
+// sendInBackground lets a server go on while the test waits for another one.
+func (c *cluster) sendInBackground(d time.Duration, s *scraper) (wait func()) {
+	var running sync.WaitGroup
+	running.Go(func() {
+		for end := c.now().Add(d); c.now().Before(end); time.Sleep(scrapeTick) {
+			s.tick(c)
+		}
+	})
+	return running.Wait
+}
+
+func TestFillsThatCannotKeepUpAreSuspendedAndReported(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		a, b := c.newShardedPair(wire.V1)
+		c.interfere(isFill, func() error { time.Sleep(3 * time.Second); return nil })
+		defer c.sendInBackground(20*time.Minute, b)()
+		c.failAtRandom(40, a, a)
+
+		behind := c.now().UnixMilli()
+		for _, samples := range c.loggedSamples() {
+			behind = min(behind, samples[len(samples)-1].time)
+		}
+		expect.Equal(c, "is less than two minutes behind", c.now().UnixMilli()-behind < 120_000, true)
+		expect.Equal(c, "is reported", c.leading().Overloads()[0].SkipsFills, true)
+		expect.Equal(c, "holes are counted", c.leading().metric("highlander_fill_missed_scrapes_total")+float64(c.storedFailures()) > 0, true)
+
+		c.heal()
+		c.scrape(8*time.Minute, a)
+		expect.Equal(c, "reports afterwards", len(c.leading().Overloads()), 0)
+	})
+}
+
+func (c *cluster) storedFailures() (count int) {
+	for key, samples := range c.loggedSamples() {
+		for _, s := range samples {
+			if key[:3] == "up/" && s.value == 0 {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+func TestSlowBackfillIsReported(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		a, b := c.newShardedPair(wire.V1)
+		c.scrape(2*time.Minute, a, b)
+		expect.Equal(c, "reports of a healthy pair", len(c.leading().Overloads()), 0)
+		c.interfere(isBackfill, func() error { time.Sleep(8 * time.Second); return nil })
+		a.stop()
+		defer c.sendInBackground(5*time.Minute, b)()
+		pass(2 * time.Minute)
+		reported := c.leading().Overloads()
+		expect.Equal(c, "reports", len(reported), 1)
+		expect.Equal(c, "is a backfill that waits for over a minute", reported[0].IsBackfill && reported[0].Waiting > time.Minute, true)
+		c.heal()
+		pass(time.Minute)
+		expect.Equal(c, "reports afterwards", len(c.leading().Overloads()), 0)
+	})
+}
