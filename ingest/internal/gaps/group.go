@@ -63,8 +63,10 @@ type group struct {
 	lastUp      int64
 	isAhead     bool // since that scrape, only times have come that lie too far ahead to be believed
 	provisional []provisionalGap
-	listed      []fsm.Period // the latest final gaps
-	covered     []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
+	// idle is the period after all targets had ended. It becomes a gap if one of them comes back.
+	idle    fsm.Period
+	listed  []fsm.Period // the latest final gaps
+	covered []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
 
 	// A gap that begins before one of these times has that cause.
 	awayUntil, rejectedUntil int64
@@ -102,6 +104,7 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 	}
 	g.addScrapes(times, present, now)
 	if len(scrapes) > 0 || rest.Samples() > 0 {
+		g.reviewIdle(scrapes, now)
 		g.learn(source, scrapes, g.newest, now)
 		g.lastUp = g.newest
 	}
@@ -186,6 +189,9 @@ func (g *group) advance(to int64, now time.Time) {
 		return
 	}
 	if g.interval == 0 { // a job that pushes now and then has no gaps
+		if len(g.ended) > 0 && p.To-p.From > fsm.GapThreshold(g.ended[len(g.ended)-1].interval) {
+			g.idle = p
+		}
 		return
 	}
 	if p.To-p.From <= fsm.GapThreshold(g.interval) {
@@ -195,11 +201,31 @@ func (g *group) advance(to int64, now time.Time) {
 	if !g.hasUp {
 		g.watched = nil // the interval may have changed, and such a group is only watched while it is learning
 	}
+	g.addProvisional(provisionalGap{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
+}
+
+func (g *group) addProvisional(gap provisionalGap) {
 	if len(g.provisional) == provisionalMax {
-		g.provisional[provisionalMax-1].To = to
+		g.provisional[provisionalMax-1].To = gap.To
 		return
 	}
-	g.provisional = append(g.provisional, provisionalGap{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
+	g.provisional = append(g.provisional, gap)
+}
+
+// reviewIdle makes a gap of the period without targets if the same targets are scraped again. Service discovery had then
+// lost them for a while. If only other targets follow, nothing is missing.
+func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
+	if g.idle.To == 0 {
+		return
+	}
+	interval := g.findReturned(scrapes)
+	if interval > 0 {
+		g.addProvisional(provisionalGap{Period: g.idle, interval: interval, cause: fsm.CauseSilent, changed: now})
+	}
+	if interval > 0 || g.interval > 0 {
+		g.idle = fsm.Period{}
+		g.ended = nil
+	}
 }
 
 // causeAt returns the cause of a gap that begins at a time. highlander is to blame if it was away, or rejected writes, before

@@ -32,6 +32,8 @@ type intervalEstimator struct {
 	interval int64 // milliseconds; 0 for none
 	hasUp    bool
 	watched  []watched
+	// ended has the last watched series that have ended, with their intervals. They may come back.
+	ended []watched
 }
 
 // isLearning says whether no watched series has an interval. The one of the group is then an earlier one, or none.
@@ -81,6 +83,7 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 		case i >= 0 && s.isEnd: // its target is gone, and with it the reason to expect its interval
 			if r.watched[i].interval > 0 {
 				r.interval = 0
+				r.ended = append(r.ended[max(0, len(r.ended)-watchedMax+1):], r.watched[i])
 			}
 			r.watched = slices.Delete(r.watched, i, i+1)
 		case i >= 0:
@@ -99,6 +102,16 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 	if shortest := r.shortest(); shortest > 0 && !isAbout(shortest, r.interval) {
 		r.interval = shortest
 	}
+}
+
+// findReturned returns the interval of a series that had ended and is among some scrapes again, or 0.
+func (r *intervalEstimator) findReturned(scrapes []scrape) int64 {
+	for _, w := range r.ended {
+		if slices.ContainsFunc(scrapes, func(s scrape) bool { return s.series == w.series && !s.isEnd && s.time > w.last }) {
+			return w.interval
+		}
+	}
+	return 0
 }
 
 // addSample gives a series an interval once its samples have come at equal distances.

@@ -94,16 +94,28 @@ func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
 	return noObjection
 }
 
-// hasRoomAt says whether a time is in another round than the log's samples on both sides. Where the log no longer has
-// the one before the gap, the beginning of the gap stands for it.
+// hasRoomAt says whether a time is in another round than the log's samples on both sides.
 func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
+	interval := cmp.Or(int64(s.step), gap.Interval)
 	before := s.before.time
 	if !s.before.exists() {
-		before = gap.From
+		before = s.estimateLastBefore(gap, interval)
 	}
-	interval := cmp.Or(int64(s.step), gap.Interval)
 	if !holes.IsHole(s.after.time-before, interval) { // a target with a long interval may have missed nothing
 		return false
 	}
 	return !holes.IsSameRound(at-before, interval) && !holes.IsSameRound(s.after.time-at, interval)
+}
+
+// estimateLastBefore returns the time of the series' last sample before a gap, which the log no longer has. A server keeps
+// the offset of a target across a restart, so that is a whole number of intervals before its first scrape after the gap.
+// For other series, the beginning of the gap stands for it.
+func (s *series) estimateLastBefore(gap *fsm.GapRecord, interval int64) int64 {
+	if s.target == nil || !s.target.hasUp || s.after.time <= gap.From {
+		return gap.From
+	}
+	step := cmp.Or(int64(s.target.step), interval)
+	jitter := step / 20
+	intervals := (s.after.time - gap.From - jitter + step - 1) / step
+	return min(s.after.time-intervals*step, gap.From)
 }
