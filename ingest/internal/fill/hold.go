@@ -181,7 +181,7 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	case !r.has(isOnlyOfStandby):
 	case s.Kind != wire.StaleMarker: // while such a bucket goes on, its target's buckets get no fills
 		t.recordOnlyOfStandby(r, s.Time)
-	case sc != nil && sc.state == good: // if it begins again, both may have it
+	case sc != nil && sc.state == good && r.held == 0: // if it begins again, both may have it; see also settle
 		r.set(isOnlyOfStandby, false)
 	}
 	// A fall or an interval shows only between two samples of one source: another one has its own clock and offset.

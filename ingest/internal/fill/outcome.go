@@ -98,6 +98,10 @@ func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	if o.reason == seriesOnlyOfStandby {
 		t.recordOnlyOfStandby(r, h.time)
 	}
+	if h.kind == wire.StaleMarker && r.has(isOnlyOfStandby) { // the samples before it have needed the flag until now
+		sc := t.targetOf(r).find(t.held.sourceOf(h), h.time)
+		r.set(isOnlyOfStandby, sc == nil || sc.state != good)
+	}
 	if o.action == endsInstead {
 		h.kind = wire.StaleMarker
 	}
