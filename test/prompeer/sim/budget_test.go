@@ -22,7 +22,7 @@ var budget = map[excuse]int{
 }
 
 // The same for known faults: how many there are, and in how many of those worlds each shows.
-const knownFaultsMax = 7
+const knownFaultsMax = 5
 
 var knownBudget = map[string]int{}
 

@@ -98,7 +98,10 @@ func (v *view) isReplaced(m *sample) bool {
 
 // isLeftOpen says whether a series that a marker ended has neither a marker nor a sample for minutes.
 func (v *view) isLeftOpen(marker *sample) bool {
-	const patience = 4 * time.Minute
+	patience := 4 * time.Minute
+	if t := marker.series.target; t != nil { // a slow job goes on only with its next scrape
+		patience = max(patience, t.interval*3/2)
+	}
 	later := between(v.stored[marker.series], marker.time, marker.time+patience.Milliseconds())
 	return len(later) == 0 && v.visibleAt(marker.series, marker.time) != nil && momentOf(marker.time) < v.end-v.group.late-patience
 }

@@ -38,6 +38,7 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	k.latency = pick(w, time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
 	// Without fills, a fault leaves holes and more. So an ordinary world has either a fault, or such groups.
 	mayLackFills := !w.isOrdinary
+	hasOneFault := false
 	switch {
 	case !w.isOrdinary:
 		w.script = w.causeRandomFaults
@@ -50,6 +51,7 @@ func drawWorld(t testing.TB, seed uint64) *world {
 		w.script = w.causeLateStandby
 	default:
 		w.script = w.causeOneFault
+		hasOneFault = true
 	}
 	tenants := []string{"one", pick(w, "one", "two"), pick(w, "one", "two")}[:2+w.random.IntN(2)]
 	for _, tenant := range tenants {
@@ -57,6 +59,9 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	}
 	if w.isOrdinary && mayLackFills {
 		w.drawRollout()
+	}
+	if w.isOrdinary {
+		w.drawLongHistory(hasOneFault)
 	}
 	switch w.lasting {
 	case lastsLateGroup:

@@ -4,10 +4,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/prometheus/prometheus/model/value"
-
-	"github.com/highlander-io/highlander/fsm"
 )
 
 // knownFault is a fault of the product that is not fixed yet. Its failures are counted, and do not fail a test.
@@ -38,17 +34,6 @@ func (f failure) is(kinds ...string) bool { return slices.Contains(kinds, f.kind
 
 // known has the faults. Of several that explain a failure, the first one counts.
 var known = []knownFault{
-	{
-		// Late batches may leave out a target's first scrape of a gap. Either the log has a part of the current source's
-		// scrape of that round, or it no longer has the target's last scrape, which may then be as late as the gap's edge.
-		name: "first-scrape-of-a-gap",
-		explains: func(v *view, f failure) bool {
-			return f.is(kindHole) && slices.ContainsFunc(v.gaps, func(gap fsm.GapRecord) bool {
-				hasLateBatches := gap.Taken > 0 && *gap.Group == v.group.id
-				return hasLateBatches && (momentOf(gap.From)-f.at).Abs() <= f.target.interval
-			})
-		},
-	},
 	{
 		// Without its size, a standby's scrape is compared with the fullest ones of its target. If the target gains series
 		// before the hole ends, it looks incomplete.
@@ -108,15 +93,6 @@ var known = []knownFault{
 			return slices.ContainsFunc(v.all, func(s *series) bool { return slices.ContainsFunc(s.samples, showsWrongClock) })
 		},
 	},
-	{
-		// A group whose targets have all ended counts as removed, and has no gaps. Targets that come back do not change that.
-		name:     "gap-after-all-targets-ended",
-		scenario: "a single agent has no targets for two minutes",
-		explains: func(v *view, f failure) bool {
-			_, longest := v.group.intervals()
-			return f.is(kindGapUnlisted) && v.haveAllTargetsEnded(unixMilli(f.at+2*longest))
-		},
-	},
 }
 
 // gainsSeriesInHole says whether a target gets more series between the current source's good scrapes around a moment.
@@ -139,20 +115,4 @@ func (v *view) gainsSeriesInHole(t *target, at time.Duration) bool {
 		}
 	}
 	return false
-}
-
-// haveAllTargetsEnded says whether the log has samples of `up` until a time, and the last one of each target is a stale marker.
-func (v *view) haveAllTargetsEnded(until int64) bool {
-	hasUp := false
-	for _, s := range v.all {
-		points := slices.DeleteFunc(slices.Clone(v.logged[s.key]), func(p loggedPoint) bool { return p.time > until })
-		if s.kind != up || len(points) == 0 {
-			continue
-		}
-		if !value.IsStaleNaN(points[len(points)-1].value) {
-			return false
-		}
-		hasUp = true
-	}
-	return hasUp
 }

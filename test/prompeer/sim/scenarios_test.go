@@ -24,6 +24,7 @@ func TestScenarios(t *testing.T) {
 	maps.Copy(all, ofPaths)
 	maps.Copy(all, ofSenders)
 	maps.Copy(all, ofTimings)
+	maps.Copy(all, ofLongHistories)
 	maps.Copy(all, ofRollouts())
 	for _, k := range known {
 		if k.scenario != "" && all[k.scenario] == nil {
