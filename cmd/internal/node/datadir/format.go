@@ -16,8 +16,9 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// CheckFormat returns an error if a later release has written the directory, in a format that this build does not know.
-// It must be called before anything is written. It leaves damage, and a missing directory, to those who open it.
+// CheckFormat returns an error if a later release has written the directory in a format that this build does not know.
+// It must be called before anything is written. It ignores damage and a missing directory, which are reported when the
+// directory is opened.
 func CheckFormat(dir string) error {
 	err := cluster.CheckIdentityVersion(dir)
 	if err == nil {
@@ -59,7 +60,7 @@ func checkLog(dir string) error {
 			return nil
 		}
 		kind, err := fsm.PeekKind(e.Data)
-		if kind == fsm.KindCluster { // a state machine knows which feature levels it supports
+		if kind == fsm.KindCluster { // applying it to a scratch state machine detects an unsupported feature level
 			fsm.New(fsm.Options{Fatal: func(fault error) { err = fault }}).Apply(&raft.Log{Index: e.Index, Data: e.Data})
 		}
 		return err

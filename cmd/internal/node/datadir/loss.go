@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// LossFile is where a repair says what it could not save. The counters begin again with a repair, so only this file
-	// lets the status tell.
+	// LossFile is the file in which a repair records what it could not save. A repair resets the counters, so the
+	// status can report the loss only from this file.
 	LossFile = "loss.json"
-	// LossShownFor is how long a loss is a problem, unless it is acknowledged.
+	// LossShownFor is how long the status shows a loss as a problem, unless it is acknowledged.
 	LossShownFor = 24 * time.Hour
 )
 
-// Loss describes entries that a destination still waited for, and that a repair could not read.
+// Loss describes the entries that a repair could not read, and that were not yet delivered to a destination.
 type Loss struct {
 	Repaired time.Time `json:"repaired"`
 	Entries  uint64    `json:"entries"`
@@ -29,7 +29,7 @@ type Loss struct {
 	To   time.Time `json:"to,omitzero"`
 }
 
-// IsShown says whether there is a loss, and whether it is recent enough to be a problem.
+// IsShown reports whether there is a loss that is recent enough to be shown as a problem.
 func (l Loss) IsShown(now time.Time) bool { return l.Entries > 0 && now.Sub(l.Repaired) < LossShownFor }
 
 // Period describes the time in which samples are missing: "between 2026-03-01 12:00:05 and 2026-03-01 12:03:10 UTC".
