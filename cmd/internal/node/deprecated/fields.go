@@ -1,4 +1,4 @@
-// Package deprecated serves the metrics and JSON fields of release 0.1.0 beside their successors, unless
+// Package deprecated serves the metrics and JSON fields of release 0.1.0 in addition to their successors, unless
 // web.deprecated_names is false. It derives each from its successor, so no other package knows an old name.
 package deprecated
 

@@ -13,7 +13,8 @@ const prefix = "highlander_"
 // oldMetric is a metric of 0.1.0 and its successor, both without the prefix.
 type oldMetric struct {
 	name, successor string
-	// derive returns the old series for those of the successor, which it must not change. nil: they are the same.
+	// derive converts the successor's series to the old ones, without modifying its argument. If it is nil, they are
+	// the same.
 	derive func([]*dto.Metric) []*dto.Metric
 }
 
@@ -93,7 +94,8 @@ func nodeAsMember(series []*dto.Metric) (old []*dto.Metric) {
 	return old
 }
 
-// relabelDropped has a series for every destination, although its successor has one only after the first drop.
+// relabelDropped builds the old counter of samples dropped by relabelling. It has a series for every destination,
+// although its successor has one only after the first drop.
 func relabelDropped(families []*dto.MetricFamily) *dto.MetricFamily {
 	const successor = prefix + "destination_samples_dropped_total"
 	var destinations []*string
