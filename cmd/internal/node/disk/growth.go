@@ -18,7 +18,7 @@ const (
 // last growthSettle. At a steady rate the result is right after a few seconds, and it is 0 as soon as the backlog shrinks. An average would
 // be slower.
 type backlogGrowth struct {
-	lows []backlogLow // sizes in the order of time, each smaller than all later ones; the last one is the latest measurement
+	lows []backlogLow // in time order, each smaller than all later ones; the last is the latest measurement
 }
 
 // backlogLow is the size of the backlog at one time.
@@ -49,7 +49,7 @@ func (g *backlogGrowth) secondsUntil(room int64) float64 {
 	return float64(room) / rate
 }
 
-// rate returns by how many bytes a second the backlog grows; 0 if it does not grow.
+// rate returns by how many bytes per second the backlog grows; 0 if it does not grow.
 func (g *backlogGrowth) rate() float64 {
 	now := g.lows[len(g.lows)-1].at
 	recent := slices.IndexFunc(g.lows, func(l backlogLow) bool { return now.Sub(l.at) <= growthSettle })

@@ -11,7 +11,8 @@ import (
 // LimitedBacklog is the backlog of a destination with max_backlog_bytes.
 type LimitedBacklog struct{ Bytes, Limit int64 }
 
-// LimitedBacklogs returns such backlogs by destination. A replay does not count towards the limit.
+// LimitedBacklogs returns the backlog of each destination with max_backlog_bytes, by name. A replay does not count
+// towards the limit.
 func LimitedBacklogs(state *fsm.FSM, configured []config.RemoteWrite) map[string]LimitedBacklog {
 	all := map[string]LimitedBacklog{}
 	for i := range configured {
@@ -23,8 +24,8 @@ func LimitedBacklogs(state *fsm.FSM, configured []config.RemoteWrite) map[string
 	return all
 }
 
-// forecastLimited returns State.TimeToLimit. Each destination has its own growth: a healthy one does not come nearer to its
-// limit while another is down.
+// forecastLimited computes State.TimeToLimit. It measures growth for each destination separately, because a healthy
+// destination does not approach its limit while another one is down.
 func (s *Storage) forecastLimited(now time.Time) map[string]float64 {
 	if s.options.LimitedBacklogs == nil {
 		return nil

@@ -11,9 +11,10 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// Reserve guards the last room of the log. When the disk is full, the log still has the rest of its last segment and one spare segment. The
-// last half segment of this room is the reserve. Only entries of Raft and of delivery, which frees space, may be written there. All other
-// entries wait until the disk has room. cmd/server/DECISIONS.md says why the reserve lasts.
+// Reserve guards the last free space of the log. When the disk is full, the log still has the rest of its last segment
+// and one spare segment. The last half segment of that space is the reserve. Only Raft's own entries and those of
+// delivery, which frees space, may be written there. All other entries wait until the disk has room.
+// cmd/server/DECISIONS.md explains why the reserve is enough.
 type Reserve struct {
 	log     *wal.WAL
 	storage *Storage
@@ -44,7 +45,7 @@ func mayUseReserve(l *raft.Log) bool {
 	return err == nil && slices.Contains(reserveKinds, kind)
 }
 
-// reserveKinds are the kinds of entries that make room, and the gaps that this leaves.
+// reserveKinds are the kinds of entries that free space in the log, or that record the resulting gaps.
 var reserveKinds = []fsm.Kind{
 	fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap,
 }
@@ -77,8 +78,8 @@ func (r *Reserve) CheckFollower(entries []*raft.Log) error {
 		r.storage.State().FreeBytes)
 }
 
-// CheckProposal returns an error if an entry must not be proposed now. Several entries are proposed at once, so it needs a little more room
-// than the reserve.
+// CheckProposal returns an error if an entry must not be proposed now. Several entries may be proposed concurrently, so
+// it requires a little more free space than the reserve.
 func (r *Reserve) CheckProposal(entry []byte) error {
 	bytes := r.segment / reserveShare
 	if !mayUseReserve(&raft.Log{Data: entry}) && r.log.Scarce(bytes+bytes/4+int64(len(entry))) {

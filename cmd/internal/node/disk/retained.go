@@ -5,12 +5,12 @@ import "time"
 // releaseWithin is how long released entries may take to leave the disk. They are deleted about once a second.
 const releaseWithin = 10 * time.Second
 
-// retainedSpace follows how much of the log is kept only for replays. That space counts as free, because the log gives
-// it up as soon as it is needed. So retained samples cause no 503 in the moments until it is deleted.
+// retainedSpace tracks how much of the log is kept only for replays. That space counts as free, because the log
+// releases it as soon as it is needed. Retained samples therefore cause no 503 while they are waiting to be deleted.
 type retainedSpace struct {
 	bytes    int64
 	walBytes int64     // size of the log at the last update
-	at       time.Time // when bytes was last what the state retains
+	at       time.Time // when bytes last matched what the state retains
 }
 
 // update returns the bytes that are retained, or were released a moment ago and are not deleted yet.

@@ -1,5 +1,5 @@
-// Package disk knows how much room there is. Storage says how full the disk is, and when it will be full. Reserve says
-// who may write in the last room of the log.
+// Package disk tracks the free space for the log. Storage measures how full the disk is, and predicts when it will be
+// full. Reserve decides which entries may use the log's last free space.
 package disk
 
 import (
@@ -31,7 +31,7 @@ const (
 	refillInterval = time.Second
 	// spareBytesMax bounds the spare file that is emptied when the disk is full.
 	spareBytesMax = 16 << 20
-	// FullSoon is how long before the log is full this becomes a problem: enough time to act, also at night.
+	// FullSoon is how far in advance a full log is reported as a problem: enough time to act, even at night.
 	FullSoon = 4 * time.Hour
 	// SegmentBytesMin is the size of the smallest segments of the log.
 	SegmentBytesMin = 1 << 20
@@ -50,7 +50,7 @@ type State struct {
 	TimeToLimit map[string]float64
 	FillsSince  time.Time // since when any of these times is below FullSoon; zero if none is
 	NearlyFull  bool
-	// TakenByOthers says that the disk would be short without any backlog too: other files have the room.
+	// TakenByOthers is true if the disk would be short of space even without a backlog, because other files use it.
 	TakenByOthers bool
 	// RetainedBytes is the part of WALBytes that is kept only for replays. It counts as free.
 	RetainedBytes int64
@@ -63,9 +63,9 @@ type Options struct {
 	MinFreeBytes int64
 	Log          Segments
 	BacklogBytes func() uint64
-	// LimitedBacklogs returns those with a limit of their own, by destination. It may be nil.
+	// LimitedBacklogs returns the backlogs that have their own limit, by destination. It may be nil.
 	LimitedBacklogs func() map[string]LimitedBacklog
-	// AwaitsDeadline says that the backlog grows on purpose, for batch_send_deadline. It may be nil.
+	// AwaitsDeadline reports whether the backlog is growing on purpose, because of batch_send_deadline. It may be nil.
 	AwaitsDeadline func() bool
 	NeededBytes    func() uint64 // bytes of the log that destinations still need
 	RetainedBytes  func() uint64 // bytes of the log that are kept only for replays; nil: none
@@ -105,10 +105,10 @@ func Open(options Options, now time.Time) (*Storage, error) {
 // MaxBytes returns the size of the log at which writes are rejected.
 func (s *Storage) MaxBytes() int64 { return s.maxBytes.Load() }
 
-// SetMaxBytes changes that size, from the next check on.
+// SetMaxBytes changes MaxBytes, starting with the next check.
 func (s *Storage) SetMaxBytes(bytes int64) { s.maxBytes.Store(bytes) }
 
-// LimitFor is ResolveMaxBytes while the log is open.
+// LimitFor is like ResolveMaxBytes, for use while the log is open.
 func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
 	if c.MaxBytes > 0 {
 		return c.MaxBytes, nil
@@ -116,7 +116,7 @@ func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
 	return limitOnDisk(c, s.options.Log.Info().Bytes)
 }
 
-// ForgetGrowth begins the measurement of the backlog's growth anew. Only the goroutine that calls Check may call it.
+// ForgetGrowth restarts the measurement of the backlog's growth. Only the goroutine that calls Check may call it.
 func (s *Storage) ForgetGrowth() {
 	s.growth = backlogGrowth{}
 	s.limited = nil
@@ -125,8 +125,8 @@ func (s *Storage) ForgetGrowth() {
 // State returns the result of the last check.
 func (s *Storage) State() State { return s.state.Load() }
 
-// CheckStandbyRoom returns an error if requests of standbys must be rejected because the disk is short. They are rejected before those of
-// current sources, because a standby keeps its samples and sends them again.
+// CheckStandbyRoom returns an error if requests from standbys must be rejected because disk space is low. They are
+// rejected earlier than requests from current sources, because a standby keeps its samples and sends them again.
 func (s *Storage) CheckStandbyRoom() error {
 	now := s.State()
 	if free, reserve := now.FreeBytes, s.standbyReserve(); free+min(now.RetainedBytes, free) < reserve {
@@ -187,7 +187,7 @@ func (s *Storage) Check(now time.Time) error {
 	return nil
 }
 
-// isTakenByOthers says whether the disk limits the log, and delivering every backlog would not free enough of it.
+// isTakenByOthers reports whether the disk limits the log, and delivering every backlog would not free enough of it.
 func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
 	room := now.FreeBytes + now.RetainedBytes - s.options.MinFreeBytes
 	if now.Scarce {
@@ -197,12 +197,13 @@ func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
 		return false // storage.max_bytes is the nearer limit
 	}
 	backlog := int64(min(s.options.NeededBytes(), uint64(max(usedBytes, 0))))
-	// Below the first, standbys are rejected. Below the second, the log is nearly full.
+	// Below the first threshold, standbys are rejected. Below the second, the log is nearly full.
 	return room+backlog < max(s.options.MinFreeBytes/4, (usedBytes-backlog)/3)
 }
 
-// countUsedBytes returns how much of storage.max_bytes the log uses. Entries that all destinations have use at most half. The log deletes
-// its last entries only after new ones have come. So it could stay full for ever, for example after storage.max_bytes was lowered.
+// countUsedBytes returns how much of the log counts against storage.max_bytes. If the destinations need at most half of
+// that limit, the log counts as at most half of it, whatever its real size. The log deletes its last entries only after
+// new ones have arrived, so it could otherwise stay full forever, for example after storage.max_bytes was lowered.
 func (s *Storage) countUsedBytes(walBytes int64) int64 {
 	if half := s.MaxBytes() / 2; walBytes > half && s.options.NeededBytes() <= uint64(half) {
 		return half
@@ -263,8 +264,8 @@ func deriveMaxBytes(share config.Share, diskBytes, freeBytes, logBytes int64) in
 	return max(DerivedBytesMin, min(int64(float64(diskBytes)*float64(share)/100), freeBytes+logBytes)>>20<<20)
 }
 
-// findReachedLimit describes the limit that is reached. It returns an empty text if none is. A full disk needs a little more room than the
-// limit before writes go on: otherwise the result would change all the time.
+// findReachedLimit describes the limit that is reached, or returns "" if none is. Once the disk is full, it needs a
+// little more room than the limit before writes resume, so that the result does not flap.
 func (s *Storage) findReachedLimit(now State, usedBytes int64, wasFull bool) string {
 	slackFree, slackMax := int64(0), int64(0)
 	if wasFull {
@@ -326,8 +327,8 @@ func LargestBacklog(state *fsm.FSM) (bytes uint64) {
 	return bytes
 }
 
-// NeededBytes returns how many bytes of the log the destinations still need. If a tenant has a cursor of its own, the log keeps every entry
-// after that cursor. Then NeededBytes returns the largest number.
+// NeededBytes returns how many bytes of the log the destinations still need. If a destination has any separate cursor
+// other than a replay, the log keeps every entry after that cursor, and NeededBytes returns math.MaxUint64.
 func NeededBytes(state *fsm.FSM) uint64 {
 	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.WithoutReplay().Tenants) > 0 }) {
 		return math.MaxUint64
