@@ -1,6 +1,6 @@
-// Package gate decides whether writes are accepted. Gate says whether they must be rejected now, and whether the node
-// is ready. Limiter makes room while this node leads: by shares, or by dropping the oldest batches. Retainer
-// says how much room is left for delivered samples.
+// Package gate decides whether writes are accepted. Gate reports whether writes must be rejected now, and whether the
+// node is ready. Limiter frees space while this node leads, by rejecting tenants and groups that exceed their share or
+// by dropping the oldest batches. Retainer decides how much space delivered samples may use.
 package gate
 
 import (
@@ -44,12 +44,12 @@ type Deps struct {
 	Log         interface{ Info() wal.Info }
 	Storage     *disk.Storage
 	Egress      *egress.Egress
-	IngestLeads func() bool // says whether ingest has taken up the work of a leader
+	IngestLeads func() bool // reports whether ingest has started its work as the leader
 	Logger      *slog.Logger
 }
 
-// Gate knows whether writes must be rejected at the moment, and why. Every node looks for reasons all the time, because
-// a new leader needs the result at once. A write only reads the result.
+// Gate tracks whether writes must currently be rejected, and why. Every node keeps that result up to date, because a
+// new leader needs it immediately. A write only reads the result.
 type Gate struct {
 	deps      Deps
 	stopping  atomic.Bool
@@ -64,14 +64,13 @@ func New(deps Deps) *Gate {
 	return g
 }
 
-// RejectUntilRegistered makes the next Check look whether the destinations are registered. Until they are, it rejects
-// writes.
+// RejectUntilRegistered rejects writes until a call of Check or Update finds that the destinations are registered.
 func (g *Gate) RejectUntilRegistered() { g.rejection.Store(errUnregistered) }
 
 // Stop rejects all writes from now on.
 func (g *Gate) Stop() { g.stopping.Store(true) }
 
-// IsStopping says whether Stop was called.
+// IsStopping reports whether Stop was called.
 func (g *Gate) IsStopping() bool { return g.stopping.Load() }
 
 // Rejection returns the reason to reject all writes that the last Update has found, or nil.
@@ -117,9 +116,9 @@ func (g *Gate) Ready() error {
 // Update looks for a reason to reject writes, and stores it for Check.
 func (g *Gate) Update() { g.rejection.Store(g.findRejection()) }
 
-// findRejection returns the first reason to reject writes, or nil. A full log is a reason even with `when_full: drop_oldest`, until the
-// oldest batches are dropped. With that setting, a backlog above its max_backlog_bytes is no reason: the log has room, and other
-// destinations should not wait.
+// findRejection returns the first reason to reject writes, or nil. A full log is a reason even with `when_full:
+// drop_oldest`, until the oldest batches are dropped. With that setting, a backlog above its max_backlog_bytes is not a
+// reason: the log has room, and other destinations should not wait.
 func (g *Gate) findRejection() error {
 	if err := g.deps.Node.ForeignDialed(); err != nil {
 		return err
@@ -152,8 +151,8 @@ func (g *Gate) checkRegistered() error {
 	}
 }
 
-// describeFullStorage says why the storage of a node is full. It returns an empty text if no node's storage is full. One full node is
-// enough to reject writes, because every node holds the same log.
+// describeFullStorage describes why a node's storage is full, or returns "" if no node's is. One full node is enough to
+// reject writes, because every node holds the same log.
 func (g *Gate) describeFullStorage() string {
 	if own := g.deps.Storage.State().Full; own != "" {
 		return own
