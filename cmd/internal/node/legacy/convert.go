@@ -36,8 +36,8 @@ type Options struct {
 	Logger       *slog.Logger
 }
 
-// conversion is one attempt to convert a directory. It has two phases, and one rename leads from the first to the
-// second: that of the file vote into the staging directory.
+// conversion is one attempt to convert a directory. It has two phases. The commit point between them is a single
+// rename, which moves the file "vote" into the staging directory.
 //
 //	before  The old files count, and 0.1.0 can still run on them. The next attempt begins again.
 //	after   The new files count, and 0.1.0 refuses the directory. The next attempt completes the swap.
@@ -98,7 +98,9 @@ func (c *conversion) run(ctx context.Context) error {
 	return err
 }
 
-// repairNewDir handles a directory whose log has the new format already. done is false for all others.
+// repairNewDir handles a directory whose log already has the new format, and returns done == false for any other. If
+// 0.1.0 was started on such a directory, it restores raft.db from the file "vote". It always removes the staging
+// directory.
 func (c *conversion) repairNewDir() (done bool, err error) {
 	if err := os.RemoveAll(c.staging); err != nil { // an earlier attempt has left it, unfinished or empty
 		return false, err
@@ -140,8 +142,8 @@ func (c *conversion) hasOldFormat() (isOld bool, err error) {
 	return isOld, err
 }
 
-// checkNotRevived returns an error if `cluster recover` of 0.1.0 has made the old files count again after the commit.
-// Then either copy may have samples that the other one lacks.
+// checkNotRevived returns an error if `cluster recover` of 0.1.0 has put the old files back into use after the commit.
+// Each copy may then contain samples that the other does not.
 func (c *conversion) checkNotRevived() error {
 	if _, adopted, err := readVote(c.dir); err != nil || adopted || !exists(c.staging, logDir) {
 		return nil //nolint:nilerr // the file is missing, as it should be
@@ -231,7 +233,7 @@ func (c *conversion) copyVote(lastTerm uint64) error {
 	return cluster.WriteVote(c.staging, vote)
 }
 
-// commit makes the new files count.
+// commit makes the staged files the valid ones, by moving the file "vote" into the staging directory.
 func (c *conversion) commit() error {
 	mark := filepath.Join(c.staging, voteFile)
 	err := syncDir(c.dir) // the staging directory's own name

@@ -68,8 +68,8 @@ func (t *translator) translateBatch(index uint64, fields []byte) (entry []byte, 
 	return entry, nil
 }
 
-// countTexts returns Counts.Texts, which 0.1.0 did not store. A body that cannot be read counts as none, and stays as
-// it is: delivery decides about it.
+// countTexts computes Counts.Texts, which 0.1.0 did not store. It returns 0 for a body that cannot be read. Such a body
+// is copied unchanged, and delivery decides what to do with it.
 func (t *translator) countTexts(b *fsm.Batch) uint64 {
 	if b.Protocol != wire.V2 {
 		return 0
@@ -99,7 +99,7 @@ func readBatch(fields []byte) (b fsm.Batch, err error) {
 	return b, s.err
 }
 
-// readLetter reads all of a dead letter but its body.
+// readLetter reads a dead letter, except for its body.
 func readLetter(s *scanner) fsm.DeadLetter {
 	return fsm.DeadLetter{
 		ID: s.text(), Destination: s.text(), Group: fsm.GroupID{Tenant: s.text(), Name: s.text()}, Source: s.text(),
@@ -145,7 +145,8 @@ func translateJSON[Old, New any](fields []byte, convert func(*Old) *New) ([]byte
 	return fsm.Encode(convert(&old))
 }
 
-// convertReason returns today's reason of a switchover. Lag has replaced coverage, and yields to a promotion alike.
+// convertReason maps a switchover reason of 0.1.0 to today's. "lag" has replaced "coverage"; both give way to a
+// promotion in the same way.
 func convertReason(reason string) string {
 	if reason == "coverage" {
 		return fsm.ReasonLag

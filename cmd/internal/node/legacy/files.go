@@ -36,7 +36,7 @@ type snapshotFile struct {
 
 const snapshotMagic = "HLSNAP\x01"
 
-// readSnapshots returns the whole snapshots of a data directory, oldest first.
+// readSnapshots returns the intact snapshots of a data directory, oldest first.
 func readSnapshots(dir string, logger *slog.Logger) (all []snapshotFile, err error) {
 	names, err := snapshotNames(dir)
 	if err != nil {
@@ -92,14 +92,14 @@ func readSnapshot(path string) (meta raft.SnapshotMeta, state []byte, err error)
 //
 //	"HLVOTE" | 1, 2 bytes | sequence, 8 bytes | length, 4 bytes | CRC32C | values, JSON
 //
-// Numbers are big endian. The checksum covers the rest of the block. The whole copy with the greater sequence counts.
+// Numbers are big endian. The checksum covers the rest of the block. The intact copy with the higher sequence is valid.
 const (
 	voteMagic      = "HLVOTE\x00\x01"
 	voteBlockBytes = 4096
 )
 
-// readVote reads term and vote. adopted says that 0.1.0 was started on the directory of a later release: it has then
-// moved the values of raft.db to this file, with the checksums that they have there.
+// readVote reads the term and vote. adopted is true if 0.1.0 was started on the directory of a later release. It has
+// then moved the values from raft.db into this file, including the checksums that they have in raft.db.
 func readVote(dir string) (vote cluster.Vote, adopted bool, err error) {
 	path := filepath.Join(dir, voteFile)
 	data, err := os.ReadFile(path)

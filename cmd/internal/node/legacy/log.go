@@ -177,8 +177,8 @@ func (l *logCopy) writeSnapshot(old snapshotFile) error {
 	return cluster.WriteSnapshot(l.staging, old.SnapshotMeta, state)
 }
 
-// checkState returns an error unless the replay has come to the cursors, backlogs and current sources that 0.1.0 had.
-// Otherwise a node that begins with this snapshot would deliver other samples than this one.
+// checkState returns an error unless the replayed state has the same cursors, backlogs and current sources as the old
+// snapshot. Otherwise a node that starts from this snapshot would deliver different samples than this node.
 func (l *logCopy) checkState(old snapshotFile) error {
 	want := fsm.New(fsm.Options{})
 	if _, err := restore(want, old); err != nil {

@@ -7,8 +7,8 @@ const (
 	partsMax    = 4096  // parts of one request
 )
 
-// requests is the rule by which 0.1.0 recognizes the second copy of a batch: it remembers which parts of the latest
-// requests it has accepted.
+// requests implements the rule by which 0.1.0 recognizes a duplicate batch: it remembers the accepted parts of the most
+// recent requests.
 type requests struct {
 	order []fsm.RequestID // the oldest first
 	byID  map[fsm.RequestID]*request
@@ -37,14 +37,14 @@ func (m *requests) add(id fsm.RequestID, part, parts uint32) {
 			m.order = m.order[1:]
 		}
 	}
-	if r == nil || r.parts != parts { // a request that was divided otherwise before begins again
+	if r == nil || r.parts != parts { // start over if the request was divided differently before
 		r = &request{parts: parts, accepted: map[uint32]bool{}}
 		m.byID[id] = r
 	}
 	r.accepted[part] = true
 }
 
-// read reads the requests of a snapshot. The accepted parts of each are bits, 64 in a number.
+// read reads the requests of a snapshot. The accepted parts of each are stored as a bitmap of 64-bit words.
 func (m *requests) read(s *scanner) {
 	s.each(func() {
 		var id fsm.RequestID

@@ -46,7 +46,8 @@ func (s *scanner) flag() bool { return s.uint() == 1 }
 
 func (s *scanner) text() string { return string(s.take(s.uint())) }
 
-// each reads the length of a list, and calls item for each item until there is an error. Every item takes a byte.
+// each reads the length of a list, and calls item for each element until there is an error. Every element consumes at
+// least one byte, so a damaged length cannot cause an endless loop.
 func (s *scanner) each(item func()) {
 	for n := s.uint(); n > 0 && s.err == nil; n-- {
 		item()
