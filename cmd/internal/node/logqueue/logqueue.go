@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// patience is how long a caller waits for its line. So a line is usually written before the process can crash.
+	// patience is how long Write waits for its line to be written, so that a line usually gets out before a crash.
 	patience = 100 * time.Millisecond
 	// flushPatience is how long a process that exits waits for its last lines.
 	flushPatience = time.Second
@@ -19,7 +19,7 @@ const (
 	bytesMax = 4 << 20
 )
 
-// Queue is a writer that blocks for a moment at most. Its methods may be called by several goroutines.
+// Queue is a writer that never blocks for longer than patience. It is safe for concurrent use.
 type Queue struct {
 	out io.Writer
 
@@ -27,7 +27,7 @@ type Queue struct {
 	lines     [][]byte
 	bytes     int
 	drained   chan struct{} // closed when all lines are written; nil if none waits
-	isStalled bool          // a caller has waited in vain, so none waits until the queue is drained
+	isStalled bool          // a Write has timed out, so no Write waits until the queue is drained
 	dropped   int
 	logger    *slog.Logger
 }
@@ -35,7 +35,7 @@ type Queue struct {
 // New returns a queue that writes to out.
 func New(out io.Writer) *Queue { return &Queue{out: out} }
 
-// ReportDrops names the logger that says how many lines were dropped, once the output is read again.
+// ReportDrops sets the logger that reports how many lines were dropped, once the output is being read again.
 func (q *Queue) ReportDrops(logger *slog.Logger) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -56,7 +56,8 @@ func (q *Queue) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// add returns the channel to wait for, or nil if the caller is not to wait.
+// add queues a line, or drops it if the queue is full. It returns a channel that is closed when the queue is drained,
+// or nil if the caller should not wait.
 func (q *Queue) add(line []byte) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -97,7 +98,7 @@ func (q *Queue) drain() {
 	q.lines = nil
 	q.drained = nil
 	q.isStalled = false
-	if err != nil { // the report would be lost too, so it waits for the next reader
+	if err != nil { // the report would be lost too, so keep the count until a write succeeds
 		q.mu.Unlock()
 		return
 	}
@@ -108,7 +109,7 @@ func (q *Queue) drain() {
 	}
 }
 
-// Flush waits until all lines are written, unless the output is stalled.
+// Flush waits until all lines are written, for at most flushPatience.
 func (q *Queue) Flush() {
 	q.mu.Lock()
 	drained := q.drained
