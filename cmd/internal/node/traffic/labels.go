@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// A search for the label with the most values ends at labelDecodedMax decoded bytes, or at valuesBytesMax of memory, in
-	// which a value takes hashBytes. Its count is a lower bound then.
+	// A search for the label with the most values stops after labelDecodedMax decoded bytes, or at valuesBytesMax of
+	// memory, where each value takes hashBytes. Its count is then a lower bound.
 	labelDecodedMax = 64 << 20
 	valuesBytesMax  = 12 << 20
 	hashBytes       = 36
-	// labelSearchesMax is how many different questions about labels one reading answers.
+	// labelSearchesMax is the most searches, each for a different filter, that are made for one reading.
 	labelSearchesMax = 16
 )
 

@@ -1,5 +1,6 @@
-// Package traffic measures what the log receives. Meter reads a bounded part of the recent log when it is asked, so the
-// write path pays nothing. Rates turns replicated counters into rates.
+// Package traffic measures what the log receives. Meter reads a bounded part of the recent log on demand, so it adds no
+// cost to the write path. The result is a reading, which has the samples, bytes and series for each line: a combination
+// of group, job and metric name. Rates turns replicated counters into rates.
 package traffic
 
 import (
@@ -15,10 +16,10 @@ import (
 const (
 	// period is how far a Meter looks back: a multiple of the usual scrape intervals.
 	period = time.Minute
-	// glanceEntriesMax bounds the entries for a question that a part of the period can answer.
+	// glanceEntriesMax limits the entries read for estimates that need only a sample of the period.
 	glanceEntriesMax = 20_000
-	// compressedMax is how many bytes are read or compressed to learn the size of a sample in a backlog. Requests with
-	// cAdvisor's series take several times the bytes of others, so it must cover about twenty.
+	// compressedMax is how many bytes are read or compressed to estimate the size of a sample in a backlog. Requests
+	// with cAdvisor's series are several times larger than others, so it must cover about twenty requests.
 	compressedMax = 16 << 20
 )
 
@@ -39,10 +40,10 @@ type Meter struct {
 	readings readings
 }
 
-// spread yields each number below n once, in an order of which every beginning covers the whole range about evenly.
+// spread yields each number below n once, in an order in which every prefix covers the whole range about evenly.
 func spread(n uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		step := uint64(float64(n)*0.6180339887) + 1 // the golden ratio follows no period of the traffic
+		step := uint64(float64(n)*0.6180339887) + 1 // the golden ratio avoids aliasing with periodic traffic
 		for greatestDivisor(step, n) > 1 {
 			step++
 		}
@@ -79,8 +80,8 @@ func (m *Meter) newPass(span time.Duration, entriesMax int, bytesMax int64) *pas
 	return p
 }
 
-// visit calls visit for accepted batches, until that has returned bytesMax in all. It returns which part of the entries
-// it has read.
+// visit calls visit for the accepted batches, in the order of spread. It stops after entriesMax entries, or once the
+// returned sizes add up to bytesMax. It returns the fraction of the entries that it has read.
 func (p *pass) visit(visit func(b *fsm.Batch) (decoded int)) (part float64) {
 	if p.entries == 0 {
 		return 1
@@ -114,7 +115,8 @@ type decoder struct {
 	labels    []wire.Label
 }
 
-// scan reads a batch as remote write 1.0, in which each series has a size of its own. It returns the decoded size.
+// scan decodes a batch as remote write 1.0, in which a size can be attributed to each series. It returns the decoded
+// size.
 func (d *decoder) scan(b *fsm.Batch) (size int, err error) {
 	if d.raw, err = b.Decompress(d.raw); err != nil {
 		return 0, err

@@ -22,8 +22,9 @@ type point[K comparable] struct {
 	counters map[K]uint64
 }
 
-// Update takes the present counters, which must not change afterwards. It returns their rates, and the time over which
-// they were measured. A counter that is new, or has fallen, is measured from its first reading.
+// Update records the current counters; the caller must not modify the map afterwards. It returns their rates per
+// second, and the time over which they were measured. A counter that is new or has decreased is measured from its first
+// reading.
 func (r *Rates[K]) Update(counters map[K]uint64, now time.Time) (rates map[K]float64, span time.Duration) {
 	if n := len(r.points); n > 0 && now.Before(r.points[n-1].at) {
 		r.points, r.firsts = nil, nil
@@ -47,7 +48,7 @@ func (r *Rates[K]) Update(counters map[K]uint64, now time.Time) (rates map[K]flo
 	return rates, now.Sub(r.points[0].at)
 }
 
-// oldest returns the oldest point's reading of a counter that fits its present count.
+// oldest returns the oldest recorded value of a counter that is not above its current count.
 func (r *Rates[K]) oldest(key K, count uint64) (from tally, isKnown bool) {
 	for _, p := range r.points {
 		if before, has := p.counters[key]; has && before <= count {

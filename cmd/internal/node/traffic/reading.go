@@ -14,11 +14,12 @@ import (
 )
 
 const (
-	// A series is new if the period before lacks it. That is a little longer, because requests wait to fill, and a target
-	// that is scraped once a minute would look new now and then.
+	// earlierSpan is how far back series are collected to decide which are new. A series is new if it does not occur in
+	// the previous period. That period is extended a little, because senders wait to fill their requests, and a target
+	// scraped once per minute would otherwise sometimes look new.
 	earlierSpan = 2*period + 10*time.Second
-	// Of each period, at most minuteEntriesMax entries are read, or minuteDecodedMax decoded bytes. Two million series with
-	// Kubernetes labels and scrapes every 15 s have half of these bytes.
+	// At most minuteEntriesMax entries, or minuteDecodedMax decoded bytes, are read per period. Two million series with
+	// Kubernetes labels, scraped every 15 s, need half of those bytes.
 	minuteEntriesMax       = 200_000
 	minuteDecodedMax int64 = 6 << 30
 	// exactSeriesMax series take 32 MiB.
@@ -28,8 +29,8 @@ const (
 	lineBytes     = 128
 )
 
-// line names the series of one metric, job and group. Without a metric it stands for what belongs to no series, such as
-// metadata, and for the series whose names have found no room.
+// line identifies the series of one metric name, job and group. A line without a metric name collects what belongs to
+// no series, such as metadata, and the series whose names did not fit into namesBytesMax.
 type line struct {
 	group       fsm.GroupID
 	job, metric string
@@ -70,7 +71,8 @@ type counter struct {
 	series seriesSet
 }
 
-// read reads the period that ends now, and the one before for its series. It calls progress with values from 0 to 1.
+// read measures the period that ends now. It also reads the previous period, to find which series are new. It calls
+// progress with values from 0 to 1.
 func (m *Meter) read(now time.Time, progress func(float64)) *reading {
 	r := &reading{at: now, lines: map[line]int{}, amounts: make([]amount, 1), labels: map[string]*api.TopLabel{}}
 	c := &counter{reading: r, series: seriesSet{limit: cmp.Or(m.ExactSeriesMax, exactSeriesMax)}}
@@ -99,7 +101,8 @@ func (m *Meter) read(now time.Time, progress func(float64)) *reading {
 	return r
 }
 
-// addEarlierSeries notes the series of the period before. It says whether it has found all: any other would count as new.
+// addEarlierSeries records the series of the previous period, and reports whether it found all of them. A series that
+// it missed would wrongly count as new.
 func (c *counter) addEarlierSeries(p *pass) (isWhole bool) {
 	if p.entries > uint64(p.entriesMax) {
 		return false
@@ -159,8 +162,9 @@ func (c *counter) countSeries(b *fsm.Batch, i int, salt uint64) int {
 	return n
 }
 
-// numberOf returns the position of a line's amount, or that of its group if there is no room for another name. A group
-// always has room, as minuteEntriesMax bounds their number.
+// numberOf returns the index of a line in r.amounts, and adds the line if it is new. If there is no room for another
+// name, it returns the index of the group's line without a metric. That line is always added, because minuteEntriesMax
+// limits the number of groups.
 func (r *reading) numberOf(l line) int {
 	if n, isKnown := r.lines[l]; isKnown {
 		return n
@@ -175,12 +179,13 @@ func (r *reading) numberOf(l line) int {
 	return len(r.amounts) - 1
 }
 
-// isActive says whether a series of a batch has more than a stale marker.
+// isActive reports whether a series of a batch has more than a stale marker.
 func isActive(s *wire.Series) bool {
 	return s.Counts.Samples() > 1 || s.Counts.Samples() == 1 && !s.HasStaleMarker()
 }
 
-// groupSalt is added to the hashes of a group's series. Two tenants pay for the same series twice.
+// groupSalt returns a number to add to the hashes of a group's series, so that the same series counts once in each
+// group. Two tenants with the same series both pay for it.
 func groupSalt(id fsm.GroupID) uint64 {
 	return xxh3.HashStringSeed(id.Name, xxh3.HashString(id.Tenant))
 }

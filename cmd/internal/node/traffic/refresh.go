@@ -7,9 +7,10 @@ import (
 )
 
 const (
-	// keepFor is how long a reading is used again in any case.
+	// keepFor is the minimum time for which a reading is reused.
 	keepFor = 10 * time.Second
-	// For open pages and scripts it is used for restFactor times as long as it took, so that they cost 4 % of a core.
+	// For open pages and scripts, a reading is reused for restFactor times as long as it took to make, so that they use
+	// at most 4% of a core.
 	restFactor = 24
 	// showFor is how much longer it is kept, for a page to show while the next one is made.
 	showFor = time.Minute
@@ -25,11 +26,13 @@ type readings struct {
 	progress float64
 }
 
-// await returns a reading that is recent enough, with the progress 1. If ctx ends before there is one, it returns the last
-// one or nil, and the log is read on. wantsFresh is for a person, who does not ask all day.
+// await returns a sufficiently recent reading and a progress of 1, and starts a new reading if necessary. If ctx is
+// done first, it returns the previous reading or nil, with a progress below 1, and the reading continues in the
+// background. wantsFresh limits the age to keepFor; it is for interactive commands, which run rarely.
 func (m *Meter) await(ctx context.Context, wantsFresh bool) (r *reading, progress float64) {
 	now := m.Now()
-	// The recent part of the log ends with its last batch, however long ago that came.
+	// The log has had no batch within the period. Its recent part would still end with the last batch, however old that
+	// is.
 	if now.Sub(time.UnixMilli(m.State.LogClock())) >= period {
 		return &reading{at: now, span: period}, 1
 	}

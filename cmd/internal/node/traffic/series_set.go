@@ -1,21 +1,22 @@
 package traffic
 
-// seriesSet has the series of two minutes, each with its line, in eight bytes. If there are more than its limit, it keeps
-// an even sample by hash. A series is in the sample in both minutes or in neither, so new ones can still be told.
+// seriesSet holds the series of two minutes, each with its line, in eight bytes per series. Above its limit, it keeps a
+// uniform sample selected by hash. A series is in the sample in both minutes or in neither, so new series can still be
+// recognized.
 type seriesSet struct {
 	limit   int
 	entries []seriesEntry // by linear probing; the length is a power of two
 	len     int
-	halved  int // how often; the sample has the hashes that begin with so many ones
+	halved  int // how often the sample was halved; it has the hashes that start with that many one bits
 }
 
-// seriesEntry has the upper bits of a hash, and the number of a line below them. Zero is a free place.
+// seriesEntry holds the upper bits of a hash, and a line number in the lower lineBits. Zero marks a free slot.
 type seriesEntry uint64
 
 const (
 	lineBits = 20
 	lineMask = 1<<lineBits - 1
-	// noLine is the line of a series that the last minute has not had so far.
+	// noLine is the line number of a series that has not been seen in the last minute yet.
 	noLine = lineMask
 )
 
@@ -24,7 +25,7 @@ func (e *seriesEntry) line() int { return int(*e & lineMask) }
 // setLine takes a number from 1 to noLine.
 func (e *seriesEntry) setLine(n int) { *e = *e&^lineMask | seriesEntry(n) }
 
-// weight returns for how many series one of the sample stands.
+// weight returns how many series each series in the sample represents.
 func (s *seriesSet) weight() int { return 1 << s.halved }
 
 func (s *seriesSet) isInSample(hash uint64) bool { return ^hash>>(64-s.halved) == 0 }

@@ -81,7 +81,8 @@ func (m *Meter) describe(r *reading, query url.Values, limit int) api.Top {
 			metrics.add(fsm.GroupID{Name: l.metric}, *a)
 		}
 	}
-	// Metadata has no labels. That of a pair which is named by labels is logged for the default group, which is no group then.
+	// Metadata has no labels. If labels identify a pair, its metadata is logged for the default group, which should not
+	// be listed just for that.
 	maps.DeleteFunc(groups, func(_ fsm.GroupID, a amount) bool { return a.samples == 0 })
 	by := query.Get("sort")
 	top := api.Top{
