@@ -24,7 +24,7 @@ type observation struct {
 	now       time.Time
 	sentBytes uint64
 	failure   *fsm.Outage // not nil if the destination has been failing for long enough
-	isOver    bool        // an outage does not last any more
+	isOver    bool        // any open outage has ended
 }
 
 // change returns the days and outages of a history that the observation changes.

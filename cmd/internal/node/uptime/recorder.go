@@ -1,5 +1,5 @@
 // Package uptime keeps the history of each destination: its outages, and the bytes that were sent to it. The leader's
-// Recorder writes it into the replicated state, from which every node can describe it.
+// Recorder writes the history into the replicated state, so that every node can report it.
 package uptime
 
 import (
@@ -19,9 +19,11 @@ import (
 
 const (
 	lookInterval = time.Second
-	// outageAfter is how long a destination must fail for an outage. A request that succeeds when it is repeated is none.
+	// outageAfter is how long a destination must fail to count as an outage. A failure that a quick retry fixes does
+	// not count.
 	outageAfter = 3 * time.Second
-	// bytesInterval is how often sent bytes are written into the log. A leader that dies takes the rest with it.
+	// bytesInterval is how often sent bytes are written to the log. If the leader dies, the bytes since then are not
+	// counted.
 	bytesInterval = 15 * time.Second
 	// farewellTimeout bounds the last commits of a leader that stops.
 	farewellTimeout = 200 * time.Millisecond
@@ -71,7 +73,7 @@ func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
 	return sent
 }
 
-// RunOnLeader records until ctx ends.
+// RunOnLeader records until ctx is done.
 func (r *Recorder) RunOnLeader(ctx context.Context) error {
 	for range loop.Ticks(ctx, lookInterval) {
 		r.Update(ctx)
@@ -106,13 +108,13 @@ func (r *Recorder) Update(ctx context.Context) {
 			continue
 		}
 		if s.IsUntried && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
-			continue // the time before the first request is no uptime
+			continue // the time before the first request does not count as uptime
 		}
 		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
 		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
 			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: shorten(s.Error)}
 		}
-		// A new leader calls a destination up before it has tried it.
+		// A new leader reports a destination as up before it has tried it, so Up alone does not end an outage.
 		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)
 		isWorking := s.State == egress.Up && !s.IsUntried
 		records[s.Name] = cmp.Or(r.records[s.Name], &record{firstSeen: now, written: now})
@@ -132,7 +134,8 @@ func shorten(cause string) string {
 	return strings.ToValidUTF8(cause, "")
 }
 
-// write commits what an observation changes, if that is due.
+// write commits the changes that an observation makes to a history: immediately if an outage starts or ends, and
+// otherwise once interval has passed since the last write. A command that failed earlier is retried first.
 func (r *Recorder) write(ctx context.Context, name string, rec *record, o observation, interval time.Duration) {
 	rec.sentBytes += o.sentBytes
 	if rec.pending == nil {
