@@ -10,9 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// Sentences for operators have commands between backquotes. Names in them come from clients, and may have any
-// characters. The functions here write both so that a command can be pasted into a shell, and a name is never taken for
-// a command.
+// Messages for operators contain commands between backquotes. Names in them come from clients, and may contain any
+// characters. The functions in this file format both so that a command can be pasted into a shell, and a name is never
+// mistaken for a command.
 
 // plainInShell are the characters that need no quotes.
 const plainInShell = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:"
@@ -21,8 +21,8 @@ func isPrintable(name string) bool {
 	return utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// ShellWord quotes a name that a shell would take for more than one word. Characters that cannot be shown, and so
-// cannot be copied, are left to printf.
+// ShellWord formats a name as a single shell word, and quotes it if necessary. A name with unprintable characters,
+// which could not be copied, becomes a printf substitution.
 func ShellWord(name string) string {
 	switch {
 	case name != "" && strings.Trim(name, plainInShell) == "":
@@ -41,7 +41,7 @@ func ShellWord(name string) string {
 	return `"$(printf '` + format.String() + `')"`
 }
 
-// Arguments writes names as the last words of a command. If one looks like a flag, `--` comes before them.
+// Arguments formats names as the last arguments of a command. If any of them looks like a flag, it puts `--` first.
 func Arguments(names ...string) string {
 	var words []string
 	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "-") }) {
@@ -53,7 +53,8 @@ func Arguments(names ...string) string {
 	return strings.Join(words, " ")
 }
 
-// Name writes a name for a sentence that may also have commands. It is quoted if it could be mistaken for one.
+// Name formats a name for a message that may also contain commands. It quotes the name if it is unprintable, or could
+// be mistaken for a command.
 func Name(name string) string {
 	if strings.ContainsAny(name, "`\"") || !isPrintable(name) {
 		return strconv.Quote(name)
@@ -61,7 +62,7 @@ func Name(name string) string {
 	return name
 }
 
-// Names is List for a sentence that may also have commands.
+// Names is like List, but formats each name with Name.
 func Names(names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {

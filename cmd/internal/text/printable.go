@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Printable quotes a text with characters that cannot be printed, because they could control the terminal.
+// Printable returns s, quoted if it contains unprintable characters, which could control the terminal.
 func Printable(s string) string {
 	if utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0 {
 		return s

@@ -1,5 +1,5 @@
-// Package text writes numbers, durations and names for people. Problems, status page and command line write all figures
-// with it.
+// Package text formats numbers, durations and names for people. Problems, the status page and the command line use it
+// for all figures.
 package text
 
 import (
