@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// AwaitChanges returns when delivery follows the state and the configuration as they are now. So a destination that is
-// paused or removed has no request in flight, and gets no more. On a node that does not lead it returns at once.
+// AwaitChanges blocks until delivery reflects the current state and configuration. When it returns, a paused or removed
+// destination has no request in flight, and gets no more. On a node that is not the leader it returns immediately.
 func (e *Egress) AwaitChanges(ctx context.Context) error {
 	done := make(chan struct{})
 	e.mu.Lock()

@@ -55,8 +55,9 @@ func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) erro
 	return e.drop(ctx, DroppedFull, to, name)
 }
 
-// MakeRoom frees about so many bytes of bodies at the beginning of the log. It moves all cursors that hold them, and
-// counts what they pass as dropped{full}. No cursor moves beyond the index limit. It works on the leader only.
+// MakeRoom frees about the given number of body bytes at the start of the log. It advances every cursor that still
+// needs them, and counts the skipped samples as dropped{full}. No cursor moves past index limit. It works on the leader
+// only.
 func (e *Egress) MakeRoom(ctx context.Context, bytes, limit uint64) error {
 	limit = min(limit, e.options.State.Applied())
 	lowest := limit
@@ -100,7 +101,7 @@ func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...st
 			if common == nil || e.quiesced {
 				return errNotDelivering
 			}
-			// The state itself ends a replay that has no room.
+			// A drop that makes room ignores the replay: the state itself ends a replay when there is no room for it.
 			what := cursor.Drop{Log: e.log, Destination: name, To: to, Reason: reason, WithReplay: reason != DroppedFull}
 			e.haltLanes(what)
 			samples, err := common.raft.Drop(ctx, what)
@@ -117,8 +118,8 @@ func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...st
 	return all.Wait()
 }
 
-// haltLanes halts the deliveries whose cursors a drop moves, all at once: each may wait for a request in flight. A
-// lane that arises meanwhile gets no delivery, because the caller holds startStop.
+// haltLanes halts the deliveries whose cursors a drop moves. It halts them concurrently, because each may wait for a
+// request in flight. A lane that is created meanwhile gets no delivery, because the caller holds startStop.
 func (e *Egress) haltLanes(what cursor.Drop) {
 	var all sync.WaitGroup
 	for _, lane := range what.Lanes() {

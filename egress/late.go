@@ -8,8 +8,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// awaitEarlier waits until no lane has a batch of the group that came before a late one. That may have older samples,
-// which a storage without a window would refuse once it has the late ones.
+// awaitEarlier waits until the group's batches that precede a late batch in the log are delivered. They may contain
+// older samples, which a storage without an out-of-order window would refuse once it has the late ones.
 func (d *delivery) awaitEarlier(ctx context.Context, late *payload.Account) error {
 	for {
 		dest, _ := d.raft.State.Destination(d.lane.Destination)

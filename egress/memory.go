@@ -7,18 +7,18 @@ import (
 	"github.com/highlander-io/highlander/egress/internal/send"
 )
 
-// memory is what a destination has shown to this leader. All its lanes share it.
+// memory holds what this leader has learned about a destination. All of the destination's lanes share it.
 type memory struct {
 	target *target // nil: the leader's configuration file does not name the destination
 
-	// These outlast a change of the settings.
+	// These fields survive a change of the destination's settings.
 	metrics  *send.Metrics
 	evidence *flow.Evidence
 	drops    *flow.Drops
 	share    *plan.Share
 	budget   *plan.Budget
 
-	// These are learned again with new settings. Only the refused series exist without a target.
+	// These fields are reset when the settings change. Without a target, only refused and refusedLate are set.
 	refused *probe.Refused
 	// refusedLate is for late batches. Their refusal says nothing about the live samples of a series.
 	refusedLate *probe.Refused
@@ -29,7 +29,8 @@ type memory struct {
 	claim       *probe.Claim
 }
 
-// memoryFor returns the memory of a destination with its present settings. The caller holds startStop.
+// memoryFor returns the memory of a destination for the settings t, and creates a new one if they have changed. The
+// caller holds startStop.
 func (e *Egress) memoryFor(name string, t *target) *memory {
 	old := e.memories[name]
 	if old != nil && old.target == t {

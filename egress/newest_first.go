@@ -16,13 +16,16 @@ import (
 )
 
 const (
-	// A backlog is overtaken only if it is overtakeAge old, beyond the deadline, and takes overtakeGain to deliver.
+	// A backlog is overtaken only if it is at least overtakeAge past the deadline, and would take more than
+	// overtakeGain to deliver. The cursor then jumps to the end of the log, and a separate lane delivers the overtaken
+	// part.
 	overtakeAge, overtakeGain = 30 * time.Second, 3 * time.Second
-	// overtakeMargin is how many times as long as at the measured speed an overtaken backlog may take.
+	// overtakeMargin is the safety factor on the estimated time to deliver an overtaken backlog.
 	overtakeMargin = 2
 	// liveLate is how long beyond the deadline a live batch may wait until overtaken parts yield the link to it.
 	liveLate = 3 * time.Second
-	// hurryFor is for how long after a jump no batch waits for the deadline: about until each series has a fresh sample.
+	// hurryFor is how long after a jump batches do not wait for the deadline: about until each series has a fresh
+	// sample.
 	hurryFor = 30 * time.Second
 	// overtakeWithin is how long delivery waits for the command.
 	overtakeWithin = 5 * time.Second
@@ -36,13 +39,14 @@ var errOvertake = errors.New("new samples go first")
 // Overtaken is the part of a backlog that newer samples have overtaken.
 type Overtaken struct {
 	Samples  uint64
-	From, To time.Time // the period that the storage lacks, or has only parts of
+	From, To time.Time // the period that is partly or entirely missing from the storage
 	// FreshTo is the time up to which the storage has the samples that came after that period. Until it has the first of
 	// them, FreshTo lies within the period.
 	FreshTo time.Time
 }
 
-// reach returns by how much the newest sample may be ahead of an overtaken one, or why no sample may overtake another.
+// reach returns how far the newest sample may be ahead of an overtaken one. If overtaking is not allowed, it returns
+// zero and the reason.
 func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	_, isContradicted := d.memory.claim.Contradiction()
 	switch window := d.target.OutOfOrderWindow; {
@@ -70,13 +74,14 @@ func (d *delivery) mayOvertake() bool {
 	return reach > 0
 }
 
-// canConfirm says whether the storage's responses tell anything about its window. VictoriaMetrics and vmagent accept
+// canConfirm reports whether the storage's responses tell anything about its window. VictoriaMetrics and vmagent accept
 // every sample, so there the configuration alone decides.
 func (d *delivery) canConfirm() bool {
 	return d.memory.claim != nil && !d.memory.repeats.IsVictoriaMetrics()
 }
 
-// watchBacklog returns errOvertake as soon as new samples may go first. Meanwhile it tells the gate whether they are late.
+// watchBacklog returns errOvertake as soon as new samples may overtake the backlog. Until then it keeps the gate
+// informed of whether live samples are delayed.
 func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error {
 	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
@@ -98,7 +103,8 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 	return context.Cause(ctx)
 }
 
-// startWindowTest begins to confirm what a jump needs. Its results are those of planJump.
+// startWindowTest starts the test of the window that a jump needs. Like planJump, it returns nil unless the jump may
+// proceed.
 func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
 	if time.Now().Before(d.testAgain) {
 		return nil, probe.NotConfirmed, nil
@@ -111,7 +117,8 @@ func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, nee
 	return need, whyNot, nil
 }
 
-// leadFor keeps stretches short for the sake of a window test.
+// leadFor returns the most sample time that a stretch may span, or zero for no limit. It keeps stretches short when a
+// window test needs that; see probe.Claim.LeadFor.
 func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
 	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
 		return 0
@@ -121,7 +128,7 @@ func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
 	return d.memory.claim.LeadFor(first, lag > overtakeAge && d.mayOvertake())
 }
 
-// lag returns for how long beyond the deadline the first batch behind the destination's cursor has waited, and that batch.
+// lag returns how long the first batch after the common cursor has waited beyond the deadline, and that batch.
 func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duration, *backlog.Batch) {
 	first, err := d.egress.firstBehind(ctx, dest.Cursor)
 	if err != nil || first == nil {
@@ -130,7 +137,8 @@ func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duratio
 	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
 }
 
-// recordLag lets overtaken parts yield to live samples that are late, and allows the next jump after a new outage.
+// recordLag tells the gate whether live samples are delayed, so that overtaken parts yield to them. It allows another
+// jump once the backlog is delivered, or a new outage has started.
 func (d *delivery) recordLag(ctx context.Context) {
 	dest, _ := d.raft.State.Destination(d.lane.Destination)
 	lag, _ := d.lag(ctx, &dest)
@@ -142,8 +150,9 @@ func (d *delivery) recordLag(ctx context.Context) {
 	}
 }
 
-// isFarBehind says whether a backlog is old enough to be overtaken. One that a source has just sent, as to a new node, is
-// as old as its samples. That counts once the source has reached the present: until then a jump would find nothing new.
+// isFarBehind reports whether a backlog is old enough to be overtaken. Usually that is decided by lag. If a source has
+// only just sent old samples, for example to a new node, their timestamps decide, but only once the source has caught
+// up to the present. Before that, a jump would find no current samples.
 func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
 	if lag > overtakeAge {
 		return true
@@ -157,7 +166,8 @@ func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
 	return isPresent && backlog.IsLater(now, first.BelievedTime(), 2*overtakeAge+d.target.Queue.deadline())
 }
 
-// planJump returns nil unless the cursor should jump now. whyNot is empty unless something forbids that.
+// planJump decides whether the cursor should jump to the end of the log now. If so, it returns the out-of-order window
+// that the jump needs. Otherwise it returns nil, with a reason for the status if something prevents the jump.
 func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot string) {
 	state, now := d.raft.State, d.raft.Now().UnixMilli()
 	reach, whyNot := d.reach()
@@ -214,7 +224,8 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	return &probe.Need{Extent: waiting, After: lowest, Survey: d.survey, Wanted: time.Duration(seconds * float64(time.Second))}, ""
 }
 
-// overtake moves the cursor to the end of the log, between two sessions. After a failure the next session goes on in order.
+// overtake moves the cursor to the end of the log. It runs between two sessions. If it fails, the next session
+// continues in order.
 func (d *delivery) overtake(ctx context.Context) {
 	if d.windowTest != nil && !d.finishWindowTest(ctx) {
 		return
@@ -232,7 +243,7 @@ func (d *delivery) overtake(ctx context.Context) {
 	notify(d.egress.changed)
 }
 
-// finishWindowTest says whether the storage confirms the window that the jump needs.
+// finishWindowTest reports whether the storage confirms the window that the jump needs.
 func (d *delivery) finishWindowTest(ctx context.Context) bool {
 	d.memory.gate.SetLiveLate(true) // so that no probe waits behind an overtaken part
 	defer d.memory.gate.SetLiveLate(false)
@@ -246,7 +257,7 @@ func (d *delivery) finishWindowTest(ctx context.Context) bool {
 	return false
 }
 
-// describeEvidence says what a jump rests on.
+// describeEvidence describes, for the log, why the storage's window is trusted for a jump.
 func (d *delivery) describeEvidence() string {
 	switch {
 	case d.windowTest != nil:
@@ -258,8 +269,9 @@ func (d *delivery) describeEvidence() string {
 	}
 }
 
-// awaitOvertaken waits while samples up to a time would move the storage's window too close to an overtaken sample.
-// That gives the overtaken parts the whole link, and keeps them safe however wrong the estimate of their speed was.
+// awaitOvertaken blocks while sending samples up to the time newest could push an overtaken sample out of the storage's
+// out-of-order window. The overtaken parts then have the whole link, and stay safe even if the estimate of their speed
+// was wrong.
 func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	for {
 		dest, _ := d.raft.State.Destination(d.lane.Destination)
@@ -281,9 +293,11 @@ func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	}
 }
 
-// isCatchingUp says whether the destination's cursor would move the storage's clock by leaps, as after a second outage. That
-// needs a confirmed window as a jump does, unless a wait would gain nothing: the overtaken part fails by itself, which only
-// the first request of a new leader can show.
+// isCatchingUp reports whether the common lane has a backlog itself, as after a second outage. Delivering it moves the
+// storage's newest sample forward in leaps, so it needs a confirmed window, as a jump does.
+//
+// It returns false if waiting would not help, because the overtaken part fails while other lanes succeed. It also
+// returns false before a new leader's first request, which is needed to find that out.
 func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool {
 	if !d.canConfirm() || !d.health.Report().IsTried {
 		return false
@@ -296,7 +310,7 @@ func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool
 	return lag > overtakeAge
 }
 
-// firstBehind returns the first batch with samples behind an index, or nil.
+// firstBehind returns the first batch with samples after an index, or nil. It reads at most ageSearchMax entries.
 func (e *Egress) firstBehind(ctx context.Context, index uint64) (*backlog.Batch, error) {
 	return e.log.First(ctx, backlog.Lane{}, index, min(e.options.State.Applied(), index+ageSearchMax), true)
 }

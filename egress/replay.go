@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// checkpointsMax is how many later starts a plan knows, for the case that its first entries expire meanwhile.
+	// checkpointsMax limits the alternative starting points of a plan, which are used if its first entries expire
+	// before the replay starts.
 	checkpointsMax = 1024
 	// startAttempts bounds how often a start is proposed while the first retained entry moves on.
 	startAttempts = 5
@@ -33,7 +34,7 @@ type ReplayPlan struct {
 	Oldest, Newest time.Time // timestamps of its samples
 
 	destination string
-	replay      fsm.Replay   // has To and Except
+	replay      fsm.Replay   // only To and Except are set
 	checkpoints []checkpoint // ascending; the first one is the start
 	holds       []fsm.Hold
 	oldestHeld  time.Time // timestamp of its oldest sample within a hold; zero if there is none
@@ -45,8 +46,8 @@ type checkpoint struct {
 	passed fsm.Backlog
 }
 
-// PlanReplay reads the headers of the retained batches that a destination has passed. The plan begins with the first
-// batch that has a sample of the time since or later; with the zero time, it has all of them.
+// PlanReplay plans a replay from the headers of the retained batches that a destination's cursor has passed. The plan
+// starts with the first batch that has a sample at or after since. If since is zero, it includes all retained batches.
 func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (*ReplayPlan, error) {
 	dest, err := e.findDestination(name)
 	if err != nil {
@@ -101,7 +102,8 @@ func (e *Egress) ageLimit(name string) time.Duration {
 	return 0
 }
 
-// checkAge refuses a plan that would send nothing, or end a hold without sending its samples.
+// checkAge returns ErrPastAgeLimit if sample_age_limit would drop all samples of the plan, or any held sample. The
+// replay would otherwise end a hold without sending its samples.
 func (p *ReplayPlan) checkAge(limit time.Duration, now time.Time) error {
 	decisive, which := p.Newest, "the newest one"
 	if !p.oldestHeld.IsZero() {
@@ -114,7 +116,8 @@ func (p *ReplayPlan) checkAge(limit time.Duration, now time.Time) error {
 	return nil
 }
 
-// addBatch counts a batch. Until the first one with a wanted sample, it moves the start instead.
+// addBatch adds a batch to the plan. Until a batch has a sample at or after oldestWanted, it moves the plan's start
+// past the batch instead.
 func (p *ReplayPlan) addBatch(b *backlog.Batch, oldestWanted int64) {
 	oldest, newest := b.TimeRange()
 	if p.Backlog.Entries == 0 && newest < oldestWanted {

@@ -11,18 +11,19 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// controlAge is how much older than the wanted time a sample is that a storage refuses, if it judges samples at all.
+// controlAge is how much older the control sample is than the tested time. Any storage that validates timestamps
+// refuses a sample that old.
 const controlAge = 365 * 24 * time.Hour
 
-// LateCheck is what a destination has said to a late sample.
+// LateCheck is the result of sending a late test sample to a destination.
 type LateCheck struct {
 	Refusal string // the response, if the destination has refused the sample for its time
 	// ConfirmsAnyAge says that the destination accepts samples whether it stores them or not.
 	ConfirmsAnyAge bool
 }
 
-// CheckLate asks a destination whether it takes a tenant's sample of a time behind a newer one. It writes to the series
-// of Probe, and works on the leader only. An error means that there is no verdict.
+// CheckLate tests whether a destination accepts a tenant's sample with timestamp at after it has received a newer one.
+// It writes to the same series as Probe, and works on the leader only. An error means that the test was inconclusive.
 func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Time) (LateCheck, error) {
 	d := e.currentDelivery(backlog.CommonLane(name))
 	if d == nil || d.target == nil {
@@ -35,7 +36,8 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 		return LateCheck{}, err
 	}
 	check := ageCheck{d.target.client, d.target.Protocol, tenant}
-	// A storage without a window takes an old sample of a new series, but not the one before it.
+	// A storage without an out-of-order window accepts an old sample of a new series, but no older one after that. So
+	// send a slightly newer sample first.
 	if refusal, err := check.offer(ctx, at.Add(time.Millisecond)); refusal != "" || err != nil {
 		return LateCheck{Refusal: refusal}, err
 	}
@@ -52,7 +54,7 @@ func ProbeLate(ctx context.Context, d Destination, tenant string, at time.Time) 
 	return ageCheck{c, d.Protocol, tenant}.run(ctx, at)
 }
 
-// ageCheck finds out whether a storage accepts samples of some age behind a newer one.
+// ageCheck tests whether a storage accepts a sample of a given age in a series that already has a newer one.
 type ageCheck struct {
 	client   *client.Client
 	protocol wire.Protocol
@@ -91,7 +93,8 @@ func (c ageCheck) offer(ctx context.Context, at time.Time) (refusal string, err 
 	return "", fmt.Errorf("a test sample was not accepted: %s", a)
 }
 
-// checkProbeInTurn returns an error if a sample of a time could move the storage's clock past samples that wait.
+// checkProbeInTurn returns an error if the destination is paused, or if its backlog has samples older than at. A test
+// sample with that timestamp could make the storage refuse them as too old.
 func (e *Egress) checkProbeInTurn(ctx context.Context, name string, at time.Time) error {
 	dest, err := e.findDestination(name)
 	if err != nil {
