@@ -25,7 +25,7 @@ type attempt struct {
 	encoding string
 
 	parent context.Context // the caller's
-	ctx    context.Context // ends when watch gives up, too
+	ctx    context.Context // also cancelled when watch gives up
 	watch  *watch
 	seen   *sentHeaders
 }
@@ -53,7 +53,7 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	return a
 }
 
-// followRedirects sends the request until an answer is no redirect that may be followed.
+// followRedirects sends the request, follows the redirects that are allowed, and returns the final answer.
 func (t *attempt) followRedirects() Answer {
 	c := t.client
 	way, target := &c.own, c.url
@@ -154,7 +154,7 @@ func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 			a.addNote(mtuHint)
 		}
 	case e.hasBegun:
-		// In TLS 1.3 a server refuses a client's certificate only after the handshake. That is no fault of the link.
+		// In TLS 1.3 a server refuses a client's certificate only after the handshake. That is not a fault of the link.
 		a.Cut = !isNetwork || network.Op != "remote error"
 	case e.conn != nil && !e.hasTLSError && !isNetwork && target.Scheme == "https":
 		if proxy := t.client.proxyFor(target); proxy != "" {
@@ -164,8 +164,8 @@ func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 	return a
 }
 
-// classifyConnectRefusal explains the error of a proxy that opens no tunnel. Of the proxy's response, net/http reports
-// only the words behind the status code.
+// classifyConnectRefusal explains the error of a proxy that refuses to open a tunnel. net/http reports only the status
+// text of the proxy's response, so the status is recognized by that text.
 func (a *Answer) classifyConnectRefusal(proxy string, target *url.URL) {
 	for _, status := range [...]int{http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired} {
 		if strings.EqualFold(a.Text, http.StatusText(status)) {
@@ -180,8 +180,8 @@ const (
 	drainBytesMax  = 64 << 10 // how much more of an answer is read, so that the connection can be used again
 )
 
-// readAnswer reads the text of an answer, up to answerBytesMax. It leaves out a line that is cut there: half a line
-// could have another meaning.
+// readAnswer reads the body of a response, up to answerBytesMax. It omits a line that is cut off at the limit, because
+// half a line could be misclassified.
 func readAnswer(r io.Reader) (string, error) {
 	body, err := io.ReadAll(io.LimitReader(r, answerBytesMax))
 	if end := bytes.LastIndexByte(body, '\n'); len(body) == answerBytesMax && end > 0 {

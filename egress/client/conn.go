@@ -19,7 +19,7 @@ func newDialer(timeout time.Duration, s *segments) *net.Dialer {
 	return &net.Dialer{Timeout: timeout, Control: s.prepare, KeepAliveConfig: probes}
 }
 
-// dial opens a connection, and tells the attempt that has asked for it.
+// dial opens a connection, and reports it to the watch of the attempt that asked for it.
 func (o Options) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var began atomic.Pointer[time.Time] // without the look-up of the name, which says nothing about the distance
 	begin := func(_, _ string) { began.Store(new(time.Now())) }
@@ -42,10 +42,10 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 }
 
 // conn is a connection that reports its progress. If it is closed in the middle of a request, or the process dies, it
-// is reset. After an orderly close the kernel would go on sending, and the request could arrive behind its successors.
+// is reset. After a normal close the kernel would keep sending, and the request could arrive after later requests.
 type conn struct {
 	net.Conn
-	began         time.Time // to connect
+	began         time.Time // when connecting started
 	isClosed      atomic.Bool
 	written, read atomic.Uint64
 	retransmitted atomic.Uint32 // segments, when hasLostPackets last looked
@@ -87,8 +87,9 @@ func (c *conn) setLinger(seconds int) {
 	}
 }
 
-// progress returns a number that grows whenever the peer acknowledges or sends bytes, and whether bytes wait for their
-// acknowledgement. Where the kernel does not tell, bytes count as acknowledged once it has taken them.
+// progress returns a number that grows whenever the peer acknowledges or sends bytes, and whether any bytes are still
+// unacknowledged. If the kernel does not report acknowledgements, bytes count as acknowledged once it has accepted
+// them.
 func (c *conn) progress() (moved uint64, isSending bool) {
 	acknowledged, isSending, ok := readAcknowledged(c.Conn)
 	if !ok {
@@ -97,7 +98,7 @@ func (c *conn) progress() (moved uint64, isSending bool) {
 	return acknowledged + c.read.Load(), isSending
 }
 
-// hasLostPackets says whether segments were sent again since the last call.
+// hasLostPackets reports whether segments were sent again since the last call.
 func (c *conn) hasLostPackets() bool {
 	n := readRetransmitted(c.Conn)
 	return c.retransmitted.Swap(n) < n

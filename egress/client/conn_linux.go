@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// prepareSocket lets the kernel give up an address that does not respond after about stallMax. A size above zero limits
-// the segments of both directions.
+// prepareSocket makes the kernel give up connecting to an unresponsive address after about stallMax. If segmentMax is
+// positive, it limits the size of TCP segments in both directions.
 func prepareSocket(c syscall.RawConn, segmentMax int) error {
 	return c.Control(func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_SYNCNT, 2) // otherwise the dialer's timeout applies
@@ -28,7 +28,7 @@ func readAcknowledged(c net.Conn) (bytes uint64, isSending, ok bool) {
 // readRetransmitted asks the kernel how many segments it has sent again.
 func readRetransmitted(c net.Conn) uint32 { return readInfo(c).Total_retrans }
 
-// readInfo returns the kernel's counters of a connection. They are zero if it is closed, or is no TCP.
+// readInfo returns the kernel's counters for a connection. They are zero if it is closed, or is not a TCP connection.
 func readInfo(c net.Conn) (info unix.TCPInfo) {
 	tcp, isTCP := c.(*net.TCPConn)
 	if !isTCP {

@@ -7,11 +7,11 @@ import (
 	"syscall"
 )
 
-// prepareSocket leaves an address that does not respond to the dialer's timeout.
+// prepareSocket does nothing on this platform, so the dialer's timeout applies to an unresponsive address.
 func prepareSocket(syscall.RawConn, int) error { return nil }
 
-// readAcknowledged reports that the kernel does not say what the peer has acknowledged.
+// readAcknowledged returns ok == false: the kernel's counters are not read on this platform.
 func readAcknowledged(net.Conn) (bytes uint64, isSending, ok bool) { return 0, false, false }
 
-// readRetransmitted cannot ask the kernel.
+// readRetransmitted returns 0: the kernel's counters are not read on this platform.
 func readRetransmitted(net.Conn) uint32 { return 0 }

@@ -8,20 +8,20 @@ import (
 	"strings"
 )
 
-// trimStart removes what may come before the first character of a document.
+// trimStart removes a leading byte order mark and white space.
 func trimStart(body string) string { return strings.TrimLeft(body, "\ufeff \t\r\n") }
 
 func saysHTML(h http.Header) bool {
 	return strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "text/html")
 }
 
-// isErrorPage says whether the body of an error is an HTML page. It must begin with a tag, because the refusal of a
+// isErrorPage reports whether the body of an error is an HTML page. It must begin with a tag, because the refusal of a
 // storage may quote a label that has HTML in it.
 func isErrorPage(h http.Header, body string) bool {
 	return strings.HasPrefix(trimStart(body), "<") && (saysHTML(h) || webPage.MatchString(body))
 }
 
-// headlines find the message of a page or an XML document. The first that finds a text counts.
+// headlines match the message of an HTML page or an XML document. The first non-empty match is used.
 var headlines = []*regexp.Regexp{
 	regexp.MustCompile(`(?is)<title[^>]*>(.*?)</title`),
 	regexp.MustCompile(`(?is)<h1[^>]*>(.*?)</h1`),
@@ -42,7 +42,7 @@ func findHeadline(page string) string {
 	return ""
 }
 
-// findMessage returns the words of an answer without the HTML, XML or JSON around them.
+// findMessage returns the message in a response body, without the HTML, XML or JSON around it.
 func findMessage(body string) string {
 	switch document := trimStart(body); {
 	case strings.HasPrefix(document, "<"):

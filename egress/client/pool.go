@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// nearConnect is the time to connect, with all handshakes, below which a destination counts as near.
+	// nearConnect is the connection time, including all handshakes, below which a destination counts as near.
 	nearConnect = 50 * time.Millisecond
 	// farAgeMax is how long a connection to a far destination is used: a new one costs round trips, and TCP's slow start.
 	farAgeMax = 5 * time.Minute
 	// connectPatience is how much longer than usual a request waits for a new connection while a working one is free.
 	connectPatience = 250 * time.Millisecond
-	// renewAgainAfter is for how long old connections stay after a new one has failed.
+	// renewAgainAfter is how long old connections are kept after a new one has failed.
 	renewAgainAfter = 10 * time.Second
 )
 
@@ -22,16 +22,17 @@ const (
 // Service, gives a new server requests only on new connections. Only tests change it.
 var connAgeMax = 10 * time.Second
 
-// line is a transport that carries one request at a time, and so has one connection. A transport that all requests
-// share could not be told which connection to use or to close, and with HTTP/2 it would have only one.
+// line is a transport that carries one request at a time, and therefore has one connection. With a transport shared by
+// all requests, the pool could not choose which connection to use or close, and HTTP/2 would use only one.
 type line struct {
 	transport http.RoundTripper
-	conn      *conn // that of its last request; nil before the first
+	conn      *conn // the connection of its last request; nil before the first
 }
 
 func (l *line) isOpen() bool { return l.conn != nil && !l.conn.isClosed.Load() }
 
-// pool decides which connection a request takes. It gives up a working one only when a newer one has carried a response.
+// pool chooses the connection for each request, and replaces connections as they age. It closes a working connection
+// only after a newer one has received a response.
 type pool struct {
 	open      func() (http.RoundTripper, error)
 	isMetered bool // the bandwidth is limited, so age alone is no reason for a handshake
@@ -42,14 +43,14 @@ type pool struct {
 	retired     time.Time
 	failed      time.Time     // when a new connection last failed beside a working one
 	near        time.Time     // when a connection last opened within nearConnect
-	connectTook time.Duration // that of the last connection
+	connectTook time.Duration // how long the last connection took to open
 }
 
-// isNear says whether new connections cost little. A quick response would be no measure: a storage gets more servers
-// when it is slow. The caller holds the lock.
+// isNear reports whether new connections are cheap. It uses the time to connect rather than the response time, because
+// a slow storage is just the one that gets more servers. The caller holds the lock.
 func (p *pool) isNear() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
 
-// isOld says whether a line should be replaced now. The caller holds the lock.
+// isOld reports whether a line should be replaced now. The caller holds the lock.
 func (p *pool) isOld(l *line) bool {
 	switch age := time.Since(l.conn.began); {
 	case time.Since(p.failed) < renewAgainAfter:
@@ -63,8 +64,9 @@ func (p *pool) isOld(l *line) bool {
 	}
 }
 
-// takeFree returns a line with a working connection, or nil. To a near destination the lines take turns, which spreads
-// the requests. To a far one the last is best, because TCP still knows the speed.
+// takeFree returns a line with a working connection, or nil. For a near destination the lines take turns, which spreads
+// the requests over its servers. For a far one it takes the most recently used line, whose TCP congestion window is
+// still open.
 func (p *pool) takeFree() (l *line, isOld bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,8 +85,8 @@ func (p *pool) takeFree() (l *line, isOld bool) {
 	return nil, false
 }
 
-// takeSuccessor returns the line that takes a request for which no line is free, or only an old one. A young line that
-// is free is preferred to a new one, so the pool shrinks to the number of requests in flight.
+// takeSuccessor returns a line for a request that found no free line, or only an old one. It prefers a young free line
+// to a new one, so the pool shrinks to the number of requests in flight.
 func (p *pool) takeSuccessor() (*line, error) {
 	if l := p.takeYoungOrSpare(); l != nil {
 		return l, nil
@@ -144,7 +146,7 @@ func (p *pool) recordFailedSuccessor() {
 	p.failed = time.Now()
 }
 
-// retire lets all present connections count as old.
+// retire marks all current connections as old.
 func (p *pool) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

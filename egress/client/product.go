@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Product is what a server with the header X-Server-Hostname says it is.
+// Product identifies the program behind a destination that sends the X-Server-Hostname header.
 type Product uint8
 
 // The products.
@@ -28,7 +28,8 @@ var (
 	agentPage   = regexp.MustCompile(`<h2>vmagent</h2>|^vmagent\b`)
 )
 
-// AskProduct reads the start page of the destination. Its responses to writes do not tell VictoriaMetrics from vmagent.
+// AskProduct identifies the destination from its start page. Responses to writes do not distinguish VictoriaMetrics
+// from vmagent.
 func (c *Client) AskProduct(ctx context.Context) (p Product, hasResponded bool) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()

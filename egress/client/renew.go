@@ -24,9 +24,9 @@ func (p *pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	return p.sendOnSuccessor(next, old, req)
 }
 
-// sendOnSuccessor sends a request on a line that may have to connect, and then closes the old line, which may be nil.
-// If the new one does not connect in time, a working one takes the request: a nameserver that fails, or a full
-// listener, must not stop what can go on.
+// sendOnSuccessor sends a request on next, which may have to connect first, and after a response closes old, which may
+// be nil. If next does not connect in time, the request is sent on a working line instead. A failing nameserver or a
+// full listen queue thus does not stop delivery over existing connections.
 func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Response, error) {
 	connecting, stopConnecting := context.WithCancel(context.Background())
 	defer stopConnecting()
@@ -62,8 +62,8 @@ func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Respon
 	return p.send(working, again, func() {})
 }
 
-// awaitWorking calls giveUp once connecting has taken too long and a working line is at hand: old, or one that has
-// become free. It returns that line, or old.
+// awaitWorking waits until connecting is done, or has taken too long while a working line is available: old, or one
+// that has become free. In the second case it calls giveUp. It returns the working line, which may be nil.
 func (p *pool) awaitWorking(connecting context.Context, old *line, giveUp func()) *line {
 	for working := old; ; {
 		select {
@@ -104,7 +104,7 @@ func (p *pool) send(l *line, req *http.Request, connected func()) (*http.Respons
 	return resp, nil
 }
 
-// lineBody is a response that frees its line.
+// lineBody is a response body that frees its line when it is closed.
 type lineBody struct {
 	io.ReadCloser
 	free func()

@@ -66,8 +66,8 @@ func (r *route) close() {
 
 func closeIdle(t http.RoundTripper) { (&http.Client{Transport: t}).CloseIdleConnections() }
 
-// withoutCredentials returns the options for another host that a redirect names. Any header may be a secret, so only
-// the tenant stays.
+// withoutCredentials returns the options for following a redirect to another host. Any header may contain a secret, so
+// only the tenant header is kept.
 func (o Options) withoutCredentials() Options {
 	all := o
 	o.SigV4, o.Headers = nil, map[string]string{}
@@ -93,7 +93,7 @@ func (o Options) withoutCredentials() Options {
 // redirectsMax is how many redirects one attempt follows.
 const redirectsMax = 5
 
-// checkRedirect says why a redirect is not followed, or returns nil. followed is the number of those before it.
+// checkRedirect returns an error if a redirect must not be followed. followed is the number of redirects before it.
 func (c *Client) checkRedirect(status int, from, to *url.URL, followed int) error {
 	switch {
 	case status != http.StatusTemporaryRedirect && status != http.StatusPermanentRedirect:
@@ -108,7 +108,7 @@ func (c *Client) checkRedirect(status int, from, to *url.URL, followed int) erro
 	return nil
 }
 
-// isSameHost says whether the credentials for one URL may be sent to another.
+// isSameHost reports whether the credentials for one URL may be sent to another.
 func isSameHost(a, b *url.URL) bool { return strings.EqualFold(a.Hostname(), b.Hostname()) }
 
 // showURL returns a URL without the parts that may hold credentials.

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// tenantHeader returns the header in which the options themselves may name the tenant of all requests.
+// tenantHeader returns the name of the configured tenant header, or the default name.
 func (o *Options) tenantHeader() string {
 	return http.CanonicalHeaderKey(cmp.Or(o.TenantHeader, headerTenant))
 }
 
-// setTenant names the tenant of a request. A header of the options keeps its value.
+// setTenant sets the tenant headers of a request. It does not overwrite a header that is set in the options.
 func (c *Client) setTenant(header http.Header, tenant string) {
 	if tenant == "" || c.tenanted {
 		return
@@ -27,8 +27,9 @@ func (c *Client) setTenant(header http.Header, tenant string) {
 	}
 }
 
-// headersOfTenant returns the headers for a tenant. Headers that name it only together are joined by a colon, and so
-// are their values in the tenant's name. If TenantHeader is one of those, the others come along.
+// headersOfTenant returns the names of the headers that carry a tenant. If several headers identify the tenant
+// together, their names are joined by a colon, as their values are in the tenant's name. If TenantHeader is one of such
+// a set, the whole set is returned.
 func (o *Options) headersOfTenant(tenant string) []string {
 	if o.SendersHeaders == nil {
 		return []string{o.tenantHeader()}

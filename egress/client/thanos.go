@@ -8,13 +8,16 @@ import (
 // thanosCount matches a fault of Thanos Receive that has a number: "add 3 samples: out of bounds".
 var thanosCount = regexp.MustCompile(`\badd ([0-9]{1,9}) (samples|exemplars): [^:]+$`)
 
-// thanosAbsent matches the fault of a replica that could not be reached. The others have refused, or it were no 409.
+// thanosAbsent matches the error for an unreachable replica. The other replicas must have refused the samples, or the
+// status would not be 409.
 var thanosAbsent = regexp.MustCompile(`: target not available$|: rpc error: code = (Unavailable|DeadlineExceeded|Canceled) `)
 
-// countThanosFaults reads the faults of a 409, and returns those that are not about exemplars. Thanos names all faults,
-// so an exemplar hides none. If each fault has a number and those of samples are about time, isCounted is true and
-// refused is the number of samples. With replication each replica reports its own, so refused may be too high.
-// Equal faults are named once, so without one of the replicas it may be too low, and does not count.
+// countThanosFaults parses the errors in a 409 from Thanos, and returns those that are not about exemplars. Thanos
+// lists all errors, so one about exemplars cannot hide another.
+//
+// If every error has a count, and all errors about samples concern their timestamps, isCounted is true and refused is
+// the number of refused samples. With replication each replica reports its own count, so refused may be too high. If a
+// replica was unreachable, isCounted is false: identical errors are listed once, so refused could be too low.
 func countThanosFaults(faults []string) (others []string, refused uint64, isCounted bool) {
 	isCounted = true
 	for _, fault := range faults {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// throttle limits the bytes per second of all bodies together, while they are written. It lies below the signer, which
-// reads a whole body before anything is sent.
+// throttle limits the total bytes per second of all request bodies as they are written. It must run after the signer,
+// which reads a whole body before anything is sent.
 type throttle struct {
 	limiter *rate.Limiter
 	maySend func() error

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// renewEvery is how often a token that gets 401 is replaced at most. The fault may lie with one tenant.
+	// renewEvery is the minimum time between two replacements of a token after a 401. The 401 may concern only one
+	// tenant.
 	renewEvery = 10 * time.Second
 	// grantJWT is the grant type whose secret is a private key.
 	grantJWT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
 )
 
-// tokens adds an OAuth 2.0 token to each request. The library keeps a token until that expires, so its transport is
-// replaced after a 401.
+// tokens adds an OAuth 2.0 token to each request. The library caches a token until it expires, so after a 401 the
+// library's transport is replaced to get a new token.
 type tokens struct {
 	open func() http.RoundTripper
 
@@ -51,12 +52,13 @@ func (t *tokens) RoundTrip(req *http.Request) (*http.Response, error) {
 	next := t.current()
 	resp, err := next.RoundTrip(req)
 	if err == nil && resp.StatusCode == http.StatusUnauthorized && t.replace(next) {
-		closeIdle(next) // those to the token's server
+		closeIdle(next) // its connections to the token server
 	}
 	return resp, err
 }
 
-// replace gives up a transport with its token, unless that has been done lately.
+// replace discards the transport old and its token, unless it was already replaced, or the last replacement was less
+// than renewEvery ago.
 func (t *tokens) replace(old http.RoundTripper) (isReplaced bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

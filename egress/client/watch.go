@@ -19,7 +19,7 @@ var (
 	errStalled = errors.New("the connection was given up")
 )
 
-// watch follows one attempt, and ends it when its time is over or its connection makes no progress.
+// watch monitors one attempt, and cancels it when it times out or its connection makes no progress.
 type watch struct {
 	cancel   context.CancelCauseFunc
 	patience time.Duration
@@ -35,7 +35,7 @@ type watch struct {
 // exchange is the state of one request and its response. An attempt has another for each redirect.
 type exchange struct {
 	conn           *conn // nil until one is open
-	hasBegun       bool  // conn carries the request; before that it is shaking hands with a proxy or for TLS
+	hasBegun       bool  // conn carries the request; until then it is in a proxy or TLS handshake
 	isWritten      bool  // the whole request is with the kernel
 	hasTLSError    bool
 	awaitsResponse bool   // the peer has acknowledged the whole request
@@ -106,15 +106,15 @@ func (w *watch) recordWritten(httptrace.WroteRequestInfo) {
 	w.isWritten = true
 }
 
-// recordThrottle takes a wait for bandwidth that begins now out of the attempt's time.
+// recordThrottle extends the attempt's deadline by a wait for bandwidth that starts now.
 func (w *watch) recordThrottle(wait time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deadline, w.throttled, w.throttleEnd = w.deadline.Add(wait), w.throttled+wait, time.Now().Add(wait)
 }
 
-// endExchange returns the state of the current exchange, and makes room for the next. The connection of an exchange
-// that has failed is reset.
+// endExchange returns the state of the current exchange, and clears it for the next one. If the exchange has failed,
+// its connection is reset.
 func (w *watch) endExchange(hasFailed bool) exchange {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -129,7 +129,7 @@ func (w *watch) endExchange(hasFailed bool) exchange {
 	return e
 }
 
-// check ends the attempt if it is time to, and otherwise plans the next check.
+// check cancels the attempt if it has timed out or stalled, and otherwise schedules the next check.
 func (w *watch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -146,7 +146,7 @@ func (w *watch) check() {
 		return
 	}
 	w.cancel(cause)
-	if w.hasBegun { // the library's own Close would wait for room to say goodbye in TLS
+	if w.hasBegun { // the library's Close would block until it can send the TLS close alert
 		w.conn.reset()
 	}
 }
