@@ -8,24 +8,25 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// stepDoubt is for how long a step forward of the node's clock is not believed. A source may share the fault.
+// stepDoubt is how long a forward step of the node's clock is distrusted. The samples cannot confirm such a step,
+// because a source may share the faulty clock.
 const stepDoubt = 10 * time.Minute
 
-// Clock tells the present by two witnesses: the node's clock, and the samples that arrive.
+// Clock estimates the current time in two ways: from the node's clock, and from the timestamps of arriving samples.
 type Clock struct {
 	State *fsm.FSM
 	Now   func() time.Time
 
 	mu              sync.Mutex
-	newest          int64     // the newest believed sample time of all sources; zero: none
+	newest          int64     // the newest trusted sample time of all sources; zero if there is none
 	arrived, looked time.Time // when that time was first seen, and when the state was last read
 	groups          map[fsm.GroupID]groupClock
-	wall            int64 // the last believed time of the node
+	wall            int64 // the last trusted reading of the node's clock
 	wallAt          time.Time
 }
 
-// Present returns the earlier and the later of the two times. That of the samples runs on by the monotonic clock while
-// none arrive.
+// Present returns the earlier and the later of the two estimates, in Unix milliseconds. While no samples arrive, the
+// estimate from the samples advances with the monotonic clock. Before the first sample, the range is unbounded.
 func (c *Clock) Present() (earliest, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,14 +48,15 @@ func (c *Clock) Present() (earliest, latest int64) {
 	return min(c.wall+since.Milliseconds(), ofSamples), max(now, ofSamples)
 }
 
-// groupClock is the newest believed sample time of a group, and when that was first seen.
+// groupClock is the newest trusted sample time of a group, and when that was first seen.
 type groupClock struct {
 	newest int64
 	since  time.Time
 }
 
-// readNewest returns the newest sample time of all groups. A group whose time is ahead of the node's is no witness once
-// it has been silent for stepDoubt beside one that sends: only its own sources could have that time set back.
+// readNewest returns the newest sample time of all groups. It ignores a group whose time is ahead of the node's once
+// that group has been silent for stepDoubt while another one sends. Only the group's own sources could correct its
+// time, so it would otherwise stay in the future.
 func (c *Clock) readNewest() (newest int64) {
 	var lastHeard time.Time
 	groups, now := map[fsm.GroupID]groupClock{}, c.Now().UnixMilli()

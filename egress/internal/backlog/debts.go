@@ -2,7 +2,8 @@ package backlog
 
 import "github.com/highlander-io/highlander/fsm"
 
-// Debts says which lanes of a destination still have to deliver a batch. With it, one pass over the log serves all lanes.
+// Debts tells which lanes of a destination still have to deliver a batch, so that one pass over the log serves all
+// lanes.
 type Debts struct {
 	dest  *fsm.Destination
 	parts []fsm.OvertakenPart
@@ -11,7 +12,8 @@ type Debts struct {
 // NewDebts returns the debts of a destination at its present cursors.
 func NewDebts(d *fsm.Destination) Debts { return Debts{d, d.Overtaken()} }
 
-// LanesOwing returns the lanes in whose backlog an accepted batch is: one at most, and perhaps the replay.
+// LanesOwing returns the lanes that still have to deliver an accepted batch: at most one regular lane, plus the replay
+// if it covers the batch.
 func (s Debts) LanesOwing(b *Batch) (list []Lane) {
 	d := s.dest
 	if b.Late != nil {

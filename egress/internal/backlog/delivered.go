@@ -7,8 +7,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Delivered lists batches between two indexes that a destination has got, as far as the log still has them and the
-// cursor commands that say so. It leaves out what was dropped unsent, or came before the destination.
+// Delivered iterates over the batches in the index range (after, limit] that were delivered to a destination. It finds
+// only those for which the log still contains both the batch and the cursor command that passed it. It omits batches
+// that were dropped without being sent, or were written before the destination was added.
 func (l Log) Delivered(ctx context.Context, destination string, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		after := max(after, l.Entries.First())
@@ -30,7 +31,7 @@ func (l Log) Delivered(ctx context.Context, destination string, after, limit uin
 	}
 }
 
-// cursorMoves lists the cursor commands behind an index, until the log ends or cannot be read.
+// cursorMoves iterates over the cursor commands after an index, until the log ends or cannot be read.
 func (l Log) cursorMoves(ctx context.Context, after uint64) iter.Seq[*fsm.CursorMove] {
 	return func(yield func(*fsm.CursorMove) bool) {
 		entries := l.Entries.Reader(after + 1)

@@ -12,22 +12,22 @@ type Purpose uint8
 
 // The purposes of a lane.
 const (
-	Common    Purpose = iota // the destination's own cursor, which has the live samples
+	Common    Purpose = iota // the destination's main cursor, which delivers the live samples
 	OfTenant                 // a tenant that fails, or has a large backlog
 	OfGroup                  // a group that fails
 	Replay                   // batches that the destination gets again
-	Overtaken                // a part of the backlog that newer samples have overtaken
-	Late                     // the late batches, which no other lane but a replay carries
+	Overtaken                // a part of the backlog that newest_first has skipped, to send newer samples first
+	Late                     // the late batches; only a replay carries them too
 )
 
-// Lane is a cursor of a destination with its purpose. It says which batches the cursor delivers, where it ends, and
-// who waits for it. Only this file knows the keys under which the state stores lanes.
+// Lane identifies one cursor of a destination, and its purpose. It determines which batches the cursor delivers, where
+// it ends, and which samples wait for it. Only this file knows the keys under which the state stores lanes.
 //
-// Lanes can be compared. The zero value carries every batch but the late ones, and serves to read the whole log.
+// Lanes are comparable. The zero value carries every batch except the late ones, and is used to read the whole log.
 type Lane struct {
 	Destination string
 	Purpose     Purpose
-	Group       fsm.GroupID // of OfGroup; for OfTenant, only the tenant is set
+	Group       fsm.GroupID // set for OfGroup; for OfTenant, only the tenant is set
 	key         string
 }
 
@@ -55,7 +55,7 @@ func LateLane(destination string) Lane {
 	return Lane{Destination: destination, Purpose: Late, key: fsm.LateLane}
 }
 
-// StoredLane returns the lane that has a key of fsm.Destination.Tenants.
+// StoredLane returns the lane for a key of fsm.Destination.Tenants.
 func StoredLane(destination, key string) Lane {
 	if key == fsm.ReplayLane {
 		return ReplayLane(destination)
@@ -102,18 +102,19 @@ func Lowest(d *fsm.Destination) (lane Lane, at uint64) {
 // Key returns the name of the lane in commands and in the state. The common lane has none.
 func (l Lane) Key() string { return l.key }
 
-// IsCommon says whether the lane is the destination's own cursor.
+// IsCommon reports whether the lane is the destination's main cursor.
 func (l Lane) IsCommon() bool { return l.Purpose == Common }
 
-// IsIsolated says whether the lane keeps a tenant or a group apart from the others.
+// IsIsolated reports whether the lane delivers a single tenant or group separately from the others.
 func (l Lane) IsIsolated() bool { return l.Purpose == OfTenant || l.Purpose == OfGroup }
 
-// IsBehindLive says whether the storage gets newer samples of the same series while the lane is delivered.
+// IsBehindLive reports whether the storage gets newer samples of the same series while the lane is delivered.
 func (l Lane) IsBehindLive() bool {
 	return l.Purpose == Replay || l.Purpose == Overtaken || l.Purpose == Late
 }
 
-// Carries says whether the batches of a group belong to the lane. The common lane passes those of all others.
+// Carries reports whether the batches of a group belong to the lane. The common lane carries all groups, because its
+// cursor also passes the batches that it leaves to other lanes.
 func (l Lane) Carries(id fsm.GroupID) bool {
 	switch l.Purpose {
 	case OfTenant:
@@ -127,8 +128,8 @@ func (l Lane) Carries(id fsm.GroupID) bool {
 	}
 }
 
-// Position returns the lane's cursor and where it ends at present, if the lane exists. The common lane ends with the
-// log, an isolated or late one at the common cursor, and the others at a fixed index.
+// Position returns the lane's cursor and the index up to which it may currently advance. The common lane may advance to
+// the end of the log, an isolated or late lane to the common cursor, and the other lanes to a fixed index.
 func (l Lane) Position(state *fsm.FSM) (at, end uint64, exists bool) {
 	limit, own, isKnown, hasOwn := state.Cursors(l.Destination, l.key)
 	if l.IsCommon() {
@@ -137,8 +138,9 @@ func (l Lane) Position(state *fsm.FSM) (at, end uint64, exists bool) {
 	return own, limit, hasOwn
 }
 
-// IsAwaitedBy says whether much newer samples of a group must wait for the lane, because they would make its backlog
-// too old for the database that they share. isOneDatabase says that the destination does not separate tenants.
+// IsAwaitedBy reports whether much newer samples of a group must wait for the lane. They must if both write to the same
+// database, which would otherwise refuse the lane's backlog as too old. isOneDatabase is true if the destination does
+// not separate tenants.
 func (l Lane) IsAwaitedBy(id fsm.GroupID, isOneDatabase bool) bool {
 	switch l.Purpose {
 	case Overtaken:

@@ -6,7 +6,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// readLate makes an accepted late batch the reader's last entry.
+// readLate decodes an accepted late batch into r.last.
 func (r *Reader) readLate(entry []byte) error {
 	_, command, err := fsm.Decode(entry)
 	if err != nil {
@@ -28,11 +28,11 @@ func (r *Reader) readLate(entry []byte) error {
 	return nil
 }
 
-// IsInBacklogs says whether the entry is an accepted batch of the reader's lane, or any accepted late batch.
+// IsInBacklogs reports whether the entry is an accepted batch of the reader's lane, or any accepted late batch.
 func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
 
-// IsReplayedBy says whether a destination's replay sends the batch, if it lies within its range. It leaves out the late
-// batches that were still waiting at its start.
+// IsReplayedBy reports whether a destination's replay sends the batch, assuming that the batch is within the replay's
+// range. A replay omits the late batches that were not yet delivered when it started.
 func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
 	if !b.IsInBacklogs() || !r.Carries(b.Group, b.Index) {
 		return false

@@ -15,22 +15,23 @@ import (
 
 // Kinds of log entries, as a cursor sees them.
 const (
-	Other       = iota // the entry is no batch, or a batch that belongs to another cursor
+	Other       = iota // the entry is not a batch, or the batch belongs to another cursor
 	NotAccepted        // the FSM has not accepted the batch, so it is in no backlog
 	Accepted
-	LateOfOthers // a late batch that the cursor passes without counting it
+	LateOfOthers // a late batch for another lane; the cursor passes it without counting it
 )
 
 // Batch is an entry of the log as a cursor sees it. Body is valid until the next entry is read.
 type Batch struct {
-	fsm.Batch   // empty if the entry is no batch, or was not accepted
+	fsm.Batch   // empty if the entry is not a batch, or was not accepted
 	Index       uint64
 	Kind        int
 	Late        *fsm.LateBatch // nil unless the entry is an accepted late batch
-	Bookkeeping int            // size of an entry that is no batch; else zero
+	Bookkeeping int            // the entry's size if it is not a batch; otherwise zero
 }
 
-// TimeRange returns the times of the oldest and the newest sample; without samples, when the batch was accepted.
+// TimeRange returns the times of the oldest and the newest sample. For a batch without samples, both are the time at
+// which it was accepted.
 func (b *Batch) TimeRange() (oldest, newest int64) {
 	if b.Counts.Samples() == 0 {
 		return b.Time, b.Time
@@ -38,7 +39,8 @@ func (b *Batch) TimeRange() (oldest, newest int64) {
 	return b.Counts.MinTime, b.Counts.MaxTime
 }
 
-// BelievedTime returns the time of the newest sample, unless that lies in the future; without samples, the lowest time.
+// BelievedTime returns the time of the newest sample, capped at fsm.FutureMax after the batch was accepted. For a batch
+// without samples it returns math.MinInt64.
 func (b *Batch) BelievedTime() int64 {
 	if b.Counts.Samples() == 0 {
 		return math.MinInt64
@@ -46,12 +48,12 @@ func (b *Batch) BelievedTime() int64 {
 	return min(b.Counts.MaxTime, b.Time+fsm.FutureMax.Milliseconds())
 }
 
-// Backlog returns what the batch adds to a backlog. Its bytes are those of the body as the log has it.
+// Backlog returns what the batch adds to a backlog. Bytes is the size of the body as stored in the log.
 func (b *Batch) Backlog() fsm.Backlog {
 	return fsm.Backlog{Entries: 1, Samples: b.Counts.Samples(), Bytes: uint64(len(b.Body))}
 }
 
-// IsLater says whether a time is more than a span behind another one.
+// IsLater reports whether at is more than span later than than. Both times are in milliseconds.
 func IsLater(at, than int64, span time.Duration) bool {
 	return at > than && uint64(at-than) > uint64(span.Milliseconds())
 }
@@ -73,7 +75,7 @@ type Reader struct {
 	isUnread bool
 }
 
-// Open returns a reader that begins behind an index. The caller must close it.
+// Open returns a reader that starts at index after+1. The caller must close it.
 func (l Log) Open(lane Lane, after uint64) *Reader {
 	return &Reader{lane: lane, entries: l.Entries.Reader(after + 1), state: l.State, at: after, replay: lane.Replay(l.State)}
 }
@@ -81,7 +83,7 @@ func (l Log) Open(lane Lane, after uint64) *Reader {
 // Close releases the reader's files.
 func (r *Reader) Close() { r.entries.Close() }
 
-// Unread lets Next return the last entry again.
+// Unread makes Next return the last entry again.
 func (r *Reader) Unread() { r.isUnread = true }
 
 // Next returns the next entry of the log. It returns io.EOF if there is none up to the index limit.
@@ -125,7 +127,7 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 	return &r.last, nil
 }
 
-// Read lists the log's entries as a cursor sees them, from the one behind the index after up to limit.
+// Read iterates over the entries in the index range (after, limit], as a lane sees them.
 func (l Log) Read(ctx context.Context, lane Lane, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		log := l.Open(lane, after)
@@ -142,8 +144,8 @@ func (l Log) Read(ctx context.Context, lane Lane, after, limit uint64) iter.Seq2
 	}
 }
 
-// EndOfBytes returns the index at which the accepted batches behind an index that count reach so many bytes of bodies. It
-// passes one batch at least, and goes up to limit at most.
+// EndOfBytes adds up the body sizes of the accepted batches in (after, limit] for which counts returns true. It returns
+// the index of the batch with which the sum reaches bytes, or limit if the sum stays lower.
 func (l Log) EndOfBytes(ctx context.Context, after, limit, bytes uint64, counts func(*Batch) bool) (uint64, error) {
 	sum := uint64(0)
 	for b, err := range l.Read(ctx, Lane{}, after, limit) {
@@ -161,7 +163,8 @@ func (l Log) EndOfBytes(ctx context.Context, after, limit, bytes uint64, counts 
 	return limit, nil
 }
 
-// First returns the first accepted batch behind an index, or nil. Its body is not valid.
+// First returns the lane's first accepted batch in (after, limit], or nil. With needsSamples, it skips batches without
+// samples. The Body of the result is not valid.
 func (l Log) First(ctx context.Context, lane Lane, after, limit uint64, needsSamples bool) (*Batch, error) {
 	for b, err := range l.Read(ctx, lane, after, limit) {
 		if err != nil || b.Kind == Accepted && (!needsSamples || b.Counts.Samples() > 0) {

@@ -12,11 +12,11 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// A Survey sums up the log in periods. One ends after periodLength, by the time of acceptance or by that of the samples,
-// or after periodEntries.
+// A Survey summarizes the log in periods. A period ends after periodEntries entries, or after periodLength of either
+// acceptance time or sample time.
 const periodLength, periodEntries = 5 * time.Second, 256
 
-// Survey knows the sample times in a destination's backlog. It reads each entry once, and only when it is asked.
+// Survey tracks the sample times in a destination's backlog. It reads each entry once, on demand.
 type Survey struct {
 	Log Log
 
@@ -26,7 +26,7 @@ type Survey struct {
 	groups  map[fsm.GroupID]presence
 }
 
-// presence has the indexes of a group's batches.
+// presence holds the log indexes at which a group has batches.
 type presence struct{ first, last, lastWithHistograms uint64 }
 
 type period struct {
@@ -36,14 +36,14 @@ type period struct {
 	oldest, newest int64
 }
 
-// Extent is what a part of the log holds. It may include up to a period before and behind that part.
+// Extent summarizes a part of the log. It may include up to one period before and after that part.
 type Extent struct {
-	Oldest, Newest int64 // sample times; without samples, the highest and the lowest number
+	Oldest, Newest int64 // sample times; math.MaxInt64 and math.MinInt64 if there are no samples
 	Groups         []fsm.GroupID
-	WithHistograms []fsm.GroupID // those of Groups that have native histograms
+	WithHistograms []fsm.GroupID // the Groups that have native histograms
 }
 
-// Extent describes the entries behind the index after, up to the index to. after must never become lower.
+// Extent summarizes the entries in the index range (after, to]. after must not decrease from call to call.
 func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +77,8 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	return e, nil
 }
 
-// Locate returns the entries that have the surveyed samples between two times: those behind after, up to limit.
+// Locate returns the index range (after, limit] that contains the samples between two times. It considers only the
+// entries that Extent has read.
 func (s *Survey) Locate(from, to int64) (after, limit uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
