@@ -6,13 +6,13 @@ import (
 	"sync"
 )
 
-// Source is a source of random numbers that goroutines may share. A nil Source draws from that of the runtime.
+// Source is a source of random numbers that is safe for concurrent use. A nil Source uses the runtime's generator.
 type Source struct {
 	mu     sync.Mutex
 	seeded rand.Source
 }
 
-// New returns a Source that draws from another one, which may be nil.
+// New returns a Source that draws from seeded, or nil if seeded is nil.
 func New(seeded rand.Source) *Source {
 	if seeded == nil {
 		return nil
