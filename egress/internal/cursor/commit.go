@@ -18,7 +18,7 @@ import (
 const (
 	// CommitEvery is how long after a delivery a cursor command is due.
 	CommitEvery = 200 * time.Millisecond
-	// CommitBytes is after how many delivered bytes of the log it is due at once.
+	// CommitBytes is the amount of delivered log bytes at which a cursor command is due immediately.
 	CommitBytes = 4 << 20
 	// commitEveryWithLittleRoom is used instead of CommitEvery when the log has little room.
 	commitEveryWithLittleRoom = time.Minute
@@ -31,7 +31,7 @@ const (
 	stretchesMax = 256
 )
 
-// Committer moves the cursor behind the steps whose tasks have ended, with few commands.
+// Committer advances a lane's cursor past the steps whose tasks have finished. It combines many steps in one command.
 type Committer struct {
 	raft        Raft
 	lane        backlog.Lane
@@ -43,7 +43,7 @@ type Committer struct {
 	lossRates   lossRates
 
 	waiting []*Step
-	// These are for the steps that have ended, and are not committed yet.
+	// These fields describe the steps that have finished, but are not committed yet.
 	from, to uint64
 	passed   fsm.Backlog
 	deferred map[string]fsm.Backlog // by lane: batches that its own cursor still has to deliver
@@ -62,7 +62,7 @@ func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer
 	}
 }
 
-// Add hands over the next steps. It waits while too much is uncommitted.
+// Add queues the next steps. It blocks while they would exceed UncommittedMax.
 func (c *Committer) Add(ctx context.Context, steps ...*Step) error {
 	weight := int64(0)
 	for _, st := range steps {
@@ -80,7 +80,7 @@ func (c *Committer) Add(ctx context.Context, steps ...*Step) error {
 	}
 }
 
-// Close says that no more steps come.
+// Close signals that no more steps will be added.
 func (c *Committer) Close() { close(c.planned) }
 
 // Run returns when all steps up to Close are committed, or at the first step with a task that failed.
@@ -91,7 +91,7 @@ func (c *Committer) Run(ctx context.Context) error {
 		var err error
 		due := c.due
 		if len(planned) > 0 || c.canAdvance() {
-			due = nil // one command takes all that has ended
+			due = nil // let one command cover all finished steps
 		}
 		select {
 		case steps, isOpen := <-planned:
@@ -124,7 +124,7 @@ func (c *Committer) Run(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
-// canAdvance says whether the first waiting step can go on without waiting for a request.
+// canAdvance reports whether the first waiting step can make progress without waiting for a request.
 func (c *Committer) canAdvance() bool {
 	if len(c.waiting) == 0 {
 		return false
@@ -135,7 +135,7 @@ func (c *Committer) canAdvance() bool {
 
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// nextEnd returns a channel that is closed when the first waiting step can go on; nil if none waits.
+// nextEnd returns a channel that is closed when the first waiting step can make progress, or nil if no step is waiting.
 func (c *Committer) nextEnd() <-chan struct{} {
 	switch {
 	case len(c.waiting) == 0:
@@ -146,7 +146,8 @@ func (c *Committer) nextEnd() <-chan struct{} {
 	return c.waiting[0].Tasks[0].Done
 }
 
-// commitLast commits what has ended before the session stopped, with the requests that were in flight.
+// commitLast commits the finished steps when a session stops. It then waits for the remaining requests of regrouped
+// windows, and records which of them were delivered.
 func (c *Committer) commitLast(ctx context.Context) error {
 	err := c.commit(ctx)
 	for _, st := range c.waiting {
@@ -161,8 +162,8 @@ func (c *Committer) commitLast(ctx context.Context) error {
 	return err
 }
 
-// recordWindows commits which series of the windows are delivered, so that the next leader repeats only what is in
-// flight. A failure costs no more than these repeats.
+// recordWindows commits which series of the waiting windows are delivered, so that the next leader resends only the
+// requests in flight. A failure is only logged, because it just makes the next leader resend more.
 func (c *Committer) recordWindows(ctx context.Context) {
 	if c.raft.State.FeatureLevel() < fsm.Level2 || c.raft.HasLittleRoom() {
 		return
@@ -185,8 +186,11 @@ func (c *Committer) recordWindows(ctx context.Context) {
 	}
 }
 
-// addStep adds a step to the next command. The command that makes a lane's cursor puts it at the position from which it
-// moves. So it must not also pass earlier batches, whose samples of the lane are delivered already.
+// addStep adds a finished step to the next cursor command.
+//
+// If the step is the first to leave batches to a new lane, addStep commits the earlier steps first. A new lane's cursor
+// starts at the From of the command that creates it, so the lane would otherwise resend batches that are already
+// delivered.
 func (c *Committer) addStep(ctx context.Context, st *Step) error {
 	c.lanes.leaveLaterAccounts(st)
 	if slices.ContainsFunc(st.Accounts, c.beginsLane) {
@@ -214,7 +218,7 @@ func (c *Committer) addStep(ctx context.Context, st *Step) error {
 	return nil
 }
 
-// beginsLane says whether an account is the first that is left to a lane which has no cursor yet.
+// beginsLane reports whether an account is the first one left to a lane that has no cursor yet.
 func (c *Committer) beginsLane(a *payload.Account) bool {
 	if _, isInCommand := c.deferred[a.LeftTo.Key()]; !a.IsLeft() || isInCommand {
 		return false
@@ -223,8 +227,9 @@ func (c *Committer) beginsLane(a *payload.Account) bool {
 	return !exists
 }
 
-// addAccounts returns an error if a step does not begin where the command ends, or if its counts do not add up. It does
-// not panic, because each next leader would panic at the same place.
+// addAccounts adds the outcomes of a step to the next cursor command. It returns an error if the step does not start
+// where the command ends, or if its counts do not add up. It does not panic, because every later leader would panic at
+// the same entry.
 func (c *Committer) addAccounts(st *Step) error {
 	if st.After != c.to {
 		return fmt.Errorf("BUG: a step begins after %d, delivered up to %d", st.After, c.to)
@@ -256,7 +261,7 @@ func (c *Committer) addAccounts(st *Step) error {
 }
 
 func (c *Committer) reportLargeLoss(a *payload.Account) {
-	if c.lane.IsBehindLive() { // its refusals are repeats, or the log holds them
+	if c.lane.IsBehindLive() { // its refused samples are repeats, or are held in the log
 		return
 	}
 	if loss, isLarge := c.lossRates.observe(a); isLarge {
@@ -264,7 +269,8 @@ func (c *Committer) reportLargeLoss(a *payload.Account) {
 	}
 }
 
-// commitOrAwaitEvidence lets the cursor wait a moment before it passes samples that the log may have to hold.
+// commitOrAwaitEvidence commits, unless it is still unclear whether samples that were refused as out of order are
+// harmless repeats or must be held for a replay. In that case it schedules another try.
 func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
 	patience := busyWait
 	if c.weight >= UncommittedMax/2 { // delivery stands still until the next command
@@ -280,8 +286,8 @@ func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
-// commit commits the dead letters and the gaps, and then a cursor command. That names the position from which it moves the cursor, so
-// the FSM applies at most one of several proposals.
+// commit commits the dead letters and the gaps, and then a cursor command. The command includes the cursor's old
+// position, so the FSM applies it at most once even if it is proposed several times.
 func (c *Committer) commit(ctx context.Context) error {
 	if c.to == c.from {
 		return nil
@@ -311,7 +317,8 @@ func (c *Committer) commit(ctx context.Context) error {
 	return nil
 }
 
-// moveCursor commits a command for the cursor of a lane. An error does not count if the cursor has arrived all the same.
+// moveCursor commits a cursor command for a lane. It ignores an error if the cursor has reached m.To anyway, or if the
+// lane no longer exists.
 func (r Raft) moveCursor(ctx context.Context, lane backlog.Lane, m *fsm.CursorMove) error {
 	m.Destination = lane.Destination
 	m.Apart = !lane.IsCommon()

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// dropEntries is how many entries of the log one round of commands passes. A drop that is cancelled keeps its rounds.
+	// dropEntries is how many log entries one round of commands covers. If a drop is cancelled, its completed rounds
+	// stay in effect.
 	dropEntries = 1 << 16
 	// dropCommands is how many cursor commands are proposed at once, so that they share their fsyncs.
 	dropCommands = 64
 )
 
-// Drop is the order to move all cursors of a destination up to an index, without delivery.
+// Drop describes a request to advance all cursors of a destination to an index, without delivering the batches.
 type Drop struct {
 	Log         backlog.Log
 	Destination string
@@ -44,8 +45,8 @@ func (d Drop) Lanes() []backlog.Lane {
 	})
 }
 
-// Drop carries out a drop, and returns how many samples it has cost. They are counted from the headers of their batches.
-// No lane of the drop may be delivering.
+// Drop carries out d, and returns the number of dropped samples according to the batch headers. None of the affected
+// lanes may be delivering during the call.
 func (r Raft) Drop(ctx context.Context, d Drop) (samples uint64, err error) {
 	for _, lane := range d.Lanes() {
 		at, _, _ := lane.Position(r.State)
@@ -78,7 +79,7 @@ type move struct {
 	periods  droppedPeriods
 }
 
-// count reads the log behind an index once, and returns what each lane passes.
+// count reads the entries in (after, d.To] once, and returns the cursor move for each lane.
 func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, error) {
 	moves := map[backlog.Lane]*move{}
 	for _, lane := range d.Lanes() {
@@ -112,7 +113,8 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 	return moves, nil
 }
 
-// commitMoves moves the common cursor last. The isolated lanes have ended by then, so it leaves nothing to them.
+// commitMoves commits the moves, and the common cursor's move last. By then the isolated lanes have caught up and
+// ended, so that move does not have to leave batches to them.
 func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) error {
 	for _, isCommon := range [...]bool{false, true} {
 		var all errgroup.Group
@@ -130,7 +132,7 @@ func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) err
 }
 
 func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
-	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // the others carry nothing that would be missing anew
+	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // dropping a replay or late batches opens no new gap
 		if err := r.commitGaps(ctx, fsm.OpAdd, m.periods.gaps(lane.Destination, m.reason)); err != nil {
 			return err
 		}
@@ -157,7 +159,7 @@ func (d droppedPeriods) add(b *backlog.Batch) {
 	d[b.Group] = p
 }
 
-// gaps returns a gap for each group, or one for all if they are very many.
+// gaps returns a gap for each group, or a single gap for all groups if there are more than groupsApartMax.
 func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
 	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
 		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})

@@ -14,48 +14,48 @@ import (
 
 const (
 	outOfOrder = string(client.OutOfOrder)
-	// backlogAge is how long a batch must have waited to be outdated. A younger one that is out of order has the series
-	// of another sender.
+	// backlogAge is how long a batch must have waited to count as an outdated backlog. If a younger batch is refused as
+	// out of order, another sender writes the same series.
 	backlogAge = 10 * time.Second
-	// idleWait is how long a lane must have had nothing to send until samples that were out of order are no repeats.
-	// Repeats end with the newest sample of each series, which a storage accepts again.
+	// idleWait is how long an idle lane waits before it concludes that samples refused as out of order were not
+	// repeats. Repeats would end with the newest sample of each series, which a storage accepts again.
 	idleWait = 3 * time.Second
-	// busyWait is the same for a lane that has other requests.
+	// busyWait replaces idleWait while the lane has other requests.
 	busyWait = 30 * time.Second
-	// intervalMax is the longest scrape interval that is expected of a group whose own is not known.
+	// intervalMax is the scrape interval that is assumed, as an upper bound, for a group whose interval is not known.
 	intervalMax = 2 * time.Minute
-	// groupsApartMax is how many groups get a gap each from one drop.
+	// groupsApartMax is the most groups for which one drop records separate gaps.
 	groupsApartMax = 256
 )
 
-// loss is a run of a group's batches that the destination has not got, with none between them that it has.
+// loss is an uninterrupted run of a group's batches that did not reach the destination.
 type loss struct {
 	fsm.Period
 	cause    string
-	isGap    bool // it is more than single series, and no repeat
-	isListed bool // the list has its whole period
-	// uncommitted counts its samples that were out of order, and that no command has yet.
+	isGap    bool // it affects more than a few series, and is not a repeat
+	isListed bool // the list of gaps covers its whole period
+	// uncommitted counts its out-of-order samples that are not in a cursor command yet.
 	uncommitted uint64
 	extendedAt  time.Time
 	series      *refusedSeries // nil unless the cause is outOfOrder
 }
 
-// lastDelivery is the newest sample time of a group that was delivered, with the number of samples up to that time
-// in the last batches.
+// lastDelivery holds the newest delivered sample time of a group, and the number of samples delivered in its latest
+// batches that overlap in time, which is about one scrape.
 type lastDelivery struct {
 	newest  int64
 	samples uint64
 }
 
-// gapFinder follows the outcomes of a lane's batches, in the order of the log, and finds the periods that the destination
-// lacks as a whole.
+// gapFinder follows the outcomes of a lane's batches in log order, and finds the periods that are entirely missing from
+// the destination.
 type gapFinder struct {
 	raft      Raft
 	lane      backlog.Lane
 	delivered map[fsm.GroupID]lastDelivery
 	losses    map[fsm.GroupID]*loss
-	ended     []fsm.GapRecord     // gaps that the list does not have yet
-	outdated  uint64              // the uncommitted samples of these
+	ended     []fsm.GapRecord     // gaps that are not committed yet
+	outdated  uint64              // the uncommitted out-of-order samples of those gaps
 	replayed  []fsm.GapRecord     // periods that a replay has delivered
 	replayRun map[fsm.GroupID]int // the entry of replayed that the group's next delivered batch extends
 }
@@ -71,7 +71,7 @@ func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRe
 	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
 }
 
-// observe takes the next account of the lane.
+// observe processes the lane's next account.
 func (f *gapFinder) observe(a *payload.Account) {
 	if a.Backlog.Samples == 0 || f.raft.State.FeatureLevel() < fsm.Level5 {
 		return
@@ -87,13 +87,13 @@ func (f *gapFinder) observe(a *payload.Account) {
 	}
 }
 
-// end ends the loss of a group.
+// end closes a group's current loss, and queues it if it is a gap.
 func (f *gapFinder) end(id fsm.GroupID) {
 	f.queueGap(id, f.losses[id])
 	delete(f.losses, id)
 }
 
-// queueGap hands what is new of a gap to the next command.
+// queueGap queues the part of a gap that is not listed yet for the next commit.
 func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	if l.isGap && !l.isListed {
 		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
@@ -104,7 +104,8 @@ func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	l.uncommitted = 0
 }
 
-// listRefusedLate passes a gap on to the destination, if late batches have closed it for the group and are refused here.
+// listRefusedLate records a gap for the destination if it has refused late batches that filled a gap of their group.
+// The group's gap is closed then, but the period is still missing from this destination.
 func (f *gapFinder) listRefusedLate(a *payload.Account) {
 	lost, cause := a.LostOfLate()
 	if cause == "" {
@@ -117,8 +118,9 @@ func (f *gapFinder) listRefusedLate(a *payload.Account) {
 	}
 }
 
-// extendToEdges adds the margins of a gap to its first and last late samples. The first round beyond a ragged edge may
-// begin two intervals inside. The destination has nothing in between either.
+// extendToEdges extends the period of late samples to each edge of the gap that is at most two scrape intervals away.
+// Series stop and resume at different times, so the first late scrape may lie that far inside the gap. The destination
+// has no samples in between either.
 func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
 	margin := 2 * g.Interval
 	if samples.From-g.From <= margin {
@@ -130,8 +132,9 @@ func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
 	return samples
 }
 
-// liesBesideOpenGap says whether samples lie at the ragged edge of a gap of which nothing is closed. The group's entry
-// then still stands for them. After both servers have restarted, the standby often has one such scrape, and no more.
+// liesBesideOpenGap reports whether the samples lie within one scrape interval of the edge of a gap that is still
+// entirely open. The group's gap still covers them then. After both servers have restarted, the standby often has just
+// one such scrape.
 func liesBesideOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
 	isAtEdge := samples.To < g.From+g.Interval || samples.From > g.To-g.Interval
 	return isAtEdge && slices.Contains(g.Missing, g.Period)
@@ -155,10 +158,11 @@ func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
 	}
 }
 
-// isUndecided says whether samples that were out of order may be either repeats or an outdated backlog.
+// isUndecided reports whether samples that were out of order may be either repeats or an outdated backlog.
 func (l *loss) isUndecided() bool { return !l.isGap && l.uncommitted > 0 }
 
-// declareOutdated takes undecided samples for an outdated backlog, if their series have not resumed within a time.
+// declareOutdated treats undecided samples as an outdated backlog, and thus as a gap, if the last of them was refused
+// at least the given time ago and their series have not resumed.
 func (f *gapFinder) declareOutdated(after time.Duration) {
 	for _, l := range f.losses {
 		if l.isUndecided() && time.Since(l.extendedAt) >= after {
@@ -167,7 +171,8 @@ func (f *gapFinder) declareOutdated(after time.Duration) {
 	}
 }
 
-// awaitsEvidence says whether the cursor should wait. Once it has passed undecided samples, the log cannot hold them.
+// awaitsEvidence reports whether the cursor should wait for undecided samples. Once it has passed them, the log can no
+// longer hold them for a replay.
 func (f *gapFinder) awaitsEvidence() bool {
 	for _, l := range f.losses {
 		if l.isUndecided() {
@@ -177,15 +182,16 @@ func (f *gapFinder) awaitsEvidence() bool {
 	return false
 }
 
-// isRefusedAsOutOfOrder says whether the destination has nothing new from a step, so that it cannot be repeated either.
+// isRefusedAsOutOfOrder reports whether every account of a step had samples refused as out of order, and none
+// delivered. Sending such a step again cannot duplicate anything.
 func isRefusedAsOutOfOrder(st *Step) bool {
 	return len(st.Accounts) > 0 && !slices.ContainsFunc(st.Accounts, func(a *payload.Account) bool {
 		return a.IsLeft() || a.Tally.Delivered > 0 || a.Tally.Dropped[outOfOrder] == 0
 	})
 }
 
-// commit writes what has changed into the list of gaps. It marks the samples of an outdated backlog in the tally of the
-// cursor command that follows, so that the log holds them.
+// commit writes the changes to the list of gaps. In tally, which goes into the next cursor command, it reclassifies the
+// samples of an outdated backlog as fsm.DroppedOutdated, so that the log holds them for a replay.
 func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	for id, l := range f.losses {
 		f.queueGap(id, l)
@@ -213,7 +219,8 @@ func (f *gapFinder) hasOpenGap() bool {
 	return slices.ContainsFunc(gaps, func(g fsm.GapRecord) bool { return g.Destination == f.lane.Destination && !g.IsClosed() })
 }
 
-// commitGaps comes before the cursor command, so that no loss goes unlisted if the leader dies between them.
+// commitGaps adds or closes gaps. Call it before the cursor command, so that no loss goes unlisted if the leader dies
+// between the two.
 func (r Raft) commitGaps(ctx context.Context, op string, gaps []fsm.GapRecord) error {
 	if len(gaps) == 0 || r.State.FeatureLevel() < fsm.Level5 {
 		return nil

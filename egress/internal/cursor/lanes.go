@@ -14,34 +14,35 @@ import (
 )
 
 const (
-	// A lane has nearly caught up when it is at most rejoinEntries batches behind. Then the others wait for it, so that it
-	// can share the destination's cursor again.
+	// A lane has nearly caught up when it is at most rejoinEntries batches behind. The common lane then waits for it,
+	// so that it can rejoin the common cursor.
 	rejoinEntries = 256
-	// rejoinWithin is how long the others wait. If the lane has not caught up by then, they wait again after rejoinAgain at
-	// the earliest.
+	// rejoinWithin is how long the common lane waits. If the lane has not caught up by then, the common lane does not
+	// wait again for rejoinAgain.
 	rejoinWithin = time.Second
 	rejoinAgain  = 30 * time.Second
 	// floodPart says how much of a stretch one tenant may fill while a destination is behind: 4 means a quarter.
 	floodPart = 4
-	// leadMax is how far the destination's cursor gets ahead of a lane with which it shares a database. After an outage
-	// it could run through its backlog first, and a storage without an out-of-order window would then find the lane's too
-	// old. Beyond twice as much, nothing is left to save.
+	// leadMax is how far, in sample time, the common cursor may get ahead of a lane that writes to the same database.
+	// After an outage the common lane could otherwise deliver its backlog first, and a storage without an out-of-order
+	// window would refuse the other lane's backlog as too old. Beyond twice leadMax, waiting no longer saves anything.
 	leadMax   = 30 * time.Minute
 	leadCheck = 100 * time.Millisecond
-	// Patience is how long other groups wait for one that gets nothing accepted. An ingester restarts in that time.
+	// Patience is how long other groups wait for a group whose requests all fail. It is enough for an ingester to
+	// restart.
 	Patience = 5 * time.Minute
 )
 
-// Lanes has the tenants and groups that the common lane leaves to isolated lanes. The other lanes isolate nothing:
-// their pointer is nil.
+// Lanes tracks the tenants and groups whose batches the common lane leaves to isolated lanes. Only the common lane has
+// one; for all other lanes the pointer is nil.
 type Lanes struct {
 	Log         backlog.Log
 	Destination string
-	Delivers    func(backlog.Lane) bool // the lane has its samples accepted
-	// SharesDatabase says that the destination puts all tenants into one.
+	Delivers    func(backlog.Lane) bool // reports whether the destination accepts the lane's samples
+	// SharesDatabase is true if the destination stores all tenants in one database.
 	SharesDatabase bool
 
-	waited time.Time // when the others last waited in vain for a lane to catch up
+	waited time.Time // when the last wait for a lane to catch up timed out
 
 	mu       sync.Mutex
 	isolated map[backlog.Lane]*isolation
@@ -50,7 +51,7 @@ type Lanes struct {
 
 // isolation is what the common lane knows about an isolated one, which may not have a cursor in the state yet.
 type isolation struct {
-	upTo     uint64 // no planned batch of the lane is behind this index
+	upTo     uint64 // no planned batch of the lane comes after this index
 	hasBegun bool   // the cursor has left out one of its batches, so it must leave out all that follow
 
 	awaitedSince time.Time // since when the planner has waited for it in vain; see AwaitLaggingLanes
@@ -68,7 +69,7 @@ func (l *Lanes) find(id fsm.GroupID) (backlog.Lane, *isolation) {
 	return lane, l.isolated[lane]
 }
 
-// Takes leaves an account to its isolated lane, if it has one.
+// Takes reports whether the account's group has an isolated lane, and if so sets a.LeftTo to that lane.
 func (l *Lanes) Takes(a *payload.Account) bool {
 	if l == nil {
 		return false
@@ -85,8 +86,8 @@ func (l *Lanes) Takes(a *payload.Account) bool {
 	return true
 }
 
-// leaveLaterAccounts leaves all accounts of a finished step to their lane if an earlier one was left to it, even if they
-// were delivered: a lane has only one cursor.
+// leaveLaterAccounts leaves the accounts of a finished step to their isolated lane if an earlier account was left to
+// it. That includes accounts that were delivered, because the lane's single cursor cannot skip them.
 func (l *Lanes) leaveLaterAccounts(st *Step) {
 	if l == nil {
 		return
@@ -105,8 +106,9 @@ func (l *Lanes) leaveLaterAccounts(st *Step) {
 	}
 }
 
-// Separate gives a group, or its whole tenant, a lane. It returns false if it has one, or cannot get one. A tenant that
-// has a group with a lane gets none itself.
+// Separate gives a group, or its whole tenant, an isolated lane. It returns false if the group already has one, or
+// cannot get one. If another group of the tenant has its own lane, only the group is isolated, regardless of
+// wholeTenant.
 func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	level := l.Log.State.FeatureLevel()
 	l.mu.Lock()
@@ -134,8 +136,8 @@ func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	return true
 }
 
-// Refresh compares the lanes with the cursors in the state, between two stretches. If a lane has nearly caught up, the
-// others wait for it. Without that, new samples would always keep it a little behind.
+// Refresh updates the isolated lanes from the cursors in the state. Call it between two stretches. If a lane has nearly
+// caught up, Refresh waits for it for up to rejoinWithin. Otherwise new samples would always keep it a little behind.
 func (l *Lanes) Refresh(ctx context.Context) {
 	if l == nil {
 		return
@@ -160,7 +162,8 @@ func (l *Lanes) Refresh(ctx context.Context) {
 	}
 }
 
-// compareWithState adds the lanes that have a cursor, and removes those that have caught up.
+// compareWithState adds the lanes that have a cursor in the state, and removes those that have caught up. It reports
+// whether a lane that is delivering has nearly caught up.
 func (l *Lanes) compareWithState() (isOneNear bool) {
 	d, _ := l.Log.State.Destination(l.Destination)
 	l.mu.Lock()
@@ -185,8 +188,9 @@ func (l *Lanes) compareWithState() (isOneNear bool) {
 	return isOneNear
 }
 
-// DominantTenant returns a group whose tenant fills so much of a stretch that other tenants without a lane wait for it. Size
-// alone is no reason for more lanes than can be afforded.
+// DominantTenant looks for a tenant that fills so much of a stretch that it delays the other tenants of the common
+// lane, and returns one of its groups. It finds none once fsm.TenantsMax lanes are isolated: size alone does not
+// justify the cost of more.
 func (l *Lanes) DominantTenant(accounts []*payload.Account) (id fsm.GroupID, isFound bool) {
 	if l == nil {
 		return id, false
@@ -217,7 +221,7 @@ func (l *Lanes) DominantTenant(accounts []*payload.Account) (id fsm.GroupID, isF
 // Advance is a stretch that the common lane is about to send.
 type Advance struct {
 	Accounts []*payload.Account
-	After    uint64 // the stretch begins behind this index
+	After    uint64 // the stretch starts after this index
 	// The stretch moves the newest sample time from Begin to Newest.
 	Begin, Newest int64
 }
@@ -232,7 +236,7 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 	isolated := maps.Clone(l.isolated)
 	l.mu.Unlock()
 	for lane, known := range isolated {
-		// A sibling with a lane of its own counts too: it goes as far as this cursor does.
+		// A group that has its own lane counts too, because that lane advances as far as the common cursor.
 		waits := func(a *payload.Account) bool { return lane.IsAwaitedBy(a.Group, l.SharesDatabase) }
 		if !slices.ContainsFunc(next.Accounts, waits) {
 			continue
@@ -254,8 +258,8 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 	return nil
 }
 
-// isWorthAwaiting says whether a lane may still catch up. One whose ingester restarts does so within Patience, but one that
-// fails for good must not hold up the others.
+// isWorthAwaiting reports whether a lane may still catch up. A lane whose ingester restarts recovers within Patience. A
+// lane that fails permanently must not hold up the others.
 func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
 	if known.awaitedSince.IsZero() || time.Since(known.awaitedSince) < Patience {
 		return true
@@ -263,7 +267,7 @@ func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
 	return l.Delivers(lane)
 }
 
-// startWaitTimers lets one wait count for all lanes, or the waits would add up.
+// startWaitTimers starts the wait for all lanes together, so that the waits for several failing lanes do not add up.
 func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	for lane, known := range isolated {
 		if known.awaitedSince.IsZero() || l.Delivers(lane) {
@@ -272,7 +276,8 @@ func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	}
 }
 
-// isAtRisk says whether a stretch gets too far ahead of a lane's first sample, while that can still be saved.
+// isAtRisk reports whether a stretch would get more than leadMax ahead of the lane's first waiting sample, unless it is
+// already so far ahead that waiting would not save that sample.
 func (l *Lanes) isAtRisk(ctx context.Context, lane backlog.Lane, next Advance) (bool, error) {
 	at, common, hasCursor := lane.Position(l.Log.State)
 	if !hasCursor { // it will begin there

@@ -13,11 +13,11 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// How many bytes of dead letters a delivery may write in the long run, and at once.
+// The rate limit for the dead letters of one delivery, in bytes.
 const lettersPerSecond, lettersBurst = 256 << 10, 4 << 20
 
-// storeLetters commits the letters of the next cursor command, one for each source, job and status. It returns the
-// number of their samples. What finds no room is dropped and counted.
+// storeLetters commits the dead letters of the next cursor command, one for each source, job and status, and returns
+// the number of their samples. Samples that exceed the rate limit or the room in the log are counted as dropped.
 func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error) {
 	type key struct {
 		group       fsm.GroupID
@@ -56,8 +56,8 @@ func (c *Committer) storeLetters(ctx context.Context) (stored uint64, err error)
 	return stored, nil
 }
 
-// joinLetters returns the samples of letters in bodies that fit an entry of the log. It returns none if a series is too
-// large for that: only write_relabel_configs can make one.
+// joinLetters merges letters into bodies that each fit into a log entry. It returns nil if a single series is too large
+// for an entry, which only write_relabel_configs can cause.
 func joinLetters(list []payload.Letter) []wire.Part {
 	all := payload.Request{Protocol: list[0].Protocol}
 	for _, l := range list {
@@ -75,8 +75,8 @@ func joinLetters(list []payload.Letter) []wire.Part {
 	return parts
 }
 
-// storeLetter commits a dead letter with the answer of the first of its letters. If there is no room, it drops the oldest
-// ones, and more than necessary, so that the next letters find room as well.
+// storeLetter commits part as a dead letter, with the source and response of first. If the dead letters would exceed
+// their size limit, it first drops the oldest ones, and frees an extra eighth of the limit for the next letters.
 func (c *Committer) storeLetter(ctx context.Context, first payload.Letter, index uint64, part wire.Part) error {
 	if part.Counts.Samples() == 0 {
 		return nil
@@ -136,7 +136,7 @@ func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64
 	return nil
 }
 
-// Handles says whether a lane is the one that sends the dead letters of a group again.
+// Handles reports whether a lane is the one that sends the dead letters of a group again.
 func (r Raft) Handles(lane backlog.Lane, id fsm.GroupID) bool {
 	dest, _ := r.State.Destination(lane.Destination)
 	return backlog.LaneOf(&dest, id) == lane

@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// A minute is counted in so many slots.
+	// The last minute is counted in minuteSlots slots.
 	minuteSlots = 6
 	slotTime    = time.Minute / minuteSlots
-	// quietPercent is how much of a minute's samples a few series with a second sender may explain.
+	// quietPercent is the share of a minute's samples that may be lost without a report. A few series that a second
+	// sender also writes can explain that much.
 	quietPercent = 1
 )
 
-// lossRates has, for each group of a lane, how much of the last minute was dropped as out of order. That is a minute
-// in which batches came into the log, so a backlog is judged like live samples.
+// lossRates tracks, for each group of a lane, how many samples of the last minute were dropped as out of order. The
+// minute refers to when the batches entered the log, so a backlog is judged like live samples.
 type lossRates map[fsm.GroupID]*lossRate
 
 type lossRate struct {
@@ -27,7 +28,7 @@ type lossRate struct {
 
 type lossSlot struct{ number, samples, lost uint64 }
 
-// observe takes the next account of the lane, and says whether its group now loses more than quietPercent.
+// observe adds the lane's next account, and reports whether its group now loses more than quietPercent.
 func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge bool) {
 	if len(rates) > fsm.GroupsMax {
 		clear(rates)
@@ -61,8 +62,8 @@ func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge
 	return loss, lost > 0 && 100*loss.Lost > quietPercent*loss.Samples
 }
 
-// mayBeRepeat says whether the storage may have an account's samples: from an earlier leader, or because a server
-// sends a period a second time, as one with a queue for each node does.
+// mayBeRepeat reports whether the storage may already have an account's samples. An earlier leader may have delivered
+// them, or a server may be sending a period again, as a server with one queue for each node does.
 func (r *lossRate) mayBeRepeat(a *payload.Account) bool {
 	return a.MayBeRepeat || r.newest-a.Period.To > fsm.GapThreshold(0)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// This file finds the runs of lost batches, of which gaps.go makes the gaps of a destination.
+// This file finds runs of lost batches. gaps.go turns them into the gaps of a destination.
 
 // followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their order.
 func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
@@ -36,7 +36,7 @@ func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause str
 	f.recordDelivery(a)
 }
 
-// isLoss says whether the samples that an account has lost may leave a period missing.
+// isLoss reports whether the samples that an account has lost may leave a period missing from the destination.
 func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
 	if cause == "" {
 		return false
@@ -46,11 +46,11 @@ func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bo
 		// An exporter's own timestamps may be too old for the storage, which has the group's other samples of that time.
 		return lost.To > last.newest
 	}
-	// A server sends a period a second time, as one with a queue for each node does.
+	// A server is sending a period again, as a server with one queue for each node does.
 	if last.newest-lost.To > fsm.GapThreshold(0) {
 		return false
 	}
-	// A few series of a delivered scrape are out of order. It is another matter if the delivered ones are the few.
+	// Only a minority of a delivered scrape's samples are out of order.
 	if lost.To <= last.newest && a.Tally.Dropped[outOfOrder] <= last.samples {
 		return false
 	}
@@ -58,7 +58,8 @@ func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bo
 	if hasWaited {
 		return true
 	}
-	// What is refused as soon as it arrives has the series of another sender, unless it is the end of a refused backlog.
+	// A batch that is refused right after it arrived has series that another sender also writes. That is not a loss,
+	// unless the batch is the tail of a refused backlog.
 	return f.losses[a.Group] != nil && (a.Tally.Delivered == 0 || a.MayBeRepeat)
 }
 
@@ -81,8 +82,9 @@ func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
 	l.extendedAt = time.Now()
 }
 
-// endBeforeBypass ends a run of samples that were out of order, if the group's next ones are much newer. The servers have
-// written to the storage directly in between, and have come back. Repeats would have ended within a scrape interval.
+// endBeforeBypass ends a run of out-of-order samples if the group's next samples are much newer. That happens when the
+// servers wrote directly to the storage for a while, and then returned to highlander. A run of repeats would have ended
+// within a scrape interval.
 func (f *gapFinder) endBeforeBypass(next *payload.Account) {
 	l := f.losses[next.Group]
 	if l == nil || l.cause != outOfOrder {
@@ -103,7 +105,7 @@ func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
 	return l.To-l.From > fsm.GapThreshold(watch.Interval)
 }
 
-// isEndedBy says whether an account shows that the destination gets the group's samples again.
+// isEndedBy reports whether an account shows that the destination gets the group's samples again.
 func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
 	if a.Tally.Delivered == 0 || a.Period.To < l.From {
 		return false

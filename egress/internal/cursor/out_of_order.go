@@ -7,7 +7,8 @@ import (
 // trackedSeriesMax bounds the refused series that are remembered for one loss.
 const trackedSeriesMax = 1 << 16
 
-// refusedSeries tells an outdated backlog from harmless refusals as out of order, by the series that the storage accepts.
+// refusedSeries tracks which series a storage refuses as out of order and which it accepts, to distinguish an outdated
+// backlog from harmless refusals.
 type refusedSeries struct {
 	refused map[uint64]bool // their last sample was refused
 	resumed int             // series that were accepted after a refusal
@@ -18,7 +19,7 @@ func newRefusedSeries() *refusedSeries {
 	return &refusedSeries{refused: map[uint64]bool{}, others: map[uint64]bool{}}
 }
 
-// add takes the group's next account.
+// add records the series of the group's next account.
 func (s *refusedSeries) add(a *payload.Account) {
 	refused, accepted := a.AnsweredSeries()
 	for _, series := range refused {
@@ -36,11 +37,12 @@ func (s *refusedSeries) add(a *payload.Account) {
 	}
 }
 
-// isGroupAccepted says whether the storage accepts the group's samples again. The few series of a pod that ended before
-// the servers bypassed the backlog do not show that.
+// isGroupAccepted reports whether the storage accepts the group's samples again. A few accepted series do not show
+// that: they may belong to a pod that was deleted before the servers bypassed highlander.
 func (s *refusedSeries) isGroupAccepted() bool {
-	// A new leader repeats what the last one has delivered. That ends with the newest sample of each series, which the
-	// storage accepts again. A tenth is enough: of a bypassed backlog, no refused series resumes.
+	// A new leader resends what the previous one delivered. Those repeats end with the newest sample of each series,
+	// which the storage accepts again. A tenth of the series is enough, because in a bypassed backlog no refused series
+	// resumes.
 	if 10*s.resumed > len(s.refused) {
 		return true
 	}

@@ -1,5 +1,8 @@
-// Package cursor writes the progress of a delivery into the log: cursor commands, dead letters, and the progress of
-// regrouped windows. It also says which tenants and groups have a cursor of their own.
+// Package cursor writes the progress of a delivery to the log: cursor commands, dead letters, gaps, and the progress of
+// regrouped windows. It also tracks which tenants and groups have their own cursor.
+//
+// The planner hands Steps to a Committer. Each step has payload.Accounts, which record the outcomes of its samples. The
+// committer advances the cursor once the step's requests have finished.
 package cursor
 
 import (
@@ -15,8 +18,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Step is a part of the log that the cursor passes at once: one batch, or a regrouped window, with the entries without
-// samples around it. It has the entries behind the index After, up to the index To.
+// Step is a part of the log that the cursor passes as a unit: one batch or one regrouped window, plus the adjacent
+// entries without samples. It covers the index range (After, To].
 type Step struct {
 	After, To uint64
 	Accounts  []*payload.Account
@@ -32,7 +35,7 @@ type Task struct {
 	IsDelivered bool // the destination has confirmed all its samples
 }
 
-// IsOpen says whether the task has not ended.
+// IsOpen reports whether the task has not finished yet.
 func (t *Task) IsOpen() bool {
 	select {
 	case <-t.Done:
@@ -58,7 +61,7 @@ type Progress struct {
 	Carried []Carried
 }
 
-// Carried says which task has some series of a window. Series that an earlier leader has delivered have none.
+// Carried maps a range of a window's series to the task that sends it. Task is nil if an earlier leader delivered them.
 type Carried struct {
 	fsm.SeriesRange
 	Task *Task
@@ -71,7 +74,7 @@ func (c Carried) isDelivered() bool {
 	return !c.Task.IsOpen() && c.Task.IsDelivered
 }
 
-// update brings the record up to date, and says whether it has changed.
+// update brings the record up to date, and reports whether it has changed.
 func (p *Progress) update() bool {
 	var done []fsm.SeriesRange
 	for _, c := range p.Carried {
@@ -90,7 +93,7 @@ func (p *Progress) update() bool {
 	return hasChanged
 }
 
-// Raft is the way into the log.
+// Raft holds what is needed to commit commands to the log.
 type Raft struct {
 	State *fsm.FSM
 	Node  interface {
@@ -105,12 +108,13 @@ type Raft struct {
 	Jitter             *chance.Source
 }
 
-// declined is the FSM's answer to a committed command that it did not apply. Another proposal would change nothing.
+// declined wraps the FSM's error for a command that was committed but not applied. Proposing it again would not help.
 type declined struct{ error }
 
 func (d declined) Unwrap() error { return d.error }
 
-// Commit proposes a command that may be applied twice, until it is committed, ctx ends or leadership is lost.
+// Commit proposes a command repeatedly until it is committed, ctx is done or leadership is lost. The command may be
+// committed more than once, so it must be idempotent.
 func (r Raft) Commit(ctx context.Context, command any) error {
 	entry, err := fsm.Encode(command)
 	if err != nil {
@@ -131,7 +135,7 @@ func (r Raft) Commit(ctx context.Context, command any) error {
 	}
 }
 
-// ChangeLetter commits a command about a dead letter, which may be gone.
+// ChangeLetter commits an operation on a dead letter. It is not an error if the letter no longer exists.
 func (r Raft) ChangeLetter(ctx context.Context, op *fsm.DeadLetterOp) error {
 	op.Time = r.Now().UnixMilli()
 	if err := r.Commit(ctx, op); !errors.As(err, new(declined)) {
