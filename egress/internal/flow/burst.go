@@ -7,21 +7,23 @@ import (
 )
 
 const (
-	// passedMemory is for how long an accepted request shows that its size is allowed.
+	// passedMemory is how long an accepted request counts as evidence that its size is allowed.
 	passedMemory = time.Minute
-	// limitedPart is for how much of max_backoff a request gets 429 until its size is suspected: a second by default.
+	// limitedPart sets how long a request gets 429 before its size is suspected: max_backoff/limitedPart, a second by
+	// default.
 	limitedPart = 5
 )
 
-// burst is what a tenant's responses have shown about the samples that one request may have.
+// burst tracks how many samples a tenant may send in one request, as learned from 429 responses.
 //
-// A 429 may mean too many samples at once, too many a second, or too many requests. Only in the first case do smaller
-// requests help, and in the last they harm. So waiting is tried first, and a size is never lowered below one that passes.
+// A 429 may mean too many samples in one request, too many samples per second, or too many requests. Smaller requests
+// help only in the first case, and make the last one worse. So waiting is tried first, and the limit is never lowered
+// below a size that was recently accepted.
 type burst struct {
 	limit    learnedLimit
 	passed   int // samples of the largest request that was accepted lately
 	passedAt time.Time
-	// waited is how long the tenant last got 429 before a request passed without having been halved.
+	// waited is how long the tenant's last run of 429 responses lasted, if it ended without a request being halved.
 	waited       time.Duration
 	limitedSince time.Time // the first 429 since a request was accepted or halved
 }
@@ -61,7 +63,7 @@ func (p *Pace) recordLimited(tenant string) {
 	}
 }
 
-// MayPassLater says whether a request that has got 429 for some time may still be accepted as it is.
+// MayPassLater reports whether a request that has got 429 for limitedFor may still be accepted without being divided.
 func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,7 +71,8 @@ func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Durat
 	return int(samples) <= b.passed || limitedFor < max(p.limits.MaxBackoff/limitedPart, b.waited)
 }
 
-// RecordTooMany limits the requests of a tenant to half of one for which waiting has not helped.
+// RecordTooMany records that waiting has not helped a request of this size, and limits the tenant's requests to half of
+// it.
 func (p *Pace) RecordTooMany(tenant string, samples uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// streakGap is how long no sample must be dropped for a reason until the next drop begins a new streak.
+// streakGap is how long a reason must go without drops for the next drop to start a new streak.
 const streakGap = 10 * time.Minute
 
 // Drop is the last response for which samples were dropped with a reason.
@@ -28,7 +28,7 @@ type GroupLoss struct {
 	Time          time.Time
 }
 
-// Drops remembers why a destination's refusals have cost samples. The counters in the state have only the numbers.
+// Drops remembers the responses that made a destination drop samples. The counters in the state have only the numbers.
 type Drops struct {
 	log *slog.Logger
 	now func() time.Time
@@ -38,7 +38,7 @@ type Drops struct {
 	loss GroupLoss
 }
 
-// NewDrops returns an empty memory.
+// NewDrops returns an empty Drops.
 func NewDrops(log *slog.Logger, now func() time.Time) *Drops {
 	return &Drops{log: log, now: now, last: map[string]Drop{}}
 }
@@ -63,7 +63,7 @@ func (d *Drops) RecordLargeLoss(loss GroupLoss) {
 	d.loss = loss
 }
 
-// LargeLoss returns the last one; zero if there was none.
+// LargeLoss returns the last loss passed to RecordLargeLoss, or the zero value.
 func (d *Drops) LargeLoss() GroupLoss {
 	d.mu.Lock()
 	defer d.mu.Unlock()

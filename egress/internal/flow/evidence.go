@@ -9,11 +9,12 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Moment counts the attempts and responses of a destination. Unlike the clock, it tells all of them apart.
+// Moment is a logical time that orders the attempts and responses of a destination. Unlike clock times, no two are
+// equal.
 type Moment uint64
 
-// Evidence says whose samples a destination has accepted, and whose requests have failed. All its lanes add to it and
-// ask it, so a lane with only refused samples learns from the others that the storage works.
+// Evidence records which groups a destination has accepted samples from, and which groups' requests have failed. All
+// lanes share it, so a lane whose samples are all refused can learn from the others that the storage works.
 type Evidence struct {
 	mu          sync.Mutex
 	clock       Moment
@@ -26,9 +27,9 @@ type Evidence struct {
 
 type groupEvidence struct {
 	accepted, failed Moment
-	failedAlone      Moment // in a request without other groups
-	refused          Moment // with or without proof
-	reached          int64  // the newest time that one of its accepted pieces has reached with all samples
+	failedAlone      Moment // the latest failure of a request that contained only this group
+	refused          Moment // the latest refusal, whether or not it was confirmed
+	reached          int64  // the highest MinTime of its stored pieces
 }
 
 // NewEvidence returns the evidence of a destination that has had no request.
@@ -62,7 +63,7 @@ func (e *Evidence) recordAccepted(r *payload.Request, began Moment, isStored boo
 	}
 }
 
-// recordFailure returns the moment of the latest acceptance.
+// recordFailure records a failure for each group of r. It returns the moment of the destination's latest acceptance.
 func (e *Evidence) recordFailure(r *payload.Request) (accepted Moment) {
 	isOneGroup := r.Shape().IsOneGroup
 	e.mu.Lock()
@@ -106,45 +107,46 @@ func (e *Evidence) SinceDelivery() time.Duration {
 	return time.Since(e.deliveredAt)
 }
 
-// HasFailed says whether a group has had no verdict since its last failure. A search for proof that finds none is a
-// failure too.
+// HasFailed reports whether a group's samples were neither accepted nor refused since its last failure. A refusal
+// counts as a failure too if no probe shows that the destination accepts other samples.
 func (e *Evidence) HasFailed(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.groups[id].failed > max(e.groups[id].accepted, e.groups[id].refused)
 }
 
-// IsAccepted says whether a group has had a request accepted, and has not failed since.
+// IsAccepted reports whether a group has had a request accepted, and has not failed since.
 func (e *Evidence) IsAccepted(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.groups[id].accepted > e.groups[id].failed
 }
 
-// isInDoubt says whether nothing of a group was accepted since the last failure of any.
+// isInDoubt reports whether no request of the group was accepted since the last failure of any group.
 func (e *Evidence) isInDoubt(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.failed > e.groups[id].accepted
 }
 
-// HasProofAfter says whether an attempt that began after a moment was accepted.
+// HasProofAfter reports whether the destination has accepted an attempt that started after since.
 func (e *Evidence) HasProofAfter(since Moment) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.began > since
 }
 
-// Others says how other groups than one have fared since a moment. Its siblings are the other groups of its tenant.
+// Others describes how the other groups have fared since some moment, from the viewpoint of one group. Its siblings are
+// the other groups of its tenant. TenantAccepted refers to other tenants.
 type Others struct {
 	TenantAccepted, SiblingAccepted, SiblingFailed bool
-	SiblingInDoubt                                 bool // one has failed, perhaps only in a request with this group
-	OwnAccepted                                    bool // another request of the group itself
+	SiblingInDoubt                                 bool // a sibling has failed, though perhaps only in a request shared with this group
+	OwnAccepted                                    bool // another request of the group itself was accepted
 	// Reached is the newest time that the destination is known to have for the tenant.
 	Reached int64
 }
 
-// Others compares a group with the others.
+// Others returns how the groups other than id have fared after since.
 func (e *Evidence) Others(id fsm.GroupID, since Moment) (o Others) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

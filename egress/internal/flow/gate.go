@@ -14,30 +14,30 @@ import (
 const (
 	// overdueAfter is how much longer than usual a request may take until it counts as hanging.
 	overdueAfter = time.Second
-	// yieldMax is how long an overtaken part leaves the link to late live samples, until it sends one request again.
+	// yieldMax is how long an overtaken part yields the link to delayed live samples before it sends one request.
 	yieldMax = 10 * time.Second
 )
 
-// Gate shares a destination among its lanes. The live samples have all the room that the pace allows. The other lanes
-// take turns at what is left, and always have one request between them. A request that hangs takes no room from
-// another lane. While the live samples are late, an overtaken part sends only a request now and then.
+// Gate shares a destination among its lanes. Live samples may use all the capacity that the Pace allows. The other
+// lanes take turns using the rest, and together may always have one request in flight. A hanging request does not count
+// against other lanes. While live samples are delayed, an overtaken part sends only an occasional request.
 type Gate struct {
 	pace *Pace
 
 	mu       sync.Mutex // also guards the queues
-	busy     []*Queue   // those with a waiting request
+	busy     []*Queue   // the queues with a waiting request
 	inFlight []*Ticket  // of all lanes, sorted by since
-	load     load       // of these
+	load     load       // the total of inFlight
 	peak     int        // most requests in flight since TakePeak
 	turn     uint64
-	turns    map[fsm.GroupID]uint64 // the last turn of each group; without a name, of each tenant
+	turns    map[fsm.GroupID]uint64 // the last turn of each group, and of each tenant under an ID without a name
 	timer    *time.Timer            // lets requests in when the next wait ends
 
 	isLiveLate bool
 	liveSeen   time.Time // when a live request last began or ended
 }
 
-// load is an amount of requests.
+// load is the total size of some requests.
 type load struct{ bytes, samples int }
 
 // add adds a request, or with the sign -1 takes it out.
@@ -49,7 +49,7 @@ func (l *load) add(t *Ticket, sign int) {
 // NewGate returns the gate of a destination.
 func NewGate(p *Pace) *Gate { return &Gate{pace: p, turns: map[fsm.GroupID]uint64{}} }
 
-// SetLiveLate says whether the live samples are behind although the destination accepts them.
+// SetLiveLate sets whether the live samples are behind although the destination accepts them.
 func (g *Gate) SetLiveLate(isLate bool) { g.change(func() { g.isLiveLate = isLate }) }
 
 // TakePeak returns the most requests that were in flight since the last call.
@@ -61,7 +61,7 @@ func (g *Gate) TakePeak() int {
 	return peak
 }
 
-// look is one look at the waiting requests. It collects the earliest time at which another look may find more.
+// look is one pass over the waiting requests. It also collects how soon another pass could admit more of them.
 type look struct {
 	now     time.Time
 	room    load          // what may be in flight
@@ -69,7 +69,7 @@ type look struct {
 	again   time.Duration // zero: only a change of the gate can let more in
 }
 
-// awaits says whether a time has still to come, and if so asks for another look then.
+// awaits reports whether at is in the future, and if so schedules another pass for that time.
 func (l *look) awaits(at time.Time) bool {
 	left := at.Sub(l.now)
 	if left <= 0 {
@@ -81,8 +81,8 @@ func (l *look) awaits(at time.Time) bool {
 	return true
 }
 
-// fits says whether a request has room beside those in flight. One that was planned for more room counts as an
-// ordinary one, or it would go alone.
+// fits reports whether a request fits in addition to the given load. A request that was planned when more was allowed
+// in flight counts with the current normal size. Otherwise it would have to be sent alone.
 func (l *look) fits(t *Ticket, beside load) bool {
 	hasBytes := beside.bytes+min(t.size.Stored, l.room.bytes/flightParts) <= l.room.bytes
 	hasSamples := beside.samples+min(int(t.size.Samples), l.room.samples/flightParts) <= l.room.samples
@@ -126,8 +126,8 @@ func (g *Gate) choose(l *look) (best *Ticket) {
 	return best
 }
 
-// mustYield says whether a lane leaves the link to the live samples. Connections share a link equally, and live requests
-// go one after the other, so beside even one other request they would get only half of it.
+// mustYield reports whether a lane must leave the link to the live samples. Connections share a link equally, and live
+// requests are sent one at a time, so even one other request would take half of the bandwidth from them.
 func (g *Gate) mustYield(q *Queue, l *look) bool {
 	mayYield := q.isOvertaken || q.isLate
 	if !mayYield || !g.isLiveLate {
@@ -139,7 +139,7 @@ func (g *Gate) mustYield(q *Queue, l *look) bool {
 	return len(q.inFlight) > 0 || l.awaits(q.lastEnd.Add(yieldMax))
 }
 
-// hasRoomLeftFor says whether a request without live samples may go.
+// hasRoomLeftFor reports whether a request of a lane other than the live one may be sent now.
 func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
 	var others load
 	requests := 0
@@ -153,7 +153,7 @@ func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
 		others.add(t, 1)
 		isOnlyLive = isOnlyLive && t.queue.isLive
 	}
-	if isOnlyLive { // otherwise live samples that fill the link would stop the other lanes for good
+	if isOnlyLive { // otherwise live samples that fill the link would starve the other lanes
 		return true
 	}
 	return requests < g.pace.limits.Shards && l.fits(next, others)
@@ -201,7 +201,8 @@ func (g *Gate) release(t *Ticket) {
 	}
 }
 
-// hasWaitedLonger compares the last turns of two groups, or of their tenants if these differ.
+// hasWaitedLonger reports whether group a's last turn was before group b's. For groups of different tenants, it
+// compares the turns of the tenants.
 func (g *Gate) hasWaitedLonger(a, b fsm.GroupID) bool {
 	if a.Tenant != b.Tenant {
 		a.Name = ""

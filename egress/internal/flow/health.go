@@ -21,11 +21,11 @@ type Report struct {
 	Since         time.Time
 	IsTried       bool // a request with samples has been accepted, or has failed
 	IsAboutTenant bool // the last failure says that the destination refuses or limits the tenant
-	FailedAlone   int  // failures since the last success between which the destination accepted other lanes
+	FailedAlone   int  // failures since the last success, counting only those after the destination accepted another lane's request
 }
 
-// Health says whether the requests of one lane are accepted at present. It passes each outcome on to the evidence of
-// the destination.
+// Health tracks whether the requests of one lane are currently accepted. It also records each outcome in the
+// destination's Evidence.
 type Health struct {
 	log      *slog.Logger
 	now      func() time.Time
@@ -37,7 +37,8 @@ type Health struct {
 	othersSeen  Moment // the destination's latest acceptance at the lane's last failure
 }
 
-// NewHealth returns the health of a lane that is up. Changes are logged for debugging only: operators see problems.
+// NewHealth returns a Health in the state Up. Changes are logged only at debug level, because operators see them as
+// problems in the status.
 func NewHealth(log *slog.Logger, now func() time.Time, e *Evidence) *Health {
 	return &Health{log: log, now: now, evidence: e, report: Report{State: Up, Since: now()}}
 }
@@ -49,10 +50,10 @@ func (h *Health) Report() Report {
 	return h.report
 }
 
-// IsFailing says whether nothing was accepted since the last failure.
+// IsFailing reports whether nothing was accepted since the last failure.
 func (h *Health) IsFailing() bool { return h.Report().State != Up }
 
-// IsAccepting says whether the destination has accepted samples of the lane, and has not failed since.
+// IsAccepting reports whether the destination has accepted samples of the lane, and has not failed since.
 func (h *Health) IsAccepting() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,7 +76,8 @@ func (h *Health) set(state, why string) {
 	h.report.Why = why
 }
 
-// RecordAccepted records that the destination has let a request in. began is zero unless that proves that it takes samples.
+// RecordAccepted records that the destination has accepted a request. began is the moment at which the attempt started,
+// or zero if the response does not show that the destination accepts samples.
 func (h *Health) RecordAccepted(r *payload.Request, began Moment, isStored bool) {
 	h.evidence.recordAccepted(r, began, isStored)
 	h.mu.Lock()
@@ -100,7 +102,7 @@ func (h *Health) RecordFailure(r *payload.Request, state, why string, isAboutTen
 	h.set(state, why)
 }
 
-// RecordNewURL records that the responses so far have come from another address.
+// RecordNewURL records that the destination's URL has changed, so the new one has not been tried yet.
 func (h *Health) RecordNewURL() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,15 +12,15 @@ type Limits struct {
 	Samples, Shards        int
 	Bytes                  int64 // of one request, decoded
 	HasBandwidth           bool  // the bytes per second are limited
-	HasDeadline            bool  // samples wait, to save bytes
+	HasDeadline            bool  // samples wait for a deadline, so that they compress better
 	IsNewestFirst          bool  // live samples must not wait behind a backlog that is on its way
 	Timeout                time.Duration
 	MinBackoff, MaxBackoff time.Duration
 	Jitter                 *chance.Source
 }
 
-// Backoff returns the pause after so many failures in a row. It doubles from MinBackoff to MaxBackoff, and is shortened
-// at random by at most a tenth, so that several nodes or destinations do not retry at the same moment.
+// Backoff returns the pause after the given number of consecutive failures. It doubles from MinBackoff to MaxBackoff,
+// and is shortened at random by at most a tenth, so that several nodes or destinations do not retry at the same moment.
 func (l Limits) Backoff(failures int) time.Duration {
 	d := l.MinBackoff
 	for ; failures > 1 && d < l.MaxBackoff; failures-- {
@@ -30,7 +30,7 @@ func (l Limits) Backoff(failures int) time.Duration {
 	return d - time.Duration(l.Jitter.Int64N(int64(d)/10+1))
 }
 
-// Sleep waits for d unless ctx ends first.
+// Sleep waits for d. It returns early, with the cause, if ctx is done.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

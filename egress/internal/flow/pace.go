@@ -17,13 +17,13 @@ const (
 	flightMax   = 8 << 20
 	// samplesMin is the lowest bound on the samples in flight.
 	samplesMin = 500
-	// flightParts is among how many requests the bytes in flight are divided.
+	// flightParts is the number of requests into which the bytes in flight are divided.
 	flightParts = 4
-	// lossyParts is used instead for lossMemory after a long link has lost a packet. Each loss slows its connection for
-	// many round trips, so a few connections cannot fill such a link.
+	// lossyParts replaces flightParts for lossMemory after a high-latency link has lost a packet. Each loss slows its
+	// connection for many round trips, so a few connections cannot fill such a link.
 	lossyParts, lossMemory = 16, time.Minute
-	// queueTime is how much longer than two round trips a request should take. So a request has about a second of a slow
-	// link, and a broken connection costs no more than that.
+	// queueTime is how much longer than two round trips a request should take. A request then occupies a slow link for
+	// about a second, and a broken connection wastes no more than that.
 	queueTime = time.Second
 	// slowLink is the speed, in bytes per second, below which better compression is worth its CPU time.
 	slowLink = 4 << 20
@@ -37,8 +37,8 @@ const (
 	cutsMemory = 5 * time.Minute
 	// speedMemory is the number of requests over which speeds are averaged.
 	speedMemory = 10
-	// A link is quick while one of its last quickMemory requests had quickBytes, and went at quickLink bytes a second.
-	// That is more than a node regroups.
+	// A link counts as quick while one of its last quickMemory requests had at least quickBytes, and was sent at
+	// quickLink bytes per second or more. That is faster than a node can regroup.
 	quickMemory, quickBytes, quickLink = 32, 32 << 10, 64 << 20
 )
 
@@ -49,7 +49,7 @@ type Pace struct {
 
 	mu        sync.Mutex
 	flight    int
-	samples   int           // in flight; they count only with newest_first
+	samples   int           // the samples allowed in flight; used only with newest_first
 	base      time.Duration // time of the quickest request: a round trip
 	slowest   time.Duration // time of the slowest of the last requests
 	delivered progress
@@ -67,6 +67,7 @@ type Pace struct {
 // progress counts what was delivered.
 type progress struct{ stored, sent, samples int64 }
 
+// learnedLimit is a limit learned from the destination's responses. It doubles every limitDoubles.
 type learnedLimit struct {
 	value int // zero: none
 	at    time.Time
@@ -94,8 +95,8 @@ func (p *Pace) BytesInFlight() int {
 	return p.flight
 }
 
-// room returns what may be in flight. With newest_first that is bounded in samples too: at a slow storage, the fewest
-// bytes in flight can be half a minute of work, and a live request would wait behind them.
+// room returns how much may be in flight. With newest_first it limits the samples too: for a slow storage, even
+// flightMin bytes can be half a minute of work, and a live request would wait behind them.
 func (p *Pace) room() load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -120,8 +121,8 @@ func (p *Pace) Limit() payload.Size {
 	}
 }
 
-// PartsFor returns into how many parts a planned request must be divided. A batch stays whole on a slow link, because
-// its parts would have more bytes.
+// PartsFor returns the number of parts into which a planned request must be divided; at most 1 means none. A single
+// batch is not divided just because the link is slow, since its parts would add up to more bytes.
 func (p *Pace) PartsFor(r *payload.Request) int {
 	s, limit := r.Size(), p.Limit()
 	n := max(ceilDivide(int(s.Samples), p.samplesFor(r.Tenant)), ceilDivide(s.Decoded, limit.Decoded))
@@ -136,7 +137,7 @@ func (p *Pace) PartsFor(r *payload.Request) int {
 
 func ceilDivide(a, b int) int { return (a + b - 1) / b }
 
-// departure is the situation in which an attempt began.
+// departure is a snapshot taken when an attempt starts, from which recordDelivered computes the speed.
 type departure struct {
 	tenant    string
 	size      payload.Size
@@ -155,9 +156,10 @@ func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 	return departure{tenant, s, p.delivered, wasAlone}
 }
 
-// recordDelivered measures the speed: all that was delivered while the request was in flight, over its time. The bytes in
-// flight become what that speed carries in the time that a request should take. A quick request never lowers them: there
-// may have been little to send.
+// recordDelivered adjusts the bytes in flight after a delivery. The speed is everything that was delivered while the
+// request was in flight, divided by the request's duration. The bytes in flight move towards what that speed transfers
+// in the target duration of a request. A request that beat the target never lowers them, because there may have been
+// little to send.
 func (p *Pace) recordDelivered(d departure, a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +200,8 @@ func (p *Pace) recordDelivered(d departure, a client.Answer) {
 	}
 }
 
-// recordRoundTrip learns from a single sample. At a slow storage only that shows how much of a request's time is work.
+// recordRoundTrip records the duration of a request with a single sample. With a slow storage, only such a request
+// separates the round trip from the processing time.
 func (p *Pace) recordRoundTrip(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,7 +215,8 @@ func average(of *float64, next float64) {
 	*of += (next - *of) / speedMemory
 }
 
-// recordFailure makes the next requests smaller after an attempt that may have been too much at once.
+// recordFailure counts broken connections, and halves the bytes in flight after a failure that too much load may have
+// caused.
 func (p *Pace) recordFailure(a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -233,8 +237,8 @@ func (p *Pace) RecordTooLarge(s payload.Size) {
 	p.decoded.lower(max(s.Decoded/2, 1<<10))
 }
 
-// RecordSmallerHelped records a request that kept failing since a time, and whose parts were accepted. That also happens at
-// the end of an outage. So its payload.Size counts as too large only the second time.
+// RecordSmallerHelped records that a request of size s kept failing from since on, and that its parts were then
+// accepted. That also happens when an outage ends, so the size limit is lowered only the second time.
 func (p *Pace) RecordSmallerHelped(s payload.Size, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -247,14 +251,14 @@ func (p *Pace) RecordSmallerHelped(s payload.Size, since time.Time) {
 	}
 }
 
-// IsLinkFull says whether a slow link has lately been the limit.
+// IsLinkFull reports whether a slow link has limited delivery within the last minute.
 func (p *Pace) IsLinkFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.linkWasFull) < time.Minute
 }
 
-// IsQuick says whether neither the bytes nor the round trips of the link are a limit.
+// IsQuick reports whether the link is so fast that neither its bandwidth nor its latency limits delivery.
 func (p *Pace) IsQuick() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,8 +15,9 @@ import (
 // laneShare says how much of max_shards a lane without live samples may use: 4 means a quarter.
 const laneShare = 4
 
-// Queue has the requests of one lane at the gate, and the lane's pauses. The oldest request goes first. While the lane
-// fails there is one at a time, and tenants and groups take turns. Requests that hang hold up only their own groups.
+// Queue holds one lane's requests at the gate, and the lane's pauses. The oldest request goes first. While the lane is
+// failing, it sends one request at a time, and tenants and groups take turns. Hanging requests delay only their own
+// groups.
 type Queue struct {
 	gate        *Gate
 	health      *Health
@@ -24,7 +25,7 @@ type Queue struct {
 	isIsolated  bool
 	isOvertaken bool
 	isLate      bool
-	most        int // requests in flight
+	most        int // the most requests in flight
 
 	waiting  []*Ticket // sorted by index
 	inFlight []*Ticket // sorted by since
@@ -35,7 +36,7 @@ type Queue struct {
 	tenants  map[string]*pause
 }
 
-// pause is a series of failures, and the time before which nothing is sent. Requests that fail side by side count once.
+// pause counts consecutive failures, and holds the time before which nothing is sent. Concurrent failures count once.
 type pause struct {
 	failures int
 	until    time.Time
@@ -122,8 +123,8 @@ func (q *Queue) choose(l *look) (best *Ticket) {
 	return best
 }
 
-// goesBefore says which of two groups gets the one place of a lane that fails or hangs. With many failing groups, mere
-// turns would let a healthy one wait for all of them.
+// goesBefore reports whether group a gets the single slot of a failing or hanging lane before group b. Groups that have
+// not failed go first: with plain turns, a healthy group would wait for all the failing ones.
 func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
 	evidence := q.health.evidence
 	if hasFailed := evidence.HasFailed(a); hasFailed != evidence.HasFailed(b) {
@@ -132,11 +133,11 @@ func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
 	return q.gate.hasWaitedLonger(a, b)
 }
 
-// RecordAnswer lets the pace learn from a response, and begins the pause that it asks for, for the request's tenant.
+// RecordAnswer passes a response on to the Pace. If the response has a Retry-After, it pauses the request's tenant.
 func (q *Queue) RecordAnswer(t *Ticket, a client.Answer) {
 	pace := q.gate.pace
 	switch {
-	case a.Outcome == client.Delivered && t.index == 0: // a row of single samples would look like a slow storage
+	case a.Outcome == client.Delivered && t.index == 0: // a run of single-sample probes would look like a slow storage
 		pace.recordRoundTrip(a.Took)
 		return
 	case a.Outcome == client.Delivered:
@@ -191,15 +192,16 @@ func (q *Queue) RecordAccepted(tenant string) {
 	}
 }
 
-// RecordFailedAlone ends the lane's series of failures: the last one was that of a group, while the destination works.
-// Many such groups in a row would make the pause as long as in an outage, and the healthy ones would wait through it.
+// RecordFailedAlone resets the lane's count of failures, because the last one affected only one group while the
+// destination works. Otherwise many such groups in a row would make the pause as long as in an outage, and delay the
+// healthy groups.
 func (q *Queue) RecordFailedAlone() {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
 	q.all.failures = 0
 }
 
-// EndPauses lets requests go at once, whatever the destination has asked for.
+// EndPauses ends all pauses immediately, including those that the destination has asked for.
 func (q *Queue) EndPauses() {
 	q.gate.change(func() {
 		q.all.until = time.Time{}
@@ -220,7 +222,8 @@ func (q *Queue) PauseOf(tenant string) time.Duration {
 	return 0
 }
 
-// HasGroupInDoubt says whether a request waits or is in flight whose group has had none accepted since the last failure.
+// HasGroupInDoubt reports whether any waiting or in-flight request belongs to a group that has had no request accepted
+// since the destination's last failure.
 func (q *Queue) HasGroupInDoubt() bool {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
