@@ -54,7 +54,7 @@ func (t *Tally) total() uint64 {
 	return n
 }
 
-// Account says what has become of the samples of one batch, or of one group in a regrouped window.
+// Account records the outcomes of the samples of one batch, or of one group in a regrouped window.
 type Account struct {
 	Group       fsm.GroupID
 	Source      string
@@ -66,18 +66,19 @@ type Account struct {
 	Proposed    int64      // when its first batch came into the log
 	firstNewest int64      // time of the newest sample of that batch
 
-	// LeftTo is the isolated lane that has to deliver it, whatever was delivered of it. Package cursor sets it.
+	// LeftTo is the isolated lane that has to deliver the samples, even if some are already delivered. Package cursor
+	// sets it.
 	LeftTo backlog.Lane
 
 	mu        sync.Mutex // guards the fields below while requests with its samples are under way
 	Tally     Tally
-	Letters   []Letter // its other samples, which become dead letters
+	Letters   []Letter // refused samples, which become dead letters and are not in Tally
 	Damage    error    // why samples were dropped as unsendable
 	cutBefore int64    // its samples before this time were dropped
 	answered  []answeredPiece
 }
 
-// Letter has refused samples of one job before they are stored.
+// Letter holds refused samples of one job until they are stored as a dead letter.
 type Letter struct {
 	Piece
 	Protocol wire.Protocol
@@ -95,7 +96,7 @@ func NewAccount(b *backlog.Batch) *Account {
 	return a
 }
 
-// IsLeft says whether the account is left to an isolated lane.
+// IsLeft reports whether the account is left to an isolated lane.
 func (a *Account) IsLeft() bool { return a.LeftTo.IsIsolated() }
 
 // Outcomes returns how many of the account's samples have an outcome.
@@ -122,7 +123,7 @@ func (a *Account) DropUnsendable(samples uint64, err error) {
 	a.Tally.Drop(DroppedUnsendable, samples)
 }
 
-// MakeLetters notes that all samples of the piece become dead letters.
+// MakeLetters turns all samples of the piece into letters of its account, one for each job.
 func (c *Contents) MakeLetters(answer client.Answer) {
 	for _, list := range c.Jobs() {
 		l := Letter{c.takeSeries(list, false), c.body.Protocol, strings.Clone(list[0].Job), answer}

@@ -14,7 +14,7 @@ type answeredPiece struct {
 	isOutOfOrder bool
 }
 
-// keepAnswered keeps a piece for AnsweredSeries. reason is why its other samples were dropped.
+// keepAnswered keeps a piece for AnsweredSeries. reason is why the samples that were not delivered were dropped.
 func (a *Account) keepAnswered(p Piece, protocol wire.Protocol, delivered uint64, reason string) {
 	if a.Backlog.Samples == 0 { // a probe
 		return

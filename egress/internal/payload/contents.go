@@ -23,7 +23,7 @@ type Contents struct {
 	jobs       [][]Series
 }
 
-// Series is one series of a piece. A body may name it several times: each of these is a record.
+// Series is one series of a piece. A body may contain the same series several times; each occurrence is a record.
 type Series struct {
 	Hash           uint64
 	Samples        uint64
@@ -33,10 +33,10 @@ type Series struct {
 	floats         uint64
 }
 
-// IsFloat says whether the series has samples, and no histogram among them.
+// IsFloat reports whether the series has samples, and no histogram among them.
 func (s Series) IsFloat() bool { return s.floats > 0 && s.floats == s.Samples }
 
-// IsHistogram says whether the series has samples, and only native histograms.
+// IsHistogram reports whether the series has samples, and only native histograms.
 func (s Series) IsHistogram() bool { return s.floats == 0 && s.Samples > 0 }
 
 // scanBody finds the series of a decoded body that ingest has checked.
@@ -65,7 +65,7 @@ func (p Piece) Decode(protocol wire.Protocol) (*Contents, error) {
 	return c, nil
 }
 
-// Decode lists the decoded pieces of the request. It counts a damaged one as dropped, and leaves it out.
+// Decode iterates over the decoded pieces of the request. It skips damaged pieces, and counts their samples as dropped.
 func (r *Request) Decode() iter.Seq[*Contents] {
 	return func(yield func(*Contents) bool) {
 		for _, p := range r.Pieces {
@@ -104,8 +104,8 @@ func (c *Contents) listSeries() {
 	}
 }
 
-// Jobs divides the series by their jobs, which are often refused as a whole. Within a job they keep their order, and so
-// those of one target stay together.
+// Jobs groups the series by their job label, because a storage often refuses a whole job. Within a job the series keep
+// their order, so the series of one target stay together.
 func (c *Contents) Jobs() [][]Series {
 	if c.jobs != nil {
 		return c.jobs
@@ -121,11 +121,11 @@ func (c *Contents) Jobs() [][]Series {
 	return c.jobs
 }
 
-// Spread returns up to n series with samples: the one with the newest sample, and others from the first to the last at
-// equal distances.
+// Spread returns up to n series that have samples: the series with the newest sample, and others evenly spaced from the
+// first to the last.
 func (c *Contents) Spread(n int) []Series { return c.SpreadUpTo(n, math.MaxInt64) }
 
-// SpreadUpTo is Spread for the series that have a sample up to a time.
+// SpreadUpTo is like Spread, but considers only series that have a sample at or before at.
 func (c *Contents) SpreadUpTo(n int, at int64) []Series {
 	list := slices.DeleteFunc(slices.Clone(c.Series), func(s Series) bool { return s.Samples == 0 || s.Oldest > at })
 	if len(list) <= n {
@@ -169,7 +169,8 @@ func (c *Contents) take(sel wire.Selection) Piece {
 	return p
 }
 
-// takeSeries returns a new piece with some series. Of several such pieces, one should have the metadata of 1.0.
+// takeSeries returns a new piece with the listed series. withOthers includes what belongs to no series, such as the
+// metadata of remote write 1.0. When a piece is divided, set it for exactly one part.
 func (c *Contents) takeSeries(list []Series, withOthers bool) Piece {
 	sel := wire.Everything()
 	sel.Series, sel.WithoutOthers = []int32{}, !withOthers
@@ -192,7 +193,7 @@ func (c *Contents) recordAt(s Series, at int64) (record int32) {
 	return record
 }
 
-// Single returns a request with the sample that a series has at a time. What becomes of it is counted nowhere.
+// Single returns a probe: a request with only the sample of s at the given time. Its outcome is not counted.
 func (c *Contents) Single(s Series, at int64) *Request {
 	sel := withoutExtras()
 	sel.Series, sel.From, sel.To = []int32{c.recordAt(s, at)}, at, at

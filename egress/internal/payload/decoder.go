@@ -25,7 +25,7 @@ type Filter struct {
 	Relabel  []*relabel.Config
 	AgeLimit time.Duration // zero: none
 	Clock    *backlog.Clock
-	// HoldsAged says that the log keeps what AgeLimit drops: these may be held samples on their replay.
+	// HoldsAged makes the log keep the samples that AgeLimit drops. It is set for a replay of held samples.
 	HoldsAged bool
 
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
@@ -56,7 +56,7 @@ func (f *Filter) AgeReason() string {
 	return fsm.DroppedAgeLimit
 }
 
-// DropAged takes the samples out of a request that have passed AgeLimit.
+// DropAged removes the samples older than AgeLimit from a request, and counts them as dropped.
 func (f *Filter) DropAged(r *Request) {
 	if f.AgeLimit > 0 {
 		young := wire.Everything()
@@ -84,7 +84,8 @@ func (f *Filter) NewDecoder() *Decoder { return &Decoder{filter: f, rules: newRe
 // Body returns the decoded batch, which is valid until the next one is decoded.
 func (d *Decoder) Body() *wire.Request { return &d.body }
 
-// Contents decodes a batch for a probe. It has no series if the batch cannot be sent, and is valid as long as Body.
+// Contents decodes a batch for a probe. The result has no series if the batch cannot be sent, and is valid until the
+// next batch is decoded.
 func (d *Decoder) Contents(b *backlog.Batch) *Contents {
 	c := &Contents{Piece: Piece{Account: NewAccount(b)}, body: &d.body}
 	if _, err := d.Decode(b); err == nil {
@@ -120,14 +121,14 @@ func (d *Decoder) cutsFor(b *backlog.Batch) (cuts []cut) {
 	return cuts
 }
 
-// MustDecode says whether a batch may have to be changed. In remote write 2.0, exemplars may be in a series without
-// samples: they are joined with the series that has the samples.
+// MustDecode reports whether a batch may have to be changed before it is sent. That includes any remote write 2.0 batch
+// with exemplars: they may be in a series without samples, and must then be moved to the series with the samples.
 func (d *Decoder) MustDecode(b *backlog.Batch) bool {
 	to := d.filter.ProtocolFor(b.Protocol)
 	return d.rules != nil || to != b.Protocol || to == wire.V2 && b.Counts.Exemplars > 0 || len(d.cutsFor(b)) > 0
 }
 
-// Decode reads a batch. It returns the counts of the samples that it has taken out.
+// Decode decodes a batch and applies the filter; Body returns the result. dropped counts the samples that were removed.
 func (d *Decoder) Decode(b *backlog.Batch) (dropped Tally, err error) {
 	d.freeLargeBuffers()
 	if d.raw, err = b.Decompress(d.raw); err != nil {
@@ -193,7 +194,7 @@ func (d *Decoder) keepOnly(sel wire.Selection) (gone uint64, err error) {
 	return before - counts.Samples(), d.replaceBody(raw, d.body.Protocol)
 }
 
-// replaceBody scans a body, which may have been written into d.spare.
+// replaceBody makes raw the current body, and scans it. raw may have been written into d.spare.
 func (d *Decoder) replaceBody(raw []byte, p wire.Protocol) error {
 	if len(raw) == 0 || len(d.raw) == 0 || &raw[0] != &d.raw[0] {
 		d.raw, d.spare = raw, d.raw

@@ -57,7 +57,7 @@ func (r *Request) Inspect() *Inspection {
 	return in
 }
 
-// isMixed says whether there is a series without histograms beside one with them.
+// isMixed reports whether the request has both series with histograms and series with only floats.
 func (in *Inspection) isMixed() bool {
 	if len(in.histograms) == 0 || in.counts.Floats == 0 {
 		return false
@@ -70,7 +70,7 @@ func (in *Inspection) isMixed() bool {
 	return false
 }
 
-// Oldest returns the series with the oldest sample of a request that has any.
+// Oldest returns the series with the request's oldest sample, and its piece. The request must have samples.
 func (in *Inspection) Oldest() (*Contents, Series) {
 	for c := range in.Request.Decode() {
 		if i := slices.IndexFunc(c.Series, func(s Series) bool { return s.Samples > 0 && s.Oldest == in.counts.MinTime }); i >= 0 {
@@ -91,8 +91,9 @@ func (r *Request) Whole() Division { return Division{Parts: []*Request{r}} }
 
 // BySize divides the request into about n smaller ones, if it can be divided.
 //
-// What a source sent with several samples of a series is divided by time: after one half of the series, a storage may
-// find the other half too old. A regrouped window is short enough to be divided by series, which keeps it small.
+// A batch that has several samples per series is divided by time: after it has accepted half of the series, a storage
+// may refuse the other half as too old. A regrouped window is short enough to be divided by series, which compresses
+// better.
 func (in *Inspection) BySize(n int) Division {
 	switch s := in.Shape; {
 	case s.Pieces > 1:
@@ -185,7 +186,7 @@ func (in *Inspection) KeepNewest(reason string) Division {
 	return in.Request.With(newest).Whole()
 }
 
-// DropUpTo counts the samples up to a time as dropped, and leaves the others.
+// DropUpTo counts the samples at or before at as dropped, and returns the rest of the request.
 func (in *Inspection) DropUpTo(at int64, reason string) Division {
 	r := in.Request
 	if at >= in.counts.MaxTime {
@@ -198,7 +199,8 @@ func (in *Inspection) DropUpTo(at int64, reason string) Division {
 	return r.Whole()
 }
 
-// Partition divides a request into n, some of which may be empty. sort puts the series of each piece into n lists.
+// Partition divides a request into n parts, some of which may be empty. sort assigns the series of each piece to n
+// lists, one for each part.
 func (r *Request) Partition(n int, sort func(*Contents) [][]Series) (parts []*Request) {
 	for range n {
 		parts = append(parts, r.With())

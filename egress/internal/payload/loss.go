@@ -8,19 +8,22 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// batchSpanMax is more than the scrapes in one request of a source can span. Older samples have timestamps of their own.
+// batchSpanMax is longer than the scrapes in one request of a source can span. Older samples in a batch have timestamps
+// set by their exporter.
 const batchSpanMax = 3 * time.Hour
 
 // lossReasons are the reasons of drops that leave a period missing, if they hit a whole batch.
 var lossReasons = [...]string{fsm.DroppedTooOld, fsm.DroppedAgeLimit, string(client.OutOfOrder), DroppedUnsendable}
 
-// PeriodOf returns the sample times of a batch, as far as they are believed.
+// PeriodOf returns the time range of a batch's samples, without implausible timestamps: it ends at most fsm.FutureMax
+// after the batch was accepted, and is at most batchSpanMax long.
 func PeriodOf(b *backlog.Batch) fsm.Period {
 	to := max(1, min(b.Counts.MaxTime, b.Time+fsm.FutureMax.Milliseconds()))
 	return fsm.Period{From: min(max(1, b.Counts.MinTime, to-batchSpanMax.Milliseconds()), to), To: to}
 }
 
-// Join adds the account of the group's next batch, which is regrouped with this one. The tallies stay apart.
+// Join merges the account of the group's next batch into a, when both are regrouped together. It does not merge the
+// tallies.
 func (a *Account) Join(next *Account) {
 	a.Index = next.Index
 	a.Source = next.Source
@@ -42,8 +45,8 @@ func (a *Account) recordCut(before int64) {
 	a.cutBefore = max(a.cutBefore, before)
 }
 
-// Lost returns the period of which the destination has not got the account's samples, and why. The cause is empty if it
-// lacks no more than some series. All samples must have their outcomes.
+// Lost returns the period for which the account's samples did not reach the destination, and the main reason. cause is
+// empty if at most some series are missing. All samples must already have an outcome.
 func (a *Account) Lost() (p fsm.Period, cause string) {
 	var most, all uint64
 	for _, reason := range lossReasons {
@@ -63,8 +66,8 @@ func (a *Account) Lost() (p fsm.Period, cause string) {
 	return p, cause
 }
 
-// LostOfLate is Lost for a late batch. That makes no dead letters, so a refusal in any words leaves its period missing.
-// The log holds such samples like those that are too old, and a replay closes their gap in the same way.
+// LostOfLate is like Lost for a late batch. Late batches never become dead letters, so any refusal leaves their period
+// missing. The log holds such samples like those that are too old, and a replay closes their gap in the same way.
 func (a *Account) LostOfLate() (p fsm.Period, cause string) {
 	refused := a.Tally.Dropped[DroppedRefused]
 	if refused > 0 && refused+a.Tally.Dropped[fsm.DroppedTooOld] > a.Tally.Delivered {

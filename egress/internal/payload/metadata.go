@@ -18,7 +18,8 @@ const (
 	metadataField = 3
 )
 
-// sentMetadata thins out the metadata of bodies that were converted from remote write 2.0, where each series has its own.
+// sentMetadata removes repeated metadata from bodies converted from remote write 2.0, where every series carries its
+// own.
 type sentMetadata struct {
 	period int64
 	// carriers has the batch that carries each entry in this period, by a hash of the tenant and the entry. A batch that is
@@ -26,7 +27,8 @@ type sentMetadata struct {
 	carriers map[uint64]uint64
 }
 
-// removeRepeats takes the entries out of a batch's decoded body that another batch of its minute has had. It works in place.
+// removeRepeats removes from raw, the decoded body of b, the metadata entries that another batch of the same minute
+// already carries. It works in place.
 func (s *sentMetadata) removeRepeats(b *backlog.Batch, raw []byte) []byte {
 	if period := b.Time / metadataInterval.Milliseconds(); period != s.period || s.carriers == nil {
 		s.period = period
@@ -47,7 +49,7 @@ func (s *sentMetadata) removeRepeats(b *backlog.Batch, raw []byte) []byte {
 	return append(kept, raw...)
 }
 
-// carrierOf returns the batch that carries an entry, which is the candidate if there is none yet.
+// carrierOf returns the index of the batch that carries an entry. If no batch does yet, candidate becomes the carrier.
 func (s *sentMetadata) carrierOf(entry, candidate uint64) uint64 {
 	if carrier, isKnown := s.carriers[entry]; isKnown {
 		return carrier

@@ -1,5 +1,8 @@
-// Package payload turns batches into what a destination gets, divides that, and counts what becomes of each sample. It
-// does no I/O.
+// Package payload turns batches into requests for a destination, divides requests, and counts the outcome of each
+// sample. It does no I/O.
+//
+// A Request consists of Pieces. Each piece belongs to an Account, which records how many of its samples were delivered,
+// dropped or turned into dead letters.
 package payload
 
 import (
@@ -17,7 +20,7 @@ type Piece struct {
 	wire.Part
 	Account     *Account
 	IsRegrouped bool
-	Hashes      []uint64      // it has no other series than these; nil: not known
+	Hashes      []uint64      // a superset of its series; nil if not known
 	JoinedSpan  time.Duration // the time that it spans with the pieces before it, if they may share series
 }
 
@@ -28,7 +31,7 @@ type Request struct {
 	Pieces   []Piece
 }
 
-// With returns a request for a part of r.
+// With returns a request with r's tenant and protocol, and the given pieces.
 func (r *Request) With(pieces ...Piece) *Request { return &Request{r.Tenant, r.Protocol, pieces} }
 
 // Counts adds up the counts of all pieces.
@@ -61,7 +64,7 @@ func (s Size) Plus(o Size) Size {
 	return Size{Samples: s.Samples + o.Samples, Decoded: s.Decoded + o.Decoded, Stored: s.Stored + o.Stored}
 }
 
-// Fits says whether the size is within a limit.
+// Fits reports whether the size is within a limit.
 func (s Size) Fits(limit Size) bool {
 	return s.Samples <= limit.Samples && s.Decoded <= limit.Decoded && s.Stored <= limit.Stored
 }
@@ -69,7 +72,7 @@ func (s Size) Fits(limit Size) bool {
 // Group returns the group of the first piece.
 func (r *Request) Group() fsm.GroupID { return r.Pieces[0].Account.Group }
 
-// Span returns over how much time the planner may have put samples of one series into the request.
+// Span returns an upper bound on the time between two samples of one series that the planner has put into the request.
 func (r *Request) Span() (span time.Duration) {
 	for _, p := range r.Pieces {
 		if len(r.Pieces) > 1 {
@@ -146,7 +149,8 @@ func (r *Request) RemoveExemplars() {
 	r.reduce(func(c *wire.Counts) bool { return c.Exemplars > 0 }, sel, DroppedInvalid)
 }
 
-// reduce replaces each piece for which needs is true by a selection of it. Samples that go count as dropped.
+// reduce applies sel to each piece for which needs returns true. Removed samples count as dropped for reason, and a
+// piece that is left without samples is removed.
 func (r *Request) reduce(needs func(*wire.Counts) bool, sel wire.Selection, reason string) {
 	var left []Piece
 	for _, p := range r.Pieces {
@@ -167,7 +171,7 @@ func (r *Request) reduce(needs func(*wire.Counts) bool, sel wire.Selection, reas
 	r.Pieces = left
 }
 
-// Remove takes the matching pieces out of the request, uncounted.
+// Remove removes the pieces whose account matches, without counting their samples.
 func (r *Request) Remove(matches func(*Account) bool) {
 	r.Pieces = slices.DeleteFunc(slices.Clone(r.Pieces), func(p Piece) bool { return matches(p.Account) })
 }
