@@ -9,10 +9,11 @@ const (
 	// A lane's window may always take windowMemoryMin. Two million series reach windowDepth within windowMemoryMax.
 	windowMemoryMin = 48 << 20
 	windowMemoryMax = 512 << 20
-	// residentFactor is how many times its size a window costs: its requests take nearly as much as it does, and the
-	// garbage collector doubles both.
+	// residentFactor is the resident memory that a window needs, as a multiple of its size: its requests take nearly as
+	// much as the window itself, and the garbage collector doubles both.
 	residentFactor = 4
-	// shortageMemory is how long a lack of memory is reported. By then the next window has shown whether it lasts.
+	// shortageMemory is how long a shortage of memory is reported. By then the next window has shown whether it
+	// persists.
 	shortageMemory = regroupRest + 2*time.Minute
 )
 
@@ -22,13 +23,13 @@ type Budget struct {
 	shortage atomic.Pointer[shortage]
 }
 
-// shortage is a window that was full before its series came a second time.
+// shortage records a window that filled its memory with fewer than two samples per series.
 type shortage struct {
 	series uint64
 	at     time.Time
 }
 
-// Set says how much resident memory each lane may use.
+// Set sets how much resident memory each lane may use.
 func (b *Budget) Set(bytes int64) { b.ofLane.Store(bytes) }
 
 // windowMemory returns the size at which a window ends.
@@ -36,7 +37,7 @@ func (b *Budget) windowMemory() int {
 	return int(min(max(b.ofLane.Load()/residentFactor, windowMemoryMin), windowMemoryMax))
 }
 
-// ExhaustedAt returns the number of series at which regrouping has lately ended for lack of memory, or zero.
+// ExhaustedAt returns the number of series at which regrouping recently ran out of memory, or zero if it did not.
 func (b *Budget) ExhaustedAt() (series uint64) {
 	if s := b.shortage.Load(); s != nil && time.Since(s.at) < shortageMemory {
 		return s.series

@@ -2,8 +2,9 @@ package plan
 
 import "math/bits"
 
-// lastTasks has the number of the last task of each series, by its hash. Every sample of a large site that is not joined
-// unread passes through it twice. A Go map would take twice the time, because it hashes the hashes again and cannot shrink.
+// lastTasks is a hash table from a series' hash to the number of the last task that contains the series. At a large
+// site it is accessed twice for every sample that the planner decodes. A Go map would take twice as long, because it
+// hashes the hashes again and cannot shrink.
 type lastTasks struct {
 	slots []lastTask // by linear probing; the length is a power of two
 	used  int
@@ -14,7 +15,7 @@ type lastTask struct {
 	number uint32
 }
 
-// slotOf returns the slot of a series, or the free one in which it belongs. There must be slots.
+// slotOf returns the slot of a series, or the free slot where it belongs. l.slots must not be empty.
 func (l *lastTasks) slotOf(hash uint64) (slot *lastTask, key uint64) {
 	key = hash | 1<<63
 	mask := uint64(len(l.slots) - 1)
@@ -25,13 +26,13 @@ func (l *lastTasks) slotOf(hash uint64) (slot *lastTask, key uint64) {
 	return &l.slots[i], key
 }
 
-// find needs a call of makeRoom before.
+// find returns the number of a series' last task. makeRoom must have been called first.
 func (l *lastTasks) find(hash uint64) (number uint32, isKnown bool) {
 	slot, _ := l.slotOf(hash)
 	return slot.number, slot.key != 0
 }
 
-// set needs room for a new series.
+// set records the last task of a series. makeRoom must have made room for it.
 func (l *lastTasks) set(hash uint64, number uint32) {
 	slot, key := l.slotOf(hash)
 	if slot.key == 0 {
@@ -40,7 +41,8 @@ func (l *lastTasks) set(hash uint64, number uint32) {
 	*slot = lastTask{key, number}
 }
 
-// makeRoom makes room for more series. If it has to, it forgets those whose last task is not open any more.
+// makeRoom ensures that the given number of series can be added. When it rebuilds the table, it drops the series whose
+// last task is not in open.
 func (l *lastTasks) makeRoom(series int, open map[uint32]*task) {
 	if 4*(l.used+series) <= 3*len(l.slots) {
 		return

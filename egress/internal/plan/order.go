@@ -65,14 +65,14 @@ func awaitTasks(ctx context.Context, tasks []*task) error {
 	return nil
 }
 
-// sharing says which earlier tasks of its group a piece may share series with.
+// sharing describes which earlier tasks of its group a piece may share series with, and so must wait for.
 type sharing uint8
 
 const (
-	sharesNothing sharing = iota // it has only metadata
+	sharesNothing sharing = iota // the piece has only metadata
 	sharesItsSeries
 	sharesWithAll
-	sharesWithinRequest // like sharesWithAll, but the destination accepts repeats
+	sharesWithinRequest // like sharesWithAll, but may join their request, because the destination accepts repeats
 )
 
 // order knows which open tasks have which series, so that each series is delivered in the order of the log.
@@ -87,9 +87,9 @@ type order struct {
 type groupOrder struct {
 	protocol wire.Protocol
 	all      []*task
-	unread   []*task // those whose series are not known
+	unread   []*task // the tasks whose series are not known
 
-	joining        *task // the last one, if it may get more pieces of the group
+	joining        *task // the last task, if it may still get more pieces of the group
 	oldest, newest int64 // the times of the group's samples in it
 }
 
@@ -196,8 +196,9 @@ func (p *plan) tasksBefore(g *groupOrder, shares sharing, hashes []uint64, salt 
 	return before
 }
 
-// join puts a piece into the last task of its group, as long as that has not begun, waits for all others, and spans no
-// more than a time. So all that comes while a request is under way, or fails, leaves in one.
+// join adds a piece to its group's last task if that task was also made by join, has not started, has room, and would
+// cover at most span of sample time. Otherwise it places the piece after all of the group's tasks. As a result, the
+// batches that arrive while a request is in flight or failing are sent together in the next request.
 func (p *plan) join(protocol wire.Protocol, span time.Duration, piece payload.Piece) {
 	id, c := piece.Account.Group, &piece.Counts
 	if g := p.groups[id]; g != nil && g.joining != nil {

@@ -1,5 +1,8 @@
-// Package plan reads the log in stretches, and turns each into tasks: requests that wait for the earlier ones with one
-// of their series. It sends nothing itself.
+// Package plan reads the log and turns it into requests. It sends nothing itself.
+//
+// A stretch is the part of the log that is planned at once. A task is a planned request; it waits for the earlier tasks
+// that contain any of its series. A window is the part of a stretch that is regrouped by series, so that the labels of
+// a series are sent once for many samples. Batches that are not regrouped are called plain.
 package plan
 
 import (
@@ -22,16 +25,17 @@ import (
 )
 
 const (
-	// Linger is how long a stretch that has room waits for more batches after its first one. That saves most requests, and
-	// delays samples less than a sender of remote write does. While requests are under way, it waits up to lingerBusy.
+	// Linger is how long a stretch that is not full waits for more batches after its first one. That saves most
+	// requests, and delays samples less than a remote-write sender does. While requests are in flight, the stretch
+	// waits up to lingerBusy.
 	Linger     = 100 * time.Millisecond
 	lingerBusy = time.Second
-	// lookahead is how many times the bytes in flight may wait in planned requests.
+	// lookahead limits the bytes in planned requests, as a multiple of the bytes allowed in flight.
 	lookahead = 4
-	// A destination is behind if a batch has waited for behindTime, and behindEntries follow it; or 16 times as many. It
-	// stays behind after behindAfter full stretches in a row.
+	// A destination is behind if a batch has waited for behindTime and more than behindEntries entries follow it, or if
+	// 16 times as many follow it. After behindAfter full stretches in a row, it counts as persistently behind.
 	behindEntries, behindTime, behindAfter = 64, time.Second, 8
-	// Batches of this average size cost more to decode than to send in a request each.
+	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
 	unreadBytesMin = 32 << 10
 	checkInterval  = 250 * time.Millisecond
 )
@@ -56,17 +60,20 @@ type Deps struct {
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
 	// HurryUntil is the time up to which no batch waits for the deadline.
 	HurryUntil time.Time
-	// IsSparing says that each planned request costs the storage two, so fewer are worth a longer wait.
+	// IsSparing reports whether each planned request is currently sent as two, so that it pays to wait longer for fewer
+	// requests.
 	IsSparing func() bool
-	// MayOvertake says that new samples can overtake a backlog. Then no tenant needs a cursor to get ahead of it.
+	// MayOvertake reports whether new samples can overtake a backlog. If so, no tenant needs its own cursor to get
+	// ahead.
 	MayOvertake func() bool
-	// LeadFor may bound the sample time that a stretch with this first batch spans; zero: no bound.
+	// LeadFor returns the most sample time that a stretch starting with first may span, or zero for no limit.
 	LeadFor func(first *backlog.Batch) time.Duration
 	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
 	AwaitOvertaken func(ctx context.Context, newest int64) error
-	// AwaitEarlier waits until the other lanes have delivered what the log has of a group before a late batch.
+	// AwaitEarlier waits until the other lanes have delivered the group's batches that precede a late batch in the log.
 	AwaitEarlier func(ctx context.Context, late *payload.Account) error
-	// Offer gives each sample of a request its outcome, and returns how many are delivered. It runs in Tasks.
+	// Offer sends a request until each of its samples has an outcome, and returns how many were delivered. It runs in
+	// Tasks.
 	Offer func(context.Context, *payload.Request) (delivered uint64, err error)
 	Tasks *errgroup.Group
 }
@@ -84,7 +91,7 @@ type planner struct {
 	open       []openStretch
 	fullInRow  int
 	repeatZone repeatZone
-	// regroupAgain is the end of a time without regrouping.
+	// regroupAgain is the time before which nothing is regrouped.
 	regroupAgain time.Time
 	// windowBytes is the weight of the requests that the last stretch has regrouped.
 	windowBytes int
@@ -103,7 +110,7 @@ type repeatZone struct {
 	begin int64
 }
 
-// covers must be called for each batch, in the order of the log.
+// covers reports whether an earlier session may have delivered b. It must be called for every batch, in log order.
 func (z *repeatZone) covers(b *backlog.Batch) bool {
 	if z.begin == math.MinInt64 {
 		z.begin = b.BelievedTime()
@@ -115,7 +122,7 @@ func (z *repeatZone) covers(b *backlog.Batch) bool {
 	return b.Index <= z.upTo
 }
 
-// Run plans one stretch of the log after the other, from behind an index on, until an error or the end of ctx.
+// Run plans the log stretch by stretch, starting after index at, until an error occurs or ctx is done.
 func Run(ctx context.Context, d Deps, at uint64) error {
 	p := &planner{
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
@@ -144,7 +151,7 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 	}
 }
 
-// mayPlanMore says whether another stretch may be read while tasks of so many bytes have not ended.
+// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks.
 func (p *planner) mayPlanMore(bytes int) bool {
 	if p.Share.isShort() && !p.Health.IsAccepting() {
 		return bytes == 0
@@ -152,19 +159,21 @@ func (p *planner) mayPlanMore(bytes int) bool {
 	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
 }
 
-// mayRead is mayPlanMore, but also true while only the last window is being sent. With a million series, reading the next
-// one takes half a minute, in which the link would be idle.
+// mayRead is like mayPlanMore, but is also true while only the last window is being sent. With a million series,
+// reading the next window takes half a minute, during which the link would otherwise be idle.
 func (p *planner) mayRead(bytes int) bool {
 	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
 }
 
-// isEarly says whether the last window still keeps the link busy for longer than it takes to write the next one's requests.
+// isEarly reports whether it is too early to build the next window's requests, because the last window still keeps the
+// link busy for longer than that takes. bytes is the size of the unfinished tasks.
 func (p *planner) isEarly(bytes int) bool {
 	return p.windowBytes > 0 && bytes > p.windowBytes/4 && !p.mayPlanMore(bytes)
 }
 
-// fillUntilNeeded keeps a stretch open that was read early. So it gets as many samples of a series as a later one would,
-// and the requests of two whole windows are never in memory.
+// fillUntilNeeded keeps adding batches to a stretch that was read early, until the link is about to need it. The
+// stretch then has as many samples per series as if it had been read later, and the requests of two whole windows are
+// never in memory together.
 func (p *planner) fillUntilNeeded(ctx context.Context, next *stretch) error {
 	for p.isEarly(int(p.unfinished.Load())) {
 		if err := flow.Sleep(ctx, checkInterval); err != nil {
@@ -189,8 +198,9 @@ func (p *planner) waitUntil(ctx context.Context, holds func(bytes int) bool) err
 	return context.Cause(ctx)
 }
 
-// readStretch fills a stretch until it is full or has lingered. So a busy destination gets large requests, and an idle one
-// small delays. With a deadline, it waits for that instead.
+// readStretch fills a stretch until it is full or has waited long enough for more batches; see Linger. A busy
+// destination thus gets large requests, and an idle one gets short delays. If there is a deadline, it waits for the
+// deadline instead.
 func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 	var lingered, overdue <-chan time.Time
 	for hasLingered := false; ; {
@@ -232,7 +242,7 @@ func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 	_, present := p.Filter.Clock.Present()
 	p.newest = min(p.newest, present+fsm.FutureMax.Milliseconds())
 	if len(next.accounts) == 0 {
-		// beginStretch may wait, so the turn at reading ends before it.
+		// beginStretch may block, so it is called between two turns at reading the log.
 		first, err := p.readBatches(ctx, next, limit, end, present, true)
 		if err != nil || first == nil {
 			return err
@@ -245,8 +255,9 @@ func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 	return err
 }
 
-// readBatches reads the log up to the index limit, or until the stretch is full. That is so at the index end at the
-// latest. With onlyFindsFirst, it returns the first accepted batch instead of adding it, and leaves it unread.
+// readBatches adds entries to a stretch until it has read up to index limit, or the stretch is full. The stretch counts
+// as full when it reaches index end. With onlyFindsFirst, it stops at the first accepted batch and returns it without
+// consuming it.
 func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uint64, present int64, onlyFindsFirst bool,
 ) (first *backlog.Batch, err error) {
 	done, err := p.Share.awaitTurn(ctx)
@@ -266,7 +277,7 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 			p.reader.Unread()
 			return entry, nil
 		}
-		entry.Time = min(entry.Time, present) // a clock that was ahead then makes no sample believed now
+		entry.Time = min(entry.Time, present) // a clock that was ahead at the time must not make future samples trusted now
 		next.isFull = entry.Kind == backlog.Accepted && !p.takes(next, entry)
 		if next.isFull {
 			p.reader.Unread()
@@ -281,8 +292,9 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 	return nil, context.Cause(ctx)
 }
 
-// beginStretch decides at the first batch whether the destination is behind. If so, little is planned while it accepts
-// nothing, or may soon show that it accepts repeats: what is planned too early cannot be regrouped.
+// beginStretch sets the limits of a stretch from its first batch, and decides whether the destination is behind. A
+// destination that is behind gets little planned while it accepts nothing, or while a test may soon show that it
+// accepts repeats: batches that are planned too early cannot be regrouped later.
 func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
 	p.Lanes.Refresh(ctx)
 	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
@@ -315,7 +327,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	return err
 }
 
-// startStretch makes the tasks of a stretch when they can no longer make earlier ones too old, and starts them.
+// startStretch waits until a stretch can no longer make earlier samples too old, and then builds and starts its tasks.
 func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	p.fullInRow++
 	if !next.isFull || next.due != nil {
@@ -323,7 +335,8 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	}
 	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() {
 		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
-			// A failing group gets its cursor first. Within its tenant's, it would hold up its siblings.
+			// Let a failing group get its own cursor first. In its tenant's lane it would hold up the tenant's other
+			// groups.
 			if err := p.waitUntil(ctx, func(bytes int) bool { return bytes == 0 }); err != nil {
 				return err
 			}
@@ -352,7 +365,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	return nil
 }
 
-// awaitTurn waits for the earlier stretches, and the lanes, that a stretch would overtake too far.
+// awaitTurn waits for the earlier stretches and the other lanes that this stretch would get too far ahead of.
 func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	p.open = slices.DeleteFunc(p.open, func(o openStretch) bool { return !slices.ContainsFunc(o.tasks, (*task).IsOpen) })
 	for _, o := range p.open {
@@ -400,7 +413,8 @@ func (p *planner) runTask(ctx context.Context, t *task) error {
 	return t.Err
 }
 
-// placePlain gives the plain pieces of a stretch their tasks. While the destination keeps up, it rarely decodes them.
+// placePlain assigns the pieces that are not regrouped to tasks. While the destination keeps up, it rarely decodes
+// them.
 func (p *planner) placePlain(next *stretch, plan *plan) {
 	shares := map[fsm.GroupID]sharing{}
 	for id, part := range next.groups {
@@ -425,9 +439,9 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 	}
 }
 
-// sharingOf decides how the order of a group's series is kept. Each way keeps it whatever the batches hold, so the
-// choice is only about cost. They are joined unread if repeats do no harm. They follow each other unread if that delays
-// nothing. Otherwise they are decoded.
+// sharingOf chooses how to keep a group's series in order. Every choice is correct for any batches, so only cost
+// decides. Batches are joined without decoding if repeats are harmless. They are sent one after another without
+// decoding if that causes no delay. Otherwise they are decoded, to find which series they share.
 func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
 	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
 	allowed, isOpen := p.Repeats.Span(id.Tenant)
@@ -455,12 +469,13 @@ func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan
 	return sharesItsSeries
 }
 
-// isCheaperUnread says whether a group's batches had better go one after the other than be decoded and joined.
+// isCheaperUnread reports whether sending a group's batches one after another is cheaper than decoding and joining
+// them.
 func (p *planner) isCheaperUnread(part *groupPart) bool {
 	if part.batches == 1 {
 		return true
 	}
-	// They must be through before the next stretch is planned.
+	// They must all be delivered before the next stretch is planned.
 	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.batches) {
 		return false
 	}

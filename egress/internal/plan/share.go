@@ -7,9 +7,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Share bounds what the isolated lanes of a destination cost together. Each reads the log for itself, and keeps
-// planned requests in memory, which is affordable for fsm.TenantsMax of them. If there are more, they share: one reads
-// at a time, each plans its part of the bytes, none regroups, and one that fails plans no further.
+// Share limits the total cost of a destination's isolated lanes. Each lane reads the log separately and keeps planned
+// requests in memory, which is affordable for up to fsm.TenantsMax lanes. With more lanes, only one reads at a time,
+// each plans only its share of the bytes, none regroups, and a failing lane plans no further ahead.
 //
 // The lanes that are not isolated have no Share: the pointer is nil.
 type Share struct {
@@ -20,13 +20,13 @@ type Share struct {
 // NewShare returns the share of a destination without isolated lanes.
 func NewShare() *Share { return &Share{reading: make(chan struct{}, 1)} }
 
-// SetLanes says how many isolated lanes there are.
+// SetLanes sets the number of isolated lanes.
 func (s *Share) SetLanes(n int) { s.lanes.Store(int64(n)) }
 
-// isShort says whether there are more lanes than can be afforded.
+// isShort reports whether there are more than fsm.TenantsMax lanes, so that they have to share.
 func (s *Share) isShort() bool { return s != nil && s.lanes.Load() > fsm.TenantsMax }
 
-// partOf returns how much one lane gets of the bytes that it would have alone.
+// partOf scales a lane's limit in bytes down to its share.
 func (s *Share) partOf(bytes int) int {
 	if s == nil {
 		return bytes

@@ -16,28 +16,31 @@ import (
 const (
 	// stretchBytesMax bounds the bodies that a stretch holds, besides those that are regrouped.
 	stretchBytesMax = 4 << 20
-	// stretchEntriesMax bounds the batches of a stretch of the log, with those that are dropped unread.
-	// Regrouped ones do not count: they share one account.
+	// stretchEntriesMax limits the batches in a stretch, including those that are dropped without being decoded.
+	// Regrouped batches do not count, because they share one account.
 	stretchEntriesMax = 1 << 14
-	// stretchTimeMax bounds how far a stretch moves the newest sample time on, because requests may overtake each other.
+	// stretchTimeMax limits how far one stretch advances the newest sample time, because requests may overtake each
+	// other.
 	stretchTimeMax = probe.SpanMax
-	// learningLead bounds the scrapes, each a round trip, that are planned while repeats may soon turn out to be accepted.
+	// learningLead limits the sample time that is planned while a test may soon show that repeats are accepted. Until
+	// then, each scrape costs a round trip.
 	learningLead = 30 * time.Second
-	// headTime is how much older than its newest sample a Prometheus head accepts one without an out-of-order window.
+	// headTime is how far behind its newest sample a Prometheus head without an out-of-order window still accepts
+	// samples.
 	headTime = time.Hour
-	// batchWeightMin is how many bytes a batch counts at least, for the memory of its account.
+	// batchWeightMin is the least number of bytes that a batch counts as. It covers the memory of the batch's account.
 	batchWeightMin = 256
 	// bookkeepingMax is how many bytes of entries without samples are worth a cursor command.
 	bookkeepingMax = 4 << 20
 )
 
-// stretch is the part of the log that is planned at once: the entries behind the index after, up to the index to.
+// stretch is the part of the log that is planned at once: the index range (after, to].
 type stretch struct {
 	after, to uint64
 	bytesMax  int64
 	isFull    bool  // it takes no more batches
 	isBehind  bool  // much of the log follows it
-	isQuick   bool  // the link is no limit, so decoding would be
+	isQuick   bool  // the link is so fast that decoding would be the bottleneck
 	isLate    bool  // its batches are late ones, which a replay does not mix with the others
 	begin     int64 // the newest sample time at its beginning
 	until     int64 // no newer sample may be sent before it has ended
@@ -53,7 +56,7 @@ type stretch struct {
 
 	weight      int64 // about the memory of plain and accounts
 	entries     int   // number of batches, with those that the FSM has not accepted
-	bookkeeping int   // bytes of all entries that are no batches
+	bookkeeping int   // bytes of all entries that are not batches
 }
 
 // groupPart is what a stretch has of one group.
@@ -81,11 +84,11 @@ func (g *groupPart) timeSpan() time.Duration {
 	return time.Duration(g.newest-g.oldest) * time.Millisecond
 }
 
-// isWorthSending says whether the stretch may be handed out although it has room. At the end, a command moves the cursor
-// behind it, and that command is an entry of the log as well. So a stretch without batches must wait.
+// isWorthSending reports whether a stretch that is not full may be started. Each stretch ends with a cursor command,
+// which is itself a log entry. So a stretch without batches must wait, or each cursor command would cause another one.
 func (s *stretch) isWorthSending() bool { return s.entries > 0 || s.bookkeeping >= bookkeepingMax }
 
-// hasTooManyEntries says whether the stretch must end for the entries beside its window.
+// hasTooManyEntries reports whether the entries outside the stretch's window have reached their limit.
 func (s *stretch) hasTooManyEntries() bool {
 	entries := s.entries
 	if s.window != nil {
@@ -94,8 +97,8 @@ func (s *stretch) hasTooManyEntries() bool {
 	return entries >= stretchEntriesMax || s.bookkeeping >= bookkeepingMax
 }
 
-// takes adds a batch to a stretch if that has room. A window that an earlier leader has begun takes all, unless that
-// leader had much more memory.
+// takes adds a batch to a stretch, and returns false if the batch does not fit. A window resumed from an earlier leader
+// ignores the usual size limits, unless that leader had much more memory.
 func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
@@ -118,8 +121,9 @@ func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
 	return true
 }
 
-// recordTimes limits how far later requests may overtake a batch: by the stretch's lead, and less if its samples are so late
-// that this would make them too old. The storage may lack the configured window, so the head's limit counts beside it.
+// recordTimes updates next.until, which limits how far later requests may get ahead of this stretch. The limit is the
+// stretch's lead, or less if b's samples are so old that the storage would then refuse them. The storage may not really
+// have the configured out-of-order window, so headTime is applied as well.
 func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
@@ -137,7 +141,8 @@ func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
 	}
 }
 
-// addBatch drops a batch that is too old or damaged.
+// addBatch adds a batch to a stretch, regrouped or plain. It leaves the batch to its isolated lane if there is one, and
+// counts it as dropped if it is too old or damaged.
 func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 	a := payload.NewAccount(b)
 	a.MayBeRepeat = p.repeatZone.covers(b)
@@ -159,8 +164,8 @@ func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 	next.accounts, next.weight = append(next.accounts, a), next.weight+batchWeightMin
 }
 
-// partOf decides at the first batch of a group whether it is regrouped: where bytes or round trips keep it behind, and
-// where it waits for a deadline.
+// partOf returns the stretch's groupPart for b's group. At the group's first batch it creates the part, and decides
+// whether to regroup: that pays if the link keeps the destination behind, or if the stretch waits for a deadline.
 func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	part := next.groups[b.Group]
 	if part == nil {
@@ -207,7 +212,8 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 	return nil
 }
 
-// steps divides a stretch whose pieces have their tasks. The cursor may stop behind each batch, but not within a window.
+// steps divides a planned stretch into the steps of the cursor. The cursor may stop after any batch, but not within a
+// window.
 func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task, featureLevel uint64) (list []*cursor.Step) {
 	if s.window != nil || len(s.accounts) == 0 {
 		whole := &cursor.Step{After: s.after, To: s.to, Accounts: s.accounts}

@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	// A window ends at windowDepth samples for each series, if it has windowSamplesMin; or at the memory of its Budget.
+	// A window ends when it has windowDepth samples per series and at least windowSamplesMin samples, or when it has
+	// used the memory of its Budget.
 	windowDepth      = 25
 	windowSamplesMin = 100_000
-	// level7SamplesMax is the most that a window of release 1.6.0 has. That release needs 22 bytes for each.
+	// level7SamplesMax is the most samples in a window of release 1.6.0, which needs 22 bytes per sample.
 	level7SamplesMax = 4 << 20
-	// regroupedDecodedMax bounds a regrouped request. A larger one would have no fewer bytes for each sample.
+	// regroupedDecodedMax limits the decoded size of a regrouped request. A larger request would not compress better.
 	regroupedDecodedMax = 1 << 20
 	// regroupRest is for how long nothing is regrouped after a window that has saved nothing.
 	regroupRest = 5 * time.Minute
@@ -38,14 +39,15 @@ func (w *window) isFull(memoryMax int) bool {
 	return w != nil && (w.memory >= memoryMax || w.samples >= max(windowDepth*w.series, windowSamplesMin))
 }
 
-// mayRecord says whether the progress of a window may go into the log. A leader of release 1.6.0 would read all of a
+// mayRecord reports whether the progress of a window may go into the log. A leader of release 1.6.0 would read all of a
 // recorded window into memory, whatever its size. Without a record it sends the samples again.
 func (w *window) mayRecord(featureLevel uint64) bool {
 	return featureLevel >= fsm.Level8 || w.samples <= level7SamplesMax && w.memory < 2*windowMemoryMin
 }
 
-// endAtRecordedWindow makes a stretch the window that an earlier leader began at the same index, or lets it end where the
-// next such window begins. It returns that end.
+// endAtRecordedWindow aligns a stretch with the windows that an earlier leader recorded, and returns the index at which
+// the stretch must end. If a recorded window starts where the stretch does, the stretch resumes it. Otherwise the
+// stretch ends where the next recorded window starts. Without such a window the result is math.MaxUint64.
 func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
 	if p.Repeats.IsConfigured && p.Repeats.ConfiguredSpan == 0 {
 		return math.MaxUint64
@@ -89,8 +91,8 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 	return nil
 }
 
-// placeWindow writes the requests of a window. It leaves out the series that an earlier leader has delivered, if that
-// leader had the same samples in the window.
+// placeWindow builds the requests of a window. It omits the series that an earlier leader has delivered, provided that
+// leader's window had the same samples.
 func (p *planner) placeWindow(ctx context.Context, next *stretch, plan *plan) error {
 	w := next.window
 	if w.memory >= p.Budget.windowMemory() && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
