@@ -14,15 +14,17 @@ type Reach uint8
 
 // The reaches.
 const (
-	InTurn   Reach = iota // only one that is older: the refused sample may lie in the future
+	InTurn   Reach = iota // only a sample with an older timestamp: the refused sample may lie in the future
 	Doubling              // the 1st, 2nd, 4th and so on, and the last: the beginning of the backlog may be too old
 	Stepping              // like Doubling, but first each one that an earlier leader may have delivered
 )
 
-// Ahead is for a destination that refuses everything in words that highlander does not know. Either it is broken, or only
-// these samples are bad, and only a sample that it accepts can tell. So Ahead offers other samples of the refused piece's
-// group, by their position in the log, until try returns false. They are later ones of the series of, and with InTurn also
-// the first one of a series that the piece does not have. isMore says that samples wait behind the piece.
+// Ahead finds probes for a destination that refuses everything with an error that highlander does not recognize. Either
+// the destination is broken or only these samples are bad, and only an accepted sample can tell which.
+//
+// Ahead passes other samples of the refused piece's group to try, in log order, until try returns false. These are
+// later samples of the series of, as reach allows. With InTurn, it also tries the first sample of a series that the
+// piece does not contain. isMore reports whether more samples are waiting after the piece.
 func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payload.Series, reach Reach,
 	try func(probe *payload.Request, isSameSeries bool) bool,
 ) (isMore bool, err error) {
@@ -71,7 +73,7 @@ type aheadSearch struct {
 	other  *payload.Request // the first sample of a random one of these
 }
 
-// visit takes the next waiting batch, and says whether the search goes on.
+// visit examines the next waiting batch, and reports whether the search should continue.
 func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	if b.Index > s.refused.Account.Index {
 		s.isBehindPiece = true
@@ -102,7 +104,8 @@ func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	return !s.isDone && s.others < othersEnough
 }
 
-// mayHaveEnded says whether a batch is so far from the followed series' last sample that another series should be followed.
+// mayHaveEnded reports whether a batch is so far from the followed series' last sample that another series should be
+// followed.
 func (s *aheadSearch) mayHaveEnded(b *backlog.Batch) bool {
 	if backlog.IsLater(b.Counts.MinTime, s.previous, nearTime) {
 		return true
@@ -110,7 +113,8 @@ func (s *aheadSearch) mayHaveEnded(b *backlog.Batch) bool {
 	return s.isFirstOlder(b.Counts.MaxTime) && backlog.IsLater(s.refusedAt, b.Counts.MaxTime, nearTime)
 }
 
-// isFirstOlder says whether the source's clock was set back just before a sample. The refused one was in the future then.
+// isFirstOlder reports whether at is the first timestamp after the refused piece that is older than the refused sample.
+// That means the source's clock was set back, and the refused sample was in the future.
 func (s *aheadSearch) isFirstOlder(at int64) bool {
 	return s.isBehindPiece && at < s.refusedAt && s.previous >= s.refusedAt
 }
@@ -146,7 +150,8 @@ func (s *aheadSearch) offerSamples(c *payload.Contents, series payload.Series) {
 	}
 }
 
-// isWorthTrying chooses among the candidates. Each costs a round trip, and a backlog may have thousands.
+// isWorthTrying reports whether the candidate at the given time should be sent. Each costs a round trip, and a backlog
+// may have thousands.
 func (s *aheadSearch) isWorthTrying(at int64) bool {
 	if s.isFirstOlder(at) {
 		return true

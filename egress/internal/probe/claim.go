@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// referenceEvery is the most sample time between two new references, and referencesMax how many a database keeps.
+	// referenceEvery is the most sample time between two new references. referencesMax is how many a database keeps.
 	referenceEvery, referencesMax = 5 * time.Minute, 32
-	// checkEvery is the least time between two checks of a database that no jump asks for.
+	// checkEvery is the minimum time between two checks of a database, except for the checks before a jump.
 	checkEvery = 5 * time.Minute
 )
 
-// Claim is the out-of-order window that the configuration names, with what the storage has shown of it. It keeps
-// delivered samples of many ages, so that one of the right age can be repeated.
+// Claim holds the out-of-order window that the configuration claims for the storage, and what tests have shown about
+// it. It keeps delivered samples of many ages as references, so that a test can resend one of the right age.
 //
 // Without a window in the configuration there is no Claim: the pointer is nil.
 type Claim struct {
@@ -36,7 +36,8 @@ type Claim struct {
 	databases map[scope]*database
 	refusals  map[string]Refusal // by tenant: those that contradict the window
 
-	// A window test has sent samples ahead of their turn, up to the time aheadTo. aheadBy was confirmed for them.
+	// Window tests have sent samples ahead of their turn, up to the time aheadTo. aheadBy is the window confirmed at
+	// that point.
 	aheadTo int64
 	aheadBy time.Duration
 }
@@ -49,12 +50,12 @@ type scope struct {
 
 // database has the references of one scope.
 type database struct {
-	references []reference // the oldest first; each has a successor
-	next       reference   // it waits for its successor
+	references []reference // oldest first; a newer sample of each one's series is delivered
+	next       reference   // the next reference, until a newer sample of its series is delivered
 	newest     int64       // of all delivered samples
 
 	confirmed     time.Duration // the highest age at which a window test's repeat was accepted
-	refused       time.Time     // when one was last refused
+	refused       time.Time     // when a repeat was last refused; set only for histograms
 	isLogSearched bool          // the log has been searched for an older reference
 
 	isDue   bool
@@ -65,18 +66,18 @@ type database struct {
 // Check is a probe that tests the window.
 type Check struct {
 	Request *payload.Request
-	// RecordAnswer learns from the response, and says whether the storage has accepted the probe.
+	// RecordAnswer learns from the response, and reports whether the storage has accepted the probe.
 	RecordAnswer func(client.Answer) bool
 }
 
-// goingFirst takes the position in the log from a probe. Without one it goes first at the gate, where it would otherwise
-// wait for the rest of its window, and it does not count for the speed.
+// goingFirst removes a probe's log index. The probe then goes first at the gate instead of waiting for the rest of its
+// window, and does not count for the measured speed.
 func goingFirst(r *payload.Request) *payload.Request {
 	r.Pieces[0].Account = &payload.Account{Group: r.Group()}
 	return r
 }
 
-// Refusal is the response to a repeat that lay within the window.
+// Refusal describes a repeat that the storage refused although it was within the configured window.
 type Refusal struct {
 	Tenant string
 	Age    time.Duration // of the sample, by the node's clock
@@ -93,12 +94,14 @@ func (c *Claim) keyOf(tenant string) string {
 	return tenant
 }
 
-// isWithin says whether a time is within the window, even if another site has moved the storage's clock to the present.
+// isWithin reports whether a sample time is within the reliable part of the window, measured from the node's clock.
+// That holds even if another site has moved the storage's newest sample to the present.
 func (c *Claim) isWithin(at int64) bool {
 	return !backlog.IsLater(c.Now().UnixMilli(), at, Reliable(c.Window))
 }
 
-// isUncontradicted says whether there is a window that the tenant's database has not contradicted.
+// isUncontradicted reports whether a window is configured, and the tenant's database has not refused a repeat within
+// it.
 func (c *Claim) isUncontradicted(tenant string) bool {
 	if c == nil {
 		return false
@@ -149,7 +152,8 @@ func (c *Claim) findReferences(of scope, r *payload.Request) {
 	}
 }
 
-// covers says whether a time lies among the references, or within a gap of them. An overtaken part brings older ones.
+// covers reports whether at lies between the oldest and the newest reference, or at most gap outside. It can be before
+// the oldest, because an overtaken part delivers older samples.
 func (d *database) covers(at int64, gap time.Duration) bool {
 	n := len(d.references)
 	return n > 0 && !backlog.IsLater(at, d.references[n-1].at, gap) && !backlog.IsLater(d.references[0].at, at, gap)
@@ -178,8 +182,8 @@ func (d *database) keep(ref reference) {
 // choose picks the delivered sample that is sent again to test the storage's out-of-order window. Before a backlog of two
 // hours is overtaken, for example, the storage must accept a repeat that is two hours old.
 //
-// It returns the youngest one that lies at least age before the time `than`, or else the oldest one. Samples before the time
-// `from` are left out.
+// It returns the newest reference that is more than age older than the time `than`, or else the oldest reference. It
+// ignores references before the time `from`.
 func (d *database) choose(age time.Duration, than, from int64) (chosen reference, isFound bool) {
 	for _, ref := range slices.Backward(d.references) {
 		if ref.at < from {
@@ -202,7 +206,8 @@ func (c *Claim) scopeOf(ref reference) scope {
 	return scope{c.keyOf(ref.sample.Tenant), ref.isHistogram}
 }
 
-// RequestCheck asks for a check, because samples from a time on were refused for their time.
+// RequestCheck schedules a check of the window, after the storage has refused samples for their timestamps. oldest is
+// the time of the oldest of them. If that is outside the window, the refusal is expected and nothing is scheduled.
 func (c *Claim) RequestCheck(tenant string, oldest int64) {
 	if c == nil {
 		return
@@ -215,8 +220,9 @@ func (c *Claim) RequestCheck(tenant string, oldest int64) {
 	}
 }
 
-// TakeDue returns the checks that are due without a jump: the first one, one after RequestCheck, and those that show when a
-// storage has been set right. No sample is older than notBefore.
+// TakeDue returns the checks that are due independently of a jump: the first check of a database, a check after
+// RequestCheck, and the checks that detect when a contradicted window has been fixed. None uses a sample older than
+// notBefore.
 func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,7 +239,7 @@ func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 	return list
 }
 
-// recordRepeat learns from the response to a repeat, and says whether the storage has accepted it.
+// recordRepeat learns from the response to a repeat, and reports whether the storage has accepted it.
 func (c *Claim) recordRepeat(ref reference, a client.Answer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -251,12 +257,13 @@ func (c *Claim) recordRepeat(ref reference, a client.Answer) bool {
 	return result == SampleAccepted
 }
 
-// recordAccepted ends the checks of a database, and a contradiction once an operator has given the storage its window.
+// recordAccepted stops the checks of a database after an accepted repeat. If the window was contradicted, the repeat
+// must be of the oldest reference in the window; that shows that an operator has fixed the storage.
 func (c *Claim) recordAccepted(d *database, ref reference) {
 	if ref.isHistogram {
 		return
 	}
-	// The file says 12h, and the storage has 1h. That it accepts a sample of ten minutes ago does not show a change.
+	// Suppose 12h is configured, and the storage has 1h. An accepted sample from ten minutes ago does not show a fix.
 	key := c.keyOf(ref.sample.Tenant)
 	_, isContradicted := c.refusals[key]
 	if isContradicted && !d.isOldest(ref.at, c.isWithin) {
@@ -267,9 +274,11 @@ func (c *Claim) recordAccepted(d *database, ref reference) {
 	d.dueAge = 0
 }
 
-// recordRefused withdraws what was confirmed, because the storage lacks the window that the file names.
+// recordRefused withdraws the confirmed window after a refused repeat, which shows that the storage does not have the
+// configured window.
 func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
-	// The window of some storages covers only floats. The file is right then, but histograms must stay in order.
+	// The window of some storages covers only floats. The configuration is right then, but histograms must stay in
+	// order.
 	if ref.isHistogram {
 		d.confirmed = 0
 		d.refused = time.Now()
@@ -287,12 +296,12 @@ func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
 	d.checked = time.Now()
 }
 
-// isOldest says whether no reference within the window is older than a time.
+// isOldest reports whether no reference within the window is older than a time.
 func (d *database) isOldest(at int64, isWithin func(at int64) bool) bool {
 	return !slices.ContainsFunc(d.references, func(ref reference) bool { return ref.at < at && isWithin(ref.at) })
 }
 
-// Contradiction returns a refusal that the window does not allow, unless the storage has been set right since.
+// Contradiction returns a refusal that contradicts the configured window, unless the storage has been fixed since.
 func (c *Claim) Contradiction() (r Refusal, isFound bool) {
 	if c == nil {
 		return r, false

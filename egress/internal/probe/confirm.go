@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// A reference must be older than the backlog by stepSizeMin, and by a stepsMax-th of the backlog's age. Each
-	// step confirms that much more of the window.
+	// A reference must be older than the backlog by at least stepSizeMin, and by at least 1/stepsMax of the backlog's
+	// time span. Each step of a window test confirms that much more of the window.
 	stepSizeMin, stepsMax = 30 * time.Second, 32
 	// roundsMax bounds the steps of a window test: each falls short of the step size by up to a scrape interval.
 	roundsMax = 3 * stepsMax
@@ -26,11 +26,12 @@ const (
 	refusesHistograms = "the backlog has native histograms, and the storage refuses late ones"
 )
 
-// Need is what a jump demands of the storage: a window from the oldest waiting sample to the present.
+// Need describes what a jump requires of the storage: an out-of-order window from the oldest waiting sample to the
+// present.
 type Need struct {
 	backlog.Extent
-	After  uint64          // the waiting samples lie behind this index
-	Survey *backlog.Survey // of these
+	After  uint64          // the waiting samples come after this index
+	Survey *backlog.Survey // covers the waiting samples
 	Wanted time.Duration   // the window with a margin for the time that the backlog takes
 }
 
@@ -44,15 +45,17 @@ func between(from, to int64) time.Duration {
 	return time.Duration(min(uint64(to-from), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
 }
 
-// WindowTest confirms a window that is longer than the time that was delivered. A storage measures the window from its
-// newest sample, so an accepted repeat shows only the time from the reference to that. But the clock may then move as far
-// beyond the oldest waiting sample: a step does that, with a later sample of the reference's series, and the next repeat
-// shows more. Whichever repeat is refused, all waiting samples are still within the window.
+// WindowTest confirms an out-of-order window that is longer than the time span delivered so far.
+//
+// A storage measures its window from its newest sample, so an accepted repeat of a reference confirms only the time
+// from the reference to that sample. It is then safe to move the storage's newest sample that far past the oldest
+// waiting sample. A step does so by sending a later sample of the reference's series, and the next repeat confirms
+// more. If any repeat is refused, all waiting samples are still within the window.
 //
 // For example, the reference is of 09:55, and the backlog begins at 10:00. Its repeat confirms five minutes, so a step may
 // send the sample of 10:05. The same repeat then confirms ten minutes, and so on.
 //
-// Steps and repeats keep to one series, because each ingester of a storage has a clock of its own.
+// Steps and repeats use the same series, because each ingester of a storage tracks its own newest sample.
 type WindowTest struct {
 	claim  *Claim
 	need   Need
@@ -61,7 +64,8 @@ type WindowTest struct {
 	rounds int
 }
 
-// testSeries is the series by which the window of one scope is confirmed. Its reference knows the newest sample that the storage has of it.
+// testSeries is the series used to confirm the window of one scope. reference.newest is the time of its newest sample
+// in the storage.
 type testSeries struct {
 	reference
 	confirmed time.Duration
@@ -69,7 +73,7 @@ type testSeries struct {
 	stepAt    int64
 }
 
-// scopesOf lists what the samples of a part of the log need a window for.
+// scopesOf returns the scopes that have samples in a part of the log.
 func (c *Claim) scopesOf(e backlog.Extent) map[scope]bool {
 	scopes := map[scope]bool{}
 	for _, id := range e.Groups {
@@ -97,10 +101,14 @@ func (c *Claim) Confirmed(e backlog.Extent) time.Duration {
 	return least
 }
 
-// LeadFor returns how much sample time a stretch may span that begins with a batch; zero means no bound. A cursor moves
-// only at the end of a regrouped stretch, so one that may be overtaken ends as soon as it has delivered a
-// reference that is old enough. And until the cursor has
-// passed the steps of a window test, no request may get further ahead of their series than was confirmed.
+// LeadFor returns the most sample time that a stretch starting with first may span, or zero for no limit. There are two
+// reasons for a limit.
+//
+// Until the cursor has passed the samples that a window test sent ahead, no request may get further ahead than the test
+// confirmed.
+//
+// A backlog that may be overtaken needs a reference that is old enough. The cursor moves only at the end of a regrouped
+// stretch, so that stretch is kept just long enough to deliver one.
 func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,12 +153,14 @@ func (c *Claim) NewWindowTest(ctx context.Context, need Need, finder *Finder) (_
 	return t, ""
 }
 
-// oldestReference returns the time before which a repeat would ask for more than the configured window.
+// oldestReference returns the oldest time that a reference may have. An older one would test more than the configured
+// window, or exceed sample_age_limit.
 func (t *WindowTest) oldestReference() int64 {
 	return max(t.finder.Filter.OldestAllowed(), t.need.Newest-Reliable(t.claim.Window).Milliseconds())
 }
 
-// chooseSeries chooses a reference for each scope. lacking has those that are too young, and were not looked for in the log.
+// chooseSeries sets t.series to one reference for each scope, or returns why it cannot. lacking lists the references
+// that are too recent, and for which the log has not been searched for an older sample yet.
 func (t *WindowTest) chooseSeries() (whyNot string, lacking []*testSeries) {
 	c, from := t.claim, t.oldestReference()
 	c.mu.Lock()
@@ -217,7 +227,8 @@ func (c *Claim) recordConfirmed(ref reference, age time.Duration) {
 	}
 }
 
-// confirmed returns the window that all scopes have confirmed. They may share a database, and so its clock.
+// confirmed returns the shortest window that any scope has confirmed. The scopes may share a database, so a step in one
+// of them moves the newest sample for all.
 func (t *WindowTest) confirmed() time.Duration {
 	least := time.Duration(math.MaxInt64)
 	for _, r := range t.series {
@@ -226,7 +237,7 @@ func (t *WindowTest) confirmed() time.Duration {
 	return least
 }
 
-// HasPassed says whether the oldest waiting sample is within the confirmed window of the present.
+// HasPassed reports whether the oldest waiting sample is within the confirmed window of the present.
 func (t *WindowTest) HasPassed() bool { return t.confirmed() >= t.need.span() }
 
 // Steps returns the next steps. There are none once the wanted window is confirmed, or the log has no later samples.

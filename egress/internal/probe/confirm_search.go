@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// lookBackFirst is the sample time in which a step is looked for at first: most series have a sample in it.
+	// lookBackFirst is the range of sample time that is searched first for a step. Most series have a sample in it.
 	lookBackFirst = 16 * time.Second
 	// logSearchBytes bounds the bodies that are decoded to find references which an earlier leader has delivered.
 	logSearchBytes = 64 << 20
@@ -32,7 +32,8 @@ func (t *WindowTest) newSearch(series []*testSeries) *search {
 	return s
 }
 
-// visit calls found for each sample of a batch that belongs to a wanted series. If that returns true, the series is done.
+// visit calls found for each sample in b that belongs to a wanted series. Once found returns true, that series is no
+// longer wanted.
 func (s *search) visit(b *backlog.Batch, found func(r *testSeries, at int64, sample func() *payload.Request) (isDone bool)) {
 	wanted := s.series[b.Group]
 	if b.Kind != backlog.Accepted || len(wanted) == 0 {
@@ -67,11 +68,12 @@ func (s *search) left() (list []*testSeries) {
 	return list
 }
 
-// findOlderReferences looks in the delivered part of the log for older samples of some series, and makes them references. So a
-// new leader need not deliver a part of the backlog first, as far as the log still has what the last one delivered.
+// findOlderReferences searches the delivered part of the log for older samples of the given series, and makes them
+// references. If the log still contains what the previous leader delivered, a new leader thus does not have to deliver
+// part of the backlog before it can test the window.
 func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
 	log, from := t.finder.Log, t.oldestReference()
-	length := min(log.State.Applied()-t.need.After, t.need.After) // as much as the backlog has saves all steps but one
+	length := min(log.State.Applied()-t.need.After, t.need.After) // looking back by the backlog's length saves all steps but one
 	s, decoded := t.newSearch(series), 0
 	for b, err := range log.Delivered(ctx, t.finder.Lane.Destination, t.need.After-length, t.need.After) {
 		if err != nil || len(s.series) == 0 || decoded > logSearchBytes { // the log may have been cut meanwhile
@@ -127,7 +129,8 @@ func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (
 	return s.left(), err
 }
 
-// findSteps gives each series its newest sample up to a time as its step, if the storage has none so new.
+// findSteps sets the step of each series to its newest sample at or before upTo, if that is newer than what the storage
+// has.
 func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo int64) error {
 	to := upTo
 	for back := lookBackFirst; back < 4*successorWithin; back *= 4 {
@@ -159,7 +162,7 @@ func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo i
 	return nil
 }
 
-// reached returns the time that the series has at the storage after the next step.
+// reached returns the time of the series' newest sample in the storage once the pending step, if any, is delivered.
 func (r *testSeries) reached() int64 {
 	if r.step != nil {
 		return r.stepAt

@@ -1,5 +1,5 @@
-// Package probe remembers what a destination has shown, and chooses the samples that are sent only to learn more. It
-// sends nothing itself. Each probe is one real sample, which is not counted, and there are six kinds:
+// Package probe remembers how a destination has responded, and chooses probes: samples that are sent only to learn more
+// about it. It sends nothing itself. Each probe is one real sample whose outcome is not counted. There are six kinds:
 //
 //	single     of a refused request: is it refused as the whole was? (payload.Contents.Single)
 //	recheck    the same after an unknown outcome: does an ingester still fail?

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// A batch is near if at most nearBytes of the log, and nearTime of sample time, lie before it. A much newer sample
-	// would make a storage that has just come back refuse the backlog as too old.
+	// A batch is near if it is at most nearBytes of log and nearTime of sample time ahead. A much newer sample would
+	// make a storage that has just recovered refuse the backlog as too old.
 	nearBytes = 8 << 20
 	nearTime  = 15 * time.Minute
-	// othersEnough is among how many other series one is chosen.
+	// othersEnough is the number of other series after which Ahead stops searching and picks one.
 	othersEnough = 10_000
 	// repeatsTime is how far an earlier leader may have got ahead of the cursor.
 	repeatsTime = 2 * SpanMax
@@ -29,10 +29,11 @@ type Finder struct {
 	Lane   backlog.Lane
 	Filter *payload.Filter
 	Random *chance.Source
-	// SharesDatabase says that the destination puts all tenants into one.
+	// SharesDatabase is true if the destination stores all tenants in one database.
 	SharesDatabase bool
 
-	// What Neighbour has read. Otherwise each failure would read the whole backlog for a group that has nothing in it.
+	// These fields record what Neighbour has read. Without them, each failure would read the whole backlog in search of
+	// a group that has no batch in it.
 	mu     sync.Mutex
 	readTo uint64
 	newest map[fsm.GroupID]uint64
@@ -54,8 +55,9 @@ func (f *Finder) forEachBatch(ctx context.Context, after, limit uint64, visit fu
 	return nil
 }
 
-// waiting returns the part of the log that waits, and which groups have earlier samples waiting at another cursor.
-// Those that are only about to get one, or have caught up, do not count: they wait for this cursor.
+// waiting returns the index range (cursor, limit] that the lane still has to deliver. isLeft reports whether a group's
+// batches are left to an isolated lane. It is false for a group that is only about to get a cursor, or has caught up,
+// because such a group waits for this lane.
 func (f *Finder) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool) {
 	cursor, limit, _ = f.Lane.Position(f.Log.State) // first, because the command that moves it may make a lane
 	dest, _ := f.Log.State.Destination(f.Lane.Destination)
@@ -64,7 +66,7 @@ func (f *Finder) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool)
 	}
 }
 
-// HasOtherTenants says whether other tenants may wait for the cursor.
+// HasOtherTenants reports whether this is the common lane, and it also delivers a tenant other than the given one.
 func (f *Finder) HasOtherTenants(tenant string) bool {
 	_, _, isLeft := f.waiting()
 	return f.Lane.IsCommon() && slices.ContainsFunc(f.Log.State.Tenants(), func(other string) bool {

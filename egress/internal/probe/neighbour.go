@@ -10,13 +10,13 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// NeighbourQuery says which neighbours of a group will do.
+// NeighbourQuery selects the groups from which Neighbour may take a probe.
 type NeighbourQuery struct {
 	Group         fsm.GroupID
-	OfOtherTenant bool // not one of the same tenant
-	OfAnyGroup    bool // Group itself will do too
-	IsFar         bool // only one that is not near will do, see NearTo
-	// Rank may say which groups are chosen before others: those with the highest number.
+	OfOtherTenant bool // only groups of other tenants qualify
+	OfAnyGroup    bool // every group qualifies, including Group itself
+	IsFar         bool // only a sample that is not near qualifies; see NearTo
+	// Rank is optional. Groups with a higher rank are preferred.
 	Rank   func(fsm.GroupID) int
 	NearTo int64 // a sample for the same database must be near to this time
 }
@@ -35,12 +35,12 @@ func (q NeighbourQuery) rankOf(id fsm.GroupID) int {
 	return q.Rank(id)
 }
 
-// reservoir chooses one of the candidates that come one after the other. Those of the highest rank have the same chance.
+// reservoir picks one candidate from a stream, uniformly among those with the highest rank.
 type reservoir struct {
 	rank, candidates int
 }
 
-// draw says whether the next candidate replaces the choice so far.
+// draw reports whether the next candidate replaces the choice so far.
 func (r *reservoir) draw(random *chance.Source, rank int) bool {
 	if rank < r.rank {
 		return false
@@ -52,8 +52,8 @@ func (r *reservoir) draw(random *chance.Source, rank int) bool {
 	return random.IntN(r.candidates) == 0
 }
 
-// Neighbour returns the first waiting sample of a random other group, or nil. If the requests of one group fail and this
-// sample is accepted, the storage is not down. It returns nil while another call looks.
+// Neighbour returns a probe with the first waiting sample of a random other group, or nil. If one group's requests fail
+// and this sample is accepted, the storage is not down. Neighbour also returns nil while another call is searching.
 func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payload.Request, err error) {
 	if !f.mu.TryLock() {
 		return nil, nil
@@ -62,7 +62,7 @@ func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payloa
 	cursor, limit, isLeft := f.waiting()
 	matches := func(id fsm.GroupID) bool { return !isLeft(id) && q.allows(id) }
 	after := f.searchStart(cursor, matches)
-	// Behind far batches, only another tenant can still have a near one.
+	// After the first far batch, only another tenant can still have a near one.
 	endsAtFar := f.SharesDatabase || q.IsFar || !f.HasOtherTenants(q.Group.Tenant)
 	choice := neighbourChoice{query: q, decoder: f.Filter.NewDecoder(), seen: map[fsm.GroupID]bool{}, random: f.Random}
 	extraBytes := 0 // read since a probe was found, or since there is little hope of one
@@ -82,7 +82,7 @@ func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payloa
 	return choice.probe, err
 }
 
-// searchStart returns the index behind which to read. It skips what earlier searches have read, unless a matching group
+// searchStart returns the index after which to read. It skips what earlier searches have read, unless a matching group
 // has a batch there.
 func (f *Finder) searchStart(cursor uint64, matches func(fsm.GroupID) bool) uint64 {
 	if f.newest == nil {
@@ -97,7 +97,7 @@ func (f *Finder) searchStart(cursor uint64, matches func(fsm.GroupID) bool) uint
 	return max(f.readTo, cursor)
 }
 
-// isFar says whether a sample of a batch could make the storage refuse the failing group's backlog as too old.
+// isFar reports whether a sample of a batch could make the storage refuse the failing group's backlog as too old.
 func (f *Finder) isFar(b *backlog.Batch, q NeighbourQuery) bool {
 	if !f.SharesDatabase && b.Group.Tenant != q.Group.Tenant {
 		return false

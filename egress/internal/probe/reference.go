@@ -9,13 +9,13 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// successorWithin is after how much sample time another sample is chosen, if the series of one has had no newer one.
+// successorWithin is how much sample time a reference waits for a newer sample of its series before it is replaced.
 const successorWithin = 5 * time.Minute
 
 // reference is a delivered sample that can be repeated. Once a newer sample of its series is delivered too, only a storage
 // with an out-of-order window accepts the repeat.
 type reference struct {
-	isHistogram  bool             // otherwise a plain float. Only that shows a window: a storage may drop others with a 2xx
+	isHistogram  bool             // otherwise a float. A histogram alone confirms nothing: a storage may drop it with a 2xx
 	sample       *payload.Request // nil until one is chosen
 	hash         uint64
 	identity     uint64 // finds the series in the log
@@ -42,7 +42,8 @@ func (ref *reference) isOfKind(s payload.Series) bool {
 	return s.IsFloat()
 }
 
-// observe chooses the sample from a delivered piece, or looks for its successor there.
+// observe updates the reference from a delivered piece of the request of. It chooses a sample if there is none yet, and
+// otherwise looks for a newer sample of the same series.
 func (ref *reference) observe(p payload.Piece, of *payload.Request) {
 	if !ref.hasSuccessor && backlog.IsLater(p.Counts.MinTime, ref.at, successorWithin) {
 		ref.sample = nil // its series has ended, as when a pod is deleted
@@ -101,5 +102,5 @@ func (ref *reference) setNewest(at int64) {
 	ref.hasSuccessor = at > ref.at
 }
 
-// isUsable says whether a repeat of the sample would be out of order, and so would test the window.
+// isUsable reports whether a repeat of the sample would be out of order, and so would test the window.
 func (ref *reference) isUsable() bool { return ref.sample != nil && ref.hasSuccessor }

@@ -15,13 +15,13 @@ import (
 const (
 	// refusedMax bounds the series that are remembered as refused.
 	refusedMax = 400_000
-	// crowdedFrom is from how many series on a job is too large for a search in each request.
+	// crowdedFrom is the number of refused series from which a job is too large to be searched in every request.
 	crowdedFrom = 1000
-	// A job churns when the searches for its new refused series have taken churnSteps steps in several batches, each
-	// within churnMemory of the last.
+	// A job counts as churning once the searches for its newly refused series have taken churnSteps steps over several
+	// batches, each within churnMemory of the previous one.
 	churnSteps  = 24
 	churnMemory = 90 * time.Second
-	// searchAgain is after how long refused series are searched again, for those that are accepted by now.
+	// searchAgain is how often refused series are searched again, to find those that the destination accepts by now.
 	searchAgain = time.Minute
 	// GoneAfter is how long the log must have no samples of a refused series until the series is forgotten.
 	GoneAfter   = 5 * time.Minute
@@ -38,13 +38,13 @@ type Refused struct {
 	jobs    map[jobKey]*job
 	version int // grows with each new series
 	forgot  time.Time
-	// churnUntil is the time since begin at which the last job stops to churn.
+	// churnUntil is the time, relative to begin, at which the last job stops counting as churning.
 	churnUntil time.Duration
 }
 
 type (
 	seriesKey struct {
-		tenant *job // the job without a name, which counts the series of the tenant
+		tenant *job // an extra job entry that counts all series of the tenant
 		hash   uint64
 	}
 	jobKey struct {
@@ -57,7 +57,7 @@ type entry struct {
 	job                 *job
 	refusedAt, searchAt time.Duration // since begin: when it was last refused, and when it is searched again
 	class               verdict.Class
-	costsOthers         bool // the destination stores nothing of a request with it
+	costsOthers         bool // the destination discards the whole request if it contains this series
 }
 
 type job struct {
@@ -66,13 +66,13 @@ type job struct {
 	churn               churn
 }
 
-// churn follows a job that keeps getting new series, which a storage refuses while it keeps the good samples. An
-// example is a label with request ids at a limit on series. To search each batch would flood the storage, gain no
-// sample, and say nothing about the next batch.
+// churn tracks a job that keeps getting new series which the storage refuses, while it stores the other samples of the
+// request. An example is a label with request IDs when the storage has reached its series limit. Searching every batch
+// would flood the storage, deliver no additional sample, and say nothing about the next batch.
 type churn struct {
-	earlier, last int           // steps of the searches in the batches of the row: before the last one, and in it
+	earlier, last int           // search steps in the current run of batches: before the last batch, and in it
 	index         uint64        // of the last batch
-	until         time.Duration // since Refused.begin: the end of the row, unless another batch follows
+	until         time.Duration // relative to Refused.begin: when the run ends, unless another batch follows
 }
 
 func (c *churn) addSearch(index uint64, steps int, now time.Duration) {
@@ -100,7 +100,7 @@ type Job struct {
 	Answer      string
 }
 
-// NewRefused returns an empty memory.
+// NewRefused returns an empty Refused.
 func NewRefused(now func() time.Time) *Refused {
 	return &Refused{now: now, begin: now(), series: map[seriesKey]entry{}, jobs: map[jobKey]*job{}}
 }
@@ -128,8 +128,8 @@ func (r *Refused) findOrAdd(key jobKey) *job {
 
 func (r *Refused) tenant(name string) *job { return r.jobs[jobKey{tenant: name, isTenant: true}] }
 
-// Remember records that all series of a piece are refused, after a search of so many steps. It returns true if none
-// was before.
+// Remember records all series of a piece as refused. steps is how many steps the search for them took. It reports
+// whether these are the only refused series so far.
 func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.Answer, steps int) (isFirst bool) {
 	jobs, name := c.Jobs(), c.Account.Group.Tenant
 	r.mu.Lock()
@@ -141,9 +141,10 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 		if j.bad == 0 { // the status quotes the response with which the trouble began
 			j.answer = a.Text
 		}
-		// At a storage's limit of series, a job with short-lived series has new ones refused at each scrape. Searching for
-		// them never ends, and gains nothing where the storage keeps the good samples. So such searches count against the
-		// job, until it is no longer searched. A piece with several jobs does not say which one is to blame.
+		// When a storage has reached its series limit, a job with short-lived series has new ones refused at every
+		// scrape. Searching for them never ends, and gains nothing if the storage keeps the good samples. So such
+		// searches count against the job, until it is no longer searched. A piece with several jobs does not show which
+		// one is to blame.
 		hasNew := slices.ContainsFunc(list, func(s payload.Series) bool { return r.series[seriesKey{tenant, s.Hash}].job == nil })
 		isToBlame := len(jobs) == 1 || j.churns(now)
 		isLikeSeriesLimit := a.Partial && !a.Reason.AboutTime()
@@ -182,8 +183,8 @@ func (r *Refused) rememberSeries(key seriesKey, e entry) {
 	r.series[key] = e
 }
 
-// Of returns a number that changes with each new refused series, or zero if the tenant has none. isCrowded says that
-// very many of them cost other samples.
+// Of returns a version that changes with each newly refused series, or zero if the tenant has no refused series.
+// isCrowded reports whether at least crowdedFrom of them make the destination discard whole requests.
 func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,7 +194,8 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	return 0, false
 }
 
-// Partition divides a request into one for each class. isDue says for which classes a new search is due.
+// Partition divides a request into one part for each verdict.Class. isDue reports for each class whether a new search
+// is due.
 func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request, isDue [verdict.Classes]bool) {
 	fixed := map[uint64]verdict.Class{} // a series keeps its class for all pieces, whatever is found meanwhile
 	_, isCrowded := r.Of(request.Tenant)
@@ -232,7 +234,7 @@ func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request,
 	return parts, isDue
 }
 
-// HasChurn says whether a job of any tenant keeps getting new refused series.
+// HasChurn reports whether a job of any tenant keeps getting new refused series.
 func (r *Refused) HasChurn() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	// SpanMax bounds the time over which a request has samples of a series.
+	// SpanMax is the longest time between two samples of one series in a request.
 	SpanMax = 15 * time.Minute
-	// How long a destination counts as accepting repeats, as refusing them, and as refusing them after no response at all.
+	// How long the result of a repeat stays valid if it was accepted, was refused, or got no response.
 	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
-	// scoutRest is how long safe requests are not searched for a scout, after one has had none.
+	// scoutRest is how long safe requests are not searched for a scout after a search has found none.
 	scoutRest = 5 * time.Second
 )
 
-// Repeats knows for each tenant over how much time a request may have samples of a series, and still be sent twice.
-// That is configured, or learned from the past: a sample that is delivered, and has a delivered successor, is sent again.
+// Repeats tracks for each tenant whether the destination accepts samples that it already has, and up to what age. That
+// determines how much sample time a request may span per series and still be safe to retry. It is either configured, or
+// learned by resending a delivered sample after a newer sample of its series was delivered.
 type Repeats struct {
-	IsConfigured   bool          // the configuration says it, so nothing is learned
+	IsConfigured   bool          // the configuration sets the span, so nothing is learned
 	ConfiguredSpan time.Duration // the span that it allows
-	// Claim is the window of the configuration. It saves that test for samples that are within it at present. Older
-	// ones may be accepted in order, and refused as repeats, because another site has moved the storage's clock.
+	// Claim is the configured out-of-order window. Samples that are currently within it need no test. Older samples may
+	// be accepted in order but refused as repeats, because another site has moved the storage's newest sample.
 	Claim *Claim
 
 	mu                sync.Mutex
 	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
 	product           client.Product
-	askAgain          time.Time // for the product
+	askAgain          time.Time // when to ask for the product again
 	tenants           map[string]*tenantRepeats
 }
 
@@ -40,11 +41,11 @@ type Repeats struct {
 type tenantRepeats struct {
 	accepted  time.Duration // the highest age at which a repeat was accepted
 	isRefused bool
-	until     time.Time // the end of both
+	until     time.Time // when accepted and isRefused expire
 
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
-	// scoutAgain is the end of a time in which safe requests get no scout.
+	// scoutAgain is the time before which safe requests get no scout.
 	scoutAgain time.Time
 
 	reference
@@ -71,7 +72,8 @@ func (r *Repeats) mayLearn(t *tenantRepeats) bool {
 	return !r.IsConfigured && !r.isVictoriaMetrics && !t.isRefused
 }
 
-// takesAnyOrder says whether the destination needs no window. A vmagent passes samples on to a storage that may have none.
+// takesAnyOrder reports whether the destination accepts samples in any order, as VictoriaMetrics does. A vmagent does
+// not count, because it forwards samples to a storage that may have no out-of-order window.
 func (r *Repeats) takesAnyOrder() bool { return r.isVictoriaMetrics && r.product != client.VMAgent }
 
 // longest returns the most time that a request may span. Two may be in flight one after the other, so each gets half of
@@ -83,8 +85,8 @@ func (r *Repeats) longest() time.Duration {
 	return min(r.Claim.Window/2, SpanMax)
 }
 
-// Span returns over how much time the samples of a series may be planned into one request. Zero means one sample, and
-// isOpen then says that a test may still allow more.
+// Span returns the longest time between two samples of a series that may be planned into one request. Zero means one
+// sample per series; isOpen then reports whether a test may still allow more.
 //
 // A request whose response is lost is sent again. If it has several samples of a series, a storage without an out-of-order
 // window refuses that repeat. So the span is zero until the configuration or a test says that repeats are accepted. From then
@@ -103,8 +105,9 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	return 0, r.mayLearn(t)
 }
 
-// Check says whether a request may be sent that spans a time, from its oldest sample to its newest. Two such
-// requests can be in flight, so a repeat of about twice that age is wanted. If that could show more, a scout is due.
+// Check reports whether a request is safe to retry, and so may be sent. span is the time that it covers per series;
+// oldest and newest are its sample times. Two such requests can be in flight, so an accepted repeat of about twice span
+// is wanted. isScoutDue reports whether a scout should be sent first to test that.
 func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe, isScoutDue bool) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
@@ -116,7 +119,7 @@ func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64)
 	return isShown || isClaimed, r.needsScout(t, span, newest, isShown)
 }
 
-// isShownSafe says whether a request that spans a time can be repeated, without relying on a configured window.
+// isShownSafe reports whether a request that spans a time can be repeated, without relying on a configured window.
 func (r *Repeats) isShownSafe(t *tenantRepeats, span time.Duration) bool {
 	if r.IsConfigured {
 		return true
@@ -127,7 +130,8 @@ func (r *Repeats) isShownSafe(t *tenantRepeats, span time.Duration) bool {
 	return span <= t.accepted*5/4 // the requests of one backlog differ a little in their spans
 }
 
-// needsScout says whether one series should be sent ahead of its request, so that one of its samples can be repeated.
+// needsScout reports whether one series should be sent ahead of its request, so that one of its samples can be
+// repeated.
 func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isShownSafe bool) bool {
 	if !r.mayLearn(t) {
 		return false
@@ -145,8 +149,8 @@ func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64,
 	return backlog.IsLater(newest, t.newest, span/2)
 }
 
-// RecordNoScout records a request in which no series has two samples. A large site's requests are all like that while it
-// keeps up, and the search decodes each of them.
+// RecordNoScout records that a request had no series with two samples, and suspends the search for scouts. At a large
+// site that keeps up, all requests are like that, and the search would decode each of them.
 func (r *Repeats) RecordNoScout(tenant string) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
@@ -171,8 +175,9 @@ type Scout struct {
 	Span   time.Duration // of the request
 }
 
-// wantAfter asks for a repeat when the last sample of a scout is delivered. A sample that is much older than its span
-// would ask too much. So would one of another group, which may be far behind.
+// wantAfter schedules a repeat for when the scout's last sample is delivered. It discards the current reference if that
+// would test a much greater age than needed: if it is much older than the scout's span, or belongs to another group,
+// which may be far behind.
 func (t *tenantRepeats) wantAfter(scout *Scout, id fsm.GroupID) {
 	isOfGroup := t.sample != nil && t.sample.Group() == id
 	getsSuccessor := t.hasSuccessor || t.hash == scout.Hash
@@ -184,14 +189,15 @@ func (t *tenantRepeats) wantAfter(scout *Scout, id fsm.GroupID) {
 	t.dueAt = scout.Newest
 }
 
-// RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns that with its age.
-// scout is nil unless the request is a scout, or a part of one.
+// RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns the probe and
+// the age of its sample. scout is nil unless the request is a scout, or a part of one.
 func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a client.Answer,
 ) (repeat *payload.Request, age time.Duration) {
 	t := r.lockTenant(request.Tenant)
 	defer r.mu.Unlock()
 	r.isVictoriaMetrics = a.IsVictoriaMetrics
-	// Not before now: a request that ends while the scout is on its way would supply a sample that has no successor.
+	// Schedule the repeat only now. Earlier, a request that finishes while the scout is in flight would supply a sample
+	// that has no newer delivered sample yet.
 	if scout != nil {
 		t.wantAfter(scout, request.Group())
 	}
@@ -208,7 +214,8 @@ func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a clie
 	return nil, 0
 }
 
-// RecordRepeat learns from the response to a repeated sample. Only a 2xx that confirms it means yes.
+// RecordRepeat learns from the response to a repeated sample. Anything but a 2xx that confirms the sample counts as a
+// refusal.
 func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
@@ -229,7 +236,8 @@ func (t *tenantRepeats) refuseFor(ttl time.Duration) {
 	t.until = time.Now().Add(ttl)
 }
 
-// Summary says whether all tenants of which it is known accept repeats.
+// Summary reports whether the destination accepts repeats for all tenants tested so far, and whether that is known at
+// all.
 func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -250,14 +258,15 @@ func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	return isKnown, isKnown
 }
 
-// IsVictoriaMetrics says whether the last delivered request was answered by VictoriaMetrics or vmagent.
+// IsVictoriaMetrics reports whether the last delivered request was answered by VictoriaMetrics or vmagent.
 func (r *Repeats) IsVictoriaMetrics() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.isVictoriaMetrics
 }
 
-// TakeProductQuery says whether the destination should be asked now which product it is. That matters only without a Claim.
+// TakeProductQuery reports whether the caller should now ask the destination which product it is, and if so postpones
+// the next query. The product matters only without a Claim.
 func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -268,7 +277,7 @@ func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	return true
 }
 
-// RecordProduct keeps the response to that question.
+// RecordProduct stores the result of the query that TakeProductQuery asked for.
 func (r *Repeats) RecordProduct(p client.Product) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

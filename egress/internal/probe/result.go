@@ -14,8 +14,8 @@ const (
 	SampleRefused
 )
 
-// ResultOf judges the response to a request with one sample. Every check of an out-of-order window goes by it: that of
-// newest_first, that before late batches, and that of the doctor.
+// ResultOf classifies the response to a request with one sample. All checks of an out-of-order window use it: for
+// newest_first, before late batches, and in `highlander doctor`.
 func ResultOf(a client.Answer) Result {
 	switch {
 	case a.Outcome == client.Refused:
