@@ -12,11 +12,14 @@ import (
 	"github.com/highlander-io/highlander/egress/internal/verdict"
 )
 
-// patienceMin is how long a request waits for a response at least, while others get theirs quickly.
+// patienceMin is the minimum time that a request waits for a response while other requests are answered quickly.
 const patienceMin = 8 * time.Second
 
-// attempt waits at the gate, sends a part once, and learns from the response. Nothing may be left of the part by then.
-// A failure sets inRow to the number of failures in a row. Without inRow it begins no pause, and does not show in the status.
+// attempt waits at the gate, sends a part once, and records what the response shows. If no samples are left in the part
+// by then, it sends nothing and returns the outcome Cancelled.
+//
+// After a failure, it sets *inRow to the number of consecutive failures. If inRow is nil, a failure starts no pause and
+// does not show in the status.
 func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answer, error) {
 	r, unsent := p.request, client.Answer{Outcome: client.Cancelled}
 	if len(r.Pieces) == 0 {
@@ -66,7 +69,8 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	return a, nil
 }
 
-// wantsZstd says whether zstd is worth its CPU time, and may be sent. The specification knows only Snappy.
+// wantsZstd reports whether zstd is worth its CPU time, and the destination supports it. The remote-write specification
+// allows only Snappy.
 func (s *Sender) wantsZstd() bool {
 	if !s.Repeats.IsVictoriaMetrics() {
 		return false
@@ -84,8 +88,8 @@ func newProbe(r *payload.Request) *part {
 	return &part{request: r, effort: &effort{answer: unsent}, state: verdict.State{IsProbe: true}}
 }
 
-// patienceFor returns how long a request waits for a response; zero means remote_timeout. Only the quick responses to
-// other requests show that a silent connection is not a slow storage.
+// patienceFor returns how long a request waits for a response; zero means remote_timeout. It is shorter only if quick
+// responses to other requests show that silence means a dead connection rather than a slow storage.
 func (s *Sender) patienceFor(p *part) time.Duration {
 	slowest := s.Pace.Slowest()
 	hasOthersGoneOn := s.Health.IsAccepting() || s.Evidence.HasProofAfter(p.firstFailed)
@@ -134,8 +138,8 @@ func (s *Sender) recordFailure(p *part, a client.Answer, began flow.Moment) (inR
 	if a.IsWithheld { // the leader's lease has lapsed, and the destination may be healthy
 		return inRow
 	}
-	// The first 429 after a success hits all requests that go side by side, so it says nothing about this one. Counted,
-	// it would give the last of them long pauses, and halve them.
+	// The first 429 after a success hits all concurrent requests, so it says nothing about this one. Counting it would
+	// give the last of them long pauses, and halve them.
 	if a.Outcome == client.Limited && inRow == 1 {
 		p.state.Failures = max(p.state.Failures-1, 1)
 		if p.state.Failures == 1 {

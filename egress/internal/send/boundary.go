@@ -14,16 +14,18 @@ import (
 // walkMax bounds the samples of one series that are tried one after the other.
 const walkMax = 64
 
-// boundary looks for the time up to which the samples of one piece are refused as the whole piece was. A division
-// would need requests for each time and series; this needs a few dozen. An accepted sample makes a storage without a
-// window refuse the older ones of its series, so the samples are tried in their turn.
+// boundary searches a piece that was refused for its timestamps, for the time up to which its samples are refused.
+// Dividing the piece would take requests for every time and series; this search takes a few dozen. The samples of a
+// series are tried oldest first, because a storage without an out-of-order window refuses older samples once it has
+// accepted one.
 type boundary struct {
 	sender *Sender
 	piece  *payload.Contents
 	whole  client.Answer
 }
 
-// find returns Alike and the boundary, if so many other series agree with it.
+// find returns Alike and the time up to which samples are refused, if up to witnesses series confirm that time.
+// Otherwise it returns Mixed.
 func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Finding, upTo int64, err error) {
 	byOldest := slices.DeleteFunc(slices.Clone(b.piece.Series), func(s payload.Series) bool { return s.Samples == 0 })
 	slices.SortStableFunc(byOldest, func(x, y payload.Series) int { return cmp.Compare(x.Oldest, y.Oldest) })
@@ -76,7 +78,7 @@ func (b boundary) countRefusedBeginnings(ctx context.Context, byOldest []payload
 	return refused, nil
 }
 
-// walk tries the later samples of a series whose oldest one is refused, below a time that is known to be accepted. It
+// walk tries the later samples of a series whose oldest sample is refused, in order, stopping before acceptedAt. It
 // returns the time of the last refused sample, and the earliest time that is now known to be accepted.
 func (b boundary) walk(ctx context.Context, s payload.Series, acceptedAt int64) (int64, int64, error) {
 	refusedAt := s.Oldest
@@ -96,7 +98,8 @@ func (b boundary) walk(ctx context.Context, s payload.Series, acceptedAt int64) 
 	return refusedAt, acceptedAt, nil
 }
 
-// confirm tries the last sample that a second series has up to the boundary. Only this probe skips samples.
+// confirm checks that a second series' last sample at or before upTo is refused too. It is the only probe of the search
+// that skips samples.
 func (b boundary) confirm(ctx context.Context, s payload.Series, upTo int64) (verdict.Finding, error) {
 	within := slices.DeleteFunc(b.piece.Times(s), func(at int64) bool { return at <= s.Oldest || at > upTo })
 	if len(within) == 0 {

@@ -14,8 +14,9 @@ import (
 // checkAgainAfter is the pause after a check that has not confirmed the window.
 const checkAgainAfter = 5 * time.Second
 
-// StartWindowTest returns a window test for a jump whose first repeats the storage has accepted, or the reason why there is none. It
-// moves no clock, so it may run beside other requests.
+// StartWindowTest creates the window test for a jump, and sends its first repeats. It returns the test if the storage
+// accepts them, and otherwise the reason why there is no test. It sends no new samples, so it may run concurrently with
+// other requests.
 func (s *Sender) StartWindowTest(ctx context.Context, need probe.Need) (l *probe.WindowTest, whyNot string, err error) {
 	l, whyNot = s.Claim.NewWindowTest(ctx, need, s.Finder)
 	if l == nil {
@@ -28,8 +29,9 @@ func (s *Sender) StartWindowTest(ctx context.Context, need probe.Need) (l *probe
 	return nil, probe.NotConfirmed, flow.Sleep(ctx, checkAgainAfter)
 }
 
-// FinishWindowTest sends steps and repeats in turn, and says whether they have confirmed what the jump needs. No other request of
-// the lane may be planned meanwhile: it could move the clock too far for the samples that a step has overtaken.
+// FinishWindowTest alternates steps and repeats, and reports whether they have confirmed the window that the jump
+// needs. No other request of the lane may be planned meanwhile: it could move the storage's newest sample so far that
+// the samples which a step has skipped become too old.
 func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool {
 	for steps := l.Steps(ctx); len(steps) > 0; steps = l.Steps(ctx) {
 		if isAccepted, _ := s.sendRound(ctx, steps); !isAccepted {
@@ -42,7 +44,7 @@ func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool
 	return l.HasPassed()
 }
 
-// WatchClaim sends the checks of the window that become due, until ctx ends.
+// WatchClaim sends the checks of the window that become due, until ctx is done.
 func (s *Sender) WatchClaim(ctx context.Context) error {
 	for flow.Sleep(ctx, time.Second) == nil {
 		if !s.Health.IsAccepting() || s.Repeats.IsVictoriaMetrics() {
@@ -55,7 +57,7 @@ func (s *Sender) WatchClaim(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// sendRound sends each check once, and says whether all were accepted.
+// sendRound sends each check once, and reports whether all were accepted.
 func (s *Sender) sendRound(ctx context.Context, checks []probe.Check) (bool, error) {
 	var accepted atomic.Int64
 	all, ctx := errgroup.WithContext(ctx)

@@ -13,8 +13,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// RetryDeadLetters sends the dead letters that an operator wants to retry, beside the backlog, until ctx ends. The cursor
-// does not move, because their batches are behind it.
+// RetryDeadLetters sends the dead letters that an operator has marked for a retry, until ctx is done. It runs
+// concurrently with the backlog, and does not move the cursor, which has already passed their batches.
 func (s *Sender) RetryDeadLetters(ctx context.Context) error {
 	const checkInterval = 250 * time.Millisecond
 	for pause, failures := checkInterval, 0; flow.Sleep(ctx, pause) == nil; {

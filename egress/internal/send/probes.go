@@ -23,12 +23,14 @@ import (
 )
 
 const (
-	// Samples are sent ahead of their turn in the first round without proof, in round aheadFrom, in rounds that double from
-	// there, and each aheadEvery rounds. One that gets no verdict is sent up to aheadAttempts times.
+	// While a destination refuses everything, samples are sent ahead of their turn in round 1, in rounds aheadFrom,
+	// 2*aheadFrom, 4*aheadFrom and so on, and every aheadEvery rounds. Such a probe is sent up to aheadAttempts times
+	// until it is accepted or refused.
 	aheadFrom, aheadEvery, aheadAttempts = 16, 128, 8
-	// While a tenant has to pause, the others are looked at each compareEvery, and probed each probeEvery times.
+	// While a tenant has to pause, the other tenants are checked every compareEvery, and probed at every probeEvery-th
+	// check.
 	compareEvery, probeEvery = 250 * time.Millisecond, 20
-	// deliveryMemory is for how long a delivery shows that samples from the future are refused for their time.
+	// deliveryMemory is how long after a delivery a refusal of future samples is attributed to their timestamps.
 	deliveryMemory = 5 * time.Minute
 )
 
@@ -47,8 +49,8 @@ func (s *Sender) sendUntilVerdict(ctx context.Context, probes ...*payload.Reques
 	return answers, all.Wait()
 }
 
-// singles returns one sample of each series. It is the oldest one, or the newest if the destination has stored the good
-// samples, so it overtakes no other.
+// singles returns a probe with one sample for each listed series. So that it overtakes no other sample, it is the
+// series' oldest one, or its newest if the destination has already stored the request's good samples (isStored).
 func singles(c *payload.Contents, list []payload.Series, isStored bool) (probes []*payload.Request) {
 	for _, one := range list {
 		at := one.Oldest
@@ -60,7 +62,8 @@ func singles(c *payload.Contents, list []payload.Series, isStored bool) (probes 
 	return probes
 }
 
-// ask finds out whether single samples are refused as the whole was. Usually the first two settle it.
+// ask sends single samples from up to n series per piece of a refused request, and finds out whether they are all
+// refused with the same answer as the whole request. Usually the first two probes decide.
 func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int, whole client.Answer) (verdict.Finding, error) {
 	var probes []*payload.Request
 	switch c := in.Newest; {
@@ -71,7 +74,7 @@ func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int
 		for c := range in.Request.Decode() {
 			probes = append(probes, singles(c, c.Spread(n), false)...)
 		}
-	case p.state.Class == verdict.Bad && !whole.Reason.AboutTime(): // each time others: some may be accepted by now
+	case p.state.Class == verdict.Bad && !whole.Reason.AboutTime(): // pick other series each time: some may be accepted by now
 		probes = singles(c, c.Random(s.Finder.Random, n), whole.Partial)
 	default:
 		probes = singles(c, c.Spread(n), whole.Partial)
@@ -79,7 +82,8 @@ func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int
 	return s.tryAll(ctx, probes, whole)
 }
 
-// tryAll says whether all probes are refused as a request was. It sends the others only if the first two are.
+// tryAll returns Alike if all probes get the same kind of answer as whole, and otherwise Mixed. It sends the first two
+// probes first, and the rest only if both match.
 func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole client.Answer) (verdict.Finding, error) {
 	few := min(verdict.SinglesFew, len(probes))
 	for _, some := range [][]*payload.Request{probes[:few], probes[few:]} {
@@ -94,8 +98,9 @@ func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole cl
 	return verdict.Alike, nil
 }
 
-// compare finds out whether the destination has accepted another tenant or group since a part last failed. If not, it
-// tries a sample of one, and goes on looking while the part's tenant has to pause.
+// compare finds out whether a failure is specific to the part's tenant or group. It returns Mixed if the destination
+// has accepted another tenant or group since the part last failed, and otherwise Alike. If no other request shows that,
+// it probes with a sample of another group, and keeps checking while the part's tenant has to pause.
 func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
 	id, since, failures := p.request.Group(), cmp.Or(p.compared, p.firstFailed), p.state.Failures
 	q, hasOtherTenants := probe.NeighbourQuery{Group: id}, s.Finder.HasOtherTenants(id.Tenant)
@@ -104,10 +109,10 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 	q.OfOtherTenant = onlyTenants || hasOtherTenants && failures%2 == 1
 	defer func() { p.compared = s.Evidence.Now() }()
 	mayProbe := (hasOtherTenants || !onlyTenants) && (failures > 1 || a.RetryAfter > 0 || verdict.IsSlow(a))
-	var refused *payload.Request // a probe that was refused, perhaps as a repeat in words that are not known
+	var refused *payload.Request // a probe that was refused, perhaps as a repeat with an unrecognized error
 	for round := 1; ; round++ {
 		o := s.Evidence.Others(id, since)
-		// Any verdict shows that the storage works for that group, unless the part itself has got one.
+		// Even a refusal shows that the storage works for that group, unless the part itself was refused.
 		hasVerdict := refused != nil && a.Outcome != client.Refused
 		isOfSibling := hasVerdict && refused.Tenant == id.Tenant
 		o.TenantAccepted, o.SiblingAccepted = o.TenantAccepted || hasVerdict && !isOfSibling, o.SiblingAccepted || isOfSibling
@@ -139,7 +144,8 @@ func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdic
 	}
 }
 
-// tryNeighbour tries a sample of another group, unless another part does that already. It returns the probe if it is refused.
+// tryNeighbour sends a sample of another group, unless another part is already doing so. It returns the probe if it was
+// refused. isOverdue is true if the part has been failing for cursor.Patience.
 func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOverdue bool) (refused *payload.Request, err error) {
 	if !s.comparing.TryLock() {
 		return nil, nil
@@ -168,8 +174,9 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOve
 // errHeldUp ends the wait of a probe at the gate.
 var errHeldUp = errors.New("the probe's group has not had its turn")
 
-// tryUnlessHeldUp sends a neighbour's probe once. That of a failed group has to wait for the group's turn, which may be a
-// whole round away. It is given up after the longest pause, or the part that waits for it would miss its own turn.
+// tryUnlessHeldUp sends a neighbour's probe once. If the probe's group has failed, the probe has to wait for that
+// group's turn, which may be a whole round away. It gives up after MaxBackoff, so that the part waiting for the result
+// does not miss its own turn.
 func (s *Sender) tryUnlessHeldUp(ctx context.Context, other *payload.Request) (client.Answer, error) {
 	if !s.Evidence.HasFailed(other.Group()) {
 		return s.try(ctx, other)
@@ -207,8 +214,9 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 	}
 }
 
-// prove looks for proof that the destination accepts something, while it refuses a part: it may refuse everything for a
-// while, for a quota or a missing tenant. If there is none, it pauses. One part at a time looks, and the others wait.
+// prove checks that the destination accepts other samples, before the refusal of a part is believed. A destination may
+// refuse everything for a while, for example because of a quota or a missing tenant. If another sample is accepted,
+// prove sets p.effort.isProven. Otherwise it records a failure and pauses. Only one part searches at a time.
 func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
@@ -256,7 +264,8 @@ func (s *Sender) countAccepted() uint64 {
 	return dest.Accepted
 }
 
-// awaitSamples pauses until the log has more samples than a number, which may give the proof, or until a time is over.
+// awaitSamples waits until countAccepted differs from accepted, or for longest at most. New samples may show that the
+// destination accepts something.
 func (s *Sender) awaitSamples(ctx context.Context, accepted uint64, longest time.Duration) error {
 	over := time.After(longest)
 	for {
@@ -299,8 +308,8 @@ func (s *Sender) candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*
 	}
 }
 
-// seekProof tries single samples until one is accepted: of the part, of another group, and later ones. isMore says that
-// samples wait behind the part.
+// seekProof sends single samples until one is accepted: first from the part itself, then from another group, then later
+// samples of the part's group. isMore reports whether more samples are waiting after the part.
 func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.Contents, payload.Series], since flow.Moment,
 ) (isMore bool, err error) {
 	var c *payload.Contents
@@ -335,8 +344,8 @@ func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.
 	return isMore, err
 }
 
-// tryLive tries a live sample for an overtaken part. The live samples may be waiting for that part, and then no request
-// of their own would ever give it proof.
+// tryLive sends a live sample as a probe on behalf of an overtaken part. The live samples may be waiting for that part,
+// and then no live request would ever show that the destination accepts samples.
 func (s *Sender) tryLive(ctx context.Context) error {
 	if s.LiveFinder == nil {
 		return nil
@@ -349,8 +358,9 @@ func (s *Sender) tryLive(ctx context.Context) error {
 	return err
 }
 
-// lookAhead tries samples that a refused piece does not have. A storage that recovers just when it gets one ahead of its
-// turn refuses older ones afterwards. So each of these follows a new refusal of an old sample at once.
+// lookAhead probes with samples from outside a refused piece, and reports whether more samples are waiting after the
+// piece. If a storage recovers just when it gets a sample ahead of its turn, it refuses the older samples afterwards.
+// To keep that risk small, each such probe is sent immediately after an old sample was refused again.
 func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.Series, reach probe.Reach,
 	since flow.Moment,
 ) (bool, error) {

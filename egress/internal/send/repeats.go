@@ -12,8 +12,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// makeRepeatable divides a part by time unless it can be sent twice. If that is not known, one of its series goes first,
-// as a scout: alone it hides no failure, and once it is delivered, a repeat shows what the others need to know.
+// makeRepeatable returns the part whole if it is safe to retry, and otherwise divided by time. If that is not known
+// yet, it first delivers one of the part's series as a scout. A request with a single series cannot hide the failure of
+// an ingester, and a repeat of one of its samples then shows whether the rest is safe.
 func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division, error) {
 	r, span := p.request, min(p.request.Span(), probe.SpanMax)
 	if span == 0 || p.scout != nil {
@@ -86,8 +87,9 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 	return s.deliver(ctx, &scout)
 }
 
-// isScoutTooOld offers the first sample of a scout that lies before the configured window. Such samples are often
-// refused. Then the scout would show nothing, and cost a search beside that of its request.
+// isScoutTooOld sends the scout's first sample, and reports whether it is refused as too old. With a configured window,
+// a scout is needed only for samples outside it, which are often refused. Such a scout would show nothing, and would
+// cost a search in addition to the search of its request.
 func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout payload.Series) (bool, error) {
 	if s.Claim == nil {
 		return false, nil
@@ -101,7 +103,8 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 	return false, nil
 }
 
-// repeatIfDue follows the delivery of a request. A repeat that keeps failing means no.
+// repeatIfDue is called after each delivery. It updates Claim and Repeats, and sends a repeat if one is due. A repeat
+// that keeps failing counts as refused.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
 	if s.Repeats.TakeProductQuery(a) {
 		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {

@@ -1,5 +1,9 @@
-// Package send brings requests to a destination. It collects facts, asks package verdict what follows each response, and
-// carries that out. No other package calls the client.
+// Package send delivers requests to a destination. After each response it collects facts, asks package verdict what to
+// do next, and does that. No other package calls the client.
+//
+// A request that is refused or too large is divided into parts, and each part is sent in the same way. A probe is a
+// single sample that is sent only to learn something. A refusal is believed only with proof: the destination must have
+// accepted other samples, because it might be refusing everything.
 package send
 
 import (
@@ -24,9 +28,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// The budget of searches. Each planned request has splitsFree steps. Where the destination stores nothing of a refused
-// request, a search gains samples, so it goes on within a budget for all requests. Most of that is reserved: a job with
-// very many refused series would use up any budget.
+// The budget for searches, which divide a refused request to find the refused series. Each planned request gets
+// splitsFree steps. If the destination stores nothing of a refused request, a search saves samples, so it may continue
+// with a budget that all requests share. A job with very many refused series would use up any budget, so it may not use
+// the last splitsReserved steps.
 const splitsFree, splitsBurst, splitsReserved, splitsPerSecond = 24, 1024, 768, 2
 
 // ErrOnlyV1 says that the planned batches must be read again: the destination speaks only remote write 1.0.
@@ -45,7 +50,7 @@ type Deps struct {
 	Repeats    *probe.Repeats
 	Claim      *probe.Claim
 	Finder     *probe.Finder
-	LiveFinder *probe.Finder // of an overtaken part: that of the common lane
+	LiveFinder *probe.Finder // for an overtaken part: the Finder of the common lane
 	Lanes      *cursor.Lanes
 	Raft       cursor.Raft
 	Metrics    *Metrics
@@ -55,13 +60,13 @@ type Deps struct {
 // Sender sends the requests of one session.
 type Sender struct {
 	Deps
-	inFlight  context.Context // its end cancels the requests in flight
+	inFlight  context.Context // cancelling it cancels the requests in flight
 	splits    *rate.Limiter
 	uncovered uncovered
 
 	comparing      sync.Mutex    // held while a neighbour is tried
-	lookedFar      time.Time     // when a neighbour far ahead was last wanted
-	neighbours     int           // how many were wanted
+	lookedFar      time.Time     // when a neighbour far ahead was last searched for
+	neighbours     int           // how many neighbours were searched for
 	proving        chan struct{} // has a value while a request looks for proof
 	rounds         int           // how often that has failed in a row
 	hasLookedAhead bool          // one of these rounds has had later samples to try
@@ -71,7 +76,7 @@ type Sender struct {
 	scouting   map[string]chan struct{} // see scoutLock
 }
 
-// New returns a sender. The end of ctx cancels its requests in flight.
+// New returns a Sender. Its requests in flight are cancelled when ctx is done.
 func New(ctx context.Context, d Deps) *Sender {
 	return &Sender{
 		Deps: d, inFlight: ctx, splits: rate.NewLimiter(splitsPerSecond, splitsBurst), proving: make(chan struct{}, 1),
@@ -79,25 +84,25 @@ func New(ctx context.Context, d Deps) *Sender {
 	}
 }
 
-// part is a planned request, or a part of one, with its history. Its own parts inherit all fields.
+// part is a planned request, or a part of one, with its history. When it is divided, its parts inherit all fields.
 type part struct {
 	request *payload.Request
 	effort  *effort
 	state   verdict.State
 
-	scout       *probe.Scout // nil unless it is one, see makeRepeatable
-	hadScout    bool         // one was taken out of it
-	classified  int          // version of the refused series by which its class was found
+	scout       *probe.Scout // nil unless the part is a scout; see makeRepeatable
+	hadScout    bool         // a scout was taken out of it
+	classified  int          // the version from Refused.Of at which its class was determined
 	cuts        int          // attempts whose connection broke or fell silent
 	refusedUpTo int64        // what FindBoundary has found
 	failingFrom time.Time    // its first failure
-	shrunkFrom  payload.Size // of the request that it was a part of, while that kept failing
+	shrunkFrom  payload.Size // the size of the failing request from which it was split off
 	firstFailed flow.Moment  // the beginning of its first failed attempt
 	compared    flow.Moment  // when it was last compared with other groups
 	refusedAt   flow.Moment  // when it was first refused without proof
 }
 
-// effort is what all parts of one planned request share.
+// effort holds the state that all parts of one planned request share.
 type effort struct {
 	splits    atomic.Int32
 	isProven  atomic.Bool
@@ -105,15 +110,16 @@ type effort struct {
 	answer    client.Answer // of a probe
 }
 
-// Offer brings a request to the destination. When it returns nil, each sample is counted, waits to become a dead letter,
-// or is left to a cursor of its own.
+// Offer sends a request, and retries or divides it as needed. If it returns no error, each sample is counted as
+// delivered or dropped, is waiting to become a dead letter, or is left to an isolated lane.
 func (s *Sender) Offer(ctx context.Context, r *payload.Request) (delivered uint64, err error) {
 	p := &part{request: r, effort: &effort{}}
 	err = s.deliver(ctx, p)
 	return p.effort.delivered.Load(), err
 }
 
-// deliver offers one part after the other until none is left. Parts without common series get a goroutine each.
+// deliver sends a part, and then the parts into which it is divided, until none is left. Parts that share no series are
+// sent concurrently.
 func (s *Sender) deliver(ctx context.Context, first *part) error {
 	for todo := []*part{first}; len(todo) > 0; {
 		parts, inOrder, err := s.offerOnce(ctx, todo[0])
@@ -133,14 +139,15 @@ func (s *Sender) deliver(ctx context.Context, first *part) error {
 	return nil
 }
 
-// offerOnce sends a part once, unless it must be divided first. It returns what is left to do.
+// offerOnce sends a part once, unless it must be divided first. It returns the parts that still have to be sent, and
+// whether they must be sent one after another.
 func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder bool, err error) {
 	s.trim(p.request)
 	if len(p.request.Pieces) == 0 {
 		return nil, false, nil
 	}
 	if parts = s.divideByClass(p); parts != nil {
-		return parts, len(parts[verdict.Crowded].request.Pieces) > 0, nil // the other jobs first: they are its proof
+		return parts, len(parts[verdict.Crowded].request.Pieces) > 0, nil // send the crowded jobs after the others, which serve as proof
 	}
 	d := p.request.Whole()
 	if n := s.Pace.PartsFor(p.request); n > 1 && !p.state.IsProbe {
@@ -165,7 +172,8 @@ func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder
 	return parts, d.InOrder, err
 }
 
-// trim takes out of a request what must not be sent any more.
+// trim removes the samples that this lane must no longer send: those of newly isolated groups, and those past the age
+// limit.
 func (s *Sender) trim(r *payload.Request) {
 	r.Remove(s.Lanes.Takes)
 	s.Filter.DropAged(r)
@@ -187,7 +195,8 @@ func (s *Sender) divideByClass(p *part) (parts []*part) {
 	return parts
 }
 
-// sendAndFollow makes one attempt, and carries out verdicts until one says what is sent next.
+// sendAndFollow makes one attempt, and then carries out verdicts until one of them determines what to send next. It
+// returns those requests, or none if the part is finished.
 func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Division, err error) {
 	r, f := p.request, verdict.Facts{HasLanes: s.Lanes != nil, HasGroupLanes: s.Raft.State.FeatureLevel() >= fsm.Level2}
 	a, err := s.attempt(ctx, p, &f.InRow)
@@ -251,7 +260,7 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 	return next, err
 }
 
-// addSearchFacts adds what a search depends on, and other requests change.
+// addSearchFacts updates the facts that a search depends on, which concurrent requests may have changed.
 func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	_, isCrowded := s.Refused.Of(p.request.Tenant)
 	f.IsCrowded = isCrowded && !a.Partial && p.state.Class != verdict.Unknown
@@ -280,7 +289,8 @@ func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
 	}
 }
 
-// pause lets a request wait that fails among good ones: the gate's pause ends with each success.
+// pause makes a request back off if it keeps failing while others succeed. The gate's pause does not cover that case,
+// because every success resets it.
 func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time) error {
 	s.trim(p.request)
 	if len(p.request.Pieces) == 0 || p.state.Failures <= inRow {
@@ -329,7 +339,8 @@ func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a c
 	return in.BySeries(v.N)
 }
 
-// learnSize lets later requests be smaller if a part is divided after a response that may be about its size.
+// learnSize is called when a part is divided after a response that may be about its size. It lowers the size limit of
+// later requests, immediately or once the smaller parts are accepted.
 func (s *Sender) learnSize(p *part, a client.Answer) {
 	r := p.request
 	size := r.Size()
@@ -344,7 +355,8 @@ func (s *Sender) learnSize(p *part, a client.Answer) {
 	}
 }
 
-// settle gives all samples of a part their outcome.
+// settle carries out a Count or GiveUp verdict: it gives all samples of a part their outcome, and updates the refused
+// series.
 func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 	r := p.request
 	if v.Reason != "" && !p.state.IsProbe && v.Delivered < r.Counts().Samples() {

@@ -8,8 +8,9 @@ import (
 	"github.com/highlander-io/highlander/egress/internal/payload"
 )
 
-// uncovered is what a storage's out-of-order window has turned out not to cover, in a lane behind the live samples.
-// Without this memory, each request of the lane would cross the link twice.
+// uncovered records the kinds of data that a storage's out-of-order window has turned out not to cover, in a lane that
+// sends older samples than the live ones. Without it, each request of the lane would be refused first, and cross the
+// link twice.
 type uncovered struct {
 	exemplars, histograms atomic.Bool
 }
@@ -20,8 +21,8 @@ func (s *Sender) strip(r *payload.Request) {
 	r.RemoveExtras()
 }
 
-// recordExemplars learns from a response whether the storage refuses the lane's exemplars. That must be known before the
-// request makes room for the next one.
+// recordExemplars learns from a response whether the storage refuses the lane's exemplars. It must be called before the
+// request leaves the gate, so that the next request already omits them.
 func (s *Sender) recordExemplars(r *payload.Request, a client.Answer) {
 	isAboutExemplars := a.Outcome == client.Refused && strings.Contains(a.Text, "exemplar") && r.Counts().Exemplars > 0
 	if !isAboutExemplars || !s.Finder.Lane.IsBehindLive() {
