@@ -1,7 +1,8 @@
 package verdict
 
-// Proof is what shows that a destination accepts other samples than those of a refused request. Without it the
-// destination may refuse everything for a while, for a quota or a missing tenant, and the samples wait.
+// Proof lists the evidence that a destination accepts samples other than those of a refused request. Without proof the
+// samples wait, because the destination may be refusing everything for a while, for example because of a quota or a
+// missing tenant.
 type Proof struct {
 	// WasFound says that another request, of any lane, was accepted between two refusals of this one.
 	WasFound bool
@@ -11,7 +12,7 @@ type Proof struct {
 	HasLaterSample bool
 }
 
-// Holds says whether the refusal of a request with a history is a verdict on its samples.
+// Holds reports whether there is enough proof to blame a refusal on the request's samples. s is the request's history.
 func (p Proof) Holds(s State) bool {
 	if p.WasFound || p.HasLaterSample {
 		return true
@@ -22,16 +23,16 @@ func (p Proof) Holds(s State) bool {
 
 // Since is what has happened since a request was first refused without proof.
 type Since struct {
-	WasOtherAccepted bool // an attempt that began after that refusal
+	WasOtherAccepted bool // an attempt that started after that refusal was accepted
 	IsFuture         bool // all samples of the request are in the future
 	HasDelivered     bool // samples that are not in the future were delivered lately
 }
 
-// IsProof says whether the next refusal of the request will count.
+// IsProof reports whether these events are enough to believe the request's next refusal.
 func (s Since) IsProof() bool {
 	if s.WasOtherAccepted {
 		return true
 	}
-	// All that waits may be from the future, so that nothing else could be accepted.
+	// All waiting samples may be from the future, and then no other sample could be accepted as proof.
 	return s.IsFuture && s.HasDelivered
 }

@@ -1,5 +1,9 @@
-// Package verdict decides what follows a response, and so whether a sample may be dropped. Decide is pure: it has no
-// clock, no lock and no I/O. Package send collects the facts, and carries the verdicts out.
+// Package verdict decides what to do after a response, and therefore whether a sample may be dropped. Decide is pure:
+// it has no clock, no lock and no I/O. Package send collects the facts, and carries out the verdicts.
+//
+// A failure, such as a timeout or a 503, says nothing about the samples, and never drops any. A refusal, such as a 400,
+// is about the samples. It may start a search, which divides the request and sends single samples to find out which are
+// refused. Answer.Partial means that the storage keeps the good samples of a refused request.
 package verdict
 
 import (
@@ -12,19 +16,22 @@ import (
 )
 
 const (
-	// FailuresUntilChange is how often a request is repeated unchanged. Then it becomes smaller, and gets a new
-	// connection. A proxy may fail because of the size, or the destination's name may have another address by now.
+	// FailuresUntilChange is how often a request is retried unchanged. After that it is made smaller, and gets a new
+	// connection: a proxy may be failing because of the size, or the destination's name may resolve to another address
+	// by now.
 	FailuresUntilChange = 3
-	// limitedUntilHalved is after how many 429s a request is halved in any case.
+	// limitedUntilHalved is the number of 429 responses after which a request is halved even if waiting might still
+	// help.
 	limitedUntilHalved = 10
-	// SamplesTiny is down to how many samples a request that keeps failing is divided.
+	// SamplesTiny is the number of samples at or below which a failing request is no longer divided for its size.
 	SamplesTiny = 500
-	// aloneAfter is how often a group's request must fail, with others accepted in between, until the group gets a
-	// cursor of its own. Fewer would also happen to a destination that fails at random. A slow failure costs more.
+	// aloneAfter is how often a group's request must fail, while other groups are accepted in between, before the group
+	// gets its own cursor. Fewer failures would also occur with a destination that fails at random. Slow failures cost
+	// more, so aloneAfterSlow of them are enough.
 	aloneAfter, aloneAfterSlow = 3, 2
 	slowFailure                = 2 * time.Second
-	// fanOut is into how many parts a refused request is divided. Four need no more requests than two, and half as many
-	// round trips.
+	// fanOut is the number of parts into which a refused request is divided. Four parts need no more requests than two,
+	// and half as many round trips.
 	fanOut = 4
 )
 
@@ -32,34 +39,34 @@ const (
 const (
 	SinglesFew  = 2
 	SinglesMany = 8
-	singlesAll  = 32 // they find one failing ingester of ten in 97 of 100 requests
+	singlesAll  = 32 // enough to find one failing ingester out of ten in 97% of cases
 )
 
-// Class says what is known about the series of a request. Each class travels in requests of its own, so that the others
-// are confirmed. No series is withheld.
+// Class describes what is known about the series of a request. Each class is sent in separate requests, so that the
+// good series get a clear 2xx. Refused series are still sent.
 type Class uint8
 
 // The classes.
 const (
 	Unknown Class = iota
 	Crowded       // unknown, but of a job with very many refused series
-	Suspect       // they were refused together, and the search has ended before it knew which of them
+	Suspect       // refused together; the search ended before it found which of them are to blame
 	Late          // refused for the time of their samples
 	Bad           // refused for another reason
 	Classes
 )
 
-// WasRefused says whether the destination has refused the series before.
+// WasRefused reports whether the destination has refused the series before.
 func (c Class) WasRefused() bool { return c > Crowded }
 
-// Phase says how far the search within a request has got.
+// Phase is how far the search within a request has progressed.
 type Phase uint8
 
 // The phases.
 const (
-	Offered   Phase = iota // it is whole batches, or was divided only by size, class or time
+	Offered   Phase = iota // the request consists of whole batches, or was divided only by size, class or time
 	Rechecked              // single samples have shown that no ingester fails, and it was sent once more
-	Narrowed               // it is some series of a refused batch
+	Narrowed               // the request contains only some series of a refused batch
 )
 
 // Finding is the result of the probes that a verdict has asked for. It holds until the next response.
@@ -68,7 +75,7 @@ type Finding uint8
 // The findings.
 const (
 	NotAsked Finding = iota
-	Alike            // all probes fared as the request did
+	Alike            // all probes had the same outcome as the request
 	Mixed
 )
 
@@ -94,8 +101,8 @@ type Facts struct {
 	HasLanes      bool // a tenant can get a cursor of its own
 	HasGroupLanes bool // so can a group
 	IsBehindLive  bool // the lane sends samples that are older than those which the storage has
-	IsOwed        bool // the storage lacks these older samples: they were overtaken, are late, or are held
-	IsLateBatch   bool // the log holds what is refused, so it becomes no dead letter
+	IsOwed        bool // the storage is missing these older samples: they were overtaken, are late, or are held
+	IsLateBatch   bool // refused samples are held in the log instead of becoming dead letters
 	IsProven      bool // Proof holds, so a refusal is a verdict on the samples
 	MaySplit      bool // the budget of the search allows one more step
 	MayPassLater  bool // after a 429: waiting may still be enough
@@ -125,7 +132,7 @@ const (
 	SplitByJob    // into N
 	SplitBySeries // into N
 	KeepNewest    // drop all but the newest sample of each series for Reason, and send these
-	GiveUp        // remember its series as of Class; drop them for Reason, or without one make dead letters
+	GiveUp        // remember its series as Class; drop them for Reason, or make dead letters if Reason is empty
 )
 
 // Verdict is an action with its arguments.
@@ -138,7 +145,7 @@ type Verdict struct {
 	Spends    bool // it counts against the budget of the search
 }
 
-// Decide says what follows a response.
+// Decide returns what to do after response a, given the request's history and the facts.
 func Decide(s State, f Facts, a client.Answer) Verdict {
 	switch {
 	case IsFailure(a):
@@ -158,30 +165,32 @@ func Decide(s State, f Facts, a client.Answer) Verdict {
 	return v
 }
 
-// IsForWindow says whether a larger out-of-order window would end a refusal.
+// IsForWindow reports whether a larger out-of-order window would have avoided the refusal.
 func IsForWindow(a client.Answer) bool {
 	return a.Reason == client.TooOld || a.Reason == client.OutOfOrder
 }
 
-// IsFailure says whether an attempt has ended without a verdict on its samples.
+// IsFailure reports whether an attempt ended without the destination accepting or refusing its samples.
 func IsFailure(a client.Answer) bool {
 	return a.Outcome != client.Delivered && a.Outcome != client.Refused && a.Outcome != client.TooLarge
 }
 
-// IsAboutTenant says whether a destination refuses or limits the sender of a request, whatever its samples are.
+// IsAboutTenant reports whether a destination refuses or limits the sender of a request, whatever its samples are.
 func IsAboutTenant(a client.Answer) bool {
 	return a.Outcome == client.NotAllowed || a.Outcome == client.Limited
 }
 
-// IsSlow says whether a failure has kept the request's place for long.
+// IsSlow reports whether an attempt took at least slowFailure, not counting waits for bandwidth.
 func IsSlow(a client.Answer) bool { return a.Took-a.Throttled >= slowFailure }
 
-// afterFailure never drops a sample. Sources repeat their metadata, so a request without samples is given up.
+// afterFailure decides what follows a failed attempt: a retry, a smaller request, or a separate cursor for the tenant
+// or group. It never drops a sample. It does give up on a request with only metadata, because sources send metadata
+// again.
 func afterFailure(s State, f Facts, a client.Answer) Verdict {
 	r, keepsFailing := f.Request, s.Failures > FailuresUntilChange
 	hadConnection := a.Status != 0 || a.Cut || a.Outcome == client.TimedOut
 	isTenantSuspect := IsAboutTenant(a) || a.RetryAfter > 0
-	// Many failing requests take turns, so it would be minutes until one of them has failed often enough by itself.
+	// When many failing requests take turns, it would be minutes before any one of them has failed often enough.
 	laneKeepsFailing := f.InRow > FailuresUntilChange
 	isGroupSuspect := r.IsOneGroup && a.Outcome != client.Limited && (keepsFailing || laneKeepsFailing || IsSlow(a))
 	awaitsSibling := f.Others.SiblingInDoubt && !f.Others.SiblingFailed && !f.Others.SiblingAccepted && s.Alone < 2*aloneAfter
@@ -214,7 +223,8 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 func mustShrink(s State, f Facts, a client.Answer) bool {
 	switch samples := f.Request.Samples; {
 	case a.Outcome == client.Limited:
-		// At a limit on requests, smaller ones would only be more. Still, size may matter for some series alone.
+		// If the limit is on requests, smaller requests only make it worse. But size may matter for some series, so
+		// halve occasionally anyway.
 		maySizeMatter := !f.MayPassLater || s.Failures%limitedUntilHalved == 0
 		return samples > flow.SamplesSmall && maySizeMatter
 	case (a.Outcome == client.TimedOut || a.Status/100 == 5 && IsSlow(a)) && samples > flow.SamplesSmall:
@@ -226,8 +236,9 @@ func mustShrink(s State, f Facts, a client.Answer) bool {
 	}
 }
 
-// afterRefusal decides whether a search is due, and begins it between groups and batches, and by time. That takes no
-// budget. So each batch is offered on its own, as its source would have.
+// afterRefusal decides what follows a refusal. If a search is needed, it first divides the request between groups and
+// batches, and by time. Those steps use no budget, so every batch is eventually sent on its own, as its source would
+// have sent it. searchSeries takes over from there.
 func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 	r, isLate := f.Request, a.Reason.AboutTime()
 	isDivisible := r.Pieces > 1 || r.Series > 1 || r.HasRepeats
@@ -283,7 +294,7 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 	return searchSeries(s, f, a)
 }
 
-// mayHaveBoundary says whether a single piece is probably refused for all its samples up to some time.
+// mayHaveBoundary reports whether a single piece is probably refused for all its samples up to some time.
 func mayHaveBoundary(s State, f Facts, a client.Answer) bool {
 	r := f.Request
 	if a.Outcome != client.Refused || r.Samples <= SinglesMany || s.Phase == Narrowed {
@@ -291,17 +302,19 @@ func mayHaveBoundary(s State, f Facts, a client.Answer) bool {
 	}
 	switch a.Reason {
 	case client.TooOld, client.OutOfOrder:
-		// A storage that keeps the good samples has them already, and a batch is settled by a few singles.
+		// A storage that keeps the good samples has them already. For a plain batch, a few single samples decide.
 		return r.IsRegrouped && !a.Partial
 	case client.Other:
-		// The storage takes newer samples, and these series are not known as bad. So its words may mean "too old".
+		// The storage accepts newer samples, and these series are not known to be bad. So its unrecognized error may
+		// mean "too old".
 		return f.IsBehindLive && !a.IsFuture && s.Class != Bad && s.Class != Suspect
 	default:
 		return false
 	}
 }
 
-// witnessesFor asks more series where the storage may have some already: only a repeat may be refused.
+// witnessesFor returns how many series must confirm a boundary. It is more if the storage may already have some of the
+// series, because then only those repeats may be refused.
 func witnessesFor(s State, r payload.Shape) int {
 	if r.IsRegrouped && (r.MayBeRepeat || s.IsUncertain) {
 		return singlesAll
@@ -309,7 +322,8 @@ func witnessesFor(s State, r payload.Shape) int {
 	return SinglesMany
 }
 
-// reasonBelowBoundary counts a refusal in unknown words as too old, so that the log holds the samples for a replay.
+// reasonBelowBoundary returns the drop reason for the samples up to a boundary. An unrecognized error counts as too
+// old, so that the log holds the samples for a replay.
 func reasonBelowBoundary(s State, a client.Answer) string {
 	if !a.Reason.AboutTime() {
 		return string(client.TooOld)
@@ -318,8 +332,9 @@ func reasonBelowBoundary(s State, a client.Answer) string {
 	return reasonFor(s, a)
 }
 
-// searchSeries goes on with a single piece. Single samples end the search early where a wrong guess costs nothing that
-// the source would have delivered: the destination keeps the good samples, or refuses a whole batch for its time.
+// searchSeries continues the search within a single piece, by job and by series. Single samples may end the search
+// early if a wrong guess loses nothing that the source would have delivered: either the destination keeps the good
+// samples, or it refuses a whole batch for its timestamps.
 func searchSeries(s State, f Facts, a client.Answer) Verdict {
 	r, isSettled := f.Request, isKnown(s, a) && !s.IsSearchDue
 	isWholeBatch := a.Reason.AboutTime() && s.Phase != Narrowed && !isKnown(s, a) && !r.IsRegrouped && r.Series > SinglesMany
@@ -333,7 +348,7 @@ func searchSeries(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: Count, Reason: reasonFor(s, a)}
 	case f.Finding == Alike:
 		return giveUp(s, a, true)
-	case mayHaveChanged && r.MayBeRepeat: // repeats that are refused in unknown words each end at a time of their own
+	case mayHaveChanged && r.MayBeRepeat: // repeats refused with an unrecognized error end at a different time in each series
 		return Verdict{Action: Ask, N: singlesAll, Spends: f.IsCrowded}
 	case mayHaveChanged:
 		return Verdict{Action: Ask, N: SinglesFew, Spends: f.IsCrowded}
@@ -356,12 +371,13 @@ func classOf(a client.Answer) Class {
 	return Bad
 }
 
-// isKnown says whether the series were refused in this way before.
+// isKnown reports whether the series were refused in this way before.
 func isKnown(s State, a client.Answer) bool {
 	return s.Class == classOf(a) || s.Class == Suspect && a.Partial
 }
 
-// giveUp ends a search. Unless each series is certainly refused, a destination that keeps the good samples has most.
+// giveUp ends a search. isCertain means that every series of the request is refused. Otherwise a destination that keeps
+// the good samples has probably stored most of them, so they count as unconfirmed.
 func giveUp(s State, a client.Answer, isCertain bool) Verdict {
 	switch {
 	case a.Partial && !isCertain:
@@ -373,7 +389,7 @@ func giveUp(s State, a client.Answer, isCertain bool) Verdict {
 }
 
 // reasonFor returns the reason for which refused samples count as dropped. After an attempt with an unknown outcome,
-// samples that are out of order may be the destination's own.
+// out-of-order samples count as unconfirmed, because that attempt may have stored them.
 func reasonFor(s State, a client.Answer) string {
 	switch {
 	case !a.Reason.AboutTime():
