@@ -78,7 +78,7 @@ func (d *decoder) decompress(h header) error {
 	return nil
 }
 
-// appendRecord appends the next record, if it takes no more than room.
+// appendRecord appends the next record to dst. It sets isDamaged if the record is invalid or larger than room.
 func (d *decoder) appendRecord(dst []byte, kind byte, room int) []byte {
 	if kind == kindVerbatim {
 		field := d.readVerbatim()
@@ -188,7 +188,8 @@ func (d *decoder) readVerbatim() []byte {
 	return b
 }
 
-// advance moves on by the n bytes that a parser has read of a column. Parsers report damage by an n below one.
+// advance consumes the n bytes that a parser has read from a column. An n of zero or less is the parser's error, and
+// sets isDamaged.
 func (d *decoder) advance(column, n int) {
 	if n <= 0 {
 		d.isDamaged = true

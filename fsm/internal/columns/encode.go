@@ -57,7 +57,7 @@ func (e *encoder) reset() {
 	clear(e.numbers)
 }
 
-// addRecord adds the field at pos, and returns the position behind it.
+// addRecord adds the field at pos, and returns the position after it.
 func (e *encoder) addRecord(message []byte, pos int) int {
 	if head, size := measureField(message[pos:], tagSeries); size > 0 {
 		end := pos + size
@@ -73,7 +73,8 @@ func (e *encoder) addRecord(message []byte, pos int) int {
 	return pos + size
 }
 
-// addLabels adds the labels from pos on, and returns the position behind them. message ends with their series.
+// addLabels adds the labels that start at pos, and returns the position after them. message must end where their series
+// ends.
 func (e *encoder) addLabels(message []byte, pos int) int {
 	column := e.columns[refs]
 	for i := 0; ; i++ {
@@ -119,7 +120,7 @@ func (e *encoder) findOrAddLabel(message []byte, label span) uint64 {
 	return refNew
 }
 
-// addTail adds what a series has behind its labels.
+// addTail adds the part of a series that follows its labels.
 func (e *encoder) addTail(tail []byte) {
 	s, ok := parseSample(tail)
 	if !ok {
@@ -158,7 +159,7 @@ func parseSample(tail []byte) (s sample, ok bool) {
 	return s, bytes.Equal(s.appendTo(room[:0]), tail)
 }
 
-// asInteger returns a value as an integer, if that converts back to the same bits. It does not for NaN and −0.
+// asInteger returns a value as an integer, if the integer converts back to the same bits. That excludes NaN and −0.
 func asInteger(valueBits uint64) (integer int64, ok bool) {
 	value := math.Float64frombits(valueBits)
 	integer = int64(value)

@@ -37,8 +37,8 @@ const (
 	kindZero      = iota // the sample has no field for its value
 	kindInteger          // its value is in integers
 	kindFloat            // its value is in floats
-	kindOtherTail        // a series with anything else behind its labels, such as an exemplar; that is in verbatim
-	kindVerbatim         // no series, but metadata for example; all of it is in verbatim
+	kindOtherTail        // a series with anything else after its labels, such as an exemplar; that is in verbatim
+	kindVerbatim         // not a series, but for example metadata; all of it is in verbatim
 )
 
 // The references to labels.
@@ -69,7 +69,7 @@ type span struct{ start, end uint32 }
 
 var errDamaged = errors.New("body has damaged columns")
 
-// HasMagic says whether a body claims to have this format.
+// HasMagic reports whether a body claims to have this format.
 func HasMagic(body []byte) bool { return bytes.HasPrefix(body, []byte(magic)) }
 
 // DecodedLen returns the size that a body declares for its message.
