@@ -11,7 +11,8 @@ import (
 // Regrouper collects the series of many bodies of one protocol, and writes each series once, with all its samples. The
 // series keep the order of their first appearance, in which neighbours share most labels. The zero value is ready.
 //
-// Labels are read only once more, in that order, so they wait compressed. Texts of 2.0 are kept written out, as in 1.0.
+// Labels are needed only once more, in that same order, so they are stored compressed. The symbol references of 2.0 are
+// stored as full strings, as in 1.0.
 type Regrouper struct {
 	protocol Protocol
 	slots    slotTable
@@ -41,7 +42,8 @@ func (g *Regrouper) Memory() int {
 	return g.memory + g.items.blocks.len*itemBlockBytes + len(g.openHeads) + len(g.others)
 }
 
-// Sum is equal for two Regroupers only if they have the same series in the same order, with samples at the same times.
+// Sum returns a checksum of the series, their order, and the oldest time and number of the samples that each body added
+// to them.
 func (g *Regrouper) Sum() uint64 { return g.sum }
 
 // Add adds all series of a scanned or indexed body whose labels are in order.
@@ -95,7 +97,8 @@ func (g *Regrouper) addSeries(r *Request, i int) {
 	}
 }
 
-// readHead writes the head of series i to g.head, the labels first. rest walks over the fields that may be items.
+// readHead writes the head of series i to g.head: its labels, then its other fields except samples and exemplars. It
+// returns the size of the labels, and an iterator over the fields that may be samples or exemplars.
 func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 	s := &r.Series[i]
 	rest, g.head = r.fieldsOf(s), g.head[:0]
@@ -155,7 +158,7 @@ type PartLimits struct {
 	Stored  int // an aim: the size is known only after compression
 }
 
-// Regrouped is a body with the series from number From up to, but without, To.
+// Regrouped is a body with the series numbered From to To-1.
 type Regrouped struct {
 	Part
 	From, To int
@@ -186,8 +189,8 @@ func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Se
 	}
 }
 
-// eachHead lists the heads with the numbers of their slots. Each block gets new memory, because the symbols of a 2.0
-// body refer to it.
+// eachHead iterates over the heads and their slot numbers. It decompresses each block into new memory, because the
+// symbols of a 2.0 body keep pointing into it.
 func (g *Regrouper) eachHead() iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		n := 0

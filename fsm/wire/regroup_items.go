@@ -5,8 +5,9 @@ import (
 	"math/bits"
 )
 
-// itemStore has the samples and exemplars of a Regrouper, and gives each back byte for byte. A plain sample is kept as
-// its difference to the one before: a mark, the change of the step if there is one, and the bytes in which the values differ.
+// itemStore holds the samples and exemplars of a Regrouper, and returns each byte for byte. A plain sample is stored as
+// its difference from the previous one: a mark byte, the change of the time step if any, and the bytes in which the
+// values differ.
 type itemStore struct {
 	blocks paged[itemBlock]
 	origin int64 // the time of the first plain sample, from which each series begins
@@ -32,7 +33,8 @@ type plainSample struct {
 	time, step int32 // milliseconds since the origin, and since the sample before
 }
 
-// The lowest three bits of a mark count the equal bytes at the low end of two values, and the next four the bytes that follow.
+// In a mark, the lowest three bits count the low bytes that are equal in both values, and the next four bits count the
+// differing bytes that are stored.
 const (
 	markNewStep    = 0x80
 	markVerbatim   = 0xff // a whole field follows
@@ -131,7 +133,7 @@ func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
 	return valueBits, r.origin + int64(time)
 }
 
-// readPlainSample reads a field if appendPlainSample would write the same bytes.
+// readPlainSample parses a field as a sample. isPlain is true only if appendPlainSample would write the same bytes.
 func readPlainSample(field []byte) (valueBits uint64, ms int64, isPlain bool) {
 	const valueBytes, sixByteTimeMin = 9, 1 << 35
 	valueBits, ms, end := readUsualSample(field, 0)

@@ -41,15 +41,16 @@ func (p *paged[T]) add(element T) int {
 type slotTable struct {
 	paged[slot]
 	index []uint32 // numbers of slots, counted from 1, by linear probing; its length is a power of two
-	next  int      // the slot behind the last one that was found
+	next  int      // the slot after the last one that was found
 }
 
-// find returns nil for a new series.
+// find returns the latest slot of a series, or nil if the series is new.
 func (t *slotTable) find(key xxh3.Uint128) *slot {
 	if t.len == 0 {
 		return nil
 	}
-	// A scrape lists its series in the same order as the last one, which saves two misses of the CPU's cache.
+	// A scrape lists its series in the same order as the previous one. Trying the next slot first saves two CPU cache
+	// misses.
 	n := t.next
 	if n >= t.len || t.at(n).key != key || t.at(n).isReplaced {
 		n = int(*t.placeOf(key)) - 1

@@ -17,7 +17,7 @@ type regroupedWriter struct {
 	skips  bool // the part is a run of skipped series
 }
 
-// isFull says whether the body must end before the next series.
+// isFull reports whether the body must end before the next series.
 func (w *regroupedWriter) isFull(next *slot, headBytes int) bool {
 	const sampleBytes = 18
 	decoded := w.bodyBytes() + headBytes + sampleBytes*int(next.samples)

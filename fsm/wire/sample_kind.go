@@ -24,13 +24,13 @@ type Sample struct {
 	Kind SampleKind
 }
 
-// IsUp says whether the series is one of the metric `up`. Scan finds that out, Index does not.
+// IsUp reports whether the series belongs to the metric `up`. Only Scan determines that; Index does not.
 func (s *Series) IsUp() bool { return s.up }
 
-// HasStaleMarker says whether a sample or histogram of the series is a stale marker.
+// HasStaleMarker reports whether a sample or histogram of the series is a stale marker.
 func (s *Series) HasStaleMarker() bool { return s.stale }
 
-// Reading is a sample with its value. That of a native histogram is its count of observations.
+// Reading is a sample with its value. For a native histogram, the value is its count of observations.
 type Reading struct {
 	Sample
 	Value float64
@@ -86,9 +86,8 @@ func histogramCountOf(f *fields) (count float64) {
 	return count
 }
 
-// KeepOnly makes Parts write series i with the samples at these times, which must be ascending, and with no others. It
-// replaces what DropUpTo has said about the series, until the next call of DropUpTo. Without times the series is left
-// out.
+// KeepOnly makes Parts write only the samples of series i that have the given times, which must be ascending. If times
+// is empty, the series is omitted. It overrides DropUpTo for this series, until the next call of DropUpTo.
 func (r *Request) KeepOnly(i int, times []int64) {
 	if len(r.cutoffs) == 0 {
 		r.cutoffs = append(r.cutoffs, make([]cutoff, len(r.Series))...)
@@ -112,8 +111,8 @@ func sampleValueOf(f *fields, k seriesField) (value float64) {
 	return value
 }
 
-// IsAlert says whether a metric is one in which Prometheus records its own alerts.
+// IsAlert reports whether a metric is one in which Prometheus records its own alerts.
 func IsAlert(metric string) bool { return metric == "ALERTS" || metric == "ALERTS_FOR_STATE" }
 
-// IsRule says whether a metric has the name of a recording rule. Prometheus reserves the colon for these.
+// IsRule reports whether a metric has the name of a recording rule. Prometheus reserves the colon for these.
 func IsRule(metric string) bool { return strings.Contains(metric, ":") }

@@ -28,8 +28,9 @@ type Selection struct {
 // Everything returns the selection of a whole body.
 func Everything() Selection { return Selection{From: math.MinInt64, To: math.MaxInt64} }
 
-// Select writes a part of the body as a new decoded body, in dst's memory. A series that loses all its samples is left
-// out. Exemplars go with the newest samples, so that selections of adjoining times have each of them once.
+// Select writes a part of the body as a new decoded body, in dst's memory. It omits a series that loses all its
+// samples. Exemplars stay with the newest sample of their series, so that selections of adjacent time ranges contain
+// each exemplar once.
 func (r *Request) Select(dst []byte, sel Selection) (raw []byte, counts Counts) {
 	w := &r.writer
 	w.reset()
@@ -51,7 +52,7 @@ func (r *Request) Select(dst []byte, sel Selection) (raw []byte, counts Counts) 
 	return raw, counts
 }
 
-// takesWhole says whether the selection changes nothing in a series.
+// takesWhole reports whether the selection changes nothing in a series.
 func (sel *Selection) takesWhole(c *Counts) bool {
 	return c.Samples() > 0 && sel.From <= c.MinTime && c.MaxTime <= sel.To &&
 		(sel.Pick == AllSamples || c.Samples() == 1) && c.Histograms+c.Exemplars+c.Metadata == 0

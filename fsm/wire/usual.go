@@ -46,7 +46,7 @@ func locateUsualLabel(b []byte, pos int) (l labelSpan, ok bool) {
 	return labelSpan{span{int32(name), int32(nameEnd)}, span{int32(value), int32(end)}}, nameEnd > 0 && valueEnd == end
 }
 
-// skipUsualLabels returns the position behind the labels at pos, in a series that was checked before.
+// skipUsualLabels returns the position after the labels at pos, in a series that was checked before.
 func skipUsualLabels(b []byte, pos int) int {
 	for {
 		_, end := locateUsualField(b, pos, tagLabel)
@@ -57,8 +57,9 @@ func skipUsualLabels(b []byte, pos int) int {
 	}
 }
 
-// readUsualSample reads the sample at pos if it consists of its value, a present-day time, and perhaps such a start
-// time. Encoders leave out a value of zero. It returns the position behind the sample, or zero.
+// readUsualSample reads the sample at pos if it has the usual encoding: a value, which encoders omit if it is zero, a
+// present-day timestamp, and optionally a present-day start timestamp. end is the position after the sample, or zero
+// for any other encoding.
 func readUsualSample(b []byte, pos int) (valueBits uint64, ms int64, end int) {
 	const timeBytes, valueBytes = 1 + 6, 1 + 8
 	pos, end = locateUsualField(b, pos, tagSample)
@@ -109,8 +110,8 @@ type usualLabels struct {
 	naming namingLabels
 }
 
-// knownIdentity is the identity of an earlier series of the body. Nearly always the next series has the same labels
-// for it.
+// knownIdentity caches the identity of an earlier series of the body. The next series nearly always has the same naming
+// labels.
 type knownIdentity struct {
 	naming    namingLabels
 	isReplica [len(namingLabels{}.fields)]bool
@@ -118,9 +119,9 @@ type knownIdentity struct {
 	isSet     bool
 }
 
-// checkUsualLabels reads the labels from pos on into s.usual, and returns the position behind them. It returns zero
-// unless they have the usual encoding and no fault: they are in order, none is empty, all are UTF-8, and one is the
-// metric name. No other loop runs as often as this one.
+// checkUsualLabels reads the labels that start at pos into s.usual, and returns the position after them. It returns
+// zero unless they have the usual encoding and are valid: sorted, not empty, UTF-8, and including the metric name. This
+// is the hottest loop.
 func (s *scanner) checkUsualLabels(b []byte, pos int) int {
 	s.usual.metric, s.usual.naming.count = span{}, 0
 	// The tags and lengths of short labels are ASCII, so a run of such labels is checked for UTF-8 as one text.
@@ -189,7 +190,7 @@ func nameAt(b []byte, pos int) string {
 	return stringView(b[start:end])
 }
 
-// appendUsualLabels appends the labels of which b consists. They have passed checkUsualLabels.
+// appendUsualLabels appends the labels in b, which must contain only labels that have passed checkUsualLabels.
 func appendUsualLabels(dst []Label, b []byte) []Label {
 	for pos := 0; pos < len(b); {
 		start, end := locateUsualField(b, pos, tagLabel)
@@ -240,7 +241,7 @@ func (s *scanner) readUsualSeries(series *Series) (isRead bool, err error) {
 	return true, nil
 }
 
-// hasLabelFrom says whether one of the fields of a series from pos on is a label.
+// hasLabelFrom reports whether one of the fields of a series from pos on is a label.
 func hasLabelFrom(b []byte, pos int) bool {
 	if _, end := locateUsualField(b, pos, tagSample); end == len(b) {
 		return false
@@ -266,7 +267,7 @@ func (s *scanner) hasKnownIdentity() bool {
 	return true
 }
 
-// learnIdentity makes the identity of the series in s.usual the known one.
+// learnIdentity computes the identity of the series in s.usual, and caches it in s.known.
 func (s *scanner) learnIdentity() (err error) {
 	raw := s.r.raw
 	s.known = knownIdentity{naming: s.usual.naming, isSet: true}
