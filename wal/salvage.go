@@ -11,12 +11,12 @@ import (
 	"slices"
 )
 
-// Salvage calls fn for each entry of a damaged log that is still whole, in the order of their indexes, and passes over
-// all others. It needs neither the file "first" nor the headers of the segments. An entry's data is valid until fn
-// returns. Salvage changes nothing, and no node may use the directory.
+// Salvage calls fn for each intact entry of a damaged log, in index order, and skips all other entries. It needs
+// neither the file "first" nor the segment headers. An entry's data is valid until fn returns. Salvage changes nothing,
+// and no node may be using the directory.
 //
-// first and last are the bounds that the log is known to have had, or 0. Entries that are missing behind the last whole
-// one are noticed only if the log was closed after them.
+// first and last are the bounds that the log is known to have had, or 0. Entries missing after the last intact one are
+// detected only if the log was closed after they were written.
 func Salvage(dir string, fn func(Entry) error) (first, last uint64, err error) {
 	found, err := surveyLeniently(dir)
 	if err != nil {
@@ -64,7 +64,7 @@ func surveyLeniently(dir string) (survey, error) {
 	return found, err
 }
 
-// salvageSegment calls fn for the whole frames of a segment up to the index end.
+// salvageSegment calls fn for the intact frames of a segment, up to index end.
 func salvageSegment(dir string, name segmentName, end uint64, fn func(frame) error) error {
 	file, err := osFS{}.Open(OpOpen, filepath.Join(dir, name.String()), os.O_RDONLY)
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// syncsRemembered is how many syncs the usual time is taken from. A single slow one does not move their median.
+	// syncsRemembered is the number of syncs from which the median is taken, so that a single slow sync has no effect.
 	syncsRemembered = 9
-	// syncMemory is how long a sync says something about the disk.
+	// syncMemory is how long after the last sync the median is still reported.
 	syncMemory = 5 * time.Minute
 )
 
