@@ -130,7 +130,7 @@ func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
 
 // lag returns how long the first batch after the common cursor has waited beyond the deadline, and that batch.
 func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duration, *backlog.Batch) {
-	first, err := d.egress.firstBehind(ctx, dest.Cursor)
+	first, err := d.egress.firstBatchAfter(ctx, dest.Cursor)
 	if err != nil || first == nil {
 		return 0, nil
 	}
@@ -310,8 +310,8 @@ func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool
 	return lag > overtakeAge
 }
 
-// firstBehind returns the first batch with samples after an index, or nil. It reads at most ageSearchMax entries.
-func (e *Egress) firstBehind(ctx context.Context, index uint64) (*backlog.Batch, error) {
+// firstBatchAfter returns the first batch with samples after an index, or nil. It reads at most ageSearchMax entries.
+func (e *Egress) firstBatchAfter(ctx context.Context, index uint64) (*backlog.Batch, error) {
 	return e.log.First(ctx, backlog.Lane{}, index, min(e.options.State.Applied(), index+ageSearchMax), true)
 }
 
@@ -323,14 +323,14 @@ func (e *Egress) describeOvertaken(dest *fsm.Destination) *Overtaken {
 	}
 	timeBehind := func(index uint64) time.Time {
 		at := int64(math.MaxInt64)
-		if first, err := e.firstBehind(context.Background(), index); err == nil && first != nil {
+		if first, err := e.firstBatchAfter(context.Background(), index); err == nil && first != nil {
 			at = max(first.Counts.MinTime, 1)
 		}
 		return time.UnixMilli(min(at, e.options.Now().UnixMilli()))
 	}
 	o := &Overtaken{From: timeBehind(parts[0].Cursor), To: timeBehind(parts[len(parts)-1].To), FreshTo: timeBehind(dest.Cursor)}
 	last := parts[len(parts)-1]
-	if live, err := e.firstBehind(context.Background(), last.To); err == nil && (live == nil || live.Index > dest.Cursor) {
+	if live, err := e.firstBatchAfter(context.Background(), last.To); err == nil && (live == nil || live.Index > dest.Cursor) {
 		o.FreshTo = timeBehind(last.Cursor) // nothing was delivered since the jump
 	}
 	for _, part := range parts {

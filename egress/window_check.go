@@ -105,7 +105,7 @@ func (e *Egress) checkProbeInTurn(ctx context.Context, name string, at time.Time
 	}
 	dest = dest.WithoutReplay()
 	_, lowest := backlog.Lowest(&dest)
-	first, err := e.firstBehind(ctx, lowest)
+	first, err := e.firstBatchAfter(ctx, lowest)
 	if err != nil {
 		return err
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// stepDoubt is how long a forward step of the node's clock is distrusted. The samples cannot confirm such a step,
-// because a source may share the faulty clock.
-const stepDoubt = 10 * time.Minute
+// clockStepDistrust is how long a forward step of the node's clock is distrusted. The samples cannot confirm such a
+// step, because a source may share the faulty clock.
+const clockStepDistrust = 10 * time.Minute
 
 // Clock estimates the current time in two ways: from the node's clock, and from the timestamps of arriving samples.
 type Clock struct {
@@ -41,7 +41,7 @@ func (c *Clock) Present() (earliest, latest int64) {
 		return math.MinInt64 / 2, math.MaxInt64 / 2
 	}
 	now, since := c.Now().UnixMilli(), time.Since(c.wallAt)
-	if since >= stepDoubt || !IsLater(now, c.wall, since+fsm.FutureMax) {
+	if since >= clockStepDistrust || !IsLater(now, c.wall, since+fsm.FutureMax) {
 		c.wall, c.wallAt, since = now, time.Now(), 0
 	}
 	ofSamples := c.newest + time.Since(c.arrived).Milliseconds()
@@ -55,8 +55,8 @@ type groupClock struct {
 }
 
 // readNewest returns the newest sample time of all groups. It ignores a group whose time is ahead of the node's once
-// that group has been silent for stepDoubt while another one sends. Only the group's own sources could correct its
-// time, so it would otherwise stay in the future.
+// that group has been silent for clockStepDistrust while another one sends. Only the group's own sources could correct
+// its time, so it would otherwise stay in the future.
 func (c *Clock) readNewest() (newest int64) {
 	var lastHeard time.Time
 	groups, now := map[fsm.GroupID]groupClock{}, c.Now().UnixMilli()
@@ -74,7 +74,7 @@ func (c *Clock) readNewest() (newest int64) {
 	}
 	c.groups = groups
 	for _, g := range groups {
-		if lastHeard.Sub(g.since) < stepDoubt || !IsLater(g.newest, now, fsm.FutureMax) {
+		if lastHeard.Sub(g.since) < clockStepDistrust || !IsLater(g.newest, now, fsm.FutureMax) {
 			newest = max(newest, g.newest)
 		}
 	}

@@ -159,12 +159,12 @@ func (d droppedPeriods) add(b *backlog.Batch) {
 	d[b.Group] = p
 }
 
-// gaps returns a gap for each group, or a single gap for all groups if there are more than groupsApartMax.
+// gaps returns a gap for each group, or a single gap for all groups if there are more than separateGapsMax.
 func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
 	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
 		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})
 	}
-	if len(gaps) <= groupsApartMax {
+	if len(gaps) <= separateGapsMax {
 		return gaps
 	}
 	all := fsm.GapRecord{Destination: destination, Period: gaps[0].Period, Cause: cause}

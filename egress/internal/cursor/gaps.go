@@ -24,8 +24,8 @@ const (
 	busyWait = 30 * time.Second
 	// intervalMax is the scrape interval that is assumed, as an upper bound, for a group whose interval is not known.
 	intervalMax = 2 * time.Minute
-	// groupsApartMax is the most groups for which one drop records separate gaps.
-	groupsApartMax = 256
+	// separateGapsMax is the most groups for which one drop records separate gaps.
+	separateGapsMax = 256
 )
 
 // loss is an uninterrupted run of a group's batches that did not reach the destination.

@@ -21,8 +21,8 @@ const (
 	// wait again for rejoinAgain.
 	rejoinWithin = time.Second
 	rejoinAgain  = 30 * time.Second
-	// floodPart says how much of a stretch one tenant may fill while a destination is behind: 4 means a quarter.
-	floodPart = 4
+	// dominantShare says how much of a stretch one tenant may fill while a destination is behind: 4 means a quarter.
+	dominantShare = 4
 	// leadMax is how far, in sample time, the common cursor may get ahead of a lane that writes to the same database.
 	// After an outage the common lane could otherwise deliver its backlog first, and a storage without an out-of-order
 	// window would refuse the other lane's backlog as too old. Beyond twice leadMax, waiting no longer saves anything.
@@ -211,7 +211,7 @@ func (l *Lanes) DominantTenant(accounts []*payload.Account) (id fsm.GroupID, isF
 		return id, false
 	}
 	for _, a := range accounts {
-		if _, found := l.find(a.Group); found == nil && floodPart*byTenant[a.Group.Tenant] > all {
+		if _, found := l.find(a.Group); found == nil && dominantShare*byTenant[a.Group.Tenant] > all {
 			return a.Group, true
 		}
 	}

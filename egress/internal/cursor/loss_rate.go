@@ -12,9 +12,9 @@ const (
 	// The last minute is counted in minuteSlots slots.
 	minuteSlots = 6
 	slotTime    = time.Minute / minuteSlots
-	// quietPercent is the share of a minute's samples that may be lost without a report. A few series that a second
-	// sender also writes can explain that much.
-	quietPercent = 1
+	// toleratedLossPercent is the share of a minute's samples that may be lost without a report. A few series that a
+	// second sender also writes can explain that much.
+	toleratedLossPercent = 1
 )
 
 // lossRates tracks, for each group of a lane, how many samples of the last minute were dropped as out of order. The
@@ -28,7 +28,7 @@ type lossRate struct {
 
 type lossSlot struct{ number, samples, lost uint64 }
 
-// observe adds the lane's next account, and reports whether its group now loses more than quietPercent.
+// observe adds the lane's next account, and reports whether its group now loses more than toleratedLossPercent.
 func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge bool) {
 	if len(rates) > fsm.GroupsMax {
 		clear(rates)
@@ -59,7 +59,7 @@ func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge
 			loss.Lost += s.lost
 		}
 	}
-	return loss, lost > 0 && 100*loss.Lost > quietPercent*loss.Samples
+	return loss, lost > 0 && 100*loss.Lost > toleratedLossPercent*loss.Samples
 }
 
 // mayBeRepeat reports whether the storage may already have an account's samples. An earlier leader may have delivered

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// passedMemory is how long an accepted request counts as evidence that its size is allowed.
-	passedMemory = time.Minute
+	// acceptedMemory is how long an accepted request counts as evidence that its size is allowed.
+	acceptedMemory = time.Minute
 	// limitedPart sets how long a request gets 429 before its size is suspected: max_backoff/limitedPart, a second by
 	// default.
 	limitedPart = 5
@@ -20,9 +20,9 @@ const (
 // help only in the first case, and make the last one worse. So waiting is tried first, and the limit is never lowered
 // below a size that was recently accepted.
 type burst struct {
-	limit    learnedLimit
-	passed   int // samples of the largest request that was accepted lately
-	passedAt time.Time
+	limit      learnedLimit
+	accepted   int // samples of the largest request that was accepted lately
+	acceptedAt time.Time
 	// waited is how long the tenant's last run of 429 responses lasted, if it ended without a request being halved.
 	waited       time.Duration
 	limitedSince time.Time // the first 429 since a request was accepted or halved
@@ -38,19 +38,19 @@ func (p *Pace) burstOf(tenant string) *burst {
 		b = &burst{}
 		p.bursts[tenant] = b
 	}
-	if time.Since(b.passedAt) > passedMemory {
-		b.passed = 0
+	if time.Since(b.acceptedAt) > acceptedMemory {
+		b.accepted = 0
 	}
 	return b
 }
 
-func (b *burst) recordPassed(samples int) {
-	if samples >= b.passed {
-		b.passed = samples
-		b.passedAt = time.Now()
+func (b *burst) recordAccepted(samples int) {
+	if samples >= b.accepted {
+		b.accepted = samples
+		b.acceptedAt = time.Now()
 	}
 	if !b.limitedSince.IsZero() {
-		b.waited = min(time.Since(b.limitedSince), passedMemory)
+		b.waited = min(time.Since(b.limitedSince), acceptedMemory)
 		b.limitedSince = time.Time{}
 	}
 }
@@ -68,7 +68,7 @@ func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Durat
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.burstOf(tenant)
-	return int(samples) <= b.passed || limitedFor < max(p.limits.MaxBackoff/limitedPart, b.waited)
+	return int(samples) <= b.accepted || limitedFor < max(p.limits.MaxBackoff/limitedPart, b.waited)
 }
 
 // RecordTooMany records that waiting has not helped a request of this size, and limits the tenant's requests to half of
@@ -78,8 +78,8 @@ func (p *Pace) RecordTooMany(tenant string, samples uint64) {
 	defer p.mu.Unlock()
 	b := p.burstOf(tenant)
 	b.limitedSince = time.Time{}
-	if int(samples) > b.passed {
-		b.limit.lower(max(int(samples/2), b.passed, SamplesSmall))
+	if int(samples) > b.accepted {
+		b.limit.lower(max(int(samples/2), b.accepted, SamplesSmall))
 	}
 }
 

@@ -61,16 +61,16 @@ func (g *Gate) TakePeak() int {
 	return peak
 }
 
-// look is one pass over the waiting requests. It also collects how soon another pass could admit more of them.
-type look struct {
+// admissionPass is one pass over the waiting requests. It also collects how soon another pass could admit more of them.
+type admissionPass struct {
 	now     time.Time
 	room    load          // what may be in flight
 	overdue time.Duration // after this time a request hangs
 	again   time.Duration // zero: only a change of the gate can let more in
 }
 
-// awaits reports whether at is in the future, and if so schedules another pass for that time.
-func (l *look) awaits(at time.Time) bool {
+// isPending reports whether at is in the future, and if so schedules another pass for that time.
+func (l *admissionPass) isPending(at time.Time) bool {
 	left := at.Sub(l.now)
 	if left <= 0 {
 		return false
@@ -83,7 +83,7 @@ func (l *look) awaits(at time.Time) bool {
 
 // fits reports whether a request fits in addition to the given load. A request that was planned when more was allowed
 // in flight counts with the current normal size. Otherwise it would have to be sent alone.
-func (l *look) fits(t *Ticket, beside load) bool {
+func (l *admissionPass) fits(t *Ticket, beside load) bool {
 	hasBytes := beside.bytes+min(t.size.Stored, l.room.bytes/flightParts) <= l.room.bytes
 	hasSamples := beside.samples+min(int(t.size.Samples), l.room.samples/flightParts) <= l.room.samples
 	return hasBytes && hasSamples
@@ -97,7 +97,7 @@ func (g *Gate) change(do func()) {
 	if g.timer != nil {
 		g.timer.Stop()
 	}
-	l := &look{now: time.Now(), room: g.pace.room(), overdue: overdueAfter + 2*g.pace.Slowest()}
+	l := &admissionPass{now: time.Now(), room: g.pace.room(), overdue: overdueAfter + 2*g.pace.Slowest()}
 	for t := g.choose(l); t != nil; t = g.choose(l) {
 		g.admit(t)
 	}
@@ -107,7 +107,7 @@ func (g *Gate) change(do func()) {
 }
 
 // choose returns the next request to be sent, or nil.
-func (g *Gate) choose(l *look) (best *Ticket) {
+func (g *Gate) choose(l *admissionPass) (best *Ticket) {
 	g.busy = slices.DeleteFunc(g.busy, func(q *Queue) bool { return len(q.waiting) == 0 })
 	for _, q := range g.busy {
 		t := q.choose(l)
@@ -128,24 +128,24 @@ func (g *Gate) choose(l *look) (best *Ticket) {
 
 // mustYield reports whether a lane must leave the link to the live samples. Connections share a link equally, and live
 // requests are sent one at a time, so even one other request would take half of the bandwidth from them.
-func (g *Gate) mustYield(q *Queue, l *look) bool {
+func (g *Gate) mustYield(q *Queue, l *admissionPass) bool {
 	mayYield := q.isOvertaken || q.isLate
 	if !mayYield || !g.isLiveLate {
 		return false
 	}
-	if !l.awaits(g.liveSeen.Add(l.overdue)) { // the live samples hang, or wait for this lane
+	if !l.isPending(g.liveSeen.Add(l.overdue)) { // the live samples hang, or wait for this lane
 		return false
 	}
-	return len(q.inFlight) > 0 || l.awaits(q.lastEnd.Add(yieldMax))
+	return len(q.inFlight) > 0 || l.isPending(q.lastEnd.Add(yieldMax))
 }
 
 // hasRoomLeftFor reports whether a request of a lane other than the live one may be sent now.
-func (g *Gate) hasRoomLeftFor(next *Ticket, l *look) bool {
+func (g *Gate) hasRoomLeftFor(next *Ticket, l *admissionPass) bool {
 	var others load
 	requests := 0
 	isOnlyLive := true
 	for _, t := range g.inFlight {
-		isHanging := !l.awaits(t.since.Add(l.overdue))
+		isHanging := !l.isPending(t.since.Add(l.overdue))
 		if isHanging {
 			continue
 		}

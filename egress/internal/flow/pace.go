@@ -166,7 +166,7 @@ func (p *Pace) recordDelivered(d departure, a client.Answer) {
 	p.delivered.stored += int64(d.size.Stored)
 	p.delivered.sent += int64(a.Bytes)
 	p.delivered.samples += int64(d.size.Samples)
-	p.burstOf(d.tenant).recordPassed(int(d.size.Samples))
+	p.burstOf(d.tenant).recordAccepted(int(d.size.Samples))
 	took := max(a.Took, time.Microsecond)
 	if p.base == 0 || took < p.base || d.wasAlone { // wasAlone: the destination has become slow, whatever the size
 		p.base = took

@@ -93,14 +93,14 @@ func (q *Queue) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) 
 func (q *Queue) Leave(t *Ticket) { q.gate.change(func() { q.gate.release(t) }) }
 
 // choose returns the request that the lane wants to send next, or nil.
-func (q *Queue) choose(l *look) (best *Ticket) {
-	if l.awaits(q.all.until) {
+func (q *Queue) choose(l *admissionPass) (best *Ticket) {
+	if l.isPending(q.all.until) {
 		return nil
 	}
 	isFailing := q.health.IsFailing()
 	isFull := false
 	for _, t := range q.waiting {
-		if own := q.tenants[t.group.Tenant]; own != nil && l.awaits(own.until) {
+		if own := q.tenants[t.group.Tenant]; own != nil && l.isPending(own.until) {
 			continue
 		}
 		if len(q.inFlight) > 0 && !isFull {
@@ -110,7 +110,7 @@ func (q *Queue) choose(l *look) (best *Ticket) {
 			return t
 		}
 		// A full lane gets another request only if all that are in flight hang, and only for another group.
-		if isFull && l.awaits(q.inFlight[len(q.inFlight)-1].since.Add(l.overdue)) {
+		if isFull && l.isPending(q.inFlight[len(q.inFlight)-1].since.Add(l.overdue)) {
 			return nil
 		}
 		if slices.ContainsFunc(q.inFlight, func(other *Ticket) bool { return other.group == t.group }) {

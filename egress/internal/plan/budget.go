@@ -14,7 +14,7 @@ const (
 	residentFactor = 4
 	// shortageMemory is how long a shortage of memory is reported. By then the next window has shown whether it
 	// persists.
-	shortageMemory = regroupRest + 2*time.Minute
+	shortageMemory = regroupPause + 2*time.Minute
 )
 
 // Budget is the memory for the windows of a destination. The zero value allows windowMemoryMin.

@@ -153,7 +153,7 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 
 // mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks.
 func (p *planner) mayPlanMore(bytes int) bool {
-	if p.Share.isShort() && !p.Health.IsAccepting() {
+	if p.Share.isOversubscribed() && !p.Health.IsAccepting() {
 		return bytes == 0
 	}
 	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
@@ -278,7 +278,7 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 			return entry, nil
 		}
 		entry.Time = min(entry.Time, present) // a clock that was ahead at the time must not make future samples trusted now
-		next.isFull = entry.Kind == backlog.Accepted && !p.takes(next, entry)
+		next.isFull = entry.Kind == backlog.Accepted && !p.tryAddBatch(next, entry)
 		if next.isFull {
 			p.reader.Unread()
 			return nil, nil

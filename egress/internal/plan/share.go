@@ -23,8 +23,8 @@ func NewShare() *Share { return &Share{reading: make(chan struct{}, 1)} }
 // SetLanes sets the number of isolated lanes.
 func (s *Share) SetLanes(n int) { s.lanes.Store(int64(n)) }
 
-// isShort reports whether there are more than fsm.TenantsMax lanes, so that they have to share.
-func (s *Share) isShort() bool { return s != nil && s.lanes.Load() > fsm.TenantsMax }
+// isOversubscribed reports whether there are more than fsm.TenantsMax lanes, so that they have to share.
+func (s *Share) isOversubscribed() bool { return s != nil && s.lanes.Load() > fsm.TenantsMax }
 
 // partOf scales a lane's limit in bytes down to its share.
 func (s *Share) partOf(bytes int) int {
@@ -36,7 +36,7 @@ func (s *Share) partOf(bytes int) int {
 
 // awaitTurn waits until the lane may read the log. The caller must call done, unless there is an error.
 func (s *Share) awaitTurn(ctx context.Context) (done func(), err error) {
-	if !s.isShort() {
+	if !s.isOversubscribed() {
 		return func() {}, nil
 	}
 	select {

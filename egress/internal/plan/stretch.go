@@ -97,9 +97,9 @@ func (s *stretch) hasTooManyEntries() bool {
 	return entries >= stretchEntriesMax || s.bookkeeping >= bookkeepingMax
 }
 
-// takes adds a batch to a stretch, and returns false if the batch does not fit. A window resumed from an earlier leader
-// ignores the usual size limits, unless that leader had much more memory.
-func (p *planner) takes(next *stretch, b *backlog.Batch) bool {
+// tryAddBatch adds a batch to a stretch, and returns false if the batch does not fit. A window resumed from an earlier
+// leader ignores the usual size limits, unless that leader had much more memory.
+func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
 	case len(next.accounts) == 0:
@@ -175,7 +175,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 		} else if next.isBehind || next.due != nil {
 			span, isOpen := p.Repeats.Span(b.Group.Tenant)
 			savesBytes := !next.isQuick || next.due != nil
-			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isShort() {
+			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isOversubscribed() {
 				part.span = span
 			}
 			if isOpen {

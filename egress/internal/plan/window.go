@@ -21,8 +21,8 @@ const (
 	level7SamplesMax = 4 << 20
 	// regroupedDecodedMax limits the decoded size of a regrouped request. A larger request would not compress better.
 	regroupedDecodedMax = 1 << 20
-	// regroupRest is for how long nothing is regrouped after a window that has saved nothing.
-	regroupRest = 5 * time.Minute
+	// regroupPause is for how long nothing is regrouped after a window that has saved nothing.
+	regroupPause = 5 * time.Minute
 )
 
 // window is the regrouped part of a stretch. Its series are numbered through all its groups.
@@ -96,7 +96,7 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 func (p *planner) placeWindow(ctx context.Context, next *stretch, plan *plan) error {
 	w := next.window
 	if w.memory >= p.Budget.windowMemory() && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
-		p.regroupAgain = time.Now().Add(regroupRest)
+		p.regroupAgain = time.Now().Add(regroupPause)
 		p.Budget.shortage.Store(&shortage{w.series, time.Now()})
 	}
 	sum, record := uint64(0), &w.progress.Record

@@ -47,7 +47,7 @@ func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payloa
 	case s.untried != nil:
 		try(s.untried, true)
 	}
-	return s.isBehindPiece, err
+	return s.isPastPiece, err
 }
 
 // aheadSearch is one call of Ahead.
@@ -59,9 +59,9 @@ type aheadSearch struct {
 	decoder   *payload.Decoder
 	random    *chance.Source
 
-	isBehindPiece bool // the search has passed the refused piece
-	bytesRead     int  // since then
-	isDone        bool // try has returned false
+	isPastPiece bool // the search has passed the refused piece
+	bytesRead   int  // since then
+	isDone      bool // try has returned false
 
 	followed   uint64 // the series whose later samples are the candidates
 	candidates uint
@@ -76,7 +76,7 @@ type aheadSearch struct {
 // visit examines the next waiting batch, and reports whether the search should continue.
 func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	if b.Index > s.refused.Account.Index {
-		s.isBehindPiece = true
+		s.isPastPiece = true
 		s.bytesRead += len(b.Body)
 	}
 	isNear := s.bytesRead < nearBytes && !backlog.IsLater(b.BelievedTime(), s.refused.Counts.MaxTime, nearTime)
@@ -116,7 +116,7 @@ func (s *aheadSearch) mayHaveEnded(b *backlog.Batch) bool {
 // isFirstOlder reports whether at is the first timestamp after the refused piece that is older than the refused sample.
 // That means the source's clock was set back, and the refused sample was in the future.
 func (s *aheadSearch) isFirstOlder(at int64) bool {
-	return s.isBehindPiece && at < s.refusedAt && s.previous >= s.refusedAt
+	return s.isPastPiece && at < s.refusedAt && s.previous >= s.refusedAt
 }
 
 // considerOther gives each series that the refused piece does not have the same chance to be chosen.

@@ -70,9 +70,9 @@ type Check struct {
 	RecordAnswer func(client.Answer) bool
 }
 
-// goingFirst removes a probe's log index. The probe then goes first at the gate instead of waiting for the rest of its
-// window, and does not count for the measured speed.
-func goingFirst(r *payload.Request) *payload.Request {
+// withoutLogIndex removes a probe's log index. The probe then goes first at the gate instead of waiting for the rest of
+// its window, and does not count for the measured speed.
+func withoutLogIndex(r *payload.Request) *payload.Request {
 	r.Pieces[0].Account = &payload.Account{Group: r.Group()}
 	return r
 }
@@ -199,7 +199,7 @@ func (d *database) choose(age time.Duration, than, from int64) (chosen reference
 
 // repeatOf returns the check that repeats a reference.
 func (c *Claim) repeatOf(ref reference) Check {
-	return Check{goingFirst(ref.repeat()), func(a client.Answer) bool { return c.recordRepeat(ref, a) }}
+	return Check{withoutLogIndex(ref.repeat()), func(a client.Answer) bool { return c.recordRepeat(ref, a) }}
 }
 
 func (c *Claim) scopeOf(ref reference) scope {

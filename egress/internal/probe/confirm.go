@@ -270,7 +270,7 @@ func (t *WindowTest) takeStep(r *testSeries, confirmed time.Duration) Check {
 	defer c.mu.Unlock()
 	c.aheadTo = max(c.aheadTo, at) // before the response, which may get lost
 	c.aheadBy = max(c.aheadBy, confirmed)
-	return Check{goingFirst(step), func(a client.Answer) bool {
+	return Check{withoutLogIndex(step), func(a client.Answer) bool {
 		if isAccepted(a) {
 			r.newest = at
 		} else if a.Outcome == client.Refused {

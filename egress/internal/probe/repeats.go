@@ -16,8 +16,8 @@ const (
 	SpanMax = 15 * time.Minute
 	// How long the result of a repeat stays valid if it was accepted, was refused, or got no response.
 	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
-	// scoutRest is how long safe requests are not searched for a scout after a search has found none.
-	scoutRest = 5 * time.Second
+	// scoutPause is how long safe requests are not searched for a scout after a search has found none.
+	scoutPause = 5 * time.Second
 )
 
 // Repeats tracks for each tenant whether the destination accepts samples that it already has, and up to what age. That
@@ -154,7 +154,7 @@ func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64,
 func (r *Repeats) RecordNoScout(tenant string) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
-	t.scoutAgain = time.Now().Add(scoutRest)
+	t.scoutAgain = time.Now().Add(scoutPause)
 }
 
 // Want asks for a repeat as soon as there is a sample for it.

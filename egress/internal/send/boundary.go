@@ -41,7 +41,7 @@ func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Findin
 
 	// The refusal may be about some series, and not about a time.
 	late := b.piece.SpreadUpTo(witnesses, upTo)
-	found, err = b.sender.tryAll(ctx, singles(b.piece, late, false), b.whole)
+	found, err = b.sender.compareProbes(ctx, singleSampleProbes(b.piece, late, false), b.whole)
 	if err != nil || found != verdict.Alike {
 		return verdict.Mixed, 0, err
 	}
@@ -105,10 +105,10 @@ func (b boundary) confirm(ctx context.Context, s payload.Series, upTo int64) (ve
 	if len(within) == 0 {
 		return verdict.Alike, nil
 	}
-	return b.sender.tryAll(ctx, []*payload.Request{b.piece.Single(s, slices.Max(within))}, b.whole)
+	return b.sender.compareProbes(ctx, []*payload.Request{b.piece.Single(s, slices.Max(within))}, b.whole)
 }
 
 func (b boundary) isRefused(ctx context.Context, s payload.Series, at int64) (bool, error) {
-	found, err := b.sender.tryAll(ctx, []*payload.Request{b.piece.Single(s, at)}, b.whole)
+	found, err := b.sender.compareProbes(ctx, []*payload.Request{b.piece.Single(s, at)}, b.whole)
 	return found == verdict.Alike, err
 }

@@ -49,9 +49,9 @@ func (s *Sender) sendUntilVerdict(ctx context.Context, probes ...*payload.Reques
 	return answers, all.Wait()
 }
 
-// singles returns a probe with one sample for each listed series. So that it overtakes no other sample, it is the
-// series' oldest one, or its newest if the destination has already stored the request's good samples (isStored).
-func singles(c *payload.Contents, list []payload.Series, isStored bool) (probes []*payload.Request) {
+// singleSampleProbes returns a probe with one sample for each listed series. So that it overtakes no other sample, it
+// is the series' oldest one, or its newest if the destination has already stored the request's good samples (isStored).
+func singleSampleProbes(c *payload.Contents, list []payload.Series, isStored bool) (probes []*payload.Request) {
 	for _, one := range list {
 		at := one.Oldest
 		if isStored {
@@ -62,9 +62,9 @@ func singles(c *payload.Contents, list []payload.Series, isStored bool) (probes 
 	return probes
 }
 
-// ask sends single samples from up to n series per piece of a refused request, and finds out whether they are all
-// refused with the same answer as the whole request. Usually the first two probes decide.
-func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int, whole client.Answer) (verdict.Finding, error) {
+// probeSingles sends single samples from up to n series per piece of a refused request, and finds out whether they are
+// all refused with the same answer as the whole request. Usually the first two probes decide.
+func (s *Sender) probeSingles(ctx context.Context, p *part, in *payload.Inspection, n int, whole client.Answer) (verdict.Finding, error) {
 	var probes []*payload.Request
 	switch c := in.Newest; {
 	case whole.IsFuture:
@@ -72,19 +72,19 @@ func (s *Sender) ask(ctx context.Context, p *part, in *payload.Inspection, n int
 		probes = append(probes, c.Single(oldest, oldest.Oldest))
 	case in.Shape.Pieces > 1 && !whole.Partial:
 		for c := range in.Request.Decode() {
-			probes = append(probes, singles(c, c.Spread(n), false)...)
+			probes = append(probes, singleSampleProbes(c, c.Spread(n), false)...)
 		}
 	case p.state.Class == verdict.Bad && !whole.Reason.AboutTime(): // pick other series each time: some may be accepted by now
-		probes = singles(c, c.Random(s.Finder.Random, n), whole.Partial)
+		probes = singleSampleProbes(c, c.Random(s.Finder.Random, n), whole.Partial)
 	default:
-		probes = singles(c, c.Spread(n), whole.Partial)
+		probes = singleSampleProbes(c, c.Spread(n), whole.Partial)
 	}
-	return s.tryAll(ctx, probes, whole)
+	return s.compareProbes(ctx, probes, whole)
 }
 
-// tryAll returns Alike if all probes get the same kind of answer as whole, and otherwise Mixed. It sends the first two
-// probes first, and the rest only if both match.
-func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole client.Answer) (verdict.Finding, error) {
+// compareProbes returns Alike if all probes get the same kind of answer as whole, and otherwise Mixed. It sends the
+// first two probes first, and the rest only if both match.
+func (s *Sender) compareProbes(ctx context.Context, probes []*payload.Request, whole client.Answer) (verdict.Finding, error) {
 	few := min(verdict.SinglesFew, len(probes))
 	for _, some := range [][]*payload.Request{probes[:few], probes[few:]} {
 		answers, err := s.sendUntilVerdict(ctx, some...)
@@ -98,10 +98,10 @@ func (s *Sender) tryAll(ctx context.Context, probes []*payload.Request, whole cl
 	return verdict.Alike, nil
 }
 
-// compare finds out whether a failure is specific to the part's tenant or group. It returns Mixed if the destination
-// has accepted another tenant or group since the part last failed, and otherwise Alike. If no other request shows that,
-// it probes with a sample of another group, and keeps checking while the part's tenant has to pause.
-func (s *Sender) compare(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
+// compareWithOthers finds out whether a failure is specific to the part's tenant or group. It returns Mixed if the
+// destination has accepted another tenant or group since the part last failed, and otherwise Alike. If no other request
+// shows that, it probes with a sample of another group, and keeps checking while the part's tenant has to pause.
+func (s *Sender) compareWithOthers(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
 	id, since, failures := p.request.Group(), cmp.Or(p.compared, p.firstFailed), p.state.Failures
 	q, hasOtherTenants := probe.NeighbourQuery{Group: id}, s.Finder.HasOtherTenants(id.Tenant)
 	isAboutSize := failures <= verdict.FailuresUntilChange && !verdict.IsSlow(a) || a.Outcome == client.Limited
@@ -154,9 +154,9 @@ func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOve
 	// A sample far ahead would make the failing ones too old if the storage recovered just now. But without it, the
 	// failure of one group looks like an outage for ever. So it is tried rarely, and only after a long failure.
 	isOfSameDatabase := !q.OfOtherTenant || s.Finder.SharesDatabase
-	q.IsFar = isOverdue && isOfSameDatabase && time.Since(s.lookedFar) >= cursor.Patience
+	q.IsFar = isOverdue && isOfSameDatabase && time.Since(s.lastFarSearch) >= cursor.Patience
 	if q.IsFar {
-		s.lookedFar = time.Now()
+		s.lastFarSearch = time.Now()
 	}
 	s.neighbours++
 	q.Rank = s.rankNeighbour
@@ -214,10 +214,10 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 	}
 }
 
-// prove checks that the destination accepts other samples, before the refusal of a part is believed. A destination may
-// refuse everything for a while, for example because of a quota or a missing tenant. If another sample is accepted,
+// awaitProof checks that the destination accepts other samples, before the refusal of a part is believed. A destination
+// may refuse everything for a while, for example because of a quota or a missing tenant. If another sample is accepted,
 // prove sets p.effort.isProven. Otherwise it records a failure and pauses. Only one part searches at a time.
-func (s *Sender) prove(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
+func (s *Sender) awaitProof(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
 	isRefusedAgain := p.refusedAt < since

@@ -65,7 +65,7 @@ type Sender struct {
 	uncovered uncovered
 
 	comparing      sync.Mutex    // held while a neighbour is tried
-	lookedFar      time.Time     // when a neighbour far ahead was last searched for
+	lastFarSearch  time.Time     // when a neighbour far ahead was last searched for
 	neighbours     int           // how many neighbours were searched for
 	proving        chan struct{} // has a value while a request looks for proof
 	rounds         int           // how often that has failed in a row
@@ -142,7 +142,7 @@ func (s *Sender) deliver(ctx context.Context, first *part) error {
 // offerOnce sends a part once, unless it must be divided first. It returns the parts that still have to be sent, and
 // whether they must be sent one after another.
 func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder bool, err error) {
-	s.trim(p.request)
+	s.removeExcluded(p.request)
 	if len(p.request.Pieces) == 0 {
 		return nil, false, nil
 	}
@@ -172,9 +172,9 @@ func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder
 	return parts, d.InOrder, err
 }
 
-// trim removes the samples that this lane must no longer send: those of newly isolated groups, and those past the age
-// limit.
-func (s *Sender) trim(r *payload.Request) {
+// removeExcluded removes the samples that this lane must no longer send: those of newly isolated groups, and those past
+// the age limit.
+func (s *Sender) removeExcluded(r *payload.Request) {
 	r.Remove(s.Lanes.Takes)
 	s.Filter.DropAged(r)
 }
@@ -228,24 +228,24 @@ func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Divis
 	for err == nil {
 		s.addSearchFacts(p, a, &f)
 		v := verdict.Decide(p.state, f, a)
-		s.spend(p, v, f)
+		s.chargeSearchBudget(p, v, f)
 		switch v.Action {
 		case verdict.Ask:
-			f.Finding, err = s.ask(ctx, p, in, v.N, a)
+			f.Finding, err = s.probeSingles(ctx, p, in, v.N, a)
 		case verdict.FindBoundary:
 			f.Finding, p.refusedUpTo, err = boundary{s, in.Newest, a}.find(ctx, v.N)
 		case verdict.Compare:
-			f.Finding, f.Others, err = s.compare(ctx, p, a, f)
+			f.Finding, f.Others, err = s.compareWithOthers(ctx, p, a, f)
 		case verdict.IsolateTenant, verdict.IsolateGroup:
 			s.isolate(r, a, v.Action == verdict.IsolateTenant)
 			f.Finding = verdict.Alike
 		case verdict.Retry:
 			return r.Whole(), s.pause(ctx, p, f.InRow, answered)
 		case verdict.Prove:
-			return r.Whole(), s.prove(ctx, p, in, a)
+			return r.Whole(), s.awaitProof(ctx, p, in, a)
 		case verdict.Recheck:
 			p.state.Phase, p.state.HadRepeats = verdict.Rechecked, true
-			_, err = s.sendUntilVerdict(ctx, singles(in.Newest, in.Newest.Spread(v.N), false)...)
+			_, err = s.sendUntilVerdict(ctx, singleSampleProbes(in.Newest, in.Newest.Spread(v.N), false)...)
 			return r.Whole(), err
 		case verdict.Count, verdict.GiveUp:
 			s.settle(p, v, a)
@@ -280,7 +280,7 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	f.IsOwed = s.Finder.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
 }
 
-func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
+func (s *Sender) chargeSearchBudget(p *part, v verdict.Verdict, f verdict.Facts) {
 	if !v.Spends {
 		return
 	}
@@ -292,7 +292,7 @@ func (s *Sender) spend(p *part, v verdict.Verdict, f verdict.Facts) {
 // pause makes a request back off if it keeps failing while others succeed. The gate's pause does not cover that case,
 // because every success resets it.
 func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time) error {
-	s.trim(p.request)
+	s.removeExcluded(p.request)
 	if len(p.request.Pieces) == 0 || p.state.Failures <= inRow {
 		return nil
 	}
