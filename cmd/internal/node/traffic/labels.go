@@ -33,7 +33,7 @@ func (m *Meter) largestLabel(r *reading, f filter) *api.TopLabel {
 	var d decoder
 	now := m.Now()
 	count := labelCount{seen: map[uint64]bool{}, values: map[string]int{}}
-	part := m.newPass(period, glanceEntriesMax, labelDecodedMax).visit(func(b *fsm.Batch) int {
+	part := m.newPass(period, sampledEntriesMax, labelDecodedMax).visit(func(b *fsm.Batch) int {
 		if !f.hasGroup(b.Group) || now.Sub(time.UnixMilli(b.Time)) >= period {
 			return 0
 		}

@@ -16,8 +16,8 @@ import (
 const (
 	// period is how far a Meter looks back: a multiple of the usual scrape intervals.
 	period = time.Minute
-	// glanceEntriesMax limits the entries read for estimates that need only a sample of the period.
-	glanceEntriesMax = 20_000
+	// sampledEntriesMax limits the entries read for estimates that need only a sample of the period.
+	sampledEntriesMax = 20_000
 	// compressedMax is how many bytes are read or compressed to estimate the size of a sample in a backlog. Requests
 	// with cAdvisor's series are several times larger than others, so it must cover about twenty requests.
 	compressedMax = 16 << 20
@@ -153,7 +153,7 @@ func (m *Meter) BacklogBytesPerSample() float64 {
 	var sum amount
 	var entry []byte
 	level := m.State.FeatureLevel()
-	m.newPass(period, glanceEntriesMax, compressedMax).visit(func(b *fsm.Batch) int {
+	m.newPass(period, sampledEntriesMax, compressedMax).visit(func(b *fsm.Batch) int {
 		size, work := len(b.Body), len(b.Body)
 		if !b.IsZstd() {
 			work, _ = b.DecodedLen() // a damaged body costs nothing

@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	lookInterval = time.Second
+	updateInterval = time.Second
 	// outageAfter is how long a destination must fail to count as an outage. A failure that a quick retry fixes does
 	// not count.
 	outageAfter = 3 * time.Second
 	// bytesInterval is how often sent bytes are written to the log. If the leader dies, the bytes since then are not
 	// counted.
 	bytesInterval = 15 * time.Second
-	// farewellTimeout bounds the last commits of a leader that stops.
-	farewellTimeout = 200 * time.Millisecond
-	sentBytesMetric = "highlander_egress_sent_bytes_total"
+	// finalCommitTimeout bounds the last commits of a leader that stops.
+	finalCommitTimeout = 200 * time.Millisecond
+	sentBytesMetric    = "highlander_egress_sent_bytes_total"
 )
 
 // Deps is what a Recorder needs of the node.
@@ -75,10 +75,10 @@ func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
 
 // RunOnLeader records until ctx is done.
 func (r *Recorder) RunOnLeader(ctx context.Context) error {
-	for range loop.Ticks(ctx, lookInterval) {
+	for range loop.Ticks(ctx, updateInterval) {
 		r.Update(ctx)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewellTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCommitTimeout)
 	defer cancel()
 	counter := readSentBytes(r.deps.Metrics)
 	for name, rec := range r.records {
