@@ -216,7 +216,7 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 
 // awaitProof checks that the destination accepts other samples, before the refusal of a part is believed. A destination
 // may refuse everything for a while, for example because of a quota or a missing tenant. If another sample is accepted,
-// prove sets p.effort.isProven. Otherwise it records a failure and pauses. Only one part searches at a time.
+// awaitProof sets p.effort.isProven. Otherwise it records a failure and pauses. Only one part searches at a time.
 func (s *Sender) awaitProof(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
