@@ -128,10 +128,21 @@ vulnerabilities:
 	GOBIN=$(CURDIR)/bin go install $(GOVULNCHECK)
 	bin/govulncheck -db $(VULNDB) ./...
 
+# The tests of egress with the longest outages and the largest backlogs. The race detector makes them six times slower, and
+# smaller tests run the same goroutines. `make test` runs them all.
+TOO_LARGE_FOR_RACE := \
+  ^TestNoJumpNeedsMoreThanWasConfirmed$$ ^TestFirstLiveSample(OfANewLeader)?$$ ^TestFreshnessComesFromWhatWasDelivered$$ \
+  ^TestLiveSamplesThatNeedMuchOfTheLinkGoFirst$$ ^TestTwentyOfFiftyTenantsOverTheirQuotaDelayNoOther$$ \
+  ^TestLimitOnRequests(DoesNotShrinkThem|IsNotHeldAgainstThoseThatWait)$$ \
+  ^TestShortSeriesAreSent$$ ^TestFallBackToOnePointZeroStaysSmall$$ \
+  ^TestClaimedWindowIsChecked$$/^no_jump ^TestNewestFirst$$/^(after_an_outage_beyond|a_tenant_that_begins) \
+  ^TestWindowThatCoversOnlyFloats$$/^histograms ^TestDestinationThatConfirmsEverySample$$/^(vmagent.|vminsert|a_proxy)
+
 race: export CGO_ENABLED := 1
 race:
 	scripts/deps gcc
-	go test -race -short -timeout 30m $$(go list ./... | grep -Ev '$(ON_BINARY)|/test/smoke$$')
+	go test -race -short -timeout 30m -skip '$(subst $() ,|,$(strip $(TOO_LARGE_FOR_RACE)))' \
+	  $$(go list ./... | grep -Ev '$(ON_BINARY)|/test/smoke$$')
 
 # Every Fuzz function of every package, one after another: go test fuzzes one target at a time. Left to itself it would
 # spend a short run on minimizing the first inputs it finds.

@@ -38,6 +38,7 @@ func (s *scene) expectWaiting(t *testing.T, scrapes uint64) {
 }
 
 func TestOldestSamplesOfAllTenantsAreDroppedFirst(t *testing.T) {
+	t.Parallel()
 	run(t, "of a backlog", func(t *testing.T) {
 		s := newRefusedCrowd(t)
 		expect.NoError(t, s.e.DropOldest(t.Context(), "lts", s.destination("lts").Backlog.Bytes/2))

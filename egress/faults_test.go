@@ -23,6 +23,7 @@ func withDefaults() egress.Destination {
 }
 
 func TestFailingTenantDelaysNoOther(t *testing.T) {
+	t.Parallel()
 	failures := map[string]answer{
 		"timeout": {hang: true}, "reset": {cut: true}, "500": {status: 500},
 		"503 with a pause": {status: 503, header: map[string]string{"Retry-After": "3600"}},
@@ -99,6 +100,7 @@ func refuseWrongTimes(w *write) answer {
 }
 
 func TestScrapesWithAWrongTimeCostNoOthers(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		wrong  int
 		offset time.Duration
@@ -138,6 +140,7 @@ func (c *cluster) backlogOfScrapes(series int) {
 }
 
 func TestFailingRepeatMeansNo(t *testing.T) {
+	t.Parallel()
 	for name, failure := range map[string]answer{"500": {status: 500}, "reset": {cut: true}, "timeout": {hang: true}} {
 		run(t, name, func(t *testing.T) {
 			c, s := newRig(t, func(w *write) answer {

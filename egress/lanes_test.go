@@ -267,6 +267,7 @@ func TestOutageShowsWithOnlyATenantCursor(t *testing.T) {
 
 // A tenant is stuck only after many failures, between which the destination has accepted others. Other failures may be an outage.
 func TestTenantIsStuckOnlyWhileOthersAreAccepted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _, e := leadWithRefusedTenant(t, 401)
 		time.Sleep(20 * time.Second)

@@ -222,6 +222,7 @@ var usualFaults = map[string][]string{
 // Whichever lane a fault hits, and however long it lasts, the other samples are on time, also under a new leader. Once
 // it ends, nothing is lost.
 func TestEveryLaneAgainstEveryLastingFault(t *testing.T) {
+	t.Parallel()
 	const many = fsm.TenantsMax + 4
 	lanes := map[string]startOfLane{
 		"tenant":    withFailing(fsm.GroupID{Tenant: "c", Name: "bad"}),
@@ -261,6 +262,7 @@ func TestEveryLaneAgainstEveryLastingFault(t *testing.T) {
 }
 
 func TestTwentyOfFiftyTenantsOverTheirQuotaDelayNoOther(t *testing.T) {
+	t.Parallel()
 	run(t, "429", func(t *testing.T) {
 		bad := numberedGroups(20, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "over" + n, Name: "bad"} })
 		good := numberedGroups(30, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "within" + n, Name: "g"} })
@@ -318,6 +320,7 @@ func TestOldFailingGroupHoldsUpLiveSamplesForABoundedTime(t *testing.T) {
 
 // A neighbour that is chosen at random is nearly always one that fails too.
 func TestFewHealthyTenantsAmongManyFailingOnesGoOnAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	run(t, "500", func(t *testing.T) {
 		groups := numberedGroups(20, func(n string) fsm.GroupID { return fsm.GroupID{Tenant: "c" + n, Name: "bad"} })
 		s := newScene(t, append(groups, fsm.GroupID{Tenant: "a", Name: "good"})...)

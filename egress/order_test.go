@@ -115,6 +115,7 @@ func (c *cluster) writeAnyBatches(random *rand.Rand) (written int) {
 }
 
 func TestRequestsInFlightShareNoSeries(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(60) {
 		run(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random, ofStorage := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))

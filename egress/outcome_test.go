@@ -43,6 +43,7 @@ func answerAbove(samples int, a answer) func(*write) answer {
 // Each case has some batches and a storage with its own answers, and says what happens to the samples: delivered, dead letter or dropped.
 // The storage has exactly the delivered ones, in order.
 func TestEverySampleHasItsOutcome(t *testing.T) {
+	t.Parallel()
 	v2 := func(d *egress.Destination) { d.Protocol = wire.V2 }
 	repeats := func(d *egress.Destination) { d.Repeats = egress.RepeatsAccepted }
 	exemplars, away, taken, failed := 0, 0, 0, 0

@@ -291,6 +291,7 @@ func TestPurgeEndsRetryOfDeadLetter(t *testing.T) {
 // A job meets the storage's limit on series. The storage goes on taking the job's old series, which lie between the new ones, and are too
 // many for a search. They all arrive, and the job is searched a little once a minute.
 func TestOldSeriesOutlastALimitOnSeries(t *testing.T) {
+	t.Parallel()
 	for name, oldOneIn := range map[string]int{"many old series": 4, "few old series": 400} {
 		run(t, name, func(t *testing.T) {
 			const series, scrapes = 4000, 8

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -29,7 +30,12 @@ import (
 	"github.com/highlander-io/highlander/test/leaks"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) {
+	// The heap is a few megabytes, and the tests allocate gigabytes. By default the collector would run all the time.
+	debug.SetGCPercent(800)
+	debug.SetMemoryLimit(768 << 20)
+	leaks.Main(m)
+}
 
 // run runs a subtest on the clock of testing/synctest.
 func run(t *testing.T, name string, test func(*testing.T)) {
@@ -262,9 +268,20 @@ func (c *cluster) write(tenant string, req interface{ Marshal() ([]byte, error) 
 
 func (c *cluster) raw(tenant string, raw []byte, p wire.Protocol) {
 	c.t.Helper()
-	var r wire.Request
-	expect.NoError(c.t, r.Scan(raw, p, wire.Labels{}))
-	c.stored(tenant, wire.Compress(nil, raw), p, r.Counts)
+	counts, err := scan(raw, p, wire.DefaultMaxStored)
+	expect.NoError(c.t, err)
+	c.stored(tenant, wire.Compress(nil, raw), p, counts)
+}
+
+var scanners = sync.Pool{New: func() any { return new(wire.Request) }}
+
+// scan validates a decoded body, and counts what it contains.
+func scan(raw []byte, p wire.Protocol, maxStored int) (wire.Counts, error) {
+	r := scanners.Get().(*wire.Request)
+	defer scanners.Put(r)
+	r.MaxStored = maxStored
+	err := r.Scan(raw, p, wire.Labels{})
+	return r.Counts, err
 }
 
 // stored commits a body unchanged, even if it is damaged.

@@ -54,6 +54,7 @@ func seriesOfJob(job string, at int64, names ...string) (list []prompb.TimeSerie
 
 // A tenant is at its limit on series, and each request of its source has new series of one job, among good ones.
 func TestRequestIDsAtALimitOnSeriesCostFewRequests(t *testing.T) {
+	t.Parallel()
 	// Batches that come seconds apart are not joined. Each then takes two requests, so the search of the first ones is extra.
 	searches := map[time.Duration]int{50 * time.Millisecond: 0, 400 * time.Millisecond: 0, 3 * time.Second: 120}
 	for pause, search := range searches {
@@ -87,6 +88,7 @@ func TestRequestIDsAtALimitOnSeriesCostFewRequests(t *testing.T) {
 }
 
 func TestLimitOnRequestsDoesNotShrinkThem(t *testing.T) {
+	t.Parallel()
 	for _, isUsedUp := range []bool{false, true} {
 		run(t, fmt.Sprint("used up at first: ", isUsedUp), func(t *testing.T) {
 			const scrapes, series = 40, 5000
@@ -118,6 +120,7 @@ func TestLimitOnRequestsDoesNotShrinkThem(t *testing.T) {
 
 // After each success, all requests that wait side by side get a 429. That says nothing about any one of them.
 func TestLimitOnRequestsIsNotHeldAgainstThoseThatWait(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const batches, series = 40, 2500
 		limit := rate.NewLimiter(5, 1)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -34,6 +35,9 @@ type storage struct {
 	strict    bool          // a request that cannot be read is answered 400, as by real storages
 	readsZstd bool
 	startPage string
+
+	parsing sync.Mutex
+	parsed  map[encodedBody]*write
 
 	mu          sync.Mutex
 	answer      func(*write) answer
@@ -137,7 +141,7 @@ func (s *storage) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	w, err := s.parse(r.Header, body)
+	w, err := s.parseOnce(r.Header, body)
 	if err != nil {
 		if !s.strict {
 			s.t.Errorf("request is not valid: %v", err)
@@ -268,6 +272,35 @@ func (s *storage) check(t *testing.T, samples int) {
 	}
 }
 
+// parseOnce is parse with a cache of recent requests. During an outage, the same request comes thousands of times.
+func (s *storage) parseOnce(h http.Header, body []byte) (*write, error) {
+	const cachedMax = 32
+	key := encodedBody{formatOf(h), string(body)}
+	s.parsing.Lock()
+	defer s.parsing.Unlock()
+	known := s.parsed[key]
+	if known == nil {
+		var err error
+		if known, err = s.parse(h, body); err != nil {
+			return nil, err
+		}
+		if s.parsed == nil || len(s.parsed) == cachedMax {
+			s.parsed = map[encodedBody]*write{}
+		}
+		s.parsed[key] = known
+	}
+	w := *known
+	w.header = h
+	w.samples = slices.Clone(w.samples) // answers remove those that they do not store
+	return &w, nil
+}
+
+type encodedBody struct{ format, body string }
+
+func formatOf(h http.Header) string {
+	return h.Get("Content-Encoding") + " " + h.Get("Content-Type") + " " + h.Get("X-Prometheus-Remote-Write-Version")
+}
+
 func (s *storage) parse(h http.Header, body []byte) (*write, error) {
 	if !s.readsZstd || h.Get("Content-Encoding") != "zstd" {
 		return parse(h, body)
@@ -285,7 +318,7 @@ func parse(h http.Header, body []byte) (*write, error) {
 		return nil, err
 	}
 	w := &write{header: h, protocol: wire.V1, size: len(raw), series: map[string]bool{}}
-	switch format := h.Get("Content-Encoding") + " " + h.Get("Content-Type") + " " + h.Get("X-Prometheus-Remote-Write-Version"); format {
+	switch format := formatOf(h); format {
 	case "snappy application/x-protobuf 0.1.0":
 		return w, errors.Join(w.readV1(raw), w.count(raw))
 	case "snappy application/x-protobuf;proto=io.prometheus.write.v2.Request 2.0.0":
@@ -296,10 +329,8 @@ func parse(h http.Header, body []byte) (*write, error) {
 	}
 }
 
-func (w *write) count(raw []byte) error {
-	scanned := wire.Request{MaxStored: wire.Unbounded}
-	err := scanned.Scan(raw, w.protocol, wire.Labels{})
-	w.counts = scanned.Counts
+func (w *write) count(raw []byte) (err error) {
+	w.counts, err = scan(raw, w.protocol, wire.Unbounded)
 	return err
 }
 

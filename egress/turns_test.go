@@ -47,6 +47,7 @@ func TestNoTenantMissesItsTurnDuringAnOutage(t *testing.T) {
 }
 
 func TestAcceptedTenantDoesNotWaitThroughThePausesOfFailingOnes(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"500", "reset"} {
 		run(t, name, func(t *testing.T) {
 			s, round := outageOfManyTenants(t)

@@ -62,6 +62,7 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 
 // Several small 2.0 batches would be very large as 1.0. When the destination accepts only 1.0, they are divided among several requests.
 func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, func(w *write) answer {
 			if w.protocol == wire.V2 {
@@ -91,6 +92,7 @@ func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
 // Batches with very many short series are sent, each in requests of its own. Each series takes about a hundred bytes of memory, however
 // short it is, and whether it has samples or not.
 func TestShortSeriesAreSent(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		protocol      wire.Protocol
 		begin, series string

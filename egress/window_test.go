@@ -117,7 +117,7 @@ func (r *remote) runFor(d time.Duration) {
 
 // scrapeAt writes the batch of the next second.
 func (r *remote) scrapeAt(at time.Time) {
-	var req prompb.WriteRequest
+	req := prompb.WriteRequest{Timeseries: make([]prompb.TimeSeries, 0, r.perSecond)}
 	for i, name := range names(fmt.Sprint("t", r.seconds%15), r.perSecond) {
 		ts := prompb.TimeSeries{Labels: labelsOf(name), Samples: []prompb.Sample{{Timestamp: at.UnixMilli()}}}
 		if r.decorate != nil {
@@ -179,6 +179,7 @@ func (r *remote) expectRefusal(t *testing.T, words string) {
 }
 
 func TestClaimedWindowIsChecked(t *testing.T) {
+	t.Parallel()
 	for _, before := range []time.Duration{0, time.Minute} {
 		run(t, fmt.Sprint("no jump at a storage without a window, which has got ", before), func(t *testing.T) {
 			r := newRemote(t, 0, nil)
@@ -242,6 +243,7 @@ func TestClaimedWindowIsChecked(t *testing.T) {
 }
 
 func TestFirstLiveSample(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		site, storage    int // samples per second
 		request          int
@@ -273,6 +275,7 @@ func TestFirstLiveSample(t *testing.T) {
 }
 
 func TestFreshnessComesFromWhatWasDelivered(t *testing.T) {
+	t.Parallel()
 	run(t, "no sample has come since the jump", func(t *testing.T) {
 		r := newRemote(t, week, nil)
 		r.outage(50 * time.Minute)
@@ -289,6 +292,7 @@ func TestFreshnessComesFromWhatWasDelivered(t *testing.T) {
 }
 
 func TestLiveSamplesThatNeedMuchOfTheLinkGoFirst(t *testing.T) {
+	t.Parallel()
 	for _, fifths := range []int{2, 3} {
 		run(t, fmt.Sprint(fifths, " fifths"), func(t *testing.T) {
 			r := newRemote(t, week, func(r *remote) {
@@ -318,6 +322,7 @@ func TestLiveSamplesThatNeedMuchOfTheLinkGoFirst(t *testing.T) {
 }
 
 func TestWindowThatCoversOnlyFloats(t *testing.T) {
+	t.Parallel()
 	isLate := func(r *remote, w *write) bool { return w.counts.MaxTime < r.newest.Load()-time.Minute.Milliseconds() }
 	run(t, "exemplars", func(t *testing.T) {
 		var stored atomic.Int64
