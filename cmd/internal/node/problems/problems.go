@@ -130,6 +130,7 @@ type Observation struct {
 	Registering       bool
 	Destinations      []egress.Status
 	Drops             DropCounts
+	Lags              Lags
 	Deliveries        map[string]api.DestinationStatus // by name of the destination
 	OversizedBacklogs []gate.BacklogExcess
 	Shares            gate.Shares

@@ -241,7 +241,7 @@ func TestKindsOfProblems(t *testing.T) {
 			l.Ignored = []ingest.Ignored{{Name: "highlander_path", IsParameter: true, Reason: ingest.IgnoredBelowLevel}}
 		}},
 		{"old samples", "source_behind", api.Warning, "Source a of group prod is behind: its newest samples are 20m old", "max_shards", func(l *Observation) {
-			l.Groups[0].Sources[0].NewestSampleAt = l.Now.Add(-20 * time.Minute)
+			l.observeLags("a", 20*time.Minute, 20*time.Minute, trendPeriod)
 		}},
 		{"lost targets", "source_partial", api.Warning, "Source a of group prod sends less than 90%", "highlander source promote prod b", func(l *Observation) {
 			l.Partials = []ingest.PartialSource{{Group: fsm.GroupID{Name: "prod"}, Current: "a", Standby: "b"}}

@@ -19,8 +19,6 @@ const (
 	regularAfter = 24 * time.Hour
 	missedMax    = 7 * 24 * time.Hour
 	missedMin    = 10 * time.Minute
-	// behindMin is how old the newest sample of a source must be, at least, for the source to be behind.
-	behindMin = 5 * time.Minute
 )
 
 // isWorthReporting says whether a silent source should still be reported. since is the time of the first request of a source that
@@ -148,31 +146,6 @@ func forgetCommands(g *api.GroupStatus) string {
 
 func silentText(sources []string) string {
 	return fmt.Sprintf("%s %s silent", text.List(sources), text.VerbForm(len(sources), "is", "are"))
-}
-
-// findSourceBehind finds sources that send, but whose newest samples are old.
-func findSourceBehind(l *Observation, report func(api.Problem)) {
-	limit := max(behindMin, 2*time.Duration(l.Config.Sources.MaxLag))
-	for _, g := range l.Groups {
-		for i := range g.Sources {
-			source := &g.Sources[i]
-			// highlander reads the time of a standby's samples only now and then, so it may know only an older one
-			allowed, action := limit, fmt.Sprintf("If it does not catch up, raise max_shards in the queue_config of Prometheus %s. "+
-				"That restarts its queue, which skips what it has not sent: run `highlander refill` afterwards.", text.Name(source.Name))
-			if source.Name != g.Current {
-				allowed += time.Duration(l.Config.Sources.PreemptAfter)
-				action += " If it logs that the standby buffer is full, raise standby.buffer_bytes."
-			}
-			isKnown := l.Rejection == nil && !source.IsSilent(l.Now) && !isAhead(source) && !source.NewestSampleAt.IsZero()
-			if lag := l.sourcesNow().Sub(source.NewestSampleAt); isKnown && lag > allowed {
-				report(api.Problem{
-					Subject: SubjectOf(g.ID(), source.Name),
-					Text:    fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old", source.Name, GroupText(g.ID()), text.Duration(lag)),
-					Action:  action + fmt.Sprintf(" If all sources stay equally far behind, check the clock of %s.", l.Self),
-				})
-			}
-		}
-	}
 }
 
 // findSourcePartial finds current sources that send clearly less than a standby, and sources that lack targets.

@@ -32,6 +32,7 @@ type Finder struct {
 	faults         []config.CertificateFault
 	faultsAt       time.Time
 	drops          problems.DropCounts
+	lags           problems.Lags
 	flow           flowMeter
 	term           uint64       // in which this node has last led
 	level          *uint64      // the feature level when this node was last ready; nil if it never was
@@ -96,8 +97,11 @@ func (f *Finder) Update() {
 		if term := f.deps.Node.Stats().Term; term != f.term {
 			f.term = term
 			f.reachable = nil
+			f.lags = nil
 			p.Inherit(now)
 		}
+		f.lags = f.lags.Update(l)
+		l.Lags = f.lags
 		p.Update(p.WithInherited(l.FindAsLeader(own), now), now, false)
 		logs = func(api.Problem) bool { return true }
 	case !known || leader.UUID == f.deps.Identity().UUID:

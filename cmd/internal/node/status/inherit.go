@@ -87,3 +87,14 @@ func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 		}
 	}
 }
+
+// newestSampleOf returns the time of a source's newest sample. Until this leader has decoded a standby's samples, ingest
+// knows only the newest one that was stored. The time that the last leader saw is then more recent.
+func newestSampleOf(group *fsm.Group, source string, seen int64, inherited time.Time) time.Time {
+	newest, stored := timeOf(seen), group.FindSource(source)
+	isDecoded := source == group.Current || stored == nil || seen > stored.Newest
+	if !isDecoded && inherited.After(newest) {
+		return inherited
+	}
+	return newest
+}

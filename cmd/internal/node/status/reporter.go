@@ -332,7 +332,7 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 		}
 		status := &list[i]
 		status.Weight, status.Coverage, status.State = seen.Weight, seen.Coverage, seen.State
-		status.NewestSampleAt = timeOf(seen.Newest)
+		status.NewestSampleAt = newestSampleOf(&group, seen.Name, seen.Newest, status.NewestSampleAt)
 		status.IntervalSeconds = cmp.Or(seen.Interval.Seconds(), status.IntervalSeconds) // a new leader needs several requests
 		status.ClockAheadSeconds = seen.ClockAhead.Seconds()
 		if !seen.LastSeen.IsZero() {

@@ -54,3 +54,17 @@ func TestPauseDoesNotDateFromARestart(t *testing.T) {
 		expect.Equal(t, tt.name, s.Since, tt.want)
 	}
 }
+
+func TestNewLeaderDoesNotDateAStandbyBackToWhenItWasCurrent(t *testing.T) {
+	group := &fsm.Group{Current: "a", Sources: []fsm.Source{{Name: "a", Newest: 590_000}, {Name: "b", Newest: 1000}}}
+	for name, tt := range map[string]struct {
+		source     string
+		seen, want int64
+	}{
+		"not decoded yet":                 {"b", 1000, 600_000},
+		"decoded, with a corrected clock": {"b", 500_000, 500_000},
+		"the current source":              {"a", 590_000, 590_000},
+	} {
+		expect.Equal(t, name, newestSampleOf(group, tt.source, tt.seen, timeOf(600_000)).UnixMilli(), tt.want)
+	}
+}

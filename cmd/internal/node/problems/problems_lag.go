@@ -1,0 +1,110 @@
+package problems
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+const (
+	// behindMin is how old the newest sample of a source must be, at least, for the source to be behind.
+	behindMin = 5 * time.Minute
+	// trendPeriod is the time over which the leader judges whether a source is catching up.
+	trendPeriod = 5 * time.Minute
+	// gainMin is by how much its lag must shrink in that time. The lag also varies with the scrape interval.
+	gainMin = 30 * time.Second
+)
+
+// Lags has what one leader has seen of the sources whose newest known sample is old, by subject.
+type Lags map[string]lagTrend
+
+type lagTrend struct {
+	newest time.Time
+	// A new leader first knows only a standby's newest stored sample, which dates from when that source was last
+	// current. The lag is confirmed once the source has sent a newer sample that is still old, or none for a whole period.
+	isConfirmed bool
+	isLasting   bool // the source has not gained during the last complete period
+
+	periodStart time.Time
+	lagAtStart  time.Duration
+}
+
+// Update returns the lags after another observation.
+func (known Lags) Update(l *Observation) Lags {
+	next := Lags{}
+	for i := range l.Groups {
+		g := &l.Groups[i]
+		for k := range g.Sources {
+			source := &g.Sources[k]
+			if lag, isOld := l.lagOf(g, source); isOld {
+				subject := SubjectOf(g.ID(), source.Name)
+				next[subject] = known[subject].with(source.NewestSampleAt, lag, l.Now)
+			}
+		}
+	}
+	return next
+}
+
+func (t lagTrend) with(newest time.Time, lag time.Duration, now time.Time) lagTrend {
+	if t.periodStart.IsZero() {
+		return lagTrend{newest: newest, periodStart: now, lagAtStart: lag}
+	}
+	t.isConfirmed = t.isConfirmed || newest.After(t.newest)
+	t.newest = newest
+	if now.Sub(t.periodStart).Abs() >= trendPeriod {
+		t.isConfirmed = true
+		t.isLasting = t.lagAtStart-lag < gainMin
+		t.periodStart = now
+		t.lagAtStart = lag
+	}
+	return t
+}
+
+// lagOf returns the age of a source's newest known sample, and whether that is too old for a source that is sending.
+func (l *Observation) lagOf(g *api.GroupStatus, source *api.SourceStatus) (lag time.Duration, isOld bool) {
+	if l.Rejection != nil || source.IsSilent(l.Now) || isAhead(source) || source.NewestSampleAt.IsZero() {
+		return 0, false
+	}
+	allowed := max(behindMin, 2*time.Duration(l.Config.Sources.MaxLag))
+	if source.Name != g.Current { // the times of a standby's samples are read only now and then
+		allowed += time.Duration(l.Config.Sources.PreemptAfter)
+	}
+	lag = l.sourcesNow().Sub(source.NewestSampleAt)
+	return lag, lag > allowed
+}
+
+// findSourceBehind finds sources that send, but whose newest samples are old.
+func findSourceBehind(l *Observation, report func(api.Problem)) {
+	for i := range l.Groups {
+		g := &l.Groups[i]
+		for k := range g.Sources {
+			source := &g.Sources[k]
+			subject := SubjectOf(g.ID(), source.Name)
+			if lag, isOld := l.lagOf(g, source); isOld && l.Lags[subject].isConfirmed {
+				report(api.Problem{
+					Subject: subject,
+					Text: fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old",
+						source.Name, GroupText(g.ID()), text.Duration(lag)),
+					Action: l.lagAdvice(source.Name, source.Name != g.Current, l.Lags[subject].isLasting),
+				})
+			}
+		}
+	}
+}
+
+// lagAdvice suggests a change of queue_config only for a lag that lasts, because that change discards the unsent samples.
+func (l *Observation) lagAdvice(source string, isStandby, isLasting bool) string {
+	action := fmt.Sprintf("Wait: it may be catching up. Do not restart Prometheus %s or change its remote_write now, "+
+		"because it would skip what it has not sent.", text.Name(source))
+	if isLasting {
+		action = fmt.Sprintf("It has not gained for %s. If prometheus_remote_storage_shards of Prometheus %s is at its maximum, "+
+			"raise max_shards in its queue_config. That restarts its queue, which skips what it has not sent: "+
+			"run `highlander refill` afterwards.", text.Duration(trendPeriod), text.Name(source))
+	}
+	if isStandby {
+		action += " If it logs that the standby buffer is full, raise standby.buffer_bytes."
+	}
+	return action + fmt.Sprintf(" If all sources stay equally far behind, check the clock of %s.", l.Self)
+}
