@@ -214,7 +214,8 @@ type SourceStatus struct {
 	ClockAheadSeconds float64        `json:"clock_ahead_seconds,omitzero"`
 	Coverage          float64        `json:"coverage"`
 	Received          uint64         `json:"received"`
-	Filled            uint64         `json:"filled"` // samples that were stored because the current source had none there
+	Filled            uint64         `json:"filled"`                    // samples that were stored because the current source had none there
+	StandbyRequests   uint64         `json:"standby_requests,omitzero"` // requests that it has sent as a standby
 	Lacks             *LackedTargets `json:"lacks,omitempty"`
 	Paths             []PathStatus   `json:"paths,omitempty"`
 	*DeprecatedSource

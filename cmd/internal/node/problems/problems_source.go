@@ -1,7 +1,6 @@
 package problems
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,29 +11,6 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-const (
-	// How long a silent source is reported depends on how long it had sent beside another source. After regularAfter it is reported for
-	// missedMax. After a shorter time it may have been a trial: it is reported for that time, and for missedMin at least. If one source
-	// appears when another one stops, they are the same server with a new name.
-	regularAfter = 24 * time.Hour
-	missedMax    = 7 * 24 * time.Hour
-	missedMin    = 10 * time.Minute
-)
-
-// isWorthReporting says whether a silent source should still be reported. since is the time of the first request of a source that
-// still sends. It is zero if no source sends.
-func isWorthReporting(s *api.SourceStatus, now, since time.Time) bool {
-	if s.FirstRequestAt.After(since) {
-		since = s.FirstRequestAt
-	}
-	together := s.LastRequestAt.Sub(since)
-	memory := max(together, missedMin)
-	if together >= regularAfter {
-		memory = missedMax
-	}
-	return together > 0 && now.Sub(s.LastRequestAt) <= memory
-}
-
 // findGroupWithoutStandby finds groups in which no other source could take over, although one could before.
 func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
@@ -43,7 +19,7 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	report = l.blamingMissingNodes(report)
 	var silent, alone []api.Problem
 	for i := range l.Groups {
-		reportWithoutStandby(&l.Groups[i], l.Now, l.Started, func(p api.Problem) {
+		l.reportWithoutStandby(&l.Groups[i], func(p api.Problem) {
 			switch {
 			case p.Effect != "":
 				report(p)
@@ -73,9 +49,11 @@ func (l *Observation) blamingMissingNodes(report func(api.Problem)) func(api.Pro
 	}
 }
 
-func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report func(api.Problem)) {
+func (l *Observation) reportWithoutStandby(g *api.GroupStatus, report func(api.Problem)) {
+	now := l.Now
 	p := api.Problem{Subject: SubjectOf(g.ID(), "")}
 	var heard, missed []string
+	var survivor *api.SourceStatus
 	var first time.Time                            // when a source that still sends was first seen
 	pinnedIsSilent, pinnedAt := false, time.Time{} // pinnedAt is the last request of the pinned source
 	for i := range g.Sources {
@@ -85,13 +63,14 @@ func reportWithoutStandby(g *api.GroupStatus, now, started time.Time, report fun
 			}
 		} else {
 			heard, first = append(heard, s.Name), s.FirstRequestAt
+			survivor = s
 		}
 	}
-	// After a restart of all nodes, no node knows when a silent source last sent. It is reported when it has had time to send, unless its
-	// whole group has been gone for a long time.
-	reportsUnheard := now.Sub(cmp.Or(first, started)) >= api.SilentAfter && now.Sub(g.NewestSampleAt) <= missedMax
+	if len(heard) > 1 && !pinnedIsSilent {
+		return
+	}
 	for i := range g.Sources {
-		if s := &g.Sources[i]; s.IsSilent(now) && isWorthReporting(s, now, first) || s.LastRequestAt.IsZero() && reportsUnheard {
+		if s := &g.Sources[i]; s.IsSilent(now) && l.isMissed(g, s, survivor) {
 			missed = append(missed, s.Name)
 			if s.LastRequestAt.After(p.Since) { // the problem began when the last of them fell silent
 				p.Since = s.LastRequestAt

@@ -46,6 +46,7 @@ func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
 	server.Name = name
 	server.Received = 0
 	server.Filled = 0
+	server.StandbyRequests = 0
 	for i := range paths {
 		addPath(&server, &paths[i])
 	}
@@ -81,6 +82,7 @@ func markSilentPaths(servers []api.SourceStatus, now time.Time) []api.SourceStat
 func addPath(server, path *api.SourceStatus) {
 	server.Received += path.Received
 	server.Filled += path.Filled
+	server.StandbyRequests += path.StandbyRequests
 	if path.LastRequestAt.After(server.LastRequestAt) {
 		server.LastRequestAt = path.LastRequestAt
 	}

@@ -318,6 +318,7 @@ func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 			status.Weight = *server.AdminWeight
 		}
 		status.Name, status.Received, status.Filled = source.Name, source.Received, source.Filled
+		status.StandbyRequests = source.Standby.Requests
 		if source.Name == group.Current {
 			status.State, status.Coverage = "current", 1
 		}

@@ -1,0 +1,118 @@
+package problems
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+)
+
+// This file decides whether a silent source leaves its group with fewer sources than usual. It does not if it was the
+// only server, and has been replaced by a pod with another name.
+
+const (
+	// A silent source is reported for as long as it had sent beside another source, and for missedMin at least. After
+	// regularAfter together it is reported for missedMax.
+	regularAfter = 24 * time.Hour
+	missedMax    = 7 * 24 * time.Hour
+	missedMin    = 10 * time.Minute
+	// handoverMax is how long the old and the new pod of one server may both send during a rolling update.
+	handoverMax = 5 * time.Minute
+)
+
+// pairing says how long a source has sent beside another one, and how long the group had only one source before that.
+type pairing struct{ together, alone time.Duration }
+
+// isUsual reports whether the group usually has both sources.
+func (p pairing) isUsual() bool {
+	return p.together >= handoverMax || p.together > 0 && p.together >= p.alone
+}
+
+// isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil.
+func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
+	if silent.LastRequestAt.IsZero() {
+		return l.isUnheardMissed(g, silent, survivor)
+	}
+	silence := l.Now.Sub(silent.LastRequestAt)
+	if survivor == nil {
+		active := silent.LastRequestAt.Sub(silent.FirstRequestAt)
+		return active > 0 && silence <= reportedFor(active)
+	}
+	p := observedPairing(g, silent)
+	if counted, isKnown := l.countedPairing(g, silent, survivor); isKnown && counted.together >= handoverMax {
+		p.together = max(p.together, counted.together) // the times of requests reach back only to the last restart
+	} else {
+		p.alone = max(p.alone, counted.alone)
+	}
+	return p.isUsual() && silence <= reportedFor(p.together)
+}
+
+// isUnheardMissed is isMissed for a source that has sent nothing since all nodes were restarted.
+func (l *Observation) isUnheardMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
+	if l.Now.Sub(g.NewestSampleAt) > missedMax { // the whole group has been gone for long
+		return false
+	}
+	if survivor == nil {
+		return l.Now.Sub(l.Started) >= api.SilentAfter
+	}
+	silence := l.Now.Sub(cmp.Or(survivor.FirstRequestAt, l.Started))
+	if silence < api.SilentAfter {
+		return false
+	}
+	p, isKnown := l.countedPairing(g, silent, survivor)
+	if !isKnown {
+		return silence <= missedMax
+	}
+	return p.isUsual() && silence <= reportedFor(p.together)
+}
+
+func reportedFor(together time.Duration) time.Duration {
+	if together >= regularAfter {
+		return missedMax
+	}
+	return max(together, missedMin)
+}
+
+// observedPairing returns the longest time for which a source has sent beside another one, by the times of their
+// requests. The other one may be silent too: both pods of a pair may have been replaced, and only one has come up.
+func observedPairing(g *api.GroupStatus, s *api.SourceStatus) (longest pairing) {
+	for i := range g.Sources {
+		other := &g.Sources[i]
+		if other == s || other.LastRequestAt.IsZero() {
+			continue
+		}
+		together := min(s.LastRequestAt.Sub(s.FirstRequestAt), other.LastRequestAt.Sub(other.FirstRequestAt),
+			s.LastRequestAt.Sub(other.FirstRequestAt), other.LastRequestAt.Sub(s.FirstRequestAt))
+		if together > longest.together {
+			longest = pairing{together, s.FirstRequestAt.Sub(other.FirstRequestAt).Abs()}
+		}
+	}
+	return longest
+}
+
+// countedPairing estimates a pairing from the replicated counters, which survive a restart, and from the group's
+// present rate. That is not possible below feature level 5, or before the rate is known.
+func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.SourceStatus) (p pairing, isKnown bool) {
+	if g.AcceptedPerSecond <= 0 || g.Standby.Requests > 0 && g.StandbySamples.Sent == 0 {
+		return p, false
+	}
+	timeFor := func(samples float64) time.Duration {
+		return time.Duration(min(samples/g.AcceptedPerSecond, missedMax.Seconds()) * float64(time.Second))
+	}
+	samplesPerRequest := float64(g.StandbySamples.Sent) / float64(max(g.Standby.Requests, 1))
+	for _, s := range []*api.SourceStatus{silent, survivor} {
+		asStandby := timeFor(float64(s.StandbyRequests) * samplesPerRequest)
+		if s.Received > s.Filled { // before it took over, it was a standby beside a source that had already stopped
+			asStandby -= time.Duration(l.Config.Sources.FailoverTimeout)
+		}
+		p.together = max(p.together, asStandby)
+	}
+	var earlier uint64
+	for i := range g.Sources {
+		if s := &g.Sources[i]; s != survivor {
+			earlier += s.Received
+		}
+	}
+	p.alone = timeFor(float64(earlier)) - p.together
+	return p, true
+}
