@@ -318,6 +318,14 @@ func TestHistoryAndDeadLetterTables(t *testing.T) {
 	a.check(t, "source history prod", exitFailed, "expected one of: prod --tenant team")
 }
 
+func TestHistoryShowsTheGapOfASwitchover(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Groups: []api.GroupStatus{{Name: "prod", Switchovers: []api.Switchover{
+		{At: testNow, From: "a", To: "b", Reason: "silence", Backfilled: 3, LargestGapSeconds: 5, GapID: 3, MissingSeconds: 50},
+	}}}}
+	a.check(t, "source history prod", exitDone, "50s (gap 3)")
+}
+
 // A command that drops samples says how many, and does nothing until the operator confirms it.
 func TestCommandsThatDropSamplesAskFirst(t *testing.T) {
 	a := newFakeAdmin(t)

@@ -173,9 +173,12 @@ func printSwitchovers(out *printer, history []api.Switchover) {
 		if !s.BoundaryAt.IsZero() {
 			boundary = timeText(s.BoundaryAt)
 		}
-		if s.LargestGapSeconds != 0 {
+		switch {
+		case s.MissingSeconds > 0:
+			gap = text.Seconds(max(s.MissingSeconds, s.LargestGapSeconds)) + s.GapText()
+		case s.LargestGapSeconds != 0:
 			gap = text.Seconds(s.LargestGapSeconds)
-		} else if s.From != "" && s.Backfilled == 0 {
+		case s.From != "" && s.Backfilled == 0:
 			gap = "unknown" // the gap is measured at the first samples of the new source
 		}
 		t.addRow(out.agoText(s.At), timeText(s.At), s.FromText(), s.ToText(), s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)

@@ -269,7 +269,19 @@ type Switchover struct {
 	Backfilled        uint64    `json:"backfilled"`           // samples of the standby buffer that were written to the log
 	Deduplicated      uint64    `json:"deduplicated"`         // samples that were left out, because the old source had delivered them
 	LargestGapSeconds float64   `json:"largest_gap_seconds"`
+	// MissingSeconds is the longest period that is still missing of a group's gap next to the switchover. LargestGapSeconds
+	// misses such a gap if the standby buffer had samples from before it. GapID is absent until the gap is listed.
+	GapID          uint64  `json:"gap_id,omitzero"`
+	MissingSeconds float64 `json:"missing_seconds,omitzero"`
 	*DeprecatedSwitchover
+}
+
+// GapText returns the suffix that names the gap of MissingSeconds.
+func (s *Switchover) GapText() string {
+	if s.GapID == 0 {
+		return " (so far)"
+	}
+	return fmt.Sprintf(" (gap %d)", s.GapID)
 }
 
 // DestinationStatus is one destination with its cursor and counters.

@@ -265,6 +265,8 @@ func switchoverText(g *api.GroupStatus, k int) string {
 	// An outage lengthens the usual interval, so scrapes that were found missing soon after the switchover count too.
 	gap, missedAfter := "no gap", g.LastMissedAt.Sub(c.At)
 	switch isMeasured := c.LargestGapSeconds > 0 || c.Backfilled > 0; {
+	case c.MissingSeconds > 0:
+		gap = text.Seconds(c.MissingSeconds) + " missing" + c.GapText()
 	case c.LargestGapSeconds > 2*interval, isMeasured && g.MissedScrapes > 0 && missedAfter >= 0 && missedAfter < 5*time.Minute:
 		gap = fmt.Sprintf("samples at most %s apart", text.Seconds(c.LargestGapSeconds))
 	case !isMeasured && !reached.After(c.BoundaryAt):

@@ -101,6 +101,8 @@ func TestSwitchoverEventsAreTrue(t *testing.T) {
 	}
 	g.MissedScrapes, g.LastMissedAt = 20, g.Switchovers[1].At.Add(time.Second)
 	expect.Equal(t, "event with missed scrapes", switchoverText(&g, 1), "b → a: silence, samples at most 15s apart")
+	g.Switchovers[1].GapID, g.Switchovers[1].MissingSeconds = 3, 50
+	expect.Equal(t, "event with a listed gap", switchoverText(&g, 1), "b → a: silence, 50s missing (gap 3)")
 }
 
 func TestPageShowsRatesWithTheLargestGroupFirst(t *testing.T) {
