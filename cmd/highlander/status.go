@@ -91,7 +91,8 @@ func printStatus(c *invocation) error {
 			fmt.Fprintln(c.out)
 			printDestinations(c.out, &doc)
 			if cover := doc.OutageCover(); cover != "" {
-				fmt.Fprintf(c.out, "\n%s\n", cover)
+				fmt.Fprintln(c.out)
+				c.say("%s", cover)
 			}
 			for _, proof := range doc.Proofs() {
 				fmt.Fprintln(c.out)

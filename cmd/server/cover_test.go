@@ -33,7 +33,9 @@ func TestStatusSaysWhichOutageTheDiskCovers(t *testing.T) {
 		t.Errorf("%.0f s at %.1f samples/s are %.0f bytes, want about 100MiB", *status.Storage.OutageCoveredSeconds,
 			status.Groups[0].AcceptedPerSecond, bytes)
 	}
-	if _, page := n.get("/"); !regexp.MustCompile(`The disk covers an outage of about \d+ (hours|days)\.`).MatchString(page) {
+	sentences := regexp.MustCompile(`The disk covers an outage of [^.]+\. ` +
+		`The max_backlog_bytes of lts covers about \d+ (hours|days); after that, all writes are rejected\.`)
+	if _, page := n.get("/"); !sentences.MatchString(page) {
 		t.Error(page)
 	}
 }

@@ -367,6 +367,15 @@ type StorageStatus struct {
 	// OutageCoveredSeconds is how long all destinations may be down from now on, until the node with the least room is
 	// full. It is absent while no samples arrive, and just after this node's start.
 	OutageCoveredSeconds *float64 `json:"outage_covered_seconds,omitempty"`
+	// OutageLimit is absent unless the max_backlog_bytes of a destination decides OutageCoveredSeconds.
+	OutageLimit *OutageLimit `json:"outage_limit,omitempty"`
+}
+
+// OutageLimit names the destination whose max_backlog_bytes an outage reaches first.
+type OutageLimit struct {
+	Destination string  `json:"destination"`
+	DropsOldest bool    `json:"drops_oldest"` // otherwise all writes are rejected at that limit
+	DiskSeconds float64 `json:"disk_seconds"` // the outage that the disk alone covers
 }
 
 // DeadLetter is one dead letter in the answers to `dead-letter list` and `dead-letter show`. Only the latter has Series.

@@ -70,5 +70,14 @@ func (d *Document) OutageCover() string {
 	if d.Stale || d.Storage.Full || isDown || d.Storage.OutageCoveredSeconds == nil {
 		return ""
 	}
-	return "The disk covers an outage of " + text.About(*d.Storage.OutageCoveredSeconds) + "."
+	covered, limit := text.About(*d.Storage.OutageCoveredSeconds), d.Storage.OutageLimit
+	if limit == nil {
+		return "The disk covers an outage of " + covered + "."
+	}
+	effect := "all writes are rejected"
+	if limit.DropsOldest {
+		effect = "its oldest samples are dropped"
+	}
+	return fmt.Sprintf("The disk covers an outage of %s. The max_backlog_bytes of %s covers %s; after that, %s.",
+		text.About(limit.DiskSeconds), limit.Destination, covered, effect)
 }

@@ -2,8 +2,10 @@ package status
 
 import (
 	"math"
+	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/node/traffic"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
@@ -21,9 +23,10 @@ const (
 
 // flow has the recent rates of a cluster, as this node has measured them.
 type flow struct {
-	accepted  map[fsm.GroupID]float64 // samples per second
-	delivered map[string]float64      // samples per second, by destination
-	cover     *float64                // seconds of an outage that the log has room for; nil if that is not known
+	accepted   map[fsm.GroupID]float64 // samples per second
+	delivered  map[string]float64      // samples per second, by destination
+	cover      *float64                // seconds of an outage that the log has room for; nil if that is not known
+	coverLimit *api.OutageLimit
 }
 
 // flowMeter measures the flow.
@@ -69,24 +72,33 @@ func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.
 	}
 	limit, _ := r.LogLimit()
 	if growth := samples * m.sampleBytes; growth > 0 && len(destinations) > 0 {
-		f.cover = new(math.Round(float64(roomForOutage(limit, destinations, r.deps.Config().RemoteWrite)) / growth))
+		f.cover, f.coverLimit = coveredOutage(limit, growth, destinations, r.deps.Config())
 	}
 	return f
 }
 
-// roomForOutage returns by how many bytes the backlog of every destination can still grow.
-func roomForOutage(logLimit int64, destinations []fsm.Destination, configured []config.RemoteWrite) int64 {
-	limits := map[string]int64{}
-	for i := range configured {
-		limits[configured[i].Name] = int64(configured[i].MaxBacklogBytes)
+// coveredOutage returns for how many seconds the backlog of every destination can grow by growth bytes per second, and the
+// destination's limit that ends this time. That is nil if the disk is full first.
+func coveredOutage(logLimit int64, growth float64, destinations []fsm.Destination, c *config.Config) (*float64, *api.OutageLimit) {
+	secondsUntil := func(bytes int64, d *fsm.Destination) float64 {
+		return math.Round(float64(max(0, bytes-int64(d.WithoutReplay().Backlog.Bytes))) / growth)
 	}
-	room := logLimit
+	disk := math.Inf(1)
 	for i := range destinations {
-		limit := logLimit
-		if own := limits[destinations[i].Name]; own > 0 {
-			limit = min(limit, own)
-		}
-		room = min(room, limit-int64(destinations[i].WithoutReplay().Backlog.Bytes))
+		disk = min(disk, secondsUntil(logLimit, &destinations[i]))
 	}
-	return max(0, room)
+	covered := disk
+	var limit *api.OutageLimit
+	for i := range destinations {
+		d := &destinations[i]
+		k := slices.IndexFunc(c.RemoteWrite, func(r config.RemoteWrite) bool { return r.Name == d.Name && r.MaxBacklogBytes > 0 })
+		if k < 0 {
+			continue
+		}
+		if own := secondsUntil(int64(c.RemoteWrite[k].MaxBacklogBytes), d); own < covered {
+			covered = own
+			limit = &api.OutageLimit{Destination: d.Name, DropsOldest: c.DropsOldest(d.Name), DiskSeconds: disk}
+		}
+	}
+	return &covered, limit
 }

@@ -62,7 +62,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	room := s.deps.Storage.State()
 	m.gauge("storage_full", "Whether this node's storage is at its limit.", oneIf(room.Full != ""))
 	m.gauge("storage_time_to_full_seconds", "Seconds until this node's storage is full, or a backlog reaches its max_backlog_bytes, at the present growth; +Inf if it does not grow.", room.TimeToNearestLimit())
-	m.gauge("storage_outage_covered_seconds", "Seconds that the destinations may be down from now on, until the log of a node is full; "+
+	m.gauge("storage_outage_covered_seconds", "Seconds that the destinations may be down from now on, until the log of a node is full "+
+		"or a backlog reaches its max_backlog_bytes; "+
 		"NaN while no samples arrive, and just after the start.", *cmp.Or(s.flow.Load().cover, new(math.NaN())))
 	m.gauge("storage_free_bytes", "Bytes free on the disk of the data directory.", float64(room.FreeBytes))
 	m.gauge("storage_max_bytes", "Bytes that this node's log may take: storage.max_bytes.", float64(s.deps.Config().Storage.MaxBytes))

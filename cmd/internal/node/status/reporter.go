@@ -135,7 +135,7 @@ func (r *Reporter) ServeStatus(w http.ResponseWriter, request *http.Request) {
 // that afterwards.
 func (r *Reporter) readLocal(ctx context.Context) api.Document {
 	leadership, stats := r.deps.Node.Leadership(), r.deps.Node.Stats()
-	room, log := r.deps.Storage.State(), r.deps.Log.Info()
+	room, log, rates := r.deps.Storage.State(), r.deps.Log.Info(), r.flow.Load()
 	groups, leftOut := r.deps.State.LargestGroups(shownBytesMax)
 	document := api.Document{
 		GroupsLeftOut: leftOut,
@@ -150,7 +150,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 		Storage: api.StorageStatus{
 			FirstIndex: log.FirstIndex, LastIndex: log.LastIndex, WALBytes: log.Bytes, MaxBytes: int64(r.deps.Config().Storage.MaxBytes),
 			FreeBytes: room.FreeBytes, Full: room.Full != "", TimeToFullSeconds: api.FiniteOrNil(room.TimeToNearestLimit()),
-			OutageCoveredSeconds: r.flow.Load().cover,
+			OutageCoveredSeconds: rates.cover, OutageLimit: rates.coverLimit,
 		},
 	}
 	document.Verifications = r.unattendedWith(document.Destinations).Verifications()
