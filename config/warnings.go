@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"reflect"
@@ -16,6 +17,7 @@ var doubts = []func(*checker){
 	warnOfTildeDirectory,
 	warnOfSameStorage,
 	warnOfSecretFiles,
+	warnOfRulesOnReplicaLabels,
 }
 
 // Warnings returns the values with which a node runs, and which are probably mistakes. Check includes them.
@@ -62,6 +64,29 @@ func warnOfSameStorage(c *checker) {
 		if first >= 0 {
 			c.warn(destinationKey(i, "url"), "%s has the same URL as %s, so the storage gets each sample twice",
 				r.Name, c.RemoteWrite[first].Name)
+		}
+	}
+}
+
+// warnOfRulesOnReplicaLabels finds relabelling rules that read a label which highlander has already removed. A rule that
+// kept one server of a pair then drops every sample.
+func warnOfRulesOnReplicaLabels(c *checker) {
+	for i, r := range c.RemoteWrite {
+		removed := map[string]bool{}
+		for _, pair := range c.Sources.Labels {
+			removed[pair.Replica] = true
+		}
+		for k, rule := range r.WriteRelabelConfigs {
+			if rule == nil {
+				continue
+			}
+			for _, name := range rule.SourceLabels {
+				if removed[string(name)] {
+					c.warn(destinationKey(i, fmt.Sprintf("write_relabel_configs[%d]", k)), "the rule reads %s, which is always empty: "+
+						"highlander removes replica labels first, and already forwards only one server of each pair", name)
+				}
+			}
+			delete(removed, rule.TargetLabel)
 		}
 	}
 }

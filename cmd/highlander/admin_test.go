@@ -318,6 +318,13 @@ func TestHistoryAndDeadLetterTables(t *testing.T) {
 	a.check(t, "source history prod", exitFailed, "expected one of: prod --tenant team")
 }
 
+func TestStatusNotesFilteredDestinationAndPassesItsCheck(t *testing.T) {
+	a := newFakeAdmin(t)
+	filtered := api.DestinationStatus{Name: "lts", State: "up", AllFilteredSince: testNow.Add(-5 * time.Minute)}
+	a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{filtered}}
+	a.check(t, "status --check", exitDone, "lts has received no samples for 5m")
+}
+
 func TestHistoryShowsTheGapOfASwitchover(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.answers["GET /v1/status"] = api.Document{Groups: []api.GroupStatus{{Name: "prod", Switchovers: []api.Switchover{

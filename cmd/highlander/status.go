@@ -119,6 +119,9 @@ func printProblems(out *printer, doc *api.Document) {
 	if doc.Stale {
 		out.printWrapped("", "", "This node cannot reach the leader: the figures may be out of date.")
 	}
+	for _, note := range doc.Notes(out.now()) {
+		out.printWrapped(yellow, "", printable(note))
+	}
 	if len(doc.Problems) > 0 {
 		fmt.Fprintln(out)
 	}

@@ -76,6 +76,17 @@ func (d *Document) Summary() string {
 	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
 }
 
+// Notes returns what may be a mistake, but is not a problem: a destination may be meant for a rare metric.
+func (d *Document) Notes(now time.Time) (notes []string) {
+	for i := range d.Destinations {
+		if to := &d.Destinations[i]; !to.AllFilteredSince.IsZero() {
+			notes = append(notes, fmt.Sprintf("%s has received no samples for %s: its write_relabel_configs drop all of them. "+
+				"If that is not intended, correct the rules and reload.", to.Name, text.Duration(now.Sub(to.AllFilteredSince))))
+		}
+	}
+	return notes
+}
+
 // describeDeadLetters returns the end of a headline while refused samples wait for an operator. They are no gap.
 func (d *Document) describeDeadLetters() string {
 	var letters uint64
@@ -309,6 +320,8 @@ type DestinationStatus struct {
 	InOrderBecause string `json:"in_order_because,omitempty"`
 	// NotTried says that the leader has not had the outcome of any request yet. State is up, because nothing has failed.
 	NotTried bool `json:"not_tried,omitempty"`
+	// AllFilteredSince is set if write_relabel_configs have dropped every sample since then, for two minutes or more.
+	AllFilteredSince time.Time `json:"all_filtered_since,omitzero"`
 	// LastDrops has, by reason, the last response of the storage for which samples were dropped.
 	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
 }

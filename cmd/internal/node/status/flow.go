@@ -27,6 +27,7 @@ type flow struct {
 	delivered  map[string]float64      // samples per second, by destination
 	cover      *float64                // seconds of an outage that the log has room for; nil if that is not known
 	coverLimit *api.OutageLimit
+	filtered   filterStreaks
 }
 
 // flowMeter measures the flow.
@@ -34,6 +35,8 @@ type flowMeter struct {
 	accepted  traffic.Rates[fsm.GroupID]
 	delivered traffic.Rates[string]
 	inflow    traffic.Rates[string] // accepted samples by destination, which include those of groups that are not shown
+
+	filtered filterStreaks
 
 	sampleBytes   float64
 	sampleBytesAt time.Time
@@ -59,6 +62,8 @@ func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.
 	}
 	f.accepted, _ = m.accepted.Update(accepted, now)
 	f.delivered, _ = m.delivered.Update(delivered, now)
+	m.filtered = m.filtered.update(destinations, now)
+	f.filtered = m.filtered
 	rates, span := m.inflow.Update(inflow, now)
 	if span < coverAfter {
 		return f

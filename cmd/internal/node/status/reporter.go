@@ -386,6 +386,10 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 		status.Name, status.URL, status.Cursor = d.Name, d.URL, d.Cursor
 		status.Backlog.Entries, status.Backlog.Samples, status.Backlog.Bytes = d.Backlog.Entries, d.Backlog.Samples, d.Backlog.Bytes
 		status.DeliveredPerSecond = r.flow.Load().delivered[d.Name]
+		status.AllFilteredSince = time.Time{}
+		if status.State == egress.Up { // otherwise the samples that pass the rules are waiting
+			status.AllFilteredSince = r.flow.Load().filtered[d.Name].since()
+		}
 		status.Overtaken = describeOvertaken(own.Overtaken, &status, r.deps.Now())
 		status.Backlog.OldestSampleAt = r.oldestWaitingSample(&d)
 		status.Samples = api.DestinationSamples{Accepted: d.Accepted, Delivered: d.Delivered, DeadLetter: d.DeadLetter, Dropped: d.Dropped}

@@ -1,0 +1,48 @@
+package status
+
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// allFilteredAfter is how long a destination's rules must drop every sample until the status says so.
+const allFilteredAfter = 2 * time.Minute
+
+// filterStreaks has, by destination, the time for which write_relabel_configs have dropped every sample. Each node
+// follows the replicated counters itself, so a new leader knows it.
+type filterStreaks map[string]filterStreak
+
+type filterStreak struct {
+	filtered, passed uint64    // the counters when they were last read
+	first, last      time.Time // when samples were filtered after the last one that passed; zero if none were
+}
+
+func (known filterStreaks) update(destinations []fsm.Destination, now time.Time) filterStreaks {
+	next := make(filterStreaks, len(destinations))
+	for i := range destinations {
+		d := &destinations[i]
+		streak := filterStreak{filtered: d.Dropped[egress.DroppedRelabel]}
+		streak.passed = d.Accepted - d.Backlog.Samples - streak.filtered
+		if before, isKnown := known[d.Name]; isKnown && before.passed == streak.passed {
+			streak.first, streak.last = before.first, before.last
+			if streak.filtered > before.filtered {
+				streak.last = now
+			}
+			if streak.first.IsZero() {
+				streak.first = streak.last
+			}
+		}
+		next[d.Name] = streak
+	}
+	return next
+}
+
+// since returns when the streak began, or the zero time if it is still short.
+func (s filterStreak) since() time.Time {
+	if s.last.Sub(s.first) < allFilteredAfter {
+		return time.Time{}
+	}
+	return s.first.UTC()
+}
