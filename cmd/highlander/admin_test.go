@@ -325,6 +325,23 @@ func TestStatusNotesFilteredDestinationAndPassesItsCheck(t *testing.T) {
 	a.check(t, "status --check", exitDone, "lts has received no samples for 5m")
 }
 
+func TestForgetSaysWhatARenamedDestinationGets(t *testing.T) {
+	for accepted, want := range map[uint64]string{
+		70: "lts has the same URL, and gets all samples of this backlog too.",
+		50: "lts has the same URL, but does not get the oldest 20 samples of this backlog.",
+	} {
+		a := newFakeAdmin(t)
+		a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{
+			{Name: "lts", URL: "http://vm/write", Samples: api.DestinationSamples{Accepted: accepted}},
+			{Name: "old", URL: "http://vm/write", Backlog: api.Backlog{Samples: 70}},
+		}}
+		_, out, errOut := a.do("destination", "forget", "old")
+		if !strings.Contains(out+errOut, want) {
+			t.Errorf("got %q, want %q", out+errOut, want)
+		}
+	}
+}
+
 func TestHistoryShowsTheGapOfASwitchover(t *testing.T) {
 	a := newFakeAdmin(t)
 	a.answers["GET /v1/status"] = api.Document{Groups: []api.GroupStatus{{Name: "prod", Switchovers: []api.Switchover{
@@ -343,7 +360,7 @@ func TestCommandsThatDropSamplesAskFirst(t *testing.T) {
 	loss := map[string]string{
 		"destination skip lts":              "This drops the backlog of lts, 184,000 samples (30KiB). lts never gets them.",
 		"destination skip lts --to 9":       "This drops the backlog of lts up to entry 9, at most 184,000 samples (30KiB). lts never gets them.",
-		"destination forget lts":            "This drops the backlog of lts, 184,000 samples (30KiB), and its dead letters with 0 samples. There is no other copy.",
+		"destination forget lts":            "This drops the backlog of lts, 184,000 samples (30KiB), and its dead letters with 0 samples. lts never gets them.",
 		"dead-letter purge --all":           "This drops 2 dead letters with 7 samples. There is no other copy.",
 		"dead-letter purge x1":              "This drops 1 dead letter with 3 samples. There is no other copy.",
 		"dead-letter purge --reason SERIES": "This drops 1 dead letter with 4 samples. There is no other copy.",

@@ -47,8 +47,28 @@ func (u *upkeep) runOnLeader(ctx context.Context) error {
 			}
 			u.logger.Info("destination forgotten: no configuration has named it for a day, and its backlog is empty", "destination", name)
 		}
+		u.forgetReplacedDestinations(ctx, members)
 	}
 	return nil
+}
+
+func (u *upkeep) forgetReplacedDestinations(ctx context.Context, members []cluster.NodeStatus) {
+	if len(u.unconfiguredSince()) == 0 {
+		return
+	}
+	all, reports := u.state.Destinations(), problems.ReadReports(members)
+	for i := range all {
+		name := all[i].Name
+		successor, isReplaced := problems.Replacement(&all[i], all, members, reports)
+		if !isReplaced {
+			continue
+		}
+		if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.now().UnixMilli()}); err != nil {
+			u.logger.Debug("cannot forget a destination that was replaced; the leader tries again", "destination", name, "err", err)
+			continue
+		}
+		u.logger.Info("destination forgotten: another one with the same url gets all its samples", "destination", name, "replaced_by", successor)
+	}
 }
 
 func areAllReachable(members []cluster.NodeStatus) bool {

@@ -326,6 +326,12 @@ type DestinationStatus struct {
 	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
 }
 
+// MissedAfterRename returns how many samples of a destination's backlog are older than another destination, given the
+// counters of that other one.
+func MissedAfterRename(backlog, accepted, replayed uint64) uint64 {
+	return backlog - min(backlog, accepted-replayed)
+}
+
 // LastDrop is a response of a storage for which samples were dropped.
 type LastDrop struct {
 	Answer string    `json:"answer"`

@@ -3,6 +3,7 @@ package problems
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"time"
@@ -144,7 +145,10 @@ func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 				Action: "Remove it or another one from remote_write, and reload. `highlander destination forget` frees a place.",
 			})
 		case !d.Configured:
-			report(l.describeUnconfigured(registered))
+			_, isReplaced := Replacement(&registered, slices.Collect(maps.Values(l.Registered)), l.Members, l.Reports)
+			if !isReplaced { // otherwise the leader is about to forget it
+				report(l.describeUnconfigured(registered))
+			}
 		}
 	}
 }
@@ -169,8 +173,8 @@ func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
 		renamed := l.Registered[l.Destinations[i].Name]
 		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
 		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
-		if d.Backlog.Samples > renamed.Accepted {
-			missing := text.Count(d.Backlog.Samples-renamed.Accepted, "sample")
+		if n := api.MissedAfterRename(d.Backlog.Samples, renamed.Accepted, renamed.Replayed); n > 0 {
+			missing := text.Count(n, "sample")
 			p.Action = fmt.Sprintf("If so, %s does not get %s from before that change. To deliver them, change the name back to %s "+
 				"on every node, and reload. To discard them: %s", renamed.Name, missing, d.Name, forget)
 		}
