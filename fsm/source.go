@@ -84,7 +84,9 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	if len(named) == 0 && o.Op != OpUnpin {
 		var names []string
 		for _, other := range g.Sources {
-			names = append(names, ServerOf(other.Name))
+			if other.Name != "" { // refills and metadata are counted under an empty name
+				names = append(names, ServerOf(other.Name))
+			}
 		}
 		return fmt.Errorf("%s: %w", o.Op, errUnknownName(fmt.Sprintf("source %q of group %q", o.Source, g.ID.Name), slices.Compact(names)))
 	}

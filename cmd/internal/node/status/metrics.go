@@ -93,7 +93,8 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 
 	sendReceived := func(source string, samples, standbyRequests uint64) {
 		of := group.withLabel("source", source)
-		of.counter("source_samples_received_total", "Samples that a source has sent, without those of requests that got a 503.", samples)
+		of.counter("source_samples_received_total", "Samples that a source has sent while it was current, or that were stored as its fills, "+
+			"backfills or late batches. For a standby, watch highlander_group_standby_requests_total.", samples)
 		of.counter("group_standby_requests_total", "Requests of standby sources.", standbyRequests)
 	}
 	rest, restStandby := g.Samples.Received, g.Standby.Requests
