@@ -52,7 +52,7 @@ func whyParameterIsIgnored(name string) string {
 	switch name {
 	case paramGroup, paramSource, paramWeight, paramPath:
 		return ""
-	case "extra_label", "extra_label[]", "db", "rp": // VictoriaMetrics and InfluxDB
+	case "extra_label", "extra_label[]", "db", "rp", "prometheus_server": // VictoriaMetrics, InfluxDB and New Relic
 		return IgnoredForStorage
 	}
 	if strings.HasPrefix(strings.ToLower(name), "highlander") {

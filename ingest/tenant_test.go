@@ -60,6 +60,7 @@ func TestHeadersAndParametersOfStorages(t *testing.T) {
 			name: "options of storages", request: changes{set("X-Mimir-SkipLabelNameValidation", "true"), query("extra_label=a%3Db")},
 			headers: usualHeader, ignored: "X-Mimir-Skiplabelnamevalidation for_storage, extra_label for_storage",
 		},
+		{name: "New Relic", request: changes{query("prometheus_server=eu")}, headers: usualHeader, ignored: "prometheus_server for_storage"},
 		{name: "a typo", request: changes{query("highlander-group=g")}, headers: usualHeader, ignored: "highlander-group unknown"},
 	} {
 		options := []func(*ingest.Options){withThanosHeader}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/test/expect"
@@ -53,4 +55,15 @@ func TestDiskThatOtherFilesFillIsNotBlamedOnADestination(t *testing.T) {
 	expect.Equal(t, "problems for two causes", len(found), 2)
 	expect.Equal(t, "text", found[0].Text, "The disk of n1 is full: writes are rejected")
 	expect.Equal(t, found[0].Action, strings.HasPrefix(found[0].Action, "Remove other files"), true)
+}
+
+func TestAdviceForCustomBucketsFollowsTheConfiguration(t *testing.T) {
+	for message, isAdvised := range map[string]bool{config.MessageV1: true, config.MessageV2: false} {
+		l := healthy()
+		l.Config.RemoteWrite = []config.RemoteWrite{{Name: "lts", ProtobufMessage: message}}
+		l.Drops = DropCounts{{"lts", egress.DroppedCustomBuckets}: {samples: 1, last: l.Now}}
+		action := problemsOfKind(l, api.KindDropped)[0].Action
+		expect.Equal(t, action, strings.Contains(action, "Set protobuf_message"), isAdvised)
+		expect.Equal(t, action, strings.Contains(action, "convert_nhcb_to_classic"), true)
+	}
 }

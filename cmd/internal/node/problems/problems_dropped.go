@@ -93,6 +93,9 @@ const outOfOrderAdvice = "The storage's log names the series. Usually two groups
 
 const refusedAdvice = "Fix or drop the refused series: `highlander dead-letter list` shows what the storage says."
 
+const classicAdvice = "Set convert_nhcb_to_classic: true in the remote_write of the sources (Prometheus 3.16 or later), " +
+	"or turn off their convert_classic_histograms_to_nhcb." + queueWarning
+
 // dropProblem describes the problem samples_dropped for a reason.
 type dropProblem struct {
 	reason, effect string
@@ -123,8 +126,7 @@ var dropProblems = []dropProblem{
 	}, {
 		reason: egress.DroppedCustomBuckets,
 		text:   "Histograms with custom buckets for %s were dropped: it gets remote write 1.0, which needs classic histograms",
-		action: "Set protobuf_message: " + config.MessageV2 + " if the storage supports it. " +
-			"Otherwise turn off convert_classic_histograms_to_nhcb in the sources.",
+		action: "Set protobuf_message: " + config.MessageV2 + " if the storage supports it. If it does not: " + classicAdvice,
 	}, {
 		reason: "duplicate", text: "%s has refused samples as duplicates: it has other values for their series and timestamps",
 		action: "The storage's log names the series. Usually two groups or two targets send the same labels, or " +
@@ -158,10 +160,20 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 	for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(destination)) {
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
 			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), drop.action
+			if drop.reason == egress.DroppedCustomBuckets && l.isSetToV2(destination) {
+				p.Action = "The destination is set to remote write 2.0. If that is new, the drops have ended. Otherwise the storage " +
+					"accepts only 1.0. " + classicAdvice
+			}
 			return p, true
 		}
 	}
 	return api.Problem{}, false
+}
+
+func (l *Observation) isSetToV2(destination string) bool {
+	return slices.ContainsFunc(l.Config.RemoteWrite, func(r config.RemoteWrite) bool {
+		return r.Name == destination && r.ProtobufMessage == config.MessageV2
+	})
 }
 
 // describeLargeLoss does not wait for outOfOrderAfter: egress has ruled out repeats.

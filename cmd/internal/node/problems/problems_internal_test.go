@@ -342,6 +342,9 @@ func TestKindsOfProblems(t *testing.T) {
 			if p.Kind != test.kind || p.Severity != test.severity || !strings.Contains(p.Text, test.text) || !strings.Contains(p.Action, test.action) || p.Action == "" {
 				t.Errorf("%+v, want %s %s %q %q", p, test.severity, test.kind, test.text, test.action)
 			}
+			if strings.Contains(p.Action, "highlander_group") && !strings.Contains(p.Action, queueWarning) {
+				t.Errorf("%q changes a server's URL without a warning", p.Action)
+			}
 			if text, err := json.Marshal(found); err != nil || strings.Contains(string(text), "%!") {
 				t.Errorf("%s, %v", text, err)
 			}

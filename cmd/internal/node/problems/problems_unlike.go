@@ -38,7 +38,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 }
 
 const strangersAdvice = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, " +
-	"name the label that tells them apart as replica in sources.labels."
+	"name the label that tells them apart as replica in sources.labels." + queueWarning
 
 // hasUnnamedSenders says whether several senders without names write to a group.
 func (l *Observation) hasUnnamedSenders(group fsm.GroupID) bool {
@@ -87,11 +87,11 @@ func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
 	case f.SharesFewSeries:
 		p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored", GroupText(f.Group))
 		p.Action = "If a label tells the servers of a pair apart, name it as replica label in sources.labels. If they are " +
-			"not a pair, as when a target's own label cluster joins two sites, give each a group: highlander_group in the URL."
+			"not a pair, as when a target's own label cluster joins two sites, give each a group: highlander_group in the URL." + queueWarning
 	default:
 		p.Text = fmt.Sprintf("The sources of %s scrape different targets", GroupText(f.Group))
 		p.Action = "If they are shards or sites, give each shard and each site a group of its own: highlander_group in " +
-			"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages."
+			"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages." + queueWarning
 	}
 	var details []string
 	for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
@@ -156,7 +156,8 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 			Text: fmt.Sprintf("Old samples of %s were not stored when it took over %s. They are lost unless it is a replica of "+
 				"the former source, which highlander could not tell", text.Name(cut.Source), GroupText(group)),
 			Detail: text.Count(cut.Samples, "sample"),
-			Action: "If the two are no pair, give each a group of its own: highlander_group in the URL. Then send that time again.",
+			Action: "If the two are no pair, give each a group of its own: highlander_group in the URL. Then send that time again." +
+				queueWarning,
 		})
 	}
 	for i := range l.Fills {
