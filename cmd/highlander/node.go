@@ -49,6 +49,7 @@ func (c *invocation) nodeClient() *nodeClient {
 		elsewhere = "ask another machine's node with --url http://n1:6745"
 	}
 	n.Client = client.ForSocket(socket, elsewhere)
+	n.IsUnattended = c.Bool("unattended")
 	return n
 }
 

@@ -12,6 +12,9 @@ import (
 // AdminSocket returns the path of the admin socket of the node whose data directory is dir.
 func AdminSocket(dir string) string { return filepath.Join(dir, "admin.sock") }
 
+// UnattendedHeader marks the requests of a verify or refill that the leader has started itself.
+const UnattendedHeader = "X-Highlander-Unattended"
+
 // Kinds of errors of admin commands. Package admin maps them to HTTP statuses.
 var (
 	ErrBadInput    = errors.New("bad input")

@@ -163,8 +163,7 @@ func commandHandler[T, R any](h *adminHandler, run func(ctx context.Context, arg
 			respondError(w, err)
 			return
 		}
-		h.deps.Logger.Info("an operator's command was carried out", "command", strings.TrimPrefix(r.URL.Path, Prefix),
-			"arguments", fmt.Sprintf("%+v", arguments), "result", fmt.Sprintf("%+v", result))
+		logCommand(h.deps.Logger, r, namedFields("arguments", arguments), namedFields("result", result))
 		api.Respond(w, http.StatusOK, result)
 	}
 }

@@ -184,14 +184,24 @@ func findCountersDiffer(l *Observation, report func(api.Problem)) {
 	}
 	for _, g := range l.Groups {
 		if !g.Samples.Balanced() {
-			add(SubjectOf(g.ID(), ""), fmt.Sprintf("The counters of %s do not add up: %+v", GroupText(g.ID()), g.Samples))
+			add(SubjectOf(g.ID(), ""), fmt.Sprintf("The counters of %s do not add up: received %d, accepted %d, deduplicated %d, "+
+				"duplicate %d, rejected %d", GroupText(g.ID()),
+				g.Samples.Received, g.Samples.Accepted, g.Samples.Deduplicated, g.Samples.Duplicate, sumOf(g.Samples.Rejected)))
 		}
 	}
 	for _, d := range l.Registered {
 		if !d.Balanced() {
-			add(d.Name, fmt.Sprintf("The counters of destination %s do not add up: %+v", d.Name, d))
+			add(d.Name, fmt.Sprintf("The counters of destination %s do not add up: accepted %d, delivered %d, backlog %d, "+
+				"dead letters %d, dropped %d", d.Name, d.Accepted, d.Delivered, d.Backlog.Samples, d.DeadLetter, sumOf(d.Dropped)))
 		}
 	}
+}
+
+func sumOf(byReason map[string]uint64) (sum uint64) {
+	for _, n := range byReason {
+		sum += n
+	}
+	return sum
 }
 
 // findShareUsedUp finds the tenants and groups whose writes are rejected because of storage.max_share.

@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 )
@@ -33,6 +34,8 @@ const (
 
 // Client talks to one node.
 type Client struct {
+	IsUnattended bool // the leader has started this process, and not an operator
+
 	where     string // for messages: the path of the socket, or the URL without its password
 	base      string // the URL of each request without its path
 	isWeb     bool
@@ -95,6 +98,9 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 		return fmt.Errorf("%w, got %q", ErrBadURL, c.where)
 	}
 	request.Header.Set("Content-Type", cmp.Or(r.ContentType, "application/json"))
+	if c.IsUnattended {
+		request.Header.Set(api.UnattendedHeader, "true")
+	}
 	response, err := c.http.Do(request)
 	if err != nil {
 		return &Error{error: c.explainError(err)}
