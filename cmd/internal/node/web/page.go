@@ -208,7 +208,8 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]*backlogPlot{}, Searches: len(document.Groups) >= SearchFrom}
 	data.Histories = map[string]*api.DestinationHistory{}
 	shown := min(pageProblems, len(document.Problems))
-	data.First, data.More = document.Problems[:shown], document.Problems[shown:]
+	ranked := worstFirst(document.Problems)
+	data.First, data.More = ranked[:shown], ranked[shown:]
 	span := min(max(now.Sub(past.StartTime(now)), plotSpanMin), problems.HistoryLength) // the plots begin where this node's history begins
 	data.Span = text.Duration(span)
 	for _, d := range document.Destinations {
