@@ -210,7 +210,14 @@ type GroupStatus struct {
 	StandbySamples StandbySamples `json:"standby_samples"`
 	Throughput     Throughput     `json:"throughput"`
 	OwnTargets     []OwnTarget    `json:"own_targets,omitempty"`
+	SlowestJob     SlowestJob     `json:"slowest_job,omitzero"`
 	*DeprecatedGroup
+}
+
+// SlowestJob is the job of a group with the longest scrape interval. It is known only for groups that get fills.
+type SlowestJob struct {
+	Name            string  `json:"name"`
+	IntervalSeconds float64 `json:"interval_seconds"`
 }
 
 // SourceStatus is one source of a group. Times are absent if this node does not know them.

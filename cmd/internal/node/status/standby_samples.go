@@ -19,6 +19,7 @@ func describeStandbys(status *api.GroupStatus, g *fsm.Group, table *ingest.FillS
 	maps.Copy(status.StandbySamples.Withheld, s.Withheld)
 	maps.Copy(status.StandbySamples.Unexamined, s.Unexamined)
 	status.Throughput.In, status.Throughput.Out = g.Throughput()
+	status.SlowestJob = api.SlowestJob{Name: table.SlowestJob, IntervalSeconds: table.SlowestInterval.Seconds()}
 	for _, own := range table.OwnTargets {
 		if described := api.OwnTarget(own); !slices.Contains(status.OwnTargets, described) {
 			status.OwnTargets = append(status.OwnTargets, described)

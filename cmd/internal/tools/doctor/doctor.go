@@ -78,6 +78,7 @@ func Run(ctx context.Context, in *Input) (found []Finding, isWrong bool) {
 	}
 	d.checkConfig()
 	if !d.hasCriticalFinding() { // with a wrong configuration, errors of the network checks would mislead
+		d.checkMargin()
 		d.checkNodes()
 		d.checkDestinations(in.Tenant)
 	}

@@ -1,0 +1,40 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+)
+
+// marginReserve is added to an interval for the time that a scrape needs to arrive.
+const marginReserve = time.Minute
+
+// checkMargin compares standby.margin with the longest scrape interval that the leader has measured.
+func (d *doctor) checkMargin() {
+	var slowest api.SlowestJob
+	var group string
+	for i := range d.in.Status.Groups {
+		if g := &d.in.Status.Groups[i]; g.SlowestJob.IntervalSeconds > slowest.IntervalSeconds {
+			slowest = g.SlowestJob
+			group = g.Name
+		}
+	}
+	interval, margin := time.Duration(slowest.IntervalSeconds)*time.Second, time.Duration(d.config.Standby.Margin)
+	if interval == 0 {
+		return
+	}
+	if margin > interval {
+		d.addFinding(Fine, fmt.Sprintf("standby.margin (%s) is above the longest scrape interval (%s)", exactly(margin), exactly(interval)), "")
+		return
+	}
+	limit := time.Duration(config.StandbyMarginMax)
+	action := fmt.Sprintf("Set standby.margin: %s on every node.", exactly(min(interval+marginReserve, limit)))
+	if interval >= limit {
+		action = fmt.Sprintf("standby.margin can be at most %s. Scrape this job more often if that loss matters.", exactly(limit))
+	}
+	d.addFinding(api.Warning, fmt.Sprintf("job %s of group %s is scraped every %s, but standby.margin is %s: a switchover can lose a scrape",
+		text.Name(slowest.Name), text.Name(group), exactly(interval), exactly(margin)), action)
+}
