@@ -58,6 +58,7 @@ var (
 		{"group_gap", findGroupGap, ""},
 		{"group_lacks_up", findGroupLacksUp, ""},
 		{api.KindWithoutStandby, findGroupWithoutStandby, ""},
+		{"leader_overloaded", findLeaderOverloaded, ""},
 		{"node_down", findNodeDown, "%s is back"},
 		{"paths_differ", findPathsDiffer, ""},
 		{"path_silent", findPathSilent, ""},
@@ -136,6 +137,7 @@ type Observation struct {
 	Shares            gate.Shares
 	Partials          []ingest.PartialSource
 	Fills             []ingest.FillStatus
+	Overloads         []ingest.Overload
 	NameConflicts     []ingest.NameConflict
 	DifferingLabels   map[fsm.GroupID]ingest.DifferingLabel
 	Ignored           []ingest.Ignored

@@ -144,17 +144,18 @@ var withheldAdvice = map[string]string{
 	"rule_or_alert":   "The current source has no such results. Compare the rules of the servers.",
 	"failed_scrape":   "A standby cannot scrape targets that the current source does not have. Look at its Targets page and its discovery.",
 	"unsafe_fill":     "The current source has holes that cannot be filled safely. Look at its remote-write queue, and at the clocks of both servers.",
+	"old_backlog":     "A standby is sending a backlog. Nothing is lost if it is a replica of the current source.",
 	"too_late":        "The current source has holes, and the standby's samples come too late. Look at the standby's remote-write queue.",
 }
 
 // findStandbyWithheld finds groups in which samples of standbys have been withheld for minutes, and no other problem says why.
-// It also finds those in which a switchover has cut off a sender that may be no replica.
+// It also finds those in which old samples were left out although their sender may not be a replica.
 func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 	for group, cut := range l.CutOff {
 		report(api.Problem{
 			Subject: SubjectOf(group, ""),
-			Text: fmt.Sprintf("Old samples of %s were not stored when it took over %s. They are lost unless it is a replica of "+
-				"the former source, which highlander could not tell", text.Name(cut.Source), GroupText(group)),
+			Text: fmt.Sprintf("Old samples of %s in %s were not stored. They are lost unless it is a replica of "+
+				"another source, which highlander could not tell", text.Name(cut.Source), GroupText(group)),
 			Detail: text.Count(cut.Samples, "sample"),
 			Action: "If the two are no pair, give each a group of its own: highlander_group in the URL. Then send that time again." +
 				queueWarning,

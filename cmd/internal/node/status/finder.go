@@ -176,6 +176,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 	l.Fills = f.deps.Ingest.Fills()
+	l.Overloads = f.deps.Ingest.Overloads()
 	l.Groups, l.Reports = f.reporter.groupStatus(groups, l.Fills), problems.ReadReports(l.Members)
 	facts := f.reporter.Unattended()
 	l.Gaps = facts.Gaps()
