@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// OldestBacklog returns how far the slowest cursor is behind: in entries, and in the time between the oldest batch that
-// waits and the newest. That time is up to a second too short, and ends at MarginMax or a little more.
+// OldestBacklog returns how far the slowest cursor is behind, in entries and in time. age is the time between the
+// oldest undelivered batch and the newest batch. It may be up to a second too short, and is capped at about MarginMax.
 func (f *FSM) OldestBacklog() (entries uint64, age time.Duration) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -11,15 +11,16 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// From Level2 on, the body of a batch is a Snappy block or one zstd frame that states its decoded size. The first bytes
-// tell which: a Snappy block that began with zstdMagic would copy bytes before it has any, so ingest never accepts one.
-// From Level6 on it may also be in columns, whose first bytes are no Snappy either.
+// From Level2 on, the body of a batch is either a Snappy block or one zstd frame that states its decoded size. The
+// first bytes identify the format: a Snappy block that began with zstdMagic would be invalid, because it would copy
+// bytes before it has any, so ingest never accepts one. From Level6 on, the body may also be in the column format,
+// whose first bytes are not valid Snappy either.
 var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 
 // batchDecodedMax bounds the memory that a damaged length can allocate. MaxBodyBytes of Snappy expand to far less.
 const batchDecodedMax = 64 << 20
 
-// zstdDecoder is shared by all readers. It takes hardly any memory before its first use.
+// zstdDecoder is shared by all readers. It uses almost no memory before its first use.
 var zstdDecoder = func() *zstd.Decoder {
 	d, err := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(batchDecodedMax), zstd.WithDecoderMaxWindow(batchDecodedMax))
 	if err != nil {
@@ -28,10 +29,10 @@ var zstdDecoder = func() *zstd.Decoder {
 	return d
 }()
 
-// IsZstd says whether Body is compressed with zstd, as a whole or in columns. Otherwise it is a Snappy block.
+// IsZstd reports whether Body is compressed with zstd, as a whole or in columns. Otherwise it is a Snappy block.
 func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) || b.IsColumns() }
 
-// IsColumns says whether Body is stored in columns, which only Decompress and Snappy can read.
+// IsColumns reports whether Body is stored in columns, which only Decompress and Snappy can read.
 func (b *Batch) IsColumns() bool { return columns.HasMagic(b.Body) }
 
 // DecodedLen returns the size that Body declares for its protobuf message, without decoding it.
@@ -71,8 +72,8 @@ func (b *Batch) Decompress(dst []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// Snappy returns the body as a Snappy block. That is Body itself, not a copy, unless the batch is stored as zstd. Then
-// the block is made anew, and may be larger than MaxBodyBytes.
+// Snappy returns the body as a Snappy block. If the batch is stored as Snappy, the result is Body itself, not a copy.
+// Otherwise the body is recompressed, and the result may be larger than MaxBodyBytes.
 func (b *Batch) Snappy() ([]byte, error) {
 	if !b.IsZstd() {
 		return b.Body, nil
@@ -87,12 +88,12 @@ func (b *Batch) Snappy() ([]byte, error) {
 	return bytes.Clone(scratch.packed), nil
 }
 
-// AppendAsZstd is Append with the body as zstd. The body stays as it is if zstd would not make it smaller, or if it
-// cannot be decoded. Such an entry may be proposed only from Level2 on.
+// AppendAsZstd is like Append, but recompresses the body with zstd. The body is left unchanged if it cannot be decoded
+// or zstd would not make it smaller. Such an entry may be proposed only from Level2 on.
 func (b *Batch) AppendAsZstd(dst []byte) []byte { return b.appendPacked(dst, wire.CompressZstd) }
 
-// AppendForBacklog is Append with the body in the most compact form that a feature level allows. The body stays as it
-// is if that would not make it smaller, or if it cannot be decoded.
+// AppendForBacklog is like Append, but stores the body in the most compact format that featureLevel allows. The body is
+// left unchanged if it cannot be decoded or would not get smaller.
 func (b *Batch) AppendForBacklog(dst []byte, featureLevel uint64) []byte {
 	switch {
 	case featureLevel >= Level6 && b.suitsColumns():
@@ -103,8 +104,8 @@ func (b *Batch) AppendForBacklog(dst []byte, featureLevel uint64) []byte {
 	return b.Append(dst)
 }
 
-// suitsColumns says whether columns save more than plain zstd. Remote write 2.0 has each text once already, and a few
-// series do not pay for the headers of the columns.
+// suitsColumns reports whether the column format is likely to be smaller than plain zstd. It is not for remote write
+// 2.0, which already stores each string once, or for a few series, where the column headers outweigh the saving.
 func (b *Batch) suitsColumns() bool {
 	const seriesMin = 16
 	return b.Protocol == wire.V1 && b.Counts.Series >= seriesMin
@@ -126,12 +127,12 @@ func (b *Batch) appendPacked(dst []byte, pack func(dst, raw []byte) ([]byte, err
 	return stored.Append(dst)
 }
 
-// scratch is the memory for changing the compression of one body.
+// scratch holds the buffers for recompressing one body.
 type scratch struct{ raw, packed []byte }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// release puts the memory back into the pool, unless an unusual body has made it large.
+// release returns the buffers to the pool, unless an unusually large body has grown them.
 func (s *scratch) release() {
 	const keptMax = 8 << 20
 	if cap(s.raw) <= keptMax {

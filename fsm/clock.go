@@ -5,17 +5,19 @@ import (
 	"time"
 )
 
-// The state has no clock. Its times come from batches and commands, and only grow. This file keeps a clock that was wrong
-// for a while from deciding anything for good.
+// The state has no clock. Its times come from batches and commands, and normally only increase. The code in this file
+// keeps a temporarily wrong clock from having permanent effects.
 
-// ClockJumpMax is the most time that counts as having passed between two batches, from Level3 on. A longer time may be an
-// outage, or a clock that is wrong. So the log keeps more after an outage, and loses nothing to a clock.
+// ClockJumpMax is the most time that counts as elapsed between two batches, from Level3 on. The state cannot tell
+// whether a longer step is an outage or a wrong clock. With this cap, the log keeps entries longer after an outage, but
+// a wrong clock never expires them early.
 const ClockJumpMax = 10 * time.Minute
 
-// ClockOp sets back the times that lie after Time. The leader proposes it when all who still send have been behind them
-// for a while. It needs Level3.
+// ClockOp lowers the times in the state that are later than Time. The leader proposes it when the clocks of all active
+// sources have been behind those times for a while. It needs Level3.
 type ClockOp struct {
-	// Group is the group whose newest times are set back. Without one, the times of the log's margin and retention are.
+	// Group is the group whose times are set back. If it is nil, the times of the log's margin and retention are set
+	// back instead.
 	Group *GroupID `json:"group,omitempty"`
 	Time  int64    `json:"time"`
 }
@@ -52,7 +54,7 @@ func (m *groups) setClockBack(g *Group, to int64) {
 	}
 }
 
-// setLogClockBack makes the entries with later times younger. So nothing is given up sooner by it.
+// setLogClockBack caps the log's times at to. That only makes entries look younger, so none expires sooner.
 func (s *state) setLogClockBack(to int64) {
 	s.changeLogTimes(func(at int64) int64 { return min(at, to) })
 	latest := to + max(HoldFor.Milliseconds(), s.retained.Duration)
@@ -62,7 +64,8 @@ func (s *state) setLogClockBack(to int64) {
 	}
 }
 
-// followClockJump keeps the ages of entries and holds when the time of a batch lies far ahead.
+// followClockJump handles a batch whose time, to, is more than ClockJumpMax ahead of the log's clock. It moves the
+// times of entries and holds forward, so that they age by only ClockJumpMax.
 func (s *state) followClockJump(to int64) {
 	jump := to - s.marks.clock - ClockJumpMax.Milliseconds()
 	if s.featureLevel < Level3 || len(s.marks.list) == 0 || to <= s.marks.clock || jump <= 0 {
@@ -71,7 +74,7 @@ func (s *state) followClockJump(to int64) {
 	later := func(at int64) int64 { return at + jump }
 	s.changeLogTimes(later)
 	s.changeHoldTimes(later)
-	// For the margin no time has passed at all: the next switchover of each group needs its last batches.
+	// The margin does not age at all, because the next switchover of each group needs the group's last batches.
 	s.marks.clock = to
 	for i := range s.marks.list {
 		s.marks.list[i].time += ClockJumpMax.Milliseconds()
@@ -95,7 +98,8 @@ func (s *state) changeHoldTimes(change func(int64) int64) {
 	}
 }
 
-// LogClock returns the latest time of all batches, by which the log ages; Unix milliseconds, 0 before the first batch.
+// LogClock returns the latest time of any batch in Unix milliseconds, or 0 before the first batch. The age of log
+// entries is measured against it.
 func (f *FSM) LogClock() int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -7,33 +7,33 @@ import (
 
 // Limits of the history of one destination.
 const (
-	DeliveryDaysMax = 16 // twice what a week touches, so that days of a wrong clock do not push out the others at once
+	DeliveryDaysMax = 16 // twice the days that a week spans, so that a wrong clock does not immediately evict the real days
 	OutagesMax      = 50
 	CauseBytesMax   = 200
 )
 
-// DeliveryHistory is what operators are shown of a destination's past. Nothing is decided by it. All its times are Unix
-// milliseconds of the leaders' clocks, and its lists are in the order in which they were recorded.
+// DeliveryHistory is a destination's past traffic and outages. It is only for display; no decision depends on it. All
+// times are Unix milliseconds by the leaders' clocks, and the lists are in the order of recording.
 type DeliveryHistory struct {
 	Since   int64         `json:"since"` // when the recording began
 	Days    []DeliveryDay `json:"days,omitempty"`
 	Outages []Outage      `json:"outages,omitempty"`
 }
 
-// DeliveryDay has the totals of one day in UTC. They include outages that DeliveryHistory.Outages no longer lists, but
-// none that still lasts.
+// DeliveryDay has the totals of one UTC day. They include outages that DeliveryHistory.Outages no longer lists, but not
+// an ongoing outage.
 type DeliveryDay struct {
 	Start     int64  `json:"start"`
 	SentBytes uint64 `json:"sent_bytes"`
 	Outages   uint64 `json:"outages,omitempty"` // how many ended on this day
 	Down      int64  `json:"down,omitempty"`    // milliseconds of this day that lay within outages
-	Longest   Outage `json:"longest,omitzero"`  // of those that ended on this day
+	Longest   Outage `json:"longest,omitzero"`  // the longest outage that ended on this day
 }
 
 // Outage is a period in which a destination accepted nothing.
 type Outage struct {
 	From  int64  `json:"from"`
-	To    int64  `json:"to,omitempty"` // 0 while it lasts
+	To    int64  `json:"to,omitempty"` // 0 while the outage is ongoing
 	Cause string `json:"cause,omitempty"`
 }
 
@@ -55,8 +55,8 @@ func (h *DeliveryHistory) encodeOrDecode(c *codec) {
 	c.require(len(h.Days) <= DeliveryDaysMax && len(h.Outages) <= OutagesMax, "a history is too long")
 }
 
-// With returns a history in which the days and outages of change replace those with the same beginning, or else follow
-// the others. Beyond the limits, those that were recorded first are forgotten. h does not change.
+// With returns a copy of h merged with change. A day or outage in change replaces the one with the same start time, or
+// is appended if there is none. If a list exceeds its limit, the items recorded first are dropped.
 func (h DeliveryHistory) With(change DeliveryHistory) DeliveryHistory {
 	return DeliveryHistory{
 		Since:   change.Since,
@@ -77,8 +77,8 @@ func replaceOrAppend[T any](list, changes []T, most int, key func(T) int64) []T 
 	return list[max(0, len(list)-most):]
 }
 
-// HistoryOp changes the history of a destination, see DeliveryHistory.With. It has totals and not increments, so it may
-// be applied twice. It needs Level3.
+// HistoryOp updates the history of a destination, see DeliveryHistory.With. It carries totals rather than increments,
+// so applying it twice is harmless. It needs Level3.
 type HistoryOp struct {
 	Destination string `json:"destination"`
 	DeliveryHistory
@@ -102,8 +102,8 @@ func (o *HistoryOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// DeliveryHistory returns the history of a destination; it is zero if nothing is recorded. Its lists never change, and
-// the caller must not change them.
+// DeliveryHistory returns the history of a destination, or the zero value if nothing is recorded. The lists are shared
+// and immutable: the caller must not modify them.
 func (f *FSM) DeliveryHistory(destination string) DeliveryHistory {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -2,8 +2,8 @@ package fsm
 
 // A fill is a batch with FlagFill: samples of a standby that are stored because the current source has none there.
 
-// verdictOfFill accepts a fill in the epoch in which the leader has chosen its samples. In a later epoch the cutoffs of
-// the switchover would not know them.
+// verdictOfFill accepts a fill only in the epoch in which the leader chose its samples. In a later epoch, the
+// switchover's cutoffs would not include them.
 func (s *state) verdictOfFill(b *Batch) Verdict {
 	if g := s.groups.find(b.Group); s.featureLevel < Level2 || g.Current == "" || g.Epoch != b.Epoch {
 		return NotCurrent
@@ -11,7 +11,7 @@ func (s *state) verdictOfFill(b *Batch) Verdict {
 	return Accepted
 }
 
-// countFill counts an accepted fill. NewestAccepted stays, because it says how far the current source has come.
+// countFill counts an accepted fill. It does not advance NewestAccepted, which tracks the current source's progress.
 func (g *Group) countFill(from *Source, b *Batch) {
 	from.Filled += b.Counts.Samples()
 	g.NewestFilled = max(g.NewestFilled, b.Counts.MaxTime)
@@ -24,7 +24,7 @@ func (f *FSM) NewestFilled(id GroupID) int64 {
 	return f.state.groups.find(id).NewestFilled
 }
 
-// IsPinned says whether an operator has pinned a source of the group. Such a group gets no fills.
+// IsPinned reports whether an operator has pinned a source of the group. Such a group gets no fills.
 func (f *FSM) IsPinned(id GroupID) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -9,7 +9,7 @@ import (
 // HoldFor is how long the log keeps samples that a destination has refused as too old.
 const HoldFor = 24 * time.Hour
 
-// Reasons in CursorMove.Dropped that the state treats as special cases.
+// Reasons in CursorMove.Dropped that the state treats specially.
 const (
 	// DroppedTooOld is for samples that a destination refused as too old. From Level2 on, the log holds them.
 	DroppedTooOld = "too_old"
@@ -18,8 +18,8 @@ const (
 	DroppedAgeLimit = "age_limit"
 )
 
-// Hold keeps the entries above From, up to To, in the log, because a destination has refused samples in them as too
-// old. It ends at Until, when a replay has passed it, or when the log needs the room.
+// Hold keeps the entries in (From, To] in the log, because a destination has refused samples in them as too old and an
+// operator may want to replay them. It ends at Until, when a replay has passed it, or when the log needs the space.
 type Hold struct {
 	From, To  uint64
 	Samples   uint64 // the refused samples; an estimate after a part of the hold has ended
@@ -34,7 +34,8 @@ func (h *Hold) encodeOrDecode(c *codec) {
 	c.require(h.From < h.To, "a hold has no entries")
 }
 
-// cutUpTo removes the entries up to an index from the hold, with their share of the samples, and returns that part.
+// cutUpTo removes the entries up to and including index from h, and returns them as a separate hold. Samples is split
+// in proportion to the number of entries.
 func (h *Hold) cutUpTo(index uint64) Hold {
 	part := *h
 	if index < h.To {
@@ -47,7 +48,7 @@ func (h *Hold) cutUpTo(index uint64) Hold {
 
 func (h Hold) isEmpty() bool { return h.From == h.To }
 
-// Held sums up the holds that wait for a replay. Until is that of the hold that ends first.
+// Held combines the holds that wait for a replay into one, which spans them all and has their earliest Until.
 func (d *Destination) Held() (all Hold) {
 	for _, h := range d.Holds {
 		switch {
@@ -62,8 +63,8 @@ func (d *Destination) Held() (all Hold) {
 	return all
 }
 
-// holdRefused keeps the entries that a cursor has just passed, if the destination refused samples in them as too old.
-// Holds that begin between the same two marks are joined, which bounds their number.
+// holdRefused adds a hold for the entries that c moves past, if the destination refused samples in them as too old.
+// Holds that begin between the same two retention marks are merged, which bounds their number.
 func (s *state) holdRefused(d *Destination, c *CursorMove) {
 	samples, r := c.heldSamples(), &s.retained
 	if samples == 0 || s.featureLevel < Level2 {
@@ -88,7 +89,7 @@ func (s *state) holdRefused(d *Destination, c *CursorMove) {
 	h.Samples += samples
 }
 
-// foldAgeLimit returns the dropped samples by the reasons under which they are counted.
+// foldAgeLimit returns dropped with the count of DroppedAgeLimit moved to DroppedTooOld. It does not modify dropped.
 func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 	n, found := dropped[DroppedAgeLimit]
 	if !found {
@@ -100,10 +101,10 @@ func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 	return dropped
 }
 
-// FoldAgeLimit makes the command fit for a feature level below Level2, which does not know DroppedAgeLimit.
+// FoldAgeLimit replaces DroppedAgeLimit with DroppedTooOld, for feature levels below Level2, which do not support it.
 func (c *CursorMove) FoldAgeLimit() { c.Dropped = foldAgeLimit(c.Dropped) }
 
-// expireHolds ends the holds whose time is over, unless a replay is about to send them.
+// expireHolds removes the expired holds, except those that the running replay will send.
 func (d *Destination) expireHolds(now int64) {
 	for i := range d.Holds {
 		if h := &d.Holds[i]; !h.Replaying && h.Until <= now {
@@ -113,7 +114,7 @@ func (d *Destination) expireHolds(now int64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// loseHoldsUpTo ends the holds on entries that the log no longer retains.
+// loseHoldsUpTo trims the holds after the log has stopped retaining the entries up to index.
 func (d *Destination) loseHoldsUpTo(index uint64) {
 	for i := range d.Holds {
 		d.Unheld += d.Holds[i].cutUpTo(index).Samples

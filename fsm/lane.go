@@ -2,18 +2,19 @@ package fsm
 
 import "strings"
 
-// A lane is a part of a destination's samples that can have a cursor of its own: a tenant, or from Level2 on a single
-// group. Its key stands in Destination.Tenants and in CursorMove. The key of a tenant is its name. A tenant and one of
-// its groups never have a cursor at the same time; the leader sees to that.
+// A lane is a subset of a destination's samples that can have its own cursor: a tenant or, from Level2 on, a single
+// group. Its key is used in Destination.Tenants and in CursorMove. A tenant's key is its name. The leader ensures that
+// a tenant and one of its groups never have a cursor at the same time.
 
-// laneSeparator stands between tenant and group in the key of a group. The name of a tenant is the value of an HTTP
-// header, so it cannot have this byte.
+// laneSeparator separates tenant and group in a group's key. A tenant name is an HTTP header value, so it cannot
+// contain this byte.
 const laneSeparator = "\x00"
 
-// ReplayLane is the key of a replay's cursor, see replay.go. No name of a tenant has a control character.
+// ReplayLane is the key of a replay's cursor, see replay.go. It cannot collide with a tenant, because tenant names
+// contain no control characters.
 const ReplayLane = "\x01replay"
 
-// limitOfLane returns the index up to which the cursor of a lane may go.
+// limitOfLane returns the highest index that a lane's cursor may reach.
 func (d *Destination) limitOfLane(key string) uint64 {
 	if key == ReplayLane {
 		return d.Replay.To
@@ -42,7 +43,8 @@ func (d *Destination) countLanes() (n int) {
 	return n
 }
 
-// CarriesAllGroups says whether a lane is that of a replay, of late batches, or of an overtaken part.
+// CarriesAllGroups reports whether a lane belongs to a replay, to late batches or to an overtaken part, rather than to
+// one tenant or group.
 func CarriesAllGroups(key string) bool {
 	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
 }
@@ -59,7 +61,8 @@ func ParseLane(key string) (id GroupID, isGroup bool) {
 	return id, isGroup
 }
 
-// LaneOf returns the key of the cursor that delivers a group's samples. apart is false if that is the destination's.
+// LaneOf returns the key of the lane that delivers a group's samples. apart is false if neither the group nor its
+// tenant has a lane, so that the destination's main cursor delivers them.
 func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
 	if _, apart = d.Tenants[id.Tenant]; apart || len(d.Tenants) == 0 {
 		return id.Tenant, apart
@@ -69,7 +72,7 @@ func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
 	return key, apart
 }
 
-// cursorOfGroup returns how far the destination has got with a group.
+// cursorOfGroup returns the position of the cursor that delivers a group's samples.
 func (d *Destination) cursorOfGroup(id GroupID) uint64 {
 	key, _ := d.LaneOf(id)
 	return d.CursorOf(key)

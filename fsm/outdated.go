@@ -2,12 +2,13 @@ package fsm
 
 import "maps"
 
-// DroppedOutdated is the reason in CursorMove.Dropped for a backlog that a destination refused as out of order, because
-// it has newer samples from elsewhere. They are counted as out_of_order, and held like DroppedTooOld. It needs Level5.
+// DroppedOutdated is the reason in CursorMove.Dropped for backlog samples that a destination refused as out of order,
+// because it has newer samples from elsewhere. They are counted as out_of_order, and held like DroppedTooOld. It needs
+// Level5.
 const DroppedOutdated = "outdated"
 
-// foldOutdated returns the dropped samples by the reasons under which they are counted, and the command as the holds
-// see it.
+// foldOutdated translates DroppedOutdated in two ways, without modifying c. counted is c.Dropped with these samples
+// under out_of_order, for the counters. forHolds is c with them under DroppedTooOld, so that they are held.
 func (c *CursorMove) foldOutdated() (counted map[string]uint64, forHolds *CursorMove) {
 	n, found := c.Dropped[DroppedOutdated]
 	if !found {

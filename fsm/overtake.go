@@ -11,14 +11,14 @@ import (
 // OvertakenMax bounds the overtaken parts of one destination's backlog.
 const OvertakenMax = 16
 
-// overtakenPrefix begins the key of an overtaken part's lane. The index at which the part ends follows, with leading
-// zeros, so that the keys sort in the order of the log.
+// overtakenPrefix starts the lane key of an overtaken part. The part's last index follows, zero-padded so that the keys
+// sort in log order.
 const overtakenPrefix = "\x01overtaken "
 
-// OvertakenLane returns the key of the lane for an overtaken part that ends at an index.
+// OvertakenLane returns the lane key of the overtaken part whose last index is to.
 func OvertakenLane(to uint64) string { return fmt.Sprintf("%s%020d", overtakenPrefix, to) }
 
-// ParseOvertakenLane returns the index at which a lane ends, if it is that of an overtaken part.
+// ParseOvertakenLane reports whether key is the lane of an overtaken part, and if so returns the part's last index.
 func ParseOvertakenLane(key string) (to uint64, isOvertaken bool) {
 	digits, isOvertaken := strings.CutPrefix(key, overtakenPrefix)
 	if isOvertaken {
@@ -27,8 +27,9 @@ func ParseOvertakenLane(key string) (to uint64, isOvertaken bool) {
 	return to, isOvertaken
 }
 
-// Overtake lets new samples go first: the destination's cursor jumps from From to the entry before this command, and a
-// lane takes the batches in between. They stay in the backlog, and no counter changes. It needs Level3.
+// Overtake lets new samples be delivered before a backlog. The destination's cursor jumps from From to the entry before
+// this command, and a new lane delivers the skipped batches. They stay in the backlog, and no counter changes. It needs
+// Level3.
 type Overtake struct {
 	Destination string `json:"destination"`
 	From        uint64 `json:"from"`
@@ -86,7 +87,7 @@ func (d *Destination) Overtaken() (parts []OvertakenPart) {
 	return parts
 }
 
-// isOvertaken says whether an entry waits in an overtaken part.
+// isOvertaken reports whether the entry at index is still undelivered in an overtaken part.
 func (d *Destination) isOvertaken(index uint64) bool {
 	return slices.ContainsFunc(d.Overtaken(), func(p OvertakenPart) bool { return p.Cursor < index && index <= p.To })
 }

@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// A server may have one remote_write entry for each node. Each such path is a source of its own, because its queue cuts the
-// samples into other requests and may be hours behind. Its name has that of its server, which is what an operator's
-// commands name. A source without a path is its own server. Names with a path need Level7.
+// A server may have one remote_write entry for each node. Each entry, called a path, is a separate source, because its
+// queue splits the samples into different requests and may be hours behind. The name of such a source contains the
+// server's name, which is the name that operators use in commands. A source without a path is its own server. Names
+// with a path need Level7.
 
-// pathSeparator is a control character, which no name that a sender gives can have.
+// pathSeparator is a control character, so it cannot occur in a name that a sender chooses.
 const pathSeparator = "\x1f"
 
 // JoinPath returns the name of the source that is one path of a server. The path may be empty.
@@ -26,16 +27,16 @@ func ServerOf(source string) string {
 	return server
 }
 
-// PathOf returns the path of a source, or nothing if it has none.
+// PathOf returns the path of a source, or "" if it has none.
 func PathOf(source string) string {
 	_, path, _ := strings.Cut(source, pathSeparator)
 	return path
 }
 
-// isNamed says whether a name in an operator's command means a source: that of a server means all its paths.
+// isNamed reports whether a name in an operator's command refers to source. A server's name refers to all its paths.
 func isNamed(source, name string) bool { return source == name || ServerOf(source) == name }
 
-// SourcesNamed returns the names of the sources that an operator means by the name of a server, or of one path.
+// SourcesNamed returns the sources that name refers to: all paths of a server, or a single path.
 func (g *Group) SourcesNamed(name string) (names []string) {
 	for i := range g.Sources {
 		if isNamed(g.Sources[i].Name, name) {
@@ -45,8 +46,8 @@ func (g *Group) SourcesNamed(name string) (names []string) {
 	return names
 }
 
-// Takeover returns the switchover with which the current server took over; later ones have only changed its path. If the
-// history does not reach back so far, it returns the oldest one.
+// Takeover returns the switchover in which the current server took over, skipping later ones that only changed its
+// path. If the history does not reach back that far, it returns the oldest switchover.
 func (g *Group) Takeover() (change PastSwitchover) {
 	for _, change = range slices.Backward(g.History) {
 		if ServerOf(change.From) != ServerOf(change.To) {

@@ -10,7 +10,7 @@ import (
 // ErrFeatureLevel is the error of a command that the cluster's feature level does not allow.
 var ErrFeatureLevel = errors.New("the cluster has not agreed on that level yet")
 
-// needsLevel returns ErrFeatureLevel for a command, with the level that would allow it.
+// needsLevel wraps ErrFeatureLevel with the name of a command and the level that it requires.
 func needsLevel(command string, level int) error {
 	return fmt.Errorf("%s needs feature level %d: %w", command, level, ErrFeatureLevel)
 }
@@ -22,9 +22,9 @@ const (
 	OpGiveUp = "give_up"
 )
 
-// Reasons for the samples that a replay has not sent when it is ended.
+// Reasons under which a replay's unsent samples are counted when it is stopped early.
 const (
-	DroppedReplayCancelled = "skipped" // an operator's wish, like the skipping of a backlog
+	DroppedReplayCancelled = "skipped" // requested by an operator, like skipping a backlog
 	DroppedReplayNoRoom    = "replay_no_room"
 )
 
@@ -59,11 +59,12 @@ func (o *ReplayOp) encodeOrDecode(c *codec) {
 type Replay struct {
 	Index uint64 // the entry that started it; 0 if the destination never had a replay
 	To    uint64 // the index at which it ends
-	// Except has the cursors that the lanes had at the start. A lane delivers its batches above that index itself.
+	// Except has the cursor of each lane when the replay started. The replay skips a lane's batches above that index,
+	// because the lane delivers them itself.
 	Except  map[string]uint64
 	Total   Backlog
 	Started int64 // Unix milliseconds
-	// What has become of its samples so far. The destination's counters include these.
+	// The outcomes of the replay's samples so far. The destination's counters include them.
 	Delivered  uint64
 	DeadLetter uint64
 	Dropped    map[string]uint64
@@ -77,7 +78,8 @@ func (r *Replay) encodeOrDecode(c *codec) {
 	c.countsByName(&r.Dropped)
 }
 
-// Carries says whether the replay sends a group's accepted batch at an index within its range.
+// Carries reports whether the replay sends the group's batch at index. It assumes that the batch was accepted and is
+// within the replay's range.
 func (r *Replay) Carries(id GroupID, index uint64) bool {
 	if len(r.Except) == 0 {
 		return true
@@ -96,8 +98,8 @@ func (d *Destination) ReplayCursor() (at TenantCursor, running bool) {
 	return at, running
 }
 
-// WithoutReplay returns a copy of the destination without the lane and the backlog of its replay. Limits and alerts on
-// a backlog are about this part. Its counters do not balance.
+// WithoutReplay returns a copy of the destination without its replay's lane and backlog. Backlog limits and alerts
+// apply to this copy. Its counters do not add up as FSM-2 requires.
 func (d *Destination) WithoutReplay() Destination {
 	live := *d
 	if at, running := d.ReplayCursor(); running {
@@ -170,8 +172,8 @@ func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// noteReplayMove counts what the replay's cursor has passed. The holds on these entries end, and their dead letters are
-// counted now.
+// noteReplayMove updates the replay's counters after its cursor has moved. It removes the holds on the entries that the
+// cursor has passed, and marks their dead letters as counted.
 func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string]uint64) {
 	d.Replay.Delivered += c.Delivered
 	d.Replay.DeadLetter += c.DeadLetter
@@ -195,7 +197,8 @@ func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string
 	}
 }
 
-// dropReplay ends the running replay, if there is one. The holds that it has not passed wait for another replay.
+// dropReplay stops the running replay, if any, and counts its unsent samples as dropped for reason. The holds that it
+// has not passed remain for another replay.
 func (s *state) dropReplay(d *Destination, reason string) {
 	at, running := d.ReplayCursor()
 	if !running {
@@ -215,8 +218,9 @@ func (s *state) dropReplay(d *Destination, reason string) {
 	}
 }
 
-// endReplaysWithoutRoom ends each replay that keeps a third more than Retention.MaxBytes in the log, unless a backlog
-// needs those entries too. That third lets a replay start with the oldest entry of a log that is at MaxBytes.
+// endReplaysWithoutRoom stops each replay that keeps the log more than a third above Retention.MaxBytes, unless a
+// backlog needs those entries too. The extra third lets a replay start at the oldest entry of a log that is already at
+// MaxBytes.
 func (s *state) endReplaysWithoutRoom() {
 	for _, d := range s.destinations {
 		at, running := d.ReplayCursor()
@@ -229,7 +233,7 @@ func (s *state) endReplaysWithoutRoom() {
 	}
 }
 
-// awaitsInReplay says whether the running replay has still to pass the batch of a dead letter.
+// awaitsInReplay reports whether the running replay has yet to send the batch of a dead letter.
 func (d *Destination) awaitsInReplay(l *DeadLetter) bool {
 	at, running := d.ReplayCursor()
 	return running && at.Cursor < l.Index && l.Index <= d.Replay.To && d.Replay.Carries(l.Group, l.Index)

@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	// retentionPrecision is how many marks the retained time, or the retained bytes, are divided into.
+	// retentionPrecision is the number of steps into which marks divide the retained time, or the retained bytes.
 	retentionPrecision = 128
-	retentionStepMin   = 16 << 10 // fewest bytes between two marks that are set for their size
-	retentionMarksMax  = 1024     // with more marks, new ones are set only for their size
-	// entryOverhead is about what the log stores for an entry besides its data.
+	retentionStepMin   = 16 << 10 // minimum step in bytes
+	retentionMarksMax  = 1024     // beyond this number, marks are added only by bytes, not by time
+	// entryOverhead is roughly how many bytes the log stores per entry in addition to its data.
 	entryOverhead = 48
 )
 
-// Retention says which delivered entries the log keeps for replays. It needs Level2. The leader commits it whenever its
-// values change, and when a Hold has expired.
+// Retention configures which delivered entries the log keeps for replays. It needs Level2. The leader commits it
+// whenever its values change, and when a Hold has expired.
 type Retention struct {
 	Duration int64 `json:"duration_ms,omitempty"` // how long entries stay after they were accepted
-	// MaxBytes is the size of the log, with all backlogs, above which delivered entries make room.
+	// MaxBytes is the log size, including all backlogs, above which delivered entries are released.
 	MaxBytes uint64 `json:"max_bytes"`
-	Time     int64  `json:"time"` // holds that last until this time end
+	Time     int64  `json:"time"` // holds expire if their Until is not after this time
 }
 
 func (r *Retention) encodeOrDecode(c *codec) {
@@ -66,8 +66,8 @@ func (r *retained) encodeOrDecode(c *codec) {
 	}
 }
 
-// startRetention begins with the entries that every node has, and of which NotAccepted knows: those above the lowest
-// cursor.
+// startRetention begins retaining the entries above the lowest cursor. Every node has these, and NotAccepted covers
+// them.
 func (s *state) startRetention(index uint64) {
 	from := index
 	if len(s.destinations) > 0 {
@@ -76,7 +76,8 @@ func (s *state) startRetention(index uint64) {
 	s.retained = retained{from: from, bytes: s.usage.bytes, marks: []mark{{from, s.marks.clock, 0}}}
 }
 
-// countRetained adds an entry to the size of the retained log.
+// countRetained adds an entry to the size of the retained log, and adds a mark if enough bytes or time have passed
+// since the last one.
 func (s *state) countRetained(index uint64, bytes int) {
 	r := &s.retained
 	if r.from == 0 {
@@ -94,7 +95,8 @@ func (s *state) countRetained(index uint64, bytes int) {
 	}
 }
 
-// releaseRetained gives up the entries that are too old, or for which the log has no room.
+// releaseRetained advances the first retained index past the delivered entries that are too old and not held, or that
+// exceed MaxBytes.
 func (s *state) releaseRetained() {
 	r := &s.retained
 	if r.from == 0 {
@@ -119,7 +121,8 @@ func (s *state) releaseRetained() {
 	}
 }
 
-// startOfLast returns the first index from which the log has at most so many bytes, as far as the marks tell.
+// startOfLast returns the index of the first mark from which the rest of the log fits into bytes, or math.MaxUint64 if
+// there is no such mark.
 func (r *retained) startOfLast(bytes uint64) uint64 {
 	if i := slices.IndexFunc(r.marks, func(k mark) bool { return r.bytes-k.bytes <= bytes }); i >= 0 {
 		return r.marks[i].index
@@ -137,15 +140,15 @@ func (r *retained) markOf(index uint64) mark {
 	return r.marks[max(0, sort.Search(len(r.marks), func(i int) bool { return r.marks[i].index > index })-1)]
 }
 
-// lowestIndex returns the first retained index; the largest possible index if nothing is retained yet.
+// lowestIndex returns the first retained index, or math.MaxUint64 if nothing is retained yet.
 func (r *retained) lowestIndex() uint64 { return cmp.Or(r.from, math.MaxUint64) }
 
 // Retained describes the part of the log that is kept for replays.
 type Retained struct {
 	Retention        // the last command
 	From      uint64 // the first index that a replay may send; 0 before the first Retention command
-	// Bytes is about the size of the entries that no backlog needs, and that make room for one. Since is about when the
-	// first retained entry was accepted, in Unix milliseconds.
+	// Bytes is the approximate size of the entries that no backlog needs, and that are released if a backlog needs the
+	// space. Since is roughly when the first retained entry was accepted, in Unix milliseconds.
 	Bytes uint64
 	Since int64
 }
@@ -165,7 +168,8 @@ func (f *FSM) Retained() Retained {
 	return found
 }
 
-// RetainedSince returns a retained index below which no batch has a believed sample of the given time or later.
+// RetainedSince returns the retained index at which to start a replay of the samples from at onwards. Earlier batches
+// have no such samples, except with timestamps more than FutureMax ahead. It returns 0 if nothing is retained.
 func (f *FSM) RetainedSince(at time.Time) uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

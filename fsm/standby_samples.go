@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// StandbySamples says what has become of the samples that a group's standbys have sent:
-// Sent = Stored + Covered + Withheld + Unexamined + Pending. It is counted from Level5 on.
+// StandbySamples counts the samples that a group's standbys have sent, by outcome: Sent = Stored + Covered + Withheld +
+// Unexamined + Pending. Counting starts at Level5.
 type StandbySamples struct {
 	Stored     uint64            `json:"stored,omitempty"`     // as fills, in backfills, or in late batches
 	Covered    uint64            `json:"covered,omitempty"`    // the log has their series, with no hole at that time
-	Withheld   map[string]uint64 `json:"withheld,omitempty"`   // the log lacks them, but to store them could be false; by reason
+	Withheld   map[string]uint64 `json:"withheld,omitempty"`   // missing from the log, but unsafe to store; by reason
 	Unexamined map[string]uint64 `json:"unexamined,omitempty"` // by reason; these may be estimates
 	Pending    uint64            `json:"pending,omitempty"`    // in the standby buffer
-	// AlsoReceived counts those that are in SampleCounters.Received too.
+	// AlsoReceived is how many of these samples SampleCounters.Received counts too.
 	AlsoReceived uint64 `json:"also_received,omitempty"`
 }
 
@@ -23,7 +23,7 @@ func (s *StandbySamples) encodeOrDecode(c *codec) {
 	c.countsByReason(&s.Unexamined)
 }
 
-// Sent returns the number of all samples.
+// Sent returns the total over all outcomes.
 func (s *StandbySamples) Sent() uint64 {
 	withheld, _ := sumCounts(s.Withheld)
 	sent, _ := sumCounts(s.Unexamined, withheld, s.Stored, s.Covered, s.Pending)
@@ -39,7 +39,7 @@ func (g *Group) Throughput() (in, out uint64) {
 	return max(in-min(in, s.AlsoReceived), out), out
 }
 
-// uncounted has the counters of a group from when the samples of its standbys began to be counted.
+// uncounted is a copy of a group's counters at the moment when StandbySamples started counting.
 type uncounted struct{ received, accepted uint64 }
 
 // beginStandbySamples is called when the cluster reaches Level5.
@@ -49,8 +49,8 @@ func (m *groups) beginStandbySamples() {
 	}
 }
 
-// StandbyCounts adds to the StandbySamples of groups, and replaces their Pending. Origin and Seq are as in Counters, and
-// share their numbers with those. It needs Level5.
+// StandbyCounts adds to the StandbySamples of some groups, and replaces their Pending. Origin and Seq work as in
+// Counters, and both commands share one sequence. It needs Level5.
 type StandbyCounts struct {
 	Origin string               `json:"origin"`
 	Seq    uint64               `json:"seq"`
@@ -73,7 +73,7 @@ func (b *StandbyCounts) encodeOrDecode(c *codec) {
 	})
 }
 
-// applyTo leaves out the groups that were forgotten.
+// applyTo skips groups that the state has forgotten.
 func (b *StandbyCounts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level5 {
 		return needsLevel("counting the samples of standbys", Level5)

@@ -2,15 +2,15 @@ package fsm
 
 import "time"
 
-// Gap describes a live request of the current source that begins long after the group's newest accepted sample. The
-// source was silent in sample time: it has restarted, and has lost what it could not send.
+// Gap describes a live request of the current source that begins long after the group's newest accepted sample. That
+// happens when the source has restarted and lost the samples that it could not send.
 type Gap struct {
 	Until    int64    // time of the request's oldest sample, Unix milliseconds
 	Standbys []string // the standbys that may still be alive, whether or not this leader has heard them
 }
 
 // DecideAtGap is the switchover rule for a gap. It returns a switchover to a standby that has samples inside the gap.
-// Without one, mayCome says whether a standby may yet turn out to have them. The arguments are as for Decide.
+// If there is no such standby, mayCome reports whether one may still send them. The arguments are as for Decide.
 func DecideAtGap(
 	g Group, gap Gap, arrivals map[string]Arrival, now, leaderSince time.Time, p Policy,
 ) (change Switchover, due, mayCome bool) {
@@ -19,8 +19,8 @@ func DecideAtGap(
 	if g.Pinned != "" || hasJustSwitched {
 		return Switchover{}, false, false
 	}
-	// bufferLeavesNoGap is of no use here: it estimates from arrival times, which say nothing about a standby that has
-	// just caught up. A rate that is not known yet, as after a restart of this node, is no objection.
+	// bufferLeavesNoGap does not apply here: it estimates from arrival times, which are meaningless for a standby that
+	// has just caught up. An unknown rate, as after a restart of this node, does not disqualify a standby.
 	to := r.bestStandby(r.listStandbys(func(name string, a Arrival) bool {
 		sendsTooLittle := a.Rate < EnoughShare*arrivals[g.Current].Rate
 		return r.hasNewerSamples(name, a) && a.ResumedAt < gap.Until && !sendsTooLittle

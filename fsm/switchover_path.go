@@ -6,8 +6,8 @@ import "cmp"
 
 func (r *rule) isOfCurrentServer(name string) bool { return ServerOf(name) == ServerOf(r.g.Current) }
 
-// otherPath returns the path of the current server that takes over because the one in use is silent or lags, if there is
-// one. It goes before every other server, whose alerts and rules would differ.
+// otherPath returns the path of the current server that should take over because the path in use is silent or lagging,
+// or "" if there is none. It is preferred to any other server, whose alerts and rule results would differ.
 func (r *rule) otherPath() string {
 	if r.g.Current == "" || r.now.Sub(r.currentSince()) < r.p.FailoverTimeout {
 		return ""
@@ -19,13 +19,14 @@ func (r *rule) otherPath() string {
 		if !r.isSilent(r.g.Current) {
 			return r.isAheadOfLaggingSource(name, a)
 		}
-		// The paths of a server that dies fall silent a few seconds apart. Trying them would only delay the failover.
+		// When a server dies, its paths fall silent a few seconds apart. Trying each of them would only delay the
+		// failover.
 		hasGoneOn := a.Last.Sub(r.arrivals[r.g.Current].Last) > r.p.FailoverTimeout/2
 		return hasGoneOn && r.hasNewerSamples(name, a)
 	}))
 }
 
-// sendingSourceOf returns the source through which a server would be current, or nothing if the server is silent.
+// sendingSourceOf returns the source to use if server is to be current, or "" if the server is silent.
 func (r *rule) sendingSourceOf(server string) string {
 	if r.isOfCurrentServer(server) {
 		if r.isSending(r.g.Current) {
@@ -42,7 +43,7 @@ func (r *rule) sendingSourceOf(server string) string {
 	return r.bestSuccessor(paths)
 }
 
-// followPin is the rule for a pinned group. Its server still changes its path.
+// followPin is the switchover rule for a pinned group. The pinned server can still change its path.
 func (r *rule) followPin() (to, reason string) {
 	if r.isOfCurrentServer(r.g.Pinned) {
 		return r.otherPath(), ReasonPath

@@ -6,14 +6,15 @@ import (
 	"slices"
 )
 
-// UsualTenantHeader is X-Scope-OrgID, as net/http writes it. It names each tenant for which the state has no headers.
+// UsualTenantHeader is X-Scope-OrgID in net/http's canonical form. It is the default for tenants that have no headers
+// in the state.
 const UsualTenantHeader = "X-Scope-Orgid"
 
-// tenantHeadersMax bounds the headers of one tenant. The oldest one makes room.
+// tenantHeadersMax is the most headers that are kept per tenant. Adding another drops the oldest.
 const tenantHeadersMax = 8
 
-// TenantOp notes that a sender names its tenant in a header, so that the destinations get the tenant in that header too.
-// It comes before the sender's first batch. It needs Level4.
+// TenantOp records the header in which a sender names its tenant, so that destinations receive the tenant in that
+// header too. It precedes the sender's first batch. It needs Level4.
 type TenantOp struct {
 	Tenant string `json:"tenant"`
 	Header string `json:"header"`

@@ -10,26 +10,28 @@ import (
 const (
 	VerifyComplete = "complete"
 	VerifyFindings = "findings"
-	VerifyWaiting  = "waiting" // all that the storage lacks is still on its way
+	VerifyWaiting  = "waiting" // all missing samples are still being delivered
 	VerifyFailed   = "failed"
 )
 
 const (
-	// VerifyReach is how far back a run must reach to stand for all earlier time. Servers keep little more.
+	// VerifyReach is how far back a run must reach to count as covering all earlier time. Servers keep little more than
+	// that.
 	VerifyReach = 7 * 24 * time.Hour
-	// findingsKeptFor is how long findings outlast complete runs of other periods. The next nightly run is later than that.
+	// findingsKeptFor is how long findings stay open although runs of other periods are complete. It is shorter than
+	// the time until the next nightly run.
 	findingsKeptFor = 20 * time.Hour
 )
 
-// VerifyRun is the result of one run of `highlander verify`. It may be applied twice, and needs Level7. From Level8
-// on the leader writes a Proof in its place, so the rules in this file never change.
+// VerifyRun is the result of one run of `highlander verify`. Applying it twice is harmless, and it needs Level7. From
+// Level8 on the leader writes a Proof instead, so the rules in this file never change.
 type VerifyRun struct {
 	Destination string `json:"destination"`
 	Result      string `json:"result"`
 	Period      Period `json:"period"`
-	Findings    Period `json:"findings"` // encloses them
+	Findings    Period `json:"findings"` // spans all findings
 	Groups      uint64 `json:"groups"`   // how many were compared
-	// IsNarrowed says that flags have left out series or servers. Such a run proves nothing about the rest.
+	// IsNarrowed is true if flags excluded series or servers. Such a run says nothing about the excluded data.
 	IsNarrowed    bool  `json:"narrowed,omitempty"`
 	IsEverySeries bool  `json:"every_series,omitempty"`
 	Time          int64 `json:"time"`
@@ -44,7 +46,7 @@ func (r *VerifyRun) encodeOrDecode(c *codec) {
 	c.bool(&r.IsEverySeries)
 }
 
-// IsFinished says whether the run has come to a verdict on its period.
+// IsFinished reports whether the run reached a verdict on its period, with or without findings.
 func (r *VerifyRun) IsFinished() bool {
 	return r.Result == VerifyComplete || r.Result == VerifyFindings
 }
@@ -53,19 +55,21 @@ func (r *VerifyRun) reachesBackTo(t int64) bool {
 	return r.Period.From <= max(t, r.Period.To-VerifyReach.Milliseconds())
 }
 
-// Verification is what the runs of verify have shown of a destination. Zero values mean none.
+// Verification accumulates the results of verify for one destination. A zero field means that there is no such result
+// yet.
 type Verification struct {
 	Last VerifyRun
-	// CheckedTo is where the next scheduled run begins, and CheckedAt when a run last got further. Until one has, CheckedAt is
-	// the time of the first run.
+	// CheckedTo is where the next scheduled run begins. CheckedAt is when a run last advanced CheckedTo, or the time of
+	// the first run if none has.
 	CheckedTo, CheckedAt int64
 
-	// Proven is the newest period that complete runs cover without a break. Each has compared at least ProvenGroups groups.
+	// Proven is the newest period that complete runs cover without a break. Each of these runs compared at least
+	// ProvenGroups groups.
 	Proven        Period
 	ProvenGroups  uint64
 	IsEverySeries bool
 
-	Findings   Period // encloses those that still count
+	Findings   Period // spans the findings that are still open
 	FoundAt    int64
 	IsRefilled bool // a refill has sent to Findings since
 }
@@ -116,7 +120,8 @@ func (v *Verification) add(r *VerifyRun) {
 	}
 }
 
-// disprove ends the proven period before findings. Also a narrowed run may find what a selection of series has missed.
+// disprove shortens Proven so that it ends before findings. Narrowed runs count too: they may find a hole that an
+// earlier run missed because it compared only a selection of series.
 func (v *Verification) disprove(findings Period) {
 	if findings.To <= v.Proven.From {
 		return
@@ -141,8 +146,8 @@ func (v *Verification) prove(r *VerifyRun) {
 	}
 }
 
-// updateFindings keeps findings until their period is checked again. With a run each hour, the next one would otherwise end
-// the alert before anybody has seen it.
+// updateFindings records the findings of r. Earlier findings stay open until their period is checked again or
+// findingsKeptFor has passed. Otherwise, with hourly runs, the next run would resolve the alert before anybody saw it.
 func (v *Verification) updateFindings(r *VerifyRun) {
 	isCheckedAgain := r.reachesBackTo(v.Findings.From) && r.Period.To >= v.Findings.To
 	if isCheckedAgain || r.Time-v.FoundAt >= findingsKeptFor.Milliseconds() {
@@ -163,7 +168,7 @@ func (s *state) outdateFindings(destination string, refilled Period) {
 	}
 }
 
-// Verification returns what is known of a destination. It is zero before the first run.
+// Verification returns the results of verify for a destination, or the zero value before the first run.
 func (f *FSM) Verification(destination string) Verification {
 	return f.Proof(destination).Verification
 }

@@ -10,11 +10,12 @@ import (
 // Limits of the recorded windows.
 const (
 	WindowRangesMax = 1024
-	windowsMax      = 4 // of one cursor
+	windowsMax      = 4 // per cursor
 )
 
-// Window is a part of the log that a leader has regrouped by series: the entries above After, up to To. The series are
-// numbered in the order of their first appearance. A leader that finds the same Sum may leave out those in Done.
+// Window is a range of the log, the entries in (After, To], that a leader has regrouped by series for delivery. The
+// series are numbered in order of first appearance. A later leader that computes the same Sum may skip the series in
+// Done.
 type Window struct {
 	After uint64        `json:"after"`
 	To    uint64        `json:"to"`
@@ -22,20 +23,20 @@ type Window struct {
 	Done  []SeriesRange `json:"done"` // delivered series, ascending
 }
 
-// SeriesRange has the series from number From up to, but without, To.
+// SeriesRange is the half-open range [From, To) of series numbers.
 type SeriesRange struct {
 	From uint64 `json:"from"`
 	To   uint64 `json:"to"`
 }
 
-// Has says whether a series is delivered.
+// Has reports whether the series with this number has been delivered.
 func (w *Window) Has(series uint64) bool {
 	i := sort.Search(len(w.Done), func(i int) bool { return w.Done[i].To > series })
 	return i < len(w.Done) && w.Done[i].From <= series
 }
 
-// WindowProgress records a Window of a destination's cursor, or of a lane's. It replaces the windows that it overlaps, and
-// is forgotten when the cursor moves into it. It changes no counter, and needs Level2.
+// WindowProgress records a Window for a destination's cursor or, if Apart is set, for a lane's cursor. It replaces the
+// windows that it overlaps, and is forgotten when the cursor moves into it. It changes no counter, and needs Level2.
 type WindowProgress struct {
 	Destination string `json:"destination"`
 	Apart       bool   `json:"apart,omitempty"`
@@ -57,7 +58,7 @@ func (p *WindowProgress) hasCursorOf(o *WindowProgress) bool {
 	return p.Destination == o.Destination && p.Apart == o.Apart && p.Lane == o.Lane
 }
 
-// isAhead says whether the window's cursor exists, and has not entered it.
+// isAhead reports whether the window's cursor exists and has not entered the window yet.
 func (p *WindowProgress) isAhead(s *state) bool {
 	d := s.destinations[p.Destination]
 	if d == nil || !p.Apart {
@@ -90,7 +91,8 @@ func (s *state) forgetPassedWindows() {
 	s.windows = slices.DeleteFunc(s.windows, func(p WindowProgress) bool { return !p.isAhead(s) })
 }
 
-// Windows returns the recorded windows ahead of a destination's cursor, or of a lane's, in the order of the log.
+// Windows returns the recorded windows ahead of a destination's cursor or, if apart is true, of a lane's cursor. They
+// are in log order.
 func (f *FSM) Windows(destination string, apart bool, lane string) (list []Window) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
