@@ -16,9 +16,11 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// Cut builds the bodies of a decoded request's batches. Usually the received body becomes the only batch. It is rewritten
-// unless isWhole says that no sample is left out, or if wire.Request.Rewrite demands it. It is divided if it is too large
-// for one entry, or for a conversion to 1.0. If all samples are left out, there may be no batch.
+// Cut builds the batch bodies for a decoded request. isWhole is true if the caller has removed no samples from it.
+//
+// Usually the received body becomes the only batch. It is re-encoded if samples were removed or wire.Request.Rewrite is
+// set. It is split if it is too large for one entry, or for conversion to remote write 1.0. If all samples were
+// removed, the result may be empty.
 func Cut(rq *decode.Request, isWhole bool) ([]wire.Part, error) {
 	scan := rq.Scan
 	fitsOneEntry := len(rq.Body) <= fsm.MaxBodyBytes && scan.Counts.Texts <= wire.WrittenOutMax
@@ -42,7 +44,7 @@ func isEmpty(p wire.Part) bool {
 	return p.Counts.Samples() == 0 && p.Counts.Metadata+p.Counts.Exemplars == 0
 }
 
-// Origin says whose samples a batch has, and how they come into the log.
+// Origin identifies the source of a batch's samples, and how they enter the log.
 type Origin struct {
 	Source   standby.Source
 	Protocol wire.Protocol
@@ -54,7 +56,7 @@ func (o Origin) batch() fsm.Batch {
 	return fsm.Batch{Group: o.Source.Group, Source: o.Source.Name, Epoch: o.Epoch, Protocol: o.Protocol, Flags: o.Flags}
 }
 
-// ProposeRequest proposes the batches into which a decoded request was cut, unless the log has them already.
+// ProposeRequest proposes the batches that Cut has built for a request, unless the log already has them.
 func (l *Log) ProposeRequest(
 	ctx context.Context, rq *decode.Request, o Origin, parts []wire.Part,
 ) (proposed Batches, isDuplicate bool, err error) {
@@ -84,8 +86,8 @@ func (l *Log) ProposeRequest(
 	return proposed, false, nil
 }
 
-// ProposeExcerpt proposes samples that were cut out of a request. The batches have no request id: with that of a buffered
-// request, its later backfill would count as a duplicate.
+// ProposeExcerpt proposes samples that were extracted from a request. The batches have no request id: if they had the
+// id of the buffered request, a later backfill of that request would be dropped as a duplicate.
 func (l *Log) ProposeExcerpt(o Origin, parts []wire.Part) (proposed Batches) {
 	for _, part := range parts {
 		b := o.batch()
@@ -100,13 +102,16 @@ func (l *Log) ProposeExcerpt(o Origin, parts []wire.Part) (proposed Batches) {
 	return proposed
 }
 
-// metadataPause is how long metadata that comes again unchanged is not written. Cortex forgets metadata after ten minutes. Prometheus sends
-// metadata once a minute, so highlander writes it at least every five minutes.
+// metadataPause is how long unchanged metadata is treated as a duplicate. Cortex forgets metadata after ten minutes.
+// Prometheus sends metadata once a minute, so highlander writes it at least every five minutes.
 const metadataPause = 4 * time.Minute
 
-// batchID returns the id that the batches of a request have in the log. If there are several batches, the id also depends on their sizes.
-// After a change of options or version, a copy of the request may be cut at other places. Then part 2 of the copy differs from part 2 of
-// the original. The id of a request with metadata alone changes every four minutes (metadataPause), because senders repeat their metadata
+// batchID returns the id that the batches of a request have in the log.
+//
+// If there are several batches, the id also depends on their sizes. After a change of options or version, a retry may
+// be split differently, and its part 2 must not be mistaken for the original's part 2.
+//
+// The id of a request that has only metadata changes every metadataPause, because senders repeat their metadata
 // unchanged.
 func batchID(rq *decode.Request, parts []wire.Part, now time.Time) fsm.RequestID {
 	id := rq.ID()

@@ -11,18 +11,18 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// A batch is stored as it came, which costs no CPU. While a backlog grows it is stored in columns or as zstd, which
-// takes a fifth to a third of the disk for about 1 µs a sample.
+// A batch is normally stored as received, which costs no CPU. While a backlog grows, batches are recompressed into
+// columns or zstd. They then need a fifth to a third of the disk space, at about 1 µs per sample.
 const (
 	backlogAgeMin        = 30 * time.Second // a younger backlog is a burst or a restart of the storage
 	backlogCheckInterval = 10 * time.Second
-	// zstdBytesPerCore is how many bytes of Snappy take half a second of CPU. Beyond that many a second, batches stay as
-	// they came: sources must not wait for the compression.
+	// zstdBytesPerCore is how many bytes of Snappy take half a second of CPU to recompress. Above this rate per second
+	// and core, batches are stored as received, because sources must not wait for the compression.
 	zstdBytesPerCore = 25 << 20
 )
 
-// backlogState is the part of the replicated state that says when batches are stored as zstd. *fsm.FSM implements it.
-// With a State that does not, they never are.
+// backlogState is the part of the replicated state that decides when batches are recompressed. If the State does not
+// implement it, they never are.
 type backlogState interface {
 	FeatureLevel() uint64
 	OldestBacklog() (entries uint64, age time.Duration)
@@ -50,8 +50,8 @@ func newCompression(state State) *compression {
 	return c
 }
 
-// newEntry returns a batch as an entry of the log. Each entry has its own memory, because the log keeps entries in a
-// cache.
+// newEntry encodes a batch as a log entry, recompressing it if a backlog is growing. Each entry is newly allocated,
+// because the log keeps entries in a cache.
 func (c *compression) newEntry(b *fsm.Batch) []byte {
 	if b.IsZstd() || !c.takeBudget(len(b.Body)) {
 		return b.Append(nil)
@@ -59,8 +59,8 @@ func (c *compression) newEntry(b *fsm.Batch) []byte {
 	return c.newPackedEntry(b)
 }
 
-// Pack compresses the only batch of a request ahead of ProposeRequest, which runs under the lock of the group's table.
-// Several batches stay as they are, because their sizes are part of their id.
+// Pack recompresses a request's only batch in place, so that ProposeRequest does not have to do it under the lock of
+// the group's table. A request with several batches is left unchanged, because their sizes are part of their id.
 func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
 	if len(parts) != 1 || !l.compression.takeBudget(len(parts[0].Body)) {
 		return
@@ -71,7 +71,7 @@ func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
 	}
 }
 
-// takeBudget says whether a body is to be compressed, and if so charges the CPU for it.
+// takeBudget reports whether a body of this size should be recompressed, and if so charges it to the CPU budget.
 func (c *compression) takeBudget(bytes int) bool {
 	now := time.Now()
 	return c.backlogGrows(now) && c.cpu.AllowN(now, bytes)

@@ -29,10 +29,10 @@ import (
 // CounterDeps are the parts of the node that Counters use.
 type CounterDeps struct {
 	Log *Log
-	// StandbyCounts returns how the counts of buffered requests have changed since its last call.
+	// StandbyCounts returns the changes in the counts of buffered requests since its last call.
 	StandbyCounts func() map[standby.Source]fsm.StandbyCounters
 	FeatureLevel  func() uint64
-	// Pending has the samples in the standby buffer by group, as the replicated state says now.
+	// Pending is the number of samples in the standby buffer by group, according to the replicated state.
 	Pending           map[fsm.GroupID]uint64
 	ExemplarsRejected prometheus.Counter
 	Logger            *slog.Logger
@@ -86,17 +86,17 @@ func NewCounters(d CounterDeps) *Counters {
 	}
 }
 
-// Close ends the counters with their leadership. The next leader has counters of its own.
+// Close stops further commits when the leadership ends. The next leader has its own Counters.
 func (c *Counters) Close() { c.over.Store(true) }
 
-// Unwritten counts what a request has, and its batches do not.
+// Unwritten counts the contents of a request that are not in its batches.
 type Unwritten struct {
 	Source       standby.Source
 	Deduplicated uint64
 	Duplicate    uint64
 	Rejections   decode.Rejections
 	Exemplars    uint32 // rejected ones
-	// Switchover has what the request adds to the figures of the switchover that made its source current.
+	// Switchover is the request's contribution to the counters of the switchover that made its source current.
 	Switchover fsm.SwitchoverCounters
 }
 
@@ -160,8 +160,8 @@ func (c *Counters) addFigures(id fsm.GroupID, d fsm.SwitchoverCounters) {
 	}
 }
 
-// AddBeforeResponse is Add for a live request. If it has deduplicated samples, the counters are committed too. Otherwise
-// their count would be lost if the leader dies after the response.
+// AddBeforeResponse is like Add, for a live request. If the request has deduplicated samples, it also commits the
+// counters, because that count would be lost if the leader died after the response.
 func (c *Counters) AddBeforeResponse(ctx context.Context, rq *decode.Request, u Unwritten) error {
 	if u.Deduplicated == 0 {
 		c.Add(u)
@@ -200,8 +200,8 @@ func (c *Counters) Commit(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
-// commit writes the counters into the log. Only one call at a time does that, the others wait. Counts that arrive during its last entry
-// wait for the next call: otherwise a busy source could keep commit from ever returning.
+// commit writes the counters into the log. Concurrent calls run one at a time. Counts that arrive while the last entry
+// is being committed are left for the next call; otherwise a busy source could keep commit from ever returning.
 func (c *Counters) commit(ctx context.Context) error {
 	select {
 	case c.committing <- struct{}{}:
@@ -238,8 +238,8 @@ func (c *Counters) commit(ctx context.Context) error {
 // countersBytesMax keeps one change of the counters far below the size limit of a log entry.
 const countersBytesMax = fsm.MaxEntryBytes / 4
 
-// takeEntry takes as many counts as fit into one log entry. It returns nil if there are none. isLast says whether it has
-// taken all counts.
+// takeEntry removes as many counts as fit into one log entry, and returns that entry, or nil if there are no counts.
+// isLast reports whether no counts remain.
 func (c *Counters) takeEntry(now time.Time) (entry []byte, isLast bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,7 +253,8 @@ func (c *Counters) takeEntry(now time.Time) (entry []byte, isLast bool, err erro
 	return entry, len(c.standbys) == 0 && !hasOthers(), err
 }
 
-// takeCountsForEntry never divides the counts of one source. The caller holds mu.
+// takeCountsForEntry removes up to about countersBytesMax of counts and returns them as a command. It never splits the
+// counts of one source. The caller holds mu.
 func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters) {
 	size, groups := 0, make(map[fsm.GroupID]*fsm.GroupCounters)
 	groupOf := func(id fsm.GroupID) *fsm.GroupCounters {

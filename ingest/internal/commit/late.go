@@ -8,17 +8,18 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 )
 
-// Late is a request, or what is taken of one, whose samples go into the log as late batches.
+// Late holds the samples of a request, or of a part of one, that go into the log as late batches.
 type Late struct {
 	Origin
 	Destination string // empty: all
-	// ID lets the log recognise a second copy, which must be cut into the same parts. Zero: it is not remembered.
+	// ID lets the log recognise a duplicate, which must be cut into the same parts. A zero ID is not remembered.
 	ID    fsm.RequestID
 	Parts []wire.Part
 	Gap   *fsm.GapRecord // the gap that the samples close; nil: none
 }
 
-// closedBy returns the period of the gap for which a part stands. Some targets have their edges outside the group's.
+// closedBy returns the time range of part, clamped to the gap, or nil if there is no gap. Clamping is needed because
+// some targets stopped earlier or resumed later than their group.
 func (late *Late) closedBy(part wire.Part) *fsm.Period {
 	if late.Gap == nil {
 		return nil
@@ -28,17 +29,18 @@ func (late *Late) closedBy(part wire.Part) *fsm.Period {
 	return &fsm.Period{From: clamp(part.Counts.MinTime), To: clamp(part.Counts.MaxTime)}
 }
 
-// ImportID returns the id for the late batches of a whole request. Its backfill would have the same, and so add nothing.
+// ImportID returns the id for the late batches of a whole request. A backfill of the request would use the same id, and
+// so be dropped as a duplicate.
 func (l *Log) ImportID(rq *decode.Request, parts []wire.Part) fsm.RequestID {
 	return batchID(rq, parts, l.now())
 }
 
-// HasLate says whether the log has all parts already.
+// HasLate reports whether the log has all parts already.
 func (l *Log) HasLate(late Late) bool {
 	return l.state.PredictVerdict(fsm.Batch{RequestID: late.ID, Parts: uint32(len(late.Parts))}) == fsm.Duplicate
 }
 
-// WriteLate returns when the late batches are committed, now or as an earlier copy.
+// WriteLate proposes the late batches and waits until they are committed, or recognised as duplicates.
 func (l *Log) WriteLate(ctx context.Context, late Late) error {
 	b := fsm.LateBatch{Destination: late.Destination, Batch: late.batch()}
 	b.RequestID = late.ID

@@ -21,7 +21,7 @@ var (
 	// ErrCurrentChanged means that the current source of the group has changed meanwhile. The caller must ask again which
 	// source is current.
 	ErrCurrentChanged = errors.New("the current source of the group is changing; try again")
-	// ErrLate means that the time of a request was over before it was proposed.
+	// ErrLate means that a request timed out before it was proposed.
 	ErrLate = errors.New("the request waited too long to be written; try again")
 	// ErrNoLeader means that this node does not lead, and knows no node that does.
 	ErrNoLeader = errors.New("no leader is known, or it is changing; try again")
@@ -45,12 +45,12 @@ type State interface {
 	PredictVerdict(b fsm.Batch) fsm.Verdict
 }
 
-// Clock has the time for the next batch of a group.
+// Clock provides the timestamp for a group's next batch.
 type Clock interface {
 	BatchTime(id fsm.GroupID) time.Time
 }
 
-// Log is the writing end of the Raft log, for one leadership.
+// Log appends to the Raft log during one leadership.
 type Log struct {
 	// Watcher may be set before the first batch.
 	Watcher Watcher
@@ -73,7 +73,7 @@ type command interface {
 		*fsm.GapWatch | *fsm.GapOp
 }
 
-// Proposed is a command on its way into the log.
+// Proposed is a command that has been proposed, and may not be committed yet.
 type Proposed struct{ future Future }
 
 // Propose proposes a command. The names in it were checked before, so encoding does not fail.
@@ -103,7 +103,7 @@ func Command[C command](ctx context.Context, l *Log, c C) error {
 	return Propose(l, c).Wait(ctx)
 }
 
-// Batches are batches on their way into the log.
+// Batches are batches that have been proposed, and may not be committed yet.
 type Batches []Future
 
 // Wait waits until the batches are committed, and returns how many of them the log has accepted as new. It returns

@@ -14,8 +14,8 @@ type standbyCounts struct {
 	alsoReceived uint64
 }
 
-// AddOutcomes counts samples whose requests have left the standby buffer. alsoReceived is how many of them the group's
-// other counters have too.
+// AddOutcomes counts samples whose requests have left the standby buffer. alsoReceived is how many of them are also
+// included in the group's other counters.
 func (c *Counters) AddOutcomes(id fsm.GroupID, outcomes standby.Outcomes, alsoReceived uint64) {
 	if c.deps.FeatureLevel() < fsm.Level5 {
 		return
@@ -49,7 +49,7 @@ func (c *Counters) SetPending(pending map[fsm.GroupID]uint64) {
 	c.buffered = pending
 }
 
-// standbyGroupBytes is more than the counts of one group take in an entry, without its names.
+// standbyGroupBytes is an upper bound on the encoded size of one group's counts, excluding its names.
 const standbyGroupBytes = 400
 
 // takeStandbyCounts takes as many outcomes as fit into one log entry. The caller holds mu.

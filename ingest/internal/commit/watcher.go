@@ -6,7 +6,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 )
 
-// Watcher sees the samples that are proposed as the progress of their group. present is the time of their batch.
+// Watcher observes the proposed samples that advance their group in time: live requests, backfills and fills. present
+// is the time of their batch, in Unix milliseconds.
 type Watcher interface {
 	ObserveRequest(rq *decode.Request, present int64)
 	ObserveExcerpt(o Origin, part wire.Part, present int64)
