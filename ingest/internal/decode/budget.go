@@ -28,10 +28,10 @@ func (b *Budget) SetMax(bytes int64) { b.max.Store(bytes) }
 // Used returns the bytes that are reserved.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// IsHalfFree says whether there is memory for work that could also be done later.
+// IsHalfFree reports whether less than half of the budget is used. Work that can be postponed checks it first.
 func (b *Budget) IsHalfFree() bool { return b.used.Load() < b.max.Load()/2 }
 
-// arrivalMin is the time that every body gets to arrive. If memory is short after that, highlander stops reading the body.
+// arrivalMin is how long every body may take to arrive. After that, reading it is aborted if memory is short.
 const arrivalMin = time.Second
 
 // arrivingBody is a body that is being read.
@@ -40,8 +40,8 @@ type arrivingBody struct {
 	conn  *http.ResponseController
 }
 
-// AddArrivingBody notes that a body is being read from a connection, until end is called. If memory is short, the
-// connection of a slow body gets a deadline that has passed.
+// AddArrivingBody registers a connection from which a body is being read, until end is called. If memory is short and
+// the body is slow, the read is aborted by setting the connection's deadline.
 func (b *Budget) AddArrivingBody(conn *http.ResponseController) (end func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,11 +85,12 @@ func (b *Budget) NewBuffer() *Buffer {
 	return buf
 }
 
-// A usual request takes less than 1/usualShare of the budget. Only if such a request finds no memory, stopSlowBodies is called.
+// A normal request needs at most 1/usualShare of the budget. Slow bodies are aborted only to make room for such a
+// request.
 const usualShare = 8
 
-// Reserve reserves memory in the budget before the memory is allocated. Afterwards the buffer has reserved at least n bytes in total.
-// It returns false if the budget has no room.
+// Reserve raises the buffer's reservation to at least n bytes in total. Call it before allocating the memory. It
+// returns false if the budget has no room.
 func (buf *Buffer) Reserve(n int64) bool {
 	more := n - buf.charged
 	if more <= 0 {

@@ -5,15 +5,15 @@ import (
 	"sync"
 )
 
-// Slots returns how many bodies InOrder should work on at once to keep all cores busy. One goroutine uses the results,
-// so more than a few cores gain nothing.
+// Slots returns how many bodies InOrder should process concurrently to keep all cores busy. It is capped because a
+// single goroutine consumes the results.
 func Slots() int { return min(4*runtime.GOMAXPROCS(0), 16) }
 
-// InOrder does the work for a sequence of items on all cores, and uses the results one by one, in the order of the
-// sequence. The caller has memory for so many items at once, each in a slot.
+// InOrder processes a sequence of items in parallel, and consumes the results one by one in the original order. The
+// caller provides memory for slots items, and each callback gets the index of a slot.
 //
-// next puts the next item into a slot, or returns false at the end. work runs on other goroutines, and next and use on the
-// caller's. InOrder stops at the first error of use. When it returns, no call of work runs any more.
+// next loads the next item into a slot, or returns false at the end. work runs on other goroutines; next and use run on
+// the caller's goroutine. InOrder stops at the first error from use. All calls of work have finished when it returns.
 func InOrder(slots int, next func(slot int) bool, work func(slot int), use func(slot int) error) error {
 	working := make([]sync.WaitGroup, slots)
 	defer func() {

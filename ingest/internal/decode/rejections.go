@@ -21,7 +21,7 @@ const partOfSeries = ""
 // Rejections has one Rejection for each reason.
 type Rejections []Rejection
 
-// Add adds rejected series to those with the same reason.
+// Add merges n into the Rejection with the same reason, or appends it.
 func (r *Rejections) Add(n Rejection) {
 	for i := range *r {
 		if known := &(*r)[i]; known.Reason == n.Reason {
@@ -54,7 +54,7 @@ func (r *Rejections) AddSeries(s *wire.Series) {
 	}
 }
 
-// Text describes the rejected series. The sender gets this text in the answer.
+// Text describes the rejected series for the response to the sender. total is the number of series in the request.
 func (r Rejections) Text(total int) string {
 	var text, reasons, parts string
 	series, samples := 0, uint64(0)

@@ -11,7 +11,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// Options say how bodies are read. They do not change; a reload makes new ones.
+// Options configure how bodies are decoded. They are immutable; a reload creates new Options.
 type Options struct {
 	Budget *Budget
 	Labels wire.Labels // they name the group and source of a series
@@ -22,7 +22,7 @@ type Options struct {
 	MaxInflightBytes int64
 }
 
-// IsReplicaLabel says whether a label names the source of a series, and so is not stored.
+// IsReplicaLabel reports whether a label names the source of a series, and so is not stored.
 func (o *Options) IsReplicaLabel(name string) bool {
 	return slices.ContainsFunc(o.Labels.Pairs, func(p wire.Pair) bool { return p.Replica == name })
 }
@@ -39,7 +39,7 @@ type Request struct {
 	id fsm.RequestID
 }
 
-// Buffered reads and decodes a request in the standby buffer. The caller releases it.
+// Buffered reads and decodes a request from the standby buffer. The caller must call Release on the result.
 func Buffered(buffer *standby.Buffer, source standby.Source, it *standby.Item, o *Options) (rq *Request, err error) {
 	rq = &Request{Options: o, Source: source, Protocol: it.Protocol}
 	body := rq.Budget.NewBuffer()
@@ -61,7 +61,7 @@ func (r *Request) ID() fsm.RequestID {
 	return r.id
 }
 
-// SetID sets the id of a request that is not known by its own body, such as a part of a larger one.
+// SetID overrides the id that is derived from the body, for example for a part of a larger request.
 func (r *Request) SetID(id fsm.RequestID) { r.id = id }
 
 // IDOf returns the id of a request, given the hash of its body.

@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// Decode decodes the body and checks its series, unless that was done before. The error is ErrOverloaded or a
-// *BodyError. The caller calls Release, also after a panic.
+// Decode decodes the body and validates its series. It does nothing if the request is already decoded. The error is
+// ErrOverloaded or a *BodyError. The caller must call Release, even after a panic.
 func (r *Request) Decode() error {
 	if r.Scan != nil {
 		return nil
@@ -28,7 +28,7 @@ func (r *Request) Decode() error {
 	return err
 }
 
-// Release releases the decoded body. The compressed one stays, so Decode may follow again.
+// Release frees the decoded body. The compressed body is kept, so Decode may be called again.
 func (r *Request) Release() {
 	if r.Scan != nil {
 		r.Scan.release()
@@ -36,7 +36,7 @@ func (r *Request) Release() {
 	}
 }
 
-// Scan is a decoded body with the results of scanning it. Later requests use the same memory again.
+// Scan is a decoded body with the results of scanning it. Its memory is reused after Release.
 type Scan struct {
 	wire.Request
 	decoded *Buffer
@@ -50,7 +50,7 @@ var scans = sync.Pool{New: func() any {
 	return s
 }}
 
-// HasContent says whether the request has anything to store: good series or metadata.
+// HasContent reports whether the request has anything to store: good series or metadata.
 func (s *Scan) HasContent() bool { return s.Counts.Series+s.Counts.Metadata > 0 }
 
 // Raw returns the protobuf message.
