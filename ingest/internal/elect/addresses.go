@@ -12,19 +12,19 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// After an outage, a new leader knows no rates, and the smallest sender of a group is often the first to catch up. This
-// file finds out from the standby buffer whether a standby scrapes what the current source does. It needs no table of
-// fills, and nothing from before the outage.
+// After an outage, a new leader knows no rates, and the smallest sender of a group is often the first to catch up. The
+// code in this file reads the standby buffer to check whether a standby scrapes the same targets as the current source.
+// It needs no table of fills, and no data from before the outage.
 
 const (
 	addressesMax = 100_000 // of one source
-	// surveyTime is how long a request waits for the buffer to be read. Its next attempt goes on from there.
+	// surveyTime is how long a request waits for the buffer to be read. Its retry continues where the reading stopped.
 	surveyTime = time.Second
 	// surveyMemory is how long the addresses of a standby are kept after their last use.
 	surveyMemory = time.Minute
 )
 
-// addresses has hashes of `job` and `instance`, and says for each whether it may be a target's.
+// addresses is a set of hashes of `job` and `instance`. The value is true if the address may belong to a scrape target.
 type addresses map[uint64]bool
 
 func (a addresses) add(scan *decode.Scan) {
@@ -53,7 +53,8 @@ func (a addresses) hasAnyOf(others addresses) bool {
 	return false
 }
 
-// addressesOf returns those of a request's targets. The results of rules count only in a request that has nothing else.
+// addressesOf returns the addresses of a request's targets. If there are none, it returns the addresses of the other
+// series, such as rule results.
 func addressesOf(scan *decode.Scan) addresses {
 	all := addresses{}
 	all.add(scan)
@@ -70,8 +71,8 @@ type survey struct {
 	usedAt   time.Time
 }
 
-// compareAddresses says whether a standby's buffered requests have one of some addresses. If not, hasMore says whether
-// they have more targets than those are.
+// compareAddresses searches a standby's buffered requests for at most surveyTime. isShared reports whether they contain
+// any of the wanted addresses. If they do not, hasMore reports whether the standby has more targets than len(wanted).
 func (e *Elector) compareAddresses(
 	ctx context.Context, source standby.Source, wanted addresses, o *decode.Options,
 ) (isShared, hasMore bool) {
@@ -102,7 +103,8 @@ func (e *Elector) compareAddresses(
 	return s.hasAnyOf(wanted), len(s.targets()) > len(wanted)
 }
 
-// surveyOf returns what has lately been read of a standby. The caller holds e.surveying.
+// surveyOf returns the cached survey of a standby, or a new one. It also drops expired surveys. The caller holds
+// e.surveying.
 func (e *Elector) surveyOf(source standby.Source) *survey {
 	now := e.deps.Now()
 	maps.DeleteFunc(e.surveys, func(_ standby.Source, s *survey) bool { return now.Sub(s.usedAt) > surveyMemory })

@@ -9,10 +9,11 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 )
 
-// logClockAfter is how long a leader hears the groups before it sets the clock of the log back.
+// logClockAfter is how long a new leader observes the sources before it may set the log's clock back.
 const logClockAfter = 30 * time.Second
 
-// clockState is the part of the replicated state whose times can be set back. In a State without these methods they stay.
+// clockState is the part of the replicated state whose times can be set back. If the State does not implement it,
+// SetClocksBack does nothing.
 type clockState interface {
 	FeatureLevel() uint64
 	NewestFilled(id fsm.GroupID) int64
@@ -21,8 +22,8 @@ type clockState interface {
 
 var _ clockState = (*fsm.FSM)(nil)
 
-// SetClocksBack takes times out of the state that lie ahead of all who still send. The tracker has heard the witnesses. A
-// command that fails is proposed again at the next call.
+// SetClocksBack corrects the times in the state that are ahead of the clocks of all active sources, as the tracker has
+// observed them. A failed command is proposed again at the next call.
 func (e *Elector) SetClocksBack(ctx context.Context) {
 	state, canSetBack := e.deps.State.(clockState)
 	if !canSetBack || state.FeatureLevel() < fsm.Level3 {
@@ -46,7 +47,7 @@ func (e *Elector) SetClocksBack(ctx context.Context) {
 	}
 }
 
-// isAhead says whether a time is later than any that the present could have let into the state.
+// isAhead reports whether ms is so far after present that the state can only have accepted it under a wrong clock.
 func isAhead(ms int64, present time.Time) bool {
 	return ms > present.Add(fsm.FutureMax+fsm.FutureMax/2).UnixMilli()
 }
@@ -57,8 +58,8 @@ func (e *Elector) setBack(ctx context.Context, op *fsm.ClockOp, logger *slog.Log
 	}
 }
 
-// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is zero
-// unless the sources of all groups that send contradict it.
+// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is
+// zero unless the sources of all active groups disagree with the node's clock.
 func (e *Elector) NodeClockAhead() (ahead time.Duration) {
 	for _, id := range e.deps.Tracker.Groups() {
 		switch clock := e.deps.Tracker.Clock(id); {

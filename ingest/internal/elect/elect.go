@@ -32,7 +32,7 @@ type State interface {
 
 // Merger carries out switchovers.
 type Merger interface {
-	// StartSwitchover says whether a group has an unfinished switchover, and starts it if it is new.
+	// StartSwitchover reports whether a group has an unfinished switchover, and starts that switchover if it is new.
 	StartSwitchover(id fsm.GroupID) bool
 }
 

@@ -13,8 +13,9 @@ import (
 )
 
 // CheckGap returns nil if a decoded live request may be written. If the request begins long after the group's newest
-// sample, a standby with the missing samples becomes current first: behind this request they would be out of order.
-// Another server goes before another path, because it also has the time in which this one did not scrape.
+// sample, a standby that has the missing samples is made current first, because they would be out of order after this
+// request. Another server is preferred to another path of the same server, because it also covers the time in which
+// this server did not scrape.
 func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
 	if err := e.checkSilence(ctx, rq, seen, epoch); err != nil {
 		return err
@@ -48,7 +49,8 @@ func (e *Elector) checkSilence(ctx context.Context, rq *decode.Request, seen *tr
 	return e.switchBefore(ctx, rq, change, epoch)
 }
 
-// switchBefore commits a switchover that must precede a live request.
+// switchBefore commits a switchover that must precede a live request. After success it returns
+// commit.ErrCurrentChanged, so that the request is routed again.
 func (e *Elector) switchBefore(ctx context.Context, rq *decode.Request, change fsm.Switchover, epoch uint64) error {
 	if change.FromEpoch != epoch {
 		return commit.ErrCurrentChanged
@@ -60,8 +62,8 @@ func (e *Elector) switchBefore(ctx context.Context, rq *decode.Request, change f
 	return cmp.Or(e.awaitSwitchover(ctx, p), commit.ErrCurrentChanged)
 }
 
-// awaitStandby returns the error with which a request comes again later, or nil if its sender might drop it instead. Late
-// batches then close the gap.
+// awaitStandby returns the error that makes the sender retry the request later. It returns nil if the sender might drop
+// the request instead; late batches then close the gap.
 func (e *Elector) awaitStandby(rq *decode.Request) error {
 	if e.deps.Tracker.MayGiveUp(rq.Source.Group, rq.Source.Name) {
 		return nil
@@ -69,8 +71,9 @@ func (e *Elector) awaitStandby(rq *decode.Request) error {
 	return merge.ErrAwaitsStandby
 }
 
-// decideAtGap asks the switchover rule until it names a standby that has one of the request's targets. The request waits
-// for such a standby. When that time is over, one with more targets is better than none: the request may be odd.
+// decideAtGap applies the switchover rule repeatedly, until the rule names a standby that shares a target with the
+// request. mustWait is true while such a standby may still appear. Once the wait is over, a standby that has more
+// targets than the request is chosen as a fallback, because the request may be atypical.
 func (e *Elector) decideAtGap(ctx context.Context, rq *decode.Request) (change fsm.Switchover, due, mustWait bool) {
 	id, until, wanted := rq.Source.Group, rq.Scan.Counts.MinTime, addressesOf(rq.Scan)
 	var unproven []string

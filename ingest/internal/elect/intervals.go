@@ -13,8 +13,8 @@ import (
 // learningTime is how long a new leader takes to learn the intervals of the sources from their requests.
 const learningTime = 2 * time.Minute
 
-// learnIntervals tells the tracker how often the current sources have sent under earlier leaders. It reads the log once,
-// for all groups. If that fails, the tracker learns it from their next requests.
+// learnIntervals tells the tracker how often the current sources sent under earlier leaders. It reads the log once per
+// leadership, for all groups. If reading fails, the tracker learns the intervals from the next requests instead.
 func (e *Elector) learnIntervals(ctx context.Context) error {
 	select {
 	case e.learning <- struct{}{}:

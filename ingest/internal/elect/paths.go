@@ -15,16 +15,17 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A server that stops flushes its queues to the nodes that are up, and never sends the rest of the others. So a spare path may
-// have samples that the path in use will not bring. The switchover rule cannot know that, because few spare requests are
-// decoded. This file reads them where the path in use ends or skips, and lets the furthest path take over. Its backfill then
-// writes the rest in order.
+// When a server stops, it flushes its queues to the nodes that are up, and discards the queues for the other nodes. So
+// a spare path may have samples that the path in use will never send. The switchover rule cannot see that, because few
+// spare requests are decoded. The code in this file reads them when the path in use stops or skips samples, and
+// switches to the path that got furthest. The backfill of that path then writes the remaining samples in order.
 
 const (
-	// skipMin is how much older than a request another shard's samples can be, and still be on their way: a little more than
-	// Prometheus' batch_send_deadline. A server that restarts needs longer for its first scrape.
+	// skipMin is how much older than a request the samples still queued in another shard can be: a little more than
+	// Prometheus' batch_send_deadline. A restarted server needs longer than that for its first scrape.
 	skipMin = 5500 * time.Millisecond
-	// The end of a path is read backwards, until so many requests have had nothing new, or one is older by shardSkew.
+	// A path's requests are read from newest to oldest, until knownRequestsMax of them had nothing new, or one is more
+	// than shardSkew older than the period of interest.
 	knownRequestsMax = 16
 	shardSkew        = 15 * time.Second
 )
@@ -33,12 +34,12 @@ const (
 type pathEnd struct {
 	source standby.Source
 	items  []*standby.Item
-	// within has the times of its first and its last sample within the period that was asked for. It is zero without any.
+	// within spans the path's samples inside the requested period. It is zero if there are none.
 	within fsm.Period
 }
 
-// readEnds returns the ends of the current server's spare paths, the furthest within a period first. The period's own
-// times are no part of it.
+// readEnds returns the last requests of each spare path of the current server. The path with the newest sample inside p
+// comes first. The bounds of p are exclusive.
 func (e *Elector) readEnds(ctx context.Context, g *fsm.Group, p fsm.Period) (ends []pathEnd, err error) {
 	for _, name := range g.SourcesNamed(fsm.ServerOf(g.Current)) {
 		if name == g.Current {
@@ -78,9 +79,9 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 	return nil
 }
 
-// showsSkip says which series of a spare path's request can show that the path in use has skipped something. An exporter's
-// timestamp may be older than its scrape, and the shard that has it may still be filling on the other path. So of a request
-// that has only just arrived, only `up` counts.
+// showsSkip returns a filter for the series of a spare path's request that count as evidence that the path in use
+// skipped samples. An exporter's timestamp may be older than its scrape, and on the path in use that sample may still
+// be queued. So if the request has only just arrived, only `up` counts.
 func (e *Elector) showsSkip(it *standby.Item) func(*wire.Series) bool {
 	if age := e.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived)); age < skipMin {
 		return (*wire.Series).IsUp
@@ -90,7 +91,8 @@ func (e *Elector) showsSkip(it *standby.Item) func(*wire.Series) bool {
 
 func anySeries(*wire.Series) bool { return true }
 
-// extendWithin extends found by the sample times that some series of a request have within a period.
+// extendWithin extends found to include the sample times strictly inside p. It considers only valid series for which
+// counts returns true.
 func extendWithin(found fsm.Period, scan *decode.Scan, p fsm.Period, counts func(*wire.Series) bool) fsm.Period {
 	for i := range scan.Series {
 		if s := &scan.Series[i]; s.Reason != "" || !counts(s) {
@@ -105,7 +107,7 @@ func extendWithin(found fsm.Period, scan *decode.Scan, p fsm.Period, counts func
 	return found
 }
 
-// afterAccepted returns the period of the samples that would move a group on.
+// afterAccepted returns the period from the group's newest accepted sample to the latest plausible sample time.
 func (e *Elector) afterAccepted(id fsm.GroupID) fsm.Period {
 	return fsm.Period{From: e.deps.State.NewestAccepted(id), To: e.deps.Tracker.BatchTime(id).Add(fsm.FutureMax).UnixMilli()}
 }
@@ -114,7 +116,8 @@ func (e *Elector) changeOfPath(g *fsm.Group, to standby.Source) fsm.Switchover {
 	return fsm.Switchover{Group: g.ID, FromEpoch: g.Epoch, To: to.Name, Reason: fsm.ReasonPath, Time: e.deps.Now().UnixMilli()}
 }
 
-// checkSkip returns nil if a live request may be written, because no spare path has samples that it has skipped.
+// checkSkip returns nil if a live request may be written. If a spare path has samples that the request's path has
+// skipped, it switches to that spare path first.
 func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint64) error {
 	if fsm.PathOf(rq.Source.Name) == "" {
 		return nil
@@ -149,14 +152,15 @@ func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint6
 	return nil
 }
 
-// examinedEnd says at which state of a silent group its spare paths were found to have nothing more.
+// examinedEnd is the state of a silent group at the time when its spare paths were found to have no further samples.
 type examinedEnd struct {
 	epoch    uint64
 	accepted int64
 }
 
-// WatchPathEnds lets a spare path take over in each group that has fallen silent, if it has samples that the log lacks. It returns
-// when ctx ends. Each examination reads the log, which takes seconds at a large site, so it must not hold up CheckGroups.
+// WatchPathEnds checks the silent groups at each interval, and switches to a spare path that has samples missing from
+// the log. It returns when ctx is done. It runs separately from CheckGroups because each check reads the log, which
+// takes seconds at a large site.
 func (e *Elector) WatchPathEnds(ctx context.Context, interval time.Duration) {
 	select {
 	case <-e.deps.Ready:
@@ -174,7 +178,8 @@ func (e *Elector) WatchPathEnds(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// examineSilentGroups gets its own last result, and leaves out the groups that have not changed since.
+// examineSilentGroups examines at most one silent group, and returns the groups that are known to have no further
+// samples. before is its previous result; groups that have not changed since then are skipped.
 func (e *Elector) examineSilentGroups(ctx context.Context, before map[fsm.GroupID]examinedEnd) map[fsm.GroupID]examinedEnd {
 	examined := map[fsm.GroupID]examinedEnd{}
 	isDue := true // for one group: all may fall silent at once
@@ -207,8 +212,8 @@ func (e *Elector) examineGroup(ctx context.Context, id fsm.GroupID) (hasNothingM
 	return false
 }
 
-// findPathWithMore returns the furthest spare path with samples that the log lacks. They need not be newer: the path in use may
-// have ended in the middle of a scrape.
+// findPathWithMore returns the furthest spare path that has samples missing from the log. These need not be newer than
+// the log's samples: the path in use may have stopped in the middle of a scrape.
 func (e *Elector) findPathWithMore(ctx context.Context, g *fsm.Group) (to standby.Source, isFound bool, err error) {
 	ends, err := e.readEnds(ctx, g, e.afterAccepted(g.ID))
 	for _, end := range ends {

@@ -43,7 +43,7 @@ func (e *Elector) CheckGroups(ctx context.Context) {
 	}
 }
 
-// awaitOrWarn is awaitSwitchover for a switchover for which no request waits.
+// awaitOrWarn is like awaitSwitchover, but logs the error, because no request is waiting to receive it.
 func (e *Elector) awaitOrWarn(ctx context.Context, p *proposedSwitchover) {
 	if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
 		e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",
