@@ -49,13 +49,13 @@ type Finder struct {
 	unsent map[*group]*change // for Run alone: commands whose outcome is not known
 }
 
-// change has the commands about one group. Both may be applied twice.
+// change has the pending commands for one group. Applying either of them twice is harmless.
 type change struct {
 	watch   *fsm.GapWatch
 	covered *fsm.GapOp
 }
 
-// New returns the Finder for a node that was just elected. It goes on where the last leader has ended.
+// New returns the Finder for a node that was just elected. It resumes from what the previous leader committed.
 func New(d Deps) *Finder {
 	f := &Finder{deps: d, wake: make(chan struct{}, 1), groups: map[fsm.GroupID]*group{}, unsent: map[*group]*change{}}
 	for _, known := range d.State.Groups() {
@@ -75,7 +75,7 @@ func New(d Deps) *Finder {
 	return f
 }
 
-// inherit returns a group as the last leader has left it in the state.
+// inherit restores a group from the replicated state.
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	g := &group{id: known.ID, intervalEstimator: intervalEstimator{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
 	g.usualPause = time.Duration(w.Interval) * time.Millisecond
@@ -88,7 +88,7 @@ func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 			g.provisional = append(g.provisional, provisionalGap{Period: r.Period, interval: r.Interval, cause: r.Cause, changed: now})
 			continue
 		}
-		// The group was silent before this election, which is therefore not the cause.
+		// The group fell silent before this election, so the election is not the cause of the gap.
 		g.newest = r.From
 		g.silentSince = r.Found
 		if r.Cause != fsm.CauseAway {
@@ -138,7 +138,7 @@ func (f *Finder) ObserveExcerpt(o commit.Origin, part wire.Part, present int64) 
 	f.findOrAdd(o.Source.Group).observeExcerpt(part, o.Protocol, present, f.deps.Now())
 }
 
-// Run keeps the state up to date until ctx ends.
+// Run keeps the state up to date until ctx is done.
 func (f *Finder) Run(ctx context.Context) {
 	ticks := time.NewTicker(tickInterval)
 	defer ticks.Stop()
@@ -154,7 +154,8 @@ func (f *Finder) Run(ctx context.Context) {
 	}
 }
 
-// Update records that some time has passed, and commits what has changed. What fails is proposed again at the next call.
+// Update advances each group's timers by passed, and commits the changes. Failed commands are proposed again at the
+// next call.
 func (f *Finder) Update(ctx context.Context, passed time.Duration) {
 	f.mu.RLock()
 	groups := slices.Collect(maps.Values(f.groups))
@@ -190,7 +191,8 @@ func (f *Finder) Update(ctx context.Context, passed time.Duration) {
 	}
 }
 
-// updateGroup puts the commands that are due into unsent, unless earlier ones still wait there.
+// updateGroup advances the group's timers, and queues the commands that are due in f.unsent, unless earlier commands of
+// the group are still queued.
 func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	known, exists := f.deps.State.GapWatch(g.id)
 	isRejected := f.deps.Gate(g.id) != nil
@@ -223,7 +225,7 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	}
 }
 
-// differs says whether a command would tell the state something new.
+// differs reports whether committing w would change the state, which currently has known.
 func differs(w, known *fsm.GapWatch) bool {
 	if w.Interval != known.Interval || len(w.Final) > 0 {
 		return true

@@ -10,37 +10,38 @@ import (
 )
 
 const (
-	// settleTime is how long no shard may have been behind a gap until it is final. A shard whose request hangs tries
-	// again after 30 s.
+	// settleTime is how long a gap must go without signs of a lagging shard before it is final. A shard whose request
+	// hangs retries after 30 s.
 	settleTime = 35 * time.Second
-	// laggingMax is how long requests with old samples keep a gap provisional without narrowing one. Exporters' own
-	// timestamps may always be behind.
+	// laggingMax is how long requests with old samples keep a gap provisional if they narrow no gap. The limit is
+	// needed because exporters' own timestamps may lag permanently.
 	laggingMax = 2 * time.Minute
-	// silenceMin is how long a group must send nothing, while it could, until its silence is written into the state. That
-	// is sooner than it is shown, so that the next leader knows that the sources had stopped before its election.
+	// silenceMin is how long a group must be silent, while its writes would be accepted, before the silence is recorded
+	// in the state. It is recorded earlier than it is displayed, so that the next leader knows that the sources stopped
+	// before its election.
 	silenceMin = 20 * time.Second
-	// spanMax bounds how long a source is believed to collect samples before it sends them.
+	// spanMax is the longest time for which a source is assumed to collect samples before sending them.
 	spanMax = 15 * time.Minute
-	// upLostAfter is how long other samples must come without `up` until they count instead.
+	// upLostAfter is how long a group must send samples without `up` before its other series are used instead.
 	upLostAfter = 5 * time.Minute
 
 	provisionalMax = 64
 	listedMax      = 8
-	// perCommand is how many final gaps one command has, and how many provisional ones.
+	// perCommand limits the final gaps in one command, and also the provisional ones.
 	perCommand = fsm.GapsPerCommand / 2
 )
 
-// provisionalGap is a period without scrapes, which a shard that is behind may still send.
+// provisionalGap is a period without scrapes that a lagging shard may still fill.
 type provisionalGap struct {
 	fsm.Period
 	interval int64
 	cause    string
-	changed  time.Time // when it arose, or an earlier one was narrowed
-	lagged   time.Time // when a request last ended before it did
+	changed  time.Time // when the gap was found, or it or an earlier gap was last narrowed
+	lagged   time.Time // when a request last arrived whose newest sample was before the gap's end
 }
 
-// isFinal says whether no shard can be expected to send the period any more. After an outage, one shard of a Prometheus may
-// reach the present minutes before another.
+// isFinal reports whether no shard can be expected to fill the gap any more. After an outage, one shard of a Prometheus
+// may catch up minutes before another.
 func (p *provisionalGap) isFinal(now time.Time) bool {
 	unchanged := now.Sub(p.changed)
 	if unchanged < settleTime {
@@ -49,7 +50,7 @@ func (p *provisionalGap) isFinal(now time.Time) bool {
 	if now.Sub(p.lagged) >= settleTime {
 		return true
 	}
-	// Old samples still come, but none falls into the gap: they have an exporter's own timestamps.
+	// Old samples still arrive, but none falls into the gap, so they have an exporter's own timestamps.
 	return unchanged >= laggingMax
 }
 
@@ -61,23 +62,25 @@ type group struct {
 	intervalEstimator
 	newest      int64 // time of the newest scrape; 0 before the first
 	lastUp      int64
-	isAhead     bool // since that scrape, only times have come that lie too far ahead to be believed
+	isAhead     bool // since the newest scrape, only implausibly future times have arrived
 	provisional []provisionalGap
-	// idle is the period after all targets had ended. It becomes a gap if one of them comes back.
+	// idle is the period after all targets disappeared. It becomes a gap if one of them comes back.
 	idle    fsm.Period
 	listed  []fsm.Period // the latest final gaps
-	covered []fsm.Period // parts of these that the source has sent after all, and that the state does not know yet
+	covered []fsm.Period // parts of listed that the source sent after all; not committed yet
 
-	// A gap that begins before one of these times has that cause.
+	// A gap that begins before awayUntil gets fsm.CauseAway. Otherwise, one that begins before rejectedUntil gets
+	// fsm.CauseRejected.
 	awayUntil, rejectedUntil int64
 
-	quiet       time.Duration // for how long writes were accepted, and none came
+	quiet       time.Duration // how long no request has arrived although writes were allowed
 	usualPause  time.Duration // the longest recent time between two requests
-	span        time.Duration // of the scrapes in the last request that had some
+	span        time.Duration // time range of the scrapes in the last request that had any
 	silentSince int64         // when the silence was found; 0 without one
 }
 
-// observeRequest records a request of the current source, and returns true if it has made the group's first gap.
+// observeRequest records a request of the current source. It returns true if the group had no provisional gap before
+// the request, and has one now.
 func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
 	var fewScrapes [64]scrape
 	var fewTimes [64]int64
@@ -124,7 +127,7 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 	return !hadGaps && len(g.provisional) > 0
 }
 
-// needsAllTimes says whether each sample of a request must be read, in a group without `up`.
+// needsAllTimes reports whether each sample of a request must be read, in a group without `up`.
 func (g *group) needsAllTimes(counts wire.Counts) bool {
 	if g.isLearning() {
 		return true
@@ -135,8 +138,8 @@ func (g *group) needsAllTimes(counts wire.Counts) bool {
 	return counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) // a gap may lie within the request
 }
 
-// endPause learns from the time since the last request how long the group usually sends nothing. A long pause is
-// forgotten in ten times its length, and an outage counts only as the longest pause that is no gap.
+// endPause is called when a request arrives, and updates usualPause from the pause before it. A long pause decays to
+// zero in ten times its length. An outage counts only as the longest pause that would not be a gap.
 func (g *group) endPause() {
 	longest := time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond + g.span
 	g.usualPause = max(min(g.quiet, longest), g.usualPause-g.quiet/10)
@@ -144,7 +147,8 @@ func (g *group) endPause() {
 	g.silentSince = 0
 }
 
-// observeExcerpt records samples of a standby. They are decoded only if they can make a difference.
+// observeExcerpt records a standby's samples that are written to the log. It decodes them only if they can advance the
+// group or narrow a gap.
 func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present int64, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -157,7 +161,7 @@ func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present i
 	}
 }
 
-// addScrapes records that the group has scrapes at some times, which ascend.
+// addScrapes records scrapes at the given times, which must be in ascending order.
 func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 	latestValid := present + fsm.FutureMax.Milliseconds()
 	if g.newest > latestValid+fsm.FutureMax.Milliseconds() { // the clocks were set back
@@ -212,8 +216,8 @@ func (g *group) addProvisional(gap provisionalGap) {
 	g.provisional = append(g.provisional, gap)
 }
 
-// reviewIdle makes a gap of the period without targets if the same targets are scraped again. Service discovery had then
-// lost them for a while. If only other targets follow, nothing is missing.
+// reviewIdle turns the period without targets into a gap if the same targets are scraped again: service discovery had
+// lost them temporarily. If only new targets follow, nothing is missing.
 func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 	if g.idle.To == 0 {
 		return
@@ -228,8 +232,8 @@ func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 	}
 }
 
-// causeAt returns the cause of a gap that begins at a time. highlander is to blame if it was away, or rejected writes, before
-// it had seen the group fall silent.
+// causeAt returns the cause of a gap that begins at from. highlander is the cause if it was unavailable, or rejected
+// writes, before it saw the group fall silent.
 func (g *group) causeAt(from int64) string {
 	switch {
 	case from < g.awayUntil:
@@ -240,7 +244,8 @@ func (g *group) causeAt(from int64) string {
 	return fsm.CauseSilent
 }
 
-// narrow records a scrape that is older than the newest.
+// narrow records a scrape at t that is not newer than the group's newest. If t is inside a provisional gap, the gap is
+// split there, and parts that are too short to be gaps are dropped.
 func (g *group) narrow(t int64, now time.Time) {
 	isInside := func(p fsm.Period) bool { return p.From < t && t < p.To }
 	if slices.ContainsFunc(g.listed, isInside) {
@@ -250,7 +255,7 @@ func (g *group) narrow(t int64, now time.Time) {
 	if i < 0 {
 		return
 	}
-	for k := i; k < len(g.provisional); k++ { // the shard that is behind has the later gaps before it too
+	for k := i; k < len(g.provisional); k++ { // the lagging shard may still fill the later gaps too
 		g.provisional[k].changed = now
 	}
 	before, after := g.provisional[i], g.provisional[i]
@@ -262,7 +267,7 @@ func (g *group) narrow(t int64, now time.Time) {
 	}
 }
 
-// addCovered records a scrape within a gap that is listed already, as from a shard that was stuck for minutes.
+// addCovered records a scrape inside a gap that is already final, for example from a shard that was stuck for minutes.
 func (g *group) addCovered(t int64) {
 	near := fsm.GapThreshold(g.interval)
 	for i := range g.covered {
@@ -276,7 +281,8 @@ func (g *group) addCovered(t int64) {
 	}
 }
 
-// passTime records that some time has passed, in which writes were rejected or not.
+// passTime advances the group's timers by passed, and detects silence. isRejected is true if the group's writes are
+// being rejected; such time does not count as silence.
 func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 	if isRejected {
 		if g.silentSince == 0 {
@@ -316,7 +322,7 @@ func (g *group) describe(now time.Time) fsm.GapWatch {
 	return w
 }
 
-// markListed forgets the gaps that are on their way into the list.
+// markListed moves gaps that are being committed as final from g.provisional to g.listed.
 func (g *group) markListed(final []fsm.GapRecord) {
 	for i := range final {
 		p := final[i].Period

@@ -9,34 +9,37 @@ import (
 
 const (
 	watchedMax = 32
-	// A series has an interval after this many equal steps. That of `up` is regular by nature; others may be by chance.
+	// A series' interval is known after this many equal steps. `up` is always regular; other series need more steps,
+	// because theirs may be equal by chance.
 	stepsOfUp, stepsOfOthers = 2, 3
-	// irregularTTL is how long a series without an interval keeps its place.
+	// irregularTTL is how long a series without an interval stays watched after its last sample, if there is no room
+	// for others.
 	irregularTTL = 20 * time.Minute
 )
 
-// watched is a series of one source. The scrapes of two sources have different offsets.
+// watched tracks one series of one source. Sources are tracked separately, because they scrape at different offsets.
 type watched struct {
 	series uint64
 	source string
 	last   int64
 	step   int64 // between its last two samples
-	steps  int   // equal ones in a row
-	// since is when the first of these steps arrived. An import has regular samples too, but they come all at once.
+	steps  int   // number of consecutive equal steps
+	// since is when the first of these steps arrived. It identifies imports, whose samples are regular too, but arrive
+	// all at once.
 	since    time.Time
 	interval int64 // 0 until it is known
 }
 
-// intervalEstimator learns the usual interval of a group: the shortest at which one of its watched series comes.
+// intervalEstimator learns the usual interval of a group, which is the shortest interval of its watched series.
 type intervalEstimator struct {
 	interval int64 // milliseconds; 0 for none
 	hasUp    bool
 	watched  []watched
-	// ended has the last watched series that have ended, with their intervals. They may come back.
+	// ended has the most recent watched series that ended with a stale marker. They may come back.
 	ended []watched
 }
 
-// isLearning says whether no watched series has an interval. The one of the group is then an earlier one, or none.
+// isLearning reports whether no watched series has a known interval. r.interval is then an earlier estimate, or 0.
 func (r *intervalEstimator) isLearning() bool { return r.shortest() == 0 }
 
 func (r *intervalEstimator) shortest() (interval int64) {
@@ -55,14 +58,15 @@ func (r *intervalEstimator) setHasUp(hasUp bool) {
 	}
 }
 
-// seriesFilter has a bit for the lowest ten bits of a series' hash. A nil filter has all series.
+// seriesFilter is a bit set, indexed by the lowest ten bits of a series' hash. A nil filter matches all series.
 type seriesFilter [16]uint64
 
 func (f *seriesFilter) mayHave(series uint64) bool {
 	return f == nil || f[series>>6&15]>>(series&63)&1 != 0
 }
 
-// wanted returns the series from which learn can learn something: any while there is room, and then the watched ones.
+// wanted returns a filter for the series that learn can use: all series while there is room to watch more, and
+// otherwise the watched ones.
 func (r *intervalEstimator) wanted() *seriesFilter {
 	if len(r.watched) < watchedMax {
 		return nil
@@ -75,7 +79,8 @@ func (r *intervalEstimator) wanted() *seriesFilter {
 	return f
 }
 
-// learn takes the samples of a request that has arrived now. newest is the time of the group's newest scrape.
+// learn updates the interval from the samples of a request that arrived at now. newest is the time of the group's
+// newest scrape.
 func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64, now time.Time) {
 	for _, s := range scrapes {
 		i := slices.IndexFunc(r.watched, func(w watched) bool { return w.series == s.series && w.source == source })
@@ -104,7 +109,7 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 	}
 }
 
-// findReturned returns the interval of a series that had ended and is among some scrapes again, or 0.
+// findReturned returns the interval of an ended series that reappears in scrapes, or 0 if none does.
 func (r *intervalEstimator) findReturned(scrapes []scrape) int64 {
 	for _, w := range r.ended {
 		if slices.ContainsFunc(scrapes, func(s scrape) bool { return s.series == w.series && !s.isEnd && s.time > w.last }) {
@@ -114,7 +119,7 @@ func (r *intervalEstimator) findReturned(scrapes []scrape) int64 {
 	return 0
 }
 
-// addSample gives a series an interval once its samples have come at equal distances.
+// addSample records a sample of w, and sets w.interval once enough samples were equally far apart.
 func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	step := at - w.last
 	if step <= 0 {
@@ -137,5 +142,5 @@ func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	}
 }
 
-// isAbout says whether two durations differ by at most a tenth.
+// isAbout reports whether two durations differ by at most a tenth.
 func isAbout(a, b int64) bool { return 10*(max(a, b)-min(a, b)) <= max(a, b) }

@@ -8,11 +8,11 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// freshWithin is how old a request's newest sample may be to count as taken just now, whichever series it is of. It is
-// a little more than Prometheus' batch_send_deadline.
+// freshWithin is the maximum age at which a sample of any series counts as just scraped. It is a little more than
+// Prometheus' batch_send_deadline.
 const freshWithin = 7 * time.Second
 
-// scrapesMax bounds the samples that are read of one request, because their memory is not charged.
+// scrapesMax limits the samples that are read from one request, because their memory is not charged to the budget.
 const scrapesMax = 4096
 
 // scrape is a sample of a series whose interval can be learned.
@@ -22,8 +22,9 @@ type scrape struct {
 	isEnd  bool // a stale marker
 }
 
-// readScrapes appends the samples that are written of the series `up`, or of all series. Those beyond scrapesMax
-// are only counted in rest. A sample is left out if its series is not wanted, and its time is that of the one before.
+// readScrapes appends the samples of the request's valid series to scrapes, or only those of `up` if isOnlyUp is set.
+// Series that would exceed scrapesMax are only counted in rest. A series that wanted does not match is skipped if it
+// has the same time as the previous sample.
 func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool, wanted *seriesFilter,
 ) (_ []scrape, rest wire.Counts) {
 	var few [8]wire.Sample
@@ -58,8 +59,9 @@ func addsNoTime(scrapes []scrape, s *wire.Series) bool {
 	return !last.isEnd && s.Counts.MinTime == last.time && s.Counts.MaxTime == last.time
 }
 
-// timesOf returns the times of some samples in ascending order. A stale marker is no scrape. The period of the rest
-// counts as scraped throughout, as far as scrapesMax times reach back from its end.
+// timesOf appends the times of scrapes to times, and sorts the result. Stale markers are skipped. The samples in rest
+// were not read individually, so it adds up to scrapesMax artificial times, backwards from rest.MaxTime, that make
+// their period look free of gaps.
 func timesOf(times []int64, scrapes []scrape, rest wire.Counts) []int64 {
 	for _, s := range scrapes {
 		if !s.isEnd && (len(times) == 0 || times[len(times)-1] != s.time) {
