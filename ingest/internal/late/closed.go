@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Closed returns the parts of the gap that are no longer missing once the taken samples are stored. What stays open is
+// Closed returns the parts of the gap that are no longer missing once the samples from Take are stored. The rest is
 // left to `refill`, which can also read the current source.
 func (c *Closer) Closed() []fsm.Period {
 	own := c.findOwnTargets()
@@ -20,8 +20,8 @@ func (c *Closer) Closed() []fsm.Period {
 	return holes.Closed(holes.Join(c.scraped.list, fsm.GapThreshold(c.gap.Interval)), c.lacking.list)
 }
 
-// standsForTarget says whether the gap stays open where a series lacks samples. A scrape is taken only whole, so its `up`
-// speaks for it. In a group without `up`, each scraped series counts.
+// standsForTarget reports whether missing samples of s keep the gap open. Scrapes are stored only whole, so `up`
+// represents all series of its target. In a group without `up`, every scraped series counts.
 func (c *Closer) standsForTarget(s *series) bool {
 	if s.target == nil || !s.after.exists() {
 		return false
@@ -29,7 +29,7 @@ func (c *Closer) standsForTarget(s *series) bool {
 	return s.is(holes.Up) || !c.hasUp
 }
 
-// recordOutcome records what the verdict on a sample means for the gap.
+// recordOutcome updates the scraped and the lacking periods after sample r was judged with the result why.
 func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 	if !c.standsForTarget(s) {
 		return
@@ -38,9 +38,9 @@ func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 	case why == noObjection:
 		c.scraped.add(fsm.Period{From: r.Time, To: r.Time}, c.gap.Interval)
 	case why == notInGap:
-		// The log has this round already, as for a target that only the standby scrapes: fills have stored it.
+		// The log already has this round, for example from fills of a target that only the standby scrapes.
 	case why == counterWouldFall && s.target.isLocal:
-		// Nearly every server scrapes itself, which no other one can do for it. That must not keep each gap open.
+		// Nearly every server scrapes itself, and no other server has those samples. That must not keep every gap open.
 	default:
 		if s.expectedSince == forever { // it began within the gap, and lacks from here on
 			s.expectAfter(r)
@@ -51,7 +51,7 @@ func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 	s.expectAfter(r)
 }
 
-// recordLack records that a series has no sample up to a time, if that is long enough for a gap.
+// recordLack records that s has no samples from s.expectedSince to until, if that is long enough to be a gap.
 func (c *Closer) recordLack(s *series, until int64) {
 	lack := fsm.Period{From: max(s.expectedSince, c.gap.From), To: min(until, c.gap.To)}
 	interval := max(c.gap.Interval, int64(cmp.Or(s.loggedStep, s.step)))
@@ -60,8 +60,8 @@ func (c *Closer) recordLack(s *series, until int64) {
 	}
 }
 
-// findOwnTargets returns the targets that only the current source can have. Where each server scrapes itself under its
-// host name, each has exactly one target in that job that the other has not.
+// findOwnTargets returns the targets that only the current source can scrape. If each server scrapes itself under its
+// host name, each has exactly one target in that job that the other server does not have.
 func (c *Closer) findOwnTargets() map[*target]bool {
 	onlyLogged := map[uint64][]*target{}
 	onlyOfStandby := map[uint64]int{}
@@ -84,7 +84,8 @@ func (c *Closer) findOwnTargets() map[*target]bool {
 	return own
 }
 
-// isOnlyScrapedByStandby says whether the log has an `up` after the gap only from the standby's fills, if at all.
+// isOnlyScrapedByStandby reports whether the standby has this `up` series, and the log's first sample of it after the
+// gap is either missing or one of the standby's fills.
 func (c *Closer) isOnlyScrapedByStandby(up *series) bool {
 	_, isFill := up.target.search(up.after.time)
 	return up.isOfStandby() && (isFill || !up.after.exists())
@@ -96,7 +97,7 @@ type periodSet struct {
 	joined int // the length of the list when it was last joined
 }
 
-// add adds a period. Those that are at most distance apart may become one.
+// add adds a period. Periods that are at most distance apart may be merged.
 func (set *periodSet) add(p fsm.Period, distance int64) {
 	set.list = append(set.list, p)
 	if len(set.list) > 2*set.joined+256 {

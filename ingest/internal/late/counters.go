@@ -7,12 +7,12 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// counterValues is what the standby's samples show of a counter.
+// counterValues summarises the standby's samples of a counter.
 type counterValues struct {
 	first, last         float64 // the oldest one after the log's sample before the gap, and the newest one
 	firstFall, lastFall int64   // times of samples that are lower than the one before them
-	// isBehindLog says that the standby has a lower value after the log's, without a reset. Then the clocks differ, or
-	// each server has a counter of its own under this name.
+	// isBehindLog is true if the standby has a later sample with a lower value than the log's sample after the gap,
+	// without a reset. Then either the clocks differ, or each server has its own counter under this name.
 	isBehindLog bool
 }
 
@@ -43,13 +43,13 @@ func (s *series) surveyCounter(r wire.Reading, interval int64) {
 	}
 }
 
-// wouldFall says whether storing a sample would make the counter fall without a reset. rate() would take that for a
+// wouldFall reports whether storing r would make the counter decrease without a reset. rate() would treat that as a
 // restart of the target, and show a spike as high as the whole counter.
 func (s *series) wouldFall(r wire.Reading) bool {
 	return s.values.isBehindLog || s.fallsAtFirstEdge(r) || s.fallsAtLastEdge(r)
 }
 
-// fallsAtFirstEdge says whether the sample is lower than the log's before the gap, and no reset lies between them.
+// fallsAtFirstEdge reports whether r is lower than the log's sample before the gap, with no reset between them.
 func (s *series) fallsAtFirstEdge(r wire.Reading) bool {
 	hasFallen := s.values.firstFall != never
 	switch {
@@ -63,7 +63,8 @@ func (s *series) fallsAtFirstEdge(r wire.Reading) bool {
 	return r.Value < s.before.value
 }
 
-// fallsAtLastEdge says whether the sample is higher than the log's after the gap, and the standby shows no later reset.
+// fallsAtLastEdge reports whether r is higher than the log's sample after the gap, and the standby shows no reset after
+// r.
 func (s *series) fallsAtLastEdge(r wire.Reading) bool {
 	return r.Value > s.after.value && s.values.lastFall <= r.Time
 }

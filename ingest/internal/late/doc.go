@@ -1,11 +1,12 @@
-// Package late decides which samples of a standby are stored behind newer ones of their group. It reads scanned bodies
-// and returns decisions; package latebatch reads the standby buffer and the log for it. It has no lock, no clock and no I/O.
+// Package late decides which samples of a standby are stored although the log already has newer samples of their group.
+// It reads scanned bodies and returns decisions; package latebatch reads the standby buffer and the log for it. It has
+// no lock, no clock and no I/O.
 //
-//	gap.go      Closer: the passes over what a standby has of a period that its whole group lacks
+//	gap.go      Closer: the passes over a standby's samples of a gap, a period without samples of the group
 //	series.go   what the log and the standby show of one series
 //	targets.go  to which target and scrape a sample belongs
 //	whole.go    whether all shards have sent their part of a scrape
-//	judge.go    the rules for one sample; counters.go has that for counters
+//	judge.go    the rules for one sample; counters.go has the rule for counters
 //	closed.go   which parts of the gap are no longer missing
 //	memory.go   the limit of memory
 //	imports.go  Imports: old samples of series that the group does not have
@@ -28,7 +29,7 @@ type Body struct {
 	Hashes []uint64 // from wire.Request.AppendHashes
 }
 
-// hasSamples says whether series i is good, and has samples.
+// hasSamples reports whether series i is valid and has samples.
 func (b Body) hasSamples(i int) bool {
 	return b.Series[i].Reason == "" && b.Series[i].Counts.Samples() > 0
 }

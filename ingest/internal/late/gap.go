@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// stepMax is the longest interval of a series, in milliseconds.
+// stepMax is the longest supported interval of a series, in milliseconds.
 const stepMax = 5 * 60_000
 
 // Closer chooses the samples of one standby that close a gap. Its caller goes through these steps:
@@ -37,13 +37,13 @@ type Closer struct {
 
 	scraped, lacking periodSet // see Closed
 
-	// Memory that each call uses again.
+	// Buffers that are reused between calls.
 	readings []wire.Reading
 	labels   []wire.Label
 	times    []int64
 }
 
-// NewCloser returns a Closer that has seen nothing.
+// NewCloser returns a Closer for gap that reserves its memory from budget.
 func NewCloser(gap *fsm.GapRecord, budget Budget) *Closer {
 	return &Closer{
 		gap:        gap,
@@ -55,7 +55,7 @@ func NewCloser(gap *fsm.GapRecord, budget Budget) *Closer {
 	}
 }
 
-// WantsLogged says whether AddLogged needs a batch. It must be asked in the order of the log.
+// WantsLogged reports whether a batch with these counts must be passed to AddLogged. It must be called in log order.
 func (c *Closer) WantsLogged(counts wire.Counts) bool {
 	if counts.Samples() == 0 || counts.MaxTime < c.gap.From-stepMax {
 		return false
@@ -82,14 +82,14 @@ func (c *Closer) AddLogged(b Body) {
 	}
 }
 
-// WantsSurveyed says whether Survey needs a request with samples of a period. Those around the gap show resets, and
-// whether both servers read the same counters.
+// WantsSurveyed reports whether a request whose samples span this period must be passed to Survey. Requests just
+// outside the gap are needed too: they reveal resets, and whether both servers read the same counters.
 func (c *Closer) WantsSurveyed(samples fsm.Period) bool {
 	around := 2 * c.gap.Interval
 	return samples.To >= c.gap.From-around && samples.From <= max(c.gap.Reach().To+c.gap.Interval, c.resumed+around)
 }
 
-// Survey learns when the standby has scraped, and how its series run.
+// Survey records the standby's scrape times, and the intervals and counter values of its series.
 func (c *Closer) Survey(b Body) {
 	for i, s := range c.seriesOf(b) {
 		for r := range s.newSamples(c.read(b, i)) {
@@ -115,7 +115,7 @@ func (c *Closer) EndSurvey() {
 	}
 }
 
-// Judge finds the scrapes that must not be stored, and those that have not come whole.
+// Judge finds the scrapes that must not be stored, and the scrapes that are incomplete.
 func (c *Closer) Judge(b Body) {
 	for i, s := range c.seriesOf(b) {
 		if s.target == nil {
@@ -133,7 +133,8 @@ func (c *Closer) Judge(b Body) {
 	}
 }
 
-// EndJudging completes the verdicts. It returns ErrNoMemory if the Closer has not seen everything, and must not go on.
+// EndJudging completes the verdicts. It returns ErrNoMemory if the Closer ran out of memory and missed some data; the
+// caller must then stop.
 func (c *Closer) EndJudging() error {
 	for i := range c.series {
 		s := &c.series[i]
@@ -143,9 +144,11 @@ func (c *Closer) EndJudging() error {
 	return c.memory.err
 }
 
-// Take returns the series of a request that have samples to store, and leaves them only those, by wire.Request.KeepOnly.
-// It takes no sample that an earlier request had too. lacksShard says that it would take more if the rest of the
-// request's scrapes had come. The caller then keeps the request's verdicts for its next attempt.
+// Take returns the indexes of the request's series that have samples to store, and removes the other samples of these
+// series with wire.Request.KeepOnly. It skips samples that an earlier request also had.
+//
+// lacksShard reports whether it skipped samples only because their scrape is still incomplete. The caller must then
+// keep verdicts for the request's next attempt.
 func (c *Closer) Take(b Body, verdicts Verdicts) (pick []int32, lacksShard bool) {
 	for i, s := range c.seriesOf(b) {
 		c.times = c.times[:0]
@@ -167,7 +170,7 @@ func (c *Closer) Take(b Body, verdicts Verdicts) (pick []int32, lacksShard bool)
 	return pick, lacksShard
 }
 
-// seriesOf yields the series of a body that have samples, by their index in it. It adds those that are new.
+// seriesOf yields the index and the state of each series in b that has samples. It creates the state of new series.
 func (c *Closer) seriesOf(b Body) iter.Seq2[int, *series] {
 	return func(yield func(int, *series) bool) {
 		for i := range b.Series {

@@ -8,26 +8,30 @@ import (
 )
 
 const (
-	// farBehind is how much older than its source's newest sample an import begins, in milliseconds.
+	// farBehind is how far a sample must be behind its source's newest sample to look like an import, in milliseconds.
 	farBehind = 5 * 60_000
-	// followFor is how long after a request that was far behind the next ones with its series still belong to it, in
-	// milliseconds of the source's time.
+	// followFor is how long after a request that was far behind later requests with the same series count as part of
+	// the same import, in milliseconds of the source's sample time.
 	followFor = 60_000
 	// rememberedMax bounds each set of series.
 	rememberedMax = 1 << 18
 )
 
-// Imports finds the requests of one standby that may be imports: those far behind its newest sample. A shard that
-// catches up and an exporter with old timestamps look the same, so the log must show that their series are not known.
+// Imports finds the requests of one standby that may be imports, because they are far behind its newest sample. Such a
+// request is called a suspect. A shard that is catching up and an exporter with old timestamps look the same, so a
+// Search must confirm that the log does not have the series.
 type Imports struct {
 	newest int64
-	// importing has the series of recent suspects. An import that goes forward in time ends near the present.
+	// importing has the series of recent suspects. It is needed because the last requests of an import in time order
+	// are no longer far behind.
 	importing      map[uint64]bool
 	importingUntil int64
 	known          map[uint64]bool // series of earlier suspects that the log had
 }
 
-// Suspects must see each request of the source. believed is the latest time that a sample can have.
+// Suspects reports whether a request may be an import: most of its series are far behind or continue a recent suspect,
+// none is known to be in the log, and none is an alert. It must be called for every request of the source. believed is
+// the latest plausible sample time.
 func (m *Imports) Suspects(b Body, believed int64) bool {
 	sourceNewest := m.newest
 	if newest, isBelieved := b.Counts.BelievedTime(believed); isBelieved && b.Counts.Samples() > 0 {
@@ -100,7 +104,8 @@ func hasAlerts(b Body) bool {
 	return false
 }
 
-// AddKnown records series of suspects that the log has. Later requests with one of them are no suspects.
+// AddKnown records series of suspects that were found in the log. Later requests with any of these series are not
+// suspects.
 func (m *Imports) AddKnown(hashes []uint64) { m.known = remember(m.known, hashes) }
 
 func remember(set map[uint64]bool, hashes []uint64) map[uint64]bool {
@@ -119,7 +124,7 @@ type Search struct {
 	found    []uint64
 }
 
-// Add adds the series of a suspect. It returns false if the search has no room for another one.
+// Add adds the series of a suspect to the search. It reports whether there is room for another suspect.
 func (s *Search) Add(b Body) (hasRoom bool) {
 	if s.isLogged == nil {
 		s.isLogged = map[uint64]bool{}
@@ -132,7 +137,7 @@ func (s *Search) Add(b Body) (hasRoom bool) {
 	return len(s.isLogged) < rememberedMax
 }
 
-// AddLogged records a batch of the group.
+// AddLogged marks the wanted series that occur in b, a batch of the group in the log.
 func (s *Search) AddLogged(b Body) {
 	for _, hash := range b.Hashes {
 		if isLogged, isWanted := s.isLogged[hash]; isWanted && !isLogged {
@@ -145,7 +150,7 @@ func (s *Search) AddLogged(b Body) {
 // Found returns the wanted series that the log has.
 func (s *Search) Found() []uint64 { return s.found }
 
-// IsImport says whether the log has none of a suspect's series.
+// IsImport reports whether the log has none of a suspect's series.
 func (s *Search) IsImport(b Body) bool {
 	return !slices.ContainsFunc(b.Hashes, func(hash uint64) bool { return s.isLogged[hash] })
 }

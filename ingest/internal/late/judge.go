@@ -13,17 +13,18 @@ type objection uint8
 
 const (
 	noObjection      objection = iota
-	notInGap                   // the log has its round, or does not continue its series
+	notInGap                   // the log already has this round, or has no later sample of the series
 	counterWouldFall           // in its own series, or in another one of its scrape
 	neverReached               // it reports a failure that may be the standby's own
-	shardIsMissing             // its scrape or its histogram has not come whole
+	shardIsMissing             // its scrape or its histogram is incomplete
 	bucketsDiffer              // the servers name the buckets of its histogram differently
 	notPlausible               // see holes.IsPlausible
 )
 
-// judgeSample is the rule for one sample of the standby, once all scrapes have their verdicts.
+// judgeSample returns why a standby's sample must not be stored, or noObjection. It must be called after EndJudging.
 func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objection {
-	// If the log has no later sample, as for a pod that ended in the gap, the table of fills can store this one in order.
+	// If the log has no later sample, as for a pod that was deleted during the gap, the table of fills can store this
+	// sample in order.
 	if !s.after.exists() {
 		return notInGap
 	}
@@ -46,8 +47,9 @@ func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objec
 	return noObjection
 }
 
-// Verdicts has the final verdicts on the scrapes of one request. While the request waits for the rest of one scrape, other
-// requests write their part of the others. The next Closer must agree with that, although the log may have moved on.
+// Verdicts remembers the final verdicts on the scrapes in one request. While the request waits for the rest of one
+// scrape, other requests write their parts of its other scrapes. The next Closer must reach the same verdicts, even
+// though the log may have changed.
 type Verdicts map[scrapeID]objection
 
 type scrapeID struct {
@@ -78,7 +80,8 @@ func (s *series) judgeRuleResult(r wire.Reading, gap *fsm.GapRecord) objection {
 	return noObjection
 }
 
-// objectionTo says what a series has against one of its samples. That keeps the sample's whole scrape out.
+// objectionTo returns why sample r of this series must not be stored, or noObjection. An objection excludes the
+// sample's whole scrape.
 func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
 	if !s.hasRoomAt(r.Time, gap) {
 		return notInGap
@@ -86,7 +89,8 @@ func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
 	if s.is(holes.Counter) && s.wouldFall(r) {
 		return counterWouldFall
 	}
-	// A firewall may keep the standby from a target that the current source reaches. Its `up` = 0 is then no outage.
+	// A firewall may block the standby from a target that the current source reaches. The standby's `up` = 0 is then
+	// not an outage of the target.
 	isUpInLog := s.after.value != 0
 	if r.Kind == wire.TargetDown && isUpInLog && !s.wasReached {
 		return neverReached
@@ -94,7 +98,8 @@ func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
 	return noObjection
 }
 
-// hasRoomAt says whether a time is in another round than the log's samples on both sides.
+// hasRoomAt reports whether the series has a hole at the gap, and at is in a different round than the log's samples on
+// both sides.
 func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
 	interval := cmp.Or(int64(s.step), gap.Interval)
 	before := s.before.time
@@ -107,9 +112,9 @@ func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
 	return !holes.IsSameRound(at-before, interval) && !holes.IsSameRound(s.after.time-at, interval)
 }
 
-// estimateLastBefore returns the time of the series' last sample before a gap, which the log no longer has. A server keeps
-// the offset of a target across a restart, so that is a whole number of intervals before its first scrape after the gap.
-// For other series, the beginning of the gap stands for it.
+// estimateLastBefore estimates the time of the series' last sample before the gap, when the log no longer has that
+// sample. A server keeps a target's offset across a restart, so the time is a whole number of intervals before the
+// first scrape after the gap. For series without an `up`, it returns the start of the gap.
 func (s *series) estimateLastBefore(gap *fsm.GapRecord, interval int64) int64 {
 	if s.target == nil || !s.target.hasUp || s.after.time <= gap.From {
 		return gap.From

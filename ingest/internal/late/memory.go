@@ -11,7 +11,7 @@ type Budget interface {
 	Release(bytes int64)
 }
 
-// ErrNoMemory says that the series around a gap do not fit into the budget.
+// ErrNoMemory means that the series around a gap do not fit into the budget.
 var ErrNoMemory = errors.New("the series around the gap do not fit into sources.fill_max_bytes")
 
 // Each size includes the entry in a map, and the unused part of a list that has grown.
@@ -23,7 +23,7 @@ const (
 	momentBytes    = 72
 )
 
-// reservation is what one Closer has of the budget.
+// reservation tracks the memory that one Closer has reserved.
 type reservation struct {
 	budget Budget
 	bytes  int64

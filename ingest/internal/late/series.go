@@ -9,7 +9,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Two times that no sample has. Distances from them do not overflow.
+// Sentinel times, before and after all samples. Subtracting a sample time from them does not overflow.
 const (
 	never   = math.MinInt64 / 4
 	forever = math.MaxInt64 / 4
@@ -27,16 +27,16 @@ func (p point) exists() bool { return p.time != never }
 
 // series is what the log and the standby show of one series around a gap.
 type series struct {
-	target    *target // nil: it is no part of a scrape
+	target    *target // nil if the series is not scraped
 	address   uint64  // hash of `job` and `instance`
 	histogram uint64  // of a bucket: see hashHistogram
 
-	before, after point // the log's samples next to the middle of the gap
+	before, after point // the log's nearest samples on each side of the gap's midpoint
 
 	first  int64 // time of the standby's first sample
 	values counterValues
 
-	// Each pass over the standby's requests begins these two anew.
+	// These two fields are reset for each pass over the standby's requests.
 	last          int64 // time of the newest sample so far
 	expectedSince int64 // the series should be in each scrape after this time; forever: it has not begun, or has ended
 
@@ -44,7 +44,7 @@ type series struct {
 
 	traits     holes.Traits
 	hasAddress bool // it has a job and an instance
-	wasLive    bool // before is a sample, and no stale marker
+	wasLive    bool // before exists and is not a stale marker
 	wasReached bool // the standby has a sample of a good scrape
 }
 
@@ -65,7 +65,7 @@ func (s *series) is(traits holes.Traits) bool { return s.traits.Has(traits) }
 
 func (s *series) isOfStandby() bool { return s.first != never }
 
-// addLogged keeps a sample of the log if it is nearer to the gap than the others on its side.
+// addLogged makes a sample from the log s.before or s.after, if it is the nearest so far on its side of middle.
 func (s *series) addLogged(r wire.Reading, middle int64) {
 	if r.Time <= middle {
 		s.loggedStep = shortestStep(s.loggedStep, s.before.time, r.Time)
@@ -81,7 +81,7 @@ func (s *series) addLogged(r wire.Reading, middle int64) {
 	}
 }
 
-// shortestStep returns the distance between two times, unless a shorter one is known.
+// shortestStep returns the smaller of known and to-from. A known of 0 means that no step is known yet.
 func shortestStep(known int32, from, to int64) int32 {
 	if from == never || to <= from {
 		return known
@@ -89,8 +89,8 @@ func shortestStep(known int32, from, to int64) int32 {
 	return int32(min(to-from, int64(cmp.Or(known, math.MaxInt32))))
 }
 
-// newSamples yields the samples that are newer than all before them in this pass. The others are copies, from a request
-// that the standby has retried. While a sample is yielded, last is still the time of the one before it.
+// newSamples yields the samples that are newer than all earlier ones in this pass. The others are duplicates from a
+// request that the standby retried. While a sample is yielded, s.last is still the time of the previous sample.
 func (s *series) newSamples(readings []wire.Reading) iter.Seq[wire.Reading] {
 	return func(yield func(wire.Reading) bool) {
 		for _, r := range readings {
@@ -111,7 +111,7 @@ func (s *series) rewind(expectedSince int64) {
 	s.expectedSince = expectedSince
 }
 
-// expectAfter records that the standby has the series at a time. It then goes on until a stale marker ends it.
+// expectAfter records that the series should be in every scrape after r, unless r is a stale marker.
 func (s *series) expectAfter(r wire.Reading) {
 	s.expectedSince = r.Time
 	if r.Kind == wire.StaleMarker {
@@ -119,7 +119,7 @@ func (s *series) expectAfter(r wire.Reading) {
 	}
 }
 
-// survey learns from the standby's next sample. interval is that of the group.
+// survey records the standby's next sample of the series. interval is the group's interval.
 func (s *series) survey(r wire.Reading, interval int64) {
 	if !s.isOfStandby() {
 		s.first = r.Time

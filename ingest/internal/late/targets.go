@@ -10,7 +10,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// targets says which targets were scraped at a time, by their `up`. Among thousands, some share a millisecond.
+// targets indexes the targets by the times of their `up` samples, in the log and on the standby. With thousands of
+// targets, several share a millisecond.
 type targets struct {
 	loggedAt, standbyAt map[int64][]*target
 	withoutUp           map[uint64]*target // by the hash of an address or a histogram
@@ -20,15 +21,15 @@ func newTargets() targets {
 	return targets{loggedAt: map[int64][]*target{}, standbyAt: map[int64][]*target{}, withoutUp: map[uint64]*target{}}
 }
 
-// target has the standby's scrapes of one series `up`.
+// target has the standby's scrapes of one `up` series.
 //
-// Some scraped series have no `up` at their times: relabelling has dropped it, or the exporter sets the timestamps. The
-// series of one address then stand for a target, and so do the buckets of one histogram.
+// Some scraped series have no `up` at their timestamps, because relabelling dropped it or the exporter sets the
+// timestamps. The series with one address are then treated as a target, and so are the buckets of one histogram.
 type target struct {
 	scrapes      []scrape // in order of time
 	id           uint64   // the hash of its `up`, or its key in withoutUp
 	address, job uint64   // hashes
-	step         int32    // that of its `up`
+	step         int32    // the step of its `up`
 	buckets      int32
 	hasUp        bool
 	isLocal      bool
@@ -39,7 +40,7 @@ type scrape struct {
 	time int64
 	holes.Arrival
 	hasFailed   bool
-	lacksSeries bool // one that the standby has not ended
+	lacksSeries bool // a series is missing, although the standby sent no stale marker for it
 	objection   objection
 }
 
@@ -67,7 +68,7 @@ func (c *Closer) addUp(up *series, r wire.Reading) {
 	sc.hasFailed = r.Kind != wire.Scraped
 }
 
-// search returns the position of the first scrape that is not before a time, and whether it has that time.
+// search returns the index of the first scrape at or after at, and whether that scrape is exactly at that time.
 func (g *target) search(at int64) (int, bool) {
 	return slices.BinarySearchFunc(g.scrapes, at, func(sc scrape, at int64) int { return cmp.Compare(sc.time, at) })
 }
@@ -86,7 +87,7 @@ func (c *Closer) scrapeAt(g *target, at int64) *scrape {
 	return &g.scrapes[i]
 }
 
-// findTarget returns the target whose scrapes bring a series, or nil for the result of a rule.
+// findTarget returns the target from which s was scraped, or nil for an alert or the result of a rule.
 func (c *Closer) findTarget(s *series) *target {
 	if s.is(holes.Alert) {
 		return nil
@@ -94,7 +95,8 @@ func (c *Closer) findTarget(s *series) *target {
 	if g := c.findTargetByTime(s); g != nil || s.is(holes.Rule) {
 		return g
 	}
-	// Not every rule has a colon in its name. It then differs from a scraped series by its times and by its labels.
+	// Not every rule has a colon in its name. Such a rule is recognised by having no target's timestamps and no
+	// address.
 	canTellRules := c.hasUp || c.hasAddresses
 	if canTellRules && !s.hasAddress {
 		return nil
@@ -107,8 +109,9 @@ func (c *Closer) findTarget(s *series) *target {
 	return c.withoutUp[key]
 }
 
-// findTargetByTime returns the target whose `up` has the times of a series, or nil. A server stamps all samples of a
-// scrape alike, which also tells the three paths of a kubelet apart.
+// findTargetByTime returns the target whose `up` has the same timestamps as s, or nil. A server gives all samples of a
+// scrape the same timestamp. That also distinguishes targets with the same address, such as a kubelet's three metrics
+// paths.
 func (c *Closer) findTargetByTime(s *series) *target {
 	ofStandby := c.standbyAt[s.first]
 	candidates := ofStandby
@@ -123,8 +126,8 @@ func (c *Closer) findTargetByTime(s *series) *target {
 	if !s.after.exists() {
 		return nil
 	}
-	// With honor_labels, a series has another address than its target. One time in common may be chance, but not the
-	// times of both servers.
+	// With honor_labels, a series has a different address than its target. One matching timestamp may be a coincidence,
+	// so the timestamps of both servers must match.
 	for _, g := range candidates {
 		if slices.Contains(ofStandby, g) {
 			return g
@@ -133,8 +136,8 @@ func (c *Closer) findTargetByTime(s *series) *target {
 	return nil
 }
 
-// isScrapedBeside says whether the standby's scrape of a round has another time than a sample. It is false if the `up`
-// of that round has not come.
+// isScrapedBeside reports whether the standby scraped the target near at, but not exactly then. A sample at that time
+// therefore belongs to another target. It returns false if the `up` of that round has not arrived.
 func (g *target) isScrapedBeside(at, usualInterval int64) bool {
 	i, isExact := g.search(at)
 	if isExact {

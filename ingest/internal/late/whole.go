@@ -9,10 +9,11 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// This file finds out whether all shards of the standby have sent their part of a scrape. A series that really ends has
-// a stale marker. One that just stops, or never comes, is in a shard that is late or lost.
+// The code in this file checks whether all shards of the standby have sent their part of a scrape. A series that really
+// ends has a stale marker. If a series stops without one, or never appears, its shard is late or lost.
 
-// expectedFrom returns the time after which the standby must have a series by the evidence of the log, or forever.
+// expectedFrom returns the time after which the standby's scrapes should contain s, judging by the log. It returns
+// forever if the log gives no reason to expect s.
 func (c *Closer) expectedFrom(s *series) int64 {
 	switch {
 	case !s.after.exists():
@@ -22,14 +23,16 @@ func (c *Closer) expectedFrom(s *series) int64 {
 	case c.hasFirstEdge, s.isOfStandby(): // it has begun within the gap or later, and counts from its first sample
 		return forever
 	}
-	// After a long outage, the log no longer has the time before the gap. Its first round after the gap says what exists.
+	// After a long outage, the log no longer has the batches before the gap. The series in its first round after the
+	// gap are then assumed to have existed throughout.
 	if s.after.time <= max(c.gap.To, c.resumed)+c.gap.Interval {
 		return c.gap.Reach().From
 	}
 	return forever
 }
 
-// markScrapesWithout marks the scrapes before a time that should have had a series.
+// markScrapesWithout sets lacksSeries on the target's scrapes between s.expectedSince and until, from which s is
+// missing.
 func (c *Closer) markScrapesWithout(s *series, until int64) {
 	g := s.target
 	switch {
@@ -67,7 +70,8 @@ func (g *target) isWhole(sc *scrape) bool {
 	return sc.hasFailed || sc.IsWhole(func() bool { return sc.lacksSeries })
 }
 
-// histogram says how the standby's buckets differ from the log's. Quantiles from a part of the buckets are false.
+// histogram records how the standby's buckets differ from the log's. Quantiles from only some of the buckets would be
+// wrong.
 type histogram struct {
 	hasOtherBuckets bool  // as when Prometheus 2 writes le="1", and Prometheus 3 le="1.0"
 	completeFrom    int64 // the time from which the standby has all buckets; forever: it lacks one
@@ -83,7 +87,7 @@ func hashHistogram(labels []wire.Label) (hash uint64) {
 	return hash
 }
 
-// addBucket records which of the two sides has a bucket.
+// addBucket records in the bucket's histogram whether the log, the standby or both have the bucket s.
 func (c *Closer) addBucket(s *series) {
 	if s.target != nil {
 		s.target.buckets++
