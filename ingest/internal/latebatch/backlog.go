@@ -7,9 +7,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// vmagent sends new samples ahead of its backlog. If the pods or labels have changed since, the log has none of the
-// backlog's series, and it looks like an import. What tells them apart is that a backlog of scrapes includes `up`. A large
-// target fills whole requests, so that `up` may come a little earlier or later.
+// vmagent sends new samples before its backlog. If pods or labels have changed in the meantime, the log has none of the
+// backlog's series, and the backlog looks like an import. The difference is that a backlog of scrapes includes `up`. A
+// large target fills whole requests, so its `up` may arrive up to upBefore earlier or upAfter later.
 const (
 	upBefore = time.Minute
 	upAfter  = 20 * time.Second
@@ -20,7 +20,8 @@ func (r *round) mayRepeatReplica(q *request) bool {
 	return q.hasTargets && !fill.IsUnnamed(r.source.Name) && r.deps.State.HasHadReplicas(r.source.Group)
 }
 
-// isBacklogOfScrapes reports whether a request that looks like an import has come together with old samples of `up`.
+// isBacklogOfScrapes reports whether a request that looks like an import arrived together with old samples of `up`, and
+// another source may already have delivered its samples.
 func (r *round) isBacklogOfScrapes(q *request) (is bool) {
 	r.locked(func() { is = r.server.oldScrapesAt >= q.item.Arrived-upBefore.Microseconds() })
 	return is && r.mayRepeatReplica(q)
@@ -31,8 +32,9 @@ func (r *round) mayBeBacklogOfScrapes(q *request) bool {
 	return r.ageOf(q.item) < upAfter && r.mayRepeatReplica(q)
 }
 
-// giveUpBacklogIfCrowded lets the backlog of a source without a verdict leave the buffer while that is half full. The
-// source gets its verdict only after catching up, which a full buffer would prevent.
+// giveUpBacklogIfCrowded is for a source that is not yet known to be a replica or unrelated. If the buffer is half
+// full, it lets the source's old backlog leave the buffer. The source can be classified only after it has caught up,
+// which a full buffer would prevent.
 func (r *round) giveUpBacklogIfCrowded() {
 	if !r.deps.Standbys.IsHalfFull() {
 		return

@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// A standby's shards bring a gap unevenly. They have all done so when the source is past it, and none has brought
-	// more for gapSettled, which is above the usual batch_send_deadline. After gapPatience, the scrapes that have come
-	// whole are taken.
+	// A standby's shards send the samples of a gap at different times. They are assumed to be done when the source is
+	// past the gap and no more samples of the gap have arrived for gapSettled, which is longer than the usual
+	// batch_send_deadline. After gapPatience, the complete scrapes are stored without waiting any longer.
 	gapSettled  = 6 * time.Second
 	gapPatience = 2 * time.Minute
-	// gapNear is how far the newest sample of a request may lie behind a gap. A later request spans it only by the old
-	// timestamps of some exporter.
+	// gapNear is how long after a gap the newest sample of a request may be. If a later request spans the gap, that is
+	// only due to some exporter's old timestamps.
 	gapNear = time.Hour
 )
 
-// reaches says whether the request may have samples of a gap.
+// reaches reports whether the request may have samples of a gap.
 func (q *request) reaches(g *fsm.GapRecord) bool {
 	return g.Reaches(q.samples) && q.samples.To <= g.Reach().To+gapNear.Milliseconds()
 }
 
-// awaits says whether the request has still to be examined for a gap, which may be provisional.
+// awaits reports whether the request must still be examined for g. A provisional gap has ID 0.
 func (q *request) awaits(g *fsm.GapRecord) bool {
 	return q.reaches(g) && (g.ID == 0 || g.ID > q.lastGap)
 }
 
-// gapsWithin returns the gaps of the group that the source may close, and that are not far older than all its requests.
+// gapsWithin returns the group's gaps that this source may close, except those that ended long before all the requests.
 func (r *round) gapsWithin(requests []*request) (gaps []fsm.GapRecord) {
 	if len(r.gaps) == 0 || len(requests) == 0 {
 		return nil
@@ -55,7 +55,8 @@ func (r *round) gapsWithin(requests []*request) (gaps []fsm.GapRecord) {
 	return gaps
 }
 
-// closeGap writes what the source has of the first final gap for which requests wait, once they have all come.
+// closeGap stores the source's samples for the first final gap that has waiting requests. It does nothing while more of
+// them may arrive, or while a refill has the group's lease.
 func (r *round) closeGap(ctx context.Context) error {
 	if r.deps.State.Leases()[r.source.Group] != "" { // the requests stay, in case that refill sends nothing
 		return nil
@@ -74,7 +75,7 @@ func (r *round) closeGap(ctx context.Context) error {
 	return nil
 }
 
-// hasSettled says whether it is time to examine the requests that wait for a gap.
+// hasSettled reports whether it is time to examine the requests that wait for a gap.
 func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 	firstNew := slices.IndexFunc(waiting, func(q *request) bool { return q.lacksShardFor != g.ID })
 	if firstNew < 0 { // nothing has come since the last look
@@ -87,14 +88,15 @@ func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 	return isPast && r.ageOf(waiting[len(waiting)-1].item) >= gapSettled
 }
 
-// awaitsShards says whether a shard that lacks its part of the gap may still bring it. It is given up once another shard has
-// been past the gap for gapPatience, and nothing of the gap has come for as long.
+// awaitsShards reports whether to keep waiting for a shard that has not sent its part of the gap. The wait ends once
+// another shard has been past the gap for gapPatience, and no samples of the gap have arrived for the same time.
 func (r *round) awaitsShards(g *fsm.GapRecord, waiting []*request) bool {
 	pastFor, _ := r.pastFor(g)
 	return min(pastFor, r.ageOf(waiting[len(waiting)-1].item)) < gapPatience
 }
 
-// pastFor returns for how long some shard of the source has been past a gap, as far as its buffered requests show.
+// pastFor returns how long ago the first buffered request arrived that is at least two intervals past the gap. isPast
+// is false if there is no such request.
 func (r *round) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
 	first := slices.IndexFunc(r.requests, func(q *request) bool { return q.samples.To >= g.To+2*g.Interval })
 	if first < 0 {
@@ -103,7 +105,7 @@ func (r *round) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
 	return r.ageOf(r.requests[first].item), true
 }
 
-// takeGap writes the waiting requests of a gap, and closes what is complete then.
+// takeGap writes the waiting requests' samples of a gap, and then closes the parts of the gap that are complete.
 func (r *round) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*request) error {
 	closer := late.NewCloser(g, r.deps.Memory)
 	defer closer.Release()
@@ -128,8 +130,8 @@ func (r *round) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*reques
 	return nil
 }
 
-// giveUp hides requests from later rounds. If the missing shard came after all, its scrapes would look whole, and only
-// its own part of them would be written.
+// giveUp excludes requests from later rounds for this gap. Otherwise, if the missing shard arrived after all, its
+// scrapes would look complete, but only that shard's part of them would be written.
 func giveUp(requests []*request, g *fsm.GapRecord) {
 	for _, q := range requests {
 		q.lastGap = g.ID
@@ -137,8 +139,8 @@ func giveUp(requests []*request, g *fsm.GapRecord) {
 	}
 }
 
-// judgeGap shows the closer the log and the buffered requests around a gap, also those that an earlier round has written.
-// It returns the requests that reach the gap.
+// judgeGap passes the log's batches and the buffered requests around a gap to closer, including requests that an
+// earlier round has written. It returns the requests that may have samples of the gap.
 func (r *round) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Closer) ([]*request, error) {
 	wants := func(e *recent.Entry) bool { return closer.WantsLogged(e.Counts) }
 	if err := r.readLog(ctx, wants, closer.AddLogged); err != nil {
@@ -158,8 +160,9 @@ func (r *round) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Clo
 	return within, closer.EndJudging()
 }
 
-// writeGap writes what the closer takes of the waiting requests. A request is written only once for a gap. So one that
-// shares a scrape with a late shard goes on waiting, while awaitsShards is true.
+// writeGap writes the samples that closer selects from the waiting requests. A request is written only once per gap, so
+// a request with an incomplete scrape keeps waiting while awaitsShards is true. isDone reports whether no request is
+// still waiting.
 func (r *round) writeGap(
 	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*request, awaitsShards bool,
 ) (isDone bool, err error) {
@@ -204,7 +207,8 @@ func (r *round) writeGap(
 	return isDone, nil
 }
 
-// closePeriods takes periods out of what a gap is missing. Below fsm.Level6 the late batches have done that themselves.
+// closePeriods commits that these periods of a gap are no longer missing. Below fsm.Level6, applying the late batches
+// has already done that.
 func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
 	if r.deps.State.FeatureLevel() < fsm.Level6 {
 		return nil
@@ -234,8 +238,9 @@ func (r *round) showBuffered(ctx context.Context, requests []*request, use func(
 	return nil
 }
 
-// writeForGap writes some series of a request. The batches have an id of their own: the next leader reads the request
-// again, and a backfill needs the rest of it.
+// writeForGap writes the picked series of a request, and returns the number of samples written. The batches get an id
+// that is derived from the request and the gap. The next leader then recognises them as duplicates, while a backfill
+// can still write the rest of the request.
 func (r *round) writeForGap(ctx context.Context, g *fsm.GapRecord, rq *decode.Request, pick []int32) (uint64, error) {
 	parts, err := rq.Scan.Parts(pick, false, fsm.MaxBodyBytes)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/unlogged"
 )
 
-// storeImports writes the suspects of which the log has no series, as many as one search has room for.
+// storeImports writes the suspected imports that have no series in the log. It handles as many as fit into one search.
 func (r *round) storeImports(ctx context.Context) error {
 	suspects, search, err := r.searchSuspects(ctx)
 	if err != nil || len(suspects) == 0 {
@@ -34,7 +34,7 @@ func (r *round) storeImports(ctx context.Context) error {
 	return r.storeUnlogged(ctx, imports, unlogged.All, "old samples of new series")
 }
 
-// searchSuspects returns the next suspects, and which of their series the log has.
+// searchSuspects returns the next suspected imports, and the result of searching the log for their series.
 func (r *round) searchSuspects(ctx context.Context) (suspects []*request, search *late.Search, err error) {
 	search = new(late.Search)
 	hasRoom := true

@@ -16,19 +16,22 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// The Writer goes through the standby buffer, and lists what each request has. A table that has decoded a request shows it
-// to the Writer, so a healthy standby costs no second scan. The Writer decodes those for which no table has done so.
+// The Writer keeps a list that summarises each request in the standby buffer. A table of fills passes the requests that
+// it has decoded to Show, so a healthy standby's requests are not scanned twice. The Writer decodes only the requests
+// that no table has shown.
 
 const (
-	// tablePatience is how long the tables may show no request of a server that has unlisted ones.
+	// tablePatience is how long the Writer waits for a table to show a server's requests before it decodes them itself.
 	tablePatience = 15 * time.Second
 	// listedPerTick bounds the requests of a server that the Writer decodes in a row.
 	listedPerTick = 500
-	// The Writer is behind for behindFor after it has written a request that had waited for behindAfter.
+	// Once a request has waited for behindAfter before it is written, the Writer counts as behind for the next
+	// behindFor.
 	behindAfter, behindFor = 5 * time.Minute, time.Minute
 )
 
-// server has the buffered requests of the one path that stands for a standby. Writer.mu guards it.
+// server lists the buffered requests of a standby. If the standby has several paths, only one is listed. Writer.mu
+// guards it.
 type server struct {
 	path     standby.Source
 	requests []*request // in order of arrival
@@ -50,20 +53,22 @@ type request struct {
 	samples    fsm.Period // the times of its oldest and its newest sample
 	isSuspect  bool       // it may be an import, and has not been examined
 	hasTargets bool       // it is a suspect with series that may have been scraped
-	// hasLate says that the table has left samples of it to late batches. A table that starts over sets it again.
+	// hasLate is true if the table has left some of the request's samples for late batches. A rebuilt table sets it
+	// again.
 	hasLate atomic.Bool
-	// The IDs of the last gap for which the request was examined, for which it was found to need another shard's
-	// requests, and for which it has stopped waiting for those.
+	// These are gap IDs. lastGap is the last gap for which the request was examined, lacksShardFor the gap for which it
+	// needs another shard's requests, and gaveUpFor the gap for which it has stopped waiting for them.
 	lastGap, lacksShardFor, gaveUpFor uint64
-	verdicts                          late.Verdicts // while it waits for those
+	verdicts                          late.Verdicts // kept while it waits for another shard
 }
 
 func keyOf(source standby.Source) standby.Source {
 	return standby.Source{Group: source.Group, Name: fsm.ServerOf(source.Name)}
 }
 
-// serverOf returns the server of a source, which stands for it from now on. Another path has the same samples in other
-// requests, so the list begins anew; the log says which of them were taken. The caller holds mu.
+// serverOf returns the entry for a source's server, and makes source the path that is listed. If the path changes, the
+// list starts over, because the new path has the same samples in different requests; the log shows which samples are
+// already stored. The caller holds mu.
 func (w *Writer) serverOf(source standby.Source) *server {
 	s := w.servers[keyOf(source)]
 	if s == nil || s.path != source {
@@ -74,7 +79,7 @@ func (w *Writer) serverOf(source standby.Source) *server {
 	return s
 }
 
-// Show lists a buffered request that a table has decoded. hasLate is the result of fill.Table.Hold.
+// Show adds a buffered request that a table has decoded to the list. hasLate is the result of fill.Table.Hold.
 func (w *Writer) Show(source standby.Source, item *standby.Item, body fill.Body, hasLate bool) {
 	if w.deps.State == nil || w.deps.Tracker.IsSpare(source.Group, source.Name) {
 		return
@@ -133,13 +138,13 @@ func (w *Writer) findServers() (list []*server) {
 	return list
 }
 
-// isOfCurrent says whether the server of a source is current. A backfill then takes its requests.
+// isOfCurrent reports whether the source's server is current. Its buffered requests are then left to the backfill.
 func (w *Writer) isOfCurrent(source standby.Source) bool {
 	current, _, _ := w.deps.State.Current(source.Group)
 	return fsm.ServerOf(current) == fsm.ServerOf(source.Name)
 }
 
-// listUnread decodes the requests that no table reads, as while the current source lags far behind.
+// listUnread decodes and lists the requests that no table reads, for example while the current source lags far behind.
 func (w *Writer) listUnread(s *server) {
 	for range listedPerTick {
 		w.mu.Lock()
@@ -170,7 +175,8 @@ func (w *Writer) bodyOf(rq *decode.Request) fill.Body {
 	return fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Believed: believed.UnixMilli()}
 }
 
-// OldestNeeded returns the arrival time of the oldest buffered request of a source that may become a late batch.
+// OldestNeeded returns the arrival time of a source's oldest buffered request that is still needed for late batches, or
+// math.MaxInt64 if there is none.
 func (w *Writer) OldestNeeded(source standby.Source) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -180,7 +186,8 @@ func (w *Writer) OldestNeeded(source standby.Source) int64 {
 	return math.MaxInt64
 }
 
-// IsBehind says whether a server's requests are old only because they come faster than they are written. They will have their turn.
+// IsBehind reports whether a server's requests are old only because they arrive faster than the Writer writes them.
+// They will still be written.
 func (w *Writer) IsBehind(source standby.Source) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,11 +18,11 @@ import (
 
 const (
 	tick = time.Second
-	// rest is how many times as long as its last round a source waits for the next. Each round reads the log.
+	// After a round, a source pauses for rest times the round's duration, because each round reads the log.
 	rest = 4
 )
 
-// round is the work for one source, on a copy of its list.
+// round is one pass of the Writer over the requests of one source. It works on a copy of the source's list.
 type round struct {
 	*Writer
 	server   *server
@@ -45,7 +45,8 @@ func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
 	return byGroup
 }
 
-// begin forgets the requests that have left the buffer, records which ones must stay, and says whether there is work.
+// begin forgets the requests that have left the buffer, records which ones must stay, and reports whether the round
+// should run.
 func (r *round) begin() (isDue bool) {
 	oldest, _ := r.deps.Standbys.OldestArrival(r.source)
 	r.mu.Lock()
@@ -64,8 +65,8 @@ func (r *round) begin() (isDue bool) {
 	return !r.deps.Now().Before(s.restsUntil)
 }
 
-// firstNeeded returns the position of the first request that must stay in the buffer, or -1. One that is written already
-// stays while it shares scrapes with one that waits: without it, those would not look whole.
+// firstNeeded returns the index of the first request that must stay in the buffer, or -1. A request that is already
+// written stays while it shares scrapes with a waiting request, because those scrapes would look incomplete without it.
 func (r *round) firstNeeded(requests []*request) int {
 	waitingFrom := int64(math.MaxInt64)
 	for _, q := range requests {
@@ -94,7 +95,8 @@ func (r *round) run(ctx context.Context) {
 	}
 }
 
-// storeByRole does the work that fits what the standby is to the current source.
+// storeByRole writes the source's late samples. Which rules apply depends on whether the table has classified the
+// source as a replica, as unrelated, or not yet.
 func (r *round) storeByRole(ctx context.Context) error {
 	role := fill.Undecided
 	hasNoReplica := false
@@ -117,7 +119,7 @@ func (r *round) logger() *slog.Logger {
 	return r.deps.Logger.With("tenant", r.source.Group.Tenant, "group", r.source.Group.Name, "source", r.source.Name)
 }
 
-// readLog shows use the recent batches of the group that wants asks for.
+// readLog calls use for each recent batch of the group for which wants returns true.
 func (r *round) readLog(ctx context.Context, wants func(*recent.Entry) bool, use func(late.Body)) error {
 	job := &recent.Job{
 		Group: r.source.Group, From: r.deps.State.RecentStart(fsm.MarginMax), Labels: r.deps.Options().Labels,

@@ -7,8 +7,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
-// storeUnrelated writes what the table has left over of a sender that has no replica. Between them they store all that it
-// sends, so the rules for imports and gaps have nothing to add.
+// storeUnrelated handles a sender that has no replica: it writes the samples that the table has left for late batches.
+// Together they store everything that the sender sends, so the rules for imports and gaps are skipped.
 func (r *round) storeUnrelated(ctx context.Context) error {
 	var left []*request
 	for _, q := range r.requests {

@@ -13,9 +13,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// storeLate writes parts of a buffered request as late batches for all destinations, and returns the number of their
-// samples. That is zero if an earlier leader has written them. Every late sample of a standby passes here. The request
-// has the id of its item in the buffer.
+// storeLate writes parts of a buffered request as late batches for all destinations. It returns the number of samples,
+// or zero if an earlier leader has already written them. All late samples of standbys go through this function. rq has
+// the id of its item in the buffer.
 func (w *Writer) storeLate(ctx context.Context, rq *decode.Request, late commit.Late) (samples uint64, err error) {
 	if err := w.deps.Gate(rq.Source.Group); err != nil {
 		return 0, err
@@ -35,8 +35,8 @@ func (w *Writer) storeLate(ctx context.Context, rq *decode.Request, late commit.
 	return samples, nil
 }
 
-// AwaitWrites returns when no late batch is on its way whose server has become current before the call. The backfill of
-// that server then finds in the log all that has been taken.
+// AwaitWrites waits for a running storeUnlogged to finish. If a server became current before the call, its backfill
+// then finds in the log all samples that storeUnlogged has taken from it.
 func (w *Writer) AwaitWrites(ctx context.Context) error {
 	select {
 	case w.writing <- struct{}{}:
@@ -47,8 +47,8 @@ func (w *Writer) AwaitWrites(ctx context.Context) error {
 	}
 }
 
-// storeUnlogged writes what the log lacks of some requests, as many as one search has room for. what describes the
-// samples for the operator.
+// storeUnlogged writes the samples of requests that are missing from the log. It handles as many requests as fit into
+// one search. what describes the samples in log messages.
 func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter unlogged.Filter, what string) error {
 	r.writing <- struct{}{}
 	defer func() { <-r.writing }()
@@ -94,8 +94,9 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 	return nil
 }
 
-// storeLacking writes what a search has found of one request. A whole one gets the id that it would have from the current
-// source, so that a retry adds nothing after a switchover. A part gets the id of its content.
+// storeLacking writes the samples of one request that the search found to be missing from the log. If that is the whole
+// request, the batches get the id that it would have from the current source, so that a retry after a switchover is a
+// duplicate. Otherwise the id depends on the content.
 func (r *round) storeLacking(ctx context.Context, found *unlogged.Samples, item *standby.Item) error {
 	if found.IsEmpty() {
 		return nil

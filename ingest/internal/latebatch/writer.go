@@ -1,5 +1,5 @@
-// Package latebatch writes the samples of standbys that are older than what the log has, and still missing, as late
-// batches. It works in the background. Package late has the rules for gaps and imports.
+// Package latebatch writes late batches: samples of standbys that are missing from the log, but older than what the log
+// already has. It works in the background. Package late has the rules for gaps and imports.
 //
 //	writer.go     Writer, and what it needs
 //	list.go       what the buffered requests of each server have
@@ -42,10 +42,11 @@ type State interface {
 
 var _ State = (*fsm.FSM)(nil)
 
-// Tables is what a Writer asks the tables of fills, which write all that is in order.
+// Tables gives a Writer access to the tables of fills, which write the samples that are in order.
 type Tables interface {
 	IsFilling(id fsm.GroupID) bool
-	// Inspect calls use with a group's table, while all that it has written is in the log. It does not if there is none now.
+	// Inspect calls use with a group's table, at a moment when everything that the table has written is in the log. It
+	// does not call use if no table is available.
 	Inspect(ctx context.Context, id fsm.GroupID, use func(*fill.Table))
 }
 
@@ -82,7 +83,7 @@ func New(d Deps) *Writer {
 	return &Writer{deps: d, writing: make(chan struct{}, 1), servers: map[standby.Source]*server{}}
 }
 
-// Run writes late batches until ctx ends.
+// Run writes late batches until ctx is done.
 func (w *Writer) Run(ctx context.Context) {
 	select {
 	case <-w.deps.Ready:
