@@ -17,7 +17,7 @@ type pass struct {
 	byGroup map[fsm.GroupID][]*Job
 	ahead   []*Job // the jobs that have not begun, sorted by From
 	uncut   int    // number of jobs that are within their quota
-	offered []*Job // the jobs that have not been asked about the cursor's entry yet
+	offered []*Job // the jobs to which the cursor's entry has yet to be offered
 	slots   []slot
 }
 
@@ -85,7 +85,8 @@ func (p *pass) beginJobs() {
 	}
 }
 
-// offer says whether the cursor's entry must be decoded for a job in this pass.
+// offer reports whether the cursor's entry must be decoded for j. If j has used up its quota, offer removes it from
+// this pass and records where it continues.
 func (p *pass) offer(j *Job) bool {
 	switch {
 	case j.isCut, p.entry.Index < j.From, p.entry.Late != nil && !j.WithLate:

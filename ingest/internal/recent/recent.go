@@ -1,8 +1,9 @@
-// Package recent reads the last minutes of the Raft log, from which a leader learns what the log has of each series.
+// Package recent reads the last minutes of the Raft log, from which a leader learns which samples of each series the
+// log has.
 //
-// Many groups may ask at once, as after an election. They share a pass over the log, whose batches are decoded on all
-// cores. A group leaves its pass when it has had a quota of bytes, and goes on in a pass with a larger quota. So a small
-// group never waits until a large one is decoded.
+// Many groups may need that at the same time, for example after an election. They share one pass over the log, whose
+// batches are decoded on all cores. A group that uses up its quota of bytes leaves the pass, and continues in a pass
+// with a larger quota. So a small group never waits for a large one to be decoded.
 package recent
 
 import (
@@ -23,7 +24,7 @@ type State interface {
 	NotAccepted(index uint64) bool
 }
 
-// quotas are the bytes of a group's batches that one pass decodes. The first takes about a twentieth of a second.
+// quotas are the bytes per group that its first, second and third pass may decode. The first quota takes about 50 ms.
 var quotas = [...]int{8 << 20, 64 << 20, math.MaxInt}
 
 // Reader reads the log for all groups.
@@ -41,7 +42,7 @@ type queue struct {
 	jobs []*Job
 }
 
-// New returns a Reader. It starts no goroutine: one of those that wait for a pass carries it out.
+// New returns a Reader. It starts no goroutine: each pass is run by one of the callers of Wait.
 func New(log fsm.Log, state State) *Reader {
 	r := &Reader{log: log, state: state}
 	for i := range r.queues {
@@ -68,16 +69,17 @@ type Decoded struct {
 	Err    error    // the body cannot be decoded, so no destination gets its samples either
 }
 
-// Job asks for the batches of one group, from an index up to the last applied entry. Its functions are called one at a
-// time, and each in the order of the log. Their arguments are valid during the call.
+// Job requests the batches of one group, from an index up to the last applied entry. Its callbacks are never called
+// concurrently, and each is called in log order. Their arguments are valid only during the call.
 type Job struct {
 	Group    fsm.GroupID
 	From     uint64 // if the log begins later, so does the job
 	Labels   wire.Labels
 	WithLate bool // the job is offered late batches too
-	// Begin gets the first entry of any group. The entries that the job does not see were proposed before its time.
+	// Begin is called with the first entry, whichever group it belongs to. The entries that the job does not see were
+	// proposed before that entry's time.
 	Begin func(*Entry)
-	// Wants says whether an entry of the group must be decoded for Use. It may run some entries ahead of Use.
+	// Wants reports whether an entry of the group must be decoded for Use. It may run some entries ahead of Use.
 	Wants func(*Entry) bool
 	Use   func(*Decoded)
 
@@ -89,7 +91,7 @@ type Job struct {
 	err      error
 }
 
-// Add lets a job take part in the next pass. Wait must follow. Jobs that are all added first share their pass.
+// Add queues a job for the next pass. The caller must then call Wait. Jobs that are added before any Wait share a pass.
 func (r *Reader) Add(j *Job) {
 	j.passed = make(chan struct{})
 	j.bytes = 0
@@ -100,7 +102,8 @@ func (r *Reader) Add(j *Job) {
 	q.jobs = append(q.jobs, j)
 }
 
-// Wait returns when the job has had all its batches, or has failed. All callers pass contexts that end together.
+// Wait returns when the job has received all its batches, or has failed. The contexts of all callers must be cancelled
+// together, because one caller runs the pass for the others.
 func (r *Reader) Wait(ctx context.Context, j *Job) error {
 	for {
 		q := &r.queues[j.level]
@@ -117,7 +120,8 @@ func (r *Reader) Wait(ctx context.Context, j *Job) error {
 	}
 }
 
-// passIfWaiting carries out a pass for all jobs of a queue, unless the caller's own has had one. It unlocks q.passing.
+// passIfWaiting runs a pass for all jobs in q, unless another caller's pass has already served own. It unlocks
+// q.passing.
 func (r *Reader) passIfWaiting(ctx context.Context, q *queue, own *Job) {
 	defer func() { <-q.passing }()
 	select {
@@ -136,7 +140,7 @@ func (r *Reader) passIfWaiting(ctx context.Context, q *queue, own *Job) {
 	}
 }
 
-// Each calls use for each entry but late batches from an index on, and decodes none.
+// Each calls use for each batch from index from on, except late batches. It does not decode their bodies.
 func (r *Reader) Each(ctx context.Context, from uint64, use func(*Entry)) error {
 	c := r.open(max(from, r.log.First()))
 	defer c.reader.Close()
@@ -148,7 +152,7 @@ func (r *Reader) Each(ctx context.Context, from uint64, use func(*Entry)) error 
 	return c.err
 }
 
-// cursor goes through the entries up to the one that was applied last when it was opened.
+// cursor iterates over the batches up to the entry that was the last applied one when the cursor was opened.
 type cursor struct {
 	reader      fsm.LogReader
 	state       State
@@ -161,7 +165,7 @@ func (r *Reader) open(from uint64) *cursor {
 	return &cursor{reader: r.log.Reader(from), state: r.state, from: from, limit: r.state.Applied()}
 }
 
-// next returns false at the end, and after an error.
+// next advances to the next Entry. It returns false at the end or after an error.
 func (c *cursor) next(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		index, data, err := c.reader.Next(c.limit)
