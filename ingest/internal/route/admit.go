@@ -21,14 +21,15 @@ func (r *Router) Admit(ctx context.Context, rq *Request) (Answer, error) {
 	return r.bufferOrWrite(ctx, rq)
 }
 
-// NoteAlive notes a request that has failed before Admit. Its source is alive all the same.
+// NoteAlive tells the tracker about a request that failed before Admit, because it still shows that its source is
+// alive.
 func (r *Router) NoteAlive(rq *Request) {
 	if rq.From.Source != "" {
 		_ = r.authorizeAndTrack(rq) // the request has its answer already
 	}
 }
 
-// attemptsMax limits how often bufferOrWrite looks for the current source of a group. Another source may become current again and again.
+// attemptsMax limits how often bufferOrWrite starts over because the group's current source has changed.
 const attemptsMax = 5
 
 // bufferOrWrite puts a standby's request into the standby buffer, and the current source's request into the log. If another source becomes
@@ -86,8 +87,8 @@ func (r *Router) admitStandby(ctx context.Context, rq *Request) (Answer, error) 
 	})
 }
 
-// buffer lets store put a request into the standby buffer. Then a majority must confirm that this node still leads.
-// Otherwise the next leader may have collected all buffered requests already, and would miss this request.
+// buffer calls store to put a request into the standby buffer, and then has a majority confirm that this node still
+// leads. Without that check, a new leader might already have collected the buffered requests, and would miss this one.
 func (r *Router) buffer(ctx context.Context, rq *Request, store func() error) (a Answer, err error) {
 	if rq.Scan == nil && (rq.seen.NeedsBodyCheck() || rq.Protocol == wire.V2) { // the answer to a remote write 2.0 request needs counts, which only the decoded body has
 		r.deps.StandbysDecoded.Inc()
@@ -115,8 +116,8 @@ func (r *Router) buffer(ctx context.Context, rq *Request, store func() error) (a
 	return a, nil
 }
 
-// admitCurrent processes a request of the current source. If the group has no current source yet, it asks for a first one,
-// and returns commit.ErrCurrentChanged.
+// admitCurrent processes a request of the current source. If the group has no current source yet, it has one chosen and
+// returns commit.ErrCurrentChanged.
 func (r *Router) admitCurrent(ctx context.Context, rq *Request, epoch uint64) (Answer, error) {
 	merger := r.deps.Merger
 	if merger.IsFarBehind(rq.Source) {
@@ -143,7 +144,8 @@ func (r *Router) admitCurrent(ctx context.Context, rq *Request, epoch uint64) (A
 	return r.write(ctx, rq, turn)
 }
 
-// write writes a request into the log, tells the tracker how new its samples are, and counts those that are in no batch.
+// write writes a request into the log, tells the tracker how new its samples are, and counts the samples that were not
+// written.
 func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answer, error) {
 	rq.isCut = true
 	written, err := r.deps.Merger.Write(ctx, &rq.Request, turn)

@@ -129,7 +129,7 @@ func (r *Router) divideBySource(ctx context.Context, rq *Request) (Answer, error
 	return combineAnswers(answers), nil
 }
 
-// sortSeriesBySource sorts the series of a scanned body by their source.
+// sortSeriesBySource groups the series of a scanned body by source.
 func (rq *Request) sortSeriesBySource() []share {
 	var shares []share
 	known := make(map[standby.Source]int)
@@ -198,7 +198,7 @@ func (rq *Request) buildRequestPerSource(shares []share) (parts []Request, err e
 	return parts, err
 }
 
-// admitParts admits the requests that were made of one body, several at the same time.
+// admitParts concurrently admits the requests into which one body was divided.
 func (r *Router) admitParts(ctx context.Context, parts []Request) []Answer {
 	answers, panics := make([]Answer, len(parts)), make([]func(), len(parts))
 	places := make(chan struct{}, dividedAtOnce)
@@ -228,8 +228,8 @@ func (r *Router) admitParts(ctx context.Context, parts []Request) []Answer {
 	return answers
 }
 
-// countRejectedSeries counts the rejected series of a divided body, and returns them by reason. Series count for no source if their labels
-// name none, or if authorizeAndTrack fails for their source.
+// countRejectedSeries counts the rejected series of a divided body, and returns them by reason. Series are counted
+// without a source if their labels name none, or if authorizeAndTrack fails for their source.
 func (r *Router) countRejectedSeries(rq *Request, shares []share) (all decode.Rejections) {
 	for _, s := range shares {
 		if len(s.wrong) == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Ignored is a header or URL parameter that means something to a storage, and that highlander does not obey.
+// Ignored is a header or URL parameter that a storage would act on, but highlander ignores.
 type Ignored struct {
 	Name        string
 	IsParameter bool
@@ -27,7 +27,7 @@ const IgnoredBelowLevel = "below_level"
 // IgnoredMax is how many names are remembered.
 const IgnoredMax = 32
 
-// ignoredMemory is for how long after its last request something is reported.
+// ignoredMemory is how long an ignored name is reported after the last request that had it.
 const ignoredMemory = 10 * time.Minute
 
 // recentlyIgnored is what the leader has ignored within ignoredMemory.
@@ -53,7 +53,8 @@ func (m *recentlyIgnored) expire(now time.Time) {
 	maps.DeleteFunc(m.byName, func(_ string, item Ignored) bool { return now.Sub(item.Last) > ignoredMemory })
 }
 
-// RecentlyIgnored lists the headers and URL parameters that this leader has lately ignored, by name.
+// RecentlyIgnored returns the headers and URL parameters that this leader has ignored within ignoredMemory, sorted by
+// name.
 func (r *Router) RecentlyIgnored() []Ignored {
 	r.ignored.mu.Lock()
 	defer r.ignored.mu.Unlock()

@@ -12,10 +12,11 @@ import (
 
 // This file reads what the tracker wants to know from the decoded body of a request.
 
-// scrapesMax bounds the list of readScrapes, whose memory is not charged. A usual request has fewer.
+// scrapesMax limits the result of readScrapes, whose memory is not charged to the budget. A normal request has fewer
+// scrapes.
 const scrapesMax = 4096
 
-// noteDecoded tells the tracker what the decoded body of a request shows of its source.
+// noteDecoded passes the tracker the facts that it currently needs from a decoded request.
 func (rq *Request) noteDecoded(counts wire.Counts) {
 	rq.seen.NoteCounts(counts, readUps(rq.Scan), rq.countedBytes)
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
@@ -51,8 +52,9 @@ func (rq *Request) readAudited(p fsm.Period) tracker.Audited {
 	return a
 }
 
-// readSeriesOfRound returns samples from which the length of a round can be learned. The tracker watches only a few series, so
-// a large request gives a sixteenth of them, always the same ones.
+// readSeriesOfRound returns samples from which the tracker can learn the scrape interval: those of `up` if isOnlyUp is
+// set, and otherwise those of any series. The tracker watches only a few series, so a large request then contributes a
+// fixed sixteenth of its series, chosen by hash.
 func (rq *Request) readSeriesOfRound(isOnlyUp bool) []tracker.Scrape {
 	const large, share = 1000, 16
 	if isOnlyUp {
@@ -61,7 +63,7 @@ func (rq *Request) readSeriesOfRound(isOnlyUp bool) []tracker.Scrape {
 	return rq.readScrapesAt(nil, func(i int) bool { return len(rq.Scan.Series) < large || rq.Scan.SeriesHash(i, rq.Labels)%share == 0 })
 }
 
-// readUps finds the samples of the metric `up`. Of very many it takes the first ones.
+// readUps returns the number and the median time of the `up` series in a request. It reads only the first 64.
 func readUps(s *decode.Scan) tracker.Ups {
 	times := make([]int64, 0, 64)
 	for i := 0; i < len(s.Series) && len(times) < cap(times); i++ {
@@ -76,8 +78,9 @@ func readUps(s *decode.Scan) tracker.Ups {
 	return tracker.Ups{Count: len(times), Median: times[len(times)/2]}
 }
 
-// readScrapes returns the samples of some series in a request, such as `up`, which Prometheus writes for each scrape. If there are too
-// many, those of the series with the smallest hashes stay, which the tracker watches.
+// readScrapes returns the samples of the wanted series, reusing the memory of room. The usual wanted series is `up`,
+// which Prometheus writes for each scrape. If there are more than scrapesMax samples, it prefers the series with the
+// smallest hashes, which are the ones that the tracker watches.
 func (rq *Request) readScrapes(room []tracker.Scrape, isWanted func(*wire.Series) bool) []tracker.Scrape {
 	return rq.readScrapesAt(room, func(i int) bool { return isWanted(&rq.Scan.Series[i]) })
 }
@@ -100,10 +103,11 @@ func (rq *Request) readScrapesAt(room []tracker.Scrape, isWanted func(series int
 	return scrapes
 }
 
-// seriesForLabels is how many series stand for all of a request in readCommonLabels.
+// seriesForLabels is how many series of a request readCommonLabels samples.
 const seriesForLabels = 8
 
-// readCommonLabels returns the labels that the series of a request share, without the replica labels. They are parts of the body.
+// readCommonLabels returns the labels that a sample of the request's series have in common, without the replica labels.
+// The strings point into the decoded body.
 func (rq *Request) readCommonLabels() (common []wire.Label, hasSeries bool) {
 	s := rq.Scan
 	var labels []wire.Label

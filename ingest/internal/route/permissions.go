@@ -46,7 +46,7 @@ func (c *Client) String() string {
 	return "a client without a user or certificate"
 }
 
-// MatchesAny says whether a name matches one of the patterns, in which each * stands for any text.
+// MatchesAny reports whether a name matches one of the patterns, in which each * stands for any text.
 func MatchesAny(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesPattern(pattern, name) })
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
-// Options are the operator's settings for routing. They do not change; a reload makes new ones.
+// Options are the operator's settings for routing. They are immutable; a reload creates new Options.
 type Options struct {
 	DefaultGroup string
-	// Series that name no source are rejected, or accepted whichever source is current. Otherwise the client's host is
-	// their source.
+	// These decide what happens to series that name no source: they are rejected, or accepted regardless of which
+	// source is current. If neither is set, the client's host is their source.
 	RejectsUnidentified, PassesUnidentified bool
 	Permissions                             []Permission // if empty, every client may write to every group
 }
@@ -30,7 +30,7 @@ type Request struct {
 	countedBytes int             // its size in the rate of its source
 }
 
-// Envelope is what a request says besides its source and its body.
+// Envelope has the properties of a request other than its source and its body.
 type Envelope struct {
 	Routing         *Options
 	Client          Client
@@ -38,7 +38,7 @@ type Envelope struct {
 	Path            string   // which remote_write entry of its server has sent it; see fsm.JoinPath
 	TenantHeaders   []string // the headers that name its tenant
 	Ignored         []Ignored
-	RetriesRejected bool // the sender repeats a request after 400, for ever
+	RetriesRejected bool // the sender retries indefinitely after a 400
 }
 
 func sourceOf(from tracker.Request) standby.Source {
@@ -76,9 +76,9 @@ func newWrittenCounts(c wire.Counts) WrittenCounts {
 	return WrittenCounts{uint64(c.Floats), uint64(c.Histograms), uint64(c.Exemplars)}
 }
 
-// outcomeOfBadSeries returns the outcome of a request of which some series are rejected, and the others stored. A sender
-// that would repeat it for ever is not told of invalid series. It is told that it names no source: then it rightly keeps all
-// its samples until somebody has corrected that.
+// outcomeOfBadSeries returns the outcome of a request in which some series were rejected and the others stored. A
+// remote write 1.0 sender that would retry a 400 indefinitely gets Accepted. The exception is series that name no
+// source: then the sender should keep its samples until the configuration is fixed.
 func (rq *Request) outcomeOfBadSeries(wrong decode.Rejections, series int) (o Outcome, reason string) {
 	isUnidentified := slices.ContainsFunc(wrong, func(r decode.Rejection) bool { return r.Reason == reasonUnidentified })
 	if rq.RetriesRejected && rq.Protocol == wire.V1 && !isUnidentified {

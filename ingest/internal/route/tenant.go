@@ -9,17 +9,19 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/commit"
 )
 
-// HeaderPair stands for VictoriaMetrics' two tenant headers in the state. Its tenants are named ACCOUNT:PROJECT. It needs
-// fsm.Level5.
+// HeaderPair represents VictoriaMetrics' two tenant headers in the replicated state. Such tenants are named
+// ACCOUNT:PROJECT. It needs fsm.Level5.
 const HeaderPair = "Accountid:Projectid"
 
-// TenantState is what a State needs for other tenant headers than X-Scope-OrgID. *fsm.FSM has it.
+// TenantState is what a State must implement to support tenant headers other than X-Scope-OrgID. *fsm.FSM implements
+// it.
 type TenantState interface {
 	FeatureLevel() uint64
 	TenantHeaders(tenant string) []string
 }
 
-// TenantStateOf returns nil unless the state can tell the destinations in which header a tenant was named.
+// TenantStateOf returns s as a TenantState, or nil if s does not implement it or is below fsm.Level4. Tenant headers
+// cannot be recorded for the destinations then.
 func TenantStateOf(s State) TenantState {
 	if state, isAble := s.(TenantState); isAble && state.FeatureLevel() >= fsm.Level4 {
 		return state
@@ -27,7 +29,8 @@ func TenantStateOf(s State) TenantState {
 	return nil
 }
 
-// commitTenantHeaders makes sure that the state has the request's tenant headers, before any of its samples is taken.
+// commitTenantHeaders records the request's tenant headers in the state if they are new. It must run before any of the
+// request's samples is accepted.
 func (r *Router) commitTenantHeaders(ctx context.Context, rq *Request) error {
 	state, tenant := TenantStateOf(r.deps.State), rq.From.Group.Tenant
 	if len(rq.TenantHeaders) == 0 || state == nil {
@@ -39,7 +42,7 @@ func (r *Router) commitTenantHeaders(ctx context.Context, rq *Request) error {
 		return fmt.Errorf("the tenant %s needs feature level 5: upgrade all nodes, and remove cluster.max_feature_level", tenant)
 	}
 	isMissing := func(header string) bool { return !slices.Contains(state.TenantHeaders(tenant), header) }
-	for range rq.TenantHeaders { // the first command for a new tenant takes its usual header away, which may be needed too
+	for range rq.TenantHeaders { // check again after each command: the first one for a new tenant removes its default header
 		i := slices.IndexFunc(rq.TenantHeaders, isMissing)
 		if i < 0 {
 			break
