@@ -10,34 +10,36 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/rebuild"
 )
 
-// A follower decodes nothing to find out how large a pair is. The replicated state has its accepted samples, its newest
-// sample time and its interval, and the samples of one interval are its series. So a small site pays nothing.
+// A follower estimates a pair's number of series without decoding anything, so a small site has no extra cost. The
+// replicated state has the pair's accepted samples, newest sample time and interval, and each series has one sample per
+// interval.
 
 const (
 	chooseEvery = 5 * time.Second
-	// presumedInterval is that of a group whose rhythm is not known.
+	// presumedInterval is used for a group whose interval is unknown.
 	presumedInterval = 15 * time.Second
-	// intervalMin is the least that is assumed. The state has the shortest interval of a group, and one job that is scraped every
-	// second must not make two million series look small. If all are that fast, the log takes as long to read as for more series.
+	// intervalMin is the shortest interval that the estimate uses. The state has a group's shortest interval, and one
+	// job that is scraped every second must not make two million series look like few. If all jobs are that fast, the
+	// estimate is too high, but the log then takes as long to read as it would for that many series.
 	intervalMin = 10 * time.Second
-	// seriesBytes is about what a table takes for a series without held samples.
+	// seriesBytes is roughly a table's memory per series, without held samples.
 	seriesBytes = 85
-	// excludedFor is how long a group goes without a table after it has not fitted.
+	// excludedFor is how long a group gets no table after its table exceeded the memory limit.
 	excludedFor = 15 * time.Minute
 )
 
-// choice says which groups get a table.
+// choice decides which groups get a table.
 type choice struct {
 	groups map[fsm.GroupID]bool
 	pairs  map[fsm.GroupID]*pair
 	at     time.Time
 }
 
-// pair is a group that has a standby, and fills.
+// pair is a group that has a standby and has fills enabled.
 type pair struct {
 	id     fsm.GroupID
 	series int64 // 0: not known yet
-	// The next estimate counts from these.
+	// The group's accepted samples and newest sample time at the previous measurement.
 	accepted uint64
 	newest   int64
 
@@ -51,7 +53,8 @@ func (p *pair) measure(g *fsm.Group, interval int64) {
 	case passed < interval:
 		return
 	default:
-		// After an outage, the first shard moves the time on alone. So an estimate falls slowly.
+		// After an outage, the first shard to catch up advances the time with only its share of the samples. So the
+		// estimate may only fall slowly.
 		p.series = max(int64(g.Samples.Accepted-p.accepted)*interval/passed, p.series*15/16)
 	}
 	p.accepted = g.Samples.Accepted
@@ -89,8 +92,9 @@ func (c *choice) update(state State, o *Options) {
 	c.groups = c.largestWithin(o.FillBytes)
 }
 
-// largestWithin returns the pairs that fit into some memory, the largest first. An estimate can be far too high while a pair
-// catches up, so one that has a table keeps it until that is really full.
+// largestWithin chooses the pairs whose tables fit into bytes, trying the largest first. The first pair is chosen even
+// if its estimate does not fit. An estimate can be far too high while a pair catches up, so a pair that has a table
+// keeps it until the table is really full.
 func (c *choice) largestWithin(bytes int64) map[fsm.GroupID]bool {
 	chosen := map[fsm.GroupID]bool{}
 	bySize := func(a, b *pair) int { return cmp.Or(cmp.Compare(b.series, a.series), a.id.Compare(b.id)) }
@@ -104,7 +108,7 @@ func (c *choice) largestWithin(bytes int64) map[fsm.GroupID]bool {
 	return chosen
 }
 
-// exclude leaves out a group whose table has not fitted.
+// exclude stops choosing a group for excludedFor, because its table exceeded the memory limit.
 func (c *choice) exclude(id fsm.GroupID) {
 	delete(c.groups, id)
 	if p := c.pairs[id]; p != nil {

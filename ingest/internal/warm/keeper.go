@@ -1,8 +1,8 @@
 // Package warm keeps the tables of large pairs up to date on a follower, from its own log. A new leader needs a pair's table
 // before it accepts that pair's writes, and then reads only the last seconds of the log instead of its whole margin.
 //
-// A warm table is a cache. Package rebuild builds it with the leader's code, and it is thrown away in any doubt. The work
-// happens beside the path that applies entries, so a follower that is short of CPU lets only its tables fall behind.
+// A warm table is a cache. Package rebuild builds it with the leader's code, and it is discarded if in doubt. The work
+// is separate from applying entries, so on a follower that is short of CPU only the tables fall behind.
 //
 //	keeper.go   Keeper: the steps, and the handover to a leadership
 //	choose.go   which groups get a table
@@ -22,7 +22,8 @@ import (
 
 const (
 	tick = time.Second
-	// stepEntries bounds one step, for which a new leadership waits. That is about a million samples.
+	// stepEntries limits the entries per step, because a new leader must wait for the running step. It corresponds to
+	// about a million samples.
 	stepEntries = 500
 )
 
@@ -70,7 +71,8 @@ type Keeper struct {
 
 type table struct {
 	*rebuild.Builder
-	// Next and the time when its series were last aged, or the end of the log and the time when it began.
+	// The value of Next and the time when expire last aged the table. Initially, the end of the log and the time when
+	// the table was created.
 	agedAtIndex uint64
 	agedAt      time.Time
 }
@@ -85,10 +87,11 @@ func New(d Deps) *Keeper {
 // Bytes returns the memory of the tables.
 func (k *Keeper) Bytes() int64 { return k.memory.Load().Used() }
 
-// IsWarm says whether there are tables, and the last step has brought all of them to the end of the log.
+// IsWarm reports whether there are tables, and the last step has brought all of them to the end of the log.
 func (k *Keeper) IsWarm() bool { return k.isWarm.Load() }
 
-// Run keeps the tables up to date until ctx ends. It works for half of the time at most.
+// Run keeps the tables up to date until ctx is done. It pauses after each step, so that it is busy at most half of the
+// time.
 func (k *Keeper) Run(ctx context.Context) {
 	for pause := tick; k.deps.State != nil; {
 		select {
@@ -105,7 +108,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// logUpTo is the state for a pass that ends at an index.
+// logUpTo is a state that makes a pass stop at index last.
 type logUpTo struct {
 	recent.State
 	last uint64
@@ -113,7 +116,8 @@ type logUpTo struct {
 
 func (l logUpTo) Applied() uint64 { return l.last }
 
-// Step reads the next entries for the tables that are furthest behind. It returns false if there are more.
+// Step reads the next entries for the tables that are furthest behind. It returns false if there are more entries to
+// read.
 func (k *Keeper) Step(ctx context.Context) (isDone bool) {
 	k.lock <- struct{}{}
 	defer func() { <-k.lock }()
@@ -152,12 +156,13 @@ func (k *Keeper) Step(ctx context.Context) (isDone bool) {
 	return last == applied || hasFailed
 }
 
-// hasLostEntries says whether the log, or what the state knows about it, has gone past a table, as at a snapshot.
+// hasLostEntries reports whether the table's next entry is before the start of the log or below the state's floor, as
+// after a snapshot is installed.
 func (k *Keeper) hasLostEntries(t *table) bool {
 	return t.Next < max(k.deps.Log.First(), k.deps.State.Floor())
 }
 
-// review drops the tables that are not wanted or in doubt, and begins those that are missing.
+// review drops the tables that are no longer chosen or may be wrong, and creates the missing ones.
 func (k *Keeper) review(o *Options, applied uint64) {
 	k.memory.Load().SetMax(o.FillBytes)
 	k.choice.update(k.deps.State, o)
@@ -183,7 +188,7 @@ func (k *Keeper) drop(id fsm.GroupID) {
 	delete(k.tables, id)
 }
 
-// factsOf returns what a leader would assume before it has heard any source.
+// factsOf returns the facts that a new leader would assume before any source has sent it a request.
 func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
 	state, _ := k.deps.State.Group(id)
 	facts := rebuild.FactsOf(&state)
@@ -193,8 +198,9 @@ func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
 	return facts
 }
 
-// expire ages a table once for each margin of the log, and not once a minute as a leader does. A table keeps all that it has
-// seen since the last time, so it never knows less than one that is built at once.
+// expire ages a table each time the log's margin has moved past the point of the previous ageing, not once a minute as
+// a leader does. A table keeps everything that it has seen since the previous ageing, so it never knows less than a
+// newly built table.
 func (k *Keeper) expire(t *table) {
 	start := k.deps.State.MarginStart()
 	t.ForgetPostponed(start)
@@ -215,7 +221,7 @@ type Tables struct {
 	Builders map[fsm.GroupID]*rebuild.Builder
 }
 
-// HandOver gives the tables away, and keeps none until Resume is called.
+// HandOver transfers the tables to the caller, and pauses the Keeper until Resume is called.
 func (k *Keeper) HandOver() Tables {
 	k.lock <- struct{}{}
 	defer func() { <-k.lock }()
