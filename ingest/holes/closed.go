@@ -7,11 +7,12 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Closed returns the periods that are no longer missing after a standby's samples or a refill, in order.
+// Closed returns, in order, the periods that are no longer missing after a standby's samples or a refill were stored:
+// scraped minus lacking.
 //
-// scraped has the periods in which a server has scraped, and whose samples are now stored. lacking has those in which
-// some target still lacks scrapes, or a scrape some of its series. Nobody looks at a closed gap again, so one complete
-// series closes nothing, and neither does a period in which there was nothing to compare.
+// scraped has the periods in which a server scraped, and whose samples are now stored. lacking has the periods in which
+// some target still misses scrapes, or a scrape misses some of its series. A closed gap is never checked again, so one
+// complete series is not enough to close it, and neither is a period with nothing to compare.
 func Closed(scraped, lacking []fsm.Period) (closed []fsm.Period) {
 	lacking = Join(lacking, 0)
 	for _, rest := range Join(scraped, 0) {
@@ -31,7 +32,7 @@ func Closed(scraped, lacking []fsm.Period) (closed []fsm.Period) {
 	return closed
 }
 
-// Join sorts periods in place, and returns them with those joined that are at most distance apart.
+// Join merges the periods that overlap or are at most distance apart. It sorts its argument in place.
 func Join(periods []fsm.Period, distance int64) (joined []fsm.Period) {
 	slices.SortFunc(periods, func(a, b fsm.Period) int { return cmp.Compare(a.From, b.From) })
 	for _, p := range periods {

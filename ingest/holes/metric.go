@@ -6,7 +6,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// Traits is what the name and the labels of a series say about it. A gauge has none.
+// Traits classifies a series by its name and labels. A plain gauge has no traits.
 type Traits uint16
 
 // The traits of a series.
@@ -16,18 +16,18 @@ const (
 	Duration                    // the report that says how long a scrape took
 	Size                        // the report that says how many samples a scrape has
 	Counter                     // it falls only at a reset, unless its values show otherwise: see ShowsGauge
-	// MayBeGauge comes with Counter if the name is only a weak hint. Many gauges end in _count, and a _sum falls with
-	// each negative observation.
+	// MayBeGauge is set together with Counter if the name is only a weak hint. Many gauges end in _count, and a _sum
+	// decreases with each negative observation.
 	MayBeGauge
 	Bucket // it means something only together with the other buckets of its histogram
 	Rule   // it has the name of a recording rule
 	Alert  // a replica's alerts are never stored
-	// TargetInfo is the metric target_info. The OpenTelemetry Collector adds it to each scrape, also a failed one, and
-	// leaves out the target's labels.
+	// TargetInfo is the metric target_info. The OpenTelemetry Collector adds it to every scrape, even a failed one,
+	// without the target's labels.
 	TargetInfo
 )
 
-// Has says whether a series has any of the given traits.
+// Has reports whether a series has any of the given traits.
 func (t Traits) Has(wanted Traits) bool { return t&wanted != 0 }
 
 // Metric describes a series for Traits.
@@ -37,7 +37,7 @@ type Metric struct {
 	IsNativeHistogram bool // its value is then its count
 }
 
-// Describe reads the labels of a series of a request.
+// Describe returns the Metric and the Address of a series, given its labels.
 func Describe(series *wire.Series, labels []wire.Label) (m Metric, a Address) {
 	m.IsNativeHistogram = series.Counts.Histograms > 0
 	for _, l := range labels {
@@ -60,15 +60,15 @@ func (m Metric) Traits() Traits {
 	if !wire.IsRule(m.Name) || strings.HasPrefix(m.Name, "scrape_") {
 		return m.TraitsIfScraped()
 	}
-	// A rule is no counter, whatever its name ends in: a sum of counters falls when one of its targets goes.
+	// A rule's result is never a counter, whatever its suffix: a sum of counters decreases when a target disappears.
 	if m.HasBucketLabel || strings.Contains(m.Name, "_bucket") {
 		return Rule | Bucket
 	}
 	return Rule
 }
 
-// TraitsIfScraped is Traits for a series that has its target's labels and the times of its scrapes. A colon is only a hint
-// of a recording rule: all metrics of vLLM have one.
+// TraitsIfScraped is like Traits, for a series that has its target's labels and scrape times. It ignores colons in the
+// name, which only hint at a recording rule: all metrics of vLLM have one.
 func (m Metric) TraitsIfScraped() Traits {
 	switch {
 	case m.Name == "up":
