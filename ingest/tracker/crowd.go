@@ -6,14 +6,16 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Senders without names all land in one group, however many there are. Those that find it full are not compared with
-// anything: their samples are accepted as they come. So the tracker's memory stays bounded, and nobody is rejected.
+// All unnamed senders end up in one group, however many there are. Once the group is full, further senders are not
+// tracked, and their samples are accepted without deduplication. So the tracker's memory stays bounded, and no sender
+// is rejected.
 
-// crowdMemory is how long a source of a full group must be silent until a sender without a name takes its place.
-// Otherwise agents that send once a minute would push each other out.
+// crowdMemory is how long a source in a full group must be silent before an unnamed sender may replace it. Otherwise
+// agents that send once a minute would evict each other.
 const crowdMemory = 10 * time.Minute
 
-// isCrowdedOut says whether a sender without a name gets no place in its group. The caller holds mu.
+// isCrowdedOut reports whether r is from a new unnamed sender whose group is full, and if so records that for Crowded.
+// The caller holds mu.
 func (t *Tracker) isCrowdedOut(r Request) bool {
 	g := t.groups[r.Group]
 	if !r.Unnamed || g == nil || g.sources[r.Source] != nil || len(g.sources) < t.deps.Options().MaxSources {
@@ -32,7 +34,7 @@ func (t *Tracker) isCrowdedOut(r Request) bool {
 	return true
 }
 
-// Crowded lists the groups that have lately had no place for a sender without a name.
+// Crowded lists the groups that were too full for an unnamed sender within the last crowdMemory.
 func (t *Tracker) Crowded() (list []fsm.GroupID) {
 	t.forEachGroup(func(g *group) {
 		if !g.crowdedAt.IsZero() && t.deps.Now().Sub(g.crowdedAt) < crowdMemory {

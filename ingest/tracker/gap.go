@@ -9,15 +9,15 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// gapWait says since when the current source has waited for a standby, at a gap that begins at a sample time.
+// gapWait records since when the current source has waited for a standby, at the gap that begins at sample time from.
 type gapWait struct {
 	from  int64
 	since time.Time
 }
 
-// BeginsAfterGap says whether a live request begins later than the group's newest accepted sample, by more than the
-// silence timeout of its source. isGuess says that the answer depends on the source's interval, of which this leader has
-// seen too little.
+// BeginsAfterGap reports whether a live request begins more than its source's silence timeout after the group's newest
+// accepted sample. isGuess is true if the result depends on the source's interval, which this leader has not observed
+// for long enough.
 func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g := s.group
 	accepted := g.deps.State.NewestAccepted(g.id)
@@ -36,7 +36,8 @@ func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	if !isBelieved || gap <= usual.Milliseconds() {
 		return false, false
 	}
-	// The silence itself has lengthened the usual interval by now, so the timeout from before it counts.
+	// The silence itself has already lengthened the source's usual interval, so use the timeout from before the
+	// silence.
 	return gap > cmp.Or(s.timeoutBefore, s.silenceTimeout()).Milliseconds(), s.pace.isNew() && len(g.possibleStandbys(g.state())) > 0
 }
 
@@ -45,9 +46,10 @@ func (g *group) state() *fsm.Group {
 	return &state
 }
 
-// DecideAtGap asks the switchover rule about a live request for which BeginsAfterGap is true, and whose oldest sample
-// has the time until. If no switchover is due, mustWait says whether the request must wait for a standby. That lasts
-// for the failover timeout at most. The unproven standbys count as not heard yet. oldest is as in DecideSwitchover.
+// DecideAtGap applies the switchover rule to a live request for which BeginsAfterGap is true. until is the time of the
+// request's oldest sample. If no switchover is due, mustWait reports whether the request must wait for a standby, which
+// it does for at most the failover timeout. The standbys in unproven are treated as if they had not sent yet. oldest is
+// as in DecideSwitchover.
 func (t *Tracker) DecideAtGap(
 	id fsm.GroupID, until int64, unproven []string, oldest func(source string) (arrived int64, ok bool),
 ) (change fsm.Switchover, due, mustWait bool) {
@@ -73,8 +75,9 @@ func (t *Tracker) DecideAtGap(
 	return change, due, mayCome && now.Sub(g.gapWait.since) < policy.FailoverTimeout
 }
 
-// possibleStandbys returns the standbys that may have been alive when the group's newest sample was accepted. Of those
-// that this leader has not heard, it knows only that earlier leaders have. The caller holds mu.
+// possibleStandbys returns the standbys that may have been alive when the group's newest sample was accepted. That
+// includes standbys that have sent only to earlier leaders, because nothing more is known about them. The caller holds
+// mu.
 func (g *group) possibleStandbys(state *fsm.Group) (names []string) {
 	for name, s := range g.sources {
 		mayCatchUp := s.newest > 0 && !s.isSilent(g.deps.Now())

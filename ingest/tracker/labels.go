@@ -10,12 +10,13 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// An external label has one value in all series of a request. If it has another value in other requests of the group,
-// it tells servers apart that the group's name does not. That explains several problems, and decides nothing.
+// An external label has the same value in all series of a request. If its value differs between requests of one group,
+// it distinguishes servers that the group's name does not. Such a label is only used to explain problems; no decision
+// depends on it.
 
 const (
-	// labelsPerSecond bounds the requests of a group that are looked at. They may come in one burst, because servers that
-	// were started together also send together.
+	// labelsPerSecond limits how many requests of a group are examined per second. They may arrive in one burst,
+	// because servers that were started together also send together.
 	labelsPerSecond = 12
 	labelsPeriod    = 15 * time.Minute // after which a survey begins anew, because labels change
 	labelsRequests  = 12               // how many requests a survey needs
@@ -44,13 +45,14 @@ type labelSurvey struct {
 
 type candidate struct {
 	values  []string
-	senders []string // the first one of each value
-	// variesInSender says that one source and host has sent several values. Either a proxy hides two servers, or this is
-	// a target's label, and each request had only one target.
+	senders []string // for each value, the first sender that had it
+	// variesInSender is true if the same source and host has sent several values. Either a proxy hides two servers, or
+	// this is a target label and each request had only one target.
 	variesInSender bool
 }
 
-// NeedsLabels says whether NoteLabels should get the labels of a decoded request.
+// NeedsLabels reports whether the caller should pass a decoded request's labels to NoteLabels. Each call counts against
+// labelsPerSecond.
 func (s *Source) NeedsLabels() bool {
 	g := s.group
 	g.mu.Lock()

@@ -7,16 +7,17 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// A group without fills, or with a pin, has no table that compares its sources. The samples of a standby that is no
-// replica are then discarded, as the operator has asked. This file finds such a standby, so that it can be reported: it
-// never sends one of the current source's watched targets, or it scrapes while the current source does not.
+// A group that is pinned or has fills disabled has no table that compares its sources. The samples of a standby that is
+// not a replica are then discarded, as configured. The code in this file detects such a standby, so that it can be
+// reported: either it never sends any of the current source's watched targets, or it scrapes while the current source
+// does not.
 
 const (
-	// overlapAfter is how long a standby has at least to show a target in common.
+	// overlapAfter is the minimum time that a standby gets to send a target that the current source also has.
 	overlapAfter = 2 * time.Minute
 	// withoutTargetsAfter is how long a standby must scrape while the current source sends only other series.
 	withoutTargetsAfter = time.Minute
-	// overlapMemory is how long after its last request a standby that is no replica is reported.
+	// overlapMemory is how long an unrelated standby is reported after its last request.
 	overlapMemory = 10 * time.Minute
 )
 
@@ -29,7 +30,7 @@ type overlapCheck struct {
 	firstScrape, lastScrape time.Time
 }
 
-// NeedsOverlap says whether NoteOverlap should get the scrapes of a decoded request.
+// NeedsOverlap reports whether NoteOverlap should get the scrapes of a decoded request.
 func (s *Source) NeedsOverlap() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
@@ -45,8 +46,8 @@ func (s *Source) needsOverlap() bool {
 	return s.overlap.with != current || !s.overlap.isShared
 }
 
-// mayBeUnrelated says whether it is worth decoding each request of a standby to look for a target in common. Two rule
-// evaluators have no targets, and would be decoded for ever. The caller holds mu.
+// mayBeUnrelated reports whether it is worth decoding each request of a standby to look for a shared target. It is not
+// if neither source has targets: two rule evaluators would be decoded indefinitely. The caller holds mu.
 func (s *Source) mayBeUnrelated() bool {
 	if !s.needsOverlap() {
 		return false
@@ -54,7 +55,8 @@ func (s *Source) mayBeUnrelated() bool {
 	return len(s.group.uncompared.servers.targets) > 0 || !s.overlap.firstScrape.IsZero()
 }
 
-// isUnrelated says whether a standby has had time to show a target in common, and has not. The caller holds mu.
+// isUnrelated reports whether a standby has had enough time to send a target that the current source also has, and has
+// sent none. The caller holds mu.
 func (s *Source) isUnrelated(now time.Time) bool {
 	current := s.group.uncompared
 	if !s.mayBeUnrelated() || s.overlap.with != current {
@@ -64,8 +66,8 @@ func (s *Source) isUnrelated(now time.Time) bool {
 	if len(current.servers.targets) > 0 {
 		return now.Sub(s.overlap.since) >= max(overlapAfter, twoRounds)
 	}
-	// A rule evaluator is current, and a scraping server has joined its group. A current source that is silent shows no
-	// targets either, so both must have gone on sending.
+	// A rule evaluator is current, and a scraping server has joined its group. A silent current source shows no targets
+	// either, so both sources must have kept sending.
 	enough := s.overlap.firstScrape.Add(max(withoutTargetsAfter, twoRounds))
 	return s.overlap.lastScrape.After(enough) && current.pace.last.After(enough)
 }
@@ -94,7 +96,8 @@ func (s *Source) NoteOverlap(scrapes []Scrape) {
 	})
 }
 
-// DiscardedStrangers returns the standbys that are plainly no replicas, of each group that has no fills or is pinned.
+// DiscardedStrangers returns the standbys that are clearly not replicas, for each group that is pinned or has fills
+// disabled.
 func (t *Tracker) DiscardedStrangers() map[fsm.GroupID][]string {
 	all := map[fsm.GroupID][]string{}
 	t.forEachGroup(func(g *group) {

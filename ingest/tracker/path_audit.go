@@ -10,18 +10,21 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// The paths of a server are replicas by declaration, and a mistake in a spare entry would show only when the node in use
-// dies. An audit checks the declaration: it decodes all requests of the server for one round, and counts what each path brings
-// of the same period of sample time. That is exact, so the rates in bytes only say when an audit is worth its cost.
+// The paths of a server are assumed to send the same samples, so a mistake in a spare remote_write entry would go
+// unnoticed until the node in use fails. An audit checks the assumption: it decodes all requests of the server for one
+// round, and counts each path's samples in the same period of sample time. These counts are exact; the byte rates only
+// decide when an audit is worth its cost.
 
 const (
 	auditEvery = 15 * time.Minute
-	// auditAfter is how long the paths or their rates must have been different from those of the last audit.
+	// auditAfter is how long the paths or their rates must differ from those of the last audit before a new audit
+	// starts.
 	auditAfter = 15 * time.Second
 	auditPause = time.Minute
-	// auditGrace is how long a scrape may take, and wait in its queue. A path that is later is catching up, and takes no part.
+	// auditGrace is how long a scrape may take, including its time in the queue. A path that is later than that is
+	// catching up, and is left out of the audit.
 	auditGrace = 20 * time.Second
-	// spreadChange is by how much the ratio of the smallest rate to the largest must change to ask for an audit.
+	// spreadChange is how much the ratio of the smallest to the largest rate must change to trigger an audit.
 	spreadChange = 0.08
 
 	auditedTargetsMax, auditedScrapesMax, auditedLabelsMax = 256, 64, 8
@@ -56,7 +59,7 @@ type auditedPath struct {
 	isBehind bool
 }
 
-// Audited is what a request has for an audit.
+// Audited is what one request contributes to an audit.
 type Audited struct {
 	Samples int // within the audit's period
 	Newest  int64
@@ -71,13 +74,14 @@ func (s *Source) runningAudit() *audit {
 	return nil
 }
 
-// isAudited says whether each request of a source must be decoded now. The caller holds mu.
+// isAudited reports whether each request of a source must be decoded now. The caller holds mu.
 func (s *Source) isAudited() bool {
 	a := s.runningAudit()
 	return a != nil && !a.paths[s.Name].isBehind
 }
 
-// NeedsAudit says whether NoteAudited should get a decoded request, and which of its samples count.
+// NeedsAudit reports whether the caller should pass a decoded request to NoteAudited, and returns the period whose
+// samples count.
 func (s *Source) NeedsAudit() (p fsm.Period, isNeeded bool) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
@@ -138,7 +142,8 @@ func (g *group) checkPaths() {
 	}
 }
 
-// advance gets the paths that are sending.
+// advance ends the running audit when its time is up, or starts an audit if one is due. names are the server's paths
+// that are sending.
 func (c *pathCheck) advance(g *group, names []string, now time.Time) {
 	if c.audit != nil {
 		if !now.Before(c.audit.ends) {
@@ -168,7 +173,7 @@ func (g *group) spreadOf(names []string, now time.Time) float64 {
 	return least / most
 }
 
-// beginAudit chooses a period of which no path can have brought anything yet.
+// beginAudit starts an audit. Its period is slightly in the future, so that no path has sent samples of it yet.
 func (g *group) beginAudit(names []string, now time.Time) *audit {
 	length := min(max(g.round(), 3*sendDeadline), presumedInterval)
 	a := &audit{
@@ -189,7 +194,7 @@ func (c *pathCheck) endAudit(g *group, names []string, now time.Time) {
 	var paths []*auditedPath
 	c.audited = nil
 	for _, name := range names {
-		// A path that has paused is retrying, even if it has had no time to show that.
+		// A path that has paused during the audit is retrying, even if it is not yet marked as behind.
 		if p := a.paths[name]; p != nil && !p.isBehind && p.samples > 0 && !g.sources[name].steadySince.After(a.began) {
 			paths = append(paths, p)
 			c.audited = append(c.audited, name)

@@ -12,16 +12,18 @@ import (
 const (
 	// samplesTolerance allows for samples with an exporter's timestamps, which reach the paths at the very end of an audit.
 	samplesTolerance = 0.05
-	// differsFor is how long audits must find different numbers of samples. One may have met a reload, or a shard that retries.
+	// differsFor is how long audits must keep finding different sample counts before that is reported. A single audit
+	// may coincide with a reload or a retrying shard.
 	differsFor = 75 * time.Second
 )
 
-// PathDifference describes paths of one server that do not bring the same samples.
+// PathDifference describes paths of one server that do not send the same samples.
 type PathDifference struct {
 	Group  fsm.GroupID
 	Source string
 	Odd    []string // the paths to correct
-	// HasOtherServer says that they bring another server's scrapes. Otherwise only the number of samples differs.
+	// HasOtherServer is true if the odd paths carry another server's scrapes. Otherwise only the number of samples
+	// differs.
 	HasOtherServer bool
 	Samples        map[string]int // by path, of the same period
 }
@@ -46,8 +48,9 @@ func (p *auditedPath) hasMoreThan(other *auditedPath) bool {
 	return float64(p.samples-other.samples) > samplesTolerance*float64(p.samples)
 }
 
-// hasOtherServerThan says whether a path has a replica label that another lacks, or scrapes between the other's for most targets.
-// A scrape that the other has merely lost would be a whole round away from its neighbours.
+// hasOtherServerThan reports whether p carries scrapes of a different server than other does. The signs are a replica
+// label that other does not have, or, for most targets, scrapes less than a round away from other's scrapes. A scrape
+// that other has merely lost would be a whole round away from its neighbours.
 func (p *auditedPath) hasOtherServerThan(other *auditedPath, round time.Duration) bool {
 	isOtherLabel := func(label string) bool { return len(other.labels) > 0 && !slices.Contains(other.labels, label) }
 	lead := 0
@@ -77,7 +80,8 @@ func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 		hasOtherServer := a.hasOtherServerThan(b, round) || b.hasOtherServerThan(a, round)
 		return !hasOtherServer && !a.hasMoreThan(b) && !b.hasMoreThan(a)
 	}
-	// The measure is the path with which most others agree, or else the one in use. But it is never one that two servers write to.
+	// The reference is the path that most others agree with, and in a tie the path in use. It is never a path that two
+	// servers write to.
 	votes := map[*auditedPath]int{}
 	for _, p := range paths {
 		d.Samples[fsm.PathOf(p.name)] = p.samples
@@ -107,7 +111,8 @@ func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 	return d
 }
 
-// roundOf returns the scrape interval of a server. The group's says nothing if two servers write to the path in use.
+// roundOf returns the scrape interval of a server. If two servers write to one path, the group's measured interval is
+// meaningless, and it returns presumedInterval.
 func (g *group) roundOf(paths []*auditedPath) time.Duration {
 	for _, p := range paths {
 		watched := &g.sources[p.name].servers

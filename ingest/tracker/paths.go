@@ -6,11 +6,11 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// All paths of a server bring the same samples, so one of them stands for it: the current source, or for a standby one that
-// is up to date. The others are spare. Their requests are buffered for a switchover, and count for nothing else: a server
-// is one standby, one witness of the time, and is compared once.
+// All paths of a server send the same samples, so one path, the path in use, represents the server: the current source
+// or, for a standby, a path that is up to date. The other paths are spare. Their requests are buffered for a
+// switchover, but otherwise ignored, so a server counts as one standby and one clock, and is compared once.
 
-// IsSpare says whether another path stands for the server of a source.
+// IsSpare reports whether source is a spare path, that is, whether another path represents its server.
 func (t *Tracker) IsSpare(id fsm.GroupID, source string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -30,7 +30,7 @@ func (g *group) isSpare(source string) bool {
 	return source != inUse
 }
 
-// addPath lets the first path of a server stand for it.
+// addPath makes source the path in use if its server has none yet.
 func (g *group) addPath(source string) {
 	server := fsm.ServerOf(source)
 	if server == source || g.pathInUse[server] != "" {
@@ -52,8 +52,8 @@ func (g *group) forgetPaths(server string) {
 	delete(g.pathInUse, server)
 }
 
-// choosePaths replaces each path in use that has fallen behind another one. A change makes the table of fills read the
-// standby buffer again, so the seconds by which healthy queues differ cause none.
+// choosePaths replaces each path in use that has fallen behind another path. A change makes the table of fills read the
+// standby buffer again, so the few seconds by which healthy queues differ do not cause one.
 func (g *group) choosePaths(current string) {
 	for name, s := range g.sources {
 		server := fsm.ServerOf(name)
@@ -67,7 +67,8 @@ func (g *group) choosePaths(current string) {
 	}
 }
 
-// hasOvertaken says whether a path has had clearly newer samples than another one for longer than a request takes to fill.
+// hasOvertaken reports whether s has had clearly newer samples than other for longer than sparsePause, the time that a
+// request takes to fill up. It updates s.leadsSince.
 func (s *Source) hasOvertaken(other *Source) bool {
 	now := s.group.deps.Now()
 	lead := time.Duration(min(s.newest-other.newest, time.Hour.Milliseconds())) * time.Millisecond
@@ -75,14 +76,14 @@ func (s *Source) hasOvertaken(other *Source) bool {
 	return !s.leadsSince.IsZero() && now.Sub(s.leadsSince) > sparsePause
 }
 
-// hasOutlasted says whether a path has sent after another one that has fallen silent, and was not far behind it. The server
-// has stopped, and only this path may have its last samples.
+// hasOutlasted reports whether s kept sending after other fell silent, and is not far behind it. The server has then
+// stopped, and s may be the only path with its last samples.
 func (s *Source) hasOutlasted(other *Source) bool {
 	isUpToDate := s.newest >= other.newest-other.silenceTimeout().Milliseconds()
 	return s.pace.last.Sub(other.pace.last) > burstGap && isUpToDate && other.isSilent(s.group.deps.Now())
 }
 
-// IsGroupSilent says whether all sources of a group are silent.
+// IsGroupSilent reports whether all sources of a group are silent.
 func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -98,8 +99,9 @@ func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
 	return true
 }
 
-// leaveOutSpares lets a standby take over through its path in use, whose requests have been examined and counted, unless
-// that one has missed a request or is behind.
+// leaveOutSpares removes the standbys' spare paths from arrivals, so that a standby takes over through its path in use,
+// whose requests have been examined and counted. A spare path is kept if the path in use has missed a request or is
+// behind.
 func (g *group) leaveOutSpares(arrivals map[string]fsm.Arrival, state *fsm.Group) {
 	for name, spare := range arrivals {
 		server := fsm.ServerOf(name)

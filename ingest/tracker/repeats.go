@@ -7,10 +7,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// vmalert before 1.91 takes a standby's 202 for a failure, and sends each request five times. Counted five times, the standby
-// would look far larger than the current source, and take over.
+// vmalert before 1.91 treats the 202 for a standby as a failure, and sends each request five times. If all five were
+// counted, the standby would look far larger than the current source, and take over.
 
-// recentIDs has a part of the id of each of a source's last requests.
+// recentIDs is a ring buffer with the first four bytes of a source's latest request ids.
 type recentIDs struct {
 	ids  []uint32
 	next int // position of the oldest one, once the list is full
@@ -30,7 +30,8 @@ func (r *recentIDs) add(id fsm.RequestID) (isRepeat bool) {
 	return isRepeat
 }
 
-// NoteBody counts a request in the rate of its source, unless it has the id of a recent one. It returns the bytes that count.
+// NoteBody adds a request to its source's rate, unless it repeats a recent request. It returns the bytes that were
+// counted.
 func (s *Source) NoteBody(id fsm.RequestID, bytes int) (counted int) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()

@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// A small server sends nothing between two rounds of scrapes, which must not count as silence. The metric `up` tells
-// how long a round is. An allow-list may leave that out, and a new leader may hear only a standby.
+// A small server sends nothing between two rounds of scrapes, which must not count as silence. The metric `up` shows
+// how long a round is. Other series are the fallback, because an allow-list may drop `up`, and a new leader may hear
+// only a standby.
 
 // round returns how long the group's sources take at most until they send the same series again, or 0.
 func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRound) }
 
-// sparseSpacing is a mean distance between the scrapes of a server at which the end of a few targets can leave a pause
-// of any length.
+// sparseSpacing is the mean time between a server's scrapes above which removing a few targets can leave a pause of any
+// length.
 const sparseSpacing = 2500 * time.Millisecond
 
-// leastInterval returns the shortest usual interval that the group's sources are granted. With long rounds and few
-// targets, the pauses so far say little about those after some pods are deleted.
+// leastInterval returns a lower bound for the usual request interval of the group's sources, or 0 if none is needed.
+// With long rounds and few targets, past pauses say little about the pauses after some pods are deleted.
 func (g *group) leastInterval() time.Duration {
 	if slow := g.slowInterval(); slow > 0 {
 		return slow
@@ -28,8 +29,8 @@ func (g *group) leastInterval() time.Duration {
 	return intervalFor(min(g.knownRound, presumedInterval))
 }
 
-// NeedsSeries says whether NoteSeries should get the series of a decoded request, or only its `up` series. That ends
-// within a few minutes.
+// NeedsSeries reports whether the caller should pass a decoded request's series to NoteSeries, and whether only `up` is
+// wanted. Series are needed for a few minutes at most.
 func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	g := s.group
 	g.mu.Lock()
@@ -37,7 +38,7 @@ func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), g.hasUp
 }
 
-// NoteSeries notes samples of any series, as if each were a scrape of a target.
+// NoteSeries learns the length of a round from samples of any series, treating each series like a target.
 func (s *Source) NoteSeries(samples []Scrape) {
 	g := s.group
 	g.mu.Lock()
@@ -52,7 +53,8 @@ func (s *Source) NoteSeries(samples []Scrape) {
 	}
 }
 
-// noteSendsUp notes that a request has the metric `up`. Other series, such as rules, may come more often than scrapes.
+// noteSendsUp records that a request has the metric `up`. The first time in a group, it discards the round learned from
+// other series, because those may be more frequent than scrapes, as rules can be.
 func (s *Source) noteSendsUp() {
 	s.sendsUp = true
 	g := s.group

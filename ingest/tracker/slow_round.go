@@ -25,7 +25,7 @@ type watchState interface {
 
 var _ watchState = (*fsm.FSM)(nil)
 
-// slowInterval returns the usual interval that the sources of a group with only slow jobs are granted, or else 0.
+// slowInterval is leastInterval for a group that has only slow jobs. It returns 0 for other groups.
 func (g *group) slowInterval() time.Duration {
 	return intervalFor(g.slowRound() * pauseInSpacings / time.Duration(max(g.targetCount, pauseInSpacings)))
 }
@@ -42,7 +42,8 @@ func (g *group) slowRound() time.Duration {
 	return min(round, slowestRound)
 }
 
-// presumedRound is for a group of which this leader has not seen any target twice.
+// presumedRound guesses the round of a group before this leader has seen any target twice: the interval in the
+// replicated state, or else slowestRound. It returns 0 if the group has no `up`.
 func (g *group) presumedRound() time.Duration {
 	var watch fsm.GapWatch
 	if state, hasWatch := g.deps.State.(watchState); hasWatch {
@@ -65,8 +66,8 @@ func (g *group) hasBusySource() bool {
 	return false
 }
 
-// estimateTargets returns about how many targets the source has. The watched ones have the smallest hashes, so the
-// largest of those says how dense all hashes are.
+// estimateTargets estimates the source's number of targets. The watched targets are those with the smallest hashes, so
+// the largest watched hash shows how dense all hashes are.
 func (s *servers) estimateTargets() int {
 	if len(s.targets) < watchedTargets {
 		return len(s.targets)

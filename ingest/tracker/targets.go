@@ -27,8 +27,9 @@ func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]
 	}
 }
 
-// compareTargets returns the comparison of a standby. Until the first one of an epoch or a leader, a source that was
-// replaced because it lacked targets still lacks them. The caller holds mu.
+// compareTargets returns how a standby's targets compare with the current source's. Until the first comparison in an
+// epoch or under a new leader, a source that was replaced for lacking targets is assumed to still lack them. The caller
+// holds mu.
 func (g *group) compareTargets(state *fsm.Group, standby string) (c TargetComparison, isCompared bool) {
 	switch {
 	case len(state.History) == 0 || !g.policy(g.id).Fill:
@@ -55,7 +56,7 @@ func (t *Tracker) SilenceTimeout(id fsm.GroupID) time.Duration {
 	return t.policy(id).FailoverTimeout
 }
 
-// IsSending says whether this leader has heard a source, and the source is not silent.
+// IsSending reports whether a source has sent to this leader and is not silent.
 func (t *Tracker) IsSending(id fsm.GroupID, source string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,7 +64,7 @@ func (t *Tracker) IsSending(id fsm.GroupID, source string) bool {
 	return s != nil && !s.pace.last.IsZero() && !s.isSilent(t.deps.Now())
 }
 
-// MayGiveUp says whether a source may drop a request that has to wait for more than a few seconds.
+// MayGiveUp reports whether a source may drop a request that has to wait for more than a few seconds.
 func (t *Tracker) MayGiveUp(id fsm.GroupID, source string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
