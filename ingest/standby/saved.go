@@ -26,8 +26,8 @@ const (
 
 func (b *Buffer) savedPath() string { return filepath.Join(b.deps.Dir, savedName) }
 
-// Save writes the buffered requests to a file for Load, unless other voters have copies. It stops when ctx ends or the
-// disk is short, and keeps what it has written by then.
+// Save writes the buffered requests to a file for Load, unless other voters have copies. It stops early if ctx is done
+// or disk space is low, and keeps what it has written so far.
 func (b *Buffer) Save(ctx context.Context) (err error) {
 	b.mu.Lock()
 	items := slices.Collect(b.index.allRequests())

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// Outcome says what has become of a sample of a standby.
+// Outcome is what happened to a standby's sample.
 type Outcome uint8
 
 // The outcomes.
@@ -13,17 +13,17 @@ const (
 	Stored  Outcome = iota // as a fill, in a backfill, or in a late batch
 	Covered                // the log has its series, with no hole at that time
 
-	// The log lacks a sample that is withheld, but to store it could be false.
+	// Withheld: the sample is missing from the log, but storing it could produce wrong data.
 
 	RenamedTarget // the current source scrapes its target under other labels
 	OnlyOnStandby // both scrape its target, and the current source does not have the series
-	RuleOrAlert   // the rules and alerts of the current source count
+	RuleOrAlert   // only the current source's rule results and alerts are used
 	FailedScrape  // only the standby could not scrape the target
 	UnsafeFill    // its scrape is incomplete or too close to another, a counter would fall, or a clock is wrong
-	TooLate       // it fits a hole, and the log has gone on
+	TooLate       // it fits a hole, but the log already has newer samples
 	OldBacklog    // it is older than the table, and its source may be a replica
 
-	// Nobody has compared a sample that is unexamined with the log.
+	// Unexamined: the sample was not compared with the log.
 
 	FillsOff
 	Pinned
@@ -44,7 +44,7 @@ var outcomeNames = [outcomes]string{
 
 func (o Outcome) String() string { return outcomeNames[o] }
 
-// IsWithheld says whether the outcome is a reason to withhold a sample.
+// IsWithheld reports whether the outcome is a reason to withhold a sample.
 func (o Outcome) IsWithheld() bool { return o >= RenamedTarget && o <= OldBacklog }
 
 // Outcomes counts samples by their outcome.
@@ -55,15 +55,15 @@ type Tally struct {
 	isRead  atomic.Bool
 	samples atomic.Uint32
 	counts  [outcomes]atomic.Uint32
-	// storedApart counts samples that are in the log although counts does not say so.
+	// storedApart counts samples that are in the log, but not included in counts[Stored].
 	storedApart atomic.Uint32
-	// committed counts the fills that the log has taken. counts also has those whose proposal has failed.
+	// committed counts the committed fills. counts[Stored] also includes fills whose proposal failed.
 	committed atomic.Uint32
 	isLogged  atomic.Bool
 }
 
-// Begin begins the count for a request with so many samples. If the request was read before, the samples that were
-// stored then will look covered now, and still count as stored.
+// Begin starts counting the outcomes of a request with the given number of samples. If the request was read before, the
+// samples that were stored then will look covered now, but still count as stored.
 func (t *Tally) Begin(samples uint64) {
 	t.samples.Store(uint32(samples))
 	t.isRead.Store(true)
@@ -79,21 +79,23 @@ func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)
 // Has reports whether any sample has an outcome.
 func (t *Tally) Has(o Outcome) bool { return t.counts[o].Load() > 0 }
 
-// AddStoredApart counts samples that were stored in another way than as fills. That overrules their earlier outcomes.
+// AddStoredApart counts samples that were stored other than as fills. That overrides their earlier outcomes.
 func (t *Tally) AddStoredApart(samples uint64) { t.storedApart.Add(uint32(samples)) }
 
 // AddCommitted counts fills that the log has taken.
 func (t *Tally) AddCommitted(samples int) { t.committed.Add(uint32(samples)) }
 
-// SetLogged records that the request has been compared with the log, and that what it lacked is written.
+// SetLogged records that the request has been compared with the log, and that its missing samples are written.
 func (t *Tally) SetLogged() { t.isLogged.Store(true) }
 
-// IsLogged says whether this leader knows that nothing is left to store of the request. That outlasts its batches in the log.
+// IsLogged reports whether this leader knows that nothing is left to store from the request. It stays true after the
+// log has deleted the request's batches.
 func (t *Tally) IsLogged() bool {
 	return t.isLogged.Load() || t.isRead.Load() && t.committed.Load() >= t.samples.Load()
 }
 
-// Close returns the outcomes of a request with so many samples. Those that have none yet get rest.
+// Close returns the final outcomes of a request with the given number of samples. Samples without an outcome are
+// counted as rest, or as Covered if IsLogged is true.
 func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 	open := samples
 	for o := range t.counts {
@@ -122,8 +124,8 @@ func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 	return result
 }
 
-// EstimateSamples returns the number of a request's samples. Unless it has been read, that follows from its size.
-// Those of a copy do not count.
+// EstimateSamples returns the number of samples in the request: exact if it has been read, and otherwise its size times
+// perByte. It returns 0 for a copy.
 func (it *Item) EstimateSamples(perByte float64) uint64 {
 	if it.IsCopy {
 		return 0
