@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Item is a type without pointers, which the garbage collector would not see in a mapped list.
+// Item is the element type of a list. It must not contain pointers, because the garbage collector does not scan mapped
+// memory.
 type Item interface{ comparable }
 
 // Lists holds the lists of one owner. A pointer into a list is valid only until the list is resized or freed.
@@ -27,7 +28,7 @@ func listIn[T Item](memory []byte, length, capacity int) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(&memory[0])), capacity)[:length]
 }
 
-// Make returns a list of zeros.
+// Make returns a zeroed list. A small list is allocated on the heap, and so is a list that cannot be mapped.
 func Make[T Item](l *Lists, length, capacity int) []T {
 	if size := sizeOf[T](capacity); size >= mappedMin {
 		if memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err == nil {
@@ -52,7 +53,8 @@ func Free[T Item](l *Lists, list []T) {
 	}
 }
 
-// Resize gives a list another capacity, which is at least its length. On Linux a mapped list is not copied for that.
+// Resize returns the list with a new capacity, which must be at least its length. On Linux, a mapped list is resized
+// without copying.
 func Resize[T Item](l *Lists, list []T, capacity int) []T {
 	if at, size := find(l, list), sizeOf[T](capacity); at >= 0 && size >= mappedMin {
 		if memory, err := remap(l.mapped[at], size); err == nil {

@@ -1,4 +1,4 @@
-// Package rebuild builds a group's table of series from the log, at once or in steps. It needs nothing that only a leader has.
+// Package rebuild builds a group's table of series from the log, in one pass or in steps. It also works on followers.
 package rebuild
 
 import (
@@ -12,11 +12,11 @@ import (
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
-// SetBackSlack is how far a batch may lie ahead of its group's newest sample time. A later one is from before that time
-// was set back, and its sample times are not believed.
+// SetBackSlack is how far a batch's time may be ahead of its group's newest sample time. A later batch was written
+// before the group's times were set back, so its sample times are not trusted.
 const SetBackSlack = 15 * time.Minute
 
-// Facts are what a table needs beside the batches of its group.
+// Facts are the inputs for building a table, other than the group's batches.
 type Facts struct {
 	Current  string
 	Epoch    uint64
@@ -28,8 +28,8 @@ type Facts struct {
 	Guard, Delay time.Duration // see fill.Table
 }
 
-// HasStandby says whether the replicated state shows buffered requests of another server than the current one, or of a
-// backfill. Such a group needs a table.
+// HasStandby reports whether the replicated state shows buffered requests of a standby, or of a current source that is
+// being backfilled. Spare paths of the current server do not count. Such a group needs a table.
 func HasStandby(g *fsm.Group) bool {
 	return slices.ContainsFunc(g.Sources, func(s fsm.Source) bool {
 		isSparePath := s.Name != g.Current && fsm.ServerOf(s.Name) == fsm.ServerOf(g.Current)
@@ -37,8 +37,9 @@ func HasStandby(g *fsm.Group) bool {
 	})
 }
 
-// StartOf returns the index from which a group's table is built, given the start of the log's margin. A switchover that is not
-// over compares its two sources, and during a long backfill the margin moves past all that the former one has sent.
+// StartOf returns the index from which a group's table is built. That is marginStart, or earlier during an unfinished
+// switchover: the switchover compares its two sources, and during a long backfill the margin moves past all batches of
+// the former source.
 func StartOf(g *fsm.Group, marginStart uint64) uint64 {
 	if open := g.OpenSwitchover; open != nil && open.HoldsLog() {
 		return min(marginStart, open.From)
@@ -76,8 +77,8 @@ func New(memory *fill.Memory, o *decode.Options, from uint64) *Builder {
 	return &Builder{memory: memory, Options: o, From: from, Next: from}
 }
 
-// Job returns the pass over the log. It asks for the facts at its first batch, so they are not older than any that it
-// sees. If the log has no batch, the caller calls Begin.
+// Job returns the pass over the log that builds the table. The job calls facts at its first batch, so the facts are not
+// older than any batch that it reads. If the log has no batch, the caller must call Begin.
 func (b *Builder) Job(id fsm.GroupID, facts func() Facts) *recent.Job {
 	return &recent.Job{
 		Group: id, From: b.Next, Labels: b.Options.Labels,
@@ -90,7 +91,7 @@ func (b *Builder) Job(id fsm.GroupID, facts func() Facts) *recent.Job {
 	}
 }
 
-// Begin makes the empty table. The batches that it will not see were proposed before the given time.
+// Begin creates the empty table. All batches that the table will not see were proposed before since.
 func (b *Builder) Begin(f Facts, since int64) {
 	b.Table = fill.New(b.memory, f.Current, min(since, f.Newest))
 	b.setFacts(f)
@@ -102,8 +103,9 @@ func (b *Builder) setFacts(f Facts) {
 	b.Table.Delay = f.Delay
 }
 
-// Continue prepares a table for its next Job, with facts that are not older than that job's batches. It returns false if a
-// table that is built at once would see the earlier batches differently. The caller then closes this one.
+// Continue prepares the table for its next Job. f must not be older than that job's batches. Continue returns false if
+// a newly built table would interpret the earlier batches differently, or if the table is missing or full. The caller
+// must then close the Builder.
 func (b *Builder) Continue(f Facts, o *decode.Options) bool {
 	switch {
 	case b.Table == nil:
@@ -119,12 +121,14 @@ func (b *Builder) Continue(f Facts, o *decode.Options) bool {
 	return !b.Table.IsFull() && b.Table.HasRoomForSources()
 }
 
-// ForgetPostponed forgets the copies before an index, which a table that begins there would not see.
+// ForgetPostponed drops the copies of postponed requests below index before, which a table that starts there would not
+// see.
 func (b *Builder) ForgetPostponed(before uint64) {
 	b.postponed = slices.DeleteFunc(b.postponed, func(c postponedCopy) bool { return c.index < before })
 }
 
-// Postponed returns the requests of which the log has a copy because some of their samples waited for evidence.
+// Postponed returns the requests that were copied to the log because the decision on some of their samples was
+// postponed.
 func (b *Builder) Postponed() (list []*fill.Own) {
 	for _, c := range b.postponed {
 		list = append(list, c.Own)
@@ -139,7 +143,7 @@ func (b *Builder) Close() {
 	}
 }
 
-// wants says whether the table must see a batch. It keeps the copies of postponed samples for later.
+// wants reports whether the table must see a batch. As a side effect, it collects the copies that Postponed returns.
 func (b *Builder) wants(e *recent.Entry) bool {
 	if e.Flags&fsm.FlagPostponed != 0 {
 		own := &fill.Own{Body: slices.Clone(e.Body), Protocol: e.Protocol, Source: e.Source}
@@ -148,7 +152,8 @@ func (b *Builder) wants(e *recent.Entry) bool {
 	return e.Flags&(fsm.FlagPostponed|fsm.FlagWithoutSource) == 0
 }
 
-// replay shows a batch to the table. It skips a batch that cannot be decoded, because no destination gets that either.
+// replay adds a batch to the table. It skips a batch that cannot be decoded, because no destination receives that batch
+// either.
 func (b *Builder) replay(d *recent.Decoded) {
 	if d.Err != nil {
 		return

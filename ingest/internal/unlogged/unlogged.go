@@ -1,8 +1,9 @@
-// Package unlogged finds the samples of buffered requests that the log lacks, by their series and their exact time.
+// Package unlogged finds the samples of buffered requests that are missing from the log, by series and exact timestamp.
 //
-// A table or a cutoff knows the newest sample of a series, which says nothing about a sender that sends in any order. The
-// id of a request does not help either: a second path, and some retries, cut the same samples into other requests. The log
-// itself says what has been taken from a server, also to a new leader. What it no longer has is stored again.
+// A table or a cutoff knows only the newest sample of a series, which is not enough for a sender that sends out of
+// order. Request ids do not help either: a second path, and some retries, split the same samples into different
+// requests. Only the log shows which samples were taken from a server, and a new leader can read it too. Samples that
+// the log no longer has are stored again.
 package unlogged
 
 import (
@@ -24,7 +25,7 @@ const samplesMax = 1 << 20
 // State is the part of the replicated state that a Finder reads.
 type State interface{ MarginStart() uint64 }
 
-// recentState lets a search reach beyond the margin, where the log still has that part.
+// recentState lets a search start before the margin, if the log still has those entries.
 type recentState interface {
 	RecentStart(span time.Duration) uint64
 }
@@ -39,7 +40,8 @@ type Finder struct {
 	Options  func() *decode.Options
 }
 
-// Read decodes a buffered request for use. It skips one that has left the buffer, or cannot be read.
+// Read decodes a buffered request and calls use with it. If the request has left the buffer or cannot be decoded, Read
+// returns nil without calling use.
 func (f *Finder) Read(source standby.Source, it *standby.Item, use func(*decode.Request) error) error {
 	rq, err := decode.Buffered(f.Standbys, source, it, f.Options())
 	if errors.Is(err, decode.ErrOverloaded) {
@@ -53,8 +55,8 @@ func (f *Finder) Read(source standby.Source, it *standby.Item, use func(*decode.
 	return use(rq)
 }
 
-// Filter returns, for each series of a request, the time before which its samples are searched for; nil means all. If
-// isWanted is false, the request is left out.
+// Filter selects the samples of a request to search for: those of series i that are older than before[i], or all
+// samples if before is nil. If isWanted is false, the request is skipped.
 type Filter func(*decode.Request) (before []int64, isWanted bool)
 
 // All is the Filter for every sample.
@@ -62,7 +64,7 @@ func All(*decode.Request) (before []int64, isWanted bool) { return nil, true }
 
 // Samples is the result of a search.
 type Samples struct {
-	// Items are the requests that were compared: the first wanted ones, as many as there was room for.
+	// Items are the requests that were compared: the wanted ones, in order, until the search was full.
 	Items []*standby.Item
 	IsCut bool // there was no room for all
 
@@ -70,10 +72,11 @@ type Samples struct {
 	times   fsm.Period
 }
 
-// keyOf relies on the hash of the series being random already.
+// keyOf returns the map key of a sample. It relies on series already being a well-distributed hash.
 func keyOf(series uint64, ms int64) uint64 { return series + uint64(ms)*0x9e3779b97f4a7c15 }
 
-// Find compares requests of a source with the batches that any path of its server has brought.
+// Find returns the samples of items that are missing from the log. It compares them with the batches from all paths of
+// the source's server.
 func (f *Finder) Find(ctx context.Context, source standby.Source, items []*standby.Item, filter Filter) (*Samples, error) {
 	s := &Samples{lacking: map[uint64]*standby.Item{}, times: fsm.Period{From: math.MaxInt64, To: math.MinInt64}}
 	for _, it := range items {
@@ -142,11 +145,11 @@ func (s *Samples) removeLogged(d *recent.Decoded) {
 	}
 }
 
-// IsEmpty says whether the log has all samples that were searched for.
+// IsEmpty reports whether the log has all samples that were searched for.
 func (s *Samples) IsEmpty() bool { return len(s.lacking) == 0 }
 
-// KeepOnly leaves in a decoded request the samples that the log lacks, and that no earlier request has. It returns their
-// number, and the hashes of their series.
+// KeepOnly removes the samples from a decoded request that are in the log or in an earlier request. It returns the
+// number of remaining samples, and the hashes of their series.
 func (s *Samples) KeepOnly(rq *decode.Request, it *standby.Item) (samples uint64, series []uint64) {
 	var times []int64
 	for i, hash := range rq.Hashes() {
