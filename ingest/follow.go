@@ -11,12 +11,12 @@ func (h *Handler) newKeeper() *warm.Keeper {
 	return warm.New(warm.Deps{State: state, Log: h.entries, Now: h.now, Options: func() *warm.Options { return &h.options.Load().warming }})
 }
 
-// Follow keeps the tables of large pairs up to date until ctx ends, so that their writes go on soon after this node is
-// elected. It rests while Lead runs. Without it, a new leader builds all tables from the log.
+// Follow keeps the series tables of large pairs up to date until ctx is done, so that their writes resume quickly if
+// this node is elected. It pauses while Lead runs. Without Follow, a new leader builds all tables from the log.
 func (h *Handler) Follow(ctx context.Context) error {
 	h.warm.Run(ctx)
 	return nil
 }
 
-// IsWarm says whether Follow has tables, and they are up to date.
+// IsWarm reports whether Follow has tables and all of them are up to date.
 func (h *Handler) IsWarm() bool { return h.warm.IsWarm() }

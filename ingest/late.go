@@ -16,7 +16,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// LateRequest has samples that an operator hands over for a period that a destination lacks.
+// LateRequest has samples that an operator submits for a period that is missing from a destination.
 type LateRequest struct {
 	Group       fsm.GroupID
 	Destination string
@@ -25,15 +25,15 @@ type LateRequest struct {
 	Body        []byte
 }
 
-// LateResult says what WriteLate has made of a body.
+// LateResult is the result of WriteLate.
 type LateResult struct {
 	Samples  uint64
 	Rejected uint64 // the samples of bad series, which are left out
 	Reason   string // why they are bad
 }
 
-// WriteLate writes a request into the log as late batches. It works on the leader only, at fsm.Level5. After an error with
-// fsm.ErrInvalid or fsm.ErrUnknown, the same request would fail again.
+// WriteLate writes a request into the log as late batches. It works only on the leader, and needs fsm.Level5. An error
+// that wraps fsm.ErrInvalid or fsm.ErrUnknown is permanent: a retry would fail too.
 func (h *Handler) WriteLate(ctx context.Context, r LateRequest) (LateResult, error) {
 	if !h.countRequestInFlight() {
 		return LateResult{}, errStopping

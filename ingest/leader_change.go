@@ -12,23 +12,24 @@ import (
 )
 
 const (
-	// holdMax is how long a follower holds requests while the leader changes. A clean stop takes under a second. A sender
-	// that gives a request five seconds still has three for the new leader.
+	// holdMax is how long a follower holds requests while the leader changes. A clean stop takes under a second. A
+	// sender with a timeout of five seconds still has three left for the new leader.
 	holdMax = 2 * time.Second
 	// holdPause is the time between two attempts to reach a leader.
 	holdPause = 100 * time.Millisecond
 )
 
-// leaderChange is the time in which a follower's requests find no leader that takes them.
+// leaderChange tracks the period in which a follower finds no leader that accepts its requests.
 type leaderChange struct {
 	deadline atomic.Pointer[time.Time] // nil while there is such a leader
 }
 
-// end records that a leader has taken a request.
+// end records that a leader has accepted a request.
 func (c *leaderChange) end() { c.deadline.Store(nil) }
 
-// hold waits until a request that has found no leader may look again. It returns false if the request or the change is
-// older than holdMax: this node may be cut off, and the sender should try another.
+// hold pauses a request that found no leader, and reports whether it should try again. It returns false once the
+// request or the leader change is older than holdMax: this node may be partitioned, and the sender should try another
+// node.
 func (c *leaderChange) hold(ctx context.Context, arrived time.Time) bool {
 	c.deadline.CompareAndSwap(nil, new(time.Now().Add(holdMax)))
 	left := holdMax - time.Since(arrived)
@@ -46,8 +47,8 @@ func (c *leaderChange) hold(ctx context.Context, arrived time.Time) bool {
 	}
 }
 
-// notLeadingTexts are in the 503 of a node that leads no longer, or not yet. Earlier releases send nothing else that tells
-// it from the 503 of a full disk.
+// notLeadingTexts identify the 503 of a node that is not the leader. In earlier releases, only the text distinguishes
+// it from the 503 for a full disk.
 var notLeadingTexts = []string{"shutting down", commit.ErrNoLeader.Error(), "is not the leader", "leadership lost"}
 
 func isFromNonLeader(a route.Answer) bool {

@@ -35,8 +35,8 @@ type NameConflict = tracker.NameConflict
 // DifferingLabel is a label that tells servers of one group apart.
 type DifferingLabel = tracker.DifferingLabel
 
-// DifferingLabels returns such a label for each group in which this node has found one as the leader. That is a hint for
-// the explanation of a problem, and proves nothing.
+// DifferingLabels returns the DifferingLabel of each group in which this leader has found one. It is only a hint that
+// helps to explain a problem.
 func (h *Handler) DifferingLabels() map[fsm.GroupID]DifferingLabel {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.DifferingLabels()
@@ -47,7 +47,7 @@ func (h *Handler) DifferingLabels() map[fsm.GroupID]DifferingLabel {
 // NameConflictsAfter is how long a new leader needs to find every name conflict.
 const NameConflictsAfter = tracker.NameConflictsAfter
 
-// NameConflicts lists the name conflicts that this node has found since it leads.
+// NameConflicts lists the name conflicts that this node has found since it became the leader.
 func (h *Handler) NameConflicts() []NameConflict {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.NameConflicts()
@@ -55,7 +55,7 @@ func (h *Handler) NameConflicts() []NameConflict {
 	return nil
 }
 
-// PathDifference describes paths of one server that do not bring the same samples.
+// PathDifference describes paths of one server that do not send the same samples.
 type PathDifference = tracker.PathDifference
 
 // PathDifferences lists the servers whose paths differ. Only the leader knows them.
@@ -66,8 +66,8 @@ func (h *Handler) PathDifferences() []PathDifference {
 	return nil
 }
 
-// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is zero
-// unless this node leads, and the sources of all groups that send contradict it.
+// NodeClockAhead returns how far this node's clock is ahead of the sources' clocks; negative if it is behind. It is
+// zero unless this node leads, and the sources of all active groups disagree with its clock.
 func (h *Handler) NodeClockAhead() time.Duration {
 	if l := h.leadership.Load(); l != nil {
 		return l.elector.NodeClockAhead()
@@ -89,10 +89,10 @@ func (h *Handler) Fills() []FillStatus {
 	return nil
 }
 
-// CutOff counts the samples that switchovers of a group have left out, although their source may be no replica.
+// CutOff counts the samples that a group's switchovers have dropped, although their source may not be a replica.
 type CutOff = merge.CutOff
 
-// RecentlyCutOff returns what this node has cut off of each group in the last hour, as the leader.
+// RecentlyCutOff returns the CutOff of each group for the last hour. It returns nil if this node does not lead.
 func (h *Handler) RecentlyCutOff() map[fsm.GroupID]CutOff {
 	if l := h.leadership.Load(); l != nil {
 		return l.merger.RecentlyCutOff()
@@ -112,8 +112,8 @@ func (h *Handler) Overloads() []Overload {
 	return nil
 }
 
-// DiscardedStrangers returns the standbys that are plainly no replicas, of each group that has no fills or is pinned.
-// Their samples are not stored. Only the leader knows them.
+// DiscardedStrangers returns the standbys that are clearly not replicas, for each group that is pinned or has fills
+// disabled. Their samples are not stored. Only the leader knows them.
 func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.DiscardedStrangers()
@@ -121,8 +121,8 @@ func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {
 	return nil
 }
 
-// CrowdedGroups lists the groups that have lately had no place for a sender without a name. Its samples are accepted
-// without deduplication. Only the leader knows them.
+// CrowdedGroups lists the groups that were recently too full to track another unnamed sender. That sender's samples are
+// accepted without deduplication. Only the leader knows them.
 func (h *Handler) CrowdedGroups() []fsm.GroupID {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.Crowded()

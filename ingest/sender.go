@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// goUserAgent begins what Go sends for a request without a User-Agent. Nodes up to release 1.5.0 forward requests so.
+// goUserAgent is the prefix of Go's default User-Agent. Nodes up to release 1.5.0 forward requests with it.
 const goUserAgent = "Go-http-client/"
 
-// sender is what the source code of a program shows about its retries. Of any other sender nothing is assumed: the
-// OpenTelemetry Collector gives a request five seconds, and sends one at a time.
+// sender describes how a program retries, according to its source code. Unknown senders are not assumed to retry: the
+// OpenTelemetry Collector, for example, gives a request five seconds, and sends one at a time.
 type sender struct {
 	product string // what its User-Agent has before the version
-	detail  string // what it must have behind that
+	detail  string // text that the rest of the User-Agent must contain
 
 	keepsRetrying   bool // after 503, so it may be asked to wait for a standby
 	retriesRejected bool // also after 400, so one invalid series would hold up all its later samples
@@ -22,8 +22,8 @@ var knownSenders = [...]sender{
 	{product: "Prometheus", keepsRetrying: true},
 	{product: "vmagent", keepsRetrying: true},
 	{product: "highlander", keepsRetrying: true},
-	// prometheus.remote_write is Prometheus' queue, and sends "Alloy/v1.9.0 (linux; helm)". The former prometheus.write.queue
-	// may give up, and names no platform.
+	// Alloy's prometheus.remote_write uses Prometheus' queue, and sends "Alloy/v1.9.0 (linux; helm)". The former
+	// prometheus.write.queue may drop requests, and its User-Agent has no platform.
 	{product: "Alloy", detail: " (", keepsRetrying: true},
 	{product: "Telegraf", retriesRejected: true},
 }

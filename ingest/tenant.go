@@ -18,7 +18,7 @@ const (
 
 func isHalfOfPair(header string) bool { return header == headerAccount || header == headerProject }
 
-// namesTenant says whether a header is read for the tenant. Either half of the pair brings the other one along.
+// namesTenant reports whether header is one of the tenant headers. Listing either AccountID or ProjectID enables both.
 func (o *Options) namesTenant(header string) bool {
 	if isHalfOfPair(header) {
 		return slices.ContainsFunc(o.TenantHeaders, isHalfOfPair)
@@ -26,8 +26,9 @@ func (o *Options) namesTenant(header string) bool {
 	return slices.Contains(o.TenantHeaders, header)
 }
 
-// readTenant reads the tenant from the first tenant header that a request has. Such a header is ignored if it names
-// another tenant, or if it could not go on to the destinations, which is so while state is nil.
+// readTenant sets the request's tenant from the first configured tenant header that it has. A later header that names a
+// different tenant is ignored, or is an error if the storage gets the first tenant in that header too. While state is
+// nil, only X-Scope-OrgID can be passed on to the destinations, so other headers are ignored.
 func (rq *request) readTenant(r *http.Request, state route.TenantState) error {
 	for _, listed := range rq.options.TenantHeaders {
 		isUsable := state != nil || listed == headerTenant
@@ -54,7 +55,8 @@ func (rq *request) readTenant(r *http.Request, state route.TenantState) error {
 	return nil
 }
 
-// readTenantHeader returns the tenant that a listed header names, if any, and the header in which it goes on.
+// readTenantHeader returns the tenant that the configured header listed names, if any, and the header in which the
+// destinations will get it.
 func readTenantHeader(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
 	if state != nil && isHalfOfPair(listed) {
 		return readPair(r, listed, state)
@@ -63,8 +65,9 @@ func readTenantHeader(r *http.Request, listed string, state route.TenantState) (
 	return tenant, listed, err
 }
 
-// readPair is readTenantHeader for one half of the pair. That half alone names the tenant if the storage then gets what
-// the sender has said. So tenants keep the names that they had before route.HeaderPair.
+// readPair is readTenantHeader for AccountID or ProjectID. The tenant is normally named ACCOUNT:PROJECT. But if the
+// listed header's value alone gives the storage the same pair that the sender sent, that value is the name. So tenants
+// keep the names that they had before route.HeaderPair existed.
 func readPair(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
 	account, accountErr := readParameterOrHeader(r, "", headerAccount)
 	project, projectErr := readParameterOrHeader(r, "", headerProject)
