@@ -155,7 +155,7 @@ func (c *pathCheck) advance(g *group, names []string, now time.Time) {
 	keepSince(&c.changedSince, hasChanged, now)
 	rested := now.Sub(c.endedAt)
 	switch {
-	case c.difference != nil && (!c.isSure() || rested >= auditPause):
+	case c.difference != nil && (!c.isConfirmed() || rested >= auditPause):
 	case hasChanged && now.Sub(c.changedSince) >= auditAfter:
 	case !hasChanged && rested >= auditEvery:
 	default:
@@ -207,7 +207,7 @@ func (c *pathCheck) endAudit(g *group, names []string, now time.Time) {
 	if len(paths) < len(names) { // so that a path which stays behind does not keep the others under audit
 		c.changedSince = now.Add(auditPause)
 	}
-	if len(paths) < 2 && c.isSure() {
+	if len(paths) < 2 && c.isConfirmed() {
 		return
 	}
 	c.difference = g.comparePaths(paths)

@@ -28,7 +28,7 @@ type PathDifference struct {
 	Samples        map[string]int // by path, of the same period
 }
 
-func (c *pathCheck) isSure() bool {
+func (c *pathCheck) isConfirmed() bool {
 	return c.difference != nil && (c.difference.HasOtherServer || c.endedAt.Sub(c.differsSince) >= differsFor)
 }
 
@@ -36,7 +36,7 @@ func (c *pathCheck) isSure() bool {
 func (t *Tracker) PathDifferences() (list []PathDifference) {
 	t.forEachGroup(func(g *group) {
 		for _, server := range slices.Sorted(maps.Keys(g.pathChecks)) {
-			if c := g.pathChecks[server]; c.isSure() {
+			if c := g.pathChecks[server]; c.isConfirmed() {
 				list = append(list, *c.difference)
 			}
 		}
@@ -99,9 +99,9 @@ func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 			}
 		}
 	}
-	measure := slices.MaxFunc(paths, func(a, b *auditedPath) int { return cmp.Compare(votes[a], votes[b]) })
+	reference := slices.MaxFunc(paths, func(a, b *auditedPath) int { return cmp.Compare(votes[a], votes[b]) })
 	for _, p := range paths {
-		if !areAlike(p, measure) {
+		if !areAlike(p, reference) {
 			d.Odd = append(d.Odd, fsm.PathOf(p.name))
 		}
 	}

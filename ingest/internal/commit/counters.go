@@ -103,15 +103,15 @@ type Unwritten struct {
 // Add adds to the counts that the next commit writes.
 func (c *Counters) Add(u Unwritten) {
 	c.deps.ExemplarsRejected.Add(float64(u.Exemplars))
-	hasFigures := u.Switchover != fsm.SwitchoverCounters{Epoch: u.Switchover.Epoch}
+	hasSwitchover := u.Switchover != fsm.SwitchoverCounters{Epoch: u.Switchover.Epoch}
 	hasCounts := u.Deduplicated+u.Duplicate > 0 || len(u.Rejections) > 0
-	if !hasFigures && !hasCounts {
+	if !hasSwitchover && !hasCounts {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if hasFigures {
-		c.addFigures(u.Source.Group, u.Switchover)
+	if hasSwitchover {
+		c.addSwitchover(u.Source.Group, u.Switchover)
 	}
 	if hasCounts {
 		s := c.countsOf(u.Source)
@@ -150,8 +150,8 @@ func (s *sourceCounts) addRejected(list decode.Rejections) {
 	}
 }
 
-// addFigures adds the backfilled samples, deduplicated samples and largest gap of a switchover. The caller holds mu.
-func (c *Counters) addFigures(id fsm.GroupID, d fsm.SwitchoverCounters) {
+// addSwitchover adds the backfilled samples, deduplicated samples and largest gap of a switchover. The caller holds mu.
+func (c *Counters) addSwitchover(id fsm.GroupID, d fsm.SwitchoverCounters) {
 	key := epochOfGroup{id, d.Epoch}
 	sum := c.switchovers[key]
 	c.switchovers[key] = fsm.SwitchoverCounters{

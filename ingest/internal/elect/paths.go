@@ -68,7 +68,7 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 					known++
 				}
 				end.items = append(end.items, it)
-				end.within = extendWithin(end.within, rq.Scan, p, e.showsSkip(it))
+				end.within = extendWithin(end.within, rq.Scan, p, e.skipEvidence(it))
 			}
 			return context.Cause(ctx)
 		})
@@ -79,10 +79,10 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 	return nil
 }
 
-// showsSkip returns a filter for the series of a spare path's request that count as evidence that the path in use
+// skipEvidence returns a filter for the series of a spare path's request that count as evidence that the path in use
 // skipped samples. An exporter's timestamp may be older than its scrape, and on the path in use that sample may still
 // be queued. So if the request has only just arrived, only `up` counts.
-func (e *Elector) showsSkip(it *standby.Item) func(*wire.Series) bool {
+func (e *Elector) skipEvidence(it *standby.Item) func(*wire.Series) bool {
 	if age := e.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived)); age < skipMin {
 		return (*wire.Series).IsUp
 	}

@@ -209,7 +209,7 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 		return
 	}
 	var c change
-	if w := g.describe(now); differs(&w, &known) {
+	if w := g.watchCommand(now); differs(&w, &known) {
 		g.markListed(w.Final)
 		c.watch = new(w)
 	}

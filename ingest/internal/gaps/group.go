@@ -302,8 +302,8 @@ func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
 	}
 }
 
-// describe returns the command that brings the state up to date.
-func (g *group) describe(now time.Time) fsm.GapWatch {
+// watchCommand returns the command that brings the state up to date.
+func (g *group) watchCommand(now time.Time) fsm.GapWatch {
 	w := fsm.GapWatch{Group: g.id, Interval: g.interval, HasUp: g.hasUp, Time: now.UnixMilli()}
 	for _, h := range g.provisional {
 		record := fsm.GapRecord{Group: &g.id, Period: h.Period, Interval: h.interval, Cause: h.cause}

@@ -13,16 +13,16 @@ import (
 func (c *Closer) Closed() []fsm.Period {
 	own := c.findOwnTargets()
 	for i := range c.series {
-		if s := &c.series[i]; c.standsForTarget(s) && !own[s.target] {
+		if s := &c.series[i]; c.canKeepGapOpen(s) && !own[s.target] {
 			c.recordLack(s, forever)
 		}
 	}
 	return holes.Closed(holes.Join(c.scraped.list, fsm.GapThreshold(c.gap.Interval)), c.lacking.list)
 }
 
-// standsForTarget reports whether missing samples of s keep the gap open. Scrapes are stored only whole, so `up`
+// canKeepGapOpen reports whether missing samples of s keep the gap open. Scrapes are stored only whole, so `up`
 // represents all series of its target. In a group without `up`, every scraped series counts.
-func (c *Closer) standsForTarget(s *series) bool {
+func (c *Closer) canKeepGapOpen(s *series) bool {
 	if s.target == nil || !s.after.exists() {
 		return false
 	}
@@ -31,7 +31,7 @@ func (c *Closer) standsForTarget(s *series) bool {
 
 // recordOutcome updates the scraped and the lacking periods after sample r was judged with the result why.
 func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
-	if !c.standsForTarget(s) {
+	if !c.canKeepGapOpen(s) {
 		return
 	}
 	switch {

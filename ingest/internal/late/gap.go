@@ -73,7 +73,7 @@ func (c *Closer) AddLogged(b Body) {
 		for _, r := range c.read(b, i) {
 			s.addLogged(r, middle)
 			if s.is(holes.Up) {
-				c.addMoment(c.loggedAt, r.Time, s.target)
+				c.addScrapeTime(c.loggedAt, r.Time, s.target)
 				c.hasFirstEdge = c.hasFirstEdge || r.Time <= c.gap.From-c.gap.Interval
 			}
 		}

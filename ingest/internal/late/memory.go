@@ -16,11 +16,11 @@ var ErrNoMemory = errors.New("the series around the gap do not fit into sources.
 
 // Each size includes the entry in a map, and the unused part of a list that has grown.
 const (
-	seriesBytes    = int64(unsafe.Sizeof(series{}))*5/4 + 36
-	targetBytes    = int64(unsafe.Sizeof(target{})) + 48
-	scrapeBytes    = int64(unsafe.Sizeof(scrape{})) * 3 / 2
-	histogramBytes = 48
-	momentBytes    = 72
+	seriesBytes     = int64(unsafe.Sizeof(series{}))*5/4 + 36
+	targetBytes     = int64(unsafe.Sizeof(target{})) + 48
+	scrapeBytes     = int64(unsafe.Sizeof(scrape{})) * 3 / 2
+	histogramBytes  = 48
+	scrapeTimeBytes = 72
 )
 
 // reservation tracks the memory that one Closer has reserved.

@@ -49,11 +49,11 @@ func (c *Closer) newTarget(id uint64, address holes.Address) *target {
 	return &target{id: id, address: address.Hash(), job: xxh3.HashString(address.Job), hasUp: true, isLocal: address.IsLocal()}
 }
 
-func (c *Closer) addMoment(scrapedAt map[int64][]*target, at int64, g *target) {
+func (c *Closer) addScrapeTime(scrapedAt map[int64][]*target, at int64, g *target) {
 	if slices.Contains(scrapedAt[at], g) {
 		return
 	}
-	hasRoom := c.memory.take(momentBytes)
+	hasRoom := c.memory.take(scrapeTimeBytes)
 	if hasRoom {
 		scrapedAt[at] = append(scrapedAt[at], g)
 	}
@@ -61,7 +61,7 @@ func (c *Closer) addMoment(scrapedAt map[int64][]*target, at int64, g *target) {
 
 // addUp records a scrape of the standby.
 func (c *Closer) addUp(up *series, r wire.Reading) {
-	c.addMoment(c.standbyAt, r.Time, up.target)
+	c.addScrapeTime(c.standbyAt, r.Time, up.target)
 	up.target.step = up.step
 	sc := c.scrapeAt(up.target, r.Time)
 	sc.HasUp = true
@@ -119,7 +119,7 @@ func (c *Closer) findTargetByTime(s *series) *target {
 		candidates = c.loggedAt[s.after.time]
 	}
 	for _, g := range candidates {
-		if g.address == s.address && !g.isScrapedBeside(s.first, c.gap.Interval) {
+		if g.address == s.address && !g.isScrapedAtOtherTime(s.first, c.gap.Interval) {
 			return g
 		}
 	}
@@ -136,9 +136,9 @@ func (c *Closer) findTargetByTime(s *series) *target {
 	return nil
 }
 
-// isScrapedBeside reports whether the standby scraped the target near at, but not exactly then. A sample at that time
+// isScrapedAtOtherTime reports whether the standby scraped the target near at, but not exactly then. A sample at that time
 // therefore belongs to another target. It returns false if the `up` of that round has not arrived.
-func (g *target) isScrapedBeside(at, usualInterval int64) bool {
+func (g *target) isScrapedAtOtherTime(at, usualInterval int64) bool {
 	i, isExact := g.search(at)
 	if isExact {
 		return false

@@ -19,9 +19,9 @@ import (
 const (
 	// A standby's shards send the samples of a gap at different times. They are assumed to be done when the source is
 	// past the gap and no more samples of the gap have arrived for gapSettled, which is longer than the usual
-	// batch_send_deadline. After gapPatience, the complete scrapes are stored without waiting any longer.
-	gapSettled  = 6 * time.Second
-	gapPatience = 2 * time.Minute
+	// batch_send_deadline. After gapWaitMax, the complete scrapes are stored without waiting any longer.
+	gapSettled = 6 * time.Second
+	gapWaitMax = 2 * time.Minute
 	// gapNear is how long after a gap the newest sample of a request may be. If a later request spans the gap, that is
 	// only due to some exporter's old timestamps.
 	gapNear = time.Hour
@@ -81,7 +81,7 @@ func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 	if firstNew < 0 { // nothing has come since the last look
 		return !r.awaitsShards(g, waiting)
 	}
-	if r.ageOf(waiting[firstNew].item) >= gapPatience { // a long gap is written in parts, to free the buffer
+	if r.ageOf(waiting[firstNew].item) >= gapWaitMax { // a long gap is written in parts, to free the buffer
 		return true
 	}
 	_, isPast := r.pastFor(g)
@@ -89,10 +89,10 @@ func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 }
 
 // awaitsShards reports whether to keep waiting for a shard that has not sent its part of the gap. The wait ends once
-// another shard has been past the gap for gapPatience, and no samples of the gap have arrived for the same time.
+// another shard has been past the gap for gapWaitMax, and no samples of the gap have arrived for the same time.
 func (r *round) awaitsShards(g *fsm.GapRecord, waiting []*request) bool {
 	pastFor, _ := r.pastFor(g)
-	return min(pastFor, r.ageOf(waiting[len(waiting)-1].item)) < gapPatience
+	return min(pastFor, r.ageOf(waiting[len(waiting)-1].item)) < gapWaitMax
 }
 
 // pastFor returns how long ago the first buffered request arrived that is at least two intervals past the gap. isPast

@@ -21,8 +21,8 @@ import (
 // that no table has shown.
 
 const (
-	// tablePatience is how long the Writer waits for a table to show a server's requests before it decodes them itself.
-	tablePatience = 15 * time.Second
+	// tableWaitMax is how long the Writer waits for a table to show a server's requests before it decodes them itself.
+	tableWaitMax = 15 * time.Second
 	// listedPerTick bounds the requests of a server that the Writer decodes in a row.
 	listedPerTick = 500
 	// Once a request has waited for behindAfter before it is written, the Writer counts as behind for the next
@@ -42,9 +42,9 @@ type server struct {
 	neededFrom   int64 // of the first listed request that must stay in the buffer
 	oldScrapesAt int64 // of the last request with an `up` that was far behind the source's newest sample
 
-	shownAt    time.Time // when a table last showed a request that was not listed
-	restsUntil time.Time
-	behindAt   time.Time // when a request was last written that had waited for behindAfter
+	shownAt     time.Time // when a table last showed a request that was not listed
+	pausedUntil time.Time
+	behindAt    time.Time // when a request was last written that had waited for behindAfter
 }
 
 // request is a buffered request with samples. Once it is listed, only the background work reads and changes it.
@@ -149,13 +149,13 @@ func (w *Writer) listUnread(s *server) {
 	for range listedPerTick {
 		w.mu.Lock()
 		after := s.listedUpTo
-		isNeglected := w.deps.Now().Sub(s.shownAt) >= tablePatience
+		isNeglected := w.deps.Now().Sub(s.shownAt) >= tableWaitMax
 		w.mu.Unlock()
 		if !isNeglected {
 			return
 		}
 		next := w.deps.Standbys.After(s.path, after)
-		if next == nil || w.ageOf(next) < tablePatience {
+		if next == nil || w.ageOf(next) < tableWaitMax {
 			return
 		}
 		err := w.deps.Unlogged.Read(s.path, next, func(rq *decode.Request) error {

@@ -18,8 +18,8 @@ import (
 
 const (
 	tick = time.Second
-	// After a round, a source pauses for rest times the round's duration, because each round reads the log.
-	rest = 4
+	// A source pauses for pauseFactor times the duration of its last round, because each round reads the log.
+	pauseFactor = 4
 )
 
 // round is one pass of the Writer over the requests of one source. It works on a copy of the source's list.
@@ -62,7 +62,7 @@ func (r *round) begin() (isDue bool) {
 	}
 	s.neededFrom = s.requests[first].item.Arrived
 	r.requests = slices.Clone(s.requests)
-	return !r.deps.Now().Before(s.restsUntil)
+	return !r.deps.Now().Before(s.pausedUntil)
 }
 
 // firstNeeded returns the index of the first request that must stay in the buffer, or -1. A request that is already
@@ -90,8 +90,8 @@ func (r *round) run(ctx context.Context) {
 	if err != nil && ctx.Err() == nil && r.deps.Lines.Allow() {
 		r.logger().Warn("late samples of a standby are not stored yet; highlander tries again", "err", err)
 	}
-	if !r.hasMore { // a site that catches up can send faster than rounds with rests could write
-		r.locked(func() { r.server.restsUntil = r.deps.Now().Add(rest * time.Since(began)) })
+	if !r.hasMore { // a site that catches up can send faster than rounds with pauses could write
+		r.locked(func() { r.server.pausedUntil = r.deps.Now().Add(pauseFactor * time.Since(began)) })
 	}
 }
 

@@ -163,8 +163,8 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 		return Answer{}, err
 	}
 	a := Answer{Outcome: Accepted, Written: newWrittenCounts(rq.Scan.Counts)}
-	if wrong := written.Unwritten.Rejections; len(wrong) > 0 {
-		a.Outcome, a.Reason = rq.outcomeOfBadSeries(wrong, len(rq.Scan.Series))
+	if rejected := written.Unwritten.Rejections; len(rejected) > 0 {
+		a.Outcome, a.Reason = rq.outcomeOfBadSeries(rejected, len(rq.Scan.Series))
 	}
 	return a, nil
 }

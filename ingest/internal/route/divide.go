@@ -39,7 +39,7 @@ func (r *Router) admitByLabels(ctx context.Context, rq *Request) (Answer, error)
 	case 0:
 		return r.admitMetadata(ctx, rq)
 	case 1:
-		if from, wrong := rq.identifyByLabels(rq.Scan.Identities[0]); wrong.Reason == "" {
+		if from, rejected := rq.identifyByLabels(rq.Scan.Identities[0]); rejected.Reason == "" {
 			rq.From = from
 			return r.bufferOrWrite(ctx, rq)
 		}
@@ -48,7 +48,7 @@ func (r *Router) admitByLabels(ctx context.Context, rq *Request) (Answer, error)
 }
 
 // identifyByLabels returns the source to which series with these labels belong, or why such series are rejected.
-func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request, wrong decode.Rejection) {
+func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request, rejected decode.Rejection) {
 	owner = rq.From // the URL or a header may have named the group already
 	if owner.Source = labels.Source; owner.Source == "" {
 		if rq.Routing.RejectsUnidentified {
@@ -96,9 +96,9 @@ func (r *Router) admitMetadata(ctx context.Context, rq *Request) (Answer, error)
 
 // share is the part of a body that belongs to one source.
 type share struct {
-	owner  tracker.Request
-	series []int32 // indexes of the good series in the divided body
-	wrong  decode.Rejections
+	owner    tracker.Request
+	series   []int32 // indexes of the good series in the divided body
+	rejected decode.Rejections
 }
 
 // divideBySource makes one request for each source in the body, admits these requests, and combines their answers.
@@ -122,8 +122,8 @@ func (r *Router) divideBySource(ctx context.Context, rq *Request) (Answer, error
 		return a, nil // the sender sends the request again, and its rejected series are counted then
 	}
 	r.deps.Counters.Add(commit.Unwritten{Exemplars: exemplars})
-	if wrong := r.countRejectedSeries(rq, shares); len(wrong) > 0 {
-		outcome, reason := rq.outcomeOfBadSeries(wrong, total)
+	if rejected := r.countRejectedSeries(rq, shares); len(rejected) > 0 {
+		outcome, reason := rq.outcomeOfBadSeries(rejected, total)
 		answers = append(answers, Answer{Outcome: outcome, Reason: reason})
 	}
 	return combineAnswers(answers), nil
@@ -143,23 +143,23 @@ func (rq *Request) sortSeriesBySource() []share {
 		}
 		return at
 	}
-	owners, wrongs := make([]int, len(rq.Scan.Identities)), make([]decode.Rejection, len(rq.Scan.Identities))
+	owners, rejections := make([]int, len(rq.Scan.Identities)), make([]decode.Rejection, len(rq.Scan.Identities))
 	for i, labels := range rq.Scan.Identities {
-		owner, wrong := rq.identifyByLabels(labels)
-		if wrong.Reason != "" {
+		owner, rejected := rq.identifyByLabels(labels)
+		if rejected.Reason != "" {
 			owner = rq.identityWithoutSource()
 		}
-		owners[i], wrongs[i] = find(owner), wrong
+		owners[i], rejections[i] = find(owner), rejected
 	}
 	for i := range rq.Scan.Series {
 		s := &rq.Scan.Series[i]
-		to, wrong := &shares[owners[s.Identity]], wrongs[s.Identity]
-		if wrong.Reason != "" {
-			wrong.Series, wrong.Samples = 1, s.Counts.Samples()
-			to.wrong.Add(wrong)
+		to, rejected := &shares[owners[s.Identity]], rejections[s.Identity]
+		if rejected.Reason != "" {
+			rejected.Series, rejected.Samples = 1, s.Counts.Samples()
+			to.rejected.Add(rejected)
 			continue
 		}
-		to.wrong.AddSeries(s)
+		to.rejected.AddSeries(s)
 		if s.Reason == "" && s.Counts.Series > 0 { // otherwise the series was rejected or has nothing to store
 			to.series = append(to.series, int32(i))
 		}
@@ -232,16 +232,16 @@ func (r *Router) admitParts(ctx context.Context, parts []Request) []Answer {
 // without a source if their labels name none, or if authorizeAndTrack fails for their source.
 func (r *Router) countRejectedSeries(rq *Request, shares []share) (all decode.Rejections) {
 	for _, s := range shares {
-		if len(s.wrong) == 0 {
+		if len(s.rejected) == 0 {
 			continue
 		}
 		part := Request{Envelope: rq.Envelope, From: s.owner}
 		if r.authorizeAndTrack(&part) != nil {
 			part.From = rq.identityWithoutSource()
 		}
-		r.deps.Counters.Add(commit.Unwritten{Source: sourceOf(part.From), Rejections: s.wrong})
-		for _, wrong := range s.wrong {
-			all.Add(wrong)
+		r.deps.Counters.Add(commit.Unwritten{Source: sourceOf(part.From), Rejections: s.rejected})
+		for _, rejected := range s.rejected {
+			all.Add(rejected)
 		}
 	}
 	return all

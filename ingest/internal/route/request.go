@@ -79,12 +79,12 @@ func newWrittenCounts(c wire.Counts) WrittenCounts {
 // outcomeOfBadSeries returns the outcome of a request in which some series were rejected and the others stored. A
 // remote write 1.0 sender that would retry a 400 indefinitely gets Accepted. The exception is series that name no
 // source: then the sender should keep its samples until the configuration is fixed.
-func (rq *Request) outcomeOfBadSeries(wrong decode.Rejections, series int) (o Outcome, reason string) {
-	isUnidentified := slices.ContainsFunc(wrong, func(r decode.Rejection) bool { return r.Reason == reasonUnidentified })
+func (rq *Request) outcomeOfBadSeries(rejected decode.Rejections, series int) (o Outcome, reason string) {
+	isUnidentified := slices.ContainsFunc(rejected, func(r decode.Rejection) bool { return r.Reason == reasonUnidentified })
 	if rq.RetriesRejected && rq.Protocol == wire.V1 && !isUnidentified {
 		return Accepted, ""
 	}
-	return Rejected, wrong.Text(series)
+	return Rejected, rejected.Text(series)
 }
 
 type answerError struct{ Answer }
