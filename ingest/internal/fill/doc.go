@@ -29,7 +29,8 @@
 //	hold.go      Hold, and the lists of held samples
 //	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
 //	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
-//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence; own_wait.go limits that
+//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence; own_settle.go decides
+//	             about them, and own_wait.go limits the wait
 //	exchange.go  a sample of the current source is left out only for another one of its series
 //	await.go     when a request waits for another source
 //	release.go   Release; due.go says which targets it can skip

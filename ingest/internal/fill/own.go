@@ -28,8 +28,8 @@ func (o *Own) IndexOf(series int) int {
 type ownSamples struct {
 	requests    []*Own
 	bytes       int64
-	series      []uint64 // hashes of the series that have some
-	hasEvidence bool     // one of their scrapes may have a verdict now
+	series      []postponedSeries
+	hasEvidence bool // one of their scrapes may have a verdict now
 }
 
 // Postponed returns the requests that may have postponed samples. A table that replaces this one gets them by Postpone.
@@ -123,52 +123,9 @@ func (a *admission) holdOwn(r *row, sc *scrape, s *inspected) bool {
 	}
 	if !r.has(isPostponed) {
 		r.flags |= isPostponed
-		a.Table.own.series = append(a.Table.own.series, r.hash)
+		a.Table.own.series = append(a.Table.own.series, postponedSeries{hash: r.hash})
 	}
 	return a.insertHeld(r, held{time: s.Time, request: a.ownRequest(s.series), series: uint32(s.series), kind: s.Kind})
-}
-
-// settlePostponed writes or drops the postponed samples whose evidence has come.
-func (t *Table) settlePostponed() {
-	t.own.series = slices.DeleteFunc(t.own.series, func(hash uint64) (isDone bool) {
-		at := t.lookUp(hash)
-		if at < 0 {
-			return true
-		}
-		r := &t.rows[at]
-		upTo, isDone := t.judgePostponed(r)
-		t.applyHeld(r, upTo, nil, nil)
-		r.set(isPostponed, !isDone)
-		return isDone
-	})
-	t.own.hasEvidence = false
-}
-
-// judgePostponed returns the time before which the held samples of a series can be settled now, because a postponed one
-// has proved true. isDone says that none waits for more evidence.
-func (t *Table) judgePostponed(r *row) (upTo int64, isDone bool) {
-	g := t.targetOf(r)
-	upTo = never
-	isDone = true
-	for h := range t.held.all(r) {
-		if t.held.sourceOf(h) != t.current {
-			continue
-		}
-		sc := g.find(t.current, h.time)
-		if sc != nil && !t.mayHaveUnseenScrapes(r, sc) {
-			t.judgeCurrent(g, sc)
-		}
-		switch {
-		case sc == nil, sc.state == good, sc.verdict == taken:
-			upTo = h.time + 1
-		case sc.verdict == open: // the later ones wait behind it
-			return upTo, false
-		case sc.state == unknown: // it is skipped, but its scrape may yet turn out to be a good one
-			isDone = false
-		default: // a standby has contradicted it, and it waits for its replacement
-		}
-	}
-	return upTo, isDone
 }
 
 // freeOwn frees the requests of which no sample is held any more.

@@ -26,7 +26,9 @@ type Horizon struct {
 func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
-	t.settlePostponed()
+	if t.sweepAt == 0 || t.own.hasEvidence {
+		t.settlePostponed()
+	}
 	on := occasion{upTo: forever, horizon: &horizon}
 	judgesAll := t.holdsUndelayed()
 	if !judgesAll && !t.mayHaveDue(horizon) {

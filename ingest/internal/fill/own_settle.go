@@ -1,0 +1,110 @@
+package fill
+
+// postponedSeries is a series that has postponed samples.
+type postponedSeries struct {
+	hash uint64
+	// awaits is the scrape whose verdict the series needs next; zero if that is not known. A failed scrape postpones all series
+	// of its target, so checking the scrape once spares a visit to each of their rows.
+	awaits ownScrape
+}
+
+// ownScrape identifies a scrape of the current source.
+type ownScrape struct {
+	target uint32
+	time   int64
+}
+
+// settlePostponed writes or drops the postponed samples whose evidence has come.
+func (t *Table) settlePostponed() {
+	waiting := undecidedScrapes{table: t}
+	kept := t.own.series[:0]
+	for _, p := range t.own.series {
+		isDone := !waiting.contains(p.awaits) && t.settleSeries(&p)
+		if !isDone {
+			kept = append(kept, p)
+		}
+	}
+	t.own.series = kept
+	t.own.hasEvidence = false
+}
+
+func (t *Table) settleSeries(p *postponedSeries) (isDone bool) {
+	at := t.lookUp(p.hash)
+	if at < 0 {
+		return true
+	}
+	r := &t.rows[at]
+	var upTo int64
+	upTo, p.awaits, isDone = t.judgePostponed(r)
+	t.applyHeld(r, upTo, nil, nil)
+	r.set(isPostponed, !isDone)
+	return isDone
+}
+
+// judgePostponed returns the time before which the held samples of a series can be settled now, because a postponed one
+// has proved true. isDone reports that none waits for more evidence.
+func (t *Table) judgePostponed(r *row) (upTo int64, awaits ownScrape, isDone bool) {
+	g := t.targetOf(r)
+	upTo = never
+	isDone = true
+	for h := range t.held.all(r) {
+		if t.held.sourceOf(h) != t.current {
+			continue
+		}
+		sc := g.find(t.current, h.time)
+		if sc != nil && !t.mayHaveUnseenScrapes(r, sc) {
+			t.judgeCurrent(g, sc)
+		}
+		switch {
+		case sc == nil, sc.state == good, sc.verdict == taken:
+			upTo = h.time + 1
+		case sc.verdict == open: // the later ones wait behind it
+			if isDone {
+				awaits = ownScrape{r.target, sc.time}
+			}
+			return upTo, awaits, false
+		case sc.state == unknown: // it is skipped, but its scrape may yet turn out to be a good one
+			isDone = false
+		default: // a standby has contradicted it, and it waits for its replacement
+		}
+	}
+	return upTo, awaits, isDone
+}
+
+// undecidedScrapes remembers, for one pass over the postponed series, which scrapes cannot get a verdict yet.
+type undecidedScrapes struct {
+	table      *Table
+	known      map[ownScrape]bool
+	last       ownScrape // neighbours in the list are usually of one scrape
+	lastResult bool
+}
+
+func (u *undecidedScrapes) contains(id ownScrape) bool {
+	if id == (ownScrape{}) {
+		return false
+	}
+	if id == u.last {
+		return u.lastResult
+	}
+	result, isKnown := u.known[id]
+	if !isKnown {
+		if u.known == nil {
+			u.known = map[ownScrape]bool{}
+		}
+		result = u.table.isUndecided(id)
+		u.known[id] = result
+	}
+	u.last = id
+	u.lastResult = result
+	return result
+}
+
+// isUndecided reports whether judgeCurrent would leave a scrape without a verdict.
+func (t *Table) isUndecided(id ownScrape) bool {
+	g := &t.targets.list[id.target]
+	sc := g.find(t.current, id.time)
+	if sc == nil || sc.verdict != open {
+		return false
+	}
+	return sc.state == unknown || sc.state == failed && t.crossCheck(g, sc) == undecided
+}
