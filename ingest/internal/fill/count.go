@@ -12,10 +12,20 @@ import (
 // written. Whether it is covered is a fact about the log, which this file finds out.
 
 func (t *Table) usualIntervalOf(r *row) int64 {
-	if r.has(hasOwnTimes) {
-		return cmp.Or(t.intervalOf(r), holes.PresumedInterval)
+	if !r.has(hasOwnTimes) {
+		return t.targetOf(r).interval()
 	}
-	return t.targetOf(r).interval()
+	if t.mayBeOfSlowJob(r) {
+		return slowestInterval
+	}
+	return cmp.Or(t.intervalOf(r), holes.PresumedInterval)
+}
+
+// mayBeOfSlowJob reports whether a series has no interval yet, and is of a target that the current source sends without `up`.
+// A fill between two scrapes of a slow job would keep the table from ever learning its interval.
+func (t *Table) mayBeOfSlowJob(r *row) bool {
+	g := t.targetOf(r)
+	return r.step == 0 && !r.has(isRule|isAlert) && g.isNamed && !g.hasScrapes() && g.newestOwn != never
 }
 
 // outcomeOfDropped returns the outcome of a held sample that is not written. next is the current source's next sample,

@@ -195,7 +195,7 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 		}
 	}
 	// The current source's interval counts where it has the series, and the pause after a marker is no interval.
-	if followsOwn && r.has(hasOwnTimes) && !r.has(isOfCurrent|isSeenEnded) {
+	if followsOwn && r.has(hasOwnTimes) && !r.has(isSeenEnded) && (!r.has(isOfCurrent) || t.mayBeOfSlowJob(r)) {
 		r.setStep(s.Time - r.seen)
 	}
 	if s.Time > r.seen || from != r.seenBy { // a retry must not set it back

@@ -65,7 +65,7 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	g.reviewUnknownInterval(t.clock)
 	d := delay{interval: g.interval()}
 	if !g.hasScrapes() {
-		d.interval = cmp.Or(t.intervalOf(r), d.interval)
+		d.interval = t.usualIntervalOf(r)
 	}
 	d.due = horizon.dueUpTo(d.interval)
 	d.overdue = d.due - t.held.requests[h.request].scraped

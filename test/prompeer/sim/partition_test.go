@@ -135,4 +135,10 @@ var ofLongHistories = map[string]scenario{
 			time.Sleep(2 * slowInterval)
 		}
 	},
+	"a healthy pair without up has a slow job": func(w *world, _ *setup) {
+		g := w.addPair(2, apps(1, time.Minute)...)
+		g.keeps = keepsNoReport
+		w.addSlowJob(g, 6)
+		w.script = func() { time.Sleep(2 * slowInterval) }
+	},
 }
