@@ -14,21 +14,23 @@ import (
 // heldOfTarget sums up the held samples of a target.
 type heldOfTarget struct {
 	count int
-	// earliest is the oldest time that has counted for the delay of one of them since count was last zero. It is never
-	// if one may be due whatever its time.
-	earliest int64
+	// The other fields cover all samples that were held since count was last zero.
+	earliest       int64 // the oldest time that counts for the delay of one
+	earliestMarker int64 // the time of the oldest stale marker, or forever; see isOvertakenEnd
+	hasOwn         bool  // one is of the current source; see hasExpiredOwn
 }
 
 // countHeld counts a held sample for its target.
 func (t *Table) countHeld(g *target, h *held) {
 	rq := &t.held.requests[h.request]
-	at := min(h.time, rq.scraped)
-	if h.kind == wire.StaleMarker || rq.own != nil { // see isOvertakenEnd and hasExpiredOwn
-		at = never
+	if g.held.count == 0 {
+		g.held = heldOfTarget{earliest: forever, earliestMarker: forever}
 	}
-	if g.held.count == 0 || at < g.held.earliest {
-		g.held.earliest = at
+	g.held.earliest = min(g.held.earliest, h.time, rq.scraped)
+	if h.kind == wire.StaleMarker {
+		g.held.earliestMarker = min(g.held.earliestMarker, h.time)
 	}
+	g.held.hasOwn = g.held.hasOwn || rq.own != nil
 	g.held.count++
 }
 
@@ -57,10 +59,18 @@ func (h Horizon) dueUpTo(interval int64) int64 {
 	return h.Usual - min(interval, interval/2+holes.PresumedInterval/2)
 }
 
-// mayHaveDue is false if the current source is not yet overdue for any held sample of a target.
-func (g *target) mayHaveDue(horizon Horizon) bool {
+func isTakenFill(sc *scrape) bool { return isTaken(sc) && sc.has(isFill) }
+
+// mayHaveDueOf is false if the current source is not yet overdue for any held sample of a target.
+func (t *Table) mayHaveDueOf(g *target, horizon Horizon) bool {
 	if g.held.count == 0 {
 		return false
+	}
+	if g.held.hasOwn && t.hasOldOwn() {
+		return true
+	}
+	if g.held.earliestMarker != forever && g.after(g.held.earliestMarker, isTakenFill) != nil {
+		return true
 	}
 	if !g.hasScrapes() { // each series has an interval of its own
 		return g.held.earliest <= horizon.Usual
@@ -75,7 +85,7 @@ func (t *Table) mayHaveDue(horizon Horizon) bool {
 		return false
 	}
 	for i := range t.targets.list {
-		if t.targets.list[i].mayHaveDue(horizon) {
+		if t.mayHaveDueOf(&t.targets.list[i], horizon) {
 			return true
 		}
 	}

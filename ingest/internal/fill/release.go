@@ -39,7 +39,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 			return t.fills, false
 		}
 		for r := &t.rows[t.sweepAt]; r.held != 0; {
-			if !judgesAll && !t.targetOf(r).mayHaveDue(horizon) {
+			if !judgesAll && !t.mayHaveDueOf(t.targetOf(r), horizon) {
 				break
 			}
 			isRemoved := t.settleOldest(r, &on)
