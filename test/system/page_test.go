@@ -28,7 +28,8 @@ func TestPageInABrowserIsNeverOlderThanItSays(t *testing.T) {
 	for _, other := range r.Others(n) {
 		other.Kill()
 	}
-	browser.WaitFor(headline, "Writes are rejected")
+	browser.WaitFor(headline, "rejects writes")
+	browser.WaitFor("document.body.innerText", "Writes are rejected")
 	browser.WaitFor("document.body.innerText", "unknown") // the state of the destination
 	expect.Equal(t, "the uptime is still open", browser.Evaluate(uptimeIsOpen), "true")
 	browser.WaitFor(colours, "critical 🔴 c8283a")
@@ -44,7 +45,7 @@ func TestPageInABrowserIsNeverOlderThanItSays(t *testing.T) {
 	for _, other := range r.Others(n) {
 		other.Start()
 	}
-	browser.WaitFor(headline, "Writes are accepted")
+	browser.WaitFor("document.body.innerText", "Writes are accepted")
 	expect.Equal(t, "the uptime is still open", browser.Evaluate(uptimeIsOpen), "true")
 
 	browser.Open(entry)
