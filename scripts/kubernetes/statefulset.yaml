@@ -20,7 +20,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 120   # a leader waits up to cluster.election_timeout for a successor
       containers:
         - name: highlander
           image: highlander

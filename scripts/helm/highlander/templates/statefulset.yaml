@@ -41,7 +41,7 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       {{- include "highlander.podSettings" . | nindent 6 }}
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 120   # a leader waits up to cluster.election_timeout for a successor
       containers:
         - name: highlander
           {{- include "highlander.containerSettings" . | nindent 10 }}
