@@ -6,11 +6,12 @@
 //	Run       find, start or join a cluster                                  bootstrap.go
 //	          run Raft on the log, snapshots, term and vote                  instance.go, snapshots.go, raft_transport.go, raftstore/
 //	          while this node leads, run the leader's work under a context   leadership.go
+//	          hand over, and then exit, if that work does not end            stuck.go
 //
 //	Propose      write an entry; its outcome is known or ErrUncertain        propose.go
 //	Leadership   does this node still lead? Which answer to use when         leadership.go
 //	Nodes        the status of all nodes                                     poll.go, requests.go, contact.go
-//	Join, Leave, Remove, TransferLeadership; votes for new nodes             membership.go
+//	Join, Leave, Remove, TransferLeadership; votes for new nodes             membership.go, transfer.go
 //	SplitNodes   nodes that follow another leader                            split.go
 //	Recover      make the last node of a lost majority a cluster of one      recover.go
 //	PeekSnapshot, WriteSnapshot, WriteVote: files of a stopped node          stopped.go
@@ -44,6 +45,7 @@
 //	CLU-6  The leader's work begins after every earlier entry is applied, and has ended before the next leadership begins.
 //	CLU-7  ErrNotLeader means that a proposal was certainly not committed. Every other error wraps ErrUncertain.
 //	CLU-8  Confirm returns nil only if no other leader had been elected when it was called. It writes nothing.
+//	CLU-9  A node whose work as a former leader does not end gives away each new leadership, and calls Fatal after 90 s.
 //
 // The reasons are in DECISIONS.md.
 package cluster

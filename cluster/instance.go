@@ -20,7 +20,10 @@ import (
 // instance.
 var errRestart = errors.New("raft starts again")
 
-const stopTimeout = 3 * time.Second
+const (
+	stopTimeout = 3 * time.Second
+	rpcTimeout  = 3 * time.Second
+)
 
 // instance is Raft while it runs under one identity. A node that moves to another cluster gets a new instance.
 type instance struct {
@@ -36,6 +39,7 @@ type instance struct {
 	leading         atomic.Pointer[Leadership]
 	cancel          context.CancelCauseFunc
 	proposalsClosed atomic.Bool // the instance takes no further proposals, because it ends soon
+	isStuck         atomic.Bool // a task of the previous leadership is overdue
 }
 
 func newInstance(n *Node, own Identity) *instance {
@@ -117,7 +121,7 @@ func (i *instance) checkCandidateRoom() error {
 	return err
 }
 
-// failNode ends a node whose disk cannot be trusted any more. First it closes Raft's connections, so that the node sends no more answers to
+// failNode ends a node that is stuck, or whose disk has failed. First it closes Raft's connections, so that the node sends no more answers to
 // other nodes.
 func (i *instance) failNode(err error) {
 	i.layer.Close()
@@ -158,7 +162,7 @@ func (i *instance) startRaft() (err error) {
 	}
 	config := i.raftConfig()
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: i.layer, Logger: config.Logger, MaxPool: 4, Timeout: 3 * time.Second,
+		Stream: i.layer, Logger: config.Logger, MaxPool: 4, Timeout: rpcTimeout,
 		MaxRPCsInFlight: 1, // no pipeline: it can block for ever after a follower has refused entries
 	})
 	filtered := &raftTransport{NetworkTransport: network, instance: i, passed: make(chan raft.RPC)}

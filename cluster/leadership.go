@@ -11,7 +11,6 @@ import (
 )
 
 const (
-	transferAttempts = 3
 	questionInterval = 10 * time.Millisecond // pause after the voters were asked for their terms
 	questionTimeout  = 2 * time.Second       // how long the voters may take to answer: one may hang
 	// lateAnswers is how long the remaining voters may still answer after a majority has answered. A cancelled HTTP request closes its
@@ -41,13 +40,13 @@ func (i *instance) watchLeadership(ctx context.Context, lead func(context.Contex
 	for {
 		select {
 		case elected := <-i.notify:
-			i.endLeadership(current, errLeadershipLost)
+			elected = i.endLeadership(current, errLeadershipLost, elected)
 			current = nil
 			if elected {
 				current = i.beginLeadership(ctx, lead)
 			}
 		case <-ctx.Done():
-			i.endLeadership(current, context.Cause(ctx))
+			i.endLeadership(current, context.Cause(ctx), false)
 			return
 		}
 	}
@@ -77,18 +76,20 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 	return l
 }
 
-// endLeadership ends a Leadership and waits until all its work has ended. l may be nil.
-func (i *instance) endLeadership(l *Leadership, cause error) {
+// endLeadership ends a Leadership and waits until all its work has ended. l may be nil. The node may be elected or deposed
+// during the wait, so endLeadership returns the latest value of elected.
+func (i *instance) endLeadership(l *Leadership, cause error, elected bool) bool {
 	if l == nil {
-		return
+		return elected
 	}
 	led := i.leading.Swap(nil) != nil
 	l.end(cause)
-	<-l.done
+	elected = i.awaitTasks(l, elected)
 	i.leading.Store(nil) // beginLeadership may have set i.leading after the call of Swap
 	if led {
 		i.node.logger.Info("this node no longer leads", "term", i.raft.CurrentTerm(), "err", cause)
 	}
+	return elected
 }
 
 // renewLease asks a majority several times per heartbeat timeout whether this node still leads. Lease uses the time of the last
@@ -107,45 +108,6 @@ func (l *Leadership) renewLease() {
 			l.verified.Store(&asked)
 		}
 	}
-}
-
-// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, the first attempt goes to
-// a warm voter. Otherwise Raft chooses the voter that has the most entries.
-func (i *instance) transferLeadership(ctx context.Context, to *member) error {
-	var err error
-	for attempt := range transferAttempts {
-		future := i.raft.LeadershipTransfer
-		to := to
-		if to == nil && attempt == 0 {
-			to = i.warmVoter()
-		}
-		if to != nil {
-			future = func() raft.Future { return i.raft.LeadershipTransferToServer(serverID(to.Peer), to.RaftAddress()) }
-		}
-		if err = awaitFuture(ctx, future()); err == nil || i.raft.State() != raft.Leader {
-			return nil
-		}
-	}
-	return fmt.Errorf("transfer leadership: %w", err)
-}
-
-// warmVoter returns another voter that has caught up and is warm, if some other is not. Otherwise it returns nil.
-func (i *instance) warmVoter() (warm *member) {
-	statuses := i.node.poller.last.Load().statuses
-	hasCold := false
-	for _, m := range votersOf(i.members()) {
-		switch {
-		case m.UUID == i.own.UUID:
-		case statuses[m.UUID].Info.IsWarm && i.node.poller.hasCaughtUp(m.UUID):
-			warm = &m
-		default:
-			hasCold = true
-		}
-	}
-	if !hasCold {
-		return nil
-	}
-	return warm
 }
 
 // A leader may have been replaced without knowing it. There are three ways to ask whether this node leads:

@@ -152,8 +152,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		close(n.done)
 		return nil
 	}
-	if i := n.current.Load(); i != nil && n.IsLeader() && len(votersOf(i.members())) > 1 {
-		if err := i.transferLeadership(ctx, nil); err != nil {
+	if i := n.current.Load(); i != nil && i.raft.State() == raft.Leader && len(votersOf(i.members())) > 1 {
+		if err := i.handOver(ctx); err != nil {
 			n.logger.Warn("cannot transfer the leadership before the shutdown; the other nodes elect a new leader", "err", err)
 		}
 	}
@@ -211,7 +211,7 @@ func (n *Node) Ready() error {
 		}
 		return errors.New("no leader is known")
 	}
-	if since := time.Since(i.raft.LastContact()); since > 3*n.opts.HeartbeatTimeout {
+	if since := time.Since(i.raft.LastContact()); since > max(3*n.opts.HeartbeatTimeout, n.opts.ElectionTimeout) {
 		return fmt.Errorf("no contact with the leader for %s", since.Round(time.Millisecond))
 	}
 	applied, want := i.raft.AppliedIndex(), n.poller.last.Load().leaderCommits[0]

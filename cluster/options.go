@@ -48,7 +48,8 @@ type Options struct {
 	Insecure         bool     // without TLS, everybody who can connect may speak as a node
 
 	// Log holds the entries. It refuses entries that leave a gap. If a write of Log or CheckFollowerRoom hangs, they must end the process
-	// themselves, unless Node.IsIrreplaceable.
+	// themselves, unless Node.IsIrreplaceable. If Log has a method Stalled() time.Duration, no task counts as stuck while that is
+	// positive.
 	Log raft.LogStore
 	FSM StateMachine
 	// Floor returns the retention floor: the lowest index that is still needed.
@@ -79,8 +80,8 @@ type Options struct {
 	// ElectionTimeout, if it is longer than HeartbeatTimeout, takes its place in Raft, and half of it that of LeaseTimeout.
 	// Leadership.Lease keeps HeartbeatTimeout, so it stays true among nodes with different values.
 	ElectionTimeout time.Duration
-	// Fatal is called once when the disk fails or hangs, or the log is damaged. By then the node sends nothing more to other nodes. Run
-	// returns the same error.
+	// Fatal is called once when the disk fails or hangs, the log is damaged, or the work of a former leadership does not end. By then the
+	// node sends nothing more to other nodes. Run returns the same error.
 	Fatal func(error)
 
 	seams seams

@@ -63,6 +63,9 @@ func (t *raftTransport) passRPC(rpc raft.RPC) {
 		}
 	case *raft.TimeoutNowRequest: // the leader wants this node to ask for votes
 		refusal = t.instance.checkCandidateRoom()
+		if t.instance.isStuck.Load() {
+			refusal = errStuck
+		}
 	case *raft.InstallSnapshotRequest:
 		if refusal = t.instance.store.CheckReceived(request.LastLogIndex, request.LastLogTerm); refusal != nil {
 			_, _ = io.Copy(io.Discard, rpc.Reader) // read the snapshot to its end, because the next RPC follows on the same connection

@@ -32,7 +32,8 @@
 //
 //   - SRV-1: a node sends to destinations and elects sources only while its function lead runs.
 //   - SRV-2: an orderly stop rejects new writes first, then finishes those in flight, then commits cursors and
-//     counters, then gives leadership away. Each step is bounded, so a stop takes less than 3 s whatever hangs.
+//     counters, then gives leadership away. Each step is bounded, so a stop takes less than 3 s, plus a raised
+//     cluster.election_timeout. Only a stuck task of the leader delays it further, until CLU-9 ends the process.
 //   - SRV-3: the web port changes nothing but by writes (and reload, where enabled). Admin commands come over the
 //     unix socket, or over the cluster port from a member that was asked there.
 //   - SRV-4: a reload takes effect whole or not at all.

@@ -14,9 +14,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 	"github.com/highlander-io/highlander/cmd/internal/node/gate"
 	"github.com/highlander-io/highlander/cmd/internal/node/loop"
+	"github.com/highlander-io/highlander/config"
 )
 
-// Limits for the steps of a stop. Together they stay below the 3 s that SRV-2 promises.
+// Limits for the steps of a stop. Together they stay below the 3 s that SRV-2 promises with the default election timeout.
 const (
 	drainTimeout    = 600 * time.Millisecond
 	quiesceTimeout  = 400 * time.Millisecond
@@ -25,6 +26,12 @@ const (
 	farewellTimeout = 200 * time.Millisecond
 	stopTimeout     = drainTimeout + quiesceTimeout + leadTimeout + shutdownTimeout + farewellTimeout
 )
+
+// transferTimeout returns how long a node that stops may take to transfer the leadership. If it gave up sooner than Raft does,
+// the other nodes would wait out an election timeout before they accept writes again.
+func transferTimeout(c *config.Config) time.Duration {
+	return max(shutdownTimeout, time.Duration(c.Cluster.ElectionTimeout))
+}
 
 // Run serves until ctx ends or something fails, then stops in order and closes everything. Its error is nil after an orderly stop.
 func (s *Server) Run(ctx context.Context) error {
@@ -131,7 +138,7 @@ func (s *Server) stop() error {
 		{"write requests", drainTimeout, s.ingest.Drain},
 		{"deliveries", quiesceTimeout, s.egress.Quiesce},
 		{"tasks of the leader", leadTimeout, s.stopLeading},
-		{"raft", shutdownTimeout, s.node.Shutdown}, // if Shutdown takes longer, Run still waits for its end
+		{"raft", transferTimeout(s.Config()), s.node.Shutdown}, // if Shutdown takes longer, Run still waits for its end
 	} {
 		if err := runWithin(step.limit, step.run); err != nil {
 			s.logger.Warn("a step of the shutdown took too long; the shutdown continues, and no accepted sample is lost", "step", step.name, "err", err)

@@ -24,6 +24,7 @@ import (
 //	any-identity   accept connections of Raft that are meant for another node
 //	clock=FILE     set the wall clock ahead by the whole number of seconds in FILE, which may change at any time
 //	next-level     be a later version, which supports one more feature level and writes its new entries
+//	stuck-task     run a task as the leader that never returns
 const seamsVariable = "HIGHLANDER_SEAMS"
 
 func init() { equip = readSeamsFromEnvironment }
@@ -49,6 +50,8 @@ func readSeamsFromEnvironment(o *Options) error {
 		case "next-level":
 			fsm.SupportNextLevel()
 			o.seams.lead = writeEntriesOfNextLevel
+		case "stuck-task":
+			o.seams.lead = func(context.Context, *Server) error { select {} }
 		default:
 			return fmt.Errorf("%s: unknown seam %q", seamsVariable, seam)
 		}

@@ -2,6 +2,7 @@ package system
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -47,4 +48,26 @@ func TestPausesOfABusyMachine(t *testing.T) {
 			return expect.ErrorUnless(isReported(), "it is not reported")
 		})
 	})
+}
+
+// With a long election timeout, a leader that stops waits for followers that pause. Otherwise they would notice only after
+// that timeout that it is gone, and would hold an election.
+func TestLeaderThatStopsWaitsForPausedFollowers(t *testing.T) {
+	r := harness.NewRig(t, 3).Set("cluster", "election_timeout", "12s").Start()
+	current, _ := r.Pair()
+	leader, followers := r.Leader(), r.Followers()
+	for _, n := range followers {
+		n.Pause()
+	}
+	began := time.Now()
+	expect.NoError(t, leader.Process.Signal(syscall.SIGTERM))
+	time.Sleep(3 * time.Second)
+	for _, n := range followers {
+		n.Resume()
+	}
+	current.WaitAccepted(10)
+	t.Logf("writes are accepted again after %s", time.Since(began).Round(100*time.Millisecond))
+	expect.Equal(t, "exit code", expect.Value(leader.Process.WaitExit(expect.Patience)), 0)
+	expect.Equal(t, "the transfer has failed", strings.Contains(leader.Process.Output(), "cannot transfer the leadership"), false)
+	r.Start().Finish()
 }

@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	transferAttempts  = 3
+	successorInterval = 5 * time.Millisecond // how often a node that stops checks whether its successor is elected
+)
+
+// handOver transfers the leadership of a node that is about to stop, and waits for the election that follows. The
+// successor may need this node's vote, and a failed election is repeated only after an election timeout.
+func (i *instance) handOver(ctx context.Context) error {
+	term := i.term()
+	if err := i.transferLeadership(ctx, nil); err != nil {
+		return err
+	}
+	if i.term() == term {
+		return nil // this node has lost its majority, so there is no election to wait for
+	}
+	for {
+		if _, leader := i.raft.LeaderWithID(); leader != "" {
+			return nil
+		}
+		if !sleep(ctx, successorInterval) {
+			return fmt.Errorf("wait for the election of a successor: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, any voter will do.
+func (i *instance) transferLeadership(ctx context.Context, to *member) error {
+	var err error
+	for attempt, failures := 0, 0; failures < transferAttempts; attempt++ {
+		began := time.Now()
+		err = awaitFuture(ctx, i.startTransfer(cmp.Or(to, i.chooseSuccessor(attempt))))
+		if err == nil || i.raft.State() != raft.Leader {
+			return nil
+		}
+		// With a long election timeout, followers may pause for longer than an RPC waits. Such attempts do not count.
+		// If the followers stay silent, Raft steps down after half an election timeout.
+		if to != nil || time.Since(began) < rpcTimeout {
+			failures++
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return fmt.Errorf("transfer leadership: %w", err)
+}
+
+// startTransfer lets Raft choose the voter with the most entries if to is nil.
+func (i *instance) startTransfer(to *member) raft.Future {
+	if to == nil {
+		return i.raft.LeadershipTransfer()
+	}
+	return i.raft.LeadershipTransferToServer(serverID(to.Peer), to.RaftAddress())
+}
+
+// chooseSuccessor prefers a warm voter in the first attempt. Later attempts go through the voters that have caught up,
+// because Raft would choose one that refuses or hangs every time. It returns nil to leave the choice to Raft.
+func (i *instance) chooseSuccessor(attempt int) *member {
+	if attempt == 0 {
+		return i.warmVoter()
+	}
+	voters := slices.DeleteFunc(votersOf(i.members()), func(m member) bool { return !i.node.poller.hasCaughtUp(m.UUID) })
+	if len(voters) == 0 {
+		return nil
+	}
+	return &voters[attempt%len(voters)]
+}
+
+// warmVoter returns another voter that has caught up and is warm, if some other is not. Otherwise it returns nil.
+func (i *instance) warmVoter() (warm *member) {
+	statuses := i.node.poller.last.Load().statuses
+	hasCold := false
+	for _, m := range votersOf(i.members()) {
+		switch {
+		case m.UUID == i.own.UUID:
+		case statuses[m.UUID].Info.IsWarm && i.node.poller.hasCaughtUp(m.UUID):
+			warm = &m
+		default:
+			hasCold = true
+		}
+	}
+	if !hasCold {
+		return nil
+	}
+	return warm
+}
