@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -12,10 +11,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/node/logqueue"
+	"github.com/highlander-io/highlander/cmd/internal/node/memory"
 	"github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 )
@@ -184,7 +183,8 @@ func runNode(c *invocation) error {
 	for _, w := range options.Config.Warnings() {
 		logger.Warn("the configuration has a warning", "warning", w.String())
 	}
-	limitMemory(logger)
+	stopFollowing := memory.Follow(logger)
+	defer stopFollowing()
 	if len(options.Config.RemoteWrite) == 0 {
 		logger.Warn("remote_write is missing: this node cannot deliver; while the cluster has no destination, writes get 503")
 	}
@@ -226,18 +226,5 @@ func (c *invocation) runServer(ctx context.Context, options server.Options, hang
 		case err := <-ended:
 			return err
 		}
-	}
-}
-
-// limitMemory sets GOMEMLIMIT to nine tenths of the cgroup's memory limit, unless the environment sets it. Near GOMEMLIMIT the garbage
-// collector works more often. Without it, the kernel could kill the process.
-func limitMemory(logger *slog.Logger) {
-	limit, err := memlimit.Set()
-	switch {
-	case errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
-	case err != nil:
-		logger.Warn("cannot read the memory limit of the cgroup; set GOMEMLIMIT", "err", err)
-	case limit < math.MaxInt64:
-		logger.Info("GOMEMLIMIT is set from the memory limit of the cgroup", "gomemlimit_bytes", limit)
 	}
 }

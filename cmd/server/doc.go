@@ -11,6 +11,7 @@
 //	text, loop  numbers and durations for people; periodic work
 //	legacy      converts a data directory of release 0.1.0
 //	datadir     whether this build knows the format of a data directory
+//	memory      how much memory the process may use
 //	repair      rebuilds a damaged data directory
 //	api         the data that a node exchanges with the command line; aliases.go exports it
 //	deprecated  the metrics and JSON fields of release 0.1.0

@@ -1,27 +1,18 @@
 package server
 
 import (
-	"runtime/debug"
-	"sync"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
+	"github.com/highlander-io/highlander/cmd/internal/node/memory"
 	"github.com/highlander-io/highlander/config"
 )
 
-// machineMemory is zero if it is not known.
-var machineMemory = sync.OnceValue(func() int64 {
-	bytes, _ := memlimit.FromSystem()
-	return int64(bytes)
-})
-
 func (s *Server) regroupBytes() int64 {
-	return spareMemory(s.Config(), debug.SetMemoryLimit(-1), machineMemory())
+	budget := memory.Current()
+	return spareMemory(s.Config(), budget.Own, budget.Shared)
 }
 
-// spareMemory returns what is left for regrouping when the node, its fills and a burst of requests have theirs. limit is
-// GOMEMLIMIT, which follows a container's limit. Without one, Prometheus may need most of the machine.
-func spareMemory(c *config.Config, limit, machine int64) int64 {
+// spareMemory returns what is left for regrouping when the node, its fills and a burst of requests have theirs. Without a
+// limit of its own, the node takes only a share, because Prometheus may need most of the machine or the slice.
+func spareMemory(c *config.Config, own, shared int64) int64 {
 	const (
 		nodeBytes    = 192 * config.MiB
 		burstFactor  = 3 // until the garbage collector has freed the requests
@@ -29,8 +20,8 @@ func spareMemory(c *config.Config, limit, machine int64) int64 {
 	)
 	requests := max(6*c.Web.MaxBodyBytes, 128*config.MiB)
 	reserved := int64(nodeBytes + burstFactor*requests + c.Sources.FillMaxBytes)
-	if limit <= machine {
-		return max(limit-reserved, 0)
+	if own <= shared {
+		return max(own-reserved, 0)
 	}
-	return max(min(machine/machineShare, machine-reserved), 0)
+	return max(min(shared/machineShare, shared-reserved), 0)
 }

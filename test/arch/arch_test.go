@@ -33,7 +33,7 @@ var shared = [][]string{{"text"}, {"api"}, {"proof"}}
 
 // nodeParts orders the packages below cmd/internal/node. Each imports only the shared ones, and earlier layers.
 var nodeParts = [][]string{
-	{"loop", "logqueue", "legacy"}, {"datadir"}, {"disk", "deprecated", "lease", "repair", "traffic", "unattended", "uptime"},
+	{"loop", "logqueue", "legacy"}, {"datadir", "memory"}, {"disk", "deprecated", "lease", "repair", "traffic", "unattended", "uptime"},
 	{"gate"}, {"problems"}, {"status"}, {"web", "admin"},
 }
 
@@ -83,8 +83,8 @@ func mayImportPart(from, part string) bool {
 	case "cmd/server":
 		return folder != "tools/"
 	case "cmd/highlander":
-		// It sets up the logger of a node, and reads the directory of a stopped one.
-		return folder != "node/" || path.Base(part) == "logqueue" || path.Base(part) == "datadir"
+		// It sets up the logger and the memory limit of a node, and reads the directory of a stopped one.
+		return folder != "node/" || slices.Contains([]string{"logqueue", "memory", "datadir"}, path.Base(part))
 	}
 	ownFolder, ownLayer := placeOf(from)
 	if folder == ownFolder {

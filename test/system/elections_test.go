@@ -53,6 +53,7 @@ func TestPausesOfABusyMachine(t *testing.T) {
 // With a long election timeout, a leader that stops waits for followers that pause. Otherwise they would notice only after
 // that timeout that it is gone, and would hold an election.
 func TestLeaderThatStopsWaitsForPausedFollowers(t *testing.T) {
+	harness.OnlyForRelease(t)
 	r := harness.NewRig(t, 3).Set("cluster", "election_timeout", "12s").Start()
 	current, _ := r.Pair()
 	leader, followers := r.Leader(), r.Followers()
