@@ -5,16 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -26,6 +23,7 @@ func initCommand(p *program) *cli.Command {
 		Name: "init", ArgsUsage: "NAME=HOST...", Usage: "write a folder for each node, with its configuration and certificates",
 		Description: "HOST is where the other nodes reach the node, with :PORT if its cluster port is not 6746. Loopback addresses make\n" +
 			"a cluster on this machine. Nothing is overwritten. To add a node, run the command again in the same directory.\n" +
+			"The command also writes haproxy.cfg, for an HAProxy on the machine of each Prometheus server.\n" +
 			"\n" +
 			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts.example/api/v1/write",
 		Flags: []cli.Flag{
@@ -58,11 +56,18 @@ func initCluster(c *invocation) error {
 	if err != nil {
 		return err
 	}
+	proxy, err := planHAProxy(plan)
+	if err != nil {
+		return err
+	}
+	if proxy.isNew {
+		files = append(files, proxy.file)
+	}
 	if err := writeNewFiles(files); err != nil {
 		return err
 	}
 	c.warnOfPlan(plan)
-	c.printNextSteps(plan)
+	nextSteps{out: c.out, plan: plan, proxy: proxy}.print()
 	return nil
 }
 
@@ -173,68 +178,4 @@ func (c *invocation) warnOfPlan(plan *clusterPlan) {
 	if len(cfg.RemoteWrite) == 0 {
 		fmt.Fprintln(c.errOut, "warning: there is no destination, so writes are rejected; add one under remote_write in each file")
 	}
-}
-
-// printNextSteps says what to copy where, and what to start.
-func (c *invocation) printNextSteps(plan *clusterPlan) {
-	out, first := c.out, plan.added[0]
-	pathOf := func(parts ...string) string {
-		return text.ShellWord(filepath.Join(append([]string{plan.dir}, parts...)...))
-	}
-	var folders []string
-	for _, n := range plan.added {
-		folders = append(folders, pathOf(n.name)+"/")
-	}
-	fmt.Fprintf(out, "Wrote %s. Keep this directory to add nodes later. %s belongs on no node.\n\n",
-		text.List(folders), pathOf("ca.key"))
-	if first.isLocal() {
-		fmt.Fprintln(out, "Start each node on this machine:")
-		for _, n := range plan.added {
-			fmt.Fprintf(out, "  highlander run --config.file %s\n", pathOf(n.name, nodeFile))
-		}
-		fmt.Fprintf(out, "\nSee the cluster:\n  highlander status --config.file %s\n", pathOf(first.name, nodeFile))
-	} else {
-		fmt.Fprintln(out, "Copy each folder to its machine:")
-		for _, n := range plan.added {
-			fmt.Fprintf(out, "  scp -r %s %s\n", pathOf(n.name), text.ShellWord(net.JoinHostPort(n.host(), "")))
-		}
-		fmt.Fprintln(out, "\nStart each node there, with the package installed:")
-		for _, n := range plan.added {
-			fmt.Fprintf(out, "  sudo install -m 640 -g highlander -t /etc/highlander %s/* && "+
-				"sudo systemctl enable --now highlander\n", n.name)
-		}
-		fmt.Fprintf(out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
-			packagedData, first.name, nodeFile)
-		fmt.Fprintf(out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
-	}
-	if len(plan.existing) > 0 {
-		fmt.Fprintf(out, "\nNew nodes join by themselves. Then set cluster.join on the other nodes, and reload them:\n"+
-			"  join: [%s]\n", strings.Join(quoteAll(plan.addresses()), ", "))
-		fmt.Fprintln(out, "That list comes from the folders here. Check it against `highlander cluster status`, and take removed nodes\n"+
-			"out of it, also in the new files.")
-		fmt.Fprintln(out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
-		for _, n := range plan.added {
-			fmt.Fprintf(out, "    - url: http://%s/api/v1/write?highlander_group=GROUP&highlander_source=SOURCE&highlander_path=%s\n",
-				n.web, n.name)
-		}
-		fmt.Fprintln(out, "If they write through HAProxy, give it the new address instead.")
-		return
-	}
-	fmt.Fprintln(out, "\nLet each Prometheus write to every node; the second one of a pair has highlander_source=b:\n  remote_write:")
-	for _, n := range plan.added {
-		path := "&highlander_path=" + n.name
-		if len(plan.added) == 1 {
-			path = ""
-		}
-		fmt.Fprintf(out, "    - url: http://%s/api/v1/write?highlander_group=prod&highlander_source=a%s\n", n.web, path)
-	}
-	fmt.Fprintln(out, "Cheaper: scripts/haproxy.cfg on each server's own machine, and one entry without highlander_path. See docs/clusters.md.")
-}
-
-func quoteAll(texts []string) []string {
-	quoted := make([]string, len(texts))
-	for i, s := range texts {
-		quoted[i] = strconv.Quote(s)
-	}
-	return quoted
 }

@@ -36,11 +36,11 @@ func TestClusterInit(t *testing.T) {
 	p := newTestProgram()
 	p.check(t, threeNodes, exitDone)
 	said := p.out.String()
-	for _, want := range []string{"scp -r n1 10.0.0.1:\n", "scp -r n3 '[fd00::3]:'", "-t /etc/highlander n2/* &&"} {
+	for _, want := range []string{"scp -r n1 haproxy.cfg 10.0.0.1:\n", "scp -r n3 haproxy.cfg '[fd00::3]:'", "-t /etc/highlander n2/* &&"} {
 		expect.Equal(t, want+" in "+said, strings.Contains(said, want), true)
 	}
 	expect.Equal(t, "warnings", p.errOut.String(), "")
-	expect.Equal(t, "files", len(readTree(t)), 2+3*4)
+	expect.Equal(t, "files", len(readTree(t)), 3+3*4)
 
 	// A folder works wherever it is copied to.
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -85,6 +85,7 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 		"n1=0.0.0.0":                         "an address that the other nodes can dial",
 		"../n1=10.0.0.1":                     "node.id: expected",
 		"ca=10.0.0.1":                        "the CA has this name",
+		"haproxy.cfg=10.0.0.1":               "HAProxy has this name",
 		"n1=10.0.0.1 n1=10.0.0.2":            "there is a node n1",
 		"n1=10.0.0.1 n2=10.0.0.1":            "a machine for each node",
 		"n1=10.0.0.1 n2=127.0.0.1":           "loopback addresses for all nodes or for none",
@@ -94,6 +95,9 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 	}
 	expect.NoError(t, os.Mkdir("taken", 0o700))
 	refused("n1=10.0.0.1 taken=10.0.0.2", exitFailed, "taken exists")
+	expect.NoError(t, os.WriteFile("haproxy.cfg", nil, 0o600))
+	refused("n1=10.0.0.1", exitFailed, "haproxy.cfg exists, and is not for these nodes")
+	expect.NoError(t, os.Remove("haproxy.cfg"))
 	p.check(t, threeNodes, exitDone)
 	refused("n1=10.0.0.1", exitFailed, "already; nothing was changed")
 	refused("n1=10.0.0.9", exitUsage, "there is a node n1 at 10.0.0.1:6746")

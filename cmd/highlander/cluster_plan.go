@@ -79,7 +79,11 @@ func readPlan(dir string) (*clusterPlan, error) {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		address := cmp.Or(cfg.Cluster.AdvertiseAddress, cfg.Cluster.BindAddress)
-		plan.existing = append(plan.existing, plannedNode{name, address, cfg.Web.ListenAddress})
+		n := plannedNode{name, address, cfg.Web.ListenAddress}
+		if host, port, _ := net.SplitHostPort(n.web); host == "" || net.ParseIP(host).IsUnspecified() {
+			n.web = net.JoinHostPort(n.host(), port)
+		}
+		plan.existing = append(plan.existing, n)
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
 	}
 	return plan, nil
@@ -103,6 +107,9 @@ func parseNode(argument string) (plannedNode, error) {
 	}
 	if slices.Contains([]string{"ca", "ca.crt", "ca.key"}, name) {
 		return n, fmt.Errorf("%s: the CA has this name", argument)
+	}
+	if name == haproxyFile {
+		return n, fmt.Errorf("%s: the configuration of HAProxy has this name", argument)
 	}
 	cfg := config.Default()
 	cfg.Node.ID, cfg.Cluster.AdvertiseAddress = name, n.address

@@ -19,6 +19,7 @@ contents:
   - {src: scripts/highlander.service, dst: /usr/lib/systemd/system/highlander@.service, file_info: {mode: 0644}}
   - {src: scripts/package/highlander-verify.service, dst: /usr/lib/systemd/system/highlander-verify.service, file_info: {mode: 0644}}
   - {src: scripts/package/highlander-verify.timer, dst: /usr/lib/systemd/system/highlander-verify.timer, file_info: {mode: 0644}}
+  - {src: scripts/package/highlander-haproxy.service, dst: /usr/lib/systemd/system/highlander-haproxy.service, file_info: {mode: 0644}}
   - {src: scripts/package/highlander.default, dst: /etc/default/highlander, type: config|noreplace, file_info: {mode: 0644}}
   - {dst: /etc/highlander, type: dir, file_info: {mode: 0750, group: highlander}}
   - src: scripts/package/highlander.yml
@@ -41,5 +42,6 @@ scripts:
 overrides:
   deb:
     recommends: [ca-certificates]
+    suggests: [haproxy]
   rpm:
     depends: [shadow-utils]

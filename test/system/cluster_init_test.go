@@ -34,7 +34,7 @@ func TestClusterFromInit(t *testing.T) {
 		return said
 	}
 	said := initAndStart(3, "n1=127.27.0.1", "n2=127.27.0.2", "n3=127.27.0.3", "--remote-write.url", lts.URL())
-	url := regexp.MustCompile(`http://\S+/api/v1/write`).FindString(said)
+	url := regexp.MustCompile(`http://127\.27\S+/api/v1/write`).FindString(said) // the first path
 	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{url}, Log: log}
 	source.Burst(5)
 	lts.WaitTaken(5 * 20)

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"bytes"
+	_ "embed"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	haproxyFile = "haproxy.cfg"
+	// haproxyDir is where highlander-haproxy.service reads that file.
+	haproxyDir         = "/etc/highlander-haproxy"
+	defaultHAProxyPort = 6747
+)
+
+// haproxyTemplate has the same rules as scripts/haproxy.cfg.
+//
+//go:embed haproxy.cfg.tmpl
+var haproxyTemplate string
+
+// haproxyPlan is the HAProxy that runs beside each Prometheus server.
+type haproxyPlan struct {
+	listen string // the address to which the server writes
+	file   newFile
+	isNew  bool // an existing file stays as it is, because the operator may have edited it
+}
+
+// planHAProxy makes the configuration for all nodes of the plan.
+func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
+	nodes := slices.Concat(plan.existing, plan.added)
+	port := findUnusedPort(nodes, defaultHAProxyPort)
+	proxy := haproxyPlan{listen: loopbackAddress(port), file: newFile{path: filepath.Join(plan.dir, haproxyFile)}}
+	var servers strings.Builder
+	for _, n := range nodes {
+		servers.WriteString("\t" + n.haproxyServer() + "\n")
+	}
+	proxy.file.content = []byte(strings.NewReplacer(
+		"{{listen}}", proxy.listen, "{{stats}}", loopbackAddress(findUnusedPort(nodes, port+1)), "{{servers}}\n", servers.String(),
+	).Replace(haproxyTemplate))
+
+	existing, err := os.ReadFile(proxy.file.path)
+	proxy.isNew = errors.Is(err, fs.ErrNotExist)
+	switch {
+	case proxy.isNew:
+	case err != nil:
+		return proxy, err
+	case len(plan.existing) == 0 && !bytes.Equal(existing, proxy.file.content):
+		return proxy, errors.New(proxy.file.path + " exists, and is not for these nodes; move it away, or use --dir; nothing was changed")
+	}
+	return proxy, nil
+}
+
+// haproxyServer returns the node's line in a backend.
+func (n plannedNode) haproxyServer() string { return "server " + n.name + " " + n.web }
+
+// findUnusedPort returns the first port from the given one on that no node uses. HAProxy may share a machine with any node.
+func findUnusedPort(nodes []plannedNode, port int) int {
+	isUsedBy := func(n plannedNode) bool {
+		suffix := ":" + strconv.Itoa(port)
+		return strings.HasSuffix(n.address, suffix) || strings.HasSuffix(n.web, suffix)
+	}
+	for slices.ContainsFunc(nodes, isUsedBy) {
+		port++
+	}
+	return port
+}
+
+func loopbackAddress(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

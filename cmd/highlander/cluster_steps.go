@@ -1,0 +1,124 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// nextSteps tells the operator what to do with the files of `cluster init`. A release test runs the indented commands.
+type nextSteps struct {
+	out   io.Writer
+	plan  *clusterPlan
+	proxy haproxyPlan
+}
+
+func (s nextSteps) print() {
+	var written []string
+	for _, n := range s.plan.added {
+		written = append(written, s.pathOf(n.name)+"/")
+	}
+	if s.proxy.isNew {
+		written = append(written, s.pathOf(haproxyFile))
+	}
+	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. %s belongs on no node.\n",
+		text.List(written), s.pathOf("ca.key"))
+	if s.isLocal() {
+		s.printLocalStart()
+	} else {
+		s.printStart()
+	}
+	if len(s.plan.existing) > 0 {
+		s.printChanges()
+		return
+	}
+	s.printHAProxy()
+	s.printPaths()
+}
+
+func (s nextSteps) isLocal() bool { return s.plan.added[0].isLocal() }
+
+func (s nextSteps) pathOf(parts ...string) string {
+	return text.ShellWord(filepath.Join(append([]string{s.plan.dir}, parts...)...))
+}
+
+func (s nextSteps) printLocalStart() {
+	fmt.Fprintln(s.out, "\nStart each node on this machine:")
+	for _, n := range s.plan.added {
+		fmt.Fprintf(s.out, "  highlander run --config.file %s\n", s.pathOf(n.name, nodeFile))
+	}
+	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.plan.added[0].name, nodeFile))
+}
+
+func (s nextSteps) printStart() {
+	fmt.Fprintln(s.out, "\nCopy the files to each machine:")
+	for _, n := range s.plan.added {
+		files := s.pathOf(n.name)
+		if len(s.plan.existing) == 0 {
+			files += " " + s.pathOf(haproxyFile)
+		}
+		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, text.ShellWord(net.JoinHostPort(n.host(), "")))
+	}
+	fmt.Fprintln(s.out, "\nStart each node there, with the package installed:")
+	for _, n := range s.plan.added {
+		fmt.Fprintf(s.out, "  sudo install -m 640 -g highlander -t /etc/highlander %s/* && "+
+			"sudo systemctl enable --now highlander\n", n.name)
+	}
+	first := s.plan.added[0]
+	fmt.Fprintf(s.out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
+		packagedData, first.name, nodeFile)
+	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
+}
+
+func (s nextSteps) printHAProxy() {
+	if s.isLocal() {
+		fmt.Fprintf(s.out, "\nStart HAProxy in front of the nodes:\n  haproxy -f %s\n", s.pathOf(haproxyFile))
+	} else {
+		fmt.Fprintf(s.out, "\nStart HAProxy on the machine of each Prometheus server. It needs %s, and the packages highlander and haproxy:\n"+
+			"  sudo install -D -m 644 -t %s %[1]s && sudo systemctl enable --now highlander-haproxy\n", haproxyFile, haproxyDir)
+	}
+	fmt.Fprintf(s.out, "\nAdd this to each server's configuration; the second server of a pair has highlander_source=b:\n"+
+		"  remote_write:\n    - url: %s\n", writeURL(s.proxy.listen, "prod", "a"))
+}
+
+func (s nextSteps) printPaths() {
+	fmt.Fprintln(s.out, "\nOr, without HAProxy, let each server write to every node. See docs/clusters.md for the cost.\n  remote_write:")
+	for _, n := range s.plan.added {
+		path := "&highlander_path=" + n.name
+		if len(s.plan.added) == 1 {
+			path = ""
+		}
+		fmt.Fprintf(s.out, "    - url: %s%s\n", writeURL(n.web, "prod", "a"), path)
+	}
+}
+
+// printChanges says what a running site must change for the added nodes.
+func (s nextSteps) printChanges() {
+	var join []string
+	for _, address := range s.plan.addresses() {
+		join = append(join, strconv.Quote(address))
+	}
+	fmt.Fprintf(s.out, "\nNew nodes join by themselves. Then set cluster.join on the other nodes, and reload them:\n"+
+		"  join: [%s]\n", strings.Join(join, ", "))
+	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and take removed nodes\n"+
+		"out of it, also in the new files.")
+	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to all three backends in %s/%s\n"+
+		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, haproxyFile)
+	for _, n := range s.plan.added {
+		fmt.Fprintf(s.out, "    %s\n", n.haproxyServer())
+	}
+	fmt.Fprintln(s.out, "Then reload it:\n  sudo systemctl reload highlander-haproxy")
+	fmt.Fprintln(s.out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
+	for _, n := range s.plan.added {
+		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.name)
+	}
+}
+
+func writeURL(address, group, source string) string {
+	return fmt.Sprintf("http://%s/api/v1/write?highlander_group=%s&highlander_source=%s", address, group, source)
+}
