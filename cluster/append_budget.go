@@ -47,12 +47,12 @@ func (t *raftTransport) AppendEntries(
 	id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {
 	if len(request.Entries) == 0 {
-		return t.NetworkTransport.AppendEntries(id, address, request, response)
+		return t.sendAppend(id, address, request, response)
 	}
 	budget := t.budgets.get(id)
 	bytes, isShortened := shortenAppend(request, budget)
 	began := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, address, request, response)
+	err := t.sendAppend(id, address, request, response)
 	switch took := time.Since(began); {
 	case err != nil:
 		t.budgets.set(id, appendBytesMin)

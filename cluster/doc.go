@@ -9,7 +9,7 @@
 //	          hand over, and then exit, if that work does not end            stuck.go
 //
 //	Propose      write an entry; its outcome is known or ErrUncertain        propose.go
-//	Leadership   does this node still lead? Which answer to use when         leadership.go
+//	Leadership   does this node still lead? Which answer to use when         leadership.go, lease.go
 //	Nodes        the status of all nodes                                     poll.go, requests.go, contact.go
 //	Join, Leave, Remove, TransferLeadership; votes for new nodes             membership.go, transfer.go
 //	SplitNodes   nodes that follow another leader                            split.go

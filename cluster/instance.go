@@ -38,6 +38,7 @@ type instance struct {
 	notify          chan bool     // Raft sends true when this node begins to lead, and false when it stops
 	leading         atomic.Pointer[Leadership]
 	cancel          context.CancelCauseFunc
+	confirmations   confirmations
 	proposalsClosed atomic.Bool // the instance takes no further proposals, because it ends soon
 	isStuck         atomic.Bool // a task of the previous leadership is overdue
 }
@@ -183,16 +184,21 @@ func (i *instance) startRaft() (err error) {
 	return nil
 }
 
+func (i *instance) localID() raft.ServerID {
+	return serverID(transport.Peer{Name: i.own.Name, UUID: i.own.UUID})
+}
+
 func (i *instance) raftConfig() *raft.Config {
 	opts := i.node.opts
 	config := raft.DefaultConfig()
-	config.LocalID = serverID(transport.Peer{Name: i.own.Name, UUID: i.own.UUID})
+	config.LocalID = i.localID()
 	config.Logger = newRaftLogger(opts.Logger)
 	config.NotifyCh = i.notify
 	config.HeartbeatTimeout = opts.ElectionTimeout
 	config.ElectionTimeout = opts.ElectionTimeout
 	config.LeaderLeaseTimeout = opts.LeaseTimeout
-	config.CommitTimeout = min(50*time.Millisecond, opts.HeartbeatTimeout/4)
+	// Only followers of an idle leader wait for this, to learn that the last entry is committed. It costs a round of RPCs.
+	config.CommitTimeout = opts.HeartbeatTimeout / 2
 	config.MaxAppendEntries = 64
 	config.BatchApplyCh = true
 	config.TrailingLogs = math.MaxUint64 // Raft never deletes old entries: raftstore.Store does

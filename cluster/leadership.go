@@ -29,7 +29,7 @@ type Leadership struct {
 	term      uint64 // Raft's term in which this node was elected
 	end       context.CancelCauseFunc
 	done      chan struct{}             // a channel that is closed when all work of this leadership has ended
-	verified  atomic.Pointer[time.Time] // when a majority last confirmed this leadership
+	verified  atomic.Pointer[time.Time] // a time at which a majority confirmed this leadership; Lease updates it
 	split     atomic.Value              // the result of SplitNodes
 	questions chan chan error           // each caller of Confirm sends a channel for its answer
 }
@@ -66,7 +66,7 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 		i.leading.Store(l)
 		i.node.logger.Info("this node leads", "term", i.raft.CurrentTerm(), "index", i.raft.LastIndex())
 		var tasks sync.WaitGroup
-		tasks.Go(l.renewLease)
+		tasks.Go(l.keepLeaseFresh)
 		tasks.Go(l.watchForSplit)
 		tasks.Go(func() { l.answerConfirmCalls(l.askVoters) })
 		tasks.Go(func() { i.node.membership.promoteAndRemoveNodes(l.ctx, i) })
@@ -92,24 +92,6 @@ func (i *instance) endLeadership(l *Leadership, cause error, elected bool) bool 
 	return elected
 }
 
-// renewLease asks a majority several times per heartbeat timeout whether this node still leads. Lease uses the time of the last
-// confirmation.
-func (l *Leadership) renewLease() {
-	tick := time.NewTicker(l.instance.node.opts.HeartbeatTimeout / 7)
-	defer tick.Stop()
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-		case <-tick.C:
-		}
-		asked := time.Now()
-		if err := awaitFuture(l.ctx, l.instance.raft.VerifyLeader()); err == nil {
-			l.verified.Store(&asked)
-		}
-	}
-}
-
 // A leader may have been replaced without knowing it. There are three ways to ask whether this node leads:
 //
 //	method    proves                                        costs                     for
@@ -128,18 +110,6 @@ func (i *instance) leadership() *Leadership {
 		return nil
 	}
 	return i.leading.Load()
-}
-
-// Lease returns nil if a majority has confirmed this leadership recently. Then no other leader has been elected, unless this one has just
-// handed its leadership over. After a process was suspended for a while, Lease returns an error.
-func (l *Leadership) Lease() error {
-	if l == nil {
-		return ErrNotLeader
-	}
-	if age := time.Since(*l.verified.Load()); age > l.instance.node.opts.HeartbeatTimeout {
-		return fmt.Errorf("%w: no majority has confirmed it for %s", ErrNotLeader, age.Round(time.Millisecond))
-	}
-	return nil
 }
 
 // Confirm returns nil if no other leader had been elected when it was called. Then everything that the caller has read before the call was

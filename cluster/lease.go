@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// confirmations has the latest AppendEntries RPC that each follower has accepted. The zero value is ready for use.
+type confirmations struct {
+	mu     sync.Mutex
+	latest map[raft.ServerID]confirmation
+}
+
+// confirmation shows that a follower followed this node in a term, at the time sent or later.
+type confirmation struct {
+	term uint64
+	sent time.Time
+}
+
+// record ignores an older confirmation, because heartbeats and entries travel on different connections.
+func (c *confirmations) record(id raft.ServerID, next confirmation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.latest == nil {
+		c.latest = map[raft.ServerID]confirmation{}
+	}
+	if next.sent.After(c.latest[id].sent) {
+		c.latest[id] = next
+	}
+}
+
+// byMajority returns the latest time at which a majority of the voters is known to have followed self in a term, or the zero time.
+func (c *confirmations) byMajority(servers []raft.Server, self raft.ServerID, term uint64, now time.Time) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var times []time.Time
+	for _, server := range servers {
+		switch latest := c.latest[server.ID]; {
+		case server.Suffrage != raft.Voter:
+		case server.ID == self:
+			times = append(times, now)
+		case latest.term == term:
+			times = append(times, latest.sent)
+		default:
+			times = append(times, time.Time{})
+		}
+	}
+	if len(times) == 0 {
+		return time.Time{}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[(len(times)-1)/2]
+}
+
+// sendAppend sends an AppendEntries RPC, which may be a heartbeat, and records it if the follower accepts it.
+func (t *raftTransport) sendAppend(
+	id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
+) error {
+	sent := time.Now()
+	err := t.NetworkTransport.AppendEntries(id, address, request, response)
+	if err == nil && response.Success {
+		t.instance.confirmations.record(id, confirmation{request.Term, sent})
+	}
+	return err
+}
+
+// Lease returns nil if a majority has confirmed this leadership recently. Then no other leader has been elected, unless this one has just
+// handed its leadership over. After a process with peers was suspended for a while, Lease returns an error.
+func (l *Leadership) Lease() error {
+	if l == nil {
+		return ErrNotLeader
+	}
+	i := l.instance
+	verified, length := *l.verified.Load(), i.node.opts.HeartbeatTimeout
+	if time.Since(verified) > length && i.leadership() == l {
+		servers := i.raft.GetConfiguration().Configuration().Servers
+		if at := i.confirmations.byMajority(servers, i.localID(), l.term, time.Now()); at.After(verified) {
+			verified = at
+			l.verified.Store(&at)
+		}
+	}
+	if age := time.Since(verified); age > length {
+		return fmt.Errorf("%w: no majority has confirmed it for %s", ErrNotLeader, age.Round(time.Millisecond))
+	}
+	return nil
+}
+
+// keepLeaseFresh makes Raft send more heartbeats if a long election timeout has made them too rare for the lease.
+func (l *Leadership) keepLeaseFresh() {
+	opts := &l.instance.node.opts
+	if opts.ElectionTimeout == opts.HeartbeatTimeout {
+		return
+	}
+	for sleep(l.ctx, opts.HeartbeatTimeout/7) {
+		_ = awaitFuture(l.ctx, l.instance.raft.VerifyLeader()) // sendAppend records the responses
+	}
+}
