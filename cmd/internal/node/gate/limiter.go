@@ -35,7 +35,8 @@ func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	defer l.gate.shares.Store(Shares{})
 	var last lastDrop
 	var tenantsDropped time.Time
-	for now := range loop.Ticks(ctx, disk.CheckInterval) { // a flood of samples may fill the rest of a small log within a second
+	// A flood of samples may fill the rest of a small log within a second.
+	for now := range loop.BusyTicks(ctx, disk.CheckInterval, l.deps.State.Changed) {
 		room, found := l.deps.Storage.State(), Shares{}
 		l.trimBacklogs(ctx)
 		if MayDropOldest(l.deps.Config(), l.deps.State.Destinations()) {

@@ -30,7 +30,7 @@ type Retainer struct {
 
 // RunOnLeader keeps the retention up to date until ctx ends.
 func (r *Retainer) RunOnLeader(ctx context.Context) error {
-	for range loop.PacedTicks(ctx, retentionInterval) {
+	for range loop.BusyTicks(ctx, retentionInterval, r.State.Changed) {
 		r.Update(ctx)
 	}
 	return nil

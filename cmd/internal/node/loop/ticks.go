@@ -47,3 +47,31 @@ func PacedTicks(ctx context.Context, interval time.Duration) iter.Seq[struct{}] 
 		}
 	}
 }
+
+// idleInterval is how often BusyTicks yields while nothing changes.
+const idleInterval = time.Second
+
+// BusyTicks yields the time at each interval while something changes, and only once a second while nothing does. The
+// first change after a quiet interval yields immediately. changed returns a channel that is closed at the next change.
+func BusyTicks(ctx context.Context, interval time.Duration, changed func() <-chan struct{}) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		next := changed()
+		for last := time.Now(); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Until(last.Add(idleInterval))):
+			case <-next:
+			}
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Until(last.Add(interval))):
+			}
+			last, next = time.Now(), changed()
+			if !yield(last) {
+				return
+			}
+		}
+	}
+}
