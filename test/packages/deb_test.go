@@ -16,45 +16,70 @@ import (
 // machine is a container with the Debian of this machine, and systemd as its first process. An overlay file system takes all changes, so
 // this machine does not change.
 type machine struct {
-	t      testing.TB
-	podman *podman
-	root   string
+	t       testing.TB
+	podman  *podman
+	name    string // of the container
+	root    string
+	journal string // a directory that outlasts a reboot
+	network string // as podman's --network
+	system  *harness.Process
 }
 
+// newMachine starts a machine in the network of the test.
 func newMachine(t testing.TB) *machine {
+	t.Helper()
+	m := prepareMachine(t, newPodman(t), "machine", "host")
+	m.boot()
+	return m
+}
+
+// prepareMachine makes the files of a machine. Machines that run at the same time must share p, because all instances of
+// podman share their locks.
+func prepareMachine(t testing.TB, p *podman, name, network string) *machine {
 	t.Helper()
 	layers := t.TempDir()
 	runProgram(t, "mount", "-t", "tmpfs", "tmpfs", layers) // the overlay's upper directory must not be inside the lower one, which is /
 	t.Cleanup(func() { runProgram(t, "umount", "--recursive", "--lazy", layers) })
-	m := &machine{t: t, podman: newPodman(t), root: filepath.Join(layers, "root")}
+	m := &machine{t: t, podman: p, name: name, root: filepath.Join(layers, "root"), network: network}
+	m.journal = filepath.Join(layers, "journal")
 	upper, work := filepath.Join(layers, "upper"), filepath.Join(layers, "work")
-	runProgram(t, "mkdir", m.root, upper, work)
-	for _, dir := range []string{"run", "tmp"} { // a device 0,0 in the upper directory hides the lower one, so these directories begin empty
+	runProgram(t, "mkdir", m.root, m.journal, upper, work)
+	for _, dir := range []string{"run", "tmp", "root"} { // a device 0,0 in the upper directory hides the lower one, so these directories begin empty
 		runProgram(t, "mknod", filepath.Join(upper, dir), "c", "0", "0")
 	}
 	runProgram(t, "mount", "-t", "overlay", "overlay", "-o", "lowerdir=/,upperdir="+upper+",workdir="+work, m.root)
-	runProgram(t, "mkdir", m.hostPath("/run"), m.hostPath("/tmp"))
+	runProgram(t, "mkdir", m.hostPath("/run"), m.hostPath("/tmp"), m.hostPath("/root"))
 	enabled, err := filepath.Glob(m.hostPath("/etc/systemd/system/*.wants"))
 	expect.NoError(t, err)
 	runProgram(t, "rm", append([]string{"-rf"}, enabled...)...) // no service of this machine runs in the container
-
-	// systemd mounts what ProtectSystem= and the like need.
-	system := m.podman.start("machine", "--systemd", "always", "--network", "host", "--cap-add", "sys_admin", "--security-opt", "seccomp=unconfined",
-		"--rootfs", m.root, "/lib/systemd/systemd", "--unit=multi-user.target")
-	expect.Eventually(t, "systemd", func() error {
-		if !system.Running() {
-			t.Fatalf("systemd has ended:\n%s", system.Output())
-		}
-		return exec.Command("podman", m.podman.arguments("exec", "machine", "systemctl", "is-active", "multi-user.target")...).Run()
-	})
 	return m
+}
+
+func (m *machine) boot() {
+	m.t.Helper()
+	// systemd mounts what ProtectSystem= and the like need.
+	m.system = m.podman.start(m.name, "--systemd", "always", "--network", m.network, "--cap-add", "sys_admin",
+		"--security-opt", "seccomp=unconfined", "--ulimit", "nofile=16384:16384", // HAProxy needs more than 8,192
+		"--volume", m.journal+":/var/log/journal", "--rootfs", m.root, "/lib/systemd/systemd", "--unit=multi-user.target")
+	expect.Eventually(m.t, "systemd", func() error {
+		if !m.system.Running() {
+			m.t.Fatalf("systemd has ended:\n%s", m.system.Output())
+		}
+		return exec.Command("podman", m.podman.arguments("exec", m.name, "systemctl", "is-active", "multi-user.target")...).Run()
+	})
+	system := m.system
+	m.t.Cleanup(func() {
+		if m.t.Failed() && system.Running() {
+			m.t.Logf("journal of %s:\n%s", m.name, m.run("journalctl", "--lines", "60"))
+		}
+	})
 }
 
 func (m *machine) hostPath(path string) string { return filepath.Join(m.root, path) }
 
 func (m *machine) run(args ...string) string {
 	m.t.Helper()
-	return m.podman.run(append([]string{"exec", "machine"}, args...)...)
+	return m.podman.run(append([]string{"exec", m.name}, args...)...)
 }
 
 func (m *machine) install(version string) {

@@ -45,10 +45,10 @@ func (p *podman) run(args ...string) string {
 	return runProgram(p.t, harness.Debian(p.t, "podman", "podman"), p.arguments(args...)...)
 }
 
-// start starts a container. It ends after five minutes at the latest, also if this program is killed.
+// start starts a container. It ends after twenty minutes at the latest, also if this program is killed.
 func (p *podman) start(name string, args ...string) *harness.Process {
 	p.t.Helper()
-	line := p.arguments("run", "--rm", "--name", name, "--timeout", "300", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1000:1000")
+	line := p.arguments("run", "--rm", "--name", name, "--timeout", "1200", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1000:1000")
 	process := harness.Start(p.t, name, harness.Debian(p.t, "podman", "podman"), append(line, args...)...)
 	p.t.Cleanup(func() { p.run("rm", "--force", "--ignore", name) })
 	return process
