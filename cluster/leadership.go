@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -58,7 +59,7 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 	go func() {
 		defer close(l.done)
 		start := time.Now()
-		if err := awaitFuture(l.ctx, i.raft.Barrier(0)); err != nil {
+		if err := i.awaitBarrier(l.ctx); err != nil {
 			return // leadership is lost, and Raft will report it next
 		}
 		l.verified.Store(&start)
@@ -74,6 +75,17 @@ func (i *instance) beginLeadership(ctx context.Context, lead func(context.Contex
 		tasks.Wait()
 	}()
 	return l
+}
+
+// awaitBarrier waits until all earlier entries are applied. Raft refuses a barrier during a transfer, which
+// declineLeadership may have begun. If that transfer fails, this node still has to lead.
+func (i *instance) awaitBarrier(ctx context.Context) error {
+	for {
+		err := awaitFuture(ctx, i.raft.Barrier(0))
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || !sleep(ctx, questionInterval) {
+			return err
+		}
+	}
 }
 
 // endLeadership ends a Leadership and waits until all its work has ended. l may be nil. The node may be elected or deposed

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/test/expect"
@@ -36,6 +39,24 @@ type stuckNode struct {
 	disk    *stallingLog
 	logFile string
 	failed  atomic.Bool
+	// failsTransfers makes the node's transfers fail slowly, and its task end during the first of them.
+	failsTransfers atomic.Bool
+}
+
+type stuckTransport struct {
+	fullTransport
+	node *stuckNode
+}
+
+func (s stuckTransport) TimeoutNow(
+	id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, response *raft.TimeoutNowResponse,
+) error {
+	if !s.node.failsTransfers.Load() {
+		return s.fullTransport.TimeoutNow(id, address, request, response)
+	}
+	s.node.release()
+	time.Sleep(100 * time.Millisecond)
+	return errors.New("the transfer fails")
 }
 
 // startWithStuckNode starts three nodes. The disk of the stuck node hangs at first, so that its deadlines do not pass.
@@ -51,6 +72,7 @@ func startWithStuckNode(t *testing.T) (*rig, []*node, *stuckNode) {
 	t.Cleanup(func() { output.Close() })
 	withOptions(func(o *cluster.Options) {
 		o.Log, o.Logger = n.disk, slog.New(slog.NewTextHandler(output, nil))
+		o.WrapTransport(func(inner raft.Transport) raft.Transport { return stuckTransport{inner.(fullTransport), n} })
 		o.Fatal = func(error) { n.failed.Store(true) }
 	})(n.node)
 	n.lead = func(ctx context.Context) {
@@ -102,6 +124,14 @@ func TestTaskMayWaitForHangingDisk(t *testing.T) {
 	slow.release()
 	r.proposeBatches("after the wait", 3, 10, nodes...)
 	expect.Equal(t, "Fatal was called", slow.failed.Load(), false)
+}
+
+func TestNodeLeadsIfItsTaskEndsDuringFailedTransfer(t *testing.T) {
+	r, nodes, slow := startWithStuckNode(t)
+	slow.elect(nodes)
+	slow.failsTransfers.Store(true)
+	slow.disk.hangs.Store(false)
+	r.proposeBatches("after the transfer", 3, 10, nodes...)
 }
 
 // Raft's first choice for a successor is the same in every attempt, and may be a node that refuses.
