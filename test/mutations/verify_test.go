@@ -56,15 +56,15 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "a gap gets the new pods of a filtered metric",
-		file:     tools + "absence/evidence.go",
-		old:      `return !isKnown`,
-		new:      `return !isKnown && false`,
+		file:     tools + "absence/rules.go",
+		old:      `return !isKnownToPass`,
+		new:      `return !isKnownToPass && false`,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
 	{
 		name:     "a stuck shard passes for an old filter",
-		file:     tools + "absence/evidence.go",
-		old:      ` && !e.hasLackEnded`,
+		file:     tools + "absence/rules.go",
+		old:      ` && !g.hasLackEnded`,
 		new:      ``,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
@@ -85,8 +85,8 @@ var ofVerify = []mutation{
 	{
 		name:     "a skipped gap is refilled",
 		file:     tools + "absence/gaps.go",
-		old:      `p.Widen(1), compare.Skipped`,
-		new:      `p.Widen(1), compare.Missing`,
+		old:      `p.Widen(1), Kind: compare.Skipped`,
+		new:      `p.Widen(1), Kind: compare.Missing`,
 		caughtBy: in(tools+"absence", "SkippedGapGetsNothing"),
 	},
 	{

@@ -2,8 +2,8 @@ package absence
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -53,42 +53,35 @@ type Judge struct {
 	facts  *Facts
 	search *search
 	jobs   *jobIndex
-	gaps   *listedGaps
+	survey *survey
+	gaps   Gaps
+
+	mu           sync.Mutex
+	earliestLoss int64 // of the named gap, if it is before the period that was asked for
 }
 
 // NewJudge returns a judge that has read nothing yet.
 func NewJudge(reader Reader, facts Facts) *Judge {
-	jobs := newJobIndex(reader, &facts)
-	gaps := &listedGaps{
-		reader: reader, facts: &facts, jobs: jobs, sides: map[compare.Period][]*side{}, resumedBuckets: map[bucketOfGap]bool{},
-		endedLacks: map[compare.Period]bool{},
-	}
-	return &Judge{reader: reader, facts: &facts, jobs: jobs, gaps: gaps, search: newSearch(reader, &facts, jobs)}
+	j := &Judge{reader: reader, facts: &facts, jobs: newJobIndex(reader, &facts)}
+	j.search = newSearch(reader, j.facts, j.jobs)
+	j.survey = newSurvey(reader, j.facts, j.jobs, &j.gaps)
+	return j
 }
 
 // SetGaps must not be called while a comparison runs. A side that a gap lacked is looked for again afterwards.
 func (j *Judge) SetGaps(gaps Gaps) {
-	j.gaps.Gaps = gaps
-	maps.DeleteFunc(j.gaps.sides, func(_ compare.Period, sides []*side) bool { return len(sides) < 2 })
+	j.gaps = gaps
+	j.survey.forgetMissingSides()
 }
 
 // GapsWithoutSide returns the gaps for which there was nothing to look at since SetGaps.
-func (j *Judge) GapsWithoutSide() (gaps []compare.Period) {
-	j.gaps.mu.Lock()
-	defer j.gaps.mu.Unlock()
-	for gap, sides := range j.gaps.sides {
-		if len(sides) == 0 {
-			gaps = append(gaps, gap)
-		}
-	}
-	return gaps
-}
+func (j *Judge) GapsWithoutSide() []compare.Period { return j.survey.gapsWithoutSide() }
 
 // EarliestLoss returns the earliest beginning of the named gap's loss that comparisons have shown, or 0.
 func (j *Judge) EarliestLoss() int64 {
-	j.gaps.mu.Lock()
-	defer j.gaps.mu.Unlock()
-	return j.gaps.earliestLoss
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.earliestLoss
 }
 
 // StoredInstead returns an example of a substitute, or an empty text if none was found.
@@ -126,20 +119,20 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 	var absences []*compare.Absence
 	for i := range result.Absences {
 		if a := &result.Absences[i]; relabelled.encloses(a) {
-			out.add(a, a.Lacking, compare.MissingUnderOtherLabels)
+			out.add(a, compare.Verdict{Period: a.Lacking, Kind: compare.MissingUnderOtherLabels, Reason: compare.LabelsChanged})
 		} else {
 			absences = append(absences, a)
 		}
 	}
-	if err := j.gaps.decideUnrelated(ctx, absences, v.Period, site.Interval(), out); err != nil {
+	if err := j.decideUnrelated(ctx, absences, v.Period, site.Interval(), out); err != nil {
 		return compare.Result{}, err
 	}
-	j.gaps.decideSkipped(absences, site.Interval(), out)
-	if err := j.gaps.decideRespelled(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+	j.decideSkipped(absences, site.Interval(), out)
+	if err := j.decideRespelled(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
 		return compare.Result{}, err
 	}
 	if !j.facts.AreRulesUnchanged {
-		if err := j.gaps.decide(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
+		if err := j.decideInGaps(ctx, out.undecided(absences, v.Period), site.Interval(), out); err != nil {
 			return compare.Result{}, err
 		}
 		f := &filters{reader: j.reader, facts: j.facts, jobs: j.jobs, interval: site.Interval(), sendsUp: site.SendsUp}
@@ -148,7 +141,7 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 			return compare.Result{}, err
 		}
 		for _, a := range never {
-			out.add(a, a.Lacking, compare.Absent)
+			out.add(a, compare.Verdict{Period: a.Lacking, Kind: compare.Absent, Reason: compare.NotStoredBefore})
 		}
 	}
 	if !out.areAllMissing() {
@@ -161,11 +154,12 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 // verdicts are those of a view. The first one for a time counts.
 type verdicts map[uint64][]compare.Verdict
 
-// add gives a verdict on the part of an absence that lies in a period.
-func (vs verdicts) add(a *compare.Absence, p compare.Period, kind compare.Kind) {
-	if a.Lacking.Overlaps(p) {
+// add records a verdict for the part of an absence that lies in the verdict's period.
+func (vs verdicts) add(a *compare.Absence, v compare.Verdict) {
+	if a.Lacking.Overlaps(v.Period) {
 		key := a.Series.Labels.Hash()
-		vs[key] = append(vs[key], compare.Verdict{Period: compare.Clip(a.Lacking, p), Kind: kind})
+		v.Period = compare.Clip(a.Lacking, v.Period)
+		vs[key] = append(vs[key], v)
 	}
 }
 

@@ -74,8 +74,8 @@ func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map
 	return isStored, err
 }
 
-// survey learns what the side has of the metrics of some absences, and of their jobs where the metrics say nothing.
-func (s *side) survey(ctx context.Context, absences []*compare.Absence) error {
+// compareMetrics learns what the side has of the metrics of some absences, and of their jobs where the metrics say nothing.
+func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) error {
 	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
 	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
 		if err := s.surveyMetrics(ctx, ofJob); err != nil {

@@ -16,47 +16,6 @@ import (
 // exporter's spelling of their values, and Prometheus 3 writes le="1.0" for le="1".
 var boundLabels = []string{model.BucketLabel, model.QuantileLabel}
 
-// decideRespelled marks the buckets that are stored beside their gap only in another spelling. That is no filter, so the
-// verdict holds whatever the operator says about the rules.
-func (l *listedGaps) decideRespelled(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
-	buckets := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return !hasBound(a.Series) })
-	for _, gap := range l.Listed {
-		respelled, err := l.findRespelled(ctx, gap, doubtfulIn(gap, buckets, interval), interval)
-		if err != nil {
-			return err
-		}
-		for _, a := range respelled {
-			out.add(a, gap.Widen(lookLength(interval)), compare.MissingUnderOtherLabels)
-		}
-	}
-	return nil
-}
-
-func (l *listedGaps) findRespelled(
-	ctx context.Context, gap compare.Period, buckets []*compare.Absence, interval int64,
-) ([]*compare.Absence, error) {
-	if len(buckets) == 0 {
-		return nil, nil
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	sides, err := l.sidesOf(ctx, gap, interval)
-	if err != nil {
-		return nil, err
-	}
-	var periods []compare.Period
-	for _, s := range sides {
-		periods = append(periods, s.Period)
-	}
-	stored, err := querySpellings(ctx, l.reader, seriesOf(buckets), periods...)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(buckets, func(a *compare.Absence) bool {
-		return stored.has(a.Series) || !stored.hasOther(a.Series)
-	}), nil
-}
-
 // reviseBucketsOfUnread makes a fault of each hole in a stored histogram that no other spelling explains.
 //
 // A shard of a is stuck and loses some buckets, and then the disk of a is emptied. Those of b are of other scrapes, and
@@ -77,6 +36,7 @@ func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compar
 	for i, f := range findings {
 		if f.IsOfUnread && !stored.hasOther(f.Series) {
 			findings[i].Kind = compare.MissingUnderOtherLabels
+			findings[i].Reason = compare.BucketOfLostDisk
 		}
 	}
 	return nil

@@ -11,10 +11,10 @@ func (c *comparison) judgeFills(x *series) {
 	verdicts := c.view.Verdicts[x.labels.Hash()]
 	for i := range x.fills {
 		f := &x.fills[i]
-		kind := c.kindOf(x, f, verdicts)
+		kind, reason := c.kindOf(x, f, verdicts)
 		f.isDue = kind == Missing
 		if !f.isDue {
-			c.withhold(x, f.version, f.T, kind)
+			c.withhold(x, f.version, f.T, kind, reason)
 		}
 	}
 }
@@ -34,25 +34,25 @@ func (c *comparison) reportFills(x *series) {
 	}
 }
 
-func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) Kind {
+func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) (Kind, Reason) {
 	if f.scrape.withheld != "" {
-		return f.scrape.withheld
+		return f.scrape.withheld, ""
 	}
 	if c.isJustScraped(x, f) {
-		return JustScraped
+		return JustScraped, ""
 	}
 	if c.mayBeOnItsWay(x, f) {
-		return Waiting
+		return Waiting, ""
 	}
 	if c.isDeduplicated(x, f) {
-		return Deduplicated
+		return Deduplicated, ""
 	}
 	for _, verdict := range verdicts {
 		if verdict.Period.Has(f.T) {
-			return verdict.Kind
+			return verdict.Kind, verdict.Reason
 		}
 	}
-	return Missing
+	return Missing, ""
 }
 
 // samplesToSend returns the fills of one server, with the NaNs that are values of its chosen scrapes.

@@ -49,6 +49,7 @@ func (k Kind) IsFault() bool { return slices.Contains(Faults, k) }
 // Finding is a run of samples of one series, all of one kind.
 type Finding struct {
 	Kind   Kind
+	Reason Reason  // why it is not sent; empty if the kind says that
 	Series *Series // of a server
 	Period Period
 	Count  int
@@ -121,7 +122,8 @@ const runBreak = minute
 func (r *Result) addFinding(f Finding) {
 	if n := len(r.Findings); n > 0 {
 		last := &r.Findings[n-1]
-		if last.Kind == f.Kind && last.Series == f.Series && last.Period.Widen(runBreak).Overlaps(f.Period) {
+		isAlike := last.Kind == f.Kind && last.Reason == f.Reason && last.Series == f.Series
+		if isAlike && last.Period.Widen(runBreak).Overlaps(f.Period) {
 			last.Period = last.Period.Union(f.Period)
 			last.Count++
 			last.IsDoubtful = last.IsDoubtful || f.IsDoubtful

@@ -45,8 +45,8 @@ type sampleOf struct {
 }
 
 // withhold reports a sample that lies in a hole, and is not sent.
-func (c *comparison) withhold(x *series, v *version, t int64, kind Kind) {
-	c.report(kind, v, t)
+func (c *comparison) withhold(x *series, v *version, t int64, kind Kind, reason Reason) {
+	c.reportWithReason(kind, reason, v, t)
 	if kind == Deduplicated || !v.isOfHistogram() { // with deduplication, the interval has a sample
 		return
 	}
@@ -93,7 +93,7 @@ func (c *comparison) keepWhole(h histogram) {
 			}
 			if kind := reasons[at]; kind != "" {
 				f.isDue = false
-				c.report(kind, f.version, f.T)
+				c.reportWithReason(kind, PartialHistogram, f.version, f.T)
 			}
 		}
 	}

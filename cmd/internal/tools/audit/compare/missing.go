@@ -43,7 +43,7 @@ func (c *comparison) findFills(x *series) {
 				return false
 			}
 			if kind := c.whyWithholdSample(x, v, i, scrape); kind != "" {
-				c.withhold(x, v, s.T, kind)
+				c.withhold(x, v, s.T, kind, "")
 				return false
 			}
 			if scrape == nil {

@@ -38,6 +38,7 @@ type View struct {
 type Verdict struct {
 	Period Period
 	Kind   Kind
+	Reason Reason
 }
 
 // comparison is the work on one view.
@@ -152,10 +153,12 @@ func (c *comparison) count(x *series) {
 }
 
 // report adds a sample to the findings, unless it is in the margin.
-func (c *comparison) report(kind Kind, v *version, t int64) {
+func (c *comparison) report(kind Kind, v *version, t int64) { c.reportWithReason(kind, "", v, t) }
+
+func (c *comparison) reportWithReason(kind Kind, reason Reason, v *version, t int64) {
 	if c.view.Period.Has(t) {
 		c.result.addFinding(Finding{
-			Kind: kind, Series: v.Series, Period: Period{t, t + 1}, Count: 1,
+			Kind: kind, Reason: reason, Series: v.Series, Period: Period{t, t + 1}, Count: 1,
 			IsDoubtful: kind == Missing && c.isDoubtful(v, t),
 			IsOfUnread: kind == Buckets && v.isCoveredAt(t),
 		})

@@ -1,0 +1,163 @@
+package absence
+
+import (
+	"github.com/prometheus/common/model"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// The rules for a listed gap. They read nothing, and depend only on the records.
+
+// judgeFamily returns a verdict for each record. It is zero where the gap says nothing about an absence.
+func (g *gapRecord) judgeFamily(f family) []compare.Verdict {
+	whole := g.summarize(f)
+	verdicts := make([]compare.Verdict, len(f))
+	for i, r := range f {
+		verdicts[i] = g.judge(r, whole.bySides[i], &whole)
+	}
+	return verdicts
+}
+
+// judge returns the verdict of the first rule that applies.
+func (g *gapRecord) judge(r *record, bySides compare.Reason, whole *summary) compare.Verdict {
+	if whole.isSkippedByRestart && g.mayBeSkippedByRestart(r) {
+		return compare.Verdict{Period: g.withRestart(), Kind: compare.Missing, Reason: compare.SkippedByRestart}
+	}
+	if !r.isJudgedBySides && g.isDelayed() && !r.isDoubtful {
+		return g.send(compare.DelayedLoss)
+	}
+	if !r.isJudgedBySides {
+		return compare.Verdict{}
+	}
+
+	// A shard is stuck from 09:55, and the others send until 10:00, where the gap begins. A rule that dropped the same series
+	// from 09:55 until some time within the gap would look the same, so only an operator may send them.
+	hasStoppedEarly := g.hasStoppedEarly(r, bySides, whole)
+	if hasStoppedEarly && g.isDismissed {
+		return g.withhold(compare.Skipped, compare.DismissedGap)
+	}
+	if hasStoppedEarly && g.isUnattended {
+		return g.withhold(compare.Absent, compare.StoppedEarly)
+	}
+	if hasStoppedEarly {
+		return g.send(compare.StoppedEarly)
+	}
+
+	if isFilter(bySides) && g.mayStillResume && r.isStoredBeforeLoss {
+		return g.withhold(compare.Absent, compare.NotResumedYet)
+	}
+	if isFilter(bySides) {
+		return g.withhold(compare.LeftOut, bySides)
+	}
+	if bySides != compare.StoredBesideGap {
+		return g.withhold(compare.Absent, bySides)
+	}
+
+	if !g.isUnattended {
+		return g.send(bySides)
+	}
+	// Both servers come back with empty disks, and perhaps with other rules. Nothing shows what was left out before.
+	if !g.hasSideBefore {
+		return g.withhold(compare.Absent, compare.NoSideBefore)
+	}
+	// The sides have only a part of such a histogram, and cannot show which series make it complete.
+	if whole.hasOtherBuckets || whole.hasStoppedEarly && g.beginsBeforeEnd(r) {
+		return g.withhold(compare.Absent, compare.PartialHistogram)
+	}
+	return g.send(bySides)
+}
+
+func (g *gapRecord) send(reason compare.Reason) compare.Verdict {
+	return compare.Verdict{Period: g.withEdges(), Kind: compare.Missing, Reason: reason}
+}
+
+// withhold covers the sides too. If a refill wrote there, the next one would find the series stored beside the gap.
+func (g *gapRecord) withhold(kind compare.Kind, reason compare.Reason) compare.Verdict {
+	return compare.Verdict{Period: g.withSides(), Kind: kind, Reason: reason}
+}
+
+// summary has what the rules need to know of a whole family.
+type summary struct {
+	bySides []compare.Reason // by record
+
+	hasOtherBuckets    bool // the sides have the histogram with different buckets
+	wouldSendSome      bool // by the sides alone, some of its series would be sent
+	hasStoppedEarly    bool // some of its series have
+	isSkippedByRestart bool // all series that a restart may have affected are stored before the loss and after the gap
+}
+
+func (g *gapRecord) summarize(f family) summary {
+	s := summary{bySides: make([]compare.Reason, len(f))}
+	for i, r := range f {
+		s.bySides[i] = g.reasonBySides(r, f)
+		s.hasOtherBuckets = s.hasOtherBuckets || s.bySides[i] == compare.OtherBuckets
+		s.wouldSendSome = s.wouldSendSome || s.bySides[i] == compare.StoredBesideGap && g.beginsBeforeEnd(r)
+	}
+	if g.isUnattended && (!g.hasSideBefore || s.hasOtherBuckets) {
+		s.wouldSendSome = false
+	}
+	for i, r := range f {
+		s.hasStoppedEarly = s.hasStoppedEarly || g.hasStoppedEarly(r, s.bySides[i], &s)
+	}
+	s.isSkippedByRestart = !f.has(func(r *record) bool {
+		return g.mayBeSkippedByRestart(r) && !(r.isStoredBeforeLoss && r.isStoredAfterRestart)
+	})
+	return s
+}
+
+// reasonBySides returns what the sides alone show of a series. It is empty if they do not judge it.
+func (g *gapRecord) reasonBySides(r *record, f family) compare.Reason {
+	if !r.isJudgedBySides {
+		return ""
+	}
+	if len(r.sides) == 0 {
+		return compare.NoSide
+	}
+	for i, side := range r.sides {
+		if side.isStored {
+			continue
+		}
+		if side.isLeftOut {
+			return compare.Filtered
+		}
+		if !f.has(func(member *record) bool { return g.mayBeFiltered(member, i, r.sides[0].isStored) }) {
+			continue
+		}
+		if f.has(func(member *record) bool { return member.sides[i].isStored }) {
+			return compare.OtherBuckets
+		}
+		return compare.PartlyFiltered
+	}
+	if r.Series.Own.Has(model.BucketLabel) && !r.isStoredOnAnySide() && f.has((*record).isStoredOnAnySide) {
+		return compare.OtherBuckets
+	}
+	return compare.StoredBesideGap
+}
+
+func isFilter(reason compare.Reason) bool {
+	return reason == compare.Filtered || reason == compare.PartlyFiltered
+}
+
+// mayBeFiltered is for a side on which a filter lets only some namespaces through. Nothing shows whether a pod that begins
+// within the gap would pass. A pod that ends there is known to pass only if the filter also applied before the gap.
+func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool {
+	if r.sides[side].isStored || !r.sides[side].isPartlyStored {
+		return false
+	}
+	isKnownToPass := isStoredBefore && r.sides[0].isPartlyStored && !g.hasLackEnded
+	return !isKnownToPass
+}
+
+// hasStoppedEarly reports whether a series that seems filtered resumes with the end of the gap. A pod that ends within the
+// gap cannot resume, so the same bucket of the job's other pods counts, if its histogram would otherwise be sent without it.
+func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *summary) bool {
+	return isFilter(bySides) && g.beginsBeforeEnd(r) && (r.isResumed || r.isBucketResumed && whole.wouldSendSome)
+}
+
+func (g *gapRecord) beginsBeforeEnd(r *record) bool { return r.Lacking.From < g.gap.To }
+
+// mayBeSkippedByRestart reports whether a delayed series is in doubt, or lacks timestamps between its loss and the gap's end.
+func (g *gapRecord) mayBeSkippedByRestart(r *record) bool {
+	afterLoss := compare.Period{From: g.timestamps().To, To: g.gap.To}
+	return g.isDelayed() && (r.isJudgedBySides || r.Lacking.Overlaps(afterLoss))
+}

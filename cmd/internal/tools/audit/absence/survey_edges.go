@@ -1,0 +1,101 @@
+package absence
+
+import (
+	"context"
+	"slices"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// doubtfulInView returns the absences that reach a loss or its sides, unless the view shows their series at both edges.
+func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Absence) {
+	reach, looked := l.withEdges(), l.timestamps().Widen(lookLength(l.step))
+	for _, a := range absences {
+		if !isEnclosed(a, reach, l.step) && a.Lacking.Overlaps(looked) {
+			doubtful = append(doubtful, a)
+		}
+	}
+	return doubtful
+}
+
+// isEnclosed reports whether an absence lies in a period, and so do its stored neighbours, give or take a scrape.
+//
+// A rule drops a series from 09:50, and both disks are emptied in a gap from 10:00. The servers then have nothing to send
+// before the gap, although the series is not stored at its edge.
+func isEnclosed(a *compare.Absence, p compare.Period, interval int64) bool {
+	near := compare.SpanOf(compare.Within(a.Stored, p.Widen(interval)))
+	return p.Contains(a.Lacking) && near.Contains(a.Lacking)
+}
+
+// findDoubtful is doubtfulInView, but also queries the edges that the view may not reach, as when a full hour cuts the gap.
+func (s *survey) findDoubtful(ctx context.Context, l loss, absences []*compare.Absence) ([]*compare.Absence, error) {
+	doubtful, lost, reach := doubtfulInView(l, absences), l.timestamps(), l.withEdges()
+	isBeyond := func(a *compare.Absence) bool { return !a.Lacking.Overlaps(lost) || !reach.Contains(a.Lacking) }
+	within := seriesOf(slices.DeleteFunc(slices.Clone(doubtful), isBeyond))
+	before, err := queryLast(ctx, s.reader, compare.Period{From: reach.From - l.step, To: lost.From}, within)
+	if err != nil {
+		return nil, err
+	}
+	storedBefore := slices.DeleteFunc(within, func(s compare.Series) bool { return before[s.Labels.Hash()] == nil })
+	after, err := queryLast(ctx, s.reader, compare.Period{From: lost.To, To: reach.To + l.step}, storedBefore)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(doubtful, func(a *compare.Absence) bool {
+		key := a.Series.Labels.Hash()
+		return !isBeyond(a) && before[key] != nil && after[key] != nil
+	}), nil
+}
+
+// findResumed returns the absences whose series is stored in the hour before a loss and in the first scrapes after it, each
+// with the time of its last sample before the loss.
+func (s *survey) findResumed(ctx context.Context, l loss, absences []*compare.Absence) (map[*compare.Absence]int64, error) {
+	after, err := queryLast(ctx, s.reader, l.firstScrapes(), seriesOf(absences))
+	if err != nil {
+		return nil, err
+	}
+	absences = slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return after[a.Series.Labels.Hash()] == nil })
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: l.hourBefore(), IsNarrow: true}, seriesOf(absences))
+	before, resumed := compare.ByLabels(stored), map[*compare.Absence]int64{}
+	for _, a := range absences {
+		if samples := before[a.Series.Labels.Hash()]; len(samples) > 0 {
+			resumed[a] = samples[len(samples)-1].T
+		}
+	}
+	return resumed, err
+}
+
+type bucketOfLoss struct {
+	labels uint64
+	loss   loss
+}
+
+// isBucketResumed is findResumed for the same bucket of any target of the job. It also accepts the spelling of Prometheus 3,
+// in case the server was upgraded within the gap.
+func (s *survey) isBucketResumed(ctx context.Context, l loss, a *compare.Absence) (bool, error) {
+	b := labels.NewBuilder(s.jobs.labelsOfJob(a))
+	for _, name := range append([]string{model.MetricNameLabel}, boundLabels...) {
+		b.Set(name, a.Series.Labels.Get(name))
+	}
+	bucket := b.Labels()
+	key := bucketOfLoss{bucket.Hash(), l}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if isResumed, isKnown := s.resumedBuckets[key]; isKnown {
+		return isResumed, nil
+	}
+	isResumed, spelled := true, []labels.Labels{bucket, spellAsPrometheus3(bucket)}
+	for _, p := range []compare.Period{l.firstScrapes(), l.hourBefore()} {
+		found, err := s.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: spelled, IsNarrow: true})
+		if err != nil && !fetch.IsLimit(err) {
+			return false, err
+		}
+		isResumed = isResumed && (len(found) > 0 || err != nil)
+	}
+	s.resumedBuckets[key] = isResumed
+	return isResumed, nil
+}

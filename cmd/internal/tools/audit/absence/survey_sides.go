@@ -1,0 +1,127 @@
+package absence
+
+import (
+	"context"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// sidesOf returns the sides that a gap has. The caller holds mu.
+func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64) ([]*side, error) {
+	sides, isKnown := s.sides[gap]
+	if isKnown {
+		return sides, nil
+	}
+	var before, after []compare.Period // the nearest first
+	for _, free := range compare.Subtract([]compare.Period{{From: s.facts.Oldest, To: s.facts.Now().UnixMilli()}}, s.gaps.Listed) {
+		if free.From < gap.From {
+			free.From = max(free.From, free.To-lookLength(interval))
+			before = slices.Insert(before, 0, free)
+		} else {
+			free.To = min(free.To, free.From+lookLength(interval))
+			after = append(after, free)
+		}
+	}
+	for _, looks := range [][]compare.Period{before, after} {
+		found, err := s.findSide(ctx, looks, interval)
+		if err != nil {
+			return nil, err
+		}
+		if found != nil {
+			sides = append(sides, found)
+		}
+	}
+	s.sides[gap] = sides
+	return sides, nil
+}
+
+// findSide returns the stored part of the first look that has one, or nil. It goes on only past looks that other gaps have
+// cut short.
+func (s *survey) findSide(ctx context.Context, looks []compare.Period, interval int64) (*side, error) {
+	for _, look := range looks {
+		found, err := findPresence(ctx, s.reader, len(s.facts.Common), look)
+		if err != nil {
+			return nil, err
+		}
+		// The first and the last scrape may be stored only in part.
+		if stored := found.longestRun(interval).Widen(-interval); stored.Length() >= interval {
+			template := side{reader: s.reader, jobs: s.jobs, current: found.current, interval: interval}
+			return template.at(s.withoutRaggedEdges(stored, interval)), nil
+		}
+		if look.Length() == lookLength(interval) {
+			break
+		}
+	}
+	return nil, nil
+}
+
+// withoutRaggedEdges returns the part of a period that is well away from all gaps, or all of it if too little is.
+func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Period {
+	var ragged []compare.Period
+	for _, gap := range s.gaps.Listed {
+		ragged = append(ragged, gap.Widen(raggedEdge(interval)))
+	}
+	if rest := compare.Subtract([]compare.Period{p}, ragged); len(rest) > 0 && rest[0].Length() >= 2*interval {
+		return rest[0]
+	}
+	return p
+}
+
+// hasLackEnded reports whether a series is missing at the end of the side before a gap, and stored on the side after it. It
+// asks for a few series of each metric, because those of one metric may all end within the gap. The caller holds mu.
+func (s *survey) hasLackEnded(ctx context.Context, gap compare.Period) (bool, error) {
+	if hasEnded, isKnown := s.endedLacks[gap]; isKnown {
+		return hasEnded, nil
+	}
+	before, after := s.sides[gap][0], s.sides[gap][1]
+	end := before.at(compare.Period{From: max(before.From, before.To-2*before.interval), To: before.To})
+	var witnesses []compare.Series
+	counts := map[compare.JobMetric]int{}
+	err := end.scan(ctx, func(series compare.Series) {
+		isSteady := len(series.Samples) > 1 && series.Delay.Max == 0
+		if isSteady && counts[series.JobMetric()] < witnessesMax && len(witnesses) < surveyBatch {
+			counts[series.JobMetric()]++
+			witnesses = append(witnesses, series)
+		}
+	}, fetch.HasName)
+	if err != nil {
+		return false, err
+	}
+	stored, err := queryLast(ctx, s.reader, end.Period, witnesses)
+	if err != nil {
+		return false, err
+	}
+	lacking := slices.DeleteFunc(witnesses, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
+	if stored, err = queryLast(ctx, s.reader, after.Period, lacking); err != nil {
+		return false, err
+	}
+	s.endedLacks[gap] = len(stored) > 0
+	return len(stored) > 0, nil
+}
+
+// findRespelled returns the doubtful buckets that the sides have only in another spelling.
+func (s *survey) findRespelled(ctx context.Context, l loss, buckets []*compare.Absence) ([]*compare.Absence, error) {
+	buckets = doubtfulInView(l, buckets)
+	if len(buckets) == 0 {
+		return nil, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sides, err := s.sidesOf(ctx, l.gap, l.interval)
+	if err != nil {
+		return nil, err
+	}
+	var periods []compare.Period
+	for _, side := range sides {
+		periods = append(periods, side.Period)
+	}
+	stored, err := querySpellings(ctx, s.reader, seriesOf(buckets), periods...)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(buckets, func(a *compare.Absence) bool {
+		return stored.has(a.Series) || !stored.hasOther(a.Series)
+	}), nil
+}
