@@ -29,7 +29,9 @@ type ProofSpan struct {
 // ProofFinding is a period in which the storage differs from the servers.
 type ProofFinding struct {
 	Period
-	Group          uint64 // its hash; 0 for several
+	// Group is the group's hash, which is odd, or 0 for several. From Level9 on, the lowest bit is cleared if Period encloses
+	// separate findings, and so has time without one.
+	Group          uint64
 	FoundBy        ProofSelection
 	IsAcknowledged bool
 }

@@ -14,6 +14,7 @@
 //
 //	PRF-1  The proven period was compared by runs that no flag has narrowed, and a server of each group has scraped in it.
 //	PRF-2  It has no finding, acknowledged or not, and no gap of a compared group that is not closed.
-//	PRF-3  A finding ends only where a run that would have seen it does not. An acknowledged one is no problem.
+//	PRF-3  A finding ends only where a run that would have seen it does not. An acknowledged one is no problem,
+//	       and hides no new finding in time that a merge has added to it.
 //	PRF-4  Every list has a bound, at which less is proven, and no finding is forgotten.
 package proof

@@ -38,7 +38,15 @@ func (p *Proof) dismissedGaps(group uint64) (lacking periods) {
 	return lacking.widened()
 }
 
-func mayBeSame(group, other uint64) bool { return group == other || group == 0 || other == 0 }
+func mayBeSame(group, other uint64) bool {
+	return group|exactBit == other|exactBit || group == 0 || other == 0
+}
+
+// exactBit is set in the hash of a finding's group unless its period encloses separate findings.
+const exactBit = 1
+
+// isExact reports whether runs have found something throughout the period of a finding.
+func isExact(f fsm.ProofFinding) bool { return f.Group&exactBit != 0 }
 
 func periodsOf(findings []fsm.ProofFinding) (all periods) {
 	for _, f := range findings {
@@ -91,20 +99,20 @@ func (p *Proof) mend(r *Run) (hasMended bool) {
 	return hasMended
 }
 
-// mendedPartsOf returns where the run would have seen a finding, and has seen nothing. What the servers have lost since
-// is not mended.
+// mendedPartsOf returns where the run would have seen a finding, and has seen nothing. It cannot have seen time that no
+// server has any more, nor anything of a server that it did not read.
 func (r *Run) mendedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
-	if len(groups) == 0 || f.Group == 0 && r.OnlyMends {
+	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyMends {
 		return nil
 	}
 	mended := periods{f.Period}.within(r.Period)
 	for _, g := range groups {
-		if len(g.Scraped) == 0 || !covers(r.selectionOf(&g), f.FoundBy) {
+		if !covers(r.selectionOf(&g), f.FoundBy) {
 			return nil
 		}
 		lacking := periods(slices.Concat(g.Findings, g.Skipped, g.Waiting)).widened()
-		mended = mended.within(since(g.Scraped[0].From)).without(lacking...)
+		mended = mended.within(g.Scraped...).without(lacking...)
 	}
 	return mended
 }
@@ -118,20 +126,21 @@ func (p *Proof) addFindings(r *Run) {
 		if len(fmt.Sprint(f.FoundBy.Match, f.FoundBy.Ignore)) > selectorBytesMax {
 			f.FoundBy = fsm.ProofSelection{IsSample: g.IsSample}
 		}
-		p.addFinding(f, g.Findings)
+		p.addFinding(f, g.withoutBreaks(g.Findings))
 		f.IsAcknowledged = true
-		p.Unmended = appendParts(p.Unmended, f, g.Skipped)
+		p.Unmended = appendParts(p.Unmended, f, g.withoutBreaks(g.Skipped))
 	}
 	if r.result() == fsm.VerifyFindings {
 		p.FoundAt = r.Time
 	}
 }
 
-// addFinding adds a finding for some periods. It leaves out what was acknowledged before.
+// addFinding adds a finding for some periods. It leaves out what was acknowledged before, unless that was merged with the time
+// around it.
 func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 	var acknowledged periods
 	for _, known := range p.Unmended {
-		if known.IsAcknowledged && mayBeSame(known.Group, f.Group) {
+		if known.IsAcknowledged && isExact(known) && mayBeSame(known.Group, f.Group) {
 			acknowledged = append(acknowledged, known.Period)
 		}
 	}
@@ -151,7 +160,11 @@ func (p *Proof) mergeFindings() {
 	for _, f := range p.Unmended {
 		merged = append(merged, f)
 		if i, k, cost := cheapestPair(merged); cost <= 0 || len(merged) > findingsMax {
+			isApart := distance(merged[i].Period, merged[k].Period) > 0
 			merged[i] = merge(merged[i], merged[k])
+			if isApart && p.level >= fsm.Level9 {
+				merged[i].Group &^= exactBit
+			}
 			merged = slices.Delete(merged, k, k+1)
 		}
 	}
@@ -165,8 +178,11 @@ func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) 
 	for k, b := range findings {
 		for i, a := range findings[:k] {
 			cost := distance(a.Period, b.Period)
-			if a.Group != b.Group || !covers(a.FoundBy, b.FoundBy) || !covers(b.FoundBy, a.FoundBy) {
+			if !isSameGroup(a, b) || !covers(a.FoundBy, b.FoundBy) || !covers(b.FoundBy, a.FoundBy) {
 				cost += unlike
+			}
+			if isExact(a) != isExact(b) { // an exact one stays apart until the bound, so that acknowledging it has an effect
+				cost = max(cost, 1)
 			}
 			if cost < least && a.IsAcknowledged == b.IsAcknowledged {
 				first, second, least = i, k, cost
@@ -176,10 +192,14 @@ func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) 
 	return first, second, least
 }
 
+func isSameGroup(a, b fsm.ProofFinding) bool { return a.Group|exactBit == b.Group|exactBit }
+
 // merge returns a finding that only a run which would see both can mend.
 func merge(a, b fsm.ProofFinding) fsm.ProofFinding {
 	a.Period = periods{a.Period, b.Period}.enclosure()
-	if a.Group != b.Group {
+	if isSameGroup(a, b) {
+		a.Group &= b.Group // it is exact only if both are
+	} else {
 		a.Group = 0
 	}
 	if !covers(a.FoundBy, b.FoundBy) {

@@ -13,12 +13,13 @@ import (
 // Proof is that of one destination, with the gaps that concern it.
 type Proof struct {
 	fsm.Proof
-	gaps []fsm.GapRecord
+	gaps  []fsm.GapRecord
+	level uint64 // the cluster's feature level
 }
 
 // Load returns a copy of what the state has.
 func Load(state *fsm.FSM, destination string) *Proof {
-	p := &Proof{Proof: state.Proof(destination)}
+	p := &Proof{Proof: state.Proof(destination), level: state.FeatureLevel()}
 	if p.Last.Result != "" { // the status asks often, also where verify has never run
 		p.readGaps(state)
 	}

@@ -97,6 +97,21 @@ func matches(selector string) option {
 func scrapedFrom(from int64) option {
 	return func(_ *proof.Run, g *proof.Group) { g.Scraped[0].From = from * hour }
 }
+
+// down leaves the servers that the run reads without scrapes for some hours.
+func down(from, to int64) option {
+	return func(r *proof.Run, g *proof.Group) {
+		g.Scraped = []fsm.Period{{From: r.Period.From, To: from * hour}, {From: to * hour, To: r.Period.To}}
+	}
+}
+
+func resumesSecondsLater(_ *proof.Run, g *proof.Group) { g.Scraped[1].From += 4000 }
+
+func ofOneServer(r *proof.Run, _ *proof.Group) {
+	r.IsNarrowed = true
+	r.Selection.LacksServers = true
+}
+
 func unsent(_ *proof.Run, g *proof.Group)        { g.Findings, g.Unsent = nil, g.Findings }
 func ofEverySeries(_ *proof.Run, g *proof.Group) { g.IsSample = false }
 func ofLab(_ *proof.Run, g *proof.Group)         { g.ID = lab }
@@ -143,6 +158,14 @@ func TestWhatRunsProve(t *testing.T) {
 		{"a refill of another group", open, []step{friday, run(29, 32, refills, ofLab)}},
 		{"a run that ignores series", open, []step{friday, run(29, 32, ignores)}},
 		{"the servers no longer have it", open, []step{friday, run(24, 48, scrapedFrom(40))}},
+		{"the one server that had it has lost it", open, []step{friday, run(24, 48, down(29, 32))}},
+		{"it spans a time without scrapes", "proven 32-48", []step{
+			run(24, 48, finds(30, 33), down(31, 32)), run(29, 34, down(31, 32), resumesSecondsLater),
+		}},
+		{"one server shows it, and the other does not", open, []step{
+			run(24, 48), run(24, 48, ofOneServer, finds(30, 31)), run(24, 48, ofOneServer),
+		}},
+		{"all servers show it mended", whole, []step{run(24, 48, ofOneServer, finds(30, 31)), run(24, 48)}},
 		{"it is acknowledged, and found again", cut, []step{friday, acknowledge, friday}},
 		{"it is acknowledged, and goes on", "proven 35-48, open 31-35", []step{friday, acknowledge, run(24, 48, finds(30, 35))}},
 		{"only a narrowed run finds it", open, []step{narrowed, run(24, 48), run(24, 48, matches("b"))}},
@@ -183,6 +206,25 @@ func TestFindingsAreMergedAtTheBound(t *testing.T) {
 	open := proof.Load(c.State, "lts").Open()
 	expect.Equal(t, "the findings", len(open), 64)
 	expect.Equal(t, "the merged one", fmt.Sprint(open[0].Period, proof.Flags(open[0].FoundBy)), fmt.Sprint(hours(2, 35), ` [--match={__name__!=""}]`))
+}
+
+func TestMergedFindingsHideNoNewOneOnceTheyAreAcknowledged(t *testing.T) {
+	for name, acknowledgesEach := range map[string]bool{"acknowledged one by one": true, "acknowledged together": false} {
+		c := newCluster(t, fsm.Level9)
+		for n := int64(1); n <= 80; n++ {
+			run(4*n, 4*n+4, finds(4*n, 4*n+1))(c)
+			if acknowledgesEach || n == 80 {
+				acknowledge(c)
+			}
+		}
+		run(6, 7, finds(6, 7))(c)
+		expect.Equal(t, name, c.String(), "proven 321-324, open 6-7")
+		acknowledge(c)
+		run(320, 321, finds(320, 321))(c)
+		expect.Equal(t, name+", and the last one is found again", c.String(), "proven 321-324")
+		run(1, 324)(c)
+		expect.Equal(t, name+", and all are mended", c.String(), "proven 1-324")
+	}
 }
 
 func TestChangesAtOnceAreBothKept(t *testing.T) {

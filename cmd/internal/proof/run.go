@@ -67,7 +67,7 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(s string) bool { return !slices.Contains(all, s) })
 }
 
-func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | 1 }
+func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | exactBit }
 
 // sourcesKeep is for how long a server that cannot send keeps trying.
 const sourcesKeep = 2 * hour
@@ -78,6 +78,26 @@ func (g *Group) awaitSources(now int64) {
 	awaited := since(now - sourcesKeep)
 	g.Findings = append(periods(g.Unsent).without(awaited), g.Findings...)
 	g.Waiting = append(periods(g.Unsent).within(awaited), g.Waiting...)
+}
+
+// scrapedBlur is how much the edges of Group.Scraped may differ between two runs over the same scrapes.
+const scrapedBlur = 10_000
+
+// withoutBreaks removes from findings the times within them at which no server was scraping. A report joins findings across
+// such a break, and no later run could resolve that part.
+func (g *Group) withoutBreaks(findings []fsm.Period) (parts periods) {
+	breaks := periods{periods(g.Scraped).enclosure()}.without(g.Scraped...)
+	for _, f := range findings {
+		var within periods
+		for _, b := range breaks {
+			b = fsm.Period{From: b.From - scrapedBlur, To: b.To + scrapedBlur}
+			if f.From < b.From && b.To < f.To {
+				within = append(within, b)
+			}
+		}
+		parts = append(parts, periods{f}.without(within...)...)
+	}
+	return parts
 }
 
 // judgedTo returns up to when the run has come to a verdict.
