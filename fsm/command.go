@@ -41,7 +41,8 @@ const (
 
 	KindProof Kind = 28 // what the runs of verify have shown; Level8
 
-	KindReplicas Kind = 29 // two sources of a group are replicas; Level9
+	KindReplicas            Kind = 29 // two sources of a group are replicas; Level9
+	KindDestinationAttempts Kind = 30 // what unattended refills have made of a gap at one destination; Level9
 )
 
 // commands lists the type for each kind of entry that this build knows. The comment behind each type names its file.
@@ -75,7 +76,8 @@ var commands = []fielded{
 
 	KindProof: (*Proof)(nil), // proof.go
 
-	KindReplicas: (*ReplicasSeen)(nil), // replicas.go
+	KindReplicas:            (*ReplicasSeen)(nil),        // replicas.go
+	KindDestinationAttempts: (*DestinationAttempts)(nil), // destination_attempts.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

@@ -52,6 +52,9 @@ type Destination struct {
 	Replayed uint64 // the part of Accepted that replays have put into the backlog again
 	Holds    []Hold
 	Unheld   uint64 // samples that were refused as too old, and whose hold has ended without a replay
+
+	// Added is when the destination was registered, in Unix milliseconds. It is 0 if that was below Level9.
+	Added int64
 }
 
 func (d *Destination) encodeOrDecode(c *codec) {
@@ -66,6 +69,9 @@ func (d *Destination) encodeOrDecode(c *codec) {
 		d.Replay.encodeOrDecode(c)
 		c.uints(&d.Replayed, &d.Unheld)
 		codeList(c, &d.Holds, (*Hold).encodeOrDecode)
+	}
+	if c.level9() {
+		c.ints(&d.Added)
 	}
 	c.require(d.Balanced() && d.countLanes() <= lanesMax(c.level) && d.Replay.To <= d.Cursor, "destination contradicts itself")
 	for key, t := range d.Tenants {
@@ -122,6 +128,9 @@ func (o *DestinationOp) applyTo(s *state, index uint64) error {
 		return fmt.Errorf("register destination %q: %w: %d destinations", o.Name, ErrLimit, DestinationsMax)
 	case o.Op == OpRegister: // a new destination gets all batches that follow this command
 		s.destinations[o.Name] = &Destination{Name: o.Name, URL: o.URL, Cursor: index}
+		if s.featureLevel >= Level9 {
+			s.destinations[o.Name].Added = o.Time
+		}
 		s.forgetBelowFloor()
 	case d == nil:
 		return fmt.Errorf("%s: %w", o.Op, s.unknownDestination(o.Name))
@@ -142,6 +151,7 @@ func (s *state) forgetDestination(d *Destination) {
 	delete(s.histories, d.Name)
 	delete(s.proofs, d.Name)
 	delete(s.verifications, d.Name)
+	s.destinationAttempts = slices.DeleteFunc(s.destinationAttempts, func(a DestinationAttempts) bool { return a.Destination == d.Name })
 	for _, l := range s.deadLetters {
 		if l.Destination == d.Name {
 			s.removeLetter(l)

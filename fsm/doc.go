@@ -29,12 +29,13 @@
 //	gap_list.go  the bounded list
 //	gap_op.go    its commands, and the provisional gaps of a group
 //
-// Three files are about the commands verify and refill:
+// These files are about the commands verify and refill:
 //
-//	lease.go         one writer at a time adds old samples to a group
-//	proof.go         up to when a storage is proven, and the findings
-//	verification.go  the same below Level8
-//	gap_attempts.go  what unattended refills have made of each gap
+//	lease.go                 one writer at a time adds old samples to a group
+//	proof.go                 the verified time range of a storage, and the findings
+//	verification.go          the same below Level8
+//	destination_attempts.go  what unattended refills have made of each gap at each destination
+//	gap_attempts.go          the same below Level9, for one destination
 //
 // # Format
 //

@@ -33,7 +33,8 @@ const Level7 = 7
 const Level8 = 8
 
 // Level9 is the feature level of everything that release 1.7.0 cannot read, or would misread: the record that a group
-// has had replicas.
+// has had replicas, the time at which a destination was added, refills and their attempts per destination, and the mark
+// of findings that were merged.
 const Level9 = 9
 
 // FeatureLevel is the highest feature level that this build supports. The leader writes the formats of a level only

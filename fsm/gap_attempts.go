@@ -6,7 +6,7 @@ import (
 )
 
 // GapAttempts is what unattended refills have made of a gap. As a command it replaces the gap's last one. It may be applied
-// twice, and needs Level7.
+// twice, and needs Level7. From Level9 on, the leader writes DestinationAttempts in its place.
 type GapAttempts struct {
 	Gap   uint64 `json:"gap"`
 	Count uint64 `json:"count"` // of the attempts that have ended
@@ -31,10 +31,7 @@ func (a *GapAttempts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level7 {
 		return needsLevel("an unattended refill", Level7)
 	}
-	isListed := map[uint64]bool{}
-	for i := range s.gaps.list {
-		isListed[s.gaps.list[i].ID] = true
-	}
+	isListed := s.gaps.listedIDs()
 	if !isListed[a.Gap] {
 		return fmt.Errorf("%w gap %d", ErrUnknown, a.Gap)
 	}

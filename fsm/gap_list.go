@@ -30,6 +30,14 @@ func (l *gapList) encodeOrDecode(c *codec) {
 	c.require(len(l.list) <= gapsMax, "too many gaps")
 }
 
+func (l *gapList) listedIDs() map[uint64]bool {
+	isListed := make(map[uint64]bool, len(l.list))
+	for i := range l.list {
+		isListed[l.list[i].ID] = true
+	}
+	return isListed
+}
+
 // addGap lists a gap, unless it is listed already. A destination's gap grows while the drops go on.
 func (s *state) addGap(g GapRecord, now int64) {
 	isRestored := g.ID != 0

@@ -105,11 +105,24 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 		}
 	}
 	for _, d := range s.sortedDestinations() {
-		for _, g := range passedOn {
-			if g.Destination = d.Name; d.Name != stored.Destination {
-				s.addGap(g, now)
-			}
+		if d.Name != stored.Destination {
+			s.passOnGaps(passedOn, d, now)
 		}
+	}
+}
+
+// passOnGaps lists gaps for a destination, without the time before it was added.
+func (s *state) passOnGaps(gaps []GapRecord, d *Destination, now int64) {
+	isAddedKnown := d.Added != 0 && d.Added <= now // otherwise a clock was wrong
+	for _, g := range gaps {
+		if isAddedKnown && g.To <= d.Added {
+			continue
+		}
+		if isAddedKnown {
+			g.From = max(g.From, d.Added)
+		}
+		g.Destination = d.Name
+		s.addGap(g, now)
 	}
 }
 

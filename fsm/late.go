@@ -70,7 +70,7 @@ func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
 		if isOfRefill := l.Source == ""; isOfRefill && s.featureLevel >= Level7 {
 			sent := Period{l.Counts.MinTime, l.Counts.MaxTime}
-			s.recordRefill(l.Group, sent)
+			s.recordRefill(l.Group, l.Destination, sent)
 			s.outdateFindings(l.Destination, sent)
 		}
 		return nil

@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 )
 
 // refilledMax bounds the refilled periods that are remembered. They matter for hours at most, so the oldest are forgotten.
@@ -16,7 +18,8 @@ type refills struct {
 
 // refilled is a period to which a refill has sent samples.
 type refilled struct {
-	group GroupID
+	group       GroupID
+	destination string // Level9; empty if it may be any
 	Period
 }
 
@@ -25,6 +28,9 @@ func (r *refills) encodeOrDecode(c *codec) {
 	codeList(c, &r.sent, func(sent *refilled, c *codec) {
 		sent.group.encodeOrDecode(c)
 		sent.Period.encodeOrDecode(c)
+		if c.level9() {
+			c.names(&sent.destination)
+		}
 	})
 }
 
@@ -69,17 +75,20 @@ func (o *LeaseOp) applyTo(s *state, _ uint64) error {
 
 // recordRefill is for a refill that leaves its gap open, as when it is interrupted. A standby that catches up afterwards
 // would put its own scrapes between the refilled ones.
-func (s *state) recordRefill(id GroupID, p Period) {
+func (s *state) recordRefill(id GroupID, destination string, p Period) {
 	r := &s.refills
+	if s.featureLevel < Level9 {
+		destination = ""
+	}
 	var others []refilled
 	for _, known := range r.sent {
-		if known.group == id && known.touches(p) {
+		if known.group == id && known.destination == destination && known.touches(p) {
 			p = Period{min(p.From, known.From), max(p.To, known.To)}
 		} else {
 			others = append(others, known)
 		}
 	}
-	sent := refilled{id, p}
+	sent := refilled{id, destination, p}
 	r.sent = append(others[max(len(others)+1-refilledMax, 0):], sent)
 	for i := range s.gaps.list {
 		sent.seal(&s.gaps.list[i])
@@ -107,12 +116,24 @@ func (f *FSM) Leases() map[GroupID]string {
 }
 
 // Refilled returns the periods of a group to which refills have lately sent samples. They do not overlap.
-func (f *FSM) Refilled(id GroupID) (periods []Period) {
+func (f *FSM) Refilled(id GroupID) []Period { return f.RefilledAt(id, "") }
+
+// RefilledAt is Refilled for one destination, or for all if the name is empty. What was sent below Level9 counts for all.
+func (f *FSM) RefilledAt(id GroupID, destination string) (periods []Period) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+	var all []Period
 	for _, sent := range f.state.refills.sent {
-		if sent.group == id {
-			periods = append(periods, sent.Period)
+		if sent.group == id && (destination == "" || sent.destination == "" || sent.destination == destination) {
+			all = append(all, sent.Period)
+		}
+	}
+	slices.SortFunc(all, func(a, b Period) int { return cmp.Compare(a.From, b.From) })
+	for _, p := range all {
+		if last := len(periods) - 1; last >= 0 && periods[last].touches(p) {
+			periods[last].To = max(periods[last].To, p.To)
+		} else {
+			periods = append(periods, p)
 		}
 	}
 	return periods

@@ -63,6 +63,8 @@ type state struct {
 	attempts      []GapAttempts           // Level7
 
 	proofs map[string]Proof // by destination; Level8
+
+	destinationAttempts []DestinationAttempts // Level9
 }
 
 func newState() state {
@@ -100,6 +102,9 @@ func (s *state) encodeOrDecode(c *codec) {
 	}
 	if c.level8() {
 		codeMapByName(c, &s.proofs, (*Proof).encodeOrDecode)
+	}
+	if c.level9() {
+		codeList(c, &s.destinationAttempts, (*DestinationAttempts).encodeOrDecode)
 	}
 	codeList(c, &s.notAccepted, codeCount)
 	c.require(slices.IsSorted(s.notAccepted), "batches that were not accepted are out of order")

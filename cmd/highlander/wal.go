@@ -217,6 +217,8 @@ var (
 		fsm.KindProof:         "proof",
 		fsm.KindReplicas:      "replicas",
 		fsm.KindClock:         "clock",
+
+		fsm.KindDestinationAttempts: "destination-attempts",
 	}
 )
 

@@ -90,6 +90,9 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyFailed})
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level8, Time: 1})
 	n.apply(&fsm.Proof{Destination: "lts", Revision: 1, Verification: n.state.Verification("lts")})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level9, Time: 1})
+	n.apply(&fsm.ReplicasSeen{Group: prod})
+	n.apply(&fsm.DestinationAttempts{Destination: "lts", GapAttempts: fsm.GapAttempts{Gap: 1, Count: 2, Reason: "failed"}})
 	n.send(prod, "b", 2)
 	return n
 }

@@ -117,10 +117,19 @@ func (b *builder) writeTenants() {
 	}
 }
 
+// registeredAt returns the time for the entry that registers a destination again. From feature level 9 on, the state keeps it,
+// and the destination inherits no gap from before then.
+func (b *builder) registeredAt(d *fsm.Destination) int64 {
+	if b.old.level < fsm.Level9 {
+		return b.now
+	}
+	return d.Added
+}
+
 func (b *builder) writeDestinations() {
 	for _, name := range slices.Sorted(maps.Keys(b.old.destinations)) {
 		d := b.old.destinations[name]
-		b.require(&fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: d.URL, Time: b.now})
+		b.require(&fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: d.URL, Time: b.registeredAt(d)})
 		c := newCursor(d, b.last)
 		b.cursors = append(b.cursors, c)
 		change := &fsm.DestinationOp{Op: fsm.OpResume, Name: name, Time: b.now}
