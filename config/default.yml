@@ -70,7 +70,7 @@ verify:                             # for `highlander verify` and `refill`; only
   prometheus_http_config: ""        # a file with basic_auth, authorization or tls_config for them
   query_url: ""                     # the storage's query API, as Grafana has it
   query_http_config: ""             # a file with the same keys, or sigv4, for the storage
-  destination: ""                   # the one that writes to that storage, if there are several
+  destination: ""                   # the one that query_url, query_http_config, tenant and ignore apply to, if there are several
   remote_write: ""                  # the servers' entry that leads to highlander, if they have several
   tenant: ""                        # for queries; empty: the one that the samples are written with
   ignore: []                        # selectors of series that are neither checked nor sent, as when the storage drops them
@@ -97,6 +97,8 @@ remote_write: []
 #    newest_first: false            # after an outage, new samples overtake the backlog; needs that window, or VictoriaMetrics
 #    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes
 #    when_full:                     # reject or drop_oldest, for this destination alone; by default storage.when_full
+#    verify:                        # how `highlander verify` and `refill` query this storage
+#      # query_url, query_http_config, tenant and ignore, as in the top-level section verify
 #    queue_config:
 #      max_samples_per_send: 150000  # upper limit; the size of requests follows the speed of the link
 #      max_bytes_per_send: 32MiB

@@ -175,5 +175,8 @@ func (c *Config) setDirectory(dir string) {
 	}
 	for i := range c.RemoteWrite {
 		c.RemoteWrite[i].HTTP.SetDirectory(dir)
+		if v := c.RemoteWrite[i].Verify; v != nil {
+			v.QueryHTTPConfig = promconfig.JoinDir(dir, v.QueryHTTPConfig)
+		}
 	}
 }

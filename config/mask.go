@@ -17,6 +17,10 @@ func (c *Config) Marshal() ([]byte, error) {
 	for i, r := range c.RemoteWrite {
 		masked.RemoteWrite[i] = r.masked()
 		c.showTenant(&masked.RemoteWrite[i], &r)
+		if r.Verify != nil {
+			masked.RemoteWrite[i].Verify = new(*r.Verify)
+			masked.RemoteWrite[i].Verify.QueryHTTPConfig = absolutePath(r.Verify.QueryHTTPConfig)
+		}
 	}
 	masked.Verify = c.Verify.withAbsolutePaths()
 	return yaml.Marshal(&masked)

@@ -54,6 +54,9 @@ type RemoteWrite struct {
 	// NewestFirst lets new samples overtake a backlog, where the storage's window allows that.
 	NewestFirst bool `yaml:"newest_first"`
 
+	// Verify says how verify and refill query this destination's storage. It may be nil.
+	Verify *StorageVerify `yaml:"verify,omitempty"`
+
 	// HTTP has basic_auth, authorization, oauth2, tls_config, proxy_url and similar keys. In the file they stand directly under
 	// remote_write.
 	HTTP promconfig.HTTPClientConfig `yaml:",inline"`

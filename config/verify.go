@@ -9,7 +9,8 @@ import (
 )
 
 // Verify has defaults for the flags of the commands verify and refill. Unless Every or RefillGaps is set, the node only
-// shows them to those commands, and nothing calls these URLs by itself.
+// shows them to those commands, and nothing calls these URLs by itself. The keys of StorageVerify apply to one destination
+// only; see Config.VerifyOf.
 type Verify struct {
 	Prometheus           []string `yaml:"prometheus,flow"`
 	PrometheusHTTPConfig string   `yaml:"prometheus_http_config"` // path of a file
@@ -34,14 +35,9 @@ func validateVerify(c *checker) {
 			c.fail("verify.prometheus", "expected each server once, got %q twice", RedactURL(address))
 		}
 	}
-	if v.QueryURL != "" {
-		c.validateShownURL("verify.query_url", v.QueryURL, "http://lts:8428", "verify.query_http_config")
-	}
-	for _, selector := range v.Ignore {
-		if _, err := ParseSelector(selector); err != nil {
-			c.fail(ignoreKey, "%s", err)
-		}
-	}
+	c.validateStorageVerify("verify.", v.storage())
+	c.validateDestinationSections()
+	c.validateTopLevelOwner()
 	isNamed := func(r RemoteWrite) bool { return r.Name == v.Destination }
 	if v.Destination != "" && len(c.RemoteWrite) > 0 && !slices.ContainsFunc(c.RemoteWrite, isNamed) {
 		c.fail("verify.destination", "expected the name of an entry of remote_write, got %q", v.Destination)
@@ -58,10 +54,11 @@ func validateVerify(c *checker) {
 
 // validateUnattended checks that the section says all that a person could say with flags.
 func (c *checker) validateUnattended(key string) {
-	if len(c.Verify.Prometheus) == 0 || c.Verify.QueryURL == "" {
-		c.fail(key, "expected verify.prometheus and verify.query_url too")
+	hasOwnURL := slices.ContainsFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.storageVerify().QueryURL != "" })
+	if len(c.Verify.Prometheus) == 0 || c.Verify.QueryURL == "" && !hasOwnURL {
+		c.fail(key, "expected verify.prometheus and verify.query_url too; the latter may be in an entry of remote_write")
 	}
-	if c.Verify.Destination == "" && len(c.RemoteWrite) > 1 {
+	if c.Verify.Destination == "" && len(c.RemoteWrite) > 1 && c.Verify.QueryURL != "" && !hasOwnURL {
 		c.fail(key, "expected verify.destination too, because remote_write has several entries")
 	}
 }
@@ -82,12 +79,16 @@ func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 
 // withAbsolutePaths returns the section for a command that runs in another directory.
 func (v Verify) withAbsolutePaths() Verify {
-	for _, path := range []*string{&v.PrometheusHTTPConfig, &v.QueryHTTPConfig} {
-		if absolute, err := filepath.Abs(*path); err == nil && *path != "" {
-			*path = absolute
-		}
-	}
+	v.PrometheusHTTPConfig = absolutePath(v.PrometheusHTTPConfig)
+	v.QueryHTTPConfig = absolutePath(v.QueryHTTPConfig)
 	return v
+}
+
+func absolutePath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil && path != "" {
+		return absolute
+	}
+	return path
 }
 
 // showTenant puts the headers that name a destination's tenant back into its masked copy, so that `verify` reads that

@@ -1,6 +1,8 @@
 package config_test
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -43,4 +45,49 @@ func TestIgnoredSelectorsKeepTheirCommas(t *testing.T) {
 	c := config.Default()
 	expect.NoError(t, c.Set("verify.ignore", strings.Join(want, ","), "flag"))
 	expect.Equal(t, "the selectors", strings.Join(c.Verify.Ignore, " | "), strings.Join(want, " | "))
+}
+
+func withDestinationSections(first, second, top string) string {
+	return fmt.Sprintf("remote_write:\n- {name: first, url: 'http://a', verify: %s}\n- {name: second, url: 'http://b', verify: %s}\nverify: %s",
+		first, second, top)
+}
+
+func TestEachDestinationHasItsOwnStorage(t *testing.T) {
+	c := validConfig(t, withDestinationSections(`{tenant: a}`, `{query_url: "http://b", ignore: [up]}`,
+		`{prometheus: [p], every: 1h, destination: first, query_url: "http://a", tenant: a, ignore: [go_info]}`))
+	for name, want := range map[string]string{"first": "http://a a [go_info] [p]", "second": "http://b  [up] [p]", "gone": "  [] [p]"} {
+		v := c.VerifyOf(name)
+		expect.Equal(t, name, fmt.Sprintf("%s %s %v %v", v.QueryURL, v.Tenant, v.Ignore, v.Prometheus), want)
+	}
+	validConfig(t, withDestinationSections(`null`, `{query_url: "http://b"}`, `{prometheus: [p], refill_gaps: true}`))
+}
+
+func TestSectionsOfDestinationsAreChecked(t *testing.T) {
+	const atA = `{query_url: "http://a"}`
+	for _, c := range []struct{ first, top, want string }{
+		{`{query_url: "ftp://a"}`, `{}`, "remote_write[0].verify.query_url: expected a URL such as"},
+		{`{query_url: "http://me:sesame@a"}`, `{}`, "in the file of remote_write[0].verify.query_http_config"},
+		{`{query_url: "http://a", ignore: ["{"]}`, `{}`, "remote_write[0].verify.ignore: expected a selector"},
+		{`{tenant: a}`, `{}`, "remote_write[0].verify.query_url: expected the storage's query API"},
+		{atA, `{destination: first, query_url: "http://b"}`, "line 2: remote_write[0].verify.query_url: contradicts verify.query_url (line 4)"},
+		{`{query_url: "http://a", ignore: [a]}`, `{destination: first, ignore: [b]}`, "verify.ignore: contradicts verify.ignore"},
+		{atA, `{tenant: a}`, "verify.tenant: applies to one destination only; expected verify.destination too, or this key in a " +
+			"section such as remote_write[0].verify (line 2)"},
+		{`null`, `{prometheus: [p], every: 1h, query_url: "http://a"}`, "expected verify.destination too"},
+	} {
+		parsed, _, err := config.Parse([]byte(withDestinationSections(c.first, "null", c.top)))
+		expect.NoError(t, err)
+		expect.Error(t, parsed.Validate(), nil, c.want)
+	}
+}
+
+func TestFileOfADestinationIsRelativeToTheConfiguration(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "highlander.yml")
+	text := withDestinationSections(`{query_url: "http://a", query_http_config: query.yml}`, "null", "{}")
+	expect.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	c, _, err := config.Load(file)
+	expect.NoError(t, err)
+	expect.Equal(t, "the file", c.VerifyOf("first").QueryHTTPConfig, filepath.Join(filepath.Dir(file), "query.yml"))
+	plain := validConfig(t, withDestinationSections("null", "null", "{}"))
+	expect.Equal(t, "the hash", c.Hash(), plain.Hash())
 }

@@ -1,0 +1,139 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+)
+
+// StorageVerify says how verify and refill query the storage of one destination. Read it with Config.VerifyOf.
+type StorageVerify struct {
+	QueryURL        string   `yaml:"query_url,omitempty"`
+	QueryHTTPConfig string   `yaml:"query_http_config,omitempty"` // path of a file
+	Tenant          string   `yaml:"tenant,omitempty"`
+	Ignore          []string `yaml:"ignore,flow,omitempty"` // series selectors
+}
+
+// VerifyOf returns the section verify as it applies to one destination. Its QueryURL is empty if the destination has none.
+//
+// The top-level query_url, query_http_config, tenant and ignore belong to the destination that verify.destination names, or
+// else to the only one.
+func (c *Config) VerifyOf(destination string) Verify {
+	var own, top StorageVerify
+	if i := slices.IndexFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.Name == destination }); i >= 0 {
+		own = c.RemoteWrite[i].storageVerify()
+	}
+	if destination != "" && destination == c.topLevelDestination() {
+		top = c.Verify.storage()
+	}
+	v := c.Verify
+	v.Destination = destination
+	v.QueryURL = cmp.Or(own.QueryURL, top.QueryURL)
+	v.QueryHTTPConfig = cmp.Or(own.QueryHTTPConfig, top.QueryHTTPConfig)
+	v.Tenant = cmp.Or(own.Tenant, top.Tenant)
+	v.Ignore = top.Ignore
+	if len(own.Ignore) > 0 {
+		v.Ignore = own.Ignore
+	}
+	return v
+}
+
+func (c *Config) topLevelDestination() string {
+	if c.Verify.Destination == "" && len(c.RemoteWrite) == 1 {
+		return c.RemoteWrite[0].Name
+	}
+	return c.Verify.Destination
+}
+
+func (v *Verify) storage() StorageVerify {
+	return StorageVerify{QueryURL: v.QueryURL, QueryHTTPConfig: v.QueryHTTPConfig, Tenant: v.Tenant, Ignore: v.Ignore}
+}
+
+func (r *RemoteWrite) storageVerify() StorageVerify {
+	if r.Verify == nil {
+		return StorageVerify{}
+	}
+	return *r.Verify
+}
+
+// storageKey is a key of StorageVerify. Its values are sorted, and empty if it is not set.
+type storageKey struct {
+	name   string
+	values []string
+}
+
+func (s StorageVerify) keys() []storageKey {
+	return []storageKey{
+		{"query_url", unlessEmpty(s.QueryURL)},
+		{"query_http_config", unlessEmpty(absolutePath(s.QueryHTTPConfig))},
+		{"tenant", unlessEmpty(s.Tenant)},
+		{"ignore", slices.Sorted(slices.Values(s.Ignore))},
+	}
+}
+
+func unlessEmpty(value string) []string {
+	if value == "" {
+		return nil
+	}
+	return []string{value}
+}
+
+func (s StorageVerify) isSet() bool {
+	return slices.ContainsFunc(s.keys(), func(k storageKey) bool { return len(k.values) > 0 })
+}
+
+// validateStorageVerify checks the values of a section. The names of its keys begin with prefix.
+func (c *checker) validateStorageVerify(prefix string, s StorageVerify) {
+	if s.QueryURL != "" {
+		c.validateShownURL(prefix+"query_url", s.QueryURL, "http://lts:8428", prefix+"query_http_config")
+	}
+	for _, selector := range s.Ignore {
+		if _, err := ParseSelector(selector); err != nil {
+			c.fail(prefix+"ignore", "%s", err)
+		}
+	}
+}
+
+// validateDestinationSections checks the section verify of each destination, and that the top-level keys agree with it.
+func (c *checker) validateDestinationSections() {
+	top := c.Verify.storage().keys()
+	for i := range c.RemoteWrite {
+		r, prefix := &c.RemoteWrite[i], destinationKey(i, "verify.")
+		own := r.storageVerify()
+		if !own.isSet() {
+			continue
+		}
+		c.validateStorageVerify(prefix, own)
+		if c.VerifyOf(r.Name).QueryURL == "" {
+			c.fail(prefix+"query_url", "expected the storage's query API, without which the other keys of this section have no effect")
+		}
+		for k, key := range own.keys() {
+			isInBoth := r.Name == c.topLevelDestination() && len(key.values) > 0 && len(top[k].values) > 0
+			if isInBoth && !slices.Equal(key.values, top[k].values) {
+				c.fail(prefix+key.name, "contradicts %s, which also applies to %q; expected the key in one place, or the same value in both",
+					c.describeKey("verify."+key.name), r.Name)
+			}
+		}
+	}
+}
+
+// validateTopLevelOwner rejects top-level keys that would apply to no destination, once destinations have sections of their own.
+func (c *checker) validateTopLevelOwner() {
+	i := slices.IndexFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.storageVerify().isSet() })
+	if i < 0 || c.topLevelDestination() != "" {
+		return
+	}
+	for _, key := range c.Verify.storage().keys() {
+		if len(key.values) > 0 {
+			c.fail("verify."+key.name, "applies to one destination only; expected verify.destination too, or this key in a section such as %s",
+				c.describeKey(destinationKey(i, "verify")))
+		}
+	}
+}
+
+// describeKey returns a key with the line, flag or variable that has set it.
+func (c *checker) describeKey(key string) string {
+	if at := c.origins.find(key).text; at != "" {
+		return key + " (" + at + ")"
+	}
+	return key
+}
