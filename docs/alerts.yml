@@ -75,10 +75,10 @@ groups:
             after a day, or with `highlander gap acknowledge`.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#group-gap
       - alert: HighlanderGapGivenUp
-        expr: max by (cluster, namespace, job) (highlander_gaps_given_up) > 0
+        expr: max by (cluster, namespace, job, destination) (highlander_refills_given_up) > 0
         labels: {severity: warning}
         annotations:
-          summary: "highlander cannot refill a gap by itself"
+          summary: "highlander cannot refill a gap at {{ $labels.destination }} automatically"
           description: "`highlander gap list` says why. The alert ends when the gap is closed or acknowledged."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#gap-given-up
       - alert: HighlanderVerifyFindings
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the samples at {{ $labels.destination }} differ from those of the Prometheus servers"
-          description: "`highlander verify` on a node shows the findings, and what to do about each."
+          description: "`highlander verify --destination {{ $labels.destination }}` on a node shows the findings, and what to do about each."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-findings
       - alert: HighlanderVerifyOverdue
         expr: max by (cluster, namespace, job, destination) (highlander_verify_overdue) > 0
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "no verify of {{ $labels.destination }} has finished for twice verify.every"
-          description: "`highlander verify` on the leader shows why it fails."
+          description: "`highlander verify --destination {{ $labels.destination }}` on the leader shows why it fails."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-overdue
 
       # What highlander cannot say itself.

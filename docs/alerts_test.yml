@@ -448,7 +448,7 @@ tests:
       - {series: 'highlander_verify_findings{job="highlander",instance="n1",destination="lts"}', values: '1x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="verify_findings",severity="warning"}', values: '1x60'}
       - {series: 'highlander_verify_overdue{job="highlander",instance="n1",destination="lts"}', values: '0x29 1x30'}
-      - {series: 'highlander_gaps_given_up{job="highlander",instance="n1"}', values: '0x29 1x30'}
+      - {series: 'highlander_refills_given_up{job="highlander",instance="n1",destination="lts"}', values: '0x29 1x30'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 25m

@@ -17,6 +17,9 @@ func (s *Server) runner() *unattended.Runner {
 	return &unattended.Runner{
 		Facts: s.reporter.Unattended, Command: s.options.child().Run, Config: s.Config, Proofs: s.proofs(), Logger: s.logger,
 		CommitAttempts: func(ctx context.Context, a *fsm.GapAttempts) error { return s.proposer().commit(ctx, a) },
+		CommitDestinationAttempts: func(ctx context.Context, a *fsm.DestinationAttempts) error {
+			return s.proposer().commit(ctx, a)
+		},
 	}
 }
 

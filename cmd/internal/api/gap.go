@@ -37,8 +37,12 @@ type Gap struct {
 	IntervalSeconds float64  `json:"interval_seconds,omitzero"`
 	LateSource      string   `json:"late_source,omitempty"` // the source from which late batches were taken
 	LateSamples     uint64   `json:"late_samples,omitempty"`
-	// Refill is absent unless verify.refill_gaps concerns the gap.
-	Refill *GapRefill `json:"refill,omitempty"`
+	// Refills has an entry for each destination at which verify.refill_gaps concerns the gap. Refill is the first that is given
+	// up, or else the first.
+	Refill  *GapRefill  `json:"refill,omitempty"`
+	Refills []GapRefill `json:"refills,omitempty"`
+	// LacksQueryURL says that the node's configuration has no query URL for Destination.
+	LacksQueryURL bool `json:"lacks_query_url,omitempty"`
 }
 
 // Period is a span of sample time.

@@ -3,6 +3,8 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
@@ -36,18 +38,18 @@ const (
 
 var refillTexts = map[RefillReason]string{
 	RefillDue:            "its refill is next",
-	RefillAwaitsLevel:    "the cluster is below feature level 7",
-	RefillAwaitsSources:  "it has not been over for 15 minutes, so the sources may still send it",
+	RefillAwaitsLevel:    "the feature level is too low: refills need level 7, and level 9 for several destinations",
+	RefillAwaitsSources:  "it ended less than 15 minutes ago, so the sources may still send it",
 	RefillAwaitsDelivery: "the destination is not delivering, or is behind",
 	RefillAwaitsLease:    "another refill of its group is running",
 	RefillAwaitsServers:  "a server of its group cannot be read, or is not in verify.prometheus",
 	RefillAwaitsStorage:  "the storage cannot be queried, or its out-of-order window cannot be checked",
 	RefillFailed:         "the refill has failed",
 	RefillNotShown:       "a refill has sent to it, and the storage does not show all samples",
-	RefillIncomplete:     "no server has a part of it, or it is not sure which series belong there",
+	RefillIncomplete:     "a part of it could not be refilled",
 	RefillOldLabels:      "labels have changed since",
 	RefillOutsideWindow:  "it is older than the storage accepts",
-	RefillExpired:        "it has been over for more than a day",
+	RefillExpired:        "it ended more than a day ago",
 }
 
 // Attempt is the output of an unattended run of refill.
@@ -59,28 +61,57 @@ type Attempt struct {
 
 // GapRefill says how far the unattended refill of a gap has got.
 type GapRefill struct {
-	Reason    RefillReason `json:"reason"`
-	Attempts  uint64       `json:"attempts"`
-	IsGivenUp bool         `json:"given_up"`
-	Failure   string       `json:"failure,omitempty"`
+	Destination string       `json:"destination,omitempty"`
+	Reason      RefillReason `json:"reason"`
+	Attempts    uint64       `json:"attempts"`
+	IsGivenUp   bool         `json:"given_up"`
+	Failure     string       `json:"failure,omitempty"`
 }
 
-// IsOwnFault says whether highlander has caused the gap of a group. Any other gap may be an operator's decision.
+// IsOwnFault reports whether highlander has caused the gap of a group, or the one from which a destination has inherited it. Any
+// other gap may be an operator's decision.
 func (g *Gap) IsOwnFault() bool {
-	isOfGroup := g.ID != 0 && g.Group != "" && g.Destination == ""
-	return isOfGroup && (g.Cause == fsm.CauseAway || g.Cause == fsm.CauseRejected)
+	return g.ID != 0 && g.Group != "" && (g.Cause == fsm.CauseAway || g.Cause == fsm.CauseRejected)
 }
 
-// IsGivenUp says whether the gap is open, and the cluster has stopped trying to refill it.
+// IsInheritedFrom reports whether this is a destination's gap that a refill of a group's gap has left behind.
+func (g *Gap) IsInheritedFrom(parent *Gap) bool {
+	isAlike := g.Tenant == parent.Tenant && g.Group == parent.Group && g.Cause == parent.Cause
+	return g.Destination != "" && parent.Destination == "" && isAlike && g.From.Before(parent.To) && parent.From.Before(g.To)
+}
+
+// SetRefills sets Refills and Refill.
+func (g *Gap) SetRefills(refills []GapRefill) {
+	g.Refills = refills
+	if len(refills) > 0 {
+		g.Refill = &refills[max(slices.IndexFunc(refills, func(r GapRefill) bool { return r.IsGivenUp }), 0)]
+	}
+}
+
+// IsGivenUp says whether the gap is open, and the cluster has stopped trying to refill it at some destination.
 func (g *Gap) IsGivenUp() bool { return g.Refill != nil && g.Refill.IsGivenUp }
 
-// RefillText returns a sentence on the unattended refill of an open gap, or an empty text.
+// RefillText returns a sentence on each unattended refill of an open gap, or an empty text.
 func (g *Gap) RefillText() string {
-	r := g.Refill
-	if r == nil || g.State != GapOpen {
+	if g.Refill == nil || g.State != GapOpen {
 		return ""
 	}
+	subject := fmt.Sprint("gap ", g.ID)
+	if len(g.Refills) <= 1 && g.Destination == "" {
+		return g.Refill.describe(subject)
+	}
+	var sentences []string
+	for i := range g.Refills {
+		sentences = append(sentences, g.Refills[i].describe(subject+" at "+text.Name(g.Refills[i].Destination)))
+	}
+	return strings.Join(sentences, " ")
+}
+
+func (r *GapRefill) describe(gap string) string {
 	reason, after := cmp.Or(refillTexts[r.Reason], string(r.Reason)), ""
+	if r.Reason == RefillIncomplete && r.Failure == "" {
+		reason = "no server has a part of it, or it is not certain which series belong there"
+	}
 	if r.Failure != "" {
 		reason += " (" + r.Failure + ")"
 	}
@@ -89,9 +120,17 @@ func (g *Gap) RefillText() string {
 	}
 	switch {
 	case r.IsGivenUp:
-		return fmt.Sprintf("The cluster has given up gap %d%s: %s.", g.ID, after, reason)
+		return fmt.Sprintf("The cluster has given up %s%s: %s.", gap, after, reason)
 	case r.Reason == RefillRunning:
-		return fmt.Sprintf("Gap %d is being refilled.", g.ID)
+		return text.Capitalize(gap) + " is being refilled."
 	}
-	return fmt.Sprintf("Gap %d waits%s: %s.", g.ID, after, reason)
+	return fmt.Sprintf("%s waits%s: %s.", text.Capitalize(gap), after, reason)
+}
+
+// QueryURLText returns a sentence on the key that a refill of an open gap needs, or an empty text.
+func (g *Gap) QueryURLText() string {
+	if !g.LacksQueryURL || g.State != GapOpen {
+		return ""
+	}
+	return QueryURLAdvice(g.Destination) + "."
 }

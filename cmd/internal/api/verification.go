@@ -83,7 +83,7 @@ func (v *Verification) LastText() string {
 	return fmt.Sprintf("The last verify, at %s UTC, %s.", v.LastAt.Format(minuteLayout), result)
 }
 
-// Proofs says, for each destination that is verified, up to when it is proven.
+// Proofs says, for each destination that is verified, which period is verified.
 func (d *Document) Proofs() (texts []string) {
 	for i := range d.Verifications {
 		v := &d.Verifications[i]
@@ -94,7 +94,7 @@ func (d *Document) Proofs() (texts []string) {
 
 func (v *Verification) proofText(groups uint64) string {
 	if v.Proven.To.IsZero() {
-		return v.Destination + " is not proven complete."
+		return v.Destination + " is not verified."
 	}
 	reach := "every metric, but not every series"
 	if v.IsEverySeries {
@@ -103,6 +103,6 @@ func (v *Verification) proofText(groups uint64) string {
 	if v.ProvenGroups < groups {
 		reach += fmt.Sprintf(", in %d of %d groups", v.ProvenGroups, groups)
 	}
-	return fmt.Sprintf("%s is proven complete from %s up to %s UTC, for %s.", v.Destination, v.Proven.From.Format(minuteLayout),
+	return fmt.Sprintf("%s is verified from %s to %s UTC, for %s.", v.Destination, v.Proven.From.Format(minuteLayout),
 		v.Proven.To.Format(minuteLayout), reach)
 }

@@ -41,8 +41,11 @@ func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags st
 		p.Text = fmt.Sprintf("%s %s", who, text.Count(len(gaps), "gap"))
 		p.Detail = fmt.Sprintf("The last one: %s. %s", last.CauseText(), p.Detail)
 	}
+	if sentence := last.QueryURLText(); sentence != "" {
+		p.Action = sentence + " " + p.Action
+	}
 	if sentence := last.RefillText(); sentence != "" && !last.IsGivenUp() {
-		p.Action = "The cluster refills it by itself. " + sentence + " Or do not wait: " + p.Action
+		p.Action = "The cluster refills it automatically. " + sentence + " Or do not wait: " + p.Action
 	}
 	return p
 }

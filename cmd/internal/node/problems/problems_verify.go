@@ -11,6 +11,18 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
+// destinationFlag returns the flag that names a destination in a command. It is empty if there is only one.
+func (l *Observation) destinationFlag(name string) string {
+	if len(l.Registered) <= 1 {
+		return ""
+	}
+	return " --destination=" + text.ShellWord(name)
+}
+
+func (l *Observation) verifyCommand(destination string) string {
+	return "highlander verify" + l.destinationFlag(destination)
+}
+
 // findVerifyFindings is for scheduled runs. A person has seen the report, and a timer's unit fails.
 func findVerifyFindings(l *Observation, report func(api.Problem)) {
 	for _, v := range l.Verifications {
@@ -18,7 +30,7 @@ func findVerifyFindings(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		last := v.OpenFindings[len(v.OpenFindings)-1]
-		command := fmt.Sprintf("highlander verify --since %s --until %s", last.From.Format(time.RFC3339),
+		command := fmt.Sprintf("%s --since %s --until %s", l.verifyCommand(v.Destination), last.From.Format(time.RFC3339),
 			last.To.Add(time.Second).Format(time.RFC3339))
 		for _, flag := range last.Flags {
 			name, selector, _ := strings.Cut(flag, "=")
@@ -30,7 +42,7 @@ func findVerifyFindings(l *Observation, report func(api.Problem)) {
 			Action: fmt.Sprintf("For the newest finding and its remedy, run on a node: `%s`", command),
 		}
 		if l.FeatureLevel >= fsm.Level8 {
-			p.Action += ". If you can do without those samples: `highlander gap acknowledge --findings`"
+			p.Action += ". If you can do without those samples: `highlander gap acknowledge --findings" + l.destinationFlag(v.Destination) + "`"
 		}
 		report(p)
 	}
@@ -44,7 +56,7 @@ func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 		p := api.Problem{
 			Subject: v.Destination, Detail: v.LastText(),
 			Text:   fmt.Sprintf("No verify of %s has finished for %s", v.Destination, text.Seconds(2*v.EverySeconds)),
-			Action: fmt.Sprintf("To see why, run on %s: `highlander verify`", l.Self),
+			Action: fmt.Sprintf("To see why, run on %s: `%s`", l.Self, l.verifyCommand(v.Destination)),
 		}
 		if l.FeatureLevel < fsm.Level7 {
 			p.Action = "verify.every needs feature level 7. Upgrade all nodes, and do not hold it with cluster.max_feature_level."
@@ -60,8 +72,8 @@ func findGapGivenUp(l *Observation, report func(api.Problem)) {
 	}
 	last := &gaps[len(gaps)-1]
 	report(api.Problem{
-		Text: fmt.Sprintf("The cluster cannot refill %s by itself", text.Count(len(gaps), "gap")), Detail: last.RefillText(),
+		Text: fmt.Sprintf("The cluster cannot refill %s automatically", text.Count(len(gaps), "gap")), Detail: last.RefillText(),
 		Action: fmt.Sprintf("Run `%s`, which says more. If you can do without those samples: `highlander gap acknowledge %d`",
-			last.RefillCommand(), last.ID),
+			last.RefillCommand()+l.destinationFlag(last.Refill.Destination), last.ID),
 	})
 }

@@ -1,6 +1,8 @@
 package unattended
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -17,12 +19,8 @@ type Facts struct {
 	Destinations []api.DestinationStatus
 }
 
-// destination returns the one that the section verify is about. It is empty if the cluster has none such.
-func (f *Facts) destination() *api.DestinationStatus {
-	name := f.Config.Verify.Destination
-	if name == "" && len(f.Config.RemoteWrite) == 1 {
-		name = f.Config.RemoteWrite[0].Name
-	}
+// destination returns the status of a destination. It is empty if the cluster does not know the name.
+func (f *Facts) destination(name string) *api.DestinationStatus {
 	for i := range f.Destinations {
 		if f.Destinations[i].Name == name {
 			return &f.Destinations[i]
@@ -31,10 +29,55 @@ func (f *Facts) destination() *api.DestinationStatus {
 	return &api.DestinationStatus{}
 }
 
+// queryable returns the destinations that the cluster knows and that have a query URL, the default one first.
+func (f *Facts) queryable() (names []string) {
+	for _, name := range api.QueryableDestinations(f.Config) {
+		if f.destination(name).Name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // retryAfter is the pause after a run that has failed.
 const retryAfter = 10 * time.Minute
 
 // isWithin says whether a time of the state is less than a duration ago. The clock that wrote it may have been ahead.
 func (f *Facts) isWithin(d time.Duration, at int64) bool {
 	return f.Now.Sub(time.UnixMilli(at)).Abs() < d
+}
+
+// storageFacts are the facts about the refills of one destination.
+type storageFacts struct {
+	*Facts
+	name string
+	// isDefault is set for the first destination with a query URL. Below feature level 9, the state has the attempts of only
+	// that one.
+	isDefault bool
+	// since is the time from which the gaps of groups concern the destination. It is 0 for the destination that was added
+	// first, so that each gap is attempted somewhere: sources that were behind may have sent it older samples.
+	since    int64
+	attempts map[uint64]fsm.GapAttempts // by the ID of their gap
+}
+
+func (f *Facts) storage(name string) *storageFacts {
+	s, names := &storageFacts{Facts: f, name: name, attempts: map[uint64]fsm.GapAttempts{}}, f.queryable()
+	if len(names) > 0 && names[0] == name {
+		s.isDefault = true
+		s.attempts = f.State.GapAttempts()
+	}
+	maps.Copy(s.attempts, f.State.DestinationAttempts(name))
+	added := f.addedAt(name)
+	if slices.ContainsFunc(names, func(other string) bool { return f.addedAt(other) < added }) {
+		s.since = added
+	}
+	return s
+}
+
+// addedAt returns 0 if it is not known when a destination was added, or if the clock was ahead then.
+func (f *Facts) addedAt(name string) int64 {
+	if d, _ := f.State.Destination(name); d.Added <= f.Now.UnixMilli() {
+		return d.Added
+	}
+	return 0
 }

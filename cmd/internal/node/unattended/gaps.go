@@ -20,27 +20,55 @@ const (
 	lagMax = 5 * time.Minute
 )
 
-// Gaps returns the list of gaps, each with the state of its unattended refill.
+func (f *Facts) listGaps() api.GapList { return api.NewGapList(api.ShownGaps(f.State, f.Now)) }
+
+// Gaps returns the list of gaps, each with the state of its unattended refills.
 func (f *Facts) Gaps() api.GapList {
-	list := api.NewGapList(api.ShownGaps(f.State, f.Now))
-	if !f.Config.Verify.RefillGaps {
-		return list
+	list, queryable := f.listGaps(), f.queryable()
+	var storages []*storageFacts
+	if f.Config.Verify.RefillGaps {
+		for _, name := range queryable {
+			storages = append(storages, f.storage(name))
+		}
 	}
-	attempts := f.State.GapAttempts()
 	for i := range list.Gaps {
 		g := &list.Gaps[i]
-		g.Refill, _ = f.judgeGap(g, attempts[g.ID])
+		g.LacksQueryURL = f.destination(g.Destination).Name != "" && !slices.Contains(queryable, g.Destination)
+		var refills []api.GapRefill
+		for _, s := range storages {
+			if refill, _ := s.judgeGap(g); refill != nil {
+				refills = append(refills, *refill)
+			}
+		}
+		g.SetRefills(refills)
 	}
 	return list
 }
 
-// judgeGap returns nil for a gap that unattended refills are not about.
-func (f *Facts) judgeGap(g *api.Gap, past fsm.GapAttempts) (_ *api.GapRefill, isDue bool) {
-	r := &api.GapRefill{Attempts: past.Count}
+// lacks reports whether the destination should have had the samples of a gap.
+func (s *storageFacts) lacks(g *api.Gap) bool {
+	if g.Destination != "" {
+		return g.Destination == s.name
+	}
+	return g.To.UnixMilli() > s.since
+}
+
+// hasLevelFor reports whether the state can keep the attempts at a gap.
+func (s *storageFacts) hasLevelFor(g *api.Gap) bool {
+	if s.isDefault && g.Destination == "" {
+		return s.State.FeatureLevel() >= fsm.Level7
+	}
+	return s.State.FeatureLevel() >= fsm.Level9
+}
+
+// judgeGap returns nil for a gap that the destination's unattended refills are not about.
+func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
+	past := s.attempts[g.ID]
+	r := &api.GapRefill{Destination: s.name, Attempts: past.Count}
 	r.Reason, r.Failure = reasonOf(past)
-	isExpired := f.Now.Sub(g.To) > gapAgeMax
+	isExpired := s.Now.Sub(g.To) > gapAgeMax
 	switch {
-	case !g.IsOwnFault(), past.Gap == 0 && (isExpired || g.State != api.GapOpen):
+	case !g.IsOwnFault(), !s.lacks(g), past.Gap == 0 && (isExpired || g.State != api.GapOpen):
 		return nil, false
 	case g.State != api.GapOpen:
 	case past.Count >= attemptsMax, r.Reason == api.RefillOldLabels, r.Reason == api.RefillOutsideWindow:
@@ -48,9 +76,9 @@ func (f *Facts) judgeGap(g *api.Gap, past fsm.GapAttempts) (_ *api.GapRefill, is
 	case isExpired:
 		r.Reason = api.RefillExpired
 		r.IsGivenUp = true
-	case isAttempt(r.Reason) && f.isWithin(retryAfter, past.Time):
+	case isAttempt(r.Reason) && s.isWithin(retryAfter, past.Time):
 	default:
-		obstacle := f.findObstacle(g)
+		obstacle := s.findObstacle(g)
 		if isOwnLease := obstacle == api.RefillAwaitsLease && r.Reason == api.RefillRunning; !isOwnLease {
 			r.Reason = cmp.Or(obstacle, r.Reason, api.RefillDue)
 		}
@@ -63,15 +91,15 @@ func (f *Facts) judgeGap(g *api.Gap, past fsm.GapAttempts) (_ *api.GapRefill, is
 }
 
 // findObstacle returns what a gap waits for, as far as a node can tell without calling a server.
-func (f *Facts) findObstacle(g *api.Gap) api.RefillReason {
-	switch d := f.destination(); {
-	case f.State.FeatureLevel() < fsm.Level7:
+func (s *storageFacts) findObstacle(g *api.Gap) api.RefillReason {
+	switch d := s.destination(s.name); {
+	case !s.hasLevelFor(g):
 		return api.RefillAwaitsLevel
-	case f.Now.Sub(g.To) < settleTime:
+	case s.Now.Sub(g.To) < settleTime:
 		return api.RefillAwaitsSources
 	case d.State != egress.Up, d.Overtaken != nil, d.Backlog.OldestSeconds > d.DeadlineSeconds+lagMax.Seconds():
 		return api.RefillAwaitsDelivery
-	case f.State.Leases()[groupOf(g)] != "":
+	case s.State.Leases()[groupOf(g)] != "":
 		return api.RefillAwaitsLease
 	}
 	return ""
@@ -100,12 +128,12 @@ func isAttempt(reason api.RefillReason) bool {
 }
 
 // isRefilled says whether refills have sent to most of what a gap is missing. That of a neighbour reaches only its edge.
-func (f *Facts) isRefilled(g *api.Gap) bool {
+func (s *storageFacts) isRefilled(g *api.Gap) bool {
 	var missing, refilled int64
 	for _, p := range g.Missing {
 		from, to := p.From.UnixMilli(), p.To.UnixMilli()
 		missing += to - from
-		for _, sent := range f.State.Refilled(groupOf(g)) {
+		for _, sent := range s.State.RefilledAt(groupOf(g), s.name) {
 			refilled += max(min(to, sent.To)-max(from, sent.From), 0)
 		}
 	}
@@ -114,25 +142,39 @@ func (f *Facts) isRefilled(g *api.Gap) bool {
 
 // begin returns the record of a run that starts. It may send only if MayResume is set: what a finished run or a person
 // has sent may be stored although no query shows it.
-func (f *Facts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts {
+func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts {
+	if record.Reason == "" {
+		record.MayResume, record.HasSentAll = s.progressOfParent(g)
+	}
 	record.Gap = g.ID
 	record.Reason = string(api.RefillRunning)
-	record.MayResume = !record.HasSentAll && (record.MayResume || !f.isRefilled(g))
-	record.Time = f.Now.UnixMilli()
+	record.MayResume = !record.HasSentAll && (record.MayResume || !s.isRefilled(g))
+	record.Time = s.Now.UnixMilli()
 	return record
 }
 
+// progressOfParent returns what this destination's runs have sent for the group's gap from which it has inherited a gap.
+func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool) {
+	for _, parent := range s.listGaps().Gaps {
+		if record := s.attempts[parent.ID]; g.IsInheritedFrom(&parent) {
+			mayResume = mayResume || record.MayResume
+			hasSentAll = hasSentAll || record.HasSentAll
+		}
+	}
+	return mayResume, hasSentAll
+}
+
 // end returns the record of a run that has ended.
-func (f *Facts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
+func (s *storageFacts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
 	if isAttempt(attempt.Reason) {
 		record.Count++
 	}
 	record.Reason = string(attempt.Reason)
-	if attempt.Failure != "" && f.State.FeatureLevel() >= fsm.Level8 {
+	if attempt.Failure != "" && s.State.FeatureLevel() >= fsm.Level8 {
 		record.Reason += failureSeparator + attempt.Failure
 	}
 	record.HasSentAll = record.HasSentAll || attempt.HasSentAll
-	record.MayResume = record.MayResume && f.isRefilled(g)
-	record.Time = f.Now.UnixMilli()
+	record.MayResume = record.MayResume && s.isRefilled(g)
+	record.Time = s.Now.UnixMilli()
 	return record
 }

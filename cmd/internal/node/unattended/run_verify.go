@@ -14,35 +14,35 @@ import (
 const lookPauseMax = 6 * time.Hour
 
 // verify starts the scheduled run if that is due, or else looks at findings again.
-func (r *Runner) verify(ctx context.Context) error {
-	f := r.Facts()
-	if !f.mayVerify() || ctx.Err() != nil {
+func (w *worker) verify(ctx context.Context) error {
+	f := w.Facts()
+	if !f.mayVerify(w.destination) || ctx.Err() != nil {
 		return nil
 	}
-	name := f.destination().Name
+	name := w.destination
 	p := proof.Load(f.State, name)
-	due, isDue := p.Due(f.Now, f.knownPeriod(), f.Every(name))
-	if !isDue || !r.pace.verify.isOver() {
-		return r.lookAgain(ctx, f, p)
+	due, isDue := p.Due(f.Now, f.knownPeriod(w.destination), f.Every(name))
+	if !isDue || !w.pace.verify.isOver() {
+		return w.lookAgain(ctx, f, p)
 	}
-	err := r.runVerify(ctx, f, due, nil)
+	err := w.runVerify(ctx, f, due, nil)
 	after := f.State.Proof(name)
 	if after.Last.IsFinished() && after.AwaitedTo <= after.CheckedTo {
-		r.pace.verify = pause{}
+		w.pace.verify = pause{}
 	} else {
-		r.pace.verify = r.pace.verify.next(min(f.Every(name), retryAfter), pauseMax)
+		w.pace.verify = w.pace.verify.next(min(f.Every(name), retryAfter), pauseMax)
 	}
 	return err
 }
 
 // lookAgain checks one part of the open findings, each in its turn. A replay or a late shard may have mended it.
-func (r *Runner) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error {
-	looks := p.Looks(f.knownPeriod())
+func (w *worker) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error {
+	looks := p.Looks(f.knownPeriod(w.destination))
 	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {
-		r.pace.looks = looking{}
+		w.pace.looks = looking{}
 		return nil
 	}
-	l, open := &r.pace.looks, p.Open()
+	l, open := &w.pace.looks, p.Open()
 	if newest := open[len(open)-1].From; newest > l.newest {
 		*l = looking{newest: newest, pause: pause{retryAfter, time.Now()}}
 	}
@@ -50,8 +50,8 @@ func (r *Runner) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error 
 		return nil
 	}
 	look := looks[l.turn%len(looks)]
-	err := r.runVerify(ctx, f, look.Period, proof.Flags(look.FoundBy))
-	if hasMended := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod())) < len(looks); !hasMended {
+	err := w.runVerify(ctx, f, look.Period, proof.Flags(look.FoundBy))
+	if hasMended := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod(w.destination))) < len(looks); !hasMended {
 		l.turn++
 		l.pause = l.next(retryAfter, lookPauseMax)
 	}
@@ -66,10 +66,10 @@ type looking struct {
 }
 
 // runVerify leaves it to the command to record its result, as that of a person does.
-func (r *Runner) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []string) error {
-	name, period := f.destination().Name, api.NewPeriod(p)
+func (w *worker) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []string) error {
+	name, period := w.destination, api.NewPeriod(p)
 	before := f.State.Verification(name).Last
-	result, err := r.run(ctx, append([]string{
+	result, err := w.run(ctx, append([]string{
 		"verify", "--since=" + period.From.Format(time.RFC3339), "--until=" + period.To.Format(time.RFC3339), "--destination=" + name,
 	}, flags...)...)
 	if err != nil {
@@ -81,10 +81,10 @@ func (r *Runner) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []
 		return nil
 	}
 	run := proof.Run{Failure: cmp.Or(result.Failure, "its result was not recorded")}
-	r.Logger.Warn("a run of verify has failed", "destination", name, "failure", run.Failure)
+	w.Logger.Warn("a run of verify has failed", "destination", name, "failure", run.Failure)
 	if isRecorded {
 		return nil
 	}
-	run.VerifyRun = fsm.VerifyRun{Destination: name, Result: fsm.VerifyFailed, Time: r.Facts().Now.UnixMilli()}
-	return r.Proofs.Record(ctx, &run, f.Every(name))
+	run.VerifyRun = fsm.VerifyRun{Destination: name, Result: fsm.VerifyFailed, Time: w.Facts().Now.UnixMilli()}
+	return w.Proofs.Record(ctx, &run, f.Every(name))
 }

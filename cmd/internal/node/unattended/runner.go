@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -34,9 +35,36 @@ type Runner struct {
 	Command        func(ctx context.Context, args ...string) ([]byte, error)
 	Proofs         proof.Keeper
 	CommitAttempts func(context.Context, *fsm.GapAttempts) error
-	Logger         *slog.Logger
+	// CommitDestinationAttempts replaces CommitAttempts from feature level 9 on.
+	CommitDestinationAttempts func(context.Context, *fsm.DestinationAttempts) error
+	Logger                    *slog.Logger
+}
 
-	pace pace
+// RunOnLeader works until ctx is done. Each destination has a worker of its own, so that a slow storage delays no other.
+func (r *Runner) RunOnLeader(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	workers := map[string]*worker{}
+	for range loop.Ticks(ctx, lookEvery) {
+		for _, name := range r.Facts().queryable() {
+			if workers[name] == nil {
+				workers[name] = &worker{Runner: r, destination: name}
+			}
+			if w := workers[name]; !w.isBusy.Load() {
+				w.isBusy.Store(true)
+				running.Go(func() { w.runDueWork(ctx) })
+			}
+		}
+	}
+	return nil
+}
+
+// worker runs the commands of one destination, one at a time.
+type worker struct {
+	*Runner
+	destination string
+	isBusy      atomic.Bool
+	pace        pace
 }
 
 // pace has the pauses of one leadership under one configuration.
@@ -49,28 +77,27 @@ type pace struct {
 
 var errReloaded = errors.New("the section verify has changed")
 
-func (r *Runner) isReloaded() bool { return !reflect.DeepEqual(&r.pace.section, &r.Config().Verify) }
+func (w *worker) isReloaded() bool {
+	return !reflect.DeepEqual(w.pace.section, w.Config().VerifyOf(w.destination))
+}
 
-// RunOnLeader works until ctx ends. Gaps come first, so that verify finds them closed.
-func (r *Runner) RunOnLeader(ctx context.Context) error {
-	r.pace = pace{}
-	for range loop.Ticks(ctx, lookEvery) {
-		if r.pace.gaps == nil || r.isReloaded() {
-			r.pace = pace{section: r.Config().Verify, gaps: map[uint64]pause{}}
-		}
-		switch err := errors.Join(r.refillGaps(ctx), r.verify(ctx)); {
-		case errors.Is(err, errReloaded):
-			r.Logger.Info("an unattended run was ended, because the section verify has changed")
-		case err != nil && ctx.Err() == nil:
-			r.Logger.Warn("cannot record an unattended run; the leader tries again", "err", err)
-		}
+// runDueWork refills gaps first, so that verify finds them closed.
+func (w *worker) runDueWork(ctx context.Context) {
+	defer w.isBusy.Store(false)
+	if w.pace.gaps == nil || w.isReloaded() {
+		w.pace = pace{section: w.Config().VerifyOf(w.destination), gaps: map[uint64]pause{}}
 	}
-	return nil
+	switch err := errors.Join(w.refillGaps(ctx), w.verify(ctx)); {
+	case errors.Is(err, errReloaded):
+		w.Logger.Info("an unattended run was ended, because the section verify has changed", "destination", w.destination)
+	case err != nil && ctx.Err() == nil:
+		w.Logger.Warn("cannot record an unattended run; the leader tries again", "destination", w.destination, "err", err)
+	}
 }
 
 // run returns how a command has ended. Its error says that the leadership or a reload has ended it, which is no result.
-func (r *Runner) run(ctx context.Context, args ...string) (api.Attempt, error) {
-	if r.isReloaded() {
+func (w *worker) run(ctx context.Context, args ...string) (api.Attempt, error) {
+	if w.isReloaded() {
 		return api.Attempt{}, errReloaded
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -79,14 +106,14 @@ func (r *Runner) run(ctx context.Context, args ...string) (api.Attempt, error) {
 	defer cancel(nil)
 	watcher.Go(func() {
 		for range loop.Ticks(ctx, watchEvery) {
-			if r.isReloaded() {
+			if w.isReloaded() {
 				cancel(errReloaded)
 			}
 		}
 	})
 	limited, stop := context.WithTimeout(ctx, runMax)
 	defer stop()
-	output, err := r.Command(limited, args...)
+	output, err := w.Command(limited, args...)
 	var result api.Attempt
 	switch {
 	case json.Unmarshal(output, &result) == nil:

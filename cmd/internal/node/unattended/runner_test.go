@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -38,12 +40,19 @@ type cluster struct {
 	commands []string
 	lacking  []fsm.Period                  // what each verify finds, or waits for
 	reloaded atomic.Pointer[config.Config] // replaces config
+
+	others  []api.DestinationStatus // beside lts
+	hangsAt string                  // a destination
+	// respond returns the output of a refill. It may be nil.
+	respond func(destination string, args []string) string
+	mu      sync.Mutex // guards commands and the order of the log
 }
 
 func withCluster(t *testing.T, level uint64, test func(*testing.T, *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, state: fsm.New(fsm.Options{}), started: time.Now(), delivery: "up"}
-		c.config.Verify = config.Verify{Destination: "lts", RefillGaps: true}
+		c.config.Verify = config.Verify{Destination: "lts", QueryURL: "http://lts", RefillGaps: true}
+		c.config.RemoteWrite = []config.RemoteWrite{{Name: "lts"}}
 		c.must(fsm.Encode(&fsm.ClusterOp{FeatureLevel: level, Time: 1}))
 		c.must(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
 		c.must(fsm.Encode(&fsm.Counters{Origin: "n1", Seq: 1, Groups: []fsm.GroupCounters{{Group: shop}}}))
@@ -52,6 +61,8 @@ func withCluster(t *testing.T, level uint64, test func(*testing.T, *cluster)) {
 }
 
 func (c *cluster) apply(entry []byte, err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	refused, _ := c.state.Apply(&raft.Log{Index: c.state.Applied() + 1, Data: entry}).(error)
 	return cmp.Or(err, refused)
 }
@@ -71,7 +82,7 @@ func (c *cluster) proofs() proof.Keeper {
 func (c *cluster) facts() *unattended.Facts {
 	return &unattended.Facts{
 		Now: time.Now(), Started: c.started, Config: c.inForce(), State: c.state,
-		Destinations: []api.DestinationStatus{{Name: "lts", State: c.delivery}},
+		Destinations: append([]api.DestinationStatus{{Name: "lts", State: c.delivery}}, c.others...),
 	}
 }
 
@@ -84,14 +95,20 @@ func (c *cluster) lead(d time.Duration) []string {
 		Facts: c.facts, Command: c.command, Logger: slog.New(slog.DiscardHandler),
 		Config: c.inForce, Proofs: c.proofs(),
 		CommitAttempts: func(_ context.Context, a *fsm.GapAttempts) error { return c.apply(fsm.Encode(a)) },
+
+		CommitDestinationAttempts: func(_ context.Context, a *fsm.DestinationAttempts) error { return c.apply(fsm.Encode(a)) },
 	}
 	expect.NoError(c.t, r.RunOnLeader(ctx))
 	return c.commands
 }
 
 func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
+	c.mu.Lock()
 	c.commands = append(c.commands, strings.Join(args, " "))
-	if c.hangs {
+	c.mu.Unlock()
+	const flag = "--destination="
+	destination := args[slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, flag) })][len(flag):]
+	if c.hangs || c.hangsAt == destination {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -107,8 +124,11 @@ func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
 		} else {
 			seen.Findings = lacking
 		}
-		run := fsm.VerifyRun{Destination: "lts", Result: c.result, Period: p, Time: time.Now().UnixMilli()}
-		expect.NoError(c.t, c.proofs().Record(ctx, &proof.Run{VerifyRun: run, ByGroup: []proof.Group{seen}}, c.facts().Every("lts")))
+		run := fsm.VerifyRun{Destination: destination, Result: c.result, Period: p, Time: time.Now().UnixMilli()}
+		expect.NoError(c.t, c.proofs().Record(ctx, &proof.Run{VerifyRun: run, ByGroup: []proof.Group{seen}}, c.facts().Every(destination)))
+	}
+	if args[0] == "refill" && c.respond != nil {
+		return []byte(c.respond(destination, args)), nil
 	}
 	return []byte(c.output), nil
 }
@@ -120,15 +140,18 @@ func (c *cluster) addGap(g fsm.GapRecord) {
 	c.must(fsm.Encode(&fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{g}}))
 }
 
-func (c *cluster) sendToGap() {
+func (c *cluster) sendToGap() { c.sendToGapAt("lts") }
+
+func (c *cluster) sendToGapAt(destination string) {
 	gaps, _ := c.state.Gaps()
-	late := &fsm.LateBatch{Destination: "lts", Batch: fsm.Batch{Group: shop, Protocol: 1, Part: 1, Parts: 1, Body: []byte{0}}}
+	late := &fsm.LateBatch{Destination: destination, Batch: fsm.Batch{Group: shop, Protocol: 1, Part: 1, Parts: 1, Body: []byte{0}}}
 	late.Counts.MinTime, late.Counts.MaxTime = gaps[0].From, gaps[0].To
 	c.must(fsm.Encode(late))
 }
 
 func (c *cluster) expectGap(want api.GapRefill) {
 	c.t.Helper()
+	want.Destination = "lts"
 	expect.Equal(c.t, "the gap", *c.facts().Gaps().Gaps[0].Refill, want)
 }
 
@@ -146,7 +169,7 @@ func TestOnlyItsOwnGapsAreRefilled(t *testing.T) {
 		expect.Equal(t, "runs without the keys", len(c.lead(25*time.Hour)), 0)
 		c.config.Verify.RefillGaps = true
 		c.addGap(fsm.GapRecord{Cause: fsm.CauseSilent})
-		c.addGap(fsm.GapRecord{Cause: fsm.CauseAway, Destination: "lts"})
+		c.addGap(fsm.GapRecord{Cause: fsm.DroppedAgeLimit, Destination: "lts"})
 		c.addGap(fsm.GapRecord{Cause: fsm.CauseRejected, Acknowledged: true})
 		expect.Equal(t, "runs for other gaps, and for an old one", len(c.lead(time.Hour)), 0)
 	})

@@ -18,15 +18,14 @@ const (
 
 // Every returns the time between the scheduled runs for a destination, or 0.
 func (f *Facts) Every(destination string) time.Duration {
-	if destination == "" || destination != f.destination().Name {
+	if f.Config.VerifyOf(destination).QueryURL == "" {
 		return 0
 	}
 	return time.Duration(f.Config.Verify.Every)
 }
 
 // mayVerify says whether a scheduled run can start now.
-func (f *Facts) mayVerify() bool {
-	name := f.destination().Name
+func (f *Facts) mayVerify(name string) bool {
 	if f.Every(name) == 0 || f.State.FeatureLevel() < fsm.Level7 {
 		return false
 	}
@@ -38,9 +37,9 @@ func (f *Facts) mayVerify() bool {
 }
 
 // knownPeriod returns the time whose samples have passed this cluster, and should be in the storage by now.
-func (f *Facts) knownPeriod() fsm.Period {
+func (f *Facts) knownPeriod(destination string) fsm.Period {
 	_, recordedSince := f.State.Gaps()
-	arrived := f.Now.Add(-arrivalTime - time.Duration(f.destination().DeadlineSeconds)*time.Second)
+	arrived := f.Now.Add(-arrivalTime - time.Duration(f.destination(destination).DeadlineSeconds)*time.Second)
 	return fsm.Period{From: recordedSince + arrivalTime.Milliseconds(), To: arrived.Truncate(time.Second).UnixMilli()}
 }
 
