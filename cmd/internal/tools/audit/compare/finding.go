@@ -113,6 +113,7 @@ type Checked struct {
 	Series   *Series // of a server
 	Samples  int     // of the server that has the most
 	IsStored bool    // the storage has any
+	Stored   int     // the timestamps that the storage has in the period
 }
 
 // runBreak is the pause after which a finding of a series is a new one.

@@ -149,7 +149,14 @@ func (c *comparison) count(x *series) {
 	if most == 0 {
 		return
 	}
-	c.result.Checked = append(c.result.Checked, Checked{x.versions[0].Series, most, len(x.storedToday) > 0})
+	checked := Checked{Series: x.versions[0].Series, Samples: most, IsStored: len(x.storedToday) > 0}
+	stored := Within(x.storedToday, c.view.Period)
+	for i := range stored {
+		if i == 0 || stored[i].T != stored[i-1].T {
+			checked.Stored++
+		}
+	}
+	c.result.Checked = append(c.result.Checked, checked)
 }
 
 // report adds a sample to the findings, unless it is in the margin.

@@ -34,6 +34,8 @@ type Read struct {
 	Keep func(compare.Series) bool
 	// Histograms and CustomBuckets say whether native histograms are wanted, and those with custom buckets too.
 	Histograms, CustomBuckets bool
+	// OnCustomBuckets gets the series of each sample that is skipped for its custom buckets. It may be nil.
+	OnCustomBuckets func(*compare.Series)
 	// WeightMax bounds the Weight of the result; 0 is no bound.
 	WeightMax int
 }
@@ -238,7 +240,7 @@ func addSample(series *compare.Series, s compare.Sample) {
 }
 
 func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunkenc.ValueType) error {
-	if !r.Histograms || !r.Period.Has(c.iterator.AtT()) {
+	if !r.Histograms && r.CustomBuckets || !r.Period.Has(c.iterator.AtT()) {
 		return nil
 	}
 	var h prompb.Histogram
@@ -247,11 +249,15 @@ func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunken
 	} else {
 		h = prompb.FromFloatHistogram(c.iterator.AtFloatHistogram(nil))
 	}
-	if value.IsStaleNaN(h.Sum) { // a scrape writes the marker as a float
+	if r.Histograms && value.IsStaleNaN(h.Sum) { // a scrape writes the marker as a float
 		addSample(series, compare.Sample{T: h.Timestamp, V: h.Sum})
 		return nil
 	}
-	if histogram.IsCustomBucketsSchema(h.Schema) && !r.CustomBuckets {
+	isConverted := histogram.IsCustomBucketsSchema(h.Schema) && !r.CustomBuckets
+	if isConverted && r.OnCustomBuckets != nil {
+		r.OnCustomBuckets(series)
+	}
+	if isConverted || !r.Histograms {
 		return nil
 	}
 	// The chunk's hint is about the server's previous sample, and in the storage another one may come before.

@@ -93,6 +93,9 @@ func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 			wait.recordProgress()
 		}
 		last = d.WaitingSamples
+		if isFailing := d.Paused || d.Error != ""; isFailing && c.isUnattended && wait.lasted() >= failingMax {
+			return stop{api.RefillAwaitsDelivery, fmt.Errorf("%s is not delivering", c.Destination)}
+		}
 		outlook := ""
 		switch {
 		case d.Paused:

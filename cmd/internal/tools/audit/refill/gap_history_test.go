@@ -28,6 +28,9 @@ type gapWorld struct {
 	storageDrops   string        // a metric
 	showsNothing   bool          // the storage confirms late samples, and does not show them
 	delay          compare.Delay // of the job cloud
+
+	hides         func(labels.Labels, compare.Sample) bool // showsNothing for some samples; may be nil
+	beforeStoring func(labels.Labels)                      // is called for each late sample; may be nil
 }
 
 // newGapWorld returns one in which nothing happens but the gap.
@@ -46,7 +49,10 @@ func newGapWorldAt(t *testing.T, random *rand.Rand, start int64) *gapWorld {
 	w.isLost = func(record) bool { return true }
 	w.tell("the gap is %s", w.span(w.lossIn))
 	w.cluster = newGapNode(w.options.Now(), func(set labels.Labels, sample compare.Sample) {
-		if !w.showsNothing {
+		if w.beforeStoring != nil {
+			w.beforeStoring(set)
+		}
+		if !w.showsNothing && (w.hides == nil || !w.hides(set, sample)) {
 			w.store(set, sample)
 		}
 	})

@@ -3,6 +3,7 @@ package refill
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
@@ -89,7 +90,22 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 			r.Outcome.ClosedGaps += closed
 		}
 	}
-	return nil
+	return r.findPassedOn(ctx, gaps)
+}
+
+// findPassedOn records the gaps that closing has added for other destinations.
+func (r *Run) findPassedOn(ctx context.Context, before []api.Gap) error {
+	if r.Outcome.ClosedGaps == 0 {
+		return nil
+	}
+	after, err := r.cluster.listGaps(ctx)
+	r.Outcome.PassedOn = slices.DeleteFunc(after, func(g api.Gap) bool {
+		if g.State != api.GapOpen || g.Destination == r.Destination {
+			return true
+		}
+		return !slices.ContainsFunc(before, func(known api.Gap) bool { return known.State == api.GapOpen && g.IsInheritedFrom(&known) })
+	})
+	return err
 }
 
 // shortestRest returns the length, in milliseconds, that the rest of each gap needs to stay in the cluster's list.

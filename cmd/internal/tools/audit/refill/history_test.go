@@ -90,8 +90,9 @@ type site struct {
 
 // settings is the part of a server's configuration that decides what is sent.
 type settings struct {
-	external map[string]string
-	rules    []*relabel.Config
+	convertsNHCB bool
+	external     map[string]string
+	rules        []*relabel.Config
 }
 
 // apply returns the labels under which a series is stored; they are empty if it is dropped.

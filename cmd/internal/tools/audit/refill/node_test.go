@@ -27,19 +27,25 @@ type gapNode struct {
 	polls atomic.Int64
 	// isRefusing says that the storage keeps refusing a live series with old timestamps, and isStuck that it takes nothing.
 	isRefusing, isStuck bool
+	isFailing           atomic.Bool // late samples wait for a destination that is down
 
 	mu sync.Mutex
 }
 
 func newGapNode(now time.Time, deliver func(labels.Labels, compare.Sample)) *gapNode {
 	n := &gapNode{ServeMux: http.NewServeMux(), state: fsm.New(fsm.Options{}), began: now}
-	if err := apply(n, &fsm.ClusterOp{FeatureLevel: fsm.Level8}); err != nil {
+	if err := apply(n, &fsm.ClusterOp{FeatureLevel: fsm.Level9}); err != nil {
 		panic(err)
 	}
 	n.Handle("/", serveNode(deliver))
 	n.HandleFunc("GET /v1/status", n.serveStatus)
 	n.HandleFunc("GET "+api.LatePath, func(w http.ResponseWriter, _ *http.Request) {
-		api.Respond(w, http.StatusOK, api.LateStatus{HasLeases: true, Destinations: []api.LateDestination{{Name: "lts"}}})
+		d := api.LateDestination{Name: "lts"}
+		if n.isFailing.Load() {
+			n.polls.Add(10)
+			d.WaitingSamples, d.Error = 1, "connection refused"
+		}
+		api.Respond(w, http.StatusOK, api.LateStatus{HasLeases: true, Destinations: []api.LateDestination{d}})
 	})
 	n.HandleFunc("GET "+api.GapsPath, func(w http.ResponseWriter, _ *http.Request) {
 		api.Respond(w, http.StatusOK, api.NewGapList(n.state.Gaps()))

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/model/value"
@@ -101,7 +102,11 @@ func serveServer(d *database, today settings, replica string) http.Handler {
 	external.external["__replica__"] = replica
 	mux := http.NewServeMux()
 	mux.HandleFunc("/api/v1/status/config", func(w http.ResponseWriter, _ *http.Request) {
-		entries := map[string][]map[string][]*relabel.Config{"remote_write": {{"write_relabel_configs": today.rules}}}
+		type entry struct {
+			Rules        []*relabel.Config `yaml:"write_relabel_configs"`
+			ConvertsNHCB bool              `yaml:"convert_nhcb_to_classic,omitempty"`
+		}
+		entries := map[string][]entry{"remote_write": {{today.rules, today.convertsNHCB}}}
 		respond(w, map[string]string{"yaml": fmt.Sprintf("global: {external_labels: %s}\n%s",
 			expect.Value(json.Marshal(external.external)), expect.Value(yaml.Marshal(entries)))})
 	})
@@ -132,13 +137,31 @@ func serveServer(d *database, today settings, replica string) http.Handler {
 	return mux
 }
 
-func frameOf(set labels.Labels, samples []compare.Sample) []byte {
-	chunk := chunkenc.NewXORChunk()
+// nhcbMetric is served as a native histogram with custom buckets.
+const nhcbMetric = "latency_nhcb"
+
+func chunkOf(metric string, samples []compare.Sample) prompb.Chunk {
+	if metric != nhcbMetric {
+		chunk := chunkenc.NewXORChunk()
+		appender := expect.Value(chunk.Appender())
+		for _, s := range samples {
+			appender.Append(0, s.T, s.V)
+		}
+		return prompb.Chunk{Type: prompb.Chunk_XOR, Data: chunk.Bytes()}
+	}
+	chunk := chunkenc.NewHistogramChunk()
 	appender := expect.Value(chunk.Appender())
 	for _, s := range samples {
-		appender.Append(0, s.T, s.V)
+		h := &histogram.Histogram{Schema: histogram.CustomBucketsSchema, CustomValues: []float64{1}, Sum: s.V}
+		if _, _, _, err := appender.AppendHistogram(nil, 0, s.T, h, true); err != nil {
+			panic(err)
+		}
 	}
-	series := &prompb.ChunkedSeries{Labels: prompb.FromLabels(set, nil), Chunks: []prompb.Chunk{{Type: prompb.Chunk_XOR, Data: chunk.Bytes()}}}
+	return prompb.Chunk{Type: prompb.Chunk_HISTOGRAM, Data: chunk.Bytes()}
+}
+
+func frameOf(set labels.Labels, samples []compare.Sample) []byte {
+	series := &prompb.ChunkedSeries{Labels: prompb.FromLabels(set, nil), Chunks: []prompb.Chunk{chunkOf(set.Get("__name__"), samples)}}
 	message := expect.Value((&prompb.ChunkedReadResponse{ChunkedSeries: []*prompb.ChunkedSeries{series}}).Marshal())
 	checksum := crc32.Checksum(message, crc32.MakeTable(crc32.Castagnoli))
 	return slices.Concat(binary.AppendUvarint(nil, uint64(len(message))), binary.BigEndian.AppendUint32(nil, checksum), message)

@@ -155,7 +155,17 @@ func (w *proofWorld) recordRefill(outcome refill.Outcome) {
 	}
 }
 
+// refillUnattended makes a second attempt if the first has sent samples, and allows one.
 func (w *proofWorld) refillUnattended() api.RefillReason {
+	attempt := w.attemptAndCheck()
+	if first := w.sent; attempt.Reason == api.RefillIncomplete && !attempt.HasSentAll && len(first) > 0 {
+		attempt = w.attemptAndCheck()
+		w.sent = append(first, w.sent...)
+	}
+	return attempt.Reason
+}
+
+func (w *proofWorld) attemptAndCheck() api.Attempt {
 	w.sent = nil
 	w.period = refill.PeriodAround(w.cluster.gap(), w.cluster.now())
 	run := w.newRun()
@@ -168,5 +178,5 @@ func (w *proofWorld) refillUnattended() api.RefillReason {
 	w.checkSent()
 	w.checkWanted()
 	w.checkHistogramsWhole()
-	return attempt.Reason
+	return attempt
 }

@@ -49,6 +49,8 @@ type Outcome struct {
 	CutsGap bool `json:"-"` // a refilled gap reaches beyond the period
 	// PartlyRead has a sentence for each group whose gaps stay open because not all its servers were named.
 	PartlyRead []string `json:"-"`
+	// PassedOn has the open gaps that other destinations have inherited from the ones that this run has closed.
+	PassedOn []api.Gap `json:"-"`
 }
 
 // Run is one refill. Its steps are Compare, Plan and Send, and only the last one changes anything.
@@ -59,7 +61,7 @@ type Run struct {
 	backlog verify.Backlog
 	read    compare.Period // Period, from where the losses of its gaps begin
 
-	hasSentAll bool
+	hasSentAll bool // and the storage is not known to show all of it, so that no later run may send
 }
 
 // New returns a run that has not begun.
@@ -174,15 +176,16 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 // Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has. A plan has only
 // periods: what is sent comes from a comparison under the lease, after all earlier late samples have arrived.
 func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
-	return r.sendWith(ctx, plans, r.cluster.send)
-}
-
-func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
 	release, err := r.cluster.holdLease(ctx, plans)
 	if err != nil {
 		return err
 	}
 	defer release()
+	return r.sendWith(ctx, plans, r.cluster.send)
+}
+
+// sendWith is Send for a caller that holds the lease.
+func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
 	r.Outcome.WithoutLease = !r.cluster.isLeased
 	scope, err := r.awaitBacklog(ctx, plans)
 	if err != nil {

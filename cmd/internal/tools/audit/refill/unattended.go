@@ -32,6 +32,9 @@ func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error)
 		attempt.Reason = api.RefillClosed
 	case isStop:
 		attempt.Reason = stopped.reason
+		if stopped.reason == api.RefillIncomplete {
+			attempt.Failure = r.explainRest()
+		}
 	case fetch.IsUnavailable(err) && r.Outcome.Before == nil:
 		attempt.Reason = api.RefillAwaitsStorage
 		fallthrough
@@ -56,6 +59,11 @@ func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	if err != nil || len(plans) == 0 {
 		return err
 	}
+	release, err := r.cluster.holdLease(ctx, plans)
+	if err != nil {
+		return err
+	}
+	defer release()
 	err = r.sendWith(ctx, plans, func(ctx context.Context, tenant, group string, body []byte) error {
 		if err := r.checkBeforeBatch(ctx, maySend); err != nil {
 			return err
@@ -65,7 +73,7 @@ func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	if err != nil {
 		return err
 	}
-	return r.checkClosed(ctx)
+	return r.checkClosed(ctx, plans)
 }
 
 // checkReadiness has the checks that cost little, because a run that waits is repeated.
@@ -98,15 +106,51 @@ func (r *Run) checkBeforeBatch(ctx context.Context, maySend bool) error {
 	return err
 }
 
-func (r *Run) checkClosed(ctx context.Context) error {
-	gap, err := r.readGap(ctx)
-	if err != nil || gap.State == api.GapClosed {
+// checkClosed returns why a gap stays open, if one does. If the storage shows all that was sent, the next attempt cannot
+// repeat any of it, and may send what this one has left.
+func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
+	if isOpen, err := r.isStillOpen(ctx); err != nil || !isOpen {
 		return err
+	}
+	if r.hasSentAll {
+		scope, err := r.scopeOf(ctx, r.read, "Comparing")
+		if err != nil {
+			return err
+		}
+		isShown, err := r.Checker.ShowsAllSent(ctx, scope, plans)
+		if err != nil {
+			return err
+		}
+		r.hasSentAll = !isShown
 	}
 	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && r.hasSentAll {
 		return stop{api.RefillNotShown, errors.New("the storage does not show all that it has confirmed")}
 	}
 	return stop{api.RefillIncomplete, errors.New("a part of the gap stays open")}
+}
+
+// isStillOpen reports whether the destination still lacks a part of the named gap. While this run waited for the lease,
+// a refill at another destination may have closed that gap, and left a new one to this destination.
+func (r *Run) isStillOpen(ctx context.Context) (bool, error) {
+	named, err := r.readGap(ctx)
+	if err != nil || named.State != api.GapClosed {
+		return true, err
+	}
+	gaps, err := r.cluster.listGaps(ctx)
+	return slices.ContainsFunc(gaps, func(g api.Gap) bool {
+		return g.State == api.GapOpen && g.Destination == r.Destination && g.IsInheritedFrom(named)
+	}), err
+}
+
+// explainRest returns the main reason why a run has left its gap open. It names no series, because the text is replicated.
+func (r *Run) explainRest() string {
+	if reason := r.Outcome.MainLack(); reason != "" {
+		return reason.Explain()
+	}
+	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing {
+		return "some samples are left for the next attempt"
+	}
+	return ""
 }
 
 // readGap returns the named gap, or an error if it is left to an operator. So `gap acknowledge` also stops a run.

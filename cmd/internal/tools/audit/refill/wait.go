@@ -10,8 +10,13 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// waitMax is how long a run waits for something that makes no progress.
-const waitMax = 30 * time.Minute
+const (
+	// waitMax is how long a run waits for something that makes no progress.
+	waitMax = 30 * time.Minute
+	// failingMax is how long an unattended run waits for a destination that is failing. It may hold the lease that the refill
+	// of another destination needs.
+	failingMax = time.Minute
+)
 
 // wait is one wait of a run, with its deadline.
 type wait struct {
@@ -26,9 +31,11 @@ func (o *Options) newWait(step time.Duration) *wait {
 
 func (w *wait) recordProgress() { w.since = w.options.Now() }
 
+func (w *wait) lasted() time.Duration { return w.options.Now().Sub(w.since) }
+
 // pause says why nothing happens, and sleeps for a step. It returns an error once the deadline has passed.
 func (w *wait) pause(ctx context.Context, reason string) error {
-	if w.options.Now().Sub(w.since) >= waitMax {
+	if w.lasted() >= waitMax {
 		return stop{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
 	}
 	w.options.Waiting(reason)

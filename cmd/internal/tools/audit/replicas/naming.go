@@ -24,6 +24,7 @@ type Server struct {
 	destination *Destination
 	lastScrapes map[string]lastScrape // by job
 	scrapedAt   int64                 // the newest of those
+	converted   convertedMetrics
 }
 
 // SeriesOf follows a series, which has the external labels already, through the server's rules, the removal of the replica
@@ -116,6 +117,7 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 	}
 	return fetch.Read{
 		Period: p, Matchers: own, Histograms: isSent && isDelivered, CustomBuckets: !s.entry.ConvertNHCBToClassic,
+		OnCustomBuckets: s.converted.add,
 		Name: func(read labels.Labels) (compare.Series, bool) {
 			for _, m := range matchers {
 				if isExternal(m) && !m.Matches(read.Get(m.Name)) {

@@ -26,6 +26,8 @@ type Plan struct {
 	group   *replicas.Group
 	scraped []compare.Period // the parts of Periods in which a server has scraped, and all series were compared
 	unsent  []compare.Period // the parts in which samples were left out
+	// expectedStored is the number of samples that the storage has in Periods once it has all that was sent.
+	expectedStored int64
 }
 
 // FindLossStart returns, after a comparison of a period, how far back the losses of its gaps may reach.

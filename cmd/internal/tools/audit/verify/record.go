@@ -16,7 +16,7 @@ func (r *Report) Record(run *proof.Run) {
 	run.Findings = fsm.Period(findings)
 	run.Groups = uint64(len(compare.GroupBy(r.Groups, (*GroupReport).ID)))
 	run.LeavesOut = r.LeavesOut()
-	run.IsEverySeries = r.IsOfEverySeries() && len(r.Ignored) == 0 && !run.LeavesOut
+	run.IsEverySeries = r.IsOfEverySeries() && len(r.Ignored) == 0 && !run.LeavesOut && !r.SkipsHistograms()
 	for _, g := range r.Groups {
 		run.ByGroup = append(run.ByGroup, g.seen)
 	}
@@ -27,6 +27,11 @@ func (r *Report) LeavesOut() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
 		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == compare.LeftOut })
 	})
+}
+
+// SkipsHistograms reports whether some histograms were not checked because a server converts them.
+func (r *Report) SkipsHistograms() bool {
+	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return len(g.ConvertedHistograms) > 0 })
 }
 
 // seen must be called before periods are merged for display.

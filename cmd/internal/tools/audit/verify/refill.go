@@ -9,8 +9,6 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
 )
 
@@ -29,6 +27,18 @@ type Refilled struct {
 	// LeftOut counts those that were not sent because the storage lacks their series beside their gap too.
 	LeftOut        int64  `json:"left_out"`
 	LeftOutExample string `json:"left_out_example,omitempty"`
+	// NotSent says why samples in holes were not sent.
+	NotSent Reasons `json:"not_sent,omitempty"`
+
+	lacks Reasons // the part of NotSent that keeps a gap open
+}
+
+// MainLack returns the most frequent reason for not sending samples that keep a gap open. It is empty if there are none.
+func (r *Refilled) MainLack() compare.Reason {
+	if len(r.lacks) == 0 {
+		return ""
+	}
+	return r.lacks[0].Reason
 }
 
 // Refill compares all series of the plans' periods, and sends what fills their holes. It also returns what it has done
@@ -95,6 +105,7 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 	var others []compare.Fill
 	f.mu.Lock()
 	f.recordUnsent(result.Findings)
+	f.plan.expectedStored += countStored(result) + countDue(result)
 	for _, fill := range append(result.Fills, markers...) {
 		if fill.Series.IsUp() {
 			fill.Series = new(*fill.Series) // so that the rest of the slice can be freed
@@ -109,6 +120,7 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 
 func (f *filler) recordUnsent(findings []compare.Finding) {
 	for _, finding := range findings {
+		f.done.NotSent.add(finding)
 		if finding.Kind == compare.LeftOut {
 			f.done.LeftOut += int64(finding.Count)
 			f.done.LeftOutExample = cmp.Or(f.done.LeftOutExample, finding.Series.Labels.String())
@@ -116,6 +128,7 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 		if finding.Kind == compare.Missing || !isLack(finding.Kind) {
 			continue
 		}
+		f.done.lacks.add(finding)
 		f.plan.unsent = append(f.plan.unsent, untilScraped(finding.Period, finding.Series.Delay.Max))
 		if finding.Kind == compare.MissingUnderOtherLabels {
 			f.done.UnderOtherLabels += int64(finding.Count)
@@ -126,31 +139,6 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 		}
 	}
 	f.plan.unsent = compare.Join(f.plan.unsent, minute)
-}
-
-// findLostMarkers returns the stale markers after which a query still shows their series. Markers within ten seconds share
-// a query, unless a series begins again by then.
-func findLostMarkers(ctx context.Context, g *replicas.Group, ends []compare.End) (lost []compare.Fill, err error) {
-	const shared = 10 * second
-	checkedAt := func(e compare.End) int64 { return min(e.Latest-e.Latest%shared+shared, e.Until) }
-	for _, together := range compare.GroupBy(ends, checkedAt) {
-		var list []compare.Series
-		for _, end := range together {
-			list = append(list, *end.Series)
-		}
-		at := checkedAt(together[0])
-		shown, err := g.QueryStored(ctx, fetch.Query{Form: fetch.Instant, Period: compare.Period{From: at - 1, To: at}, IsNarrow: true}, list)
-		if err != nil {
-			return nil, err
-		}
-		values := compare.ByLabels(shown)
-		for _, end := range together {
-			if values[end.Series.Labels.Hash()] != nil {
-				lost = append(lost, compare.Fill{Series: end.Series, Samples: []compare.Sample{end.Marker}})
-			}
-		}
-	}
-	return lost, nil
 }
 
 // bodyBytes is the size, before compression, at which a body is sent.

@@ -47,6 +47,8 @@ type GroupReport struct {
 	EmptyServers    []string `json:"empty_servers,omitempty"`    // without a scrape in the period
 	// ReadingServers have a remote_read, so what they return may come from elsewhere.
 	ReadingServers []string `json:"reading_servers,omitempty"`
+	// ConvertedHistograms are not checked, because a server sends them with convert_nhcb_to_classic.
+	ConvertedHistograms []string `json:"converted_histograms,omitempty"`
 
 	missing []compare.Period
 	seen    proof.Group
@@ -74,6 +76,8 @@ type Finding struct {
 	Instances int          `json:"instances"`
 	Jobs      []string     `json:"jobs"` // those with the most samples first
 	Example   string       `json:"example"`
+	// Reasons says why a refill does not send these samples, where the kind alone does not.
+	Reasons Reasons `json:"reasons,omitempty"`
 
 	delay int64 // the longest of its series
 }

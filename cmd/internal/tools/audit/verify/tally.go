@@ -49,6 +49,7 @@ type period struct {
 	jobs      map[string]int
 	instances map[uint64]struct{}
 	example   string
+	reasons   Reasons
 	delay     int64
 }
 
@@ -131,6 +132,7 @@ func (t *tally) addFindings(findings []compare.Finding) {
 		}
 		p := t.periodFor(f)
 		p.samples += f.Count
+		p.reasons.add(f)
 		p.delay = max(p.delay, f.Series.Delay.Max)
 		p.jobs[f.Series.Job()] += f.Count
 		if instance := f.Series.Instance(); instance != "" {
@@ -170,6 +172,7 @@ func mergeWithNext(list []*period, i int) []*period {
 	p, next := list[i], list[i+1]
 	p.To = max(p.To, next.To)
 	p.samples += next.samples
+	p.reasons.Merge(next.reasons...)
 	p.delay = max(p.delay, next.delay)
 	maps.Copy(p.instances, next.instances)
 	for job, count := range next.jobs {
@@ -196,7 +199,7 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	g := t.group
 	r := &GroupReport{
 		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
-		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing,
+		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing, ConvertedHistograms: g.ConvertedHistograms(),
 		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead, seen: t.seen(scope),
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
@@ -233,7 +236,7 @@ func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
 	for _, p := range list {
 		findings = append(findings, Finding{
 			Kind: kind, From: timeOf(p.From), To: timeOf(p.To), Samples: p.samples, Instances: len(p.instances),
-			Jobs: byCount(p.jobs), Example: p.example, delay: p.delay,
+			Jobs: byCount(p.jobs), Example: p.example, Reasons: p.reasons, delay: p.delay,
 		})
 	}
 	return findings

@@ -1,0 +1,45 @@
+package replicas
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+)
+
+// convertedMax bounds the number of metrics that a report names.
+const convertedMax = 1000
+
+// convertedMetrics collects the native histograms that a server sends as classic ones, with convert_nhcb_to_classic. The
+// storage has them under series that no server has, so they are neither checked nor refilled.
+type convertedMetrics struct {
+	mu    sync.Mutex
+	names map[string]bool
+}
+
+func (c *convertedMetrics) add(series *compare.Series) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.names == nil {
+		c.names = map[string]bool{}
+	}
+	if len(c.names) < convertedMax {
+		c.names[series.Metric()] = true
+	}
+}
+
+func (c *convertedMetrics) list() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Keys(c.names))
+}
+
+// ConvertedHistograms returns the sorted names of the metrics that reads have skipped because a server converts them.
+func (g *Group) ConvertedHistograms() (names []string) {
+	for _, s := range g.Servers {
+		names = append(names, s.converted.list()...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -1,0 +1,80 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+)
+
+// storedReader is the part of a replicas.Group that queries the storage.
+type storedReader interface {
+	QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error)
+}
+
+const (
+	// sharedCheck is the distance between the times at which ended series are checked together.
+	sharedCheck = 10 * second
+	// pauseChecksMax bounds, for one slice, the checks of series that resume before the next shared time.
+	pauseChecksMax = 16
+)
+
+// checkTime returns when a series must have ended, whichever server's marker the storage has.
+func checkTime(e compare.End) int64 { return min(e.Latest-e.Latest%sharedCheck+sharedCheck, e.Until) }
+
+// findLostMarkers returns the stale markers after which a query still shows their series.
+//
+// A series that pauses for one scrape has a check time of its own, just before it resumes. Nearly all such markers are
+// stored, and a few shared queries within the pauses show that. Beyond the bound, the remaining markers are not sent, and
+// queries show the last value during the pause.
+func findLostMarkers(ctx context.Context, storage storedReader, ends []compare.End) (lost []compare.Fill, err error) {
+	isPause := func(e compare.End) bool { return checkTime(e) == e.Until }
+	pauses := slices.DeleteFunc(slices.Clone(ends), func(e compare.End) bool { return !isPause(e) })
+	if pauses, err = withoutEndedEarly(ctx, storage, pauses); err != nil {
+		return nil, err
+	}
+	pauseChecks := compare.GroupBy(pauses, checkTime)
+	checks := compare.GroupBy(slices.DeleteFunc(slices.Clone(ends), isPause), checkTime)
+	for _, together := range append(checks, pauseChecks[:min(len(pauseChecks), pauseChecksMax)]...) {
+		shown, err := findShown(ctx, storage, together, checkTime(together[0]))
+		if err != nil {
+			return nil, err
+		}
+		for _, end := range shown {
+			lost = append(lost, compare.Fill{Series: end.Series, Samples: []compare.Sample{end.Marker}})
+		}
+	}
+	return lost, nil
+}
+
+// withoutEndedEarly removes the pauses whose marker is known to be stored. Pauses that overlap share a query.
+func withoutEndedEarly(ctx context.Context, storage storedReader, pauses []compare.End) (rest []compare.End, err error) {
+	slices.SortFunc(pauses, func(a, b compare.End) int { return cmp.Compare(a.Marker.T, b.Marker.T) })
+	for len(pauses) > 0 {
+		count, until := 1, pauses[0].Until
+		for ; count < len(pauses) && pauses[count].Marker.T < until; count++ {
+			until = min(until, pauses[count].Until)
+		}
+		shown, err := findShown(ctx, storage, pauses[:count], until)
+		if err != nil {
+			return nil, err
+		}
+		rest = append(rest, shown...)
+		pauses = pauses[count:]
+	}
+	return rest, nil
+}
+
+// findShown returns the ends whose series an instant query returns just before a time.
+func findShown(ctx context.Context, storage storedReader, ends []compare.End, before int64) ([]compare.End, error) {
+	list := make([]compare.Series, len(ends))
+	for i, end := range ends {
+		list[i] = *end.Series
+	}
+	q := fetch.Query{Form: fetch.Instant, Period: compare.Period{From: before - 1, To: before}, IsNarrow: true}
+	shown, err := storage.QueryStored(ctx, q, list)
+	values := compare.ByLabels(shown)
+	return slices.DeleteFunc(slices.Clone(ends), func(e compare.End) bool { return values[e.Series.Labels.Hash()] == nil }), err
+}

@@ -1,0 +1,49 @@
+package verify
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
+)
+
+// ShowsAllSent reports, after Refill, whether the storage returns every sample that was sent. It reads all series of the
+// plans again, and compares their number of stored samples with the number before plus the samples sent. So nothing else may
+// have written to those periods since.
+func (c *Checker) ShowsAllSent(ctx context.Context, scope Scope, plans []*Plan) (bool, error) {
+	for _, plan := range plans {
+		var stored atomic.Int64
+		count := walk.Sweep{Progress: func(float64) {}, Use: func(_ context.Context, result compare.Result) error {
+			stored.Add(countStored(result))
+			return nil
+		}}
+		reading := c.newWalk(plan.group, scope, false)
+		for _, p := range plan.Periods {
+			if err := reading.Windows(ctx, p, func(w *walk.Window) error { return w.Sweep(ctx, count) }); err != nil {
+				return false, err
+			}
+		}
+		if stored.Load() < plan.expectedStored {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+func countStored(result compare.Result) (count int64) {
+	for _, checked := range result.Checked {
+		count += int64(checked.Stored)
+	}
+	return count
+}
+
+// countDue returns the number of samples in a result's fills, without stale markers and other NaNs.
+func countDue(result compare.Result) (count int64) {
+	for _, f := range result.Findings {
+		if f.Kind == compare.Missing {
+			count += int64(f.Count)
+		}
+	}
+	return count
+}
