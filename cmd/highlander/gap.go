@@ -30,7 +30,7 @@ func gapCommand(p *program) *cli.Command {
 				Flags: readFlags(selection()...), Action: p.action(listGaps)},
 			{Name: "acknowledge", ArgsUsage: "[ID]", Usage: "end the problem of one gap, of a group's or destination's, or of all",
 				Description: "The gaps stay listed. Without this command, the problem ends after a day. That of verify's\n" +
-					"findings lasts until they are mended or acknowledged.",
+					"findings lasts until they are resolved or acknowledged.",
 				Flags: adminFlags(append(selection(),
 					&cli.BoolFlag{Name: "findings", Usage: "acknowledge the findings of verify, in place of gaps"})...),
 				Action: p.action(acknowledgeGaps)},
@@ -119,6 +119,9 @@ func (c *invocation) proposeRefill(gaps []api.Gap) {
 		if command := g.RefillCommand(); command != "" && g.State == api.GapOpen {
 			fmt.Fprintln(c.out)
 			c.say("To bring a gap back from the Prometheus servers, run on a node: %s", c.withOwnFile("`"+command+"`"))
+			if sentence := g.QueryURLText(); sentence != "" {
+				c.say("%s", sentence)
+			}
 			return
 		}
 	}
@@ -159,5 +162,5 @@ func acknowledgeFindings(c *invocation, selected api.GapChange) error {
 	if len(effect.Findings) == 0 {
 		return c.out.printDone(effect, "No finding is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s. That time is not proven complete.", text.Count(len(effect.Findings), "finding"))
+	return c.out.printDone(effect, "Acknowledged: %s. That time is not verified.", text.Count(len(effect.Findings), "finding"))
 }

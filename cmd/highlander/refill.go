@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -219,6 +220,7 @@ func (r *refilling) printResult() {
 	if result.UnderOtherLabels > 0 {
 		r.say("Did not send %s of periods that are stored under other labels.", text.Count(result.UnderOtherLabels, "sample"))
 	}
+	r.printReasons("", result.NotSent)
 	fmt.Fprintln(r.out)
 	r.printReport(result.After)
 	if result.CutsGap {
@@ -226,6 +228,11 @@ func (r *refilling) printResult() {
 	} else if result.ClosedGaps > 0 && len(result.PartlyRead) == 0 {
 		r.say("Gaps are closed where they are complete now. A period in which no server has scraped stays open until " +
 			"`highlander gap acknowledge`.")
+	}
+	for i := range result.PassedOn {
+		g := &result.PassedOn[i]
+		r.say("%s", strings.TrimSpace(fmt.Sprintf("%s still lacks that period. To refill it there, run %s. %s", text.Name(g.Destination),
+			r.withOwnFile("`"+g.RefillCommand()+"`"), g.QueryURLText())))
 	}
 	for _, sentence := range result.PartlyRead {
 		r.say("%s", sentence)

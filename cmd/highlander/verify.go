@@ -23,8 +23,8 @@ func verifyCommand(p *program) *cli.Command {
 		Name: "verify", Usage: "check that the storage has what the Prometheus servers have",
 		Description: "It sends nothing, and needs no node, so it can judge any route from the servers to a storage. If the flags name a\n" +
 			"node, it also applies the destination's relabelling, and tells the backlog from what is missing. The exit status\n" +
-			"is 0 only if the storage is complete. Without --prometheus and --query-url, it takes them from the section verify\n" +
-			"of the node's configuration.\n" +
+			"is 0 only if the storage is complete. Without --prometheus and --query-url, it takes them from the node's\n" +
+			"configuration. --destination chooses among several storages.\n" +
 			"\n" +
 			"    highlander verify --prometheus http://a:9090 --prometheus http://b:9090 --query-url http://lts:8428",
 		Flags: readFlags(comparisonFlags()...), Action: p.action(verifyStorage),

@@ -1,17 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/proof"
-	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
@@ -46,25 +42,24 @@ func (r *comparison) readNode() error {
 			return err
 		}
 	}
-	var shown struct {
-		Verify      config.Verify
-		RemoteWrite []struct{ Name string } `yaml:"remote_write"`
-	}
-	if err := yaml.Unmarshal([]byte(inForce.YAML), &shown); err != nil {
-		return fmt.Errorf("the configuration of the node: %w", err)
-	}
-	if len(shown.RemoteWrite) == 1 { // the status lists a removed destination for another day
-		shown.Verify.Destination = shown.RemoteWrite[0].Name
-	}
-	if err := r.readEndpoints(shown.Verify); err != nil {
+	settings, err := parseVerifySettings(inForce.YAML)
+	if err != nil {
 		return err
 	}
-	if err := r.chooseDestination(&doc, shown.Verify); err != nil {
+	var known []string
+	for i := range doc.Destinations {
+		known = append(known, doc.Destinations[i].Name)
+	}
+	configured, err := r.chooseDestination(known, settings)
+	if err != nil {
+		return err
+	}
+	if err := r.readEndpoints(configured); err != nil {
 		return err
 	}
 	r.level = doc.Cluster.FeatureLevel
 	if r.level >= fsm.Level7 && !r.lacksRules {
-		r.recorded = proof.NewRun(r.request(), &shown.Verify)
+		r.recorded = proof.NewRun(r.request(), &configured)
 	}
 	r.options.Node = replicas.DefaultNode(r.destination)
 	if !r.lacksRules {
@@ -77,29 +72,6 @@ func (r *comparison) readNode() error {
 	}
 	if id := r.options.Group; id != nil {
 		r.options.GroupSize = len(verify.GroupIn(&doc, id.Tenant, id.Name).Sources)
-	}
-	return nil
-}
-
-func (r *comparison) chooseDestination(doc *api.Document, configured config.Verify) error {
-	var names []string
-	for i := range doc.Destinations {
-		names = append(names, doc.Destinations[i].Name)
-	}
-	if r.options.Storage.URL == configured.QueryURL {
-		r.destination = cmp.Or(r.destination, configured.Destination)
-	}
-	switch {
-	case len(names) == 0:
-		return errors.New("the node has no destination")
-	case r.destination == "" && len(names) == 1:
-		r.destination = names[0]
-	case !slices.Contains(names, r.destination):
-		return fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(names))
-	case len(names) > 1 && !r.IsSet("query-url") && r.destination != configured.Destination:
-		// Another destination's storage would show the samples, and this one's gaps would be closed.
-		return fmt.Errorf("verify.query_url is not known to read what %s writes: name its storage with --query-url, or set "+
-			"verify.destination", text.Name(r.destination))
 	}
 	return nil
 }

@@ -60,6 +60,7 @@ func (r *comparison) printReport(report *verify.Report) {
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
 			r.out.printWrapped("", "- ", escapeUnprintable(line))
+			r.printReasons("  ", d.Reasons)
 		}
 		if len(g.Findings) > 0 {
 			fmt.Fprintln(r.out)
@@ -116,7 +117,9 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	add(g.AddedLabels, "The storage adds labels of its own, which were ignored: %s.")
 	add(g.DifferingLabels, "The servers differ in external labels that are not removed: %s. If one names the replica, "+
 		"add --replica-label.")
-	add(g.ReadingServers, "There is a remote_read in %s. Samples that come from this storage that way prove nothing.")
+	add(g.ReadingServers, "There is a remote_read in %s. Samples that come from this storage that way cannot be verified.")
+	add(g.ConvertedHistograms, "These histograms are neither checked nor refilled, because a server sends them with "+
+		"convert_nhcb_to_classic: %s.")
 	if g.StoredInstead != "" {
 		notes = append(notes, fmt.Sprintf("Labels have changed. The storage has earlier samples in series such as %s.", g.StoredInstead))
 	}
@@ -127,7 +130,15 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 }
 
 func (r *comparison) printFindings(findings []verify.Finding) {
-	t := newTable("FINDING", "BEGINS (UTC)", "LASTS", "SAMPLES", "INSTANCES", "JOBS", "SERIES")
+	var reasons verify.Reasons
+	for _, f := range findings {
+		reasons.Merge(f.Reasons...)
+	}
+	columns := []string{"FINDING", "BEGINS (UTC)", "LASTS", "SAMPLES", "INSTANCES", "JOBS", "SERIES"}
+	if len(reasons) > 0 {
+		columns = append(columns, "REASON")
+	}
+	t := newTable(columns...)
 	for _, f := range findings {
 		jobs := make([]string, len(f.Jobs))
 		for i, job := range f.Jobs {
@@ -146,10 +157,35 @@ func (r *comparison) printFindings(findings []verify.Finding) {
 		if r.out.wide {
 			series = f.Example
 		}
-		t.addRow(kindTexts[f.Kind], f.From.Format("Jan 02 15:04:05"), text.Duration(max(f.To.Sub(f.From), time.Second)),
-			text.Number(f.Samples), text.Number(f.Instances), jobsText, series)
+		row := []string{
+			kindTexts[f.Kind], f.From.Format("Jan 02 15:04:05"), text.Duration(max(f.To.Sub(f.From), time.Second)),
+			text.Number(f.Samples), text.Number(f.Instances), jobsText, series, mainReason(f.Reasons),
+		}
+		t.addRow(row[:len(columns)]...)
 	}
 	r.out.printTable(t)
+	if len(reasons) > 0 {
+		fmt.Fprintln(r.out, "\nWhy refill does not send them:")
+		r.printReasons("", reasons)
+	}
+}
+
+// mainReason returns the first reason, and the number of others.
+func mainReason(reasons verify.Reasons) string {
+	switch len(reasons) {
+	case 0:
+		return ""
+	case 1:
+		return string(reasons[0].Reason)
+	}
+	return fmt.Sprintf("%s +%d", reasons[0].Reason, len(reasons)-1)
+}
+
+func (r *comparison) printReasons(indent string, reasons verify.Reasons) {
+	for _, c := range reasons {
+		line := fmt.Sprintf("%s: %s (%s, such as %s)", c.Reason, c.Reason.Explain(), text.Count(c.Samples, "sample"), metricOf(c.Example))
+		r.out.printWrapped("", indent+"- ", escapeUnprintable(line))
+	}
 }
 
 func metricOf(series string) string {
@@ -176,7 +212,7 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		return found
 	}
 	if has(compare.Waiting) {
-		r.say("What is in the backlog arrives by itself; `highlander status` shows how far it has got.")
+		r.say("The samples in the backlog will still arrive; `highlander status` shows how far it has got.")
 	}
 	if has(compare.Twice) {
 		r.say("Samples are stored twice where two servers, or two routes, wrote the same series. Sums over time count them twice.")
@@ -215,6 +251,9 @@ func (r *comparison) describeReach(report *verify.Report) string {
 	if report.LeavesOut() {
 		return "That covers every series but those left out."
 	}
+	if report.SkipsHistograms() {
+		return "That covers every series but the converted histograms."
+	}
 	if len(report.Ignored) > 0 {
 		return "That covers every series that is not ignored."
 	}
@@ -225,9 +264,9 @@ const underOtherLabels = "Samples are missing in or beside a period that is stor
 	"show those labels, so refill leaves these holes."
 
 func (r *comparison) explainAbsent() string {
-	sentences := "The storage has other series from the time of those that are never stored, so the rules seem to have " +
-		"changed since. refill sends nothing for them. If the storage has refused or lost them instead, give it " +
-		"--rules-unchanged. If the storage drops them on purpose, name them with --ignore."
+	sentences := "A relabelling rule may have dropped the series that are never stored, so refill does not send them. If the " +
+		"storage has refused or lost them instead, run refill with --rules-unchanged. If the storage drops them on purpose, " +
+		"name them with --ignore."
 	if r.destination == "" {
 		sentences += " If a node drops them, name it with --storage.path."
 	}

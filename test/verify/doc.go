@@ -4,5 +4,6 @@
 // HIGHLANDER_VERIFY_THANOS and HIGHLANDER_VERIFY_VICTORIAMETRICS may name these programs, which then join the storages.
 // The last is for a version that takes native histograms.
 //
-// With `-tags realtime -timeout 1h`, TestGapClosesByItself watches an unattended refill, which takes 25 minutes.
+// With `-tags realtime -timeout 1h`, TestGapClosesByItself watches an automatic refill, which takes 35 minutes.
+// TestGapClosesAtTwoStorages does so for two destinations, in 25 minutes.
 package verify

@@ -30,8 +30,8 @@ import (
 
 const liveInterval = 5 * time.Second
 
-// churnPods keeps ten pods in a file for service discovery, and after cloudDelay replaces one every 20 seconds.
-func churnPods(t *testing.T) (file string) {
+// churnPods keeps ten pods in a file for service discovery, and after steadyFor replaces one every 20 seconds.
+func churnPods(t *testing.T, steadyFor time.Duration) (file string) {
 	exporter, file := harness.StartExporter(t, 500), filepath.Join(t.TempDir(), "pods.json") // too much for one read of a refill
 	var churn sync.WaitGroup
 	t.Cleanup(churn.Wait)
@@ -45,7 +45,7 @@ func churnPods(t *testing.T) (file string) {
 				t.Error(err)
 			}
 			if first == 0 {
-				time.Sleep(cloudDelay)
+				time.Sleep(steadyFor)
 			}
 			time.Sleep(20 * time.Second)
 		}
@@ -91,7 +91,7 @@ func proxyTo(t *testing.T, choose func(body []byte) string) string {
 
 // All nodes die while both servers restart, and the leader is killed again during the refill. This takes 35 minutes.
 func TestGapClosesByItself(t *testing.T) {
-	to, pods := startVictoriaMetrics(t), churnPods(t)
+	to, pods := startVictoriaMetrics(t), churnPods(t, cloudDelay)
 	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
 	cloud := startCloudExporter(t)
 	var turn atomic.Int64
@@ -131,7 +131,7 @@ func TestGapClosesByItself(t *testing.T) {
 		time.Sleep(15 * time.Second)
 	}
 	r.Start().WaitReady()
-	r.waitPrinted(5*time.Minute, "has not been over for 15 minutes", "gap", "list")
+	r.waitPrinted(5*time.Minute, "ended less than 15 minutes ago", "gap", "list")
 	isSlow.Store(true)
 	r.waitPrinted(20*time.Minute, "is being refilled", "gap", "list")
 
@@ -154,7 +154,7 @@ func TestGapClosesByItself(t *testing.T) {
 	expect.Equal(t, "whether the next leader has sent the rest", atEnd > atKill, true)
 	r.expectEachIntervalOnce(died-60, died+180)
 	r.expectEachCloudSample(died-60, died+180)
-	r.waitPrinted(5*time.Minute, "is proven complete", "status")
+	r.waitPrinted(5*time.Minute, "lts is verified from", "status")
 	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {
 		_, metrics, err := r.Running()[0].Get("/metrics")
 		time.Sleep(time.Second)

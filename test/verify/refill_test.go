@@ -111,7 +111,8 @@ func TestSeriesThatTheRulesDroppedThenAreNotSent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, startVictoriaMetrics(t))
 	r.deliver(func(n int, metric string) bool { return inGap(n, metric) || metric == "job:up:sum" })
-	expectOutput(t, r.run("refill"), 1, "rules seem to have changed", "job:up:sum", "--rules-unchanged")
+	expectOutput(t, r.run("refill"), 1, "rules seem to have changed", "job:up:sum", "--rules-unchanged", "REASON",
+		"not_stored_before: the storage has the group at that time")
 	r.waitCount(`{cluster="shop"}`, scrapes*(r.seriesPerScrape()-1))
 
 	// A new label renames every series. Sending the past under it would store it twice.

@@ -43,7 +43,11 @@ func newRig(t *testing.T, to storage) *rig {
 	destination := harness.DestinationAt("lts", to.write)
 	destination["send_native_histograms"] = to.hasHistograms
 	destination["write_relabel_configs"] = []harness.Map{dropRule("debug_total"), {"target_label": "via", "replacement": "lts"}}
-	r := newRigWithoutPast(t, to, destination)
+	return newRigWithPast(t, to, harness.NewCluster(t, 1, destination))
+}
+
+func newRigWithPast(t *testing.T, to storage, cluster *harness.Cluster) *rig {
+	r := newRigOf(t, to, cluster)
 	for n := range scrapes {
 		write(t, r.a.url+"/api/v1/write", r.scrape("a", n))
 		write(t, r.b.url+"/api/v1/write", r.scrape("b", n))

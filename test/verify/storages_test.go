@@ -42,9 +42,22 @@ func forEachStorage(t *testing.T, test func(*testing.T, storage)) {
 	}
 }
 
-func startPrometheusStorage(t *testing.T) storage {
-	p := startServer(t, "storage", "", harness.Map{"storage": harness.Map{"tsdb": harness.Map{"out_of_order_time_window": "2h"}}})
-	return storage{write: p.url + "/api/v1/write", query: p.url} // 2.42 takes no native histogram out of order
+// queryableAs returns a destination that writes to the storage, and has its query URL.
+func (s storage) queryableAs(name string) harness.Map {
+	destination := harness.DestinationAt(name, s.write)
+	destination["send_native_histograms"] = s.hasHistograms
+	destination["verify"] = harness.Map{"query_url": s.query}
+	return destination
+}
+
+func startPrometheusStorage(t *testing.T) storage { return startStorageServer(t).asStorage() }
+
+func startStorageServer(t *testing.T) *server {
+	return startServer(t, "storage", "", harness.Map{"storage": harness.Map{"tsdb": harness.Map{"out_of_order_time_window": "2h"}}})
+}
+
+func (s *server) asStorage() storage {
+	return storage{write: s.url + "/api/v1/write", query: s.url} // 2.42 takes no native histogram out of order
 }
 
 func startVictoriaMetrics(t *testing.T) storage { return startVictoriaMetricsWith(t) }

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
+)
+
+// parseVerifySettings returns a configuration with only the keys that say what to compare.
+func parseVerifySettings(shown string) (*config.Config, error) {
+	var parsed struct {
+		Verify      config.Verify
+		RemoteWrite []struct {
+			Name   string
+			Verify *config.StorageVerify
+		} `yaml:"remote_write"`
+	}
+	if err := yaml.Unmarshal([]byte(shown), &parsed); err != nil {
+		return nil, fmt.Errorf("the configuration of the node: %w", err)
+	}
+	c := &config.Config{Verify: parsed.Verify}
+	for _, r := range parsed.RemoteWrite {
+		c.RemoteWrite = append(c.RemoteWrite, config.RemoteWrite{Name: r.Name, Verify: r.Verify})
+	}
+	if len(c.RemoteWrite) == 1 { // the status lists a removed destination for another day
+		c.Verify.Destination = c.RemoteWrite[0].Name
+	}
+	return c, nil
+}
+
+// chooseDestination sets the destination unless a flag or a gap has, and returns the settings for its storage. known has the
+// destinations of the cluster.
+func (r *comparison) chooseDestination(known []string, c *config.Config) (config.Verify, error) {
+	if !r.IsSet("query-url") && c.Verify.QueryURL == "" && len(api.QueryableDestinations(c)) == 0 {
+		return c.Verify, nil // checkEndpoints names the missing flags
+	}
+	if r.destination == "" {
+		r.destination = r.defaultDestination(known, c)
+	}
+	if len(known) == 0 {
+		return config.Verify{}, errors.New("the node has no destination")
+	}
+	if !slices.Contains(known, r.destination) {
+		return config.Verify{}, fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(known))
+	}
+	if own := c.VerifyOf(r.destination); own.QueryURL != "" {
+		return own, nil
+	}
+	if len(known) > 1 && !r.IsSet("query-url") {
+		// Another destination's storage would show the samples, and this one's gaps would be closed.
+		return config.Verify{}, errors.New(api.QueryURLAdvice(r.destination))
+	}
+	return c.Verify, nil // its credentials still apply if --query-url repeats its URL
+}
+
+// defaultDestination returns an empty name if the flags and the configuration leave a choice.
+func (r *comparison) defaultDestination(known []string, c *config.Config) string {
+	candidates := api.QueryableDestinations(c)
+	if r.IsSet("query-url") {
+		candidates = slices.DeleteFunc(candidates, func(name string) bool { return c.VerifyOf(name).QueryURL != r.String("query-url") })
+	}
+	// Every destination lacks the gap of a group. A refill at one of them leaves a gap of their own to the others.
+	mayTakeFirst := r.IsSet("gap") && !r.IsSet("query-url")
+	switch {
+	case len(known) == 1:
+		return known[0]
+	case len(candidates) == 0 && !r.IsSet("query-url"):
+		return c.Verify.Destination
+	case len(candidates) == 0:
+		return ""
+	case len(candidates) == 1, candidates[0] == c.Verify.Destination, mayTakeFirst:
+		return candidates[0]
+	}
+	return ""
+}
