@@ -119,8 +119,14 @@ func anchorsOf(page string) map[string]bool {
 	for _, heading := range headings.FindAllStringSubmatch(blocks.ReplaceAllString(page, ""), -1) {
 		all[strings.ReplaceAll(unlinked.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-")] = true
 	}
+	for _, anchor := range htmlAnchors.FindAllStringSubmatch(page, -1) {
+		all[anchor[1]] = true
+	}
 	return all
 }
+
+// htmlAnchors keep links to a renamed heading working.
+var htmlAnchors = regexp.MustCompile(`<a id="([^"]+)"></a>`)
 
 var runbookLinks = regexp.MustCompile(`runbook\.md#([a-z0-9-]+)`)
 
