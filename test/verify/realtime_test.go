@@ -31,8 +31,8 @@ import (
 const liveInterval = 5 * time.Second
 
 // churnPods keeps ten pods in a file for service discovery, and after steadyFor replaces one every 20 seconds.
-func churnPods(t *testing.T, steadyFor time.Duration) (file string) {
-	exporter, file := harness.StartExporter(t, 500), filepath.Join(t.TempDir(), "pods.json") // too much for one read of a refill
+func churnPods(t *testing.T, series int, steadyFor time.Duration) (file string) {
+	exporter, file := harness.StartExporter(t, series), filepath.Join(t.TempDir(), "pods.json")
 	var churn sync.WaitGroup
 	t.Cleanup(churn.Wait)
 	churn.Go(func() {
@@ -91,7 +91,7 @@ func proxyTo(t *testing.T, choose func(body []byte) string) string {
 
 // All nodes die while both servers restart, and the leader is killed again during the refill. This takes 35 minutes.
 func TestGapClosesByItself(t *testing.T) {
-	to, pods := startVictoriaMetrics(t), churnPods(t, cloudDelay)
+	to, pods := startVictoriaMetrics(t), churnPods(t, 500, cloudDelay) // too much for one read of a refill
 	r := &rig{t: t, storage: to, Cluster: harness.NewCluster(t, 3, destinationFor(to))}
 	cloud := startCloudExporter(t)
 	var turn atomic.Int64

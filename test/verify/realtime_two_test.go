@@ -43,7 +43,7 @@ type twoStorageOutage struct {
 }
 
 func newTwoStorageOutage(t *testing.T) *twoStorageOutage {
-	first, pods := startStorageServer(t), churnPods(t, time.Minute)
+	first, pods := startStorageServer(t), churnPods(t, 10, time.Minute)
 	s := &twoStorageOutage{first: first, storages: map[string]storage{"first": first.asStorage(), "second": startVictoriaMetrics(t)}}
 	s.rig = &rig{t: t, Cluster: harness.NewCluster(t, 3, s.storages["first"].queryableAs("first"), s.storages["second"].queryableAs("second"))}
 	var turn atomic.Int64
