@@ -32,7 +32,7 @@ web:
 
 cluster:
   bind_address: 127.0.0.1:6746
-  election_timeout: 700ms           # raise it on busy machines; a dead leader stops writes for one to three times this
+  election_timeout: 700ms           # raise it on busy machines; a dead leader stops writes for up to five times this
   advertise_address: ""             # empty: the bind address
   join: []                          # all nodes, this one included; the same list on every node
   tls:                              # all three files, or none; `highlander tls` creates them
