@@ -26,7 +26,7 @@ type Switchover struct {
 	Path            *PathChange // nil unless both sources are paths of one server
 }
 
-// Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are those of a recent.Job.
+// Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are the callbacks of a recent.Job.
 type Builder struct {
 	of      Switchover
 	cutoffs *Cutoffs
@@ -52,14 +52,14 @@ func NewBuilder(of Switchover) *Builder {
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
 }
 
-// believed returns the latest sample time that sets a cutoff. One far in the future would remove all samples of the new
-// source.
+// believed returns the latest sample time that may set a cutoff. A cutoff far in the future would drop all samples of
+// the new source.
 func (b *Builder) believed(batchTime int64) int64 {
 	return min(batchTime, b.of.Present) + fsm.FutureMax.Milliseconds()
 }
 
-// TakeTable takes the series of a table that has seen the log from an index up to the switchover, and nothing else. It
-// takes none if the table has believed a clock that has been set back since.
+// TakeTable copies the series from a table that has seen exactly the log from index from up to the switchover. It
+// copies none if the table has samples from a clock that has since been set back.
 func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 	b.cutoffs.scraped = t.ScrapedWithColon()
 	series, highest := newSeriesSet(), int64(none)
@@ -94,15 +94,16 @@ func (b *Builder) addScrape(address uint64, at int64) {
 	}
 }
 
-// Begin notes the first entry of the switchover's part of the log. A series that this part lacks has ended before it.
+// Begin records the first entry of the part of the log that is read for the switchover. A series that is missing from
+// this part ended before that entry.
 func (b *Builder) Begin(e *recent.Entry) { b.cutoffs.others = min(b.cutoffs.others, e.Time) }
 
-// Wants says whether an entry of the group may set a cutoff that is not known yet.
+// Wants reports whether an entry of the group may set a cutoff that is not known yet.
 func (b *Builder) Wants(e *recent.Entry) bool {
 	if e.Flags&(fsm.FlagWithoutSource|fsm.FlagPostponed) != 0 || e.Counts.Samples() == 0 {
 		return false
 	}
-	if e.Late != nil { // an import, which another path of the server has in other requests
+	if e.Late != nil { // an import; another path of the server has it in other requests
 		return e.Late.Closes == nil && fsm.ServerOf(e.Source) == fsm.ServerOf(b.of.Source)
 	}
 	return e.Index < b.tableFrom || e.Counts.MinTime <= b.tableAfter
@@ -137,7 +138,7 @@ func (b *Builder) Use(d *recent.Decoded) {
 	}
 }
 
-// newestTimeUpTo returns the newest sample time of a series that is not above bound. If there is no such time, it returns none.
+// newestTimeUpTo returns the newest sample time of series i that is not after bound, or the constant none.
 func newestTimeUpTo(scan *wire.Request, i int, bound int64) int64 {
 	c := &scan.Series[i].Counts
 	switch {

@@ -9,8 +9,8 @@ import (
 
 const none = math.MinInt64 // a time before every sample time
 
-// Cutoffs has, for each series, the newest sample time in the log before one switchover, plus the clock skew guard. They
-// are safe for concurrent use.
+// Cutoffs holds, for each series, the newest sample time in the log before a switchover, plus the clock skew guard. It
+// is safe for concurrent use.
 type Cutoffs struct {
 	state      fsm.OpenSwitchover
 	series     *seriesSet
@@ -38,7 +38,7 @@ func (c *Cutoffs) Series() int { return c.series.count }
 // Highest returns the highest cutoff.
 func (c *Cutoffs) Highest() int64 { return c.highest }
 
-// Newest returns the sample time from which the highest cutoff is made.
+// Newest returns the highest cutoff without the clock skew guard.
 func (c *Cutoffs) Newest() int64 { return c.highest - c.guard }
 
 // cutoffOf returns the cutoff of a series, given its newest sample.

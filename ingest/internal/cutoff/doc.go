@@ -1,8 +1,8 @@
-// Package cutoff says what the log had of each series when its group switched over. The new source's samples up to that
-// time are deduplicated.
+// Package cutoff finds the time of each series' newest sample in the log when its group switches over. The new source's
+// samples up to that time, plus the clock skew guard, are deduplicated.
 //
-//	build.go     Builder: takes the series from the group's table of fills, and from the log those that the table lacks
-//	series.go    the one list that has them
+//	build.go     Builder: takes the series from the group's table of fills, and any others from the log
+//	series.go    the hash table that holds the series
 //	cutoffs.go   Cutoffs, and the cutoff of one series
 //	request.go   the cutoffs for the series of one request
 //	unlogged.go  the cutoff of series that the log lacks

@@ -7,19 +7,19 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// scrapeTimesMax bounds each list of a gapMeter.
+// scrapeTimesMax limits the size of each map in a gapMeter.
 const scrapeTimesMax = 1 << 17
 
-// gapMeter finds the largest gap that a switchover has left. Only samples of scrapes count, which have the time of an
-// `up`: a series with timestamps of its own, or the result of a slow rule, has long pauses without any switchover. In a
-// group without `up` all samples count.
+// gapMeter finds the largest gap that a switchover has left. It counts only scraped samples, which have the same
+// timestamp as an `up` sample: a series with its own timestamps, or the result of a slow rule, has long pauses even
+// without a switchover. In a group without `up`, all samples count.
 type gapMeter struct {
 	hasUp   atomic.Bool
 	largest atomic.Int64
 
 	mu      sync.Mutex
 	scrapes map[int64]bool  // times of the new source's `up`
-	waiting map[int64]int64 // by the time of a first sample, whose `up` may be in another shard: its gap
+	waiting map[int64]int64 // gaps by the time of the first sample, whose `up` may be in another shard
 }
 
 // noteScrapes notes the times of `up` in a request of the new source.
@@ -60,21 +60,21 @@ func (m *gapMeter) noteGap(first, gap int64) {
 	m.waiting[first] = max(m.waiting[first], gap)
 }
 
-// awaitsScrapes says whether a gap waits for the `up` of its first sample.
+// awaitsScrapes reports whether any gap is still waiting for the `up` sample of the scrape that ended it.
 func (m *gapMeter) awaitsScrapes() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.waiting) > 0
 }
 
-// NoteFirstSample gets the oldest sample time that a request of the new source has for a series. The first call for a series measures the
-// gap: the time since the last sample of the old source.
+// NoteFirstSample records the oldest sample time of a series in a request of the new source. The first call for a
+// series measures its gap: the time since the former source's last sample.
 func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
 	before := c.series.setFlag(hash, hasBegun)
 	if !before.has(isLogged) || before.has(hasBegun) {
 		return
 	}
-	// The series counts after its gap is noted, so that IsGapMeasured sees that gap waiting.
+	// Count the series only after its gap is recorded, so that IsGapMeasured sees the waiting gap.
 	defer c.begun.Add(1)
 	if c.backfilledUpTo(hash) != none { // an earlier leader has seen the first sample of the new source
 		return
@@ -87,8 +87,8 @@ func (c *Cutoffs) NoteFirstSample(hash uint64, first int64) {
 // LargestGap returns the largest gap so far, in milliseconds.
 func (c *Cutoffs) LargestGap() int64 { return c.gaps.largest.Load() }
 
-// IsGapMeasured says whether no later request can change the largest gap: the new source has sent each series that the old one had,
-// and the `up` of those first samples.
+// IsGapMeasured reports whether the largest gap is final: the new source has sent every series that the former source
+// had, and the `up` samples that belong to their first samples.
 func (c *Cutoffs) IsGapMeasured() bool {
 	return c.begun.Load() == int64(c.series.count) && !c.gaps.awaitsScrapes()
 }

@@ -8,27 +8,27 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 )
 
-// An application pushes to both servers, and retries an export that has failed. The retry is older than samples that the
-// former source has delivered, yet only the new source has it.
+// An application pushes to both servers, and retries an export that has failed. The retry is older than samples that
+// the former source has delivered, yet only the new source has it.
 //
-// A series counts as pushed once the new source has sent the log's newest sample of it, with the same time and value. What
-// it has sent before that sample is cut off as usual, so an ordinary switchover repeats nothing. An older sample that it
-// sends afterwards is delivered: if the storage has it already, it is an exact copy.
+// A series counts as pushed once the new source has sent the log's newest sample of it, with the same time and value.
+// Samples that it sends before that one are cut off as usual, so an ordinary switchover creates no duplicates. An older
+// sample that it sends afterwards is delivered: if the storage has it already, it is an exact copy.
 
-// fingerprintOf is never zero.
+// fingerprintOf returns a short hash of a value, within fingerprintMask. It is never zero.
 func fingerprintOf(value float64) newest {
 	const lowestBit = fingerprintMask & -fingerprintMask
 	return max(newest(math.Float64bits(value)*0x9e3779b97f4a7c15>>48)&fingerprintMask, lowestBit)
 }
 
-// mayBeCopied reports whether it means anything if the new source sends a sample that the log has from a source. It does
-// not for the new source's own fills.
+// mayBeCopied reports whether a logged sample from source can show that its series is pushed, if the new source sends
+// the same sample. The new source's own fills cannot show that.
 func (b *Builder) mayBeCopied(source string) bool {
 	return b.of.Path != nil || fsm.ServerOf(source) != fsm.ServerOf(b.of.Source)
 }
 
-// describeValue returns the fingerprint of a logged sample. It records the time of an `up` instead: without a table, only
-// that shows which series are scraped.
+// describeValue returns the fingerprint of a logged sample, or 0. For `up`, it records the sample time instead: without
+// a table, only these times show which series are scraped.
 func (b *Builder) describeValue(d *recent.Decoded, series int, at int64) newest {
 	if d.Scan.Series[series].IsUp() {
 		b.cutoffs.scrapeTimes[at] = true
@@ -52,7 +52,8 @@ type Pushed struct {
 	copied   map[uint64]bool // the request has the log's newest sample
 }
 
-// FindPushed must get the requests of a series in order, each after the Confirm of the one before.
+// FindPushed finds the pushed series in a request. The requests of a series must be passed in order, each after Confirm
+// was called for the previous one.
 func (c *Cutoffs) FindPushed(r Request) (p Pushed) {
 	var readings []wire.Reading
 	for i, hash := range r.Hashes {
@@ -85,7 +86,8 @@ func with(set map[uint64]bool, hash uint64) map[uint64]bool {
 	return set
 }
 
-// Confirm records that a request will not be sent again. Otherwise its own earlier samples would seem to go back.
+// Confirm records that a request will not be sent again. If FindPushed recorded its result right away, the request's
+// own earlier samples would seem to go back in time on a retry.
 func (c *Cutoffs) Confirm(p Pushed) {
 	for hash := range p.copied {
 		c.series.setFlag(hash, isCopied)

@@ -7,8 +7,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// The former source got a new external label, and its replica missed that change. The log then lacks every series of the
-// replica, although it has their scrapes under other labels. Such series are cut off by their job and instance.
+// Suppose that the former source got a new external label, and its replica missed that change. None of the replica's
+// series is then in the log, although the log has the same scrapes under other labels. Such series get their cutoff by
+// job and instance.
 
 // renamedTargets has the newest scrape in the log of each job and instance, by holes.Address.Hash.
 type renamedTargets struct {
@@ -58,7 +59,8 @@ func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
 	return byHash
 }
 
-// isBehindItsAddress reports whether the log has gone on with the job and instance of a series, but without the series.
+// isBehindItsAddress reports whether the log has later scrapes of the series' job and instance that do not contain the
+// series.
 func (c *Cutoffs) isBehindItsAddress(r Request, series int) (address uint64, is bool) {
 	const usualDistanceMax = holes.PresumedInterval * 3 / 2 // between the last scrapes of two targets with one address
 	n := c.series.get(r.Hashes[series])

@@ -6,7 +6,7 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// alertSilence is how long the old source may have sent nothing of an alert that it still had.
+// alertSilence is how long the former source may have sent no sample of an alert that was still active.
 const alertSilence = time.Minute
 
 // Request is a request of the new source.
@@ -54,8 +54,8 @@ func (c *Cutoffs) ForRequest(r Request, pushed Pushed) func(hash uint64) int64 {
 	}
 }
 
-// Covers says whether a request has nothing but samples at or below the cutoffs of their series. It changes no cutoff, so it may
-// look at requests in any order. It may say no where ForRequest would leave nothing either.
+// Covers reports whether all samples of a request are at or below the cutoffs of their series. It changes no cutoff, so
+// it can be called for requests in any order. It may return false even if ForRequest would drop every sample.
 func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 	if r.Counts.MaxTime > c.highest || r.Protocol == wire.V1 && r.Counts.Metadata > 0 {
 		return false
@@ -73,7 +73,8 @@ func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 	return true
 }
 
-// alertsOfNewSource returns the hashes of the alerts and rules in a request that the old source did not have in the end.
+// alertsOfNewSource returns the hashes of the alerts and rule results in a request that the former source was not
+// sending at the time of the switchover.
 func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts map[uint64]bool) {
 	for i := range r.Series {
 		if r.Series[i].Counts.MinTime > c.rulesFrom {
@@ -97,7 +98,7 @@ func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts ma
 	return alerts
 }
 
-// CountUnexamined returns how many samples a result of ForRequest drops of series that the log lacks.
+// CountUnexamined returns how many samples upTo, a result of ForRequest, drops from series that are not in the log.
 func (c *Cutoffs) CountUnexamined(r *wire.Request, hashes []uint64, upTo func(hash uint64) int64) (samples uint64) {
 	for i, hash := range hashes {
 		if r.Series[i].Reason != "" || c.series.get(hash).has(isLogged) {

@@ -17,7 +17,7 @@ const (
 	isEnded          // the sample is a stale marker
 	isOfOther        // it is from a source that was current before the one that is replaced
 	hasBegun         // the new source has sent a later sample
-	isCopied         // the new source has sent that very sample; see pushed.go
+	isCopied         // the new source has sent the same sample; see pushed.go
 
 	fingerprintMask newest = 0xffe0 // zero unless the series may be pushed
 
@@ -31,8 +31,8 @@ func (n newest) time() int64 { return int64(n) >> flagBits }
 
 func (n newest) has(flag newest) bool { return n&flag != 0 }
 
-// seriesSet has the newest sample of each series by its hash, in 20 to 30 bytes for each. Once no more series are added, it
-// is safe for concurrent use. Requests use it for an unknown time, so the garbage collector says when it is freed.
+// seriesSet holds the newest sample of each series by hash, in 20 to 30 bytes per series. It is safe for concurrent use
+// once no more series are added. Requests may use it for an unknown time, so it is freed when it is garbage collected.
 type seriesSet struct {
 	lists *offheap.Lists
 	slots []slot // open addressing
@@ -69,7 +69,7 @@ func (s *seriesSet) get(hash uint64) newest {
 	return newest(n)
 }
 
-// reserve makes room for so many series in all.
+// reserve makes room for the given total number of series.
 func (s *seriesSet) reserve(series int) {
 	size := series + series/4 + 1
 	if size <= len(s.slots) {
@@ -87,7 +87,7 @@ func (s *seriesSet) reserve(series int) {
 	runtime.KeepAlive(s)
 }
 
-// raise notes a sample of a series, unless one is known that is not older.
+// raise records a sample of a series if it is newer than the known one.
 func (s *seriesSet) raise(hash uint64, n newest) {
 	found := s.find(hash)
 	if found.newest == 0 {

@@ -6,21 +6,22 @@ import (
 	"time"
 )
 
-// A series that the last minutes of the log lack has no cutoff of its own. It may have ended earlier, or belong to a slow job,
-// and then the old source has delivered its older samples. Or its samples are new although their times are old, as with
-// exporters of cloud metrics. Only the request as a whole can tell.
+// A series that is missing from the last minutes of the log has no cutoff of its own. There are two possible causes. If
+// the series ended earlier or belongs to a slow job, the former source has delivered its older samples. If it comes
+// from an exporter of cloud metrics, for example, its samples are new although their timestamps are old. Only the
+// request as a whole shows which case applies.
 
 const (
 	// shardSkew is how far one shard of a source is expected to be behind another.
 	shardSkew = 15 * time.Second
-	// backlogPause is how long a source must send no old `up` until it counts as having no backlog.
+	// backlogPause is how long a source must send no old `up` sample before its backlog counts as sent.
 	backlogPause = time.Minute
 )
 
 // PathChange describes a switchover between two paths of one server. Its times are sample times.
 type PathChange struct {
 	TookOverAt int64 // the newest sample of the server that was current before this one; 0 if there was none
-	// Delivered is how far the slowest shard of the former path is known to have come.
+	// Delivered is the sample time that the slowest shard of the former path is known to have reached.
 	Delivered int64
 }
 
@@ -50,8 +51,8 @@ func (c *Cutoffs) hasFormerPathPassed(r Request) bool {
 	return c.scrapedBy(r) <= min(c.others, c.path.Delivered)-shardSkew.Milliseconds()
 }
 
-// scrapedBy returns a time by which all samples of a request had been scraped. The samples' own times show that only if
-// the request has `up`, or a series that has had ordinary times in the log.
+// scrapedBy returns a time by which all samples of a request had been scraped. The timestamps show this only if the
+// request contains `up`, or a series whose timestamps in the log are recent.
 func (c *Cutoffs) scrapedBy(r Request) int64 {
 	for i := range r.Series {
 		n := c.series.get(r.Hashes[i])
@@ -65,8 +66,9 @@ func (c *Cutoffs) scrapedBy(r Request) int64 {
 	return max(r.BufferedAt, r.Counts.MaxTime)
 }
 
-// isScrapedAfterOthers reports whether all samples of a request were scraped after the time others. The new source must
-// be well past that time, and no series that has ordinary times in the log may show the opposite.
+// isScrapedAfterOthers reports whether all samples of a request were scraped after c.others. The new source must be
+// well past that time, and no series with recent timestamps in the log may have a sample up to that time in the
+// request.
 func (c *Cutoffs) isScrapedAfterOthers(r Request) bool {
 	if !c.state.HoldsLog() || !c.progress.hasPassed(c.others) {
 		return false
@@ -80,8 +82,8 @@ func (c *Cutoffs) isScrapedAfterOthers(r Request) bool {
 	return true
 }
 
-// progress says how far the new source has come. vmagent sends new samples ahead of its backlog, so its newest sample
-// does not show that the old ones have all been sent. A minute without an old `up` does.
+// progress tracks how far the new source has got. vmagent sends new samples ahead of its backlog, so its newest sample
+// does not show that the backlog has been sent. A minute without an old `up` sample does show it.
 type progress struct {
 	mayHaveBacklog bool
 
@@ -90,7 +92,7 @@ type progress struct {
 	backlogUntil int64 // it may still send a backlog until it has reached this time
 }
 
-// NoteRequest notes how far the new source has come. ForRequest includes that.
+// NoteRequest records how far the new source has got. ForRequest calls it too.
 func (c *Cutoffs) NoteRequest(r Request) {
 	p := &c.progress
 	hasOldUp := p.mayHaveBacklog && hasUpUpTo(r, c.others)
