@@ -2,25 +2,25 @@ package fill
 
 import "github.com/highlander-io/highlander/fsm/wire"
 
-// A server without a name is known by its address, so behind several proxies it looks like several sources. They give
-// themselves away: each brings other series of the same scrape. Equal times alone prove nothing, because two servers
-// that federate have them too, but these bring the same samples.
+// A server without a name is identified by its address, so behind several proxies it looks like several sources. This
+// can be detected, because each address delivers different series of the same scrape. Equal timestamps alone are not
+// enough: two servers that federate have them too, but they deliver the same samples.
 
 // split is the last scrape of a target that has come from the current source and from another address.
 type split struct {
 	time       int64
 	source     sourceID
-	hasRepeats bool // both have brought the same sample, or each an `up`
+	hasRepeats bool // both have sent the same sample, or each has sent an `up`
 }
 
 // splits counts the scrapes that a source has split with the current one.
 type splits struct{ complementary, repeated uint8 }
 
-// detectSplitScrape looks whether another address has sent a part of the same scrape as this sample. It must see the
-// sample before its row does.
+// detectSplitScrape checks whether another address has sent a part of this sample's scrape. It must be called before
+// the sample is recorded in its row.
 func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 	g := t.targetOf(r)
-	if g.split.source != 0 && at > g.split.time { // the next scrape has begun, so all shards of the last have had their time
+	if g.split.source != 0 && at > g.split.time { // a new scrape: all shards had time to send the last one
 		t.source(g.split.source).splits.add(g.split.hasRepeats)
 		t.hasAddresses = t.hasAddresses || t.isAddressOfCurrent(g.split.source)
 		g.split.source = 0
@@ -62,18 +62,19 @@ func (s *splits) add(hasRepeats bool) {
 	}
 }
 
-// isAddressOfCurrent says whether a source is the current one under another address. Retries cause a few repeats.
+// isAddressOfCurrent reports whether a source is the current one under another address. Retries cause a few repeats.
 func (ss *sourceList) isAddressOfCurrent(id sourceID) bool {
 	s := ss.source(id).splits
 	return id != ss.current && s.complementary > s.repeated
 }
 
-// looksForAddresses says whether the current source may have another address.
+// looksForAddresses reports whether the current source may have another address.
 func (ss *sourceList) looksForAddresses() bool {
 	return ss.current != 0 && ss.source(ss.current).isUnnamed
 }
 
-// swapAddresses lets the former source be an address of the new one, if that was an address of the former.
+// swapAddresses handles a switchover: if the new source was an address of the former source, the former source becomes
+// an address of the new one.
 func (ss *sourceList) swapAddresses(former sourceID) {
 	if former != 0 && ss.current != 0 {
 		ss.source(former).splits = ss.source(ss.current).splits
@@ -81,7 +82,7 @@ func (ss *sourceList) swapAddresses(former sourceID) {
 	ss.reviewAddresses()
 }
 
-// reviewAddresses notices that no source is an address of the current one any more.
+// reviewAddresses recomputes hasAddresses.
 func (ss *sourceList) reviewAddresses() {
 	ss.hasAddresses = false
 	for i := range ss.sources {
@@ -89,8 +90,8 @@ func (ss *sourceList) reviewAddresses() {
 	}
 }
 
-// admitBesideAddresses is admitSample for a source that has other addresses. Nothing can stand for its samples, and
-// nothing contradicts them.
+// admitBesideAddresses is admitSample for a source that has other addresses. No other source can replace or contradict
+// its samples.
 func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	if s.Time <= r.last {

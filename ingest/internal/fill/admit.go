@@ -15,7 +15,7 @@ type inspected struct {
 	handling    handling
 }
 
-// inspectedLists serves all tables, of which few admit a request at the same time.
+// inspectedLists is shared by all tables, because few of them admit a request at the same time.
 var inspectedLists = sync.Pool{New: func() any { return new(make([]inspected, 0, 2048)) }}
 
 func (t *Table) freeInspected() {
@@ -34,9 +34,9 @@ const (
 	isMoved // it is written before the request, among the fills
 )
 
-// Inspect prepares a request of the current source for Admit, and records what it says about its scrapes. It says whether
-// the request has anything but the next good samples of known series. Then the caller should show the table the standbys'
-// requests up to the same time first.
+// Inspect prepares a request of the current source for Admit, and records what the request shows about its scrapes. It
+// reports whether the request contains anything but the next good samples of known series. If so, the caller should
+// first pass the standbys' requests up to the same time to Hold.
 func (t *Table) Inspect(b Body) (needsStandbys bool) {
 	if t.inspected == nil {
 		t.pooled = inspectedLists.Get().(*[]inspected)
@@ -73,15 +73,15 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 
 func (t *Table) inspectCounter(r *row, s wire.Reading) {
 	t.compareValues(r, t.current, s)
-	// If this sample shows that a `…_count` is a gauge, that must be known before the hole that it ends is judged.
+	// If this sample shows that a `…_count` is a gauge, that must be known before the hole before the sample is judged.
 	hasFallen := s.Time > r.last && s.Value < r.value
 	if hasFallen && r.has(mayBeGauge) && r.hasValueOf(t.current) {
 		r.recordSeenFall(r.value, s.Value)
 	}
 }
 
-// simplyContinues says whether a sample of the current source follows its last one, as nearly all do: no failure, no hole,
-// and no other source's scrape of the target in between.
+// simplyContinues reports whether a sample of the current source directly follows the previous one, as nearly all do:
+// there is no failure, no hole, and no other source's scrape of the target in between.
 func (t *Table) simplyContinues(r *row, s wire.Reading) bool {
 	if s.Kind != wire.Scraped || !r.isLiveBy(t.current) {
 		return false
@@ -99,15 +99,17 @@ func (t *Table) intervalOf(r *row) int64 {
 // Admitted is the result of Admit.
 type Admitted struct {
 	Fills []Fill // they must be committed before the request. The list is valid until the next call of the table
-	// The request's samples that Parts now leaves out: those that are deduplicated or postponed, and those among Fills.
+	// LeftOut and Moved count the samples that the request's Parts now omits. LeftOut counts the deduplicated and
+	// postponed samples, and Moved counts the samples that are in Fills.
 	LeftOut, Moved uint64
 	// Postponed has the series with postponed samples. A table that is built from the log can get them by Postpone.
 	Postponed []wire.Part
 	IsCut     bool // the bodies of the request's batches must be built again
 }
 
-// Admit decides about the request that was inspected last, which then counts as written to the log. Without isFilling,
-// it only keeps the request behind earlier fills. After an error the table must be built again.
+// Admit decides which samples of the last inspected request are written, and from then on treats the request as written
+// to the log. If isFilling is false, it only keeps the request in order after earlier fills. After an error the table
+// must be rebuilt.
 func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 	defer t.freeInspected()
 	t.beginFills()
@@ -173,14 +175,15 @@ func (t *Table) advanceClock(b Body) {
 	}
 }
 
-// recordUntracked records that the log has a series without a row, so that no older sample is filled once it has one.
+// recordUntracked records that the log has a series without a row, so that no older sample is filled once the series
+// gets a row.
 func (t *Table) recordUntracked(b Body, i int) {
 	if s := &b.Series[i]; isTracked(s) {
 		t.unknownUpTo = max(t.unknownUpTo, min(s.Counts.MaxTime, b.Believed))
 	}
 }
 
-// admission is one call of Admit.
+// admission holds the state of one call of Admit.
 type admission struct {
 	*Table
 	body      Body

@@ -7,8 +7,8 @@ import (
 
 // This file applies the verdicts on scrapes to the held samples of one series.
 
-// applyHeld settles the held samples of a series before a time. next is the current source's next sample, which a admits;
-// both may be nil.
+// applyHeld writes or drops the held samples of a series before upTo. next is the current source's next sample, and a
+// is its admission. Both may be nil.
 func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) {
 	on := occasion{upTo: upTo, next: next, admission: a}
 	for r.held != 0 && t.held.oldest(r).time < upTo {
@@ -16,7 +16,8 @@ func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) 
 	}
 }
 
-// judgeOrder says why a held sample cannot be the next one of its series in the log, or is undecided.
+// judgeOrder drops a held sample that cannot be the next one of its series in the log. Otherwise its outcome is
+// undecided.
 func (t *Table) judgeOrder(r *row, h *held) outcome {
 	from := t.held.sourceOf(h)
 	switch {
@@ -35,7 +36,7 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 	return outcome{}
 }
 
-// judgeHeld is the rule for a held sample. It never waits.
+// judgeHeld decides whether a held sample is written or dropped. The outcome is never to wait.
 func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	from := t.held.sourceOf(h)
 	switch {
@@ -58,8 +59,9 @@ func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	return t.judgeByNeighbours(r, h, next)
 }
 
-// leavesNoHole is the case of a healthy pair: the current source's next sample follows its last one after an interval, and
-// no other series of the target has taken the standby's scrape in between.
+// leavesNoHole reports whether a standby's sample is unnecessary, as in a healthy pair: the current source's next
+// sample comes one interval after its last one, and no other series of the target has taken the standby's scrape in
+// between.
 func (t *Table) leavesNoHole(r *row, h *held, next *wire.Reading) bool {
 	if t.held.sourceOf(h) == t.current || h.time <= t.targetOf(r).newestOfOthers {
 		return false
@@ -67,7 +69,7 @@ func (t *Table) leavesNoHole(r *row, h *held, next *wire.Reading) bool {
 	return !holes.IsHole(next.Time-r.last, t.intervalOf(r))
 }
 
-// judgeByScrape lets a held sample follow the verdict on its scrape.
+// judgeByScrape applies the verdict on a scrape to one of its held samples.
 func (t *Table) judgeByScrape(r *row, h *held, next *wire.Reading) outcome {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -91,8 +93,8 @@ func (t *Table) judgeByScrape(r *row, h *held, next *wire.Reading) outcome {
 	return either(t.replacesLostSample(r, sc, next), replacesLost, scrapeIsSkipped)
 }
 
-// judgeByNeighbours is the rule for a held sample that has no scrape: the result of a rule, or one with the exporter's
-// timestamp.
+// judgeByNeighbours decides about a held sample that belongs to no scrape: the result of a rule, or a sample whose
+// timestamp was set by the exporter.
 func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
 	if next == nil {
 		return drop(notBetweenNeighbours)
@@ -103,7 +105,7 @@ func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
 	return either(t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 }
 
-// isPostponedNeeded says whether a postponed sample of the current source is written after all.
+// isPostponedNeeded reports whether a postponed sample of the current source must be written.
 func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
 	if sc != nil && sc.verdict == open && !t.mayHaveUnseenScrapes(r, sc) { // a later scrape had its verdict first
 		t.judgeBefore(t.targetOf(r), sc.time+1)
@@ -111,16 +113,17 @@ func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
 	return sc == nil || sc.verdict != skipped || sc.state == good
 }
 
-// lacks says whether a scrape is taken, and a series has no sample of it: neither in the log nor held.
+// lacks reports whether a scrape is taken, but the series has no sample from it, either in the log or held.
 func (t *Table) lacks(r *row, sc *scrape) bool {
 	isOfScrape := func(h *held) bool { return h.time == sc.time && t.held.sourceOf(h) == sc.source }
 	return sc.verdict == taken && sc.time > r.last && !t.held.contains(r, sc.time, isOfScrape)
 }
 
-// replacesLostSample says whether one series needs a standby's scrape that the rest of its target does not.
+// replacesLostSample reports whether one series needs a standby's scrape that the rest of its target does not need.
 //
-// The current source restarts between two shards. The log has its scrape of 10:00:00, so the standby's of 10:00:03 is
-// skipped. But the series of the unsent shard have a hole there, which only their next sample shows.
+// Suppose that the current source restarts after sending only one of two shards. The log has its scrape of 10:00:00, so
+// the standby's scrape of 10:00:03 is skipped. But the series of the unsent shard have a hole there, which only their
+// next sample reveals.
 func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	last := g.find(r.lastBy, r.last)
@@ -131,7 +134,7 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	if lost == nil || lost.time > sc.time+g.interval() {
 		return false
 	}
-	if lost.has(isFill) || !t.lacks(r, lost) { // a fill had come whole, so it has lost nothing
+	if lost.has(isFill) || !t.lacks(r, lost) { // a filled scrape was whole, so it has lost no sample
 		return false
 	}
 	until := t.endOfHole(g, max(sc.time, lost.time), next)
@@ -141,8 +144,8 @@ func (t *Table) replacesLostSample(r *row, sc *scrape, next *wire.Reading) bool 
 	return t.fitsBetween(g, last, sc, until) && !t.isDisordered(g, sc.time)
 }
 
-// endOfHole returns when a series goes on after a time: with the current source's next sample, with another source's
-// scrape, or with a failure. It returns forever if that is not known yet.
+// endOfHole returns when a series resumes after the given time: at the current source's next sample, at another
+// source's scrape, or at a failed scrape. It returns forever if that is not known yet.
 func (t *Table) endOfHole(g *target, after int64, next *wire.Reading) int64 {
 	until := int64(forever)
 	if next != nil {
@@ -155,10 +158,10 @@ func (t *Table) endOfHole(g *target, after int64, next *wire.Reading) int64 {
 	return until
 }
 
-// precedesHandover says whether a held sample with the exporter's timestamp is the last of a run of fills.
+// precedesHandover reports whether a held sample with the exporter's timestamp is the last of a run of fills.
 //
-// While the current source lacked cAdvisor, the standby's samples were filled. Now the current source is back with next.
-// The standby's last sample was not due yet, and would be a hole.
+// While the current source lacked cAdvisor, the standby's samples were filled. Now the current source resumes with the
+// sample next. The standby's last sample was not due yet, and dropping it would leave a hole.
 func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	isBeingFilled := r.isLiveBy(t.held.sourceOf(h)) && r.has(isFilled)
 	if !isBeingFilled || r.has(isRule) {
@@ -170,8 +173,8 @@ func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	return next.Time-h.time >= t.distanceBefore(t.intervalOf(r))
 }
 
-// liesBetween says whether a held sample without a scrape fits between two of the current source, by its time and by its
-// value. The current source may have skipped an evaluation of its rules, for example.
+// liesBetween reports whether a held sample without a scrape fits between two samples of the current source, in both
+// time and value. The current source may have skipped an evaluation of its rules, for example.
 func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
 	g := t.targetOf(r)
 	step := t.intervalOf(r)

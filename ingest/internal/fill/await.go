@@ -8,8 +8,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// A scrape of another source is of no use after the current source's next one. In some cases the inspected request is
-// worth a short wait for it.
+// Another source's scrape cannot be filled once the current source's next scrape is in the log. So in some cases the
+// inspected request waits briefly for the other source.
 
 // Wait is a reason for a request to wait.
 type Wait uint8
@@ -18,18 +18,18 @@ type Wait uint8
 const (
 	NoWait Wait = iota
 	// ForFormer means that the source that was current before a switchover has sent only a part of a scrape, and the
-	// request would keep the rest out.
+	// request would prevent the rest from being stored.
 	ForFormer
-	// ForCatchUp means that most scrapes of the request resume after a hole, and no standby has sent the end of that hole
-	// for one of them yet. That happens if the current source has restarted while the standbys could not send, and after
-	// all targets were down.
+	// ForCatchUp means that most scrapes in the request resume after a hole, and for at least one of them no standby
+	// has sent the end of the hole yet. This happens if the current source has restarted while the standbys could not
+	// send, and after all targets were down.
 	ForCatchUp
 	// ForScrape means that the request ends a hole in some target, and a standby that is up to date is about to send the
 	// scrape for it.
 	ForScrape
 )
 
-// Patience says for what a request may still wait.
+// Patience lists the reasons for which a request may still wait.
 type Patience struct {
 	Former                string // the source that was current before; empty: no request waits for it any more
 	ForCatchUp, ForScrape bool
@@ -48,7 +48,7 @@ func (t *Table) JudgeWait(p Patience) Wait {
 	return NoWait
 }
 
-// awaitsCatchUp is the rule for ForCatchUp.
+// awaitsCatchUp reports whether ForCatchUp applies to the inspected request.
 func (t *Table) awaitsCatchUp() bool {
 	var resumed, all int
 	isExpected := false
@@ -69,7 +69,7 @@ func (t *Table) awaitsCatchUp() bool {
 	return isExpected && 2*resumed > all
 }
 
-// expectsScrape is the rule for ForScrape.
+// expectsScrape reports whether ForScrape applies to the inspected request.
 func (t *Table) expectsScrape() bool {
 	for next := range t.nextScrapes() {
 		g := next.target
@@ -125,7 +125,8 @@ func (t *Table) nextScrapes() iter.Seq[nextScrape] {
 	}
 }
 
-// standbyMayYetSend says whether a standby may yet send what a hole in a target needs, and none has done so.
+// standbyMayYetSend reports whether a standby may still send the scrapes for a hole in a target, and no standby has
+// sent them yet.
 func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool) {
 	// The last scrape that can be filled is less than one and a half intervals before the end of the hole. A failed scrape
 	// of the current source needs the standby's next one.
@@ -141,7 +142,7 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool
 		if newest == never {
 			continue
 		}
-		isHeard = true // also if that standby has taken over since
+		isHeard = true // even if that standby has taken over since
 		if source == t.current || t.isUnrelated(source) {
 			continue
 		}
@@ -157,7 +158,7 @@ func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool
 	return isExpected || !isHeard // after a restart of highlander, no standby has got through yet
 }
 
-// awaitsFormer says whether the inspected request would overtake the rest of the former source's last scrape.
+// awaitsFormer reports whether the inspected request would overtake the rest of the former source's last scrape.
 //
 // An operator promotes b while a has sent two of its four shards. If b's next samples went first, a's other two shards
 // would be out of order, and a histogram would mix both servers.

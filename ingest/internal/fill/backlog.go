@@ -10,15 +10,16 @@ import (
 // hold those samples: hours of them would fill its memory. They stay in the standby buffer, and become late batches if the
 // sender turns out to be unrelated.
 
-// upTimes summarizes the times of a source's samples of `up`.
+// upTimes summarizes the timestamps of a source's `up` samples.
 type upTimes struct {
 	hasOld bool       // some are older than the table
-	recent fsm.Period // encloses the others; zero without any
+	recent fsm.Period // spans the others; zero if there are none
 }
 
 func (u upTimes) hasAny() bool { return u.hasOld || u.recent != fsm.Period{} }
 
-// hasCaughtUp reports whether the source has sent no backlog, or a round of scrapes that the table can compare.
+// hasCaughtUp reports whether the source has either sent no backlog, or sent a round of scrapes that is recent enough
+// for the table to compare.
 func (u upTimes) hasCaughtUp(round int64) bool {
 	return !u.hasOld || u.recent.To-u.recent.From >= round*7/8
 }
@@ -26,7 +27,7 @@ func (u upTimes) hasCaughtUp(round int64) bool {
 // oldUpTo returns the newest sample time that counts as older than the table.
 func (t *Table) oldUpTo() int64 { return t.unknownUpTo + t.Guard.Milliseconds() }
 
-// recordUpTimes adds the samples of `up` in a request.
+// recordUpTimes adds the `up` samples of a request to u.
 func (t *Table) recordUpTimes(u *upTimes, b Body) {
 	for i := range b.Series {
 		if !b.Series[i].IsUp() || !isTracked(&b.Series[i]) {
@@ -43,7 +44,8 @@ func (t *Table) recordUpTimes(u *upTimes, b Body) {
 	}
 }
 
-// recordUpsOfStandby must see a request before its samples are held.
+// recordUpsOfStandby records the `up` samples of a standby's request. It must be called before the request's samples
+// are held.
 func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 	if t.isReplica(from) {
 		return
@@ -56,7 +58,7 @@ func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 	}
 }
 
-// NeedsRereading reports whether the caller should call ForgetHeld, and show the buffered requests again.
+// NeedsRereading reports whether the caller should call ForgetHeld, and pass the buffered requests to Hold again.
 func (t *Table) NeedsRereading() bool { return t.needsRereading }
 
 // backlogUpTo returns the time up to which a standby's samples are left in the buffer, or never.

@@ -9,10 +9,10 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Role says what a standby is to the current source.
+// Role describes how a standby relates to the current source.
 type Role uint8
 
-// The kinds of standby.
+// The roles of a standby.
 const (
 	Undecided  Role = iota // it has not been compared for long enough
 	Replica                // it overlaps with the current source
@@ -24,28 +24,31 @@ const (
 type Comparison struct {
 	Standby string
 	Kinship Role // the name is released, through ingest.FillStatus
-	// IsBehind says that the standby is silent or lags, so that it seems to lack what it has not sent yet.
+	// IsBehind means that the standby is silent or lags, so that it seems to lack what it has not sent yet.
 	IsBehind bool
 
 	CurrentLacks Difference // the targets that only the standby scrapes
 	StandbyLacks Difference // the targets that only the current source scrapes
 	Renamed      Difference // the targets that the two scrape under different labels
-	// IsSmaller says that the standby has never scraped a target that the current source has scraped well lately.
+	// IsSmaller means that the standby has never scraped a target that the current source has recently scraped
+	// successfully.
 	IsSmaller bool
-	// BucketsDiffer says that the standby has lately had buckets of a shared target that the current source has not.
+	// BucketsDiffer means that the standby has recently sent buckets of a shared target that the current source does
+	// not have.
 	BucketsDiffer bool
-	// OwnTargets are those of jobs in which each of the two has one target that the other has not, as when each scrapes
-	// itself. Nobody lacks them. They may be one target under two names. The list has the first namesMax.
+	// OwnTargets lists the jobs in which each of the two sources has one target that the other does not have, as when
+	// each server scrapes itself. These targets do not count as lacking. They may be one target under two names. The
+	// list is limited to the first namesMax.
 	OwnTargets []OwnTarget
 
 	LackedRules    Difference // the recording rules of the current source that the standby has never sent
 	StoppedMetrics Difference // the metrics of shared targets that only the standby sends
 }
 
-// LooksOlder says whether the standby seems to have missed a change of the configuration.
+// LooksOlder reports whether the standby seems to have missed a change of the configuration.
 func (c *Comparison) LooksOlder() bool { return c.LackedRules.Count+c.StoppedMetrics.Count > 0 }
 
-// Difference describes targets, rules or metrics.
+// Difference describes the targets, rules or metrics in which two sources differ.
 type Difference struct {
 	Count int
 	For   time.Duration // for how long the oldest one has differed; 0 for renamed targets
@@ -65,8 +68,8 @@ func (d *Difference) add(name string, lasts int64) {
 	}
 }
 
-// Compare compares each standby with the current source, and ends the memory that one is a replica if they have shared
-// nothing for long. horizon is Horizon.Usual.
+// Compare compares each standby with the current source. A standby that has shared no target with it for a long time
+// stops counting as a replica. horizon is Horizon.Usual.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i := range t.sources {
 		if standby := sourceID(i + 1); standby != t.current {
@@ -79,7 +82,7 @@ func (t *Table) Compare(horizon int64) (list []Comparison) {
 	return list
 }
 
-// comparing is one call of compareWith.
+// comparing holds the state of one call of compareWith.
 type comparing struct {
 	*Table
 	Comparison
@@ -95,7 +98,7 @@ type comparing struct {
 // unsharedOfJob has the targets of a job that only one of the two sources has.
 type unsharedOfJob struct{ ofCurrent, ofStandby []*target }
 
-// compareWith changes nothing.
+// compareWith compares one standby with the current source. It does not modify the table.
 func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overlap) {
 	s := t.source(standby)
 	c := comparing{Table: t, standby: standby, horizon: horizon, failingFrom: forever, unshared: map[string]*unsharedOfJob{}}
@@ -123,7 +126,7 @@ func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overla
 	return c.Comparison, c.overlap
 }
 
-// sortTarget compares a shared target at once, and puts an unshared one aside.
+// sortTarget compares a shared target immediately, and sets an unshared target aside for compareUnshared.
 func (c *comparing) sortTarget(g *target) {
 	ofCurrent := g.presenceOf(c.current)
 	ofStandby := g.presenceOf(c.standby)
@@ -163,7 +166,7 @@ func (c *comparing) sortTarget(g *target) {
 	}
 }
 
-// isScraping says whether a source has a target at the horizon, whether or not its scrapes succeed.
+// isScraping reports whether a source has a target at the horizon, whether or not its scrapes succeed.
 func (c *comparing) isScraping(g *target, p presence) bool {
 	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.lastDistance))
 }
@@ -175,8 +178,8 @@ func (c *comparing) unsharedOf(job string) *unsharedOfJob {
 	return c.unshared[job]
 }
 
-// compareUnshared compares the targets of a job that only one source has. Those that the other has never had may be
-// each server's own.
+// compareUnshared compares the targets of a job that only one source has. A target that the other source has never had
+// may be the server's own; see OwnTarget.
 func (c *comparing) compareUnshared(job string, targets *unsharedOfJob) {
 	var own, other *target
 	if c.Kinship == Replica {
@@ -218,13 +221,14 @@ func (c *comparing) countLacks(g *target) {
 	if g.step.interval() == 0 {
 		return
 	}
-	// A lack lasts only as far as the standby has sent. Beyond that it is silent, as during a restart.
+	// A target counts as lacking only up to the standby's newest sample. After that the standby is merely silent, as
+	// during a restart.
 	sent := min(c.clock, c.source(c.standby).buffered)
 	if lasts, isLacked := g.lackOf(c.sinceResumed(ofStandby), ofCurrent, c.horizon, sent); isLacked {
 		c.StandbyLacks.add(g.job, lasts)
 	}
-	// The log does not show what the current source scraped while it was a standby, nor a scrape that another source's
-	// has stood for. Nor did it lack the target while it had it under other labels.
+	// The log does not show what the current source scraped while it was a standby, nor its scrapes that another
+	// source's have replaced. The target was also not lacking while the current source had it under other labels.
 	ofCurrent.good = max(ofCurrent.good, c.since-g.interval()/2, g.renamedAt)
 	if lasts, isLacked := g.lackOf(c.sinceResumed(ofCurrent), ofStandby, c.horizon, c.clock); isLacked {
 		c.CurrentLacks.add(g.job, lasts)
@@ -232,7 +236,8 @@ func (c *comparing) countLacks(g *target) {
 	}
 }
 
-// failingFrom returns the time of a source's last good scrape if it has the target and fails it, and otherwise forever.
+// failingFrom returns the time of a source's last good scrape if the source still has the target and its scrapes are
+// failing. Otherwise it returns forever.
 func (g *target) failingFrom(source sourceID) int64 {
 	if p := g.presenceOf(source); p.failed > p.good && !p.hasLeft {
 		return p.good
@@ -240,8 +245,8 @@ func (g *target) failingFrom(source sourceID) int64 {
 	return forever
 }
 
-// sinceResumed returns a presence in which nothing is missed before the source began to scrape, or began again. A server
-// that starts needs a whole interval to reach each target.
+// sinceResumed adjusts p so that no scrape counts as missed before the source started or resumed scraping. A server
+// that starts needs a whole interval to reach every target.
 func (t *Table) sinceResumed(p presence) presence {
 	if p.source != 0 {
 		p.good = max(p.good, t.source(p.source).resumed)
@@ -249,9 +254,9 @@ func (t *Table) sinceResumed(p presence) presence {
 	return p
 }
 
-// lackOf says whether one source has missed two scrapes of a target in a row, and the other one has had both and still
-// scrapes it. A scrape is missed if it has failed, or should have ended by the horizon. A deleted pod is not lacked,
-// although one server scrapes it a little longer.
+// lackOf reports whether one source (own) has missed two consecutive scrapes of a target, while the other source has
+// both and still scrapes the target. A scrape is missed if it failed, or should have finished by the horizon. A deleted
+// pod does not count as lacking, although one server scrapes it a little longer.
 func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, isLacked bool) {
 	interval := g.interval()
 	if own.isUp() {
@@ -269,8 +274,8 @@ func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, i
 	return min(now, other.good+interval) - max(own.good+interval, other.since), true
 }
 
-// compareMetrics looks for signs of another configuration. A rule whose results began with a failure of the current
-// source, or shortly before it, is none: it may count the targets that are down.
+// compareMetrics looks for signs that the standby has a different configuration. It ignores a rule whose results began
+// with a failed scrape of the current source, or shortly before it: that rule may count the targets that are down.
 func (c *comparing) compareMetrics() {
 	for i := range c.metrics.list[1:] {
 		m := &c.metrics.list[i+1]
@@ -283,8 +288,8 @@ func (c *comparing) compareMetrics() {
 	}
 }
 
-// liesAtFailure says whether a period lies between the current source's last good scrape of a target and the news of its
-// failure. A metric that the target gains just then looks as if the current source had dropped it.
+// liesAtFailure reports whether a period lies between the current source's last good scrape of a target and the arrival
+// of its failed scrape. A metric that the target gains just then looks as if the current source had dropped it.
 func (c *comparing) liesAtFailure(p fsm.Period) bool {
 	return p.From > c.failingFrom && p.To <= c.failingFrom+2*c.longest+c.Delay.Milliseconds()
 }
@@ -306,7 +311,7 @@ func (t *Table) SlowestJob() (job string, interval time.Duration) {
 }
 
 // Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It
-// leaves out those on localhost, which are different things for each server. horizon is Horizon.Usual.
+// leaves out those on localhost, which are different for each server. horizon is Horizon.Usual.
 func (t *Table) Disordered(horizon int64) (d Difference) {
 	for i := range t.targets.list {
 		if g := &t.targets.list[i]; !g.isLocal && t.blamesClocks(g, horizon) {

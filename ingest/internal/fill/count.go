@@ -8,8 +8,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// Each sample of a standby gets one standby.Outcome, in the tally of its request. The rules say why a sample is not
-// written. Whether it is covered is a fact about the log, which this file finds out.
+// Each sample of a standby gets one standby.Outcome in the tally of its request. The rules give the reason why a sample
+// is not written. Whether the sample is covered depends on what the log contains, and this file determines that.
 
 func (t *Table) usualIntervalOf(r *row) int64 {
 	if !r.has(hasOwnTimes) {
@@ -109,7 +109,8 @@ func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
 	return standby.RuleOrAlert
 }
 
-// withheldCounts counts the outcomes of a period of Expire, for the status. The targets and metrics have their parts.
+// withheldCounts counts the outcomes in one period of Expire, for the status. Each target and metric counts its own
+// withheld samples.
 type withheldCounts struct {
 	now  standby.Outcomes
 	last Withheld
@@ -119,18 +120,19 @@ type withheldCounts struct {
 type Withheld struct {
 	Share  float64         // of all that had an outcome
 	Reason standby.Outcome // the most frequent one
-	// The job and the metric that have most of them. Beside a job, a metric with less than half is left empty.
+	// Job and Metric have the most withheld samples. If Job is set, Metric is empty unless it has at least half of
+	// them.
 	Job, Metric string
-	// Periods counts those in a row in which Share was at least withheldShareMin.
+	// Periods is the number of consecutive periods in which Share was at least withheldShareMin.
 	Periods int
 }
 
 const withheldShareMin = 0.01
 
-// countForStatus records the outcome of a sample for the status. The first one in a row that is withheld does not count:
-// wherever a series begins or ends, one server sees it for a moment longer.
+// countForStatus records the outcome of a sample for the status. The first of consecutive withheld samples is not
+// counted: whenever a series begins or ends, one server sees it for a moment longer than the other.
 func (t *Table) countForStatus(r *row, o standby.Outcome) {
-	if o == standby.OldBacklog { // it may yet be stored
+	if o == standby.OldBacklog { // it may still be stored
 		return
 	}
 	isFirst := o.IsWithheld() && !r.has(wasWithheld)
@@ -145,10 +147,9 @@ func (t *Table) countForStatus(r *row, o standby.Outcome) {
 	}
 }
 
-// Withheld returns what was withheld lately.
+// Withheld describes the samples that were recently withheld.
 func (t *Table) Withheld() Withheld { return t.withheld.last }
 
-// endWithheldPeriod sums up a period of Expire.
 func (t *Table) endWithheldPeriod() {
 	var all, withheld uint64
 	w := Withheld{Reason: standby.RenamedTarget}

@@ -9,8 +9,8 @@ import (
 
 // This file has the rules for one sample of the current source.
 
-// admitSample says whether a sample of the current source stays in its request. Before that, it settles the held samples
-// that precede it in its series.
+// admitSample reports whether a sample of the current source stays in its request. Before that, it settles the held
+// samples that precede it in its series.
 func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	if s.Time > a.body.Believed || s.Time <= never {
 		return true // its clock is wrong, and the storage will judge it
@@ -24,7 +24,7 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 		sc = g.find(a.current, s.Time)
 	}
 	if sc != nil && !r.has(isTargetInfo) {
-		sc.flags |= isReal // a standby's request may have shown that since Inspect
+		sc.flags |= isReal // a standby's request may have shown since Inspect that the series is scraped
 	}
 	if s.Kind != wire.StaleMarker {
 		r.flags = r.flags&^isOnlyOfStandby | isOfCurrent
@@ -35,7 +35,7 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	case a.hasAddresses:
 		return a.admitBesideAddresses(r, s)
 	case s.Time < r.last && r.lastBy == a.current && a.isAlone(a.current):
-		return true // it sends its backlog after newer samples, and no replica has stood in for it
+		return true // it sends its backlog after newer samples, and no replica has replaced the backlog
 	case s.Time < r.last && a.body.GoesBack[r.hash]:
 		return true
 	case sc == nil:
@@ -44,10 +44,11 @@ func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	return a.admitOfScrape(r, g, sc, s)
 }
 
-// followsCorrectedClock says whether a sample agrees with the node's clock, and the newest one of its series is far ahead of both.
+// followsCorrectedClock reports whether a sample agrees with the node's clock, while the newest sample of its series is
+// far ahead of both.
 //
-// All clocks were two hours ahead, and are corrected. The table believes the samples of that time until the group's time is
-// set back, 15 s later at the earliest. None of them stands in for a sample of the present.
+// Suppose that all clocks were two hours ahead and have been corrected. The table trusts the samples from that time
+// until the group's time is set back, which takes at least 15 s. None of those samples can replace a present one.
 func (a *admission) followsCorrectedClock(r *row, at int64) bool {
 	return r.last-at > stepMax && max(at-a.body.NodeTime, a.body.NodeTime-at) <= skewMax
 }
@@ -100,8 +101,9 @@ func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected)
 	}
 }
 
-// admitFailure is the rule for `up` = 0 or a stale marker of a scrape that has failed, or may have. If only the current
-// source cannot reach the target, storing them would show an outage that there was not.
+// admitFailure reports whether `up` = 0 or a stale marker stays in its request, if its scrape has failed or may have
+// failed. If only the current source cannot reach the target, storing these samples would show an outage that did not
+// happen.
 func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
 	switch sc.verdict {
 	case taken:
@@ -131,8 +133,9 @@ func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (i
 	return !isHeld
 }
 
-// settlesUpTo returns the time before which a sample of the current source settles the held ones of its series. Usually
-// that is its own time. If it comes so late that fills have replaced its scrape, the series takes those fills too.
+// settlesUpTo returns the time before which a sample of the current source settles the held samples of its series. That
+// is usually the sample's own time. If the sample is so late that fills have replaced its scrape, the series gets those
+// fills too.
 func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int64 {
 	switch {
 	case sc.verdict != skipped, sc.state != good:
@@ -145,8 +148,8 @@ func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int
 	return a.replacedUntil(g, sc)
 }
 
-// endsHoleAsReport says whether a sample says nothing about the success of its scrape, and follows a hole for which
-// its series has held samples.
+// endsHoleAsReport reports whether a sample ends a hole for which its series has held samples, without showing whether
+// its own scrape succeeded. This applies to reports and target info.
 func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 	if !r.has(isReport|isTargetInfo) || s.Kind != wire.Scraped || r.held == 0 {
 		return false
@@ -155,18 +158,20 @@ func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 	return endsHole && !t.mayHaveUnseenScrapes(r, own)
 }
 
-// judgeBeforeReport judges the scrapes in the hole that a scrape of the current source ends, of which only reports have
-// come. Their series cannot wait for the shard that says whether it is good. That matters only for scrapes close to it.
+// judgeBeforeReport judges the scrapes in the hole before own, a scrape of the current source of which only reports
+// have arrived. The report series cannot wait for the shard that shows whether own succeeded. That result matters only
+// for scrapes close to own, which are not judged here.
 func (t *Table) judgeBeforeReport(g *target, own *scrape) {
 	own.state = good
 	t.judgeBefore(g, own.time-t.distanceBefore(g.interval())+1)
 	own.state = unknown
 }
 
-// needsSkippedScrape says whether a series needs its sample of a scrape that another source's has replaced.
+// needsSkippedScrape reports whether a series needs its sample from a scrape that was replaced by another source's
+// scrape.
 //
-// Server a dies between two shards, so half of its last scrape is in the log. After the switchover, b's scrape of that
-// round is skipped, except for the series whose part a never sent.
+// Suppose that server a dies after sending one of two shards, so half of its last scrape is in the log. After the
+// switchover, b's scrape of that round is skipped, except for the series that a never sent.
 func (t *Table) needsSkippedScrape(r *row, own *scrape) bool {
 	g := t.targetOf(r)
 	if !r.isLive() { // it must not begin a series that later scrapes in the log lack
@@ -176,12 +181,13 @@ func (t *Table) needsSkippedScrape(r *row, own *scrape) bool {
 	return lacked != nil && lacked.source != t.current && !g.isTooSoon(r, own)
 }
 
-// isTooSoon says whether a scrape is so close to the newest sample of a series that it can stand for no later one.
+// isTooSoon reports whether a scrape is so close to the newest sample of a series that it cannot replace a later
+// scrape.
 func (g *target) isTooSoon(r *row, sc *scrape) bool {
 	return r.isLive() && holes.IsSameRound(sc.time-r.last, g.interval())
 }
 
-// replacedUntil returns the time before which other sources' scrapes stand for one of the current source that is skipped.
+// replacedUntil returns the time before which other sources' scrapes replace a skipped scrape of the current source.
 func (t *Table) replacedUntil(g *target, own *scrape) int64 {
 	end := max(own.time, g.newestOfOthers+1)
 	if next := g.after(own.time+1, func(sc *scrape) bool { return sc.source == t.current && sc.verdict == taken }); next != nil {
@@ -190,10 +196,12 @@ func (t *Table) replacedUntil(g *target, own *scrape) int64 {
 	return end
 }
 
-// mayHaveUnseenScrapes says whether the current source may have scrapes before this one that are still in other shards.
+// mayHaveUnseenScrapes reports whether the current source may have scrapes before this one that are still in other
+// shards.
 //
-// While a server catches up after an outage, its shards are minutes apart. A series that began at 10:05 may be the first
-// that its shard sends of the target. It then says nothing about 10:00 to 10:05, and that time must not be filled yet.
+// While a server catches up after an outage, its shards are minutes apart. A series that began at 10:05 may be the
+// first that its shard sends of the target. It shows nothing about the scrapes from 10:00 to 10:05, so that period must
+// not be filled yet.
 func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
 	g := t.targetOf(r)
 	last := g.before(own.time, isTaken)
@@ -224,7 +232,8 @@ func (t *Table) evidenceSince(r *row, own *scrape) int64 {
 	return since
 }
 
-// knowsAllScrapes says whether the current source's scrapes between two times leave no hole, and have more than reports.
+// knowsAllScrapes reports whether the current source's scrapes between two times leave no hole, and more than reports
+// have arrived for each of them.
 func (t *Table) knowsAllScrapes(g *target, from, until int64) bool {
 	for at := from; at < until; {
 		next := g.after(at+1, isOf(t.current))
@@ -240,8 +249,8 @@ func (t *Table) knowsAllScrapes(g *target, from, until int64) bool {
 	return true
 }
 
-// hasSeriesAheadOfUp says whether the current source has sent samples of a new target from before a scrape, but no `up`
-// yet. The shard of `up` will show to which scrapes they belong.
+// hasSeriesAheadOfUp reports whether the current source has sent samples of a new target from before a scrape, but no
+// `up` yet. The shard of `up` will show to which scrapes they belong.
 func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
 	isUnplaced := func(sc scrape) bool { return sc.source == t.current && !sc.has(isReal) }
 	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
@@ -256,8 +265,8 @@ func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
 	t.take(g, sc, false)
 }
 
-// needsEvidence says whether a failed scrape of the current source should wait. A standby may yet show that the target was
-// up, or may have a fill that must be stored first.
+// needsEvidence reports whether a failed scrape of the current source should wait. A standby may still show that the
+// target was up, or may have a fill that must be stored first.
 func (t *Table) needsEvidence(g *target, own *scrape) bool {
 	if own.has(hasMarker) { // a part of the failure is in the log already
 		return false

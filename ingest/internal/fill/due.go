@@ -9,7 +9,7 @@ import (
 
 // A healthy standby scrapes some targets nearly half an interval before the current source. With two million series,
 // hundreds of thousands of its samples are held at any moment, and none becomes due. This file tells Release which
-// targets it need not judge. It decides nothing: judgeAtHorizon would let each of their samples wait.
+// targets it need not judge. It is only an optimization: judgeAtHorizon would make all their samples wait anyway.
 
 // heldOfTarget sums up the held samples of a target.
 type heldOfTarget struct {
@@ -34,7 +34,7 @@ func (t *Table) countHeld(g *target, h *held) {
 	g.held.count++
 }
 
-// moveHeld counts all held samples of a series for its new target.
+// moveHeld moves the counts of a series' held samples to its new target.
 func (t *Table) moveHeld(r *row, from, to *target) {
 	for at := r.held; at != 0; {
 		h := &t.held.samples[at]
@@ -53,15 +53,15 @@ func (t *Table) removeOldest(r *row) {
 	t.held.removeOldest(r)
 }
 
-// dueUpTo returns the time up to which held samples with an interval are due. The current source's scrape for a held
-// one begins at most half an interval later, and takes a part of an interval.
+// dueUpTo returns the time up to which held samples with the given scrape interval are due. The current source's
+// matching scrape begins at most half an interval later, and takes a part of an interval.
 func (h Horizon) dueUpTo(interval int64) int64 {
 	return h.Usual - min(interval, interval/2+holes.PresumedInterval/2)
 }
 
 func isTakenFill(sc *scrape) bool { return isTaken(sc) && sc.has(isFill) }
 
-// mayHaveDueOf is false if the current source is not yet overdue for any held sample of a target.
+// mayHaveDueOf reports whether the current source may be overdue for any held sample of a target.
 func (t *Table) mayHaveDueOf(g *target, horizon Horizon) bool {
 	if g.held.count == 0 {
 		return false
@@ -78,7 +78,7 @@ func (t *Table) mayHaveDueOf(g *target, horizon Horizon) bool {
 	return g.held.earliest <= horizon.dueUpTo(g.interval())
 }
 
-// mayHaveDue is false if the current source is not yet overdue for any held sample.
+// mayHaveDue reports whether the current source may be overdue for any held sample.
 func (t *Table) mayHaveDue(horizon Horizon) bool {
 	isOld := func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }
 	if !t.hasOldOwn() && !slices.ContainsFunc(t.held.requests, isOld) {
@@ -92,7 +92,7 @@ func (t *Table) mayHaveDue(horizon Horizon) bool {
 	return false
 }
 
-// holdsUndelayed says whether the table holds samples of a source that does not wait for the current one.
+// holdsUndelayed reports whether the table holds samples that need not wait for the current source.
 func (t *Table) holdsUndelayed() bool {
 	return slices.ContainsFunc(t.held.requests, func(rq request) bool {
 		return rq.holds > 0 && (t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source))

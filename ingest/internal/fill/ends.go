@@ -2,27 +2,27 @@ package fill
 
 import "github.com/highlander-io/highlander/fsm/wire"
 
-// A series ends with a stale marker. judgeEnd is the one rule for a marker that is held: a standby's, or a postponed one
-// of the current source.
+// A series ends with a stale marker. judgeEnd decides about every held marker, whether it is a standby's or a postponed
+// marker of the current source.
 
 // end is the verdict on a held stale marker.
 type end uint8
 
 const (
-	falseEnd            end = iota // the series goes on, or has ended already
-	trueUnlessContinued            // it is true unless something goes on with the series before the marker is overdue
+	falseEnd            end = iota // the series continues, or has ended already
+	trueUnlessContinued            // it is true unless the series continues before the marker is overdue
 	trueEnd
 )
 
-// judgeEnd judges the oldest held sample of a series that belongs to scrapes. sc is its scrape, and next the current
-// source's next sample; both may be nil.
+// judgeEnd judges a stale marker that is the oldest held sample of a scraped series. sc is its scrape, and next is the
+// current source's next sample. Both may be nil.
 func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	switch {
 	case t.judgeOrder(r, h).isDecided():
 		return falseEnd
 	case t.endsByVerdict(r, h, sc, next):
 		return trueEnd
-	case next != nil, sc == nil: // the current source goes on with the series, or nothing more can be learned
+	case next != nil, sc == nil: // the current source continues the series, or nothing more can be learned
 		return falseEnd
 	case t.held.sourceOf(h) == t.current: // a standby has contradicted it; settleOldest looks for its replacement
 		return falseEnd
@@ -30,7 +30,7 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	return t.judgeSkippedEndOfStandby(r, h, sc)
 }
 
-// endsByVerdict says whether the verdicts on the target's scrapes make a held stale marker true.
+// endsByVerdict reports whether the verdicts on the target's scrapes confirm a held stale marker.
 func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -46,8 +46,9 @@ func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) b
 	return t.isPostponedNeeded(r, sc) || g.getsNoFillsAsBucket(r, h.time)
 }
 
-// judgeSkippedEndOfStandby judges a standby's marker whose scrape is not stored. If a series ends while the current source
-// restarts, that one never writes a marker for it, and queries would show it for five more minutes.
+// judgeSkippedEndOfStandby judges a standby's marker whose scrape is not stored. If a series ends while the current
+// source restarts, the current source never writes a marker for it, and queries would show the series for five more
+// minutes.
 func (t *Table) judgeSkippedEndOfStandby(r *row, h *held, sc *scrape) end {
 	switch {
 	case !t.hasEnded(t.targetOf(r), sc, h):
@@ -60,8 +61,9 @@ func (t *Table) judgeSkippedEndOfStandby(r *row, h *held, sc *scrape) end {
 	return trueUnlessContinued
 }
 
-// endsUnfollowed says whether the current source has ended a target with a marker, and no good scrape of a standby will
-// follow that. One may have contradicted it just before the target stopped responding, or before its new labels showed.
+// endsUnfollowed reports whether the current source has ended a target with a stale marker, and no good scrape of a
+// standby will be stored after it. A standby's scrape may have contradicted the marker just before the target stopped
+// responding, or before the target's new labels appeared.
 func (t *Table) endsUnfollowed(g *target, h *held) bool {
 	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be skipped too
 	mayFollow := func(sc *scrape) bool {
@@ -70,7 +72,8 @@ func (t *Table) endsUnfollowed(g *target, h *held) bool {
 	return g.presenceOf(t.current).hasLeft && g.after(h.time, mayFollow) == nil
 }
 
-// isGone says whether the next good scrape that the log has after a series has come whole, and lacks the series.
+// isGone reports whether the first good scrape in the log after a series' last sample is complete and does not contain
+// the series.
 func (t *Table) isGone(r *row) bool {
 	if !r.isLive() || r.has(isUp|isReport) { // the size of a scrape does not count these
 		return false
@@ -84,13 +87,13 @@ func (t *Table) isGone(r *row) bool {
 	return !t.held.contains(r, next.time, isOfNext) && g.isSurelyWhole(next)
 }
 
-// hasEnded says whether a standby's stale marker means that the series has ended, and not merely that the standby could
-// not reach the target.
+// hasEnded reports whether a standby's stale marker means that the series has ended, and not merely that the standby
+// could not reach the target.
 func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
 	if sc.state == good {
 		return true
 	}
-	// A marker that its source sent while it was current needs only that nothing has followed.
+	// A marker that its source sent while it was current is valid if no good scrape has followed it.
 	wasPostponed := t.held.requests[h.request].own != nil
 	if wasPostponed && g.after(sc.time, isGood) == nil {
 		return true
@@ -103,15 +106,16 @@ func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
 	return last.state == failed || currentWentOnWithout
 }
 
-// holdsOwnEnd says whether the source that wrote a series last has a marker for it too, unless that is the given source.
+// holdsOwnEnd reports whether a stale marker is held from the source that last wrote the series. It returns false if
+// that source is besides.
 func (t *Table) holdsOwnEnd(r *row, besides sourceID) bool {
 	return r.lastBy != besides && t.held.contains(r, forever, func(h *held) bool {
 		return h.kind == wire.StaleMarker && t.held.sourceOf(h) == r.lastBy
 	})
 }
 
-// isOvertakenEnd says whether a stale marker is of a fill, or is the current source's before one. A series that has
-// ended gets no later sample that would apply the verdict.
+// isOvertakenEnd reports whether a stale marker belongs to a filled scrape, or is from the current source and precedes
+// a filled scrape. A series that has ended gets no later sample that would apply the verdict.
 func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 	if h.kind != wire.StaleMarker {
 		return false
@@ -123,8 +127,9 @@ func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 	return next == sc || sc.source == t.current
 }
 
-// leavesOpen says whether the log has a target as down, and one of its series as alive that a source wrote last. The
-// failed scrape is another source's, which may never have had the series. So only this source's marker can end it.
+// leavesOpen reports whether the log shows a target as down while one of its series, last written by from, is still
+// live. The failed scrape is from another source, which may never have had the series. So only a stale marker of from
+// can end the series.
 func (g *target) leavesOpen(r *row, from sourceID) bool {
 	if !r.isLiveBy(from) || r.has(isUp|isReport) {
 		return false
@@ -132,7 +137,8 @@ func (g *target) leavesOpen(r *row, from sourceID) bool {
 	return g.after(r.last+1, isTaken) != nil && g.after(r.last+1, isTakenAndGood) == nil
 }
 
-// hasTakenEnd says whether another scrape's marker ends a series in the place of a held one, together with its other shards.
+// hasTakenEnd reports whether another scrape's stale marker ends a series instead of the held marker h, so that the
+// series ends together with those in other shards.
 func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {

@@ -5,9 +5,10 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// The rules in the other files rest on what the table has inferred about targets and scrapes, and a sender may break any
-// of that. So they can only offer to leave out a sample of the current source. This file accepts the offer if another
-// source's sample of that very series goes into the log in its place. It reads no verdict for that.
+// The rules in the other files rely on what the table has inferred about targets and scrapes, and a sender may violate
+// any of those assumptions. So the rules can only propose to leave out a sample of the current source. This file
+// accepts the proposal if another source's sample of the same series goes into the log instead. That check does not
+// depend on any verdict.
 
 // occasion says why the held samples of a series are judged now.
 type occasion struct {
@@ -24,8 +25,8 @@ func (t *Table) judgeOn(on *occasion, r *row, h *held) outcome {
 	return t.judgeHeld(r, h, on.next)
 }
 
-// settleOldest judges the oldest held sample of a series and carries that out. It says whether the sample has left the
-// table. A postponed sample of the current source has no other way out.
+// settleOldest judges the oldest held sample of a series and applies the outcome. It reports whether the sample was
+// removed from the table. This is the only way in which a postponed sample of the current source is removed.
 func (t *Table) settleOldest(r *row, on *occasion) (isRemoved bool) {
 	h := t.held.oldest(r)
 	o := t.judgeOn(on, r, h)
@@ -47,7 +48,7 @@ func (t *Table) settleOldest(r *row, on *occasion) (isRemoved bool) {
 	return true
 }
 
-// isReplacedInLog says whether the log has what stands in for a postponed sample, or that sample itself.
+// isReplacedInLog reports whether the log contains a postponed sample, or a replacement for it.
 func (t *Table) isReplacedInLog(r *row, h *held, next *wire.Reading) bool {
 	switch {
 	case h.time <= r.last:
@@ -62,8 +63,8 @@ func (t *Table) isReplacedInLog(r *row, h *held, next *wire.Reading) bool {
 	return next != nil && !holes.IsHole(next.Time-h.time, t.usualIntervalOf(r))
 }
 
-// hasStandIn says whether the newest sample of a series in the log is another source's, and either keeps a sample of the
-// current source out by its time, or is close enough to stand for it.
+// hasStandIn reports whether the newest sample of a series in the log is from another source, and either makes the
+// current source's sample s out of order or is close enough to replace it.
 func (t *Table) hasStandIn(r *row, s wire.Sample) bool {
 	switch {
 	case r.last == never, r.lastBy == t.current:
@@ -76,8 +77,8 @@ func (t *Table) hasStandIn(r *row, s wire.Sample) bool {
 	return !holes.IsHole(s.Time-r.last, t.usualIntervalOf(r))
 }
 
-// judgeUpToReplacement judges the standbys' samples that closely follow the oldest held one, which is postponed, until one
-// of them is not dropped. It returns their outcomes behind that of the postponed one.
+// judgeUpToReplacement judges the standbys' samples that closely follow the oldest held sample, which is a postponed
+// one. It stops at the first sample that is not dropped. It returns ofPostponed, followed by their outcomes.
 func (t *Table) judgeUpToReplacement(r *row, ofPostponed outcome, on *occasion) []outcome {
 	own := t.held.oldest(r)
 	t.outcomes = append(t.outcomes[:0], ofPostponed)
@@ -102,8 +103,8 @@ func (t *Table) judgeUpToReplacement(r *row, ofPostponed outcome, on *occasion) 
 	return t.outcomes
 }
 
-// judgeUnreplaced is the rule for a postponed sample that has no replacement so far. It waits while one may come, for as
-// long as a shard may retry, and is then written.
+// judgeUnreplaced decides about a postponed sample that has no replacement yet. The sample waits while a replacement
+// may still arrive, at most for as long as a shard may retry, and is then written.
 func (t *Table) judgeUnreplaced(r *row, h *held, hasCandidate bool, on *occasion) outcome {
 	if on.horizon == nil || !t.delayOf(r, h, *on.horizon).mayWait {
 		return write(isNotReplaced)
@@ -115,14 +116,14 @@ func (t *Table) judgeUnreplaced(r *row, h *held, hasCandidate bool, on *occasion
 	return write(isNotReplaced)
 }
 
-// mayLeaveOut says whether a sample of the current source may follow the verdict that skips its scrape. Around a
-// switchover, the former source's scrape counts as a whole.
+// mayLeaveOut reports whether a sample of the current source may be left out when its scrape is skipped. Around a
+// switchover, the former source's scrape replaces it as a whole, without a check of each series.
 func (t *Table) mayLeaveOut(r *row, s wire.Sample) bool {
 	return t.hasStandIn(r, s) || !holes.IsHole(s.Time-t.formerClock, t.usualIntervalOf(r))
 }
 
-// recordExchange records that the fills of a series in this call must be written, because they stand in for a sample of
-// the current source.
+// recordExchange records that the fills of a series in this call must be written, because they replace a sample of the
+// current source.
 func (t *Table) recordExchange(r *row) {
 	if at, ok := t.lastFills[r]; ok {
 		t.fills[at].IsReplacement = true

@@ -9,14 +9,14 @@ import (
 const (
 	// ExpireInterval is how often Expire should be called.
 	ExpireInterval = time.Minute
-	// A series is forgotten after so many calls of Expire without a sample.
+	// A series is forgotten after this many calls of Expire without a sample.
 	idleMax      = 15
 	idleMaxEnded = 3
-	// rowsPerStep is how many rows one call of the table walks over. Requests come in between two calls.
+	// rowsPerStep is how many rows one call visits. Requests are handled between calls.
 	rowsPerStep = 32 << 10
 )
 
-// expiry says how far Expire has come.
+// expiry tracks the progress of Expire.
 type expiry struct {
 	phase   expiryPhase
 	next    int // position in rows
@@ -33,7 +33,8 @@ const (
 	reindexing
 )
 
-// vacantRow stands where a row has moved away. It is in no index, and no walk finds anything in it.
+// vacantRow marks a position from which a row has been moved or removed. It is not in the index, and has no samples
+// that a pass over the rows could find.
 var vacantRow = row{last: never, seen: never, idle: idleMax + 2}
 
 func (r *row) isVacant() bool { return r.idle == vacantRow.idle }
@@ -48,8 +49,8 @@ func (r *row) isExpired() bool {
 	return r.idle > idleMax
 }
 
-// Expire forgets the series that no source has sent for a while. It leaves them until they are worth moving the other
-// rows. If isDone is false, the caller must call again. The table may be used in between.
+// Expire forgets the series that no source has sent for a while. It removes them only when there are enough to justify
+// moving the other rows. If isDone is false, the caller must call it again. The table may be used in between.
 func (t *Table) Expire() (isDone bool) { return t.ExpireAfter(ExpireInterval) }
 
 // ExpireAfter is Expire for a caller that lets more time pass between two runs. It keeps every series that was sent in that time.
@@ -173,8 +174,8 @@ func (t *Table) endCompaction() {
 	t.expiry.phase = reindexing
 }
 
-// compactHeld gives back the memory that held samples have needed for a while, as after an outage. A ring cannot be
-// partly moved, so this is one walk over the rows. It reads only their pointers.
+// compactHeld frees the memory that held samples needed temporarily, as after an outage. A ring cannot be moved in
+// parts, so this is a single pass over the rows. It reads only their links to the held samples.
 func (t *Table) compactHeld() {
 	samples := offheap.Make[held](t.mapped, 1, t.held.count+1)
 	for i := 0; i < len(t.rows) && len(samples) <= t.held.count; i++ {

@@ -4,8 +4,9 @@ import "github.com/highlander-io/highlander/ingest/holes"
 
 // This file has the rules for failed scrapes: was the target down, or could only one server not reach it?
 
-// needsFailureOfStandby says whether the log needs a standby's failed scrape. If a target goes down while the current
-// source restarts, only the standby can report that. But a standby that never reaches the target proves no outage.
+// needsFailureOfStandby reports whether the log needs a standby's failed scrape. If a target goes down while the
+// current source restarts, only the standby can report that. But a standby that has never reached the target is no
+// evidence of an outage.
 func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
 	if g.followsOwnGoodScrape(sc) {
 		return t.mustEndItsFills(g, sc)
@@ -26,14 +27,14 @@ func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
 	return previous != nil && previous.state == good && g.isWhole(previous)
 }
 
-// followsOwnGoodScrape says whether the log's last scrape before this one is a good one of the same source.
+// followsOwnGoodScrape reports whether the log's last scrape before this one is a good one of the same source.
 func (g *target) followsOwnGoodScrape(sc *scrape) bool {
 	last := g.before(sc.time, isTaken)
 	return last != nil && last.source == sc.source && last.state == good
 }
 
-// mustEndItsFills says whether a standby's failed scrape must end the series that its fills have continued, because no
-// other source takes them over.
+// mustEndItsFills reports whether a standby's failed scrape must end the series that its fills have continued, because
+// no other source takes them over.
 func (t *Table) mustEndItsFills(g *target, sc *scrape) bool {
 	interval := g.interval()
 	own := g.before(sc.time, isOf(t.current))
@@ -47,16 +48,17 @@ func (t *Table) mustEndItsFills(g *target, sc *scrape) bool {
 	return goesOn == nil || holes.IsHole(goesOn.time-sc.time, interval)
 }
 
-// crossCheckResult says what the standbys know about a failed scrape of the current source.
+// crossCheckResult describes what the standbys show about a failed scrape of the current source.
 type crossCheckResult uint8
 
 const (
 	uncontradicted crossCheckResult = iota // each standby has failed around that time too, or was not there
-	undecided                              // a standby has scraped well before, and its next scrape has not come
-	contradicted                           // a standby has scraped well before and after
+	undecided                              // a standby has a good scrape before it, and its next scrape has not arrived
+	contradicted                           // a standby has good scrapes before and after it
 )
 
-// crossCheck asks the standbys whether a target was really down when the current source failed to scrape it.
+// crossCheck uses the standbys' scrapes to check whether a target was really down when the current source failed to
+// scrape it.
 func (t *Table) crossCheck(g *target, own *scrape) crossCheckResult {
 	if own.has(hasMarker) || t.isDisordered(g, own.time) { // it is too late, or no fill could replace the failure
 		return uncontradicted
@@ -70,8 +72,9 @@ func (t *Table) crossCheck(g *target, own *scrape) crossCheckResult {
 	return result
 }
 
-// crossCheckWith needs a good scrape of the standby on both sides of the failure. An outage of one interval hits each
-// server once, at different moments, so the standby's nearest scrape alone would often hide it.
+// crossCheckWith is crossCheck for one standby. To contradict the failure, the standby needs a good scrape both before
+// and after it. An outage of one interval hits each server once, at different moments, so the standby's nearest scrape
+// alone would often hide the outage.
 func (t *Table) crossCheckWith(standby sourceID, g *target, own *scrape) crossCheckResult {
 	before := g.before(own.time+1, isOf(standby))
 	if before == nil || before.state == failed {
@@ -89,7 +92,7 @@ func (t *Table) crossCheckWith(standby sourceID, g *target, own *scrape) crossCh
 		return undecided
 	}
 	switch {
-	case holes.IsHole(after.time-before.time, g.interval()): // the standby was not looking
+	case holes.IsHole(after.time-before.time, g.interval()): // the standby was not scraping at that time
 		return uncontradicted
 	case before.state == unknown, after.state == unknown:
 		return undecided
@@ -99,8 +102,9 @@ func (t *Table) crossCheckWith(standby sourceID, g *target, own *scrape) crossCh
 	return uncontradicted
 }
 
-// isFailureTrue decides about a failed scrape of the current source that cannot wait any longer. A standby's scrape that has
-// not come in time contradicts nothing: without highlander, the failure would be stored too.
+// isFailureTrue reports whether to store a failed scrape of the current source that cannot wait any longer. A standby's
+// scrape that has not arrived in time does not contradict the failure: without highlander, the failure would be stored
+// too.
 func (t *Table) isFailureTrue(g *target, own *scrape) bool {
 	if own.has(hasMarker) { // a part of it is in the log already
 		return true

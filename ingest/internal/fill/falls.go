@@ -5,8 +5,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// A counter must not fall only because its next sample is another source's. judgeFall is the one rule for that. A fill
-// can be done without, so it needs a sure verdict; a sample of the current source stays unless the verdict is bad.
+// A counter must not fall merely because its next sample is from another source. judgeFall decides all such cases. A
+// fill is optional, so it is written only if the verdict is clearly good. A sample of the current source is kept unless
+// the verdict is bad.
 
 // fall is the verdict on two samples of a counter, from the best to the worst.
 type fall uint8
@@ -14,15 +15,16 @@ type fall uint8
 const (
 	noFall          fall = iota
 	fallByReset          // a reset of the target explains it
-	fallNearReset        // it is small, or the reset has explained a fall already. A clock may be the cause too
-	fallUnexplained      // there was no reset, or both of that
+	fallNearReset        // the fall is small, or the reset has explained one already; a clock may be the cause
+	fallUnexplained      // there was no reset, or the fall is small and the reset has explained one already
 )
 
 // isLower is false for NaN on either side.
 func isLower(value, than float64) bool { return value < than }
 
 // judgeFall judges the step from one sample to the next. usedReset is the time of the newest reset that has explained a
-// fall of this series. Clocks blur the time of a reset, so it stands for those around it.
+// fall of this series. Clock skew makes the time of a reset uncertain, so resets close to usedReset count as the same
+// one.
 func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 	if !isLower(to.Value, from.Value) {
 		return noFall
@@ -58,8 +60,9 @@ func (t *Table) fallFromLog(r *row, s wire.Reading) fall {
 	return g.judgeFall(wire.Reading{Sample: wire.Sample{Time: r.last}, Value: r.value}, s, usedReset)
 }
 
-// wouldFall says whether a counter would fall only because its next sample is another source's. If b's clock is 5 s ahead,
-// its sample of 10:00:03 was read before a's of 10:00:00. rate() would take the lower value for a reset, and show a spike.
+// wouldFall reports whether a counter would fall only because its next sample is another source's. If b's clock is 5 s
+// ahead, its sample of 10:00:03 was read before a's of 10:00:00. rate() would take the lower value for a reset, and
+// show a spike.
 func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 	if r.hasValueOf(from) {
 		return false
@@ -71,7 +74,8 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 	return verdict == fallUnexplained
 }
 
-// risksFall says whether a fill could make a counter fall, before it or to the current source's next sample, if that has come.
+// risksFall reports whether a fill could make a counter fall, either from the previous sample to the fill, or from the
+// fill to the current source's next sample, if that has arrived.
 func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool {
 	if t.held.sourceOf(h) != r.lastBy && t.fallFromLog(r, h.reading()) > fallByReset {
 		return true
@@ -97,8 +101,8 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 	return g.judgeFall(h.reading(), *next, usedReset) > fallByReset
 }
 
-// mayProveGauge says whether a held sample of a taken scrape would fall, in a series that may be a gauge. The sample
-// before it may have been a spike, which the current source's next one will show.
+// mayProveGauge reports whether a held sample of a taken scrape would fall, in a series that may be a gauge. The
+// previous sample may have been a spike, which the current source's next sample will show.
 func (t *Table) mayProveGauge(r *row, h *held, sc *scrape) bool {
 	if !r.has(mayBeGauge) || sc.verdict != taken {
 		return false

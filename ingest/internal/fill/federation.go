@@ -2,12 +2,12 @@ package fill
 
 import "slices"
 
-// A pair federates every 15 s a server that scrapes every 10 s. Each of the two gets two of three scrapes, so the
-// distances alternate between 10 s and 20 s, and the other one often has the scrape in between. Neither has missed
-// anything. That happens whenever the federating interval lies between one and two of the federated ones.
+// Suppose that a pair federates every 15 s from a server that scrapes every 10 s. Each replica gets two out of three
+// scrapes, so its samples are alternately 10 s and 20 s apart, and the other replica often has the scrape in between.
+// Neither has missed anything. This happens whenever the federation interval is between one and two scrape intervals.
 //
-// A federated target is known by a scrape that two sources have with the same time. The target that federates it has no
-// samples with the times of its own scrapes.
+// A federated target is recognized by a scrape that has the same timestamp in two sources. The target that federates it
+// has no samples with the timestamps of its own scrapes.
 
 // federatingMax bounds the targets that are remembered as federating. Only their intervals matter.
 const federatingMax = 16
@@ -17,7 +17,8 @@ func (g *target) mayFederate() bool {
 	return !hasSamples && slices.ContainsFunc(g.sources, presence.isUp)
 }
 
-// recordFederation learns from a scrape of the target at a position, when its first sample or its `up` has come.
+// recordFederation updates what is known about federation from a scrape of the target at position. It is called when
+// the scrape's first sample or its `up` arrives.
 func (ts *targets) recordFederation(position uint32, sc *scrape) {
 	g := &ts.list[position]
 	if g.mayFederate() && !slices.Contains(ts.federating, position) {
@@ -35,7 +36,7 @@ func (ts *targets) recordFederation(position uint32, sc *scrape) {
 	})
 }
 
-// mayThin says whether a target may federate another one, and leave out some of its scrapes.
+// mayThin reports whether a target may federate another one, and leave out some of its scrapes.
 func (g *target) mayThin(federated *target) bool {
 	own, other := g.step.measured(), federated.step.measured()
 	return g.mayFederate() && (own == 0 || own > other+other/16 && own < 2*other)

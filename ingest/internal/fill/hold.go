@@ -10,8 +10,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// heldSamples are the samples of standbys that may still be needed. Those of one series are a ring in order of time.
-// Its row points to the newest one, whose next is the oldest. A healthy pair holds at most one sample for each series.
+// heldSamples are the samples of standbys that may still be needed. The samples of one series form a ring, ordered by
+// time. The series' row points to the newest sample, whose next field points to the oldest. A healthy pair holds at
+// most one sample for each series.
 type heldSamples struct {
 	samples  []held // position 0 is not used
 	free     uint32 // first unused sample; next leads to the others
@@ -39,8 +40,8 @@ type request struct {
 	item   *standby.Item
 	own    *Own
 	source sourceID
-	// scraped is the latest time at which the request's samples may have been scraped. A sample's own time does not say
-	// that: an exporter may set it.
+	// scraped is the latest time at which the request's samples may have been scraped. A sample's own time does not
+	// show that, because an exporter may set it.
 	scraped int64
 	holds   int // number of held samples
 }
@@ -73,11 +74,11 @@ func (t *Table) OldestHeld() (arrived int64, ok bool) {
 	return arrived, arrived != forever
 }
 
-// Hold reads a buffered request of a standby, and holds the samples for which the log has none yet. It counts their
-// outcomes in the item's tally. Before the same request is shown again, ForgetHeld must be called. age is the time since
-// the request arrived.
+// Hold reads a buffered request of a standby, and holds the samples that the log does not cover yet. It counts their
+// outcomes in the item's tally. ForgetHeld must be called before the same request is passed again. age is the time
+// since the request arrived.
 //
-// hasLate says that the request has samples that only a late batch can store, if their source is not a replica.
+// hasLate reports whether the request has samples that only a late batch can store, if their source is not a replica.
 func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duration) (hasLate bool) {
 	item.Tally.Begin(b.Counts.Samples())
 	settled := t.holdRequest(b, request{item: item, source: t.sourceID(source), scraped: t.clock - age.Milliseconds()})
@@ -165,15 +166,15 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 	return standby.TableFull, t.insertHeld(r, h)
 }
 
-// recordOfStandby records a sample of a standby.
 func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	sc := t.recordScrape(r, from, s)
-	// A sample that was counted on its way into the log would make a part of its scrape look whole.
+	// Counting a sample again that was counted on its way into the log would make a partial scrape look complete.
 	if sc != nil && !isRepeatOfLogged(r, sc) {
 		t.targetOf(r).count(sc, r, s.Kind)
 	}
 	t.joinIfShared(r, from)
-	// Only these can show another configuration. Nearly all samples are of a series that the current source sends too.
+	// Only these series can reveal a different configuration. Nearly all samples belong to series that the current
+	// source sends too.
 	if r.has(isRule|isEnded) || r.lastBy != t.current {
 		t.recordMetricOfStandby(r, from, s.Sample)
 	}
@@ -194,7 +195,7 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 			r.recordSeenFall(r.seenValue, s.Value)
 		}
 	}
-	// The current source's interval counts where it has the series, and the pause after a marker is no interval.
+	// If the current source has the series, its interval is used. The pause after a stale marker is not an interval.
 	if followsOwn && r.has(hasOwnTimes) && !r.has(isSeenEnded) && (!r.has(isOfCurrent) || t.mayBeOfSlowJob(r)) {
 		r.setStep(s.Time - r.seen)
 	}
@@ -206,13 +207,13 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	}
 }
 
-// isRepeatOfLogged says whether a standby sends a sample again that it had sent while it was current.
+// isRepeatOfLogged reports whether a standby is resending a sample that it sent while it was the current source.
 func isRepeatOfLogged(r *row, sc *scrape) bool {
 	return sc.time <= r.last && sc.verdict == taken && !sc.has(isFill)
 }
 
-// isCovered says whether the log has a sample that stands for a standby's sample, so that it need not be held. In a healthy
-// pair, that is each sample which follows the current source's by less than half an interval.
+// isCovered reports whether the log has a sample that makes a standby's sample unnecessary, so that it need not be
+// held. In a healthy pair, this is true of each sample that follows the current source's by less than half an interval.
 func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	if s.Time <= r.last {
 		return true
@@ -251,8 +252,8 @@ func (h *heldSamples) releaseRequest(at uint32) {
 	}
 }
 
-// insertHeld adds a sample to the ring of a series, unless the ring has that of the same source and time. It returns
-// false if there is no memory, or the ring is too long to search.
+// insertHeld adds a sample to the ring of a series, unless the ring already has one with the same source and time. It
+// returns false if there is no memory, or the ring is too long to search.
 func (t *Table) insertHeld(r *row, s held) bool {
 	h := &t.held
 	before := r.held
@@ -334,7 +335,7 @@ func (h *heldSamples) all(r *row) iter.Seq[*held] {
 	}
 }
 
-// contains says whether fits is true for a held sample of a series, up to a time.
+// contains reports whether fits is true for a held sample of a series, up to a time.
 func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
 	at := r.held
 	for steps := 0; at != 0 && steps < walkMax; steps++ {
@@ -356,7 +357,8 @@ func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
 // ForgetHeld forgets the held samples of buffered requests. Postponed samples are in no buffer, and stay.
 func (t *Table) ForgetHeld() { t.forgetHeld(t.current) }
 
-// forgetHeld keeps the counts of one source's scrapes, whose requests are in the log and will not be shown again.
+// forgetHeld implements ForgetHeld. It keeps the sample counts of the scrapes of the source logged, whose requests are
+// in the log and will not be passed again.
 func (t *Table) forgetHeld(logged sourceID) {
 	t.needsRereading = false
 	for i := 0; t.hasSeen && i < len(t.rows); i++ {

@@ -6,24 +6,25 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/offheap"
 )
 
-// index finds the row of a series by its hash. When the rows get another capacity it gets another size, a few rows at a
-// time, so that no request waits until millions are entered again.
+// index finds the row of a series by its hash. When the capacity of the rows changes, the index is rebuilt a few rows
+// at a time, so that no request has to wait while millions of rows are reinserted.
 type index struct {
 	// Both use open addressing. Each value is 0, or made by slotValue.
 	slots []uint32
-	old   []uint32 // nil, or the slots before, which have the rows from next up to until
+	old   []uint32 // nil, or the previous slots, which still index the rows from next up to until
 	next  int
 	until int
 }
 
 const (
 	indexPerRow = 2 // so a new index is at most half full
-	// indexedPerNewRow is enough to replace the index before the rows are full again.
+	// indexedPerNewRow is how many rows are moved to a new index for each added row. It is enough to finish the index
+	// before the rows are full again.
 	indexedPerNewRow = 16
 )
 
-// isTooSmallFor says whether so many rows would fill more than two thirds of the slots. An index outlasts two steps of
-// growth, because to enter all rows again is most of the work for a new series.
+// isTooSmallFor reports whether the given number of rows would fill more than two thirds of the slots. An index lasts
+// for two steps of growth, because reinserting all rows is most of the cost of a new series.
 func (x *index) isTooSmallFor(rows int) bool { return 3*rows > 2*len(x.slots) }
 
 func firstProbe(slots []uint32, hash uint64) int {
@@ -80,14 +81,14 @@ func (t *Table) addToIndex(at int) {
 	slots[p] = slotValue(slots, t.rows[at].hash, at)
 }
 
-// beginIndex begins an index for the capacity that the rows have now.
+// beginIndex starts a new index for the present capacity of the rows.
 func (t *Table) beginIndex() {
 	t.continueIndex(len(t.rows))
 	size := indexPerRow * cap(t.rows)
 	t.index = index{slots: offheap.Make[uint32](t.mapped, size, size), old: t.index.slots, until: len(t.rows)}
 }
 
-// continueIndex enters up to so many rows into a new index, and says whether it has all.
+// continueIndex inserts up to the given number of rows into the new index, and reports whether the index is complete.
 func (t *Table) continueIndex(rows int) (isDone bool) {
 	x := &t.index
 	if x.old == nil {

@@ -2,8 +2,8 @@ package fill
 
 import "github.com/highlander-io/highlander/ingest/holes"
 
-// This file has the rules for scrapes. Each scrape gets one verdict, from the times and durations of the scrapes around
-// it. So all its series get the same, in whichever order their shards come.
+// This file has the rules for scrapes. Each scrape gets one verdict, based on the times and durations of the scrapes
+// around it. So all its series get the same verdict, in whatever order their shards arrive.
 
 // judgeBefore gives a verdict to each scrape of a target before a time.
 func (t *Table) judgeBefore(g *target, limit int64) {
@@ -24,7 +24,7 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 	}
 }
 
-// judgeScrape says whether the log needs a scrape.
+// judgeScrape reports whether the log needs a scrape.
 func (t *Table) judgeScrape(g *target, sc *scrape) (isNeeded bool) {
 	if sc.source == t.current {
 		if sc.state == good {
@@ -41,7 +41,8 @@ func (t *Table) judgeScrape(g *target, sc *scrape) (isNeeded bool) {
 	return false // the log has a later scrape, so this one would be out of order
 }
 
-// judgeStandby says whether the log needs a standby's scrape, and marks what its series must know beside that.
+// judgeStandby reports whether the log needs a standby's scrape. It also sets the scrape's flags that the rules for its
+// series need.
 func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 	if t.isAddressOfCurrent(sc.source) || sc.state == unknown {
 		return false
@@ -54,7 +55,7 @@ func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 	}
 	if sc.state == good {
 		if g.bucketsDiffer(sc.time) {
-			sc.flags |= lacksBuckets // those that both have would not fit the others
+			sc.flags |= lacksBuckets // the shared buckets would be inconsistent with the others
 		}
 		return t.closesHole(g, sc) && !t.hasBetterFill(g, sc)
 	}
@@ -91,7 +92,7 @@ func (t *Table) judgeCurrent(g *target, sc *scrape) {
 	switch w {
 	case uncontradicted:
 		t.judgeBefore(g, sc.time+1)
-	case contradicted: // the standbys' scrapes before it may take their time to come whole
+	case contradicted: // the standbys' scrapes before it may need more time to become whole
 		sc.verdict = skipped
 	}
 }
@@ -101,8 +102,8 @@ func (t *Table) distanceBefore(interval int64) int64 {
 	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
 
-// coveredUntil returns the time up to which a scrape that is taken stands for those of other sources. One that takes 8 s may
-// have read its values at their end, so a scrape that began in between may have lower counters.
+// coveredUntil returns the time up to which a taken scrape replaces the scrapes of other sources. A scrape that takes 8
+// s may have read its values at the very end, so a scrape that began in the meantime may have lower counters.
 func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 	if sc.state != good {
 		return sc.time
@@ -114,8 +115,8 @@ func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 	return until
 }
 
-// isSuperseded says whether another scrape stands for one of the current source: a fill, or one from before
-// a switchover.
+// isSuperseded reports whether a scrape of the current source is replaced by a fill, or by a scrape from before a
+// switchover.
 func (t *Table) isSuperseded(g *target, own *scrape) bool {
 	if g.newestOfOthers < own.time-stepMax {
 		return false
@@ -136,7 +137,8 @@ func (t *Table) nextOfCurrent(g *target, at int64) int64 {
 	return forever
 }
 
-// fitsBetween says whether a standby's scrape lies in a hole, and was read after the scrape before it and before the next.
+// fitsBetween reports whether a standby's scrape lies in a hole, and was read after the scrape before it and before the
+// next.
 func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 	interval := g.interval()
 	guard := t.Guard.Milliseconds()
@@ -146,7 +148,8 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 	case next <= sc.readUntil()+guard: // it may have been read after the next one
 		return false
 	case last == nil:
-		// One of two servers is always the first to scrape a new pod. That is no hole if the other follows within an interval.
+		// One of two servers is always the first to scrape a new pod. That is not a hole if the other follows within an
+		// interval.
 		isNew := g.before(sc.time, isTaken) == nil
 		return !isNew || next-sc.time > interval+interval/10
 	case sc.source != last.source && sc.time <= last.readUntil()+guard: // it may have been read before the last one
@@ -155,7 +158,7 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 	return holes.IsHole(next-last.time, interval) && !holes.IsSameRound(sc.time-last.time, interval)
 }
 
-// closesHole says whether a standby's good scrape is needed and can be trusted.
+// closesHole reports whether a standby's good scrape is needed and can be trusted.
 func (t *Table) closesHole(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	switch {
@@ -171,10 +174,12 @@ func (t *Table) closesHole(g *target, sc *scrape) bool {
 	return true
 }
 
-// mayHaveSlowed says whether the current source may have got a longer scrape interval, and so misses nothing.
+// mayHaveSlowed reports whether the current source may have switched to a longer scrape interval, and so is not missing
+// any scrape.
 //
-// An operator changes the interval from 15 s to 60 s, and the current source is reloaded first. Its first long distance
-// looks like a hole. After that, its next scrape is expected just as late, and the standby's before then are not filled.
+// An operator changes the interval from 15 s to 60 s, and the current source is reloaded first. Its first long interval
+// looks like a hole. After that, its next scrape is expected just as late, and the standby's scrapes before then are
+// not filled.
 func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
 	own := g.presenceOf(t.current)
 	if !own.isUp() || !holes.IsHole(own.lastDistance, g.interval()) {
@@ -183,10 +188,10 @@ func (t *Table) mayHaveSlowed(g *target, sc *scrape) bool {
 	return own.good < sc.time && sc.time < own.good+own.lastDistance
 }
 
-// mayBeEnding says whether a standby's good scrape may be the last one of a target that is gone.
+// mayBeEnding reports whether a standby's good scrape may be the last one of a target that is gone.
 //
-// Each server learns by itself that a pod is deleted, so one of them scrapes it once more than the other. The current
-// source has not missed that scrape, and storing it would revive the pod after its stale markers.
+// Each server learns independently that a pod is deleted, so one of them scrapes it once more than the other. The
+// current source has not missed that scrape, and storing it would revive the pod after its stale markers.
 func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	if last == nil || last.source != t.current || holes.IsHole(sc.time-last.time, g.interval()) {
@@ -202,13 +207,13 @@ func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
 	return g.presenceOf(sc.source).good <= sc.time
 }
 
-// awaitsNextScrape says whether only the standby's next scrape can tell if its target has ended.
+// awaitsNextScrape reports whether only the standby's next scrape can tell if its target has ended.
 func (t *Table) awaitsNextScrape(g *target, sc *scrape) bool {
 	return sc.state == good && g.presenceOf(sc.source).newest() <= sc.time && t.mayBeEnding(g, sc)
 }
 
-// hasBetterFill chooses among several standbys. It says whether a later scrape is nearer to the time at which the missing
-// one was due, so that the stored samples stay evenly spaced.
+// hasBetterFill chooses among several standbys. It reports whether a later scrape is nearer to the time at which the
+// missing one was due, so that the stored samples stay evenly spaced.
 func (t *Table) hasBetterFill(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	if last == nil {

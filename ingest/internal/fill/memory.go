@@ -16,7 +16,8 @@ func (m *Memory) SetMax(bytes int64) { m.max.Store(bytes) }
 // Used returns the bytes that all tables take.
 func (m *Memory) Used() int64 { return m.used.Load() }
 
-// Reserve takes memory for work beside the tables, if there is room. It leaves a sixteenth to them: live fills go first.
+// Reserve reserves memory for work other than the tables, and reports whether there was room. It leaves a sixteenth of
+// the limit to the tables, because live fills have priority.
 func (m *Memory) Reserve(bytes int64) (hasRoom bool) {
 	limit := m.max.Load()
 	return m.take(bytes, limit-limit/16)
@@ -43,7 +44,7 @@ const (
 	labelBytes  = 8
 )
 
-// charge adds bytes to the table's memory, or gives them back if they are negative. It says whether there was room.
+// charge adds bytes to the table's memory, or gives them back if they are negative. It reports whether there was room.
 func (t *Table) charge(bytes int64) bool {
 	hasRoom := t.memory.take(bytes, t.memory.max.Load())
 	if !hasRoom {
@@ -67,7 +68,7 @@ func grow[T row | held](t *Table, list *[]T, itemBytes int64) bool {
 	return true
 }
 
-// IsFull says whether the table has lately left out series or samples for lack of memory. Those are not filled.
+// IsFull reports whether the table has recently left out series or samples for lack of memory. Those are not filled.
 func (t *Table) IsFull() bool { return t.full || t.wasFull }
 
 // Close gives the table's memory back. The table must not be used afterwards.

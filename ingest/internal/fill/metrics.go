@@ -11,8 +11,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// This file keeps what the comparison must know about the names of metrics: which of them a target has, and which of
-// them only one source sends.
+// This file tracks what the comparison needs to know about metric names: which metrics a target has, and which metrics
+// only one source sends.
 
 // metrics are the names of a table's series.
 type metrics struct {
@@ -24,16 +24,18 @@ type metrics struct {
 // metric is a name, with the sample times at which the sources have sent it.
 type metric struct {
 	ofCurrent fsm.Period // its last run
-	// onlyOfStandbys is the last run in which standbys have had it in targets that the current source scraped without it.
+	// onlyOfStandbys is the last run in which standbys had the metric in targets that the current source scraped
+	// without it.
 	onlyOfStandbys fsm.Period
-	// standbys has those that have sent it lately, if it is a rule. Otherwise it has those of onlyOfStandbys.
+	// standbys is the set of standbys that have recently sent the metric, if it is a rule. Otherwise it is the set that
+	// sent the metric during onlyOfStandbys.
 	standbys sourceSet
 	name     string
 	hash     uint32
 	withheld uint32 // samples; see withheldCounts
 	idle     uint8  // calls of Expire since a standby has sent the rule
-	// A name with a colon is that of a rule, unless most of its series are scraped. Among thousands of targets, one may
-	// have the times of a rule by chance.
+	// A name with a colon counts as a rule unless most of its series are scraped, which makes ruleLead negative. One
+	// scraped series is not enough: among thousands of targets, one may have the timestamps of a rule by chance.
 	ruleLead  int32
 	ifScraped holes.Traits
 	isRule    bool
@@ -92,7 +94,8 @@ func (m *metric) traitsOfNew(described holes.Metric) holes.Traits {
 	return traits
 }
 
-// recordScraped records that a series has the times of its target's scrapes. It is then no rule, whatever its name.
+// recordScraped records that a series has the times of its target's scrapes. It then does not count as a rule, whatever
+// its name.
 func (t *Table) recordScraped(r *row) {
 	r.flags = r.flags&^hasOwnTimes | isScraped
 	if !r.has(isRule) {
@@ -120,7 +123,6 @@ func (t *Table) ScrapedWithColon() map[string]bool {
 	return names
 }
 
-// recordMetricOfCurrent records a sample of the current source.
 func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	switch {
@@ -148,8 +150,9 @@ func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	if !isExposed || s.Kind != wire.Scraped || s.Time <= r.last {
 		return
 	}
-	// A new metric_relabel_config drops the metric, and the standby has missed that reload. The current source then scrapes
-	// the target well in the same round, and has sent the metric for no target since.
+	// Suppose that a new metric_relabel_config drops the metric, and the standby has missed that reload. The current
+	// source then scrapes the target successfully in the same round, but has stopped sending the metric for all
+	// targets.
 	g := t.targetOf(r)
 	own := g.presenceOf(t.current)
 	isScrapedWell := own.isUp() && !holes.IsHole(s.Time-own.good, g.interval())
@@ -164,7 +167,8 @@ func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	m.standbys.add(from)
 }
 
-// lackedRun returns the run of a rule that the current source has and a standby has not sent. It must go on at now.
+// lackedRun returns the run of a rule that the current source sends and the standby has not sent. ok is false unless
+// the run is still continuing at now.
 func (m *metric) lackedRun(standby sourceID, now int64) (run fsm.Period, ok bool) {
 	goesOn := !m.isEnded && now-m.ofCurrent.To <= runPause
 	return m.ofCurrent, goesOn && m.isRule && !m.standbys.has(standby)
@@ -177,7 +181,7 @@ func (m *metric) stoppedRun(standby sourceID, now int64) (run fsm.Period, ok boo
 	return run, goesOn && !m.isRule && m.standbys.has(standby)
 }
 
-// forgetRoles prepares a metric for another current source.
+// forgetRoles prepares a metric for a new current source.
 func (m *metric) forgetRoles(former sourceID) {
 	if m.isRule && m.ofCurrent != noPeriod {
 		m.standbys.add(former)
@@ -198,7 +202,8 @@ func (t *Table) ageMetrics() {
 	}
 }
 
-// nameSketch is a fair sample of the names of a target's metrics: of those that fall into each place, the smallest hash.
+// nameSketch is an unbiased sample of a target's metric names. Each element holds the smallest hash of the names that
+// map to it.
 type nameSketch [16]uint16
 
 // addToSketch records that a series belongs to its target.
@@ -220,7 +225,7 @@ func (s *nameSketch) add(hash uint32) {
 	}
 }
 
-// isMostlyLike says whether about half of the names that either target has are in both.
+// isMostlyLike reports whether about half of the names that either target has are in both.
 func (s *nameSketch) isMostlyLike(other *nameSketch) bool {
 	var used, same int
 	for i := range s {

@@ -7,13 +7,15 @@ import (
 
 // This file keeps each series in order where the current source's samples meet those of another source.
 
-// appendIfInOrder says whether a sample of the current source may follow the newest one of its series, and records it if so.
+// appendIfInOrder reports whether a sample of the current source may follow the newest one of its series, and records
+// it if so.
 func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept bool) {
 	if r.lastBy == a.current && s.Time <= r.last {
 		if r.has(isFilled) { // the table has written it already, and another path or a retry brings it again
 			return false
 		}
-		// It is a retry, or the source's own disorder. That is for the storage to judge, unless a fill lies in between.
+		// This is a retry, or the source itself sends out of order. The storage decides about that, unless a fill lies
+		// in between.
 		return !r.has(isMixed) || s.Time > g.newestOfOthers || s.Time == r.last
 	}
 	followsOther := r.last != never && !r.hasValueOf(a.current)
@@ -35,13 +37,13 @@ func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept b
 	return true
 }
 
-// conflictsWithOther says whether a sample of the current source cannot follow another source's value, which a fill or the
-// source before a switchover has stored.
+// conflictsWithOther reports whether a sample of the current source cannot follow another source's value, which a fill
+// or the source before a switchover has stored.
 func (t *Table) conflictsWithOther(r *row, g *target, s wire.Reading) bool {
 	switch {
 	case r.lastBy == t.current:
-		// The value is another source's, so what the current one wrote last is a stale marker.
-		// The target was down, so a fall is a restart unless the clocks differ.
+		// The value is from another source, so the current source's last sample is a stale marker. The target was down,
+		// so a fall means a restart unless the clocks differ.
 		return t.wouldFall(r, t.current, s) && t.isDisordered(g, s.Time)
 	case s.Time <= r.last:
 		return true
@@ -64,8 +66,8 @@ func (t *Table) countMissedScrapes(up *row, g *target, s wire.Reading) {
 	}
 }
 
-// moveEarlierSamples makes fills of the samples that a series has in the admitted request so far. The next fill must
-// follow them, and is committed before the request.
+// moveEarlierSamples turns the series' earlier samples in the admitted request into fills. The next fill must follow
+// them, and fills are committed before the request.
 func (a *admission) moveEarlierSamples(r *row) {
 	if r.lastBy != a.current || r.last < a.body.Counts.MinTime {
 		return

@@ -5,7 +5,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// outcome is what a rule says about a held sample. The zero value leaves the question to the next rule.
+// outcome is a rule's decision about a held sample. The zero value leaves the decision to the next rule.
 type outcome struct {
 	action action
 	reason reason
@@ -46,7 +46,7 @@ const (
 	isOfSameServer                          // the current source has sent it from another address
 	endsSeries                              // it is a true stale marker
 	failureIsTrue                           // it was postponed, and no standby has contradicted it
-	isNotReplaced                           // it was postponed, and nothing stands in for it
+	isNotReplaced                           // it was postponed, and nothing replaces it
 	writeReasons
 )
 
@@ -66,7 +66,7 @@ const (
 	reportOfFailureStays                        // the scrape_… series of a failed scrape stay those of the current source
 	hasEndedAlready                             // it is a stale marker of a series that is not live in the log
 	seriesGoesOn                                // it is a false stale marker
-	failureIsContradicted                       // it was postponed, and a standby has scraped well around it
+	failureIsContradicted                       // it was postponed, and a standby has good scrapes around it
 	targetIsRenamed                             // the current source has its target under other labels
 	failureOfExtra                              // it reports a failed scrape of a target that the current source does not have
 	seriesOnlyOfStandby                         // the current source scrapes its target without it
@@ -87,8 +87,8 @@ func either(isNeeded bool, toWrite, toDrop reason) outcome {
 
 func (o outcome) isDecided() bool { return o.action != isUndecided }
 
-// settle carries out the outcome for the oldest held sample of a series, and says whether that has left the table. a is
-// the admission of the current source's next sample, or nil.
+// settle applies an outcome to the oldest held sample of a series, and reports whether the sample was removed from the
+// table. a is the admission of the current source's next sample, or nil.
 func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	if o.action == waits {
 		return false

@@ -7,9 +7,9 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
-// Own has series of a request of the current source whose samples are written later, or earlier, than the rest. Stale
-// markers and `up` = 0 are postponed until their evidence has come. Samples before a fill in the same request must
-// precede it.
+// Own holds the series of a current source's request whose samples are written later or earlier than the rest of the
+// request. Stale markers and `up` = 0 are written later: they are postponed until their evidence has arrived. Samples
+// that precede a fill in their series are written earlier.
 type Own struct {
 	Body     []byte
 	Protocol wire.Protocol
@@ -35,7 +35,8 @@ type ownSamples struct {
 // Postponed returns the requests that may have postponed samples. A table that replaces this one gets them by Postpone.
 func (t *Table) Postponed() []*Own { return slices.Clone(t.own.requests) }
 
-// Postpone holds the stale markers and `up` = 0 that the log does not have of a request that its source sent while it was current.
+// Postpone holds the stale markers and `up` = 0 samples of a request that are not in the log. The request's source must
+// have been current when it sent the request.
 func (t *Table) Postpone(b Body, of *Own) error {
 	if from := t.sourceID(of.Source); from != t.current {
 		own := &Own{Body: of.Body, Protocol: of.Protocol, Source: of.Source}
@@ -60,8 +61,8 @@ func (t *Table) Postpone(b Body, of *Own) error {
 	return a.copyOwn()
 }
 
-// ownRequest records that a series of the admitted request is needed apart from it. It returns the position of that
-// request among those with held samples.
+// ownRequest records that a series must be copied out of the admitted request. It returns the position of the copy in
+// heldSamples.requests.
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
 		a.own = &Own{Protocol: a.body.Protocol, Source: a.source(a.current).name}
@@ -72,7 +73,7 @@ func (a *admission) ownRequest(series int32) uint32 {
 	return a.request
 }
 
-// copyOwn copies the series that are needed apart from the request, before the request loses them.
+// copyOwn copies the series that ownRequest has recorded, before their samples are removed from the request.
 func (a *admission) copyOwn() error {
 	if a.own == nil {
 		return nil
@@ -100,7 +101,7 @@ func (t *Table) keepOwn(own *Own) {
 	t.chargeOwn(int64(len(own.Body)))
 }
 
-// chargeOwn is charge for memory that is taken already.
+// chargeOwn is like charge, but ignores the limit because the memory is already allocated.
 func (t *Table) chargeOwn(bytes int64) {
 	t.memory.used.Add(bytes)
 	t.charged = t.charged + bytes
@@ -115,7 +116,8 @@ func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 	return a.holdOwn(r, sc, s)
 }
 
-// holdOwn is postpone for a sample that may be acknowledged already. Its scrape is nil if the table does not know it.
+// holdOwn is like postpone, but skips its check of the memory limit, because the sample may already be acknowledged. sc
+// is nil if the table does not know the scrape.
 func (a *admission) holdOwn(r *row, sc *scrape, s *inspected) bool {
 	a.hasPostponed = true
 	if sc != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// A postponed sample normally waits in sample time, like any held sample. That time stands still when the current source
-// dies, so the wait also has a limit in calls of Expire.
+// A postponed sample normally waits in sample time, like any held sample. Sample time stops when the current source
+// dies, so the wait is also limited to a number of calls of Expire.
 
 // ownIdleMax is the limit for targets that are scraped at least once a minute.
 const ownIdleMax = 3
@@ -42,8 +42,9 @@ func (t *Table) hasExpiredOwn(r *row) bool {
 	})
 }
 
-// ownIdleLimit returns the limit for a target. While a standby is sending, its next scrape of a slow target may take an
-// interval to come, and the current source's next one another interval.
+// ownIdleLimit returns for how many calls of Expire a target's postponed samples may wait. While a standby is sending,
+// its next scrape of a slow target may take one interval to arrive, and the current source's next scrape another
+// interval.
 func (t *Table) ownIdleLimit(g *target) int {
 	if !slices.ContainsFunc(g.sources, t.isSendingStandby) {
 		return ownIdleMax

@@ -9,9 +9,10 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// This file says to which target a series belongs. Many targets may share `job` and `instance`: the paths of a kubelet,
-// the modules of a blackbox exporter, a pod and its successor. The labels of a series give a first answer. Relabelling
-// may have removed some and honor_labels may have overwritten any, so the times of its samples have the last word.
+// This file determines to which target a series belongs. Many targets may share `job` and `instance`: the paths of a
+// kubelet, the modules of a blackbox exporter, a pod and its successor. The labels of a series give a first answer.
+// Relabelling may have removed some and honor_labels may have overwritten any, so the timestamps of its samples decide
+// in the end.
 
 // address is the `job` and `instance` of a series, with the metric that was read along with them.
 type address struct {
@@ -20,8 +21,8 @@ type address struct {
 	metric holes.Metric
 }
 
-// readLabels returns the address of series i, and leaves the hashes of its labels in t.labelHashes, sorted. These lack
-// the metric name, and the labels in which two servers may differ.
+// readLabels returns the address of series i, and leaves the hashes of its labels in t.labelHashes, sorted. The hashes
+// exclude the metric name and the labels in which two servers may differ.
 func (t *Table) readLabels(b Body, i int) address {
 	at := t.readAddress(b, i)
 	t.hashLabels(b)
@@ -97,8 +98,9 @@ func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
 	return position, true
 }
 
-// closestTarget returns the target at an address with which the labels that were read last have most in common. One
-// whose labels they all have goes first, and isExact says so. ok is false if there is none, or several.
+// closestTarget returns the target at an address that has the most labels in common with the labels that were read
+// last. It prefers a target whose labels are all among them, and then isExact is true. ok is false if there is no
+// target, or a tie.
 func (t *Table) closestTarget(at address) (position uint32, isExact, ok bool) {
 	const exactBonus = 1 << 20
 	best := -1
@@ -190,8 +192,8 @@ func (g *target) hasUpAt(at moment) bool {
 	return sc != nil && sc.has(hasUp)
 }
 
-// placeByTime moves a series to the one target whose scrapes have the times of its samples, unless its own target's do.
-// now is the moment of its next sample.
+// placeByTime moves a series to the only target whose scrapes match the timestamps of its samples, unless the scrapes
+// of its present target match. now is the moment of its next sample.
 func (t *Table) placeByTime(r *row, now moment) {
 	g := t.targetOf(r)
 	mayBeElsewhere := g.siblings > 0 || g.labels == nil
@@ -203,7 +205,8 @@ func (t *Table) placeByTime(r *row, now moment) {
 	}
 	logged := r.loggedMoment()
 	seen := r.seenMoment()
-	// Among the few targets of an address, one time in common is enough, until the series has a rhythm of its own.
+	// Among the few targets of an address, one matching timestamp is enough, until the series has an interval of its
+	// own.
 	for _, at := range [...]moment{now, logged, seen} {
 		if r.step != 0 || r.has(isScraped) && at != now {
 			break
@@ -213,7 +216,8 @@ func (t *Table) placeByTime(r *row, now moment) {
 			return
 		}
 	}
-	// Among all targets it may be chance, and stay so in each interval. Two servers scrape at unrelated times.
+	// Among all targets, a match may be a coincidence that repeats in every interval. So both the logged and the seen
+	// sample must match: two servers scrape at unrelated times.
 	areBothOfCurrent := logged.source == t.current && seen.source == t.current
 	if r.has(isScraped) || logged == seen || areBothOfCurrent {
 		return
@@ -241,10 +245,12 @@ func (t *Table) onlyTargetAt(at moment, fits func(*target) bool) (position uint3
 	return position, ok
 }
 
-// moveRow gives a series to another target. The samples that the table still knows of it count there from now on.
+// moveRow moves a series to another target. The samples of the series that the table still knows are then counted for
+// that target.
 //
-// A shard brings cAdvisor's series before their `up`, so they land on the kubelet's other path. Without their samples,
-// cAdvisor's scrapes would never look whole, and those of the other path too early.
+// Suppose that a shard delivers cAdvisor's series before their `up`, so they are assigned to the kubelet's other path.
+// Unless their samples move too, cAdvisor's scrapes would never look complete, and the other path's scrapes would look
+// complete too early.
 func (t *Table) moveRow(r *row, position uint32) {
 	if position == r.target {
 		return

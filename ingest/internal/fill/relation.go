@@ -5,9 +5,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Among replicas, the current source decides what exists and what it is called. A standby supplies what the current
-// source has failed to get. relationOf is the one answer to which of the two a standby's target is a case of. The
-// verdicts on scrapes read it for the time of each scrape, and Compare for the present. It needs no history.
+// Among replicas, the current source decides which targets exist and what their labels are. A standby only supplies
+// what the current source has failed to scrape. relationOf tells these cases apart for a standby's target. The verdicts
+// on scrapes call it for the time of each scrape, and Compare calls it for the present. It needs no history.
 
 // relation says how a standby's target relates to those of the current source.
 type relation uint8
@@ -32,8 +32,8 @@ func (t *Table) relationOf(g *target, standby sourceID, at int64) relation {
 	return shared // the current source is restarting, or its next scrape has not come
 }
 
-// hasReturnedWithout says whether the current source has gone on for rounds without a target that it never ended. A
-// server that restarts writes no stale markers.
+// hasReturnedWithout reports whether the current source has continued for several rounds without a target for which it
+// sent no stale marker. A server that restarts writes no stale markers.
 func (t *Table) hasReturnedWithout(g *target, own presence) bool {
 	return t.clock-max(own.newest(), t.source(own.source).resumed) > 3*g.interval()+t.Delay.Milliseconds()
 }
@@ -41,10 +41,11 @@ func (t *Table) hasReturnedWithout(g *target, own presence) bool {
 // renamedCandidatesMax bounds the targets of one instance that are compared.
 const renamedCandidatesMax = 64
 
-// findRenamed returns the target under whose labels one source scrapes what another has as g, or nil.
+// findRenamed returns the target that hasRenamed scrapes in place of hasOriginal's target g, under other labels, or
+// nil.
 //
-// A reload that adds a label to all targets reaches one server first. Each then has a target that the other lacks, with the
-// same instance and mostly the same metrics.
+// A reload that adds a label to all targets reaches one server first. Each then has a target that the other lacks, with
+// the same instance and mostly the same metrics.
 func (t *Table) findRenamed(g *target, hasOriginal, hasRenamed sourceID, at int64) *target {
 	if g.instance == "" {
 		return nil
@@ -67,7 +68,8 @@ func (t *Table) findRenamed(g *target, hasOriginal, hasRenamed sourceID, at int6
 	return nil
 }
 
-// goesOnWith says whether a source has scraped a target before a time, and after it too, unless that scrape is not due.
+// goesOnWith reports whether a source has scraped a target before the given time, and either has scraped it since or is
+// not due to yet.
 func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 	p := g.presenceOf(source)
 	if p.first > at {
@@ -80,8 +82,9 @@ func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 	return !p.hasLeft && !isDue
 }
 
-// judgeByRelation is the rule for a standby's held sample that the current source has not failed to get: it does not
-// exist there, or has another name. It is undecided for all others. next is the current source's next sample, or nil.
+// judgeByRelation decides about a standby's held sample that the current source is not supposed to have, because the
+// series does not exist there or has other labels. For all other samples the outcome is undecided. next is the current
+// source's next sample, or nil.
 func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 	from := t.held.sourceOf(h)
 	if from == t.current || h.kind == wire.StaleMarker || h.time <= r.last {
@@ -94,8 +97,8 @@ func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 	if why == bucketsAreUnlike || next != nil {
 		return drop(why)
 	}
-	// If this standby wrote the series last, nobody will end it: the standby goes on with it, and the current source's own
-	// marker is older than the fills.
+	// If this standby wrote the series last, no source will end it: the standby keeps sending it, and the current
+	// source's stale marker is older than the fills.
 	if r.isLiveBy(from) && (r.has(isFilled) || why == failureOfExtra) {
 		return outcome{endsInstead, why}
 	}
@@ -128,7 +131,8 @@ func (t *Table) whyCurrentHasNot(r *row, h *held, next *wire.Reading) reason {
 	return noReason
 }
 
-// isLeftOutAround says whether the current source's scrapes on both sides of a time have come whole, and lack a series.
+// isLeftOutAround reports whether the current source's scrapes just before and after the given time are complete and do
+// not contain the series.
 func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	g := t.targetOf(r)
 	isOwn := func(sc *scrape) bool { return sc.source == t.current && isTakenAndGood(sc) }
@@ -141,13 +145,14 @@ func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	return isAbsent && g.isWhole(before) && g.isWhole(after)
 }
 
-// bucketsDiffer says whether a standby has had a bucket of the target around a time that the current source has not.
+// bucketsDiffer reports whether, around the given time, a standby had a bucket of the target that the current source
+// does not have.
 func (g *target) bucketsDiffer(at int64) bool {
 	return !holes.IsHole(at-g.bucketsDifferAt, g.interval())
 }
 
-// getsNoFillsAsBucket says whether a series is a bucket of a target whose buckets the servers name differently: Prometheus 2
-// writes le="1", and Prometheus 3 le="1.0".
+// getsNoFillsAsBucket reports whether a series is a bucket of a target whose buckets the servers name differently:
+// Prometheus 2 writes le="1", and Prometheus 3 le="1.0".
 func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
 	return r.has(isBucket) && g.bucketsDiffer(at)
 }

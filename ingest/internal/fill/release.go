@@ -15,9 +15,9 @@ const (
 	RetryTime = 70 * time.Second
 )
 
-// Horizon has sample times up to which the current source has sent all that it has.
+// Horizon holds the sample times up to which the current source has sent everything that it has.
 type Horizon struct {
-	Usual   int64 // but for a shard that must retry
+	Usual   int64 // except for a shard that must retry
 	Retried int64 // RetryTime earlier
 }
 
@@ -32,7 +32,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	on := occasion{upTo: forever, horizon: &horizon}
 	judgesAll := t.holdsUndelayed()
 	if !judgesAll && !t.mayHaveDue(horizon) {
-		t.sweepAt = len(t.rows) // the usual case, which needs no look at the rows
+		t.sweepAt = len(t.rows) // the usual case, which needs no pass over the rows
 	}
 	for until := t.sweepAt + rowsPerStep; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
 		if len(t.fills) >= releaseMax || t.sweepAt == until {
@@ -52,7 +52,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	return t.fills, true
 }
 
-// delay says how late the current source is with the scrape for a held sample.
+// delay describes how late the current source is with the scrape that corresponds to a held sample.
 type delay struct {
 	due      int64 // the current source should have sent the scrapes for samples up to this time
 	overdue  int64 // by how much the sample's request is past that; negative if it is not
@@ -69,15 +69,15 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	}
 	d.due = horizon.dueUpTo(d.interval)
 	d.overdue = d.due - t.held.requests[h.request].scraped
-	if t.hasExpiredOwn(r) { // no sample before that one may hold it up
+	if t.hasExpiredOwn(r) { // earlier samples must not delay the expired one
 		d.overdue = d.due - never
 	}
 	d.mayWait = d.overdue < horizon.Usual-horizon.Retried+d.interval
 	return d
 }
 
-// judgeAtHorizon returns the outcome for the held sample that would be next. On the way, a sample that is due finds its
-// target, and its scrape gets a verdict.
+// judgeAtHorizon returns the outcome for the next held sample of a series. If the sample is due, it may also move the
+// series to another target, and give the sample's scrape a verdict.
 func (t *Table) judgeAtHorizon(r *row, h *held, horizon Horizon) outcome {
 	switch from := t.held.sourceOf(h); {
 	case t.isAddressOfCurrent(from):
@@ -104,8 +104,8 @@ func (t *Table) judgeAtHorizon(r *row, h *held, horizon Horizon) outcome {
 	return t.judgeOverdue(r, h, sc, d)
 }
 
-// judgeDelay lets a held sample wait while the current source may still send its own, and while it is not known whether a
-// new standby is a replica at all. Otherwise it leaves the sample to the next rule.
+// judgeDelay makes a held sample wait while the current source may still send its own sample, and while it is not known
+// whether a new standby is a replica. Otherwise it leaves the decision to the next rule.
 func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -120,16 +120,16 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	if isTooEarlyToTell && t.hasWaitedInVain(from, d) {
 		return drop(sourceNeverCaughtUp)
 	}
-	// In a group without `up`, finding that out takes a minute. A target that the current source lacks need not wait so long:
-	// it is filled either way, unless the rules for a replica would drop the sample.
+	// In a group without `up`, determining the role takes a minute. A target that the current source lacks need not
+	// wait that long: it is filled whatever the role is, unless the rules for a replica would drop the sample.
 	if isTooEarlyToTell && (t.HasTargets() || !t.isTargetLacked(r, h) || t.judgeOrder(r, h).isDecided()) {
 		return wait(mayBeReplica)
 	}
 	return outcome{}
 }
 
-// placeHeld returns the scrape of a held sample, or nil if its series has its own times. The `up` of a series that seemed to have its own times may
-// have come since.
+// placeHeld returns the scrape of a held sample, or nil if its series has its own times. It classifies such a series
+// again, because its `up` may have arrived in the meantime.
 func (t *Table) placeHeld(r *row, h *held) *scrape {
 	from := t.held.sourceOf(h)
 	if !r.has(isScraped) {
@@ -146,7 +146,7 @@ func (t *Table) placeHeld(r *row, h *held) *scrape {
 	return sc
 }
 
-// lacksEvidence says whether something may still come that bears on the verdict on a scrape.
+// lacksEvidence reports whether samples that affect the verdict on a scrape may still arrive.
 func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 	if sc.source == t.current {
 		return d.overdue < d.interval || sc.state == unknown
@@ -155,7 +155,7 @@ func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 	return g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc)
 }
 
-// judgeOverdue is the rule for a held sample that is due, and whose scrape has had its turn for a verdict.
+// judgeOverdue decides about a held sample that is due, after its scrape has been judged.
 func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	mayWait := d.mayWait && !t.isGone(r)
 	isOfCurrent := sc.source == t.current
@@ -180,15 +180,16 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	return write(endsSeries)
 }
 
-// awaitsFirstUp says whether the current source has sent series of a target around a scrape, but no `up` yet.
+// awaitsFirstUp reports whether the current source has sent series of a target around a scrape, but no `up` yet.
 func (t *Table) awaitsFirstUp(g *target, sc *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && g.newestOwn >= sc.time-g.interval() && g.before(sc.time, isTaken) == nil
 }
 
-// hasLateShard says whether the log has another source's scrape around a held one, except for this series.
+// hasLateShard reports whether the log has another source's scrape near a held one, but this series is missing from
+// that scrape.
 //
-// One request of the current source has timed out, and comes again after 30 s. Its series have no hole, and a fill would
-// put their retried samples out of order.
+// Suppose that one request of the current source has timed out, and is retried after 30 s. Its series have no hole, and
+// a fill would make their retried samples out of order.
 func (t *Table) hasLateShard(r *row, held *scrape) bool {
 	g := t.targetOf(r)
 	var until int64
@@ -213,7 +214,8 @@ func (t *Table) hasLateShard(r *row, held *scrape) bool {
 	return false
 }
 
-// shouldHave says whether a scrape that is taken lacks a series, and probably has it in a request that has not come.
+// shouldHave reports whether a series is missing from a taken scrape, and is probably in a request that has not arrived
+// yet.
 func (t *Table) shouldHave(sc *scrape, r *row) bool {
 	if !t.lacks(r, sc) {
 		return false
@@ -224,8 +226,8 @@ func (t *Table) shouldHave(sc *scrape, r *row) bool {
 	return r.isLive() || !t.targetOf(r).isWhole(sc)
 }
 
-// judgeWithoutScrape is judgeOverdue for a series with its own times. It is filled while the current source lacks its whole target. Otherwise
-// its sample waits for the current source's next one.
+// judgeWithoutScrape is judgeOverdue for a series with its own times. Such a series is filled while the current source
+// lacks its whole target. Otherwise its sample waits for the current source's next sample.
 func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	from := t.held.sourceOf(h)
 	if o := t.judgeByRelation(r, h, nil); o.isDecided() {
@@ -249,8 +251,9 @@ func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	return o
 }
 
-// isTargetLacked says whether the current source lacks the whole target of a held sample that has no scrape. cAdvisor sets
-// its own timestamps, so its series cannot follow a verdict. They are filled for as long as their target's scrapes are.
+// isTargetLacked reports whether the current source lacks the whole target of a held sample that has no scrape.
+// cAdvisor sets its own timestamps, so its series cannot follow a verdict. They are filled for as long as their
+// target's scrapes are.
 func (t *Table) isTargetLacked(r *row, h *held) bool {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -265,7 +268,7 @@ func (t *Table) isTargetLacked(r *row, h *held) bool {
 		return g.isNamed && isSilent && t.continuesSeries(r, h)
 	case t.isLongExtra(g, from, t.held.requests[h.request].scraped):
 		return t.continuesSeries(r, h)
-	case r.has(isBucket): // nothing says whether the other buckets have come
+	case r.has(isBucket): // it is not known whether the other buckets have arrived
 		return false
 	}
 	last := g.before(forever, isTakenAndGood)
@@ -273,14 +276,16 @@ func (t *Table) isTargetLacked(r *row, h *held) bool {
 	return isBeingFilled && t.nextOfCurrent(g, h.time-g.interval()/2) == forever
 }
 
-// isLongExtra says whether only standbys have a target at a time, and the current source does not begin it in that round.
+// isLongExtra reports whether only standbys have a target at the given time, and the current source does not start
+// scraping it in that round.
 func (t *Table) isLongExtra(g *target, standby sourceID, at int64) bool {
 	own := g.presenceOf(t.current)
 	return t.relationOf(g, standby, at) == extra && (own.first <= at || holes.IsHole(own.first-at, g.interval()))
 }
 
-// continuesSeries is the rule for a series that only standbys have, and no scrape decides. It stays with one source for
-// as long as that goes on, so two of them are deduplicated and their values are not mixed.
+// continuesSeries reports whether to write a held sample of a series that only standbys have and that follows no
+// scrape's verdict. The series stays with one standby for as long as that standby sends it, so two standbys are
+// deduplicated and their values are not mixed.
 func (t *Table) continuesSeries(r *row, h *held) bool {
 	if !r.isLive() || r.lastBy == t.held.sourceOf(h) {
 		return true

@@ -2,17 +2,17 @@ package fill
 
 import "github.com/highlander-io/highlander/fsm/wire"
 
-// Origin says how a batch came into the log.
+// Origin describes how a batch got into the log.
 type Origin uint8
 
 // The origins of a batch.
 const (
 	FromCurrent      Origin = iota // the current source has sent it
-	FromEarlierEpoch               // a source has sent it that was current then
+	FromEarlierEpoch               // an earlier current source has sent it
 	FromFill
 )
 
-// Replay shows the table a batch that is in the log already.
+// Replay updates the table with a batch that is already in the log.
 func (t *Table) Replay(b Body, source string, origin Origin) {
 	from := t.sourceID(source)
 	if newest, isBelieved := b.Reached(); isBelieved && !t.hasReplayed && b.Counts.Samples() > 0 {

@@ -18,9 +18,9 @@ type evidence struct {
 
 // judge returns the role that follows from a comparison.
 //
-// Server b is cut off for an hour, and meanwhile all pods are replaced or a gets a new external label. b's backlog then
-// shares nothing with the present, although a has delivered that hour. So in a group that has had replicas, only scrapes
-// of the same period can show that a source is unrelated.
+// Suppose that server b is disconnected for an hour, and meanwhile all pods are replaced or a gets a new external
+// label. b's backlog then shares nothing with a's present series, although a has delivered that hour. So in a group
+// that has had replicas, only scrapes of the same period can show that a source is unrelated.
 func (ss *sourceList) judge(id sourceID, e evidence) Role {
 	mayBeFormerReplica := ss.mayBeFormerReplica(id, e.ups)
 	switch {
@@ -34,8 +34,9 @@ func (ss *sourceList) judge(id sourceID, e evidence) Role {
 	return Unrelated
 }
 
-// mayBeFormerReplica reports whether a source may be a replica that the table is too young to know. That takes a name and
-// scrapes: senders that are known only by their address, and jobs that push, usually share a group by accident.
+// mayBeFormerReplica reports whether a source may have been a replica before the table was built. That requires a
+// source that has a name and scrapes: senders that are known only by their address, and jobs that push, usually share a
+// group by accident.
 func (ss *sourceList) mayBeFormerReplica(id sourceID, ups upTimes) bool {
 	return ss.hadReplicas && !ss.source(id).isUnnamed && ups.hasAny()
 }
@@ -48,15 +49,15 @@ func (ss *sourceList) HasReplicas() bool { return ss.replicaSets < len(ss.source
 
 func (s *source) usualRound() int64 { return cmp.Or(s.round, holes.PresumedInterval/2) }
 
-// areKnownUnrelated says whether two sources have been compared for long enough, and share nothing. A target that moves from one
-// to the other does not change that: both must go on scraping it.
+// areKnownUnrelated reports whether two sources have been compared for long enough, and share nothing. A target that
+// moves from one to the other does not make them replicas, unless both keep scraping it.
 func (ss *sourceList) areKnownUnrelated(a, b sourceID) bool {
 	isSettled := func(id sourceID) bool { return id != 0 && (id == ss.current || ss.isUnrelated(id)) }
 	return isSettled(a) && isSettled(b)
 }
 
-// joinIfShared records that a source has a series, which another one may have had before. Where there are targets, a rule
-// proves nothing: unrelated servers may have one with the same labels, such as a watchdog.
+// joinIfShared marks a source as a replica of any other source that has sent the same series. In a group with targets,
+// a shared rule is not evidence: unrelated servers may have a rule with the same labels, such as a watchdog.
 func (t *Table) joinIfShared(r *row, from sourceID) {
 	if t.replicaSets == 1 || r.has(isAlert) {
 		return
@@ -85,7 +86,7 @@ func (ss *sourceList) join(a, b sourceID) {
 	ss.replicaSets--
 }
 
-// isReplica says whether a source has been seen to overlap with the current one.
+// isReplica reports whether a source has been seen to overlap with the current one.
 func (ss *sourceList) isReplica(id sourceID) bool {
 	return ss.current == 0 || ss.source(id).replicaSet == ss.source(ss.current).replicaSet
 }
@@ -123,7 +124,7 @@ func (ss *sourceList) roleOf(id sourceID) Role {
 // startMax is how long a server may take from its first rule to its first scrape.
 const startMax = 5 * 60_000
 
-// mayBeStarting says whether a source may be a replica that has evaluated rules, and has not scraped yet.
+// mayBeStarting reports whether a source may be a replica that has evaluated rules, but has not scraped yet.
 func (ss *sourceList) mayBeStarting(id sourceID) bool {
 	s := ss.source(id)
 	if ss.isReplica(id) || s.newestUp != never {
@@ -133,15 +134,16 @@ func (ss *sourceList) mayBeStarting(id sourceID) bool {
 	return current.newestUp != never && current.newest-max(s.heard, current.first) < startMax
 }
 
-// overlap is what a comparison has found of the present targets of a standby and the current source.
+// overlap is the result of comparing the present targets of a standby and the current source.
 type overlap struct {
-	hasCommon                      bool // one is shared or renamed
-	currentScrapes, standbyScrapes bool // it has a good one
-	// Of a standby that is not known to be a replica: its targets, and those that the current source has under other labels.
+	hasCommon                      bool // a target is shared or renamed
+	currentScrapes, standbyScrapes bool // the source has a target that it scrapes successfully
+	// For a standby that is not known to be a replica, ownTargets counts its targets, and renamedTargets counts those
+	// that the current source has under other labels.
 	ownTargets, renamedTargets int
 }
 
-// overlapMemory is how long two sources stay replicas while each scrapes well, and none of the other's targets.
+// overlapMemory is how long two sources remain replicas while both scrape successfully but have no target in common.
 const overlapMemory = 3 * 60_000
 
 // reviewRenamed recognizes a replica that shares no series because all of its targets have other labels.
@@ -156,8 +158,9 @@ func (ss *sourceList) reviewRenamed(id sourceID, o overlap) {
 	}
 }
 
-// reviewReplica ends the memory that a source is a replica. Agents that share out targets look like replicas when one
-// moves. A new external label does not end it, because it only renames.
+// reviewReplica stops treating a source as a replica once it has had no target in common with the current source for
+// overlapMemory. Agents that divide targets among themselves look like replicas when a target moves. A new external
+// label does not end the role, because it only renames the targets.
 func (t *Table) reviewReplica(id sourceID, o overlap) {
 	s := t.source(id)
 	areDisjoint := o.currentScrapes && o.standbyScrapes && !o.hasCommon
@@ -169,7 +172,7 @@ func (t *Table) reviewReplica(id sourceID, o overlap) {
 	}
 }
 
-// isAlone says whether no other source overlaps with one.
+// isAlone reports whether a source overlaps with no other source.
 func (ss *sourceList) isAlone(id sourceID) bool {
 	for i := range ss.sources {
 		if sourceID(i+1) != id && ss.sources[i].replicaSet == ss.source(id).replicaSet {
@@ -179,5 +182,5 @@ func (ss *sourceList) isAlone(id sourceID) bool {
 	return true
 }
 
-// hasNoReplica says whether a source shares no target with any other, so that its samples need no wait.
+// hasNoReplica reports whether a source shares no target with any other, so that its samples need not wait.
 func (ss *sourceList) hasNoReplica(id sourceID) bool { return ss.isUnrelated(id) && ss.isAlone(id) }

@@ -9,13 +9,15 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// scrape is what one source has of one target at one time. Its series come in several requests, so it is known bit by
-// bit. It takes 32 bytes.
+// scrape is one scrape of one target by one source. Its series arrive in several requests, so its fields are filled in
+// gradually. It takes 32 bytes.
 type scrape struct {
 	time int64
-	// Its values were read within took of its time. Those of other sources may show that it was later: see values.go.
+	// The scrape's values were read within took of its time. The values of other sources may show that they were read
+	// later, as recorded in late; see values.go.
 	took, late int32
-	// samples counts those that its source has sent, and size is how many the scrape says that it has.
+	// samples counts the samples that the source has sent. size is the number of samples that the scrape itself
+	// reports.
 	samples, size int32
 	source        sourceID
 	state         scrapeState
@@ -33,7 +35,7 @@ const (
 	failed
 )
 
-// verdict says whether the samples of a scrape go into the log. A verdict `taken` never changes.
+// verdict reports whether the samples of a scrape go into the log. A verdict `taken` never changes.
 type verdict uint8
 
 const (
@@ -45,7 +47,7 @@ const (
 type scrapeFlags uint16
 
 const (
-	isReal         scrapeFlags = 1 << iota // without it, the time may be that of a series with its own times
+	isReal         scrapeFlags = 1 << iota // if unset, the time may come from a series with its own times
 	hasUp                                  // its sample of `up` has come
 	hasDuration                            // its duration has come
 	hasSize                                // its size has come
@@ -53,7 +55,7 @@ const (
 	hasMarker                              // a stale marker of it is in the log
 	isFill                                 // it was taken from a standby
 	endsTarget                             // its markers of buckets have gone into the log, whatever its verdict
-	wasWhole                               // it had come whole when its count of samples began again
+	wasWhole                               // it was whole when its sample count was reset
 	isRenamed                              // it is skipped, because the current source has its target under other labels
 	isExtraFailure                         // it has failed, and the current source does not have its target
 	lacksBuckets                           // it is taken without the buckets of its histograms
@@ -66,7 +68,7 @@ func (sc *scrape) has(f scrapeFlags) bool { return sc.flags&f != 0 }
 func (sc *scrape) readUntil() int64 { return sc.time + int64(max(sc.took, sc.late)) }
 
 const (
-	// scrapesMax bounds the scrapes of one target. It needs so many only while a source catches up.
+	// scrapesMax bounds the scrapes of one target. That many are needed only while a source catches up.
 	scrapesMax = 4096
 	// neighboursMax bounds each walk from one scrape to those around it.
 	neighboursMax = 64
@@ -129,7 +131,8 @@ func (g *target) newestScrape() int64 {
 
 func isTaken(sc *scrape) bool { return sc.verdict == taken }
 
-// isInLog is also true for a failed scrape whose markers went into the log before it had a verdict.
+// isInLog reports whether a scrape is taken, or is a failed scrape whose markers went into the log before it had a
+// verdict.
 func isInLog(sc *scrape) bool { return sc.verdict == taken || sc.state == failed && sc.has(hasMarker) }
 
 func isTakenAndGood(sc *scrape) bool { return sc.verdict == taken && sc.state == good }
@@ -142,7 +145,7 @@ func isOf(source sourceID) func(*scrape) bool {
 	return func(sc *scrape) bool { return sc.source == source }
 }
 
-// addScrape returns nil if there is no room.
+// addScrape adds a scrape to a target. It returns nil if there is no room.
 func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	if size := cap(g.scrapes); len(g.scrapes) == size {
 		more := max(4, size/4)
@@ -161,8 +164,8 @@ func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	return &g.scrapes[g.found]
 }
 
-// recordScrape records what a sample says about its scrape, and returns that. It returns nil for a series with its own times. To record a
-// sample twice changes nothing.
+// recordScrape records what a sample shows about its scrape, and returns the scrape. It returns nil for a series with
+// its own times. Recording a sample twice has no further effect.
 func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	if !r.has(isScraped) || t.targetOf(r).hasLeft {
 		t.placeByTime(r, moment{s.Time, from})
@@ -230,8 +233,8 @@ func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wir
 	if sc.has(hasPostponed) {
 		t.own.hasEvidence = true
 	}
-	// A scrape of the current source that was skipped before its `up` had come is judged again. A failure stays skipped once
-	// markers of it have followed that verdict.
+	// A scrape of the current source that was skipped before its `up` arrived is judged again. A failed scrape stays
+	// skipped if any of its markers have been postponed.
 	wasSkippedUnseen := from == t.current && before == unknown && sc.verdict == skipped
 	if wasSkippedUnseen && (sc.state == good || !sc.has(hasPostponed)) {
 		sc.verdict = open
@@ -257,7 +260,7 @@ func (t *Table) classify(r *row, from sourceID, sc *scrape, at int64) {
 		return
 	}
 	if !r.has(isRule|hasOwnTimes) && g.isUpBehind(from, at) {
-		return // its shard has caught up before that of `up`
+		return // its shard has caught up before the shard with `up`
 	}
 	// The first sample of a series may come before its `up`, so only a second one decides.
 	wasLogged := r.last != never && r.last != at
@@ -267,8 +270,8 @@ func (t *Table) classify(r *row, from sourceID, sc *scrape, at int64) {
 	}
 }
 
-// sharesTimesWith says whether enough of a series' known samples have the time of a scrape: its next one, its last one in
-// the log, and its last one from a standby.
+// sharesTimesWith reports whether enough of a series' known samples have the timestamp of a scrape. The known samples
+// are its next one, its last one in the log, and its last one from a standby.
 func (g *target) sharesTimesWith(r *row, sc *scrape, at int64) bool {
 	isScrape := func(sc *scrape) bool { return sc != nil && sc.has(isReal) }
 	next := isScrape(sc)
@@ -287,13 +290,13 @@ func (g *target) sharesTimesWith(r *row, sc *scrape, at int64) bool {
 	return logged && seen && r.last != r.seen
 }
 
-// isUpBehind says whether a target is scraped, and a source has not sent its `up` for a time yet.
+// isUpBehind reports whether a target is scraped, and a source has not sent its `up` for a time yet.
 func (g *target) isUpBehind(source sourceID, at int64) bool {
 	p := g.presenceOf(source)
 	return g.hasScrapes() && !p.hasLeft && holes.IsHole(at-p.newest(), g.interval())
 }
 
-// reopen prepares the scrapes for another current source. Those of its own that were not needed may be needed now.
+// reopen prepares the scrapes for a new current source. That source's skipped scrapes may be needed now.
 func (g *target) reopen(current sourceID) {
 	g.newestOfOthers = never
 	for i := range g.scrapes {
@@ -311,8 +314,8 @@ func (g *target) reopen(current sourceID) {
 	}
 }
 
-// mayHaveLeftBuffer says whether the standby buffer may have dropped a part of a scrape, which is not recent and was
-// covered by the log's. A backfill would then store only the rest of it.
+// mayHaveLeftBuffer reports whether the standby buffer may have dropped a part of a scrape, because the scrape is not
+// recent and a scrape in the log covers it. A backfill would then store only the rest of the scrape.
 func (g *target) mayHaveLeftBuffer(sc *scrape) bool {
 	if sc.state != good || sc.idle == 0 {
 		return false
@@ -322,7 +325,7 @@ func (g *target) mayHaveLeftBuffer(sc *scrape) bool {
 }
 
 // forgetOldScrapes forgets the scrapes that have had no sample for a minute or two, if both the log and the target's
-// oldest held sample are some scrapes further.
+// oldest held sample are several scrapes ahead of them.
 func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	for i := range g.sources {
 		p := &g.sources[i]

@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// sourceID stands for a source within a table. 0 is no source.
+// sourceID identifies a source within a table. 0 means no source.
 type sourceID uint8
 
 // someSource stands for a source that is not known any more.
@@ -23,7 +23,8 @@ type source struct {
 	replicaSet    int
 	first, newest int64 // of all its requests
 	heard         int64 // the current source's time when the first of them came
-	// overlapped is the current source's time when the two last had a target in common, or one of them had no good one.
+	// overlapped is the current source's time when the two last had a target in common, or one of them had no target
+	// that it scraped successfully.
 	overlapped int64
 	isUnnamed  bool // its name is an address
 	splits     splits
@@ -48,8 +49,8 @@ type sourceList struct {
 
 func (ss *sourceList) source(id sourceID) *source { return &ss.sources[id-1] }
 
-// sourceID returns the id of a source, or 0 if the table has too many sources. The paths of a server are one source
-// here, so the caller shows the table only one of them.
+// sourceID returns the id of a source, or 0 if the table has too many sources. The paths of a server count as one
+// source here, so the caller must pass the requests of only one path.
 func (ss *sourceList) sourceID(name string) sourceID {
 	name = fsm.ServerOf(name)
 	if i := slices.IndexFunc(ss.sources, func(s source) bool { return s.name == name }); i >= 0 {
@@ -74,7 +75,7 @@ func IsUnnamed(source string) bool {
 
 const sourcesMax = int(someSource) - 1
 
-// HasRoomForSources says whether the table can tell many more sources from those that it knows.
+// HasRoomForSources reports whether the table still has IDs for many more sources.
 func (ss *sourceList) HasRoomForSources() bool { return len(ss.sources) < sourcesMax*3/4 }
 
 func (ss *sourceList) newReplicaSet() int {
@@ -125,10 +126,10 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 	}
 }
 
-// LooksScraped says whether most series have a job and an instance, and are no results of rules.
+// LooksScraped reports whether most series have a job and an instance, and are not results of rules.
 func (t *Table) LooksScraped() bool { return t.ofTargets > 0 }
 
-// HasTargets says whether any source has lately sent the metric `up`.
+// HasTargets reports whether any source has recently sent the metric `up`.
 func (t *Table) HasTargets() bool {
 	return slices.ContainsFunc(t.sources, func(s source) bool { return s.newestUp > max(never, t.clock-stepMax) })
 }

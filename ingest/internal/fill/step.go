@@ -4,8 +4,9 @@ const (
 	stepMax = 10 * 60_000
 	// slowestInterval is the longest scrape interval that the waits for a standby allow for.
 	slowestInterval = 5 * 60_000
-	// A confirmed interval is replaced by a distance that comes so often in a row. Until a longer one is
-	// known, a standby's scrapes are stored between those of the current source. Two holes of one length are rare.
+	// A confirmed interval is replaced when another distance between scrapes occurs this many times in a row. A longer
+	// interval is accepted sooner, because a standby's scrapes are stored between the current source's until it is
+	// known. Two consecutive holes of the same length are rare.
 	repeatsToShorten  = 3
 	repeatsToLengthen = 2
 )
@@ -15,11 +16,11 @@ const (
 type step struct {
 	usual int32 // milliseconds; 0: not known
 	// other is the last distance that differed from usual, in its upper bits. The lowest three bits count its repeats,
-	// and the fourth says whether usual has come twice in a row.
+	// and the fourth bit is set if usual has occurred twice in a row.
 	other int32
-	// isThinned says that a healthy source leaves out single scrapes; see federation.go.
+	// isThinned means that a healthy source leaves out single scrapes; see federation.go.
 	isThinned bool
-	// seemsSlow says that the target has been known for over a minute before any source scraped it twice.
+	// seemsSlow means that the target has been known for over a minute before any source scraped it twice.
 	seemsSlow bool
 }
 

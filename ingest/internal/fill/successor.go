@@ -9,19 +9,21 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// A site returns with 18 minutes of backlog while the other site of its group is away, and takes over. The log lacks its
-// series. If it is a replica, they were delivered long ago or under other labels, and must be cut off. If not, nobody else
-// has sent them. The table has had no rounds of the current source to tell which, so it compares the buffered requests.
+// Suppose that a site reconnects with 18 minutes of backlog while the other site of its group is unavailable, and takes
+// over. Its series are not in the log. If it is a replica, they were delivered long ago or under other labels, and must
+// be cut off. If it is not, no other source has sent them. The table has seen no rounds of the current source that
+// could tell which case applies, so it compares the buffered requests.
 
 // successorSeriesMax bounds the series and the targets that a Successor remembers.
 const successorSeriesMax = 1 << 16
 
-// Successor has what the requests of a new current source have shown. It stays valid if the table is built again.
+// Successor collects the evidence from the requests of a new current source. It stays valid if the table is rebuilt.
 type Successor struct {
 	source, former string
 
 	isShared bool // it has a series or a target of another source
-	// Unrelated servers may have a rule with the same labels, such as a watchdog. But so has a replica that has not scraped yet.
+	// sharesRule is weaker evidence than isShared. Unrelated servers may have a rule with the same labels, such as a
+	// watchdog. But a replica that has not scraped yet also shares only rules.
 	sharesRule bool
 	ups        upTimes
 
@@ -46,7 +48,8 @@ const (
 	OfUnrelated                   // no other source can have sent its samples
 )
 
-// CompareSuccessor compares a request of the new source with the table. It says whether any request has shown a replica.
+// CompareSuccessor compares a request of the new source with the table. It reports whether any request so far has shown
+// that the source is a replica.
 func (t *Table) CompareSuccessor(s *Successor, b Body) (isReplica bool) {
 	id := t.sourceID(s.source)
 	t.recordUpTimes(&s.ups, b)
@@ -88,10 +91,10 @@ func (s *Successor) recordTimes(hash uint64, c wire.Counts, isOfRule bool) {
 	}
 }
 
-// compareTargetOf looks for the target of a series that the log lacks among those of other sources.
+// compareTargetOf looks among the other sources' targets for the target of a series that is not in the log.
 func (t *Table) compareTargetOf(s *Successor, id sourceID, b Body, i int) {
 	at := t.readAddress(b, i)
-	if b.Series[i].IsUp() { // a replica label that highlander does not remove makes other series, but no other target
+	if b.Series[i].IsUp() { // a replica label that highlander does not remove changes the series, but not the target
 		t.hashLabels(b)
 		s.isShared = s.isShared || slices.ContainsFunc(t.targets.byAddress[at.hash], func(position uint32) bool {
 			g := &t.targets.list[position]
@@ -143,7 +146,7 @@ func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID)
 		span = s.spanBesidesRules
 		ignored = isRule | isAlert
 	}
-	// A source has had a round if it has continued a series.
+	// A source has completed a round if it has continued a series without a hole.
 	isContinuedBy := func(r *row, source sourceID) bool { return r.lastBy == source && !r.has(followsHole|ignored) }
 	wasFilled := false
 	for i := range t.rows {

@@ -22,17 +22,18 @@ const (
 type Body struct {
 	*wire.Request
 	Hashes []uint64 // from Request.AppendHashes. That is most of the work for a request, and needs no table
-	// Replicas name the labels in which the same target of two servers may differ.
+	// Replicas names the labels in which the same target of two servers may differ.
 	Replicas []wire.Pair
 	Believed int64 // later sample times are wrong, and the table ignores them
-	// Present is set if later samples have another clock than their source's; see fsm.FlagAhead.
+	// Present is the group's present time. It is set only if later samples use a different clock than their source; see
+	// fsm.FlagAhead.
 	Present  int64
 	NodeTime int64 // the leader's own clock, which the group's time follows only after a while; 0: not known
 	// GoesBack has the hashes of pushed series whose older samples must be stored although another source has sent newer ones.
 	GoesBack map[uint64]bool
 }
 
-// Reached returns how far the source of a request has come.
+// Reached returns the sample time that the source of a request has reached.
 func (b Body) Reached() (ms int64, isBelieved bool) {
 	ms, isBelieved = b.Counts.BelievedTime(b.Believed)
 	if b.Present != 0 {
@@ -55,9 +56,10 @@ type Fill struct {
 	Source string
 	Series int // index of the series in the request's body; see Own.IndexOf
 	Time   int64
-	// IsEnd says that a stale marker is written in the place of the sample.
+	// IsEnd means that a stale marker is written in place of the sample.
 	IsEnd bool
-	// IsReplacement says that a sample of the current source is left out for this one, so it cannot be done without.
+	// IsReplacement means that a sample of the current source is left out in favor of this one, so this fill must be
+	// written.
 	IsReplacement bool
 	// Round counts the earlier fills of the same series in the list. Rounds must be committed in ascending order.
 	Round int
@@ -82,7 +84,7 @@ type Table struct {
 	rows    []row
 	index   index
 	lastRow int // position of the row that was found last
-	sweepAt int // position in rows at which Release goes on
+	sweepAt int // position in rows at which Release continues
 	targets targets
 	metrics metrics
 	held    heldSamples
@@ -93,16 +95,18 @@ type Table struct {
 	since       int64 // the first value of clock, or the last one of the source before if that is later
 	clock       int64 // newest sample time of the current source
 	formerClock int64 // newest sample time of the sources that were current before
-	// unknownUpTo is the newest time that the log may have of a series whose row does not know its last sample.
+	// unknownUpTo is the newest sample time that the log may have for a series whose last sample the table does not
+	// know.
 	unknownUpTo int64
 	hasReplayed bool
 	skewSeenAt  int64  // time of the last scrape that was read later than any duration explains
 	missed      uint64 // see MissedScrapes
 	withheld    withheldCounts
-	// ofTargets is by how many the series that look scraped outnumber the others, such as the results of rules.
+	// ofTargets is the number of series that look scraped, minus the number of other series, such as the results of
+	// rules.
 	ofTargets int
 
-	// Memory that each call uses again.
+	// Buffers that are reused between calls.
 	inspected   []inspected // from Inspect until Admit
 	pooled      *[]inspected
 	readings    []wire.Reading
@@ -123,7 +127,7 @@ func DelayFor(silenceTimeout time.Duration) time.Duration {
 type row struct {
 	hash        uint64
 	last        int64   // time of the newest sample in the log
-	value       float64 // value of the newest sample in the log that is no stale marker
+	value       float64 // value of the newest sample in the log that is not a stale marker
 	seen        int64   // time of the newest sample of a standby
 	seenValue   float64
 	held        uint32 // the newest held sample of the series; 0: none
@@ -134,7 +138,7 @@ type row struct {
 	seenBy      sourceID
 	idle        uint8  // calls of Expire since the last sample of any source
 	falls       uint8  // see fallsMax
-	distrustFor uint8  // so many more samples must not fall until the series may speak against a clock; see values.go
+	distrustFor uint8  // what remains of distrustSamples; see values.go
 	siblings    uint16 // target.siblings when the series was placed by its labels
 	metric      uint16 // position in metrics.list
 }
@@ -155,7 +159,7 @@ const (
 	isTargetInfo = rowFlags(holes.TargetInfo)
 )
 
-// The upper half has what its samples have shown.
+// The upper half has what the series' samples have shown.
 const (
 	isScraped       rowFlags = 1 << (16 + iota) // its samples have the times of its target's scrapes
 	hasOwnTimes                                 // they have other times: a rule has made them, or the target has set them
@@ -163,10 +167,10 @@ const (
 	isEnded                                     // the sample at last is a stale marker
 	isSeenEnded                                 // the same for the sample at seen
 	isPostponed                                 // it is in ownSamples.series
-	hasOthersValue                              // the series has ended with a marker of another source than that of its value
+	hasOthersValue                              // its stale marker and its last value are from different sources
 	isFilled                                    // the sample at last was a held one
 	followsHole                                 // the sample at last began the series, or ended a hole in it
-	wasWithheld                                 // the last sample of a standby that had an outcome
+	wasWithheld                                 // the last standby sample with an outcome was withheld
 	isOnlyOfStandby                             // the current source has scraped its target without it
 	isMixed                                     // the log has a fill of it, or samples of several sources
 )
@@ -180,13 +184,13 @@ func (r *row) set(f rowFlags, on bool) {
 	}
 }
 
-// hasValueOf says whether the newest value of a series in the log is from a source.
+// hasValueOf reports whether the newest value of a series in the log is from a source.
 func (r *row) hasValueOf(source sourceID) bool { return r.lastBy == source && !r.has(hasOthersValue) }
 
-// isLive says whether the log has the series, and has not ended it.
+// isLive reports whether the log has the series, and has not ended it.
 func (r *row) isLive() bool { return r.last != never && !r.has(isEnded) }
 
-// isLiveBy says whether the series is live, and a source has written it last.
+// isLiveBy reports whether the series is live, and a source has written it last.
 func (r *row) isLiveBy(source sourceID) bool { return r.lastBy == source && r.isLive() }
 
 // traits returns the lower half of the flags.
@@ -203,8 +207,8 @@ func flagsOf(traits holes.Traits) rowFlags {
 	return rowFlags(traits)
 }
 
-// New returns an empty table. Replay must show it the log from some entry on. The entries before that one have no
-// samples after unknownUpTo.
+// New returns an empty table. The caller must pass the log to Replay, starting at some entry. Earlier entries must have
+// no samples after unknownUpTo.
 func New(memory *Memory, current string, unknownUpTo int64) *Table {
 	t := &Table{
 		memory: memory, mapped: new(offheap.Lists), lastFills: map[*row]int{},
@@ -216,8 +220,8 @@ func New(memory *Memory, current string, unknownUpTo int64) *Table {
 	return t
 }
 
-// SetCurrent tells the table of a switchover. As after ForgetHeld, the caller shows it the buffered requests of the
-// standbys again.
+// SetCurrent informs the table of a switchover. As after ForgetHeld, the caller must pass the standbys' buffered
+// requests to Hold again.
 func (t *Table) SetCurrent(source string) {
 	former := t.current
 	t.current = t.sourceID(source)
@@ -307,7 +311,7 @@ func (t *Table) findRow(b Body, i int) int {
 		return -1
 	}
 	hash := b.Hashes[i]
-	// Series mostly come in the order of their first scrape, which saves the jump into the index.
+	// Series mostly arrive in the order of their first scrape, so trying the next row saves a lookup in the index.
 	at := t.lastRow + 1
 	if at >= len(t.rows) || t.rows[at].hash != hash {
 		at = t.lookUp(hash)
@@ -327,7 +331,8 @@ func (t *Table) findRow(b Body, i int) int {
 	return at
 }
 
-// findTargets adds the new targets of a body. A scrape ends with its `up`, so the series before it would not find them.
+// findTargets adds the new targets of a body. A scrape ends with its `up`, so the series before it would otherwise not
+// find their target.
 func (t *Table) findTargets(b Body) {
 	for i := range b.Series {
 		if b.Series[i].IsUp() && isTracked(&b.Series[i]) && t.lookUp(b.Hashes[i]) < 0 {

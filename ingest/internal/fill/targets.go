@@ -21,8 +21,9 @@ type targets struct {
 	federating []uint32 // see federation.go
 }
 
-// target has the recent scrapes of one target by all sources. It is known by the labels of its `up`. The series of a
-// `job` and `instance` without that metric, as from recording rules, are a target without labels and without scrapes.
+// target has the recent scrapes of one target by all sources. It is identified by the labels of its `up`. The series of
+// a `job` and `instance` without `up`, such as the results of recording rules, form a target without labels and without
+// scrapes.
 type target struct {
 	address uint64   // hash of `job` and `instance`
 	labels  []uint64 // see Table.labelHashes; nil until its `up` has come
@@ -60,7 +61,7 @@ type target struct {
 	disorderedAt int64        // time of the last forgotten scrape that was read later than its times say
 }
 
-// presence says when one source has scraped one target, by the metric `up`.
+// presence records when one source has scraped one target, according to the metric `up`.
 type presence struct {
 	source       sourceID
 	shortFor     uint8 // calls of Expire since its first scrape, or the last one that was as full as any source's
@@ -77,12 +78,12 @@ type presence struct {
 
 func (p presence) newest() int64 { return max(p.good, p.failed) }
 
-// isUp says whether the source's last scrape was a good one.
+// isUp reports whether the source's last scrape was a good one.
 func (p presence) isUp() bool { return p.good > p.failed }
 
 const labelBytesMax = 128
 
-// keptLabel returns a label value as a target keeps it.
+// keptLabel returns a copy of a label value, truncated to labelBytesMax and with invalid UTF-8 removed.
 func keptLabel(value string) string {
 	return strings.Clone(strings.ToValidUTF8(value[:min(len(value), labelBytesMax)], ""))
 }
@@ -103,7 +104,8 @@ func (t *Table) addTarget(at address) (position uint32, ok bool) {
 	return t.targets.add(g), true
 }
 
-// blankTarget knows nothing. It also stands at the unused positions of the list, where no rule finds anything.
+// blankTarget is a target without any data. It also fills the unused positions of the list, so that the rules find
+// nothing there.
 var blankTarget = target{
 	longUntil: never, newestOwn: never, newestOfOthers: never, resetLogged: never, disorderedAt: never, oldestHeld: forever,
 	bucketsDifferAt: never, renamedAt: never, split: split{time: never},
@@ -164,7 +166,8 @@ func (g *target) interval() int64 {
 	return cmp.Or(g.step.interval(), holes.PresumedInterval)
 }
 
-// reviewUnknownInterval is called with a sample time that some source has reached.
+// reviewUnknownInterval sets seemsSlow if the target's interval is still unknown slowAfter after its first scrape.
+// reached is a sample time that some source has reached.
 func (g *target) reviewUnknownInterval(reached int64) {
 	if g.step.usual == 0 && !g.hasLeft && !g.step.seemsSlow {
 		g.step.seemsSlow = slices.ContainsFunc(g.sources, func(p presence) bool { return reached-p.first > slowAfter })
@@ -173,7 +176,7 @@ func (g *target) reviewUnknownInterval(reached int64) {
 
 const slowAfter = holes.PresumedInterval + holes.PresumedInterval/8
 
-// hasScrapes says whether the group has the metric `up` of the target.
+// hasScrapes reports whether the group has the metric `up` of the target.
 func (g *target) hasScrapes() bool { return len(g.sources) > 0 }
 
 func (g *target) presenceOf(source sourceID) presence {
@@ -204,7 +207,8 @@ func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	if s.Time <= last {
 		return
 	}
-	// All sources see the same outage, which must not confirm itself as the interval.
+	// All sources see the same outage, so its length must not be counted more than once, or it would be confirmed as
+	// the interval.
 	isLong := s.Time-last > holes.PresumedInterval+holes.PresumedInterval/8
 	switch {
 	case s.Kind == wire.StaleMarker:

@@ -7,10 +7,12 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A sender that is no replica may send in any order: a highlander with newest_first sends its backlog after its live samples.
-// Nothing stands in for any of them. The table writes those that are in order, and leaves the others to late batches.
+// A sender that is not a replica may send in any order: a highlander with newest_first sends its backlog after its live
+// samples. No other source can replace any of these samples. The table writes the samples that are in order, and leaves
+// the others to late batches.
 
-// writesAlone says whether a standby shares nothing with another source so far, and the log has no other's sample of a series.
+// writesAlone reports whether a standby has shared nothing with another source so far, and the series' last sample in
+// the log, if any, is from that standby.
 func (t *Table) writesAlone(r *row, from sourceID) bool {
 	isOwn := r.lastBy == from || r.last == never
 	return isOwn && !r.has(isOfCurrent) && !t.isReplica(from) && t.isAlone(from)
@@ -27,7 +29,8 @@ func (t *Table) holdOfUnrelated(r *row, h held) (o standby.Outcome, isHeld bool)
 	return standby.NotJudged, t.insertHeld(r, h)
 }
 
-// RoleOf returns what a standby is to the current source. hasNoReplica says that it is unrelated to all other standbys too.
+// RoleOf returns how a standby relates to the current source. hasNoReplica reports whether it is unrelated to all other
+// standbys too.
 func (t *Table) RoleOf(source string) (role Role, hasNoReplica bool) {
 	id := t.sourceID(source)
 	if id == 0 {
@@ -40,7 +43,7 @@ func (t *Table) RoleOf(source string) (role Role, hasNoReplica bool) {
 // A series that another source writes has no such time. isSettled is false while the table may still write a part of the request.
 func (t *Table) LateBefore(b Body, source string) (before []int64, isSettled bool) {
 	from := t.sourceID(source)
-	if from == 0 || !t.hasNoReplica(from) { // it may have become current since the caller has asked
+	if from == 0 || !t.hasNoReplica(from) { // it may have become current since the caller checked
 		return nil, false
 	}
 	backlog := t.backlogUpTo(from)

@@ -8,24 +8,26 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Timestamps say in which order two sources have read a target only if their clocks agree. The target's counters say it
-// in any case, unless they were reset.
+// Timestamps show the order in which two sources have read a target only if their clocks agree. The target's counters
+// show that order regardless of the clocks, unless they were reset.
 
 const (
-	// A series whose falls weigh fallsMax counts as a gauge with the name of a counter. A fall that looks like a reset
-	// weighs 1, and that much is forgiven after fallMemory calls of Expire.
+	// A series that is named like a counter counts as a gauge once the weights of its falls add up to fallsMax. A fall
+	// weighs 1 if it looks like a reset and the series is not marked mayBeGauge, and smallFall otherwise. The sum
+	// decreases by 1 every fallMemory calls of Expire.
 	fallsMax   = 12
 	smallFall  = 4
 	fallMemory = 5
-	// distrustSamples is how many samples of a series must not fall after a small fall, until its values say anything about clocks.
+	// distrustSamples is how many samples of a series must not fall after a small fall, before its values count as
+	// evidence about clocks again.
 	distrustSamples = 4
 	// disorderMemory is how long a target gets no fills after its counters have contradicted its timestamps.
 	disorderMemory = 5 * 60_000
-	// skewMax is the largest difference between two clocks that are both believed.
+	// skewMax is the largest difference between two clocks that are both trusted.
 	skewMax = 60_000
 )
 
-// recordFall records that the log has a lower value of a counter than before, from one source.
+// recordFall records that a counter has fallen in the log between two samples of the same source.
 func (r *row) recordFall(from, to float64) {
 	r.falls++
 	if !holes.LooksLikeReset(from, to) || r.has(mayBeGauge) {
@@ -35,7 +37,7 @@ func (r *row) recordFall(from, to float64) {
 	r.recordSeenFall(from, to)
 }
 
-// recordSeenFall records that any source has a lower value of a counter than before. That is how a gauge shows.
+// recordSeenFall records that a counter has fallen in the samples of any source, which may show that it is a gauge.
 func (r *row) recordSeenFall(from, to float64) {
 	if !holes.ShowsGauge(from, to) {
 		return
@@ -47,8 +49,8 @@ func (r *row) recordSeenFall(from, to float64) {
 }
 
 // compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby. A fall
-// within one source is a reset. A fall from one source to another means that they read the target in another order than
-// their timestamps say.
+// within one source is a reset. A fall from one source to another means that they read the target in a different order
+// than their timestamps suggest.
 func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	isAfterLast := s.Time > r.last && s.Value >= r.value
 	isAfterSeen := r.seenBy == 0 || s.Time > r.seen && s.Value >= r.seenValue
@@ -75,7 +77,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 		switch {
 		case o.source == from, o.source == 0:
 		case o.time < s.Time && holes.LooksLikeReset(o.value, s.Value) && !wouldShowReset:
-			g.recordReset(o.time, readUntil) // no clock makes a counter so much smaller
+			g.recordReset(o.time, readUntil) // clock skew cannot explain such a large fall
 		case r.distrustFor > 0, r.has(mayBeGauge): // a gauge says nothing about clocks
 		case o.isEnded: // the target has failed, and may have restarted
 		case o.time < s.Time && s.Value < o.value:
@@ -103,7 +105,7 @@ func (r *row) knownValues() [2]knownValue {
 
 func encloses(outer, inner fsm.Period) bool { return outer.From <= inner.From && outer.To >= inner.To }
 
-// resetsMax is how many periods with a reset a target remembers. Each source sees one of its own for the same reset.
+// resetsMax is how many periods with a reset a target remembers. Each source sees the same reset in a different period.
 const resetsMax = 8
 
 // recordReset records that a counter of the target was reset between two times.
@@ -121,7 +123,7 @@ func (g *target) recordReset(from, until int64) {
 	}
 }
 
-// extendResets lets the resets that a scrape has shown last until it had ended.
+// extendResets extends the periods of the resets that a scrape has shown to the end of that scrape.
 func (g *target) extendResets(sc *scrape) {
 	for i := range g.resets {
 		if p := &g.resets[i]; p.To == sc.time {
@@ -162,7 +164,7 @@ func (t *Table) recordReadAfter(g *target, source sourceID, at, later int64) {
 	}
 }
 
-// isReadLate says whether a scrape was read later than its time, its duration and the guard explain.
+// isReadLate reports whether a scrape was read later than its time, its duration and the guard explain.
 func (t *Table) isReadLate(g *target, sc *scrape) bool {
 	guard := t.Guard.Milliseconds()
 	switch {
@@ -179,14 +181,15 @@ func (t *Table) isReadLate(g *target, sc *scrape) bool {
 	return int64(sc.late) > g.interval()+guard || t.skewSeenAt > sc.time-disorderMemory
 }
 
-// isDisordered says whether the counters of a target have contradicted their timestamps shortly before a time. Then the
-// clocks differ, or each source scrapes something else under this name.
+// isDisordered reports whether the counters of a target have contradicted their timestamps shortly before a time. Then
+// the clocks differ, or each source scrapes something different under the same name.
 func (t *Table) isDisordered(g *target, at int64) bool {
 	return g.disorderedAt > at-disorderMemory || t.isReadLateTwice(g, at, func(*scrape) bool { return true })
 }
 
-// isReadLateTwice says whether two scrapes shortly before a time, for which counts is true, were read late. One may have
-// seen a spike of a gauge that no sample has shown to fall yet.
+// isReadLateTwice reports whether two scrapes shortly before the given time were read late. It considers only the
+// scrapes for which counts is true. One late scrape is not enough: it may have seen a spike of a gauge that has not
+// been recognized as a gauge yet.
 func (t *Table) isReadLateTwice(g *target, at int64, counts func(*scrape) bool) bool {
 	late := 0
 	for i := g.search(at - disorderMemory); i < len(g.scrapes) && late < 2; i++ {
@@ -197,7 +200,8 @@ func (t *Table) isReadLateTwice(g *target, at int64, counts func(*scrape) bool) 
 	return late == 2
 }
 
-// blamesClocks says whether a disorder is sure enough to be reported: the next scrapes have had their chance to show a fall.
+// blamesClocks reports whether a target's disorder is certain enough to be reported: the following scrapes have had
+// time to show a fall, which would reveal a gauge.
 func (t *Table) blamesClocks(g *target, horizon int64) bool {
 	isSettled := func(sc *scrape) bool { return sc.time+g.interval() <= horizon }
 	return g.disorderedAt > t.clock-disorderMemory || t.isReadLateTwice(g, t.clock, isSettled)

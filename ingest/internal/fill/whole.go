@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// This file says whether all shards of a source have sent their part of a scrape.
+// This file determines whether a scrape is whole: whether all shards of its source have sent their part of it.
 
 // fullness describes the fullest scrapes of a target by any source, in this period of Expire and in the last one that had any.
 type fullness struct {
@@ -16,7 +16,7 @@ type fullness struct {
 
 type fullest struct {
 	samples int32
-	lack    int32 // of their size: relabelling may drop samples, and those with times of their own are not counted
+	lack    int32 // size minus samples: relabelling may drop some, and those with their own times are not counted
 	hasSize bool
 }
 
@@ -39,14 +39,14 @@ func (f *fullness) endPeriod() {
 	}
 }
 
-// isShort says whether any source has lately had a fuller scrape of the target.
+// isShort reports whether any source has recently had a fuller scrape of the target.
 func (g *target) isShort(sc *scrape) bool {
 	all := g.fullness.before
 	all.add(g.fullness.now)
 	if all.hasSize {
 		return !sc.has(hasSize) || sc.size-sc.samples > all.lack
 	}
-	// Without sizes, only stale markers tell a scrape that has shrunk from a part of one.
+	// Without sizes, only stale markers distinguish a scrape that has shrunk from an incomplete one.
 	ended := int32(0)
 	for i := range g.sources {
 		ended = max(ended, g.countEnded(g.sources[i].source, sc.time))
@@ -64,7 +64,7 @@ func (g *target) countEnded(source sourceID, upTo int64) (ended int32) {
 	return ended
 }
 
-// count counts a sample of a scrape, if its size does.
+// count adds a sample to the counts of its scrape. Like the scrape's size, sc.samples excludes `up` and the reports.
 func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 	if kind == wire.Scraped && !r.has(isUp|isReport) {
 		sc.samples++
@@ -77,8 +77,8 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 	}
 }
 
-// countAgain prepares the scrapes of all sources but one for their requests being shown again. Those that are in the log
-// may not be.
+// countAgain resets the sample counts of all sources except besides, because their requests will be passed to Hold
+// again. Requests that are in the log may not be passed again, so their scrapes remember whether they were whole.
 func (g *target) countAgain(besides sourceID) {
 	for i := range g.scrapes {
 		sc := &g.scrapes[i]
@@ -95,29 +95,31 @@ func (g *target) countAgain(besides sourceID) {
 	}
 }
 
-// isSurelyWhole is isWhole, if no source has had a fuller scrape lately.
+// isSurelyWhole is like isWhole, but also requires that no source has recently had a fuller scrape.
 func (g *target) isSurelyWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || g.isWhole(sc) && !g.isShort(sc)
 }
 
-// isWhole says whether a good scrape has come whole.
+// isWhole reports whether all samples of a good scrape have arrived.
 func (g *target) isWhole(sc *scrape) bool {
 	arrival := holes.Arrival{HasUp: sc.has(hasUp), HasSize: sc.has(hasSize), Size: sc.size, Samples: sc.samples}
 	return sc.has(wasWhole) || arrival.IsWhole(func() bool { return !g.isAsFullAsOthers(sc) })
 }
 
-// isAsFullAsOthers compares a scrape with the others of its target, where its size does not prove it whole.
+// isAsFullAsOthers compares a scrape with the other scrapes of its target. It is used if the scrape's size does not
+// show that it is whole.
 //
-// If write_relabel_configs drop 40 of a target's 100 series, each whole scrape lacks 40 of its size. One that lacks 55 is
-// still waiting for a shard.
+// If write_relabel_configs drop 40 of a target's 100 series, each whole scrape has 40 samples fewer than its size. A
+// scrape with 55 fewer is still waiting for a shard.
 func (g *target) isAsFullAsOthers(sc *scrape) bool {
 	n := g.neighboursOf(sc)
 	isFirstEver := !n.hasAny && g.fullness.before == fullest{}
-	if isFirstEver && sc.has(hasSize) { // nothing says yet how much relabelling drops
+	if isFirstEver && sc.has(hasSize) { // it is not known yet how much relabelling drops
 		return false
 	}
-	// The source is no measure for itself while it is new to the table: a shard may have been late from the start.
-	// Nor is it while it may still catch up after it could not send.
+	// A source's own scrapes are not a reliable reference while the source is new to the table, because a shard may
+	// have been late from the start. The same is true while the source may still be catching up after it could not
+	// send.
 	p := g.presenceOf(sc.source)
 	isNew := n.previous == nil || p.age <= 1
 	hasJustShrunk := p.shortFor <= 1 && sc.samples < max(g.fullness.now.samples, g.fullness.before.samples)
@@ -134,10 +136,11 @@ func (g *target) isAsFullAsOthers(sc *scrape) bool {
 	return n.previous != nil && sc.samples == n.previous.samples && sc.samples >= n.mostSamples
 }
 
-// neighbours describes the good scrapes around one. All but hasAny is about those of the same source.
+// neighbours describes the good scrapes around a scrape. All fields except hasAny cover only scrapes of the same
+// source.
 type neighbours struct {
 	hasAny       bool
-	oneLacksLess bool // of its size
+	oneLacksLess bool // one of them falls less short of its size
 	previous     *scrape
 	mostSamples  int32 // of the earlier ones
 	liveSeries   int32 // series of the earlier ones that have had no stale marker
@@ -169,7 +172,7 @@ func (g *target) neighboursOf(sc *scrape) (n neighbours) {
 	return n
 }
 
-// mayBecomeWhole says whether a shard may yet bring the rest of a standby's scrape. Each shard sends in order.
+// mayBecomeWhole reports whether a shard may still deliver the rest of a standby's scrape. Each shard sends in order.
 func (g *target) mayBecomeWhole(sc *scrape) bool {
 	isLater := func(other *scrape) bool { return other.source == sc.source && other.state == good && g.isWhole(other) }
 	return sc.state != failed && !g.isWhole(sc) && g.after(sc.time+1, isLater) == nil
