@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// A backfill writes requests in rounds. roundMax is the largest number of requests in a round, roundBytesMax their
-	// largest size when decoded.
+	// A backfill writes requests in rounds. A round has at most roundMax requests, with a total decoded size of at most
+	// roundBytesMax.
 	roundMax      = 64
 	roundBytesMax = 32 << 20
 	roundTimeout  = 10 * time.Second
@@ -26,16 +26,17 @@ type backfilled struct {
 	err       error // why it cannot be read
 	isCovered bool  // all its samples are deduplicated
 
-	// These outlast the decoded body.
+	// These fields remain valid after the decoded body is released.
 	counts commit.Unwritten
 	stored uint64
 }
 
-// backfill writes the buffered requests of a new current source into the log. It works in rounds. The requests of one round have no series
-// in common, so each series keeps its order even if a request fails. After an error, requests that were not committed are still in the
-// buffer.
+// backfill writes the buffered requests of a new current source into the log. It works in rounds. The requests of one
+// round have no series in common, so each series keeps its order even if a request fails. After an error, requests that
+// were not committed are still in the buffer.
 //
-// Most of the buffer is older than the old source's last samples. All cores find those requests, which need no more work.
+// Most buffered requests are older than the former source's last samples. They are identified in parallel on all cores,
+// and need no further work.
 func (m *Merger) backfill(ctx context.Context, s *switchover, items []*standby.Item) error {
 	slots := make([]*backfilled, decode.Slots())
 	if s.lackedMemory { // the later requests may have taken what the first one needs
@@ -75,7 +76,7 @@ func (m *Merger) readAhead(b *backfilled) {
 		b.err = &decode.BodyError{Reason: b.err.Error()}
 		return
 	}
-	if b.Budget.IsHalfFree() && b.Decode() == nil && !b.switchover.isOfUnrelated() { // an error comes again in its turn
+	if b.Budget.IsHalfFree() && b.Decode() == nil && !b.switchover.isOfUnrelated() { // an error occurs again in add
 		b.isCovered = b.switchover.cutoffs.Covers(&b.Scan.Request, b.Hashes())
 	}
 }
@@ -171,8 +172,8 @@ func (r *backfillRound) finish(ctx context.Context) (err error) {
 			err = errors.Join(err, failed)
 			continue
 		}
-		// If an earlier leader began this switchover, it has counted the requests whose good samples were all in the log, unless it
-		// died too early.
+		// If an earlier leader began this switchover, it has already counted the requests whose valid samples were all
+		// in the log, unless it died before it could.
 		if !r.s.isContinued || len(b.batches) > 0 {
 			r.s.total.Backfilled += b.stored
 			r.s.total.Deduplicated += b.deduplicated

@@ -13,7 +13,8 @@ func bufferedFrom(rq *decode.Request) standby.Request {
 }
 
 // Buffer stores a standby's request on the disks of two nodes, or of the only node. It returns commit.ErrCurrentChanged
-// if the source is no standby any more. If the request is decoded, the group's table may read it at once, and release it.
+// if the source is no longer a standby. If the request is decoded, the group's table may read it immediately and
+// release it.
 func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 	isSpare := m.deps.Tracker.IsSpare(rq.Source.Group, rq.Source.Name)
 	if rq.Scan != nil && !isSpare && m.tables.isFilling(rq.Source.Group) {
@@ -36,12 +37,13 @@ func (m *Merger) Buffer(ctx context.Context, rq *decode.Request) error {
 	return err
 }
 
-// caughtUpBytes is how much a backfill writes in a fraction of a second. Live requests can wait for that. They must do so
-// in the end, or the buffer would never be empty.
+// caughtUpBytes is how much a backfill writes in a fraction of a second, which live requests can wait for. They must
+// wait at some point, or the buffer would never become empty.
 const caughtUpBytes = 8 << 20
 
-// IsFarBehind says whether the backfill of a new current source has much to do yet, or cannot begin without more of its
-// requests. Then its live requests should go to BufferBehindBackfill, and not wait in AwaitTurn.
+// IsFarBehind reports whether the backfill of a new current source still has a lot to write, or cannot begin without
+// more requests from that source. If so, the source's live requests should go to BufferBehindBackfill instead of
+// waiting in AwaitTurn.
 func (m *Merger) IsFarBehind(source standby.Source) bool {
 	s := m.switchovers.backfilling(source.Group)
 	if s == nil || s.source != source {
@@ -51,7 +53,7 @@ func (m *Merger) IsFarBehind(source standby.Source) bool {
 }
 
 // BufferBehindBackfill is Buffer for a request of the current source, which its backfill then writes. It returns
-// commit.ErrCurrentChanged if that has ended.
+// commit.ErrCurrentChanged if the backfill has ended.
 func (m *Merger) BufferBehindBackfill(ctx context.Context, rq *decode.Request) error {
 	s := m.switchovers.backfilling(rq.Source.Group)
 	r := bufferedFrom(rq)

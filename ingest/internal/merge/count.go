@@ -7,7 +7,8 @@ import (
 
 // A standby's samples are counted when their request leaves the buffer. The table has recorded their outcomes in the
 // request's tally by then. A request that no table has read is unexamined, and its number of samples is an estimate.
-// The requests of a spare path are not counted: they are copies that exist only for highlander, and no saving.
+// The requests of a spare path are not counted: they are copies that exist only for highlander, so dropping them is not
+// a saving.
 
 // countDropped counts the samples of requests that were dropped from the buffer.
 func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {

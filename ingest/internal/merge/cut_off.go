@@ -10,11 +10,12 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// cutOffMemory is for how long samples that were cut off unexamined are reported.
+// cutOffMemory is how long a CutOff is reported after its last sample was counted.
 const cutOffMemory = time.Hour
 
-// CutOff counts the old samples of a group that were left out without evidence: the log lacks their series, and their
-// source is not known to be a replica. A switchover has cut them off, or a standby did not catch up in time.
+// CutOff counts the old samples of a group that were dropped without evidence that they are duplicates: their series
+// are not in the log, and their source is not known to be a replica. Either a switchover has cut them off, or a standby
+// did not catch up in time.
 type CutOff struct {
 	Source  string // the last such server
 	Samples uint64
@@ -61,7 +62,7 @@ func (f *tables) isKnownReplica(id fsm.GroupID, server string) bool {
 	return f.groups[id] != nil && slices.Contains(f.groups[id].replicas, server)
 }
 
-// forgetOfReplicas ends the report about a standby that has turned out to be a replica.
+// forgetOfReplicas removes the group's CutOff if its source has turned out to be a replica.
 func (c *cutOffs) forgetOfReplicas(id fsm.GroupID, replicas []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +71,7 @@ func (c *cutOffs) forgetOfReplicas(id fsm.GroupID, replicas []string) {
 	}
 }
 
-// RecentlyCutOff returns what has been cut off of each group lately.
+// RecentlyCutOff returns the samples that were recently cut off, by group.
 func (m *Merger) RecentlyCutOff() map[fsm.GroupID]CutOff {
 	c := &m.tables.cutOffs
 	c.mu.Lock()

@@ -1,21 +1,22 @@
-// Package merge makes one stream of a group's sources. It takes the current source's requests through the cutoffs of a
-// switchover and through the table of fills, backfills a new source, and alone takes requests out of the standby buffer.
-// Packages cutoff and fill have the rules, and package commit writes.
+// Package merge merges the sources of a group into one stream. It passes the current source's requests through the
+// cutoffs of a switchover and through the table of fills, and backfills a new source. It is the only package that
+// removes requests from the standby buffer. Packages cutoff and fill have the rules, and package commit writes the log.
 //
 //	merge.go          Merger, and what it needs
 //	write.go          Write: a request through the cutoffs and the table into the log
 //	buffer.go         Buffer: a request into the standby buffer
-//	release.go        when a buffered request may go
+//	release.go        when a buffered request may be dropped
 //	switchovers.go    the open switchovers, and AwaitTurn
-//	switchover_run.go the life of one: cutoffs, backfill, live requests, the end of the cutoffs
-//	successor.go      whether the new source is a replica, and its backfill if not; cut_off.go reports where nobody knows
+//	switchover_run.go the steps of a switchover: cutoffs, backfill, live requests, the end of the cutoffs
+//	successor.go      whether the new source is a replica, and its backfill if not
+//	cut_off.go        reports samples that were dropped although their source is not known to be a replica
 //	backfill.go       buffered requests of a new source into the log
 //	tables.go         which groups have a table
 //	table_build.go    lets package rebuild build tables from the log
-//	table_read.go     shows a table the standbys' requests
-//	table_scans.go    hands it those that are decoded already
+//	table_read.go     passes the standbys' requests to a table
+//	table_scans.go    passes it the requests that are already decoded
 //	table_write.go    takes a request through a table
-//	fill_write.go     writes fills; fill_cache.go keeps their requests at hand, and fill_batch.go joins them
+//	fill_write.go     writes fills; fill_cache.go caches their requests, and fill_batch.go joins them
 //	fill_budget.go    suspends fills that cannot keep up; waiting.go reports that, and samples that wait
 //	table_wait.go     for how long a request may wait for another source
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
@@ -26,8 +27,9 @@
 //
 //   - SWO-1: the samples of each series of the new source go into the log in the order in which they were sent. Buffered requests come
 //     first, then live ones. Two buffered requests that share a series are never proposed at the same time.
-//   - SWO-2: no sample at or below the cutoff of its series is accepted until the cutoffs end. Each leader builds them anew from the log
-//     and its options, or from a table that is known to equal the log. A sender that is shown to be no replica has none.
+//   - SWO-2: no sample at or below the cutoff of its series is accepted until the cutoffs end. Each leader rebuilds
+//     them from the log and its options, or from a table that is known to equal the log. A sender that is shown not to
+//     be a replica has no cutoffs.
 //   - SWO-3: the cutoffs end when the newest sample of each live request has been above all of them for the margin.
 //   - SWO-4: a switchover holds the log for a limited time, whatever its source sends. After that, a new leader takes the old source's
 //     newest sample as the cutoff of all series.

@@ -35,7 +35,7 @@ func (bs *fillBatches) of(origin commit.Origin) *fillBatch {
 	return bs.list[len(bs.list)-1]
 }
 
-// add copies samples out of a scanned body. Their field Series is an index into that body.
+// add copies samples from a scanned body. Their Series field is an index into that body.
 func (bs *fillBatches) add(origin commit.Origin, scan *wire.Request, list []fill.Fill) error {
 	b := bs.of(origin)
 	var pick []int32
@@ -106,7 +106,6 @@ func (b *fillBatch) parts() (parts []wire.Part, err error) {
 	return parts, nil
 }
 
-// propose proposes all batches.
 func (bs *fillBatches) propose(log *commit.Log) (proposed commit.Batches, err error) {
 	for _, b := range bs.list {
 		parts, err := b.parts()

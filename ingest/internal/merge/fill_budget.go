@@ -2,14 +2,16 @@ package merge
 
 import "time"
 
-// A group's requests are written one at a time, each behind its fills. If those take longer than the scrapes that they
-// belong to, the current source falls behind without bound. So fills may use half of the sample time by which the group
-// advances. A source that catches up earns that time quickly.
+// A group's requests are written one at a time, each after its fills. If the fills take longer than the period that
+// their scrapes cover, the current source falls further and further behind. So fills may take half as much time as the
+// group's sample time advances. A source that is catching up earns that time quickly.
 
 const (
-	// fillDebtMax is how far fills may exceed their share before they are suspended. They resume at half of it.
+	// fillDebtMax is how far fills may exceed their share before they are suspended. They resume when the excess has
+	// halved.
 	fillDebtMax = 30 * time.Second
-	// idleAfter is how long the current source must write nothing until real time counts instead of its sample time.
+	// idleAfter is how long the current source must write nothing before real time is credited instead of its sample
+	// time.
 	idleAfter = 5 * time.Second
 )
 
@@ -36,7 +38,7 @@ func (b *fillBudget) advance(clock int64, now time.Time) {
 	b.creditedAt = now
 }
 
-// creditIfIdle lets the debt of a group end while its current source is silent.
+// creditIfIdle reduces the debt of a group while its current source is silent.
 func (b *fillBudget) creditIfIdle(now time.Time) {
 	if idle := now.Sub(b.creditedAt); idle >= idleAfter {
 		b.credit(idle)

@@ -12,13 +12,14 @@ import (
 )
 
 // Two servers divide their series among shards differently. With 50 shards on each, the fills before one request of the
-// current source come from hundreds of buffered requests, and each of those supplies hundreds of the current source's.
-// Keeping them decoded would take gigabytes. So a request that is decoded again and again is cut into small compressed
-// slices, and a fill decodes only its slice.
+// current source come from hundreds of buffered requests, and each buffered request supplies fills for hundreds of the
+// current source's requests. Keeping them decoded would take gigabytes. So a request that is decoded repeatedly is cut
+// into small compressed slices, and a fill decodes only its slice.
 
 const (
 	seriesPerSlice = 16
-	// decodesMax is how often a request is decoded for fills while the cache has room. Slicing costs about two decodes.
+	// decodesMax is how many times a request is decoded for fills before it is sliced, if the cache has room. Slicing
+	// costs about as much as two decodes.
 	decodesMax = 2
 	// cacheShare is the size of the caches of all groups, as a divisor of Options.FillBytes.
 	cacheShare = 2
@@ -29,7 +30,7 @@ type fillCache struct {
 	used     *atomic.Int64 // bytes, of all groups
 	requests map[fill.Holder]*slicedRequest
 
-	// Memory that each slice uses again.
+	// Buffers that are reused for each slice.
 	scan wire.Request
 	raw  []byte
 }
@@ -53,7 +54,8 @@ func (c *fillCache) find(key fill.Holder) *slicedRequest {
 	return nil
 }
 
-// recordDecode slices a request that has been decoded often enough, if there is room. Nothing may be dropped from scan yet.
+// recordDecode counts a decode of a request, and slices the request if it has been decoded often enough and there is
+// room. It must be called before any sample is dropped from scan.
 func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int64) {
 	if c.requests == nil {
 		c.requests = map[fill.Holder]*slicedRequest{}
@@ -74,7 +76,8 @@ func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int6
 	}
 }
 
-// slice fails if some series are too large to share an entry.
+// slice cuts a request into slices, and reports whether it succeeded. It fails if the series of a slice are too large
+// for one log entry.
 func (r *slicedRequest) slice(scan *wire.Request) bool {
 	series := make([]int32, 0, len(scan.Series))
 	for i := range scan.Series {
@@ -100,8 +103,8 @@ func (r *slicedRequest) slice(scan *wire.Request) bool {
 	return true
 }
 
-// forEachSlice decodes the slices that have some samples. It calls use with each of them and with its samples, whose field
-// Series it has changed to an index into the slice. The list must be in order of series.
+// forEachSlice decodes each slice that contains samples from list, and calls use with the slice and those samples. It
+// changes their Series field to an index into the slice. list must be sorted by series.
 func (c *fillCache) forEachSlice(r *slicedRequest, list []fill.Fill, use func(*wire.Request, []fill.Fill) error) error {
 	for len(list) > 0 {
 		first, _ := slices.BinarySearch(r.series, int32(list[0].Series))
@@ -141,7 +144,7 @@ func (c *fillCache) decodeSlice(r *slicedRequest, slice int) (err error) {
 	return c.scan.Scan(c.raw, r.protocol, wire.Labels{})
 }
 
-// keepOnlyHeld forgets the requests of which a table holds no sample any more. Without a table it forgets all.
+// keepOnlyHeld forgets the requests of which a table holds no sample any more. If t is nil, it forgets all requests.
 func (c *fillCache) keepOnlyHeld(t *fill.Table) {
 	if len(c.requests) == 0 {
 		return

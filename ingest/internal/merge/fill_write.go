@@ -16,15 +16,15 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A buffered request that finds no memory to be decoded is tried so often, with this pause.
+// If there is no memory to decode a buffered request, it is tried up to decodeAttempts times, decodePause apart.
 const (
 	decodeAttempts = 100
 	decodePause    = 10 * time.Millisecond
 )
 
-// write commits fills, round by round. So each batch has one sample of each series, and a failed proposal is followed by
-// no later sample of its series. With a time limit, write is for the holes before a live request: it gives up the
-// standbys' samples that take longer, or cannot be read, unless they replace one of the current source.
+// write commits fills one round at a time. So each batch has one sample per series, and no later sample of a series
+// follows a failed proposal. A time limit is set for the fills before a live request. With a limit, write skips the
+// standbys' samples that exceed it or cannot be read, unless they replace a sample of the current source.
 func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, limit time.Duration) error {
 	if len(list) == 0 {
 		return nil
@@ -77,7 +77,8 @@ func (f *tables) writeRound(ctx context.Context, g *groupTable, list []fill.Fill
 
 func isReplacement(f fill.Fill) bool { return f.IsReplacement }
 
-// groupByRequest returns the fills of each request in order of their series, whose indices refer to the body that is kept.
+// groupByRequest groups fills by request, and sorts each group by series. The returned series indices refer to the
+// stored body, which for an Own is only a part of the original request.
 func groupByRequest(list []fill.Fill) (byRequest [][]fill.Fill) {
 	positions := map[fill.Holder]int{}
 	for _, sample := range list {
@@ -127,7 +128,7 @@ func (f *tables) collect(g *groupTable, batches *fillBatches, list []fill.Fill) 
 	return add(&rq.Scan.Request, list)
 }
 
-// decodeFor decodes the request that has a fill. The caller releases it.
+// decodeFor decodes the request that contains a fill. The caller releases it.
 func (f *tables) decodeFor(id fsm.GroupID, sample fill.Fill) (*decode.Request, error) {
 	if sample.Own == nil {
 		return f.decode(id, sample.Source, sample.Item)

@@ -38,7 +38,7 @@ type Options struct {
 	FillBytes      int64         // largest memory of all tables
 }
 
-// Metrics are what a Merger measures.
+// Metrics are the metrics that a Merger updates.
 type Metrics struct {
 	CutoffSeconds, SwitchoverSeconds prometheus.Observer // time to build cutoffs, and time until live requests go on
 	TableBuilds, MissedScrapes       prometheus.Counter
@@ -65,7 +65,7 @@ type Deps struct {
 	Lines    *rate.Limiter // limits log lines about events that a client can cause very often
 }
 
-// Merger does the work of this package for all groups, during one leadership.
+// Merger does the work of this package for all groups, for as long as this node is the leader.
 type Merger struct {
 	deps        *Deps
 	since       time.Time
@@ -79,7 +79,7 @@ func New(d Deps) *Merger {
 	return &Merger{deps: &d, since: d.Now(), switchovers: newSwitchovers(d.State), tables: newTables(&d)}
 }
 
-// Run carries out switchovers, builds tables and keeps them up to date, until ctx ends.
+// Run carries out switchovers, builds tables and keeps them up to date, until ctx is done.
 func (m *Merger) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -105,7 +105,7 @@ func (m *Merger) Run(ctx context.Context) {
 // retryPause is the time between two attempts of work that has failed.
 const retryPause = 100 * time.Millisecond
 
-// sleep returns false if ctx has ended.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -124,7 +124,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// signal wakes the receiver of a channel with room for one value.
+// signal wakes the receiver of a channel with a buffer of one, without blocking.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -8,34 +8,38 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A request leaves the standby buffer when it is backfilled, when an operator forgets its source, or by releaseLimit.
+// A request leaves the standby buffer when it is backfilled, when an operator forgets its source, or when it is older
+// than releaseLimit.
 
 // fillHoldMax is how much longer than usual a buffered request is kept for the table.
 const fillHoldMax = 10 * time.Minute
 
-// spareSlack is how much longer the requests of a spare path are kept. It may have brought a sample a batch_send_deadline
-// before the path in use, and must still have all that is needed or uncounted if it takes over.
+// spareSlack is how much longer the requests of a spare path are kept. The spare path may deliver a sample one
+// batch_send_deadline earlier than the path in use. If it takes over, it must still have every sample that is needed or
+// not yet counted.
 const spareSlack = 10 * time.Second
 
-// bufferNeeds has what is known about the need for a source's buffered requests. Its times are arrival times in Unix
+// bufferNeeds describes which of a source's buffered requests are still needed. Its times are arrival times in Unix
 // microseconds.
 type bufferNeeds struct {
 	isBackfilling bool  // the group has a switchover whose backfill has not ended
 	isForgotten   bool  // the source has been silent for too long, or has had to make room
 	latest        int64 // no request had arrived later when isForgotten was true
-	// The current source has delivered the same samples as the requests before this time; 0: not known.
+	// delivered is the time before which the current source has delivered the samples of all requests, or 0 if that is
+	// not known.
 	delivered int64
 	tableFrom int64 // the oldest request that the group's table may need
 	ledFor    time.Duration
-	// isLateBehind says that requests wait for their turn as late batches.
+	// isLateBehind means that requests wait for their turn as late batches.
 	isLateBehind bool
 }
 
-// releaseLimit returns the arrival time before which a standby's buffered requests are dropped. ok is false if all must stay.
+// releaseLimit returns the arrival time before which a standby's buffered requests are dropped. ok is false if all must
+// stay.
 //
-// A request is needed for a switchover until the current source has sent the same period. The table of fills may keep it for
-// longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer. A queue that moves is not
-// stuck: it may fill the buffer, and its sender then gets 503.
+// A request is needed for a switchover until the current source has sent the same period. The table of fills may keep
+// it for longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer. A queue of late batches
+// that makes progress is not stuck: it may fill the buffer, and its sender then gets 503.
 func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 	switch {
 	case n.isLateBehind:

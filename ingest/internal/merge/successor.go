@@ -11,18 +11,18 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// Cutoffs assume that the former source has delivered the new one's earlier samples, which holds only for a replica. So the
-// table compares the two before the backfill. A sender that is no replica gets no cutoffs: its backfill writes exactly what
-// the log lacks, and its live requests pass as they come.
+// Cutoffs assume that the former source has delivered the new source's earlier samples, which is true only for a
+// replica. So the table compares the two sources before the backfill. A sender that is not a replica gets no cutoffs:
+// its backfill writes exactly the samples that are missing from the log, and its live requests pass unchanged.
 
-// roundWaitMax is how long the requests of a new source stay in the buffer until they make a whole round.
+// roundWaitMax is how long a backfill waits for the new source's buffered requests to cover a whole round of scrapes.
 const roundWaitMax = 2 * time.Minute
 
 // compareSuccessor sets s.succession. It returns false if the switchover is over.
 func (m *Merger) compareSuccessor(ctx context.Context, s *switchover) bool {
 	defer close(s.compared)
 	isSameServer := fsm.ServerOf(s.change.From) == fsm.ServerOf(s.change.To)
-	if isSameServer || !m.tables.isEnabled(s.source.Group) { // either is the operator's declaration
+	if isSameServer || !m.tables.isEnabled(s.source.Group) { // in both cases the operator has declared them replicas
 		s.succession = fill.OfReplica
 		return true
 	}
@@ -44,7 +44,7 @@ func (m *Merger) compareSuccessor(ctx context.Context, s *switchover) bool {
 	}
 }
 
-// comparison shows the table the buffered requests of a new source.
+// comparison passes the buffered requests of a new source to the table.
 type comparison struct {
 	m         *Merger
 	source    standby.Source
@@ -53,7 +53,8 @@ type comparison struct {
 	deadline  time.Time
 }
 
-// advance compares the requests that have come since its last call. A replica is usually known, or shows in its first request.
+// advance compares the requests that have arrived since its last call. A replica is usually known already, or is
+// recognized by its first request.
 func (c *comparison) advance(ctx context.Context) fill.Succession {
 	verdict := fill.NoEvidence
 	judge := func(t *fill.Table) { verdict = t.JudgeSuccessor(c.successor) }
@@ -97,7 +98,8 @@ func (s *switchover) isAwaitingRound() bool { return isClosed(s.awaitsRound) && 
 
 func (s *switchover) isOfUnrelated() bool { return s.succession == fill.OfUnrelated }
 
-// backfillUnrelated is backfill for a sender that is no replica. Fills and late batches have taken a part of its requests.
+// backfillUnrelated is backfill for a sender that is not a replica. Fills and late batches have already stored a part
+// of its requests.
 func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*standby.Item) (err error) {
 	defer func() { s.unlogged = nil }()
 	if err := m.tables.late.AwaitWrites(ctx); err != nil {
@@ -115,8 +117,8 @@ func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*
 	return nil
 }
 
-// hasBackfilled says whether a live request is the retry of one that such a backfill has taken. The log does not know its
-// id if fills had stored it.
+// hasBackfilled reports whether a live request is a retry of a request that backfillUnrelated has processed. The log
+// does not know the request's ID if fills stored its samples.
 func (m *switchovers) hasBackfilled(rq *decode.Request) bool {
 	m.mu.RLock()
 	s := m.groups[rq.Source.Group]

@@ -39,7 +39,7 @@ func (m *Merger) runSwitchover(ctx context.Context, s *switchover) {
 	}
 }
 
-// buildCutoffs tries until it has the cutoffs. It returns false if they are no longer needed.
+// buildCutoffs builds the cutoffs, retrying until it succeeds. It returns false if they are no longer needed.
 func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 	for isFirst := true; !isClosed(s.replaced); isFirst = false {
 		start := time.Now()
@@ -59,7 +59,7 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 	return false
 }
 
-// readCutoffs takes the cutoffs from the group's table, and from the log as far as no table has them.
+// readCutoffs takes the cutoffs from the group's table, and reads the log for whatever the table does not cover.
 func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoffs, error) {
 	id := s.source.Group
 	options := m.deps.Options()
@@ -106,8 +106,8 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	return b.Cutoffs(), nil
 }
 
-// backfillSource writes the new source's buffered requests into the log, and then admits live requests. It returns false if the log takes
-// nothing of the source because another one is current, or if ctx has ended.
+// backfillSource writes the new source's buffered requests into the log, and then admits live requests. It returns
+// false if the log rejects the requests because another source has become current, or if ctx is done.
 func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 	admitLiveRequests := func() {
 		s.liveAt = m.deps.Now()
@@ -193,13 +193,14 @@ func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 	}
 }
 
-// hasPassedCutoffs says whether the newest sample of a live request has been above all cutoffs. For the margin, this must
-// have been so for each live request.
+// hasPassedCutoffs reports whether a live request has had its newest sample above all cutoffs, and the same was true of
+// every live request during the last margin.
 func (s *switchover) hasPassedCutoffs(now time.Time) bool {
 	return s.passed.Load() && now.Sub(*s.needed.Load()) >= s.margin
 }
 
-// areCutoffsAhead says whether the cutoffs come from a clock that has been set back since. They would drop all samples.
+// areCutoffsAhead reports whether the cutoffs come from a clock that has since been set back. Such cutoffs would drop
+// all samples.
 func (m *Merger) areCutoffsAhead(s *switchover) bool {
 	limit := m.deps.Tracker.BatchTime(s.source.Group).Add(2 * fsm.FutureMax).UnixMilli()
 	return max(s.cutoffs.Newest(), s.state.Boundary) > limit

@@ -17,12 +17,12 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// switchovers has the open switchovers of all groups. The replicated state says which there are.
+// switchovers has the open switchovers of all groups. The replicated state determines which are open.
 type switchovers struct {
 	state State
 	since uint64        // last applied index when this node began to lead
 	begun chan struct{} // signals that takeNew has something
-	// Each has one value for each group that is being backfilled now.
+	// slots and smallSlots are semaphores that limit how many groups are backfilled at the same time.
 	slots, smallSlots chan struct{}
 
 	mu     sync.RWMutex
@@ -38,8 +38,8 @@ type switchover struct {
 	isContinued bool // an earlier leader began this switchover, and may have backfilled some requests
 	found       time.Time
 
-	awaitsRound chan struct{} // closed if more requests must be buffered until the new source can be compared
-	compared    chan struct{} // closed when that is over
+	awaitsRound chan struct{} // closed if more requests must be buffered before the new source can be compared
+	compared    chan struct{} // closed when the comparison is over
 	backfilled  chan struct{} // closed when live requests of the new source are accepted
 	replaced    chan struct{} // closed when the group has switched over again
 	// These are set before backfilled is closed. Until then only the backfill uses them.
@@ -68,7 +68,8 @@ func newSwitchovers(state State) *switchovers {
 	return m
 }
 
-// StartSwitchover says whether a group has an unfinished switchover. It starts one that this leader has not seen before.
+// StartSwitchover reports whether a group has an unfinished switchover. It starts one that this leader has not seen
+// before.
 func (m *Merger) StartSwitchover(id fsm.GroupID) bool { return m.switchovers.findOrStart(id) != nil }
 
 // findOrStart returns the unfinished switchover of a group, or nil if there is none.
@@ -80,7 +81,7 @@ func (m *switchovers) findOrStart(id fsm.GroupID) *switchover {
 	m.mu.RLock()
 	s := m.groups[id]
 	m.mu.RUnlock()
-	if s != nil && s.state.Index >= state.Index { // epochs begin anew if a group is forgotten, indexes do not
+	if s != nil && s.state.Index >= state.Index { // epochs restart if a group is forgotten, indexes do not
 		return s
 	}
 	return m.start(id)
@@ -136,7 +137,7 @@ func (m *switchovers) backfilling(id fsm.GroupID) *switchover {
 	return nil
 }
 
-// Turn is the right of a live request to be written. The zero value is for series that need no current source.
+// Turn is a live request's permission to be written. The zero value is for series that need no current source.
 type Turn struct {
 	epoch      uint64
 	switchover *switchover // the one that made the source current; nil if it has no cutoffs, or no longer
@@ -180,9 +181,10 @@ func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epo
 	}
 }
 
-// recordLiveRequest records the newest sample of a live request, for the end of the cutoffs. It says whether the request must
-// go through them: because they may drop a sample, or because the largest gap is still being measured. That ends after the
-// margin, because some series may have ended, and those with timestamps of their own have no `up`.
+// recordLiveRequest records the newest sample of a live request, which determines when the cutoffs end. It reports
+// whether the request must go through the cutoffs, either because they may drop a sample or because the largest gap is
+// still being measured. The measurement ends after the margin at the latest, because some series may have ended, and
+// series with their own timestamps have no `up`.
 func (s *switchover) recordLiveRequest(c wire.Counts, now time.Time) (needsCutoffs bool) {
 	if c.MaxTime <= s.cutoffs.Highest() {
 		s.needed.Store(&now)

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 )
 
-// run builds the tables that groups ask for, and starts their upkeep, until ctx ends.
+// run builds the tables that groups have requested, and starts their upkeep, until ctx is done.
 func (f *tables) run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -44,7 +44,8 @@ func (f *tables) run(ctx context.Context) {
 	}
 }
 
-// awaitProposals waits until each batch of the groups that was proposed before is applied, or never will be.
+// awaitProposals waits until every batch that was already proposed for the groups is applied, or is certain never to be
+// applied.
 func (f *tables) awaitProposals(ctx context.Context, list []*groupTable) error {
 	isBypassed := func() bool {
 		f.mu.Lock()
@@ -54,11 +55,12 @@ func (f *tables) awaitProposals(ctx context.Context, list []*groupTable) error {
 	for isBypassed() && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	// An entry that changes nothing. The log keeps the order of proposals, so all earlier ones are decided with it.
+	// Commit an entry that changes nothing. The log keeps proposals in order, so all earlier ones are decided once this
+	// one is.
 	return commit.Command(ctx, f.deps.Log, &fsm.ClusterOp{FeatureLevel: f.state.FeatureLevel(), Time: f.deps.Now().UnixMilli()})
 }
 
-// retryBuild asks for tables again, after a pause. A node that is losing its leadership has ended ctx by then.
+// retryBuild requests the tables again after a pause. If the node is losing its leadership, ctx is done by then.
 func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable) {
 	if !sleep(ctx, retryPause) {
 		return
@@ -72,7 +74,7 @@ func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable)
 	signal(f.changed)
 }
 
-// tableBuild is a table on its way, from the part of the log that is kept for switchovers.
+// tableBuild is a table that is being built from the part of the log that is kept for switchovers.
 type tableBuild struct {
 	*rebuild.Builder
 	g           *groupTable
@@ -89,7 +91,7 @@ func (f *tables) beginBuild(g *groupTable) *tableBuild {
 	return b
 }
 
-// builderOf returns the table that this node has kept warm, if that is still good, or else an empty one.
+// builderOf returns the builder that this node kept warm as a follower, if it is still valid, or else a new one.
 func (f *tables) builderOf(id fsm.GroupID, start uint64) *rebuild.Builder {
 	options := f.deps.Options().Decode
 	if b := f.deps.Warm.Builders[id]; b != nil {
@@ -115,7 +117,8 @@ func (f *tables) factsOf(id fsm.GroupID) rebuild.Facts {
 	return facts
 }
 
-// finishBuild waits for a table and installs it. After the group's first one it goes on as its upkeep.
+// finishBuild waits for a table and installs it. If it is the group's first table, finishBuild then runs the group's
+// upkeep.
 func (f *tables) finishBuild(ctx context.Context, b *tableBuild) {
 	g := b.g
 	err := f.deps.Recent.Wait(ctx, b.job)
@@ -133,7 +136,7 @@ func (f *tables) finishBuild(ctx context.Context, b *tableBuild) {
 	}
 }
 
-// install gives a group its table, and says whether that is its first one.
+// install gives a group its table, and reports whether that is its first one.
 func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.lock <- struct{}{} // nobody holds it for long while the group has no table
 	defer g.release()
@@ -149,7 +152,7 @@ func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.clockJumps = b.Clock.Jumps
 	g.builtFrom = b.From
 	g.labels = b.Options.Labels
-	if len(g.postponed) == 0 { // otherwise this leader's last table has known them all, also if their copies have failed
+	if len(g.postponed) == 0 { // otherwise this leader's last table knew them all, even if their copies have failed
 		b.ForgetPostponed(b.marginStart)
 		g.postponed = b.Postponed()
 	}

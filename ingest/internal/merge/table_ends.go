@@ -14,8 +14,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
-// markersFor returns series of remote write 1.0 with a stale marker in the place of each of some samples of a buffered
-// request. They end series that fills have continued, and that the standby would not end.
+// markersFor encodes a stale marker in place of each given sample of a buffered request, as remote write 1.0 series.
+// The markers end series that fills have continued, and that the standby would not end.
 func markersFor(scan *wire.Request, o *decode.Options, samples []fill.Fill) ([]byte, error) {
 	var markers prompb.WriteRequest
 	for _, sample := range samples {

@@ -9,7 +9,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/latebatch"
 )
 
-// This file connects the tables with package latebatch, which writes what they cannot put in order.
+// This file connects the tables with package latebatch, which writes the samples that the tables cannot write in order.
 
 func (f *tables) newLateWriter() *latebatch.Writer {
 	d := f.deps

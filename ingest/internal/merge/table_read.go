@@ -11,15 +11,15 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// The table reads all buffered requests while it holds few samples. With more than heldAhead, it reads only readAhead
-// beyond the current source's clock.
+// The table reads all buffered requests while it holds few samples. Once it holds more than heldAhead, it reads only up
+// to readAhead beyond the current source's clock.
 const (
 	heldAhead = 128 << 10
 	readAhead = 2 * time.Second
 )
 
-// liveReadBytesMax bounds the buffered bytes that the table reads before one live request. Beyond them the request is
-// written with its holes.
+// liveReadBytesMax bounds the buffered bytes that the table reads before one live request. If the limit is reached, the
+// request is written with its holes.
 const liveReadBytesMax = 64 << 20
 
 // readPosition says how far the table has read the buffered requests of a standby.
@@ -42,8 +42,8 @@ func (f *tables) standbysOf(g *groupTable) []string {
 	return g.standbys
 }
 
-// findUnread returns the buffered request that arrived first of those that the table has not read, and may need for
-// samples up to a time. Its item is nil if there is none. The caller holds g.lock.
+// findUnread returns the oldest buffered request that the table has not read and may need for samples up to upTo. Its
+// item is nil if there is none. The caller holds g.lock.
 func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	for _, name := range f.standbysOf(g) {
 		at := g.read[name]
@@ -88,7 +88,7 @@ func (r *unreadRequest) release() {
 	}
 }
 
-// hold shows the table a loaded request. The caller holds g.lock.
+// hold passes a loaded request to the table. The caller holds g.lock.
 func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	for name := range g.read {
 		if isOtherPath(name, next.source) { // this one has the same samples, in other requests
@@ -113,7 +113,7 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	}
 }
 
-// readUpTo shows the table the buffered requests that a live request with samples up to a time may need. The caller
+// readUpTo passes to the table the buffered requests that a live request with samples up to upTo may need. The caller
 // holds g.lock.
 func (f *tables) readUpTo(g *groupTable, upTo int64) {
 	for read := 0; read < liveReadBytesMax; {
@@ -127,11 +127,12 @@ func (f *tables) readUpTo(g *groupTable, upTo int64) {
 	}
 }
 
-// A standby's response waits so long for the table, and for so many earlier requests that must be decoded for it.
+// The response to a standby waits at most scannedWait for the table. scannedAfterMax limits how many earlier requests
+// are decoded in the meantime.
 const scannedWait, scannedAfterMax = 100 * time.Millisecond, 8
 
-// readScanned shows the table a request that has just been buffered, which saves its second scan. If the table is busy or
-// behind, the request is left to readStandbys.
+// readScanned passes a request that has just been buffered to the table, which avoids scanning it a second time. If the
+// table is busy or behind, the request is left to readStandbys.
 func (f *tables) readScanned(ctx context.Context, g *groupTable, id fsm.RequestID) {
 	ctx, cancel := context.WithTimeout(ctx, scannedWait)
 	defer cancel()
@@ -153,7 +154,7 @@ func (f *tables) readScanned(ctx context.Context, g *groupTable, id fsm.RequestI
 	}
 }
 
-// readStandbys shows the table the buffered requests in the background. It decodes each one while the group is not
+// readStandbys passes the buffered requests to the table in the background. It decodes each one while the group is not
 // locked, so that live requests wait only for the table itself.
 func (u *upkeep) readStandbys(ctx context.Context) {
 	var next unreadRequest
@@ -161,7 +162,7 @@ func (u *upkeep) readStandbys(ctx context.Context) {
 		if err := u.acquireTable(ctx, u.g); err != nil {
 			break
 		}
-		// Meanwhile a live request may have read it, or the table may have started over.
+		// In the meantime, a live request may have read this request, or the table may have been reset.
 		if next.item != nil && u.findUnreadNow().item == next.item {
 			u.hold(u.g, &next)
 		}

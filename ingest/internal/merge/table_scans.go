@@ -8,14 +8,14 @@ import (
 )
 
 // offeredScans has the decoded bodies of the standbys' requests that are being buffered. The table reads requests in
-// the order of the buffer, so with several shards it is often another request's goroutine that comes to one first.
-// That goroutine takes the decoded body from here, and need not read and decode it again.
+// the order of the buffer, so with several shards a request is often reached first by another request's goroutine. That
+// goroutine takes the decoded body from here, and need not read and decode it again.
 type offeredScans struct {
 	mu   sync.Mutex
 	byID map[fsm.RequestID]*decode.Request
 }
 
-// offer moves the decoded body out of a request, until withdraw is called. That gives it back unless it was taken.
+// offer moves the decoded body out of a request. withdraw moves it back, unless it was taken in the meantime.
 func (o *offeredScans) offer(rq *decode.Request) (withdraw func()) {
 	id := rq.ID()
 	o.mu.Lock()

@@ -13,18 +13,20 @@ import (
 // ticksToCompare is the number of ticks between two comparisons of the sources.
 const ticksToCompare = 2
 
-// FillStatus is what the leader's table of series says about a group with a standby.
+// FillStatus is the status of the leader's table of series for a group with a standby.
 type FillStatus struct {
 	Group  fsm.GroupID
 	Series int  // number of series in the table
 	IsFull bool // the tables are at Options.FillBytes, so some series of this group are not filled
-	// MissedScrapes counts the scrapes of targets that no source had in time, since the group has a table on this leader.
+	// MissedScrapes counts the scrapes of targets that no source had in time, since this leader opened the group's
+	// table.
 	MissedScrapes uint64
 	LastMissed    time.Time
 	// Lacks lists the sources that have lacked targets for half of the policy's MaxLag, the current source first.
 	Lacks []LackingSource
-	// Differ says that the sources have not looked like replicas for twice MaxLag: each lacks targets of the other, there
-	// are Strangers, or SharesFewSeries is true.
+	// Differ means that the sources have not looked like replicas for 1.5 times MaxLag: each lacks targets of the
+	// other, there are Strangers, or SharesFewSeries is true. Lacking targets count only after half of MaxLag, which
+	// makes twice MaxLag in total.
 	Differ          bool
 	SharesFewSeries bool
 	// Strangers are the standbys that share no target with the current source. All that they send is stored.
@@ -35,14 +37,15 @@ type FillStatus struct {
 	Configurations []fill.Comparison
 	// OwnTargets are the jobs in which the current source and a replica each have one target of their own.
 	OwnTargets []fill.OwnTarget
-	// Withheld describes the standbys' samples that were withheld lately. IsWithholding says that it has been a
-	// noticeable share for minutes.
+	// Withheld describes the standbys' samples that were recently withheld. IsWithholding means that they have been a
+	// noticeable share for several minutes.
 	Withheld      fill.Withheld
 	IsWithholding bool
-	// LacksUp says that the sources seem to scrape, and none has sent the metric `up` for twice MaxLag. Then there are no
-	// scrapes to fill or compare.
+	// LacksUp means that the sources seem to scrape, and none has sent the metric `up` for twice MaxLag. Then there are
+	// no scrapes to fill or compare.
 	LacksUp bool
-	// SlowestJob has the longest scrape interval, SlowestInterval. That is 0 until a target has been scraped three times.
+	// SlowestJob has the longest scrape interval, SlowestInterval. The interval is 0 until a target has been scraped
+	// three times.
 	SlowestJob      string
 	SlowestInterval time.Duration
 	// DisorderedTargets get no fills at the moment, because the sources' counters contradict their timestamps.
@@ -125,15 +128,15 @@ func replicasAmong(list []fill.Comparison) (names []string) {
 	return names
 }
 
-// withheldPeriods is for how many minutes samples are withheld until that is reported.
+// withheldPeriods is for how many minutes samples must be withheld before it is reported.
 const withheldPeriods = 5
 
 // bucketsGrace is how much longer the current source may lack targets if the standby names buckets differently. A
 // switchover then mixes both names for a scrape or two, which is worse than the holes of a short failure.
 const bucketsGrace = 4 * time.Minute
 
-// forSwitchovers returns what the switchover rule needs of the comparisons. A current source does not lack the targets
-// that a standby with an older configuration still has.
+// forSwitchovers returns the parts of the comparisons that the switchover rule needs. The current source does not count
+// as lacking the targets that a standby with an older configuration still has.
 func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison {
 	byStandby := make(map[string]tracker.TargetComparison, len(list))
 	for i := range list {
@@ -151,7 +154,7 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 	return byStandby
 }
 
-// describe adds to a status what the comparisons say. Each standby is described in one way only.
+// describe adds the results of the comparisons to a status. Each standby is described in only one way.
 func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 	current := fsm.ServerOf(u.g.current)
 	now := u.deps.Now()
@@ -195,7 +198,7 @@ func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 	}
 }
 
-// lastedFor keeps the time since which something has been true, and returns for how long that is, or -1.
+// lastedFor records in since when a condition became true, and returns how long it has been true, or -1 if it is false.
 func lastedFor(since *time.Time, is bool, now time.Time) time.Duration {
 	switch {
 	case !is:

@@ -16,7 +16,7 @@ const (
 	upkeepInterval = 500 * time.Millisecond
 	patienceMax    = time.Minute
 	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
-	// still send the samples for which the fills stand.
+	// still send the samples that the fills have replaced.
 	filledLinger = 15 * time.Minute
 )
 
@@ -26,8 +26,8 @@ type clockReading struct {
 	clock int64
 }
 
-// patience is how long the current source may take to send a sample, until the sample counts as missing. It is 10 s by
-// default: twice the time for which Prometheus lets a request fill.
+// patience returns how long the current source may take to send a sample before the sample counts as missing. It is 10
+// s by default: twice the time that Prometheus waits for a request to fill up.
 func (f *tables) patience(id fsm.GroupID) time.Duration {
 	return min(f.deps.Tracker.SilenceTimeout(id)*2/3, patienceMax)
 }
@@ -54,13 +54,13 @@ type upkeep struct {
 	hadUpAt      time.Time // when the group last had the metric `up`, or no use for it
 }
 
-// runUpkeep keeps the table of a group up to date, until ctx ends or the group no longer needs it.
+// runUpkeep keeps the table of a group up to date, until ctx is done or the group no longer needs it.
 func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 	u := upkeep{tables: f, g: g, expiredAt: f.deps.Now(), hadUpAt: f.deps.Now()}
 	ticks := time.NewTicker(upkeepInterval)
 	defer ticks.Stop()
 	for n := 0; ; n++ {
-		// Each step locks the group anew, so that live requests come in between.
+		// Each step locks the group separately, so that live requests can run in between.
 		u.readStandbys(ctx)
 		u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
 		if f.deps.Now().Sub(u.expiredAt) >= fill.ExpireInterval {
@@ -88,7 +88,8 @@ func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 	}
 }
 
-// recordReplicas commits that the group has replicas, once. If that fails, the next tick tries again.
+// recordReplicas records in the replicated state that the group has replicas, unless that is already recorded. If the
+// commit fails, the next tick tries again.
 func (u *upkeep) recordReplicas(ctx context.Context) {
 	if !u.hasReplicas || u.state.FeatureLevel() < fsm.Level9 || u.state.HasHadReplicas(u.g.id) {
 		return
@@ -113,9 +114,9 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 	}
 }
 
-// horizon returns the sample time up to which the current source has sent all that it has. Its shards send at different
-// moments, so that is its clock less the patience, and no later than the clock was that long ago: a source that catches
-// up moves its clock on with the first shard.
+// horizon returns the sample time up to which the current source has sent everything that it has. Its shards send at
+// different moments, so the horizon is the source's clock minus the patience. It is also no later than the clock's
+// value one patience ago, because the clock of a source that is catching up advances with its fastest shard.
 func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 	g := u.g
 	now := u.deps.Now()
@@ -182,7 +183,7 @@ func (u *upkeep) tidy() {
 	g.cache.keepOnlyHeld(g.table)
 	g.budget.creditIfIdle(u.deps.Now())
 	if u.deps.Tracker.Clock(g.id).Jumps != g.clockJumps {
-		g.isBroken.Store(true) // the table has believed other samples
+		g.isBroken.Store(true) // the table has judged sample times by another clock
 	}
 	oldestNeeded := int64(math.MaxInt64)
 	oldestUnread := int64(math.MaxInt64)

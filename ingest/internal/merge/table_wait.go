@@ -10,33 +10,34 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
-// A scrape of another source is of no use after the current source's next one. The table says whether a request should
-// wait for one, and why. This file says how, and for how long.
+// Another source's scrape cannot be filled once the current source's next scrape is in the log. The table decides
+// whether a request should wait for such a scrape, and why. This file decides how it waits, and for how long.
 
 const (
 	// formerWaitMax is how long a switchover waits for the rest of the last scrapes of a source that still sends.
 	// Prometheus repeats a request after 30 s.
 	formerWaitMax = 40 * time.Second
 
-	// A healthy standby sends a scrape up to its batch_send_deadline later. With short intervals, the current source's next
-	// scrape can overtake the one that would close a hole, or show that `up` = 0 is false. So a request that ends a hole
-	// pauses until the standby's scrape is there, for about that deadline at most. pauseSlack is how much longer than
-	// tables.delay that is.
+	// A healthy standby sends a scrape up to batch_send_deadline after it happened. With short intervals, the current
+	// source's next scrape can overtake the standby's scrape that would close a hole, or show that `up` = 0 is false.
+	// So a request that ends a hole pauses until the standby's scrape arrives, at most for about that deadline. The
+	// limit is tables.delay plus pauseSlack.
 	pauseSlack = time.Second
 	pauseStep  = 200 * time.Millisecond
 	// pauseCreditMax is how long the requests of a group may pause in a row.
 	pauseCreditMax = 15 * time.Second
 
-	// A sender that may give up has five seconds for a request, and may send one at a time. So a request pauses for
-	// briefPause at most, and so do all in a row.
+	// A sender that may give up allows five seconds per request, and may send only one request at a time. So briefPause
+	// limits both the pause of one request and the total of consecutive pauses.
 	briefPause = 2 * time.Second
-	// The deadline of a request that has paused is kept for longer than such a sender retries, for so many requests.
+	// The deadline of a request that has paused is kept for deadlineMemory, which is longer than such a sender retries.
+	// At most deadlinesMax deadlines are kept.
 	deadlineMemory = 10 * time.Minute
 	deadlinesMax   = 4096
 )
 
 var (
-	// ErrAwaitsStandby means that a request of the current source must come again, after a standby has caught up.
+	// ErrAwaitsStandby means that a request of the current source must be retried after a standby has caught up.
 	ErrAwaitsStandby = errors.New("the source has missed scrapes, and a standby may still send them; try again")
 	errAwaitsFormer  = errors.New("the source that was current before is still sending its last scrapes; try again")
 )
@@ -66,8 +67,8 @@ func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
 	return nil, nil
 }
 
-// judgeBriefWait is judgeWait for a sender that may give up. Whatever the reason, it only pauses, and only for a source
-// that is sending.
+// judgeBriefWait is judgeWait for a sender that may give up. Whatever the reason, the request only pauses, and only for
+// a source that is sending.
 func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
 	now := f.deps.Now()
 	if !g.mayPause(w, now, briefPause) {
@@ -92,7 +93,8 @@ func (f *tables) awaitedFormer(g *groupTable, now time.Time) string {
 	return ""
 }
 
-// mayPause says whether a request has time left for a pause, and its group has not paused for inARow.
+// mayPause reports whether a request has time left for a pause, and its group's consecutive pauses have not reached
+// inARow.
 func (g *groupTable) mayPause(w *write, now time.Time, inARow time.Duration) bool {
 	if deadline, hasPaused := g.deadlines[w.ID()]; hasPaused && now.Add(pauseStep).After(deadline) {
 		return false
@@ -100,8 +102,8 @@ func (g *groupTable) mayPause(w *write, now time.Time, inARow time.Duration) boo
 	return g.pauses.allows(now, inARow)
 }
 
-// pause pays for one step of a request's pause. The first one sets its deadline, which holds for all its attempts. It
-// returns nil if there is no room for that.
+// pause charges one step of a request's pause to the group's budget. The first step sets the request's deadline, which
+// applies to all its attempts. pause returns nil if there is no room to store the deadline.
 func (g *groupTable) pause(w *write, now time.Time, total time.Duration) *obstacle {
 	if _, hasPaused := g.deadlines[w.ID()]; !hasPaused {
 		maps.DeleteFunc(g.deadlines, func(_ fsm.RequestID, at time.Time) bool { return now.Sub(at) > deadlineMemory })
@@ -114,7 +116,8 @@ func (g *groupTable) pause(w *write, now time.Time, total time.Duration) *obstac
 	return &obstacle{pause: pauseStep}
 }
 
-// catchUpBudget lets the requests of a group wait for a standby for one timeout, and then not for three more.
+// catchUpBudget lets the requests of a group wait for a standby for one timeout, and then forbids waiting for the next
+// three timeouts.
 type catchUpBudget struct{ since time.Time }
 
 func (b *catchUpBudget) allows(now time.Time, timeout time.Duration) bool {
@@ -128,7 +131,7 @@ func (b *catchUpBudget) spend(now time.Time, timeout time.Duration) {
 }
 
 // pauseBudget keeps the requests of a group from pausing for more than about half of the time. Otherwise a standby that
-// always lags a little could hold the current source back without end.
+// always lags a little could hold the current source back indefinitely.
 type pauseBudget struct {
 	spent    time.Duration
 	at       time.Time // when spent was last brought up to date
@@ -141,7 +144,7 @@ func (b *pauseBudget) allows(now time.Time, inARow time.Duration) bool {
 	return b.spentAt(now) < inARow/2
 }
 
-// spend pays for a pause of pauseStep from now on.
+// spend charges a pause of pauseStep that starts now.
 func (b *pauseBudget) spend(now time.Time) {
 	until := now.Add(pauseStep)
 	b.spent = b.spentAt(now) + max(0, min(pauseStep, until.Sub(b.paidUpTo)))

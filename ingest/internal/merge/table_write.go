@@ -17,8 +17,8 @@ const (
 	briefFillTimeMax = time.Second
 )
 
-// propose proposes the batches of a prepared request, unless it meets an obstacle. Before them it commits the samples of
-// standbys that fill holes before the request's samples.
+// propose proposes the batches of a prepared request, unless it meets an obstacle. It first commits the standbys'
+// samples that fill holes before the request's samples.
 func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	if f.state == nil || w.flags&fsm.FlagWithoutSource != 0 || w.Scan.Counts.Samples() == 0 {
 		return nil, f.proposeBatches(ctx, w)
@@ -83,7 +83,7 @@ func (f *tables) isAheadOfScrapes(rq *decode.Request) bool {
 	return f.deps.Tracker.IsAheadOfScrapes(rq.Source.Group, rq.Source.Name, rq.Scan.Counts)
 }
 
-// isFilling says whether a group gets fills now.
+// isFilling reports whether a group gets fills now.
 func (f *tables) isFilling(id fsm.GroupID) bool { return f.isEnabled(id) && !f.state.IsPinned(id) }
 
 // admit takes a request through the table, commits the fills before it, and proposes it.
@@ -102,8 +102,8 @@ func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.B
 	if err := f.write(ctx, g, result.Fills, limit); err != nil {
 		return err
 	}
-	// A copy of postponed samples goes ahead of the request that no longer has them. So the 204 of that request does not
-	// rest on this leader's memory.
+	// A copy of the postponed samples is proposed before the request, which no longer contains them. So the 204
+	// response to the request does not depend on this leader's memory.
 	if len(result.Postponed) > 0 && f.state.FeatureLevel() >= fsm.Level4 {
 		origin := w.origin()
 		origin.Flags = fsm.FlagPostponed

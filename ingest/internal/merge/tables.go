@@ -19,8 +19,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// A group with a standby has a table of its series (package fill), through which all its batches go. This file says
-// which groups have one. The table is always the result of the log and the standby buffer, so it is simply built again
+// A group with a standby has a table of its series (package fill), through which all its batches go. This file decides
+// which groups have one. The table is derived entirely from the log and the standby buffer, so it is simply rebuilt
 // whenever it may be wrong: on a new leader, and after a failed proposal.
 
 // fillState is the part of the replicated state that fills read. A State without these methods gets no fills.
@@ -120,10 +120,10 @@ func newTables(d *Deps) *tables {
 	return f
 }
 
-// isOtherPath says whether two sources are different paths of one server.
+// isOtherPath reports whether two sources are different paths of one server.
 func isOtherPath(a, b string) bool { return a != b && fsm.ServerOf(a) == fsm.ServerOf(b) }
 
-// isEnabled says whether the cluster and the configuration allow fills in a group.
+// isEnabled reports whether the cluster and the configuration allow fills in a group.
 func (f *tables) isEnabled(id fsm.GroupID) bool {
 	return f.state != nil && f.state.FeatureLevel() >= fsm.Level2 && f.deps.Tracker.Policy(id).Fill
 }
@@ -152,8 +152,8 @@ func (f *tables) openForStandbys(buffered []standby.Source) {
 	}
 }
 
-// showToTable lets a table read a standby's first request before openForStandbys has found it, and each one that is scanned
-// already while its scan is there.
+// showToTable adds a standby to its group's table without waiting for openForStandbys to find it. If the request is
+// already scanned, it also lets the table read the request while the scan is available.
 func (f *tables) showToTable(ctx context.Context, rq *decode.Request) {
 	f.mu.Lock()
 	g := f.groups[rq.Source.Group]
@@ -174,7 +174,8 @@ func (f *tables) find(id fsm.GroupID) *groupTable {
 	return f.groups[id]
 }
 
-// openGroup returns the fills of a group, and records that it needs them. The caller holds mu.
+// openGroup returns the groupTable of a group, creating it if necessary, and records that the group needs it. The
+// caller holds mu.
 func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	g := f.groups[id]
 	if g == nil {
@@ -195,8 +196,8 @@ func (f *tables) requestBuild(g *groupTable) {
 	signal(f.changed)
 }
 
-// enter returns the fills of a request's group. If the group needs no table it returns nil, and the caller calls leave
-// when it has proposed the request.
+// enter returns the groupTable of a request's group. If the group needs no table, it returns nil, and the caller must
+// call leave after proposing the request.
 func (f *tables) enter(rq *decode.Request) *groupTable {
 	id := rq.Source.Group
 	mayPrecedeFill := false
@@ -205,7 +206,7 @@ func (f *tables) enter(rq *decode.Request) *groupTable {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if mayPrecedeFill { // also without a standby, or if fills are off by now
+	if mayPrecedeFill { // even without a standby, or if fills have been turned off
 		return f.openGroup(id)
 	}
 	g := f.groups[id]
@@ -235,8 +236,8 @@ func (g *groupTable) acquire(ctx context.Context) error {
 
 func (g *groupTable) release() { <-g.lock }
 
-// tryTable locks a group whose table is right for the log and for the current source, or which is closed. If the table is
-// being built, it locks nothing and returns that obstacle.
+// tryTable locks a group if its table is up to date with the log and the current source, or if the group is closed. If
+// the table is being built, it returns an obstacle and does not hold the lock.
 func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error) {
 	if err := g.acquire(ctx); err != nil {
 		return nil, err
@@ -257,8 +258,8 @@ func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error)
 	return nil, nil
 }
 
-// mayHaveLostBatch says whether the group has switched over while the outcome of a batch was not known. The caller holds
-// g.lock.
+// mayHaveLostBatch reports whether the group has switched over while the outcome of a batch was not known. The caller
+// holds g.lock.
 func (f *tables) mayHaveLostBatch(g *groupTable) bool {
 	last := g.unknownOutcome.Load()
 	if last == nil {
@@ -281,7 +282,7 @@ func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
 	}
 }
 
-// followSwitchover tells the table if another source is current by now.
+// followSwitchover informs the table if the current source has changed.
 func (f *tables) followSwitchover(g *groupTable) {
 	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
 		isSameServer := isOtherPath(current, g.current)
@@ -340,13 +341,13 @@ const (
 	// confirmWait is how long a switchover waits for the outcome of the old source's last batches, in steps of confirmStep.
 	confirmWait = time.Second
 	confirmStep = 5 * time.Millisecond
-	// unknownOutcomeMemory is how long a batch with an unknown outcome may show in a table.
+	// unknownOutcomeMemory is how long a table may still contain samples of a batch with an unknown outcome.
 	unknownOutcomeMemory = 20 * time.Minute
 )
 
-// lendIfEqualToLog calls use with the table of a group that has switched over to an epoch, and with the index from which it
-// has seen the log. It does not if there is no table, or if that may know a sample which the log lacks: a cutoff from it
-// would make a hole.
+// lendIfEqualToLog calls use with the table of a group that has switched over to epoch, and with the index from which
+// the table has seen the log. It does not call use if there is no table, or if the table may contain a sample that is
+// not in the log: a cutoff from that sample would leave a hole.
 func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uint64, use func(t *fill.Table, from uint64)) {
 	g := f.find(id)
 	if g == nil {
@@ -367,8 +368,8 @@ func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uin
 	}
 }
 
-// isTrusted says whether nothing has happened to a table that a new pass over the log would see differently. The caller
-// holds g.lock.
+// isTrusted reports whether a new pass over the log would give the same table: it is not closed, the label options are
+// unchanged, and the group's clock has not jumped since it was built. The caller holds g.lock.
 func (f *tables) isTrusted(g *groupTable) bool {
 	hasSameHashes := slices.Equal(g.labels.Pairs, f.deps.Options().Decode.Labels.Pairs)
 	return !g.isClosed && hasSameHashes && g.clockJumps == f.deps.Tracker.Clock(g.id).Jumps

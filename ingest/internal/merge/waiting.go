@@ -20,20 +20,23 @@ const (
 // Overload describes a group with which the leader does not keep up.
 type Overload struct {
 	Group fsm.GroupID
-	// Waiting is the age of the oldest buffered request that the leader has not processed yet, or 0 if that is young.
+	// Waiting is the age of the oldest buffered request that the leader has not processed yet, or 0 if that request is
+	// recent.
 	Waiting    time.Duration
-	IsBackfill bool // the request is of the current source, and otherwise of a standby
-	// SkipsFills says that the current source has lately been written with its holes, to keep it from falling behind.
+	IsBackfill bool // the request is from the current source, not from a standby
+	// SkipsFills means that the current source's requests have recently been written without fills, to keep the source
+	// from falling behind.
 	SkipsFills bool
 }
 
 // unreadBacklog is the oldest buffered request that a table has not read.
 type unreadBacklog struct {
 	arrived int64     // Unix microseconds
-	since   time.Time // from when on there has been one that is older than waitingGrace; zero: there is none
+	since   time.Time // since when one has been older than waitingGrace; zero if none is
 }
 
-// recordUnread gets math.MaxInt64 if the table has read all requests. The caller holds mu.
+// recordUnread records the arrival time of the oldest unread request, which is math.MaxInt64 if the table has read all
+// requests. The caller holds mu.
 func (u *upkeep) recordUnread(arrived int64) {
 	isOld := arrived != math.MaxInt64 && u.ageAt(arrived) > waitingGrace
 	u.g.unread.arrived = arrived

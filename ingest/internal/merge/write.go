@@ -26,7 +26,7 @@ type write struct {
 	parts        []wire.Part // bodies of the request's batches
 	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
 	deduplicated uint64      // number of samples at or below their cutoffs, or left out for fills
-	unexamined   uint64      // those of them for which nothing shows that they were delivered
+	unexamined   uint64      // deduplicated samples for which there is no evidence of delivery
 	pushed       cutoff.Pushed
 
 	table       *groupTable // through which the batches have gone; nil: none
@@ -55,8 +55,9 @@ type Written struct {
 	Unwritten commit.Unwritten
 }
 
-// Write writes a live request into the log, without what is deduplicated, and behind the fills that it needs. It returns
-// when that is committed, with the request decoded. It returns commit.ErrCurrentChanged if the turn's epoch is over.
+// Write writes a live request into the log, after the fills that it needs and without its deduplicated samples. It
+// returns once the request is committed, and leaves it decoded. It returns commit.ErrCurrentChanged if the turn's epoch
+// is over.
 func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Written, error) {
 	w := &write{Request: rq, epoch: turn.epoch, switchover: turn.switchover}
 	if !turn.hasSource {
@@ -87,7 +88,7 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 	return written, nil
 }
 
-// stored returns the number of a decoded request's samples that are in the log after it.
+// stored returns how many samples of a decoded request are in the log once it is written.
 func (w *write) stored() uint64 { return w.Scan.Counts.Samples() - w.deduplicated }
 
 func (w *write) unwritten() commit.Unwritten {
