@@ -16,9 +16,9 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// Child runs commands in processes of their own, so that neither their memory nor a crash touches the node.
+// Child runs each command in a separate process, so that its memory use or a crash does not affect the node.
 type Child struct {
-	Binary string // of highlander
+	Binary string // the path of the highlander binary
 	Socket string // the node's admin socket, from which a command gets all its settings
 }
 
@@ -31,25 +31,26 @@ func (c Child) Check(v *config.Verify) error {
 	return nil
 }
 
-// Run returns the output of a command once it has exited. The command is killed when ctx ends.
+// Run returns the output of a command once it has exited. The command is killed when ctx is done.
 func (c Child) Run(ctx context.Context, args ...string) ([]byte, error) {
 	command := exec.CommandContext(ctx, c.Binary, append(args, "--unattended", "--output=json", "--admin.socket="+c.Socket)...)
 	command.Args[0] = "highlander"
-	// The node's own variables would act as flags. Those for proxies and for AWS are needed.
+	// The command would read the node's own environment variables as flags, so remove them. It needs the others, such
+	// as the proxy and AWS settings.
 	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, config.EnvName("")) })
 	var output bytes.Buffer
 	command.Stdout = &output
 	var trace crashTrace
 	command.Stderr = &trace
 	command.WaitDelay = time.Second
-	// The command exits when its input ends, and so does not outlive a node that is killed.
+	// The command exits when its stdin is closed, so it does not outlive a node that is killed.
 	if _, err := command.StdinPipe(); err != nil {
 		return nil, err
 	}
 	if err := command.Start(); err != nil {
 		return nil, err
 	}
-	// If memory runs out, Linux is to kill the command and not the node. Other systems have no such file.
+	// Ask Linux to kill the command rather than the node if memory runs out. Other systems do not have this file.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
 	switch err := command.Wait(); {
 	case err == nil:
@@ -62,7 +63,8 @@ func (c Child) Run(ctx context.Context, args ...string) ([]byte, error) {
 	return output.Bytes(), fmt.Errorf("it exited with status %d", command.ProcessState.ExitCode())
 }
 
-// crashTrace takes a command's error output, and keeps only where it has crashed. A panic's message may quote a secret.
+// crashTrace consumes a command's stderr and keeps only the location of a crash, because a panic message
+// may contain a secret.
 type crashTrace struct {
 	line       []byte
 	hasCrashed bool

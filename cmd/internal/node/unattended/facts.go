@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Facts are those of one moment.
+// Facts is the input of the scheduling rules at one point in time.
 type Facts struct {
 	Now          time.Time
 	Started      time.Time // when this node started
@@ -42,20 +42,22 @@ func (f *Facts) queryable() (names []string) {
 // retryAfter is the pause after a run that has failed.
 const retryAfter = 10 * time.Minute
 
-// isWithin says whether a time of the state is less than a duration ago. The clock that wrote it may have been ahead.
+// isWithin reports whether at, a timestamp from the replicated state, is less than d away from now. It may be in the
+// future, because the clock that wrote it may have been ahead.
 func (f *Facts) isWithin(d time.Duration, at int64) bool {
 	return f.Now.Sub(time.UnixMilli(at)).Abs() < d
 }
 
-// storageFacts are the facts about the refills of one destination.
+// storageFacts extends Facts with the refill state of one destination.
 type storageFacts struct {
 	*Facts
 	name string
-	// isDefault is set for the first destination with a query URL. Below feature level 9, the state has the attempts of only
-	// that one.
+	// isDefault is set for the first destination with a query URL. Below feature level 9, the state records attempts
+	// only for that destination.
 	isDefault bool
-	// since is the time from which the gaps of groups concern the destination. It is 0 for the destination that was added
-	// first, so that each gap is attempted somewhere: sources that were behind may have sent it older samples.
+	// since is the time from which gaps of a whole group apply to this destination. It is 0 for the destination that
+	// was added first, so that every gap is attempted at some destination: lagging sources may have sent it samples
+	// from before it was added.
 	since    int64
 	attempts map[uint64]fsm.GapAttempts // by the ID of their gap
 }
@@ -74,7 +76,8 @@ func (f *Facts) storage(name string) *storageFacts {
 	return s
 }
 
-// addedAt returns 0 if it is not known when a destination was added, or if the clock was ahead then.
+// addedAt returns when a destination was added. It returns 0 if that is unknown, or if the time is in the future
+// because a clock was ahead.
 func (f *Facts) addedAt(name string) int64 {
 	if d, _ := f.State.Destination(name); d.Added <= f.Now.UnixMilli() {
 		return d.Added

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// settleTime lets the sources and their standbys bring a gap by themselves.
+	// settleTime is how long the sources and their standbys get to deliver the samples of a gap before it is refilled.
 	settleTime  = 15 * time.Minute
 	gapAgeMax   = 24 * time.Hour
 	attemptsMax = 3
@@ -53,7 +53,7 @@ func (s *storageFacts) lacks(g *api.Gap) bool {
 	return g.To.UnixMilli() > s.since
 }
 
-// hasLevelFor reports whether the state can keep the attempts at a gap.
+// hasLevelFor reports whether the cluster's feature level is high enough to record the refill attempts for g.
 func (s *storageFacts) hasLevelFor(g *api.Gap) bool {
 	if s.isDefault && g.Destination == "" {
 		return s.State.FeatureLevel() >= fsm.Level7
@@ -61,7 +61,8 @@ func (s *storageFacts) hasLevelFor(g *api.Gap) bool {
 	return s.State.FeatureLevel() >= fsm.Level9
 }
 
-// judgeGap returns nil for a gap that the destination's unattended refills are not about.
+// judgeGap returns the state of the automatic refill of g at this destination, and whether a run is due. The state is
+// nil if automatic refills do not apply to g.
 func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
 	past := s.attempts[g.ID]
 	r := &api.GapRefill{Destination: s.name, Attempts: past.Count}
@@ -90,7 +91,8 @@ func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
 	return r, false
 }
 
-// findObstacle returns what a gap waits for, as far as a node can tell without calling a server.
+// findObstacle returns what the refill of g has to wait for, or "". It checks only what a node knows
+// without calling a server.
 func (s *storageFacts) findObstacle(g *api.Gap) api.RefillReason {
 	switch d := s.destination(s.name); {
 	case !s.hasLevelFor(g):
@@ -107,7 +109,7 @@ func (s *storageFacts) findObstacle(g *api.Gap) api.RefillReason {
 
 func groupOf(g *api.Gap) fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Group} }
 
-// failureSeparator stands between the reason and the failure in the state.
+// failureSeparator separates the reason from the failure message in fsm.GapAttempts.Reason.
 const failureSeparator = ": "
 
 func reasonOf(record fsm.GapAttempts) (_ api.RefillReason, failure string) {
@@ -115,19 +117,20 @@ func reasonOf(record fsm.GapAttempts) (_ api.RefillReason, failure string) {
 	return api.RefillReason(reason), failure
 }
 
-// isWaiting says whether a run has ended because it cannot begin yet.
+// isWaiting reports whether reason means that a run exited because the refill cannot start yet.
 func isWaiting(reason api.RefillReason) bool {
 	return reason != "" && reason != api.RefillRunning && !isAttempt(reason)
 }
 
-// isAttempt says whether a run that ends for this reason counts.
+// isAttempt reports whether a run that ends with this reason counts towards attemptsMax.
 func isAttempt(reason api.RefillReason) bool {
 	return slices.Contains([]api.RefillReason{
 		api.RefillClosed, api.RefillFailed, api.RefillNotShown, api.RefillIncomplete, api.RefillOldLabels, api.RefillOutsideWindow,
 	}, reason)
 }
 
-// isRefilled says whether refills have sent to most of what a gap is missing. That of a neighbour reaches only its edge.
+// isRefilled reports whether earlier refills have covered more than half of the time that is missing in g. Any overlap
+// would not be enough, because the refill of a neighbouring gap can reach the edge of g.
 func (s *storageFacts) isRefilled(g *api.Gap) bool {
 	var missing, refilled int64
 	for _, p := range g.Missing {
@@ -140,8 +143,8 @@ func (s *storageFacts) isRefilled(g *api.Gap) bool {
 	return 2*refilled > missing
 }
 
-// begin returns the record of a run that starts. It may send only if MayResume is set: what a finished run or a person
-// has sent may be stored although no query shows it.
+// begin returns the record for a run that is starting. The run may send samples only if MayResume is set, because
+// samples from a finished run or a manual refill may be stored even though no query returns them.
 func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts {
 	if record.Reason == "" {
 		record.MayResume, record.HasSentAll = s.progressOfParent(g)
@@ -153,7 +156,7 @@ func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts
 	return record
 }
 
-// progressOfParent returns what this destination's runs have sent for the group's gap from which it has inherited a gap.
+// progressOfParent returns the refill progress of this destination on the group-wide gap from which g was inherited.
 func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool) {
 	for _, parent := range s.listGaps().Gaps {
 		if record := s.attempts[parent.ID]; g.IsInheritedFrom(&parent) {
@@ -164,7 +167,7 @@ func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool)
 	return mayResume, hasSentAll
 }
 
-// end returns the record of a run that has ended.
+// end returns the record updated with the outcome of a run.
 func (s *storageFacts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
 	if isAttempt(attempt.Reason) {
 		record.Count++

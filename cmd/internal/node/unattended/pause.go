@@ -2,10 +2,11 @@ package unattended
 
 import "time"
 
-// pauseMax is the longest pause after a run that has got no further.
+// pauseMax is the longest pause after a run that made no progress.
 const pauseMax = time.Hour
 
-// pause doubles with each run that has got no further. It is not replicated: a new leader may reach what this one cannot.
+// pause is a backoff that doubles after each run without progress. It is not replicated, because a new leader may be
+// able to reach servers that this one cannot.
 type pause struct {
 	length time.Duration
 	began  time.Time

@@ -29,7 +29,8 @@ func (w *worker) refillGaps(ctx context.Context) error {
 	return nil
 }
 
-// refillIfDue looks at the gap anew, because the runs before it may have taken long.
+// refillIfDue refills a gap if it is due. It reloads the gap first, because the preceding runs may have
+// taken a long time.
 func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 	s := w.storage()
 	gaps := s.listGaps().Gaps
@@ -48,7 +49,8 @@ func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 }
 
 func (w *worker) refill(ctx context.Context, g *api.Gap, past fsm.GapAttempts) error {
-	// A run that may send needs an entry first. So while a gap waits, a run that cannot send finds out whether it still does.
+	// A run that may send samples must be recorded in the replicated state first. To avoid that while a gap is waiting,
+	// first use a run that cannot send to check whether the gap still has to wait.
 	if reason, _ := reasonOf(past); isWaiting(reason) {
 		attempt, err := w.runRefill(ctx, g, false)
 		if err != nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// lookPauseMax is the longest pause between two looks at findings that nobody mends.
+// lookPauseMax is the longest pause between two rechecks of findings that stay open.
 const lookPauseMax = 6 * time.Hour
 
-// verify starts the scheduled run if that is due, or else looks at findings again.
+// verify starts the scheduled run if it is due, and otherwise rechecks open findings.
 func (w *worker) verify(ctx context.Context) error {
 	f := w.Facts()
 	if !f.mayVerify(w.destination) || ctx.Err() != nil {
@@ -35,7 +35,8 @@ func (w *worker) verify(ctx context.Context) error {
 	return err
 }
 
-// lookAgain checks one part of the open findings, each in its turn. A replay or a late shard may have mended it.
+// lookAgain rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have
+// delivered the missing samples in the meantime.
 func (w *worker) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error {
 	looks := p.Looks(f.knownPeriod(w.destination))
 	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {
@@ -58,14 +59,15 @@ func (w *worker) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error 
 	return err
 }
 
-// looking is how far the looks at findings have got.
+// looking tracks the progress of rechecking open findings.
 type looking struct {
 	pause
 	turn   int
-	newest int64 // the beginning of the newest finding; a newer one starts the looks anew
+	newest int64 // the start of the newest finding; a newer finding restarts the rechecks
 }
 
-// runVerify leaves it to the command to record its result, as that of a person does.
+// runVerify runs verify for period p. The command records its own result, as in a manual run. If it does not, runVerify
+// records a failure.
 func (w *worker) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []string) error {
 	name, period := w.destination, api.NewPeriod(p)
 	before := f.State.Verification(name).Last

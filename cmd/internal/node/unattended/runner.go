@@ -20,7 +20,7 @@ import (
 
 const (
 	lookEvery = time.Minute
-	// watchEvery is how soon a reload ends a command.
+	// watchEvery is how often the configuration is checked for a reload that cancels the running command.
 	watchEvery = 100 * time.Millisecond
 	// runMax is the deadline of one command.
 	runMax = 4 * time.Hour
@@ -29,9 +29,9 @@ const (
 // Runner starts the work that is due.
 type Runner struct {
 	Facts func() *Facts
-	// Config returns the configuration in force, and costs little.
+	// Config returns the current configuration. It must be cheap to call.
 	Config func() *config.Config
-	// Command runs highlander with some arguments until it exits, and returns its output. Its error has no secret.
+	// Command runs highlander with args until it exits, and returns its output. The error contains no secrets.
 	Command        func(ctx context.Context, args ...string) ([]byte, error)
 	Proofs         proof.Keeper
 	CommitAttempts func(context.Context, *fsm.GapAttempts) error
@@ -40,7 +40,8 @@ type Runner struct {
 	Logger                    *slog.Logger
 }
 
-// RunOnLeader works until ctx is done. Each destination has a worker of its own, so that a slow storage delays no other.
+// RunOnLeader works until ctx is done. Each destination has a worker of its own, so that a slow storage
+// delays no other.
 func (r *Runner) RunOnLeader(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -67,7 +68,7 @@ type worker struct {
 	pace        pace
 }
 
-// pace has the pauses of one leadership under one configuration.
+// pace holds a worker's backoff state. It is reset when the leader or the verify configuration changes.
 type pace struct {
 	section config.Verify
 	gaps    map[uint64]pause
@@ -95,7 +96,8 @@ func (w *worker) runDueWork(ctx context.Context) {
 	}
 }
 
-// run returns how a command has ended. Its error says that the leadership or a reload has ended it, which is no result.
+// run runs a command and returns its outcome. An error means that the command was cancelled by a reload or the loss of
+// leadership, and the outcome must be ignored.
 func (w *worker) run(ctx context.Context, args ...string) (api.Attempt, error) {
 	if w.isReloaded() {
 		return api.Attempt{}, errReloaded

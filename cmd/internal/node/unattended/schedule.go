@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// arrivalTime is how long samples may take from a scrape to the storage, beside batch_send_deadline.
+	// arrivalTime is how long samples may take from a scrape to the storage, in addition to batch_send_deadline.
 	arrivalTime = 2 * time.Minute
-	// findingsShownFor ends the findings of a person's run if no other run follows, below feature level 8.
+	// findingsShownFor is how long the findings of a manual run are shown if no other run follows. It applies only
+	// below feature level 8.
 	findingsShownFor = 48 * time.Hour
 )
 
@@ -24,7 +25,7 @@ func (f *Facts) Every(destination string) time.Duration {
 	return time.Duration(f.Config.Verify.Every)
 }
 
-// mayVerify says whether a scheduled run can start now.
+// mayVerify reports whether a scheduled run can start now.
 func (f *Facts) mayVerify(name string) bool {
 	if f.Every(name) == 0 || f.State.FeatureLevel() < fsm.Level7 {
 		return false
@@ -36,7 +37,7 @@ func (f *Facts) mayVerify(name string) bool {
 	return last.IsFinished() || !f.isWithin(min(f.Every(name), retryAfter)-lookEvery/2, last.Time)
 }
 
-// knownPeriod returns the time whose samples have passed this cluster, and should be in the storage by now.
+// knownPeriod returns the period whose samples passed through this cluster and should be in the storage by now.
 func (f *Facts) knownPeriod(destination string) fsm.Period {
 	_, recordedSince := f.State.Gaps()
 	arrived := f.Now.Add(-arrivalTime - time.Duration(f.destination(destination).DeadlineSeconds)*time.Second)
