@@ -13,7 +13,7 @@ const (
 	groupsMax = 4096
 )
 
-// addCompared records the time for which a run has read every group, whatever it has found there.
+// addCompared records the time for which a run has read every group, with or without findings.
 func (p *Proof) addCompared(r *Run, every time.Duration) {
 	if r.IsNarrowed || len(r.ByGroup) == 0 {
 		return
@@ -59,10 +59,10 @@ func (p *Proof) addSpan(added fsm.ProofSpan) {
 	p.Compared = spans
 }
 
-// provenSpan returns the newest part of the compared time that has neither a finding nor a gap.
+// provenSpan returns the newest part of the compared time that contains neither a finding nor a gap.
 //
-// A person checks the last hour at noon. That part lies beyond SettledTo, and the next nightly run will join it to the
-// weeks before. Until then it must not take their place.
+// Suppose an operator verifies the last hour at noon. That hour lies beyond SettledTo, and the next nightly run will
+// join it to the preceding weeks. Until then, it must not replace those weeks as the verified period.
 func (p *Proof) provenSpan() (proven fsm.ProofSpan) {
 	lacking := periodsOf(p.Unmended)
 	for i := range p.gaps {

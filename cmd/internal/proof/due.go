@@ -7,7 +7,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// reachOf returns how far back the next regular run can go. Without a schedule, that is the packages' timer.
+// reachOf returns how far back the next regular run can check, in milliseconds. Without a schedule, it assumes the
+// timer that ships with the Linux packages.
 func reachOf(every time.Duration) int64 {
 	if every == 0 {
 		return 28 * hour
@@ -15,7 +16,7 @@ func reachOf(every time.Duration) int64 {
 	return max(fsm.VerifyReach, 2*every).Milliseconds()
 }
 
-// advance moves the schedule on, unless the run leaves out some time that a regular one can still check.
+// advance moves the schedule forward past a run, unless that would skip time that a regular run can still check.
 func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 	if p.CheckedTo != 0 && r.Period.From > p.SettledTo && r.Period.To-p.SettledTo < reachOf(every) {
 		return
@@ -28,22 +29,22 @@ func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 	}
 }
 
-// Due returns the period that a scheduled run is to check now, if any. known is the time from the cluster's beginning until
-// the newest samples that should have arrived.
+// Due returns the period that a scheduled run should check now, if any. known is the period from the start of the
+// cluster to the newest samples that should have arrived.
 func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due fsm.Period, isDue bool) {
 	length, oldest := every.Milliseconds(), known.To-reachOf(every)
 	due = fsm.Period{From: p.SettledTo, To: known.To}
 	switch {
 	case p.CheckedTo == 0, p.CheckedTo > now.Add(fsm.FutureMax).UnixMilli():
-		due.From = max(known.To-length, known.From) // what the servers have from before the cluster is not its loss
+		due.From = max(known.To-length, known.From) // the cluster cannot have lost older samples
 		return due, due.To-due.From >= minute
-	case p.IsRefilled: // below feature level 8, only a run from before the findings mends the proof
+	case p.IsRefilled: // below feature level 8, only a run that starts before the findings resolves them
 		due.From = min(p.Findings.From, p.CheckedTo)
 		if p.Proven.To < due.From && due.From-p.Proven.To <= 2*length {
 			due.From = p.Proven.To
 		}
 	case p.AwaitedTo > max(p.CheckedTo, oldest) && p.Last.Result != fsm.VerifyFailed:
-		// While the destination is behind, a longer period would only show more samples on their way.
+		// While the destination is behind, a longer period would only show more samples in transit.
 		due.To = min(due.To, p.AwaitedTo+999) // a command takes whole seconds
 	case known.To-p.CheckedTo < length-minute/2:
 		return due, false
@@ -52,10 +53,11 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 	return due, due.From < due.To
 }
 
-// lookMax bounds the period of one more look at findings.
+// lookMax is the longest period that one recheck of findings covers.
 const lookMax = 2 * hour
 
-// Looks returns the runs that would check the open findings again, the newest first. Servers keep little more than a week.
+// Looks returns the runs that would recheck the open findings, newest first. It omits time beyond fsm.VerifyReach,
+// because servers retain little more than a week of data.
 func (p *Proof) Looks(known fsm.Period) (looks []fsm.ProofFinding) {
 	kept := fsm.Period{From: known.To - fsm.VerifyReach.Milliseconds(), To: known.To}
 	for _, f := range slices.Backward(p.Open()) {

@@ -15,14 +15,15 @@ const (
 	selectorBytesMax = 1 << 10 // of one finding
 )
 
-// Open returns the findings that are a problem, the oldest first.
+// Open returns the findings that still need an operator's attention, oldest first.
 func (p *Proof) Open() []fsm.ProofFinding {
 	return slices.DeleteFunc(slices.Clone(p.Unmended), func(f fsm.ProofFinding) bool {
 		return f.IsAcknowledged || len(periods{f.Period}.without(p.dismissedGaps(f.Group)...)) == 0
 	})
 }
 
-// dismissedGaps returns what a group may lack because of gaps that an operator has acknowledged or skipped.
+// dismissedGaps returns the periods in which a group may be missing samples because of gaps that an operator has
+// acknowledged or skipped.
 func (p *Proof) dismissedGaps(group uint64) (lacking periods) {
 	for i := range p.gaps {
 		g := &p.gaps[i]
@@ -55,7 +56,7 @@ func periodsOf(findings []fsm.ProofFinding) (all periods) {
 	return all
 }
 
-// appendParts appends a copy of a finding for each of some periods.
+// appendParts appends one copy of f to list for each period in parts.
 func appendParts(list []fsm.ProofFinding, f fsm.ProofFinding, parts periods) []fsm.ProofFinding {
 	for _, f.Period = range parts {
 		list = append(list, f)
@@ -63,7 +64,7 @@ func appendParts(list []fsm.ProofFinding, f fsm.ProofFinding, parts periods) []f
 	return list
 }
 
-// covers says whether a run with one selection checks all that a run with another one does.
+// covers reports whether the selection run includes everything that the selection other checks.
 func covers(run, other fsm.ProofSelection) bool {
 	switch {
 	case run.LacksServers && !other.LacksServers, run.IsSample && !other.IsSample, !isSubset(run.Ignore, other.Ignore):
@@ -74,7 +75,7 @@ func covers(run, other fsm.ProofSelection) bool {
 	return len(other.Match) > 0 && isSubset(other.Match, run.Match)
 }
 
-// Flags returns those of a run of verify that checks all that a run with a selection has.
+// Flags returns the flags for a verify run that checks everything in s.
 func Flags(s fsm.ProofSelection) (flags []string) {
 	if len(s.Match) == 0 && !s.IsSample {
 		s.Match = []string{everySeries}
@@ -99,8 +100,8 @@ func (p *Proof) mend(r *Run) (hasMended bool) {
 	return hasMended
 }
 
-// mendedPartsOf returns where the run would have seen a finding, and has seen nothing. It cannot have seen time that no
-// server has any more, nor anything of a server that it did not read.
+// mendedPartsOf returns the parts of f that the run has resolved: it would have detected f there, and found nothing. A
+// run cannot resolve time that no server retains any more, or anything if it did not read all servers.
 func (r *Run) mendedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
 	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyMends {
@@ -135,8 +136,8 @@ func (p *Proof) addFindings(r *Run) {
 	}
 }
 
-// addFinding adds a finding for some periods. It leaves out what was acknowledged before, unless that was merged with the time
-// around it.
+// addFinding adds f for each period in found. It omits time that is already acknowledged, unless the acknowledged
+// finding was merged with the time around it.
 func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 	var acknowledged periods
 	for _, known := range p.Unmended {
@@ -146,14 +147,15 @@ func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 	}
 	for _, whole := range found {
 		parts := periods{whole}
-		// Another run may check other series, which lack a scrape more. A loss that goes on is a new problem.
+		// Another run may check other series that miss one more scrape, so allow a margin. A loss that continues beyond
+		// the margin is a new problem.
 		if len(parts.without(acknowledged.widened()...)) > 0 {
 			p.Unmended = appendParts(p.Unmended, f, parts.without(acknowledged...))
 		}
 	}
 }
 
-// mergeFindings joins findings that are alike and touch each other. Beyond the bound it joins the nearest too.
+// mergeFindings merges similar findings that touch each other. Above findingsMax, it also merges the nearest ones.
 func (p *Proof) mergeFindings() {
 	var merged []fsm.ProofFinding
 	slices.SortStableFunc(p.Unmended, func(a, b fsm.ProofFinding) int { return cmp.Compare(a.From, b.From) })
@@ -171,7 +173,8 @@ func (p *Proof) mergeFindings() {
 	p.Unmended = merged
 }
 
-// cheapestPair returns the two findings that lose least by a merge. An acknowledged one is never paired with an open one.
+// cheapestPair returns the indexes of the two findings whose merge loses the least precision, and the cost of that
+// merge. It never pairs an acknowledged finding with an open one.
 func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) {
 	const unlike = math.MaxInt64 / 2
 	least = math.MaxInt64
@@ -194,7 +197,7 @@ func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) 
 
 func isSameGroup(a, b fsm.ProofFinding) bool { return a.Group|exactBit == b.Group|exactBit }
 
-// merge returns a finding that only a run which would see both can mend.
+// merge combines two findings into one, which can only be resolved by a run that would detect both.
 func merge(a, b fsm.ProofFinding) fsm.ProofFinding {
 	a.Period = periods{a.Period, b.Period}.enclosure()
 	if isSameGroup(a, b) {

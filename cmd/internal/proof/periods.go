@@ -12,7 +12,7 @@ import (
 const (
 	minute = 60_000
 	hour   = 60 * minute
-	// margin is how far beyond a finding or a gap the series that were not checked may be lacking.
+	// margin is how far beyond a finding or a gap unchecked series may be missing samples.
 	margin = minute
 )
 
@@ -31,7 +31,7 @@ func (ps periods) widened() (wide periods) {
 	return wide
 }
 
-// enclosure is zero if there are no periods.
+// enclosure returns the shortest period that contains all of ps, or the zero period if ps is empty.
 func (ps periods) enclosure() (all fsm.Period) {
 	for i, p := range ps {
 		if i == 0 {
@@ -46,5 +46,5 @@ func since(t int64) fsm.Period { return fsm.Period{From: t, To: math.MaxInt64} }
 
 func contains(outer, inner fsm.Period) bool { return outer.From <= inner.From && inner.To <= outer.To }
 
-// distance is negative if the periods overlap.
+// distance returns the time between two periods. It is negative if they overlap.
 func distance(a, b fsm.Period) int64 { return max(a.From, b.From) - min(a.To, b.To) }

@@ -10,14 +10,14 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Proof is that of one destination, with the gaps that concern it.
+// Proof is the verification state of one destination, together with the gaps that affect it.
 type Proof struct {
 	fsm.Proof
 	gaps  []fsm.GapRecord
 	level uint64 // the cluster's feature level
 }
 
-// Load returns a copy of what the state has.
+// Load returns a copy of a destination's proof from the replicated state.
 func Load(state *fsm.FSM, destination string) *Proof {
 	p := &Proof{Proof: state.Proof(destination), level: state.FeatureLevel()}
 	if p.Last.Result != "" { // the status asks often, also where verify has never run
@@ -39,7 +39,7 @@ func (p *Proof) readGaps(state *fsm.FSM) {
 	})
 }
 
-// inherit takes over what the rules of feature level 7 have left.
+// inherit converts a record that was written at feature level 7.
 func (p *Proof) inherit() {
 	p.SettledTo = p.CheckedTo
 	if p.Last.Result == fsm.VerifyWaiting && !p.Last.IsNarrowed {
@@ -53,7 +53,7 @@ func (p *Proof) inherit() {
 	}
 }
 
-// Summary has the proven period and the open findings, as they follow from the runs and from today's gaps.
+// Summary returns the verified period and the open findings, computed from the recorded runs and the current gaps.
 func (p *Proof) Summary() fsm.Verification {
 	v, proven := p.Verification, p.provenSpan()
 	v.Proven = proven.Period
@@ -63,15 +63,15 @@ func (p *Proof) Summary() fsm.Verification {
 	return v
 }
 
-// Keeper changes proofs, on the leader.
+// Keeper updates proofs on the leader.
 type Keeper struct {
 	State *fsm.FSM
-	// These write to the log, and return the error with which the state refuses the entry.
+	// Commit and CommitRun write an entry to the log. They return an error if the state refuses the entry.
 	Commit    func(context.Context, *fsm.Proof) error
 	CommitRun func(context.Context, *fsm.VerifyRun) error // at feature level 7
 }
 
-// Record keeps the result of a run. every is the time between the destination's scheduled runs, or 0.
+// Record stores the result of a run. every is the time between the destination's scheduled runs, or 0.
 func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error {
 	switch level := k.State.FeatureLevel(); {
 	case level >= fsm.Level8:
@@ -82,7 +82,8 @@ func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error
 	return nil
 }
 
-// Acknowledge ends the problem of a destination's open findings, and returns them.
+// Acknowledge marks a destination's open findings as acknowledged, so that they no longer raise a
+// problem, and returns them.
 func (k Keeper) Acknowledge(ctx context.Context, destination string) (open []fsm.ProofFinding, err error) {
 	err = k.change(ctx, destination, func(p *Proof) bool {
 		open = p.Open()
@@ -94,7 +95,8 @@ func (k Keeper) Acknowledge(ctx context.Context, destination string) (open []fsm
 	return open, err
 }
 
-// change begins anew if another change has come between its read and its entry.
+// change applies edit to a destination's proof and commits it. It retries if another change was committed between the
+// read and the write.
 func (k Keeper) change(ctx context.Context, destination string, edit func(*Proof) (isChanged bool)) (err error) {
 	const attempts = 10
 	for range attempts {

@@ -10,14 +10,15 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Run is what verify or refill tells the leader. Below feature level 8, only its VerifyRun counts.
+// Run is the result that verify or refill reports to the leader. Below feature level 8, only VerifyRun is used.
 type Run struct {
 	fsm.VerifyRun
 	Selection fsm.ProofSelection `json:"selection,omitzero"`
 	ByGroup   []Group            `json:"by_group,omitempty"`
 	LeavesOut bool               `json:"leaves_out,omitempty"` // some series count as left out of a gap on purpose
-	Failure   string             `json:"failure,omitempty"`    // in our own words
-	// OnlyMends is for the last comparison of a refill, which may be of one group, and of history from before the storage.
+	Failure   string             `json:"failure,omitempty"`    // written by highlander, not quoted from a response
+	// OnlyMends means that the run can only resolve findings. It is set for the final comparison of a refill, which may
+	// cover a single group, or history from before the storage was in use.
 	OnlyMends bool `json:"only_mends,omitempty"`
 }
 
@@ -30,7 +31,8 @@ type Group struct {
 	Waiting  []fsm.Period `json:"waiting,omitempty"` // holes whose samples may be in the backlog
 	Unsent   []fsm.Period `json:"unsent,omitempty"`  // holes beyond what the sources had sent
 	IsSample bool         `json:"sample,omitempty"`
-	// Delay is the most by which timestamps are older than their scrapes. From SettledTo on, more of those are to come.
+	// Delay is the maximum lag of timestamps behind their scrapes. More of these delayed samples are still expected
+	// from SettledTo on.
 	Delay     int64 `json:"delay,omitempty"`
 	SettledTo int64 `json:"settled_to"`
 }
@@ -41,7 +43,8 @@ type Request struct {
 	Servers, Match, Ignore        []string
 }
 
-// NewRun returns a run that has seen nothing yet. It is nil for a request about another storage than the destination's.
+// NewRun returns an empty run. It returns nil if the request names a storage other than the one
+// configured for the destination.
 func NewRun(asked Request, configured *config.Verify) *Run {
 	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, asked.Destination) == asked.Destination
 	if isConfigured && (asked.QueryURL != configured.QueryURL || asked.Tenant != configured.Tenant) {
@@ -56,7 +59,7 @@ func NewRun(asked Request, configured *config.Verify) *Run {
 	}}
 }
 
-// everySeries is the selector with which verify checks all series of a large site too.
+// everySeries is a selector that makes verify check all series, even at a large site.
 const everySeries = `{__name__!=""}`
 
 func selectsAll(selector string) bool {
@@ -69,11 +72,11 @@ func isSubset(some, all []string) bool {
 
 func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | exactBit }
 
-// sourcesKeep is for how long a server that cannot send keeps trying.
+// sourcesKeep is how long a server keeps retrying samples that it cannot send.
 const sourcesKeep = 2 * hour
 
-// awaitSources decides about the holes beyond what the sources have sent. A server that is cut off at 01:50 delivers those
-// minutes after the nightly run, so they are no finding. After two hours they are one.
+// awaitSources classifies the holes that are newer than what the sources have sent. A server that is cut off at 01:50
+// delivers those minutes after the nightly run, so they count as waiting. After two hours they become a finding.
 func (g *Group) awaitSources(now int64) {
 	awaited := since(now - sourcesKeep)
 	g.Findings = append(periods(g.Unsent).without(awaited), g.Findings...)
@@ -83,8 +86,8 @@ func (g *Group) awaitSources(now int64) {
 // scrapedBlur is how much the edges of Group.Scraped may differ between two runs over the same scrapes.
 const scrapedBlur = 10_000
 
-// withoutBreaks removes from findings the times within them at which no server was scraping. A report joins findings across
-// such a break, and no later run could resolve that part.
+// withoutBreaks removes from findings the times within them at which no server was scraping. A report joins findings
+// across such a break, and no later run could resolve that part.
 func (g *Group) withoutBreaks(findings []fsm.Period) (parts periods) {
 	breaks := periods{periods(g.Scraped).enclosure()}.without(g.Scraped...)
 	for _, f := range findings {
@@ -100,7 +103,7 @@ func (g *Group) withoutBreaks(findings []fsm.Period) (parts periods) {
 	return parts
 }
 
-// judgedTo returns up to when the run has come to a verdict.
+// judgedTo returns the time up to which the run's result is final, which is before any samples that are still awaited.
 func (r *Run) judgedTo() int64 {
 	to := r.Period.To
 	for _, g := range r.ByGroup {
@@ -111,7 +114,8 @@ func (r *Run) judgedTo() int64 {
 	return max(to, r.Period.From)
 }
 
-// result may differ from that of the report, by awaitSources.
+// result returns the result of the run. It may differ from the report's result, because awaitSources
+// reclassifies holes.
 func (r *Run) result() string {
 	result := r.Result
 	for _, g := range r.ByGroup {
