@@ -27,22 +27,23 @@ type candidate struct {
 // candidatesMax is the number of candidates of one series whose samples are read.
 const candidatesMax = 3
 
-// searchArea says where the candidates of a series are looked for. There are two, because asking for a metric by its name
-// alone would bring all its series, of every site.
+// searchArea defines where to look for the candidates of a series. There are two areas, because a query by metric name
+// alone would return all series of the metric, from every site.
 type searchArea struct {
 	// keptOf returns the labels that a candidate shares with the series.
 	keptOf         func(*compare.Series) labels.Labels
 	isSameInstance bool
 }
 
-// If the instance has stayed, any other label may have changed but the bound of a bucket. The buckets of a histogram
-// often have equal values, and one that is spelled anew says nothing about the labels of the others.
+// onSameInstance finds candidates with the same instance. Any other label may differ, except the bucket
+// bound: the buckets of a histogram often have equal values, and a respelled bound says nothing about the
+// labels of the other buckets.
 var onSameInstance = searchArea{isSameInstance: true, keptOf: func(s *compare.Series) labels.Labels {
 	return s.Labels.MatchLabels(true, model.MetricNameLabel, model.InstanceLabel, model.BucketLabel, model.QuantileLabel)
 }}
 
-// One reload may shorten the instance and add an external label. What has stayed then are the labels that the series
-// has in the server's database, as far as today's rules leave them alone.
+// onOtherInstance finds candidates with another instance. A single reload may shorten the instance and add an external
+// label. The labels that stay the same are then those in the server's database that the current rules do not change.
 var onOtherInstance = searchArea{keptOf: func(s *compare.Series) labels.Labels {
 	kept := labels.NewBuilder(s.Labels).Del(model.InstanceLabel)
 	s.Labels.Range(func(l labels.Label) {
@@ -53,7 +54,7 @@ var onOtherInstance = searchArea{keptOf: func(s *compare.Series) labels.Labels {
 	return kept.Labels()
 }}
 
-// findCandidates returns, for absences of one job, the best candidate of each change of labels.
+// findCandidates returns the best candidate for each absence and label change. The absences must belong to one job.
 func (s *search) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
 	candidates, err := s.listCandidates(ctx, absences, onSameInstance)
 	if err != nil {
@@ -78,8 +79,8 @@ func (s *search) findCandidates(ctx context.Context, absences []*compare.Absence
 	return best, nil
 }
 
-// listCandidates asks for the stored series that have a part of the absent ones' labels. It keeps those that differ
-// least, and leaves out what the server sends today, such as the other CPUs of a host.
+// listCandidates queries the stored series that share some labels with the absent series, and keeps those that differ
+// least. It omits series that the server currently sends, such as those for the other CPUs of a host.
 func (s *search) listCandidates(ctx context.Context, absences []*compare.Absence, in searchArea) ([]*candidate, error) {
 	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true}
 	byMetric := map[string][]int{}
@@ -110,7 +111,7 @@ func (s *search) listCandidates(ctx context.Context, absences []*compare.Absence
 	return slices.Concat(kept...), errors.Join(err, readErr)
 }
 
-// listSent returns, by server, the hashes of the labels that matching series get today.
+// listSent returns, for each server, the label hashes that the matching series get under the current rules.
 func (s *search) listSent(ctx context.Context, p compare.Period, matchers []*labels.Matcher) ([]map[uint64]bool, error) {
 	sent := make([]map[uint64]bool, len(s.facts.Common))
 	for i := range sent {
@@ -132,8 +133,8 @@ func withCandidate(kept []*candidate, a *compare.Absence, stored compare.Series)
 	return kept[:min(len(kept), candidatesMax)]
 }
 
-// withFewOfEachChange keeps the candidates of the first few absences for each change and period. A job with a thousand
-// metrics needs no more to show a new external label.
+// withFewOfEachChange keeps only the candidates of the first few absences for each change and period. That is enough to
+// detect a new external label, even in a job with a thousand metrics.
 func withFewOfEachChange(candidates []*candidate) (kept []*candidate) {
 	byChange := map[string][]*compare.Absence{}
 	for _, c := range candidates {
@@ -171,8 +172,8 @@ func (s *search) compareCandidates(ctx context.Context, candidates []*candidate,
 			pairs = append(pairs, compare.Series{Labels: c.stored}, compare.Series{Labels: c.absence.Series.Labels})
 		}
 	}
-	// A copy that reaches the storage by another path has the same values too. Within a long gap, only another time shows
-	// that it is stored beside the series.
+	// A copy that reaches the storage by another path also has the same values. Inside a long gap, only a query for
+	// another time can show that the copy is stored alongside the series.
 	stored, err = s.reader.QueryStored(ctx, fetch.Query{Period: s.facts.StoredIn, IsNarrow: true}, pairs)
 	samples = compare.ByLabels(stored)
 	for _, c := range candidates {

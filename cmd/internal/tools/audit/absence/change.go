@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// change says how the labels that a series had earlier differ from today's. It is sorted by label.
+// change describes how the earlier labels of a series differ from its current ones. It is sorted by label name.
 type change []labelChange
 
 type labelChange struct {
@@ -23,8 +23,8 @@ type changeKind int
 
 const (
 	hadValue     changeKind = iota // the same in all series, as an external label is
-	wasUntouched                   // the value in the server's database, which a rule of today changes
-	wasRewritten                   // some other value, from a rule that is gone
+	wasUntouched                   // the value in the server's database, which a current rule changes
+	wasRewritten                   // some other value, from a rule that has been removed
 )
 
 // changeBetween returns the change that would explain a stored series as the earlier form of a server's.
@@ -92,7 +92,7 @@ func (c change) lacked() (names []string) {
 	return names
 }
 
-// touches says whether the change is of one of these labels.
+// touches reports whether the change affects a label in set.
 func (c change) touches(set labels.Labels) bool {
 	return slices.ContainsFunc(c, func(l labelChange) bool { return set.Has(l.name) })
 }

@@ -1,6 +1,6 @@
-// Package absence gives the verdict on a series that the storage lacks. A server shows only today's configuration, so such
-// a series need not be missing. The package sees servers and storage only through a Reader. ../DECISIONS.md lists the
-// verdicts.
+// Package absence decides why a series is absent from the storage. A server shows only its current configuration, so an
+// absent series may have been filtered or relabelled at the time rather than lost. The package accesses the servers and
+// the storage only through a Reader. ../DECISIONS.md lists the verdicts.
 //
 //	judge.go         one comparison, with the verdict on each absence
 //	search.go        whether absent series are stored under other labels
@@ -11,7 +11,7 @@
 //	survey.go        reads one record per absence around such a gap
 //	survey_edges.go  whether a series is stored at the edges of the gap
 //	survey_sides.go  finds the minutes before and after the gap in which the group is stored
-//	side.go          what the storage lacks in those minutes
+//	side.go          those minutes (a "side"), and what is missing from the storage in them
 //	record.go        the records
 //	rules.go         turns records into verdicts, and reads nothing
 //	spelling.go      buckets that the storage has in another spelling

@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// filters looks for the signs of a filter that is gone, for the absences of one view.
+// filters checks the absences of one view for evidence of a filter that has since been removed.
 type filters struct {
 	reader   Reader
 	facts    *Facts
@@ -16,8 +16,8 @@ type filters struct {
 	sendsUp  func(job string) bool
 }
 
-// findNeverStored returns the absences that a filter may explain: the storage has never had the series, although it has
-// their group from a time at which the servers had them.
+// findNeverStored returns the absences that a filter may explain. Their series were never stored, although their group
+// is stored for a time at which the servers had these series.
 func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {
 	absences, err := f.withoutStoredBefore(ctx, absences, from)
 	if err != nil {
@@ -48,8 +48,8 @@ func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absen
 	return never, nil
 }
 
-// withoutStoredBefore returns the absences of series that the storage does not have before them, as far back as the
-// servers reach. The view shows the time since from.
+// withoutStoredBefore removes the absences whose series has an earlier stored sample, searching as far back as the
+// servers have data. from is the start of the view.
 func (f *filters) withoutStoredBefore(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {
 	absences = slices.DeleteFunc(absences, func(a *compare.Absence) bool { return a.IsStoredBefore })
 	for _, step := range compare.StepsAway(from, min(from, f.facts.Oldest)) {
@@ -62,11 +62,11 @@ func (f *filters) withoutStoredBefore(ctx context.Context, absences []*compare.A
 	return absences, nil
 }
 
-// filterSigns is what the storage has of the job of a series that it has never had.
+// filterSigns is the evidence for a filter, taken from what is stored of the job of a series that was never stored.
 type filterSigns struct {
 	isFiltered  bool
-	lacksMetric bool // at some time it has the job without this metric
-	// withMetric are the nearest moments beyond the view at which it has other series of the metric.
+	lacksMetric bool // at some time the job is stored without this metric
+	// withMetric holds the nearest moments outside the view at which other series of the metric are stored.
 	withMetric []compare.Period
 }
 
@@ -85,7 +85,8 @@ func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs 
 	if !signs.lacksMetric {
 		return signs, nil
 	}
-	// A job loses a metric for an hour, and a pod starts meanwhile. Its series is as missing as those of the older pods.
+	// Suppose a job loses a metric for an hour, and a pod starts during that hour. The new pod's series is missing,
+	// like those of the older pods, and not filtered.
 	wasStored, err := f.jobs.wasStoredBefore(ctx, a)
 	signs.isFiltered = !wasStored
 	return signs, err
@@ -93,15 +94,15 @@ func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs 
 
 func (f *filters) edgeBlur() int64 { return raggedEdge(f.interval) }
 
-// momentLength is long enough for a scrape of each target. Moments begin at multiples of it, so that the absences of a
-// job share their queries.
+// momentLength returns the length of a moment: a period long enough for one scrape of each target. Moments start at
+// multiples of this length, so that the absences of a job share their queries.
 func (f *filters) momentLength() int64 { return (f.interval/minute + 1) * minute }
 
 func (f *filters) moment(number int64) compare.Period {
 	return compare.Period{From: number * f.momentLength(), To: (number + 1) * f.momentLength()}
 }
 
-// momentsBefore returns moments at doubling distances, as far back as the servers reach.
+// momentsBefore returns moments at doubling distances before t, as far back as the servers have data.
 func (f *filters) momentsBefore(t int64) (moments []compare.Period) {
 	number := t / f.momentLength()
 	for distance := int64(1); ; distance *= 2 {
@@ -113,7 +114,8 @@ func (f *filters) momentsBefore(t int64) (moments []compare.Period) {
 	}
 }
 
-// momentsAfter returns moments at doubling distances, up to the time at which the group was last seen in the storage.
+// momentsAfter returns moments at doubling distances after t, up to the time at which the group was last
+// seen in the storage.
 func (f *filters) momentsAfter(t int64) (moments []compare.Period) {
 	number := t / f.momentLength()
 	for distance := int64(1); ; distance *= 2 {
@@ -125,7 +127,7 @@ func (f *filters) momentsAfter(t int64) (moments []compare.Period) {
 	}
 }
 
-// lookWithin looks at the job near the beginning, the middle and the end of an absence.
+// lookWithin checks which metrics of the job are stored near the start, the middle and the end of an absence.
 func (f *filters) lookWithin(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	inner := compare.Within(a.Series.Samples, a.Lacking.Widen(-f.edgeBlur()-f.momentLength()))
 	if len(inner) == 0 {
@@ -141,12 +143,13 @@ func (f *filters) lookWithin(ctx context.Context, a *compare.Absence, signs *fil
 	return nil
 }
 
-// lookWithinShort is for an absence of a few minutes, in which no whole moment is safely away from the edges.
+// lookWithinShort is lookWithin for an absence of a few minutes, in which no whole moment is far enough from the edges.
 func (f *filters) lookWithinShort(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	middle := (a.Lacking.From + a.Lacking.To) / 2
 	metrics, err := f.jobs.storedAt(ctx, a, compare.Period{From: middle, To: middle + 1}.Widen(a.Series.Interval()/2))
 	f.weigh(a, metrics, signs)
-	// A pod that starts in the last seconds of a gap lacks a scrape or two, while other pods and jobs are stored again.
+	// A pod that starts in the last seconds of a gap misses a scrape or two, while other pods and jobs
+	// are stored again.
 	if a.Lacking.Length() < 2*f.edgeBlur() && a.IsStoredAfter {
 		signs.isFiltered = false
 		signs.lacksMetric = signs.lacksMetric && !metrics.hasOnlyOtherJobs()
@@ -154,7 +157,7 @@ func (f *filters) lookWithinShort(ctx context.Context, a *compare.Absence, signs
 	return err
 }
 
-// weigh records what it means that these metrics of a job are stored at a time at which a series is not.
+// weigh updates signs, given the job's metrics that are stored at a time when the series of a is not.
 func (f *filters) weigh(a *compare.Absence, metrics metricSet, signs *filterSigns) {
 	if len(metrics) > 0 && !metrics.has(a.Series) {
 		signs.lacksMetric = true
@@ -164,13 +167,13 @@ func (f *filters) weigh(a *compare.Absence, metrics metricSet, signs *filterSign
 	}
 }
 
-// hasWholeMetric says whether the metric of a series is stored, and not by a refill that was interrupted. A refill sends
-// `up` last.
+// hasWholeMetric reports whether the metric of the absent series is stored, other than by an interrupted refill. A
+// refill sends `up` last, so an interrupted one leaves the metric without `up`.
 func (f *filters) hasWholeMetric(a *compare.Absence, metrics metricSet) bool {
 	return metrics.has(a.Series) && (metrics["up"] || !f.sendsUp(a.Series.Job()))
 }
 
-// lookAround looks at the job in moments beyond an absence, until its metric is stored.
+// lookAround checks the job at the given moments outside an absence, until it finds the metric stored.
 func (f *filters) lookAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
 	moments, err := f.fromEdgeOfGap(ctx, a, moments)
 	if err != nil {
@@ -188,7 +191,7 @@ func (f *filters) lookAround(ctx context.Context, a *compare.Absence, moments []
 		if len(metrics) == 0 || signs.lacksMetric {
 			continue
 		}
-		// If the storage begins within this moment, it has the job's other metrics a little later.
+		// If the storage's data starts within this moment, the job's other metrics appear slightly later.
 		if metrics, err = f.jobs.storedAt(ctx, a, moment.Widen(f.edgeBlur())); err != nil || metrics.has(a.Series) {
 			return err
 		}
@@ -200,10 +203,11 @@ func (f *filters) lookAround(ctx context.Context, a *compare.Absence, moments []
 	return nil
 }
 
-// fromEdgeOfGap replaces the first moments, in which nothing of a job is stored, by the nearest one in which something is.
+// fromEdgeOfGap replaces the leading moments in which nothing of the job is stored with the nearest
+// moment in which something is.
 //
-// The storage begins at 10:20, and a filter was widened at 10:23. Looks at 10:18 and 10:26 would miss the filter, which a
-// window that reaches these three minutes does see.
+// Suppose the storage's data starts at 10:20, and a filter was relaxed at 10:23. Checks at 10:18 and 10:26 would miss
+// the filter, although a window that includes those three minutes detects it.
 func (f *filters) fromEdgeOfGap(ctx context.Context, a *compare.Absence, moments []compare.Period) ([]compare.Period, error) {
 	for i, moment := range moments {
 		metrics, err := f.jobs.storedAt(ctx, a, moment)
@@ -222,8 +226,8 @@ func (f *filters) fromEdgeOfGap(ctx context.Context, a *compare.Absence, moments
 	return nil, nil
 }
 
-// findEdge halves the distance between the numbers of two moments, without and with the job. It returns the number of
-// one with the job that is next to one without.
+// findEdge does a binary search between two moment numbers, one without and one with stored samples of the job. It
+// returns the number of a moment with the job that is adjacent to a moment without it.
 func (f *filters) findEdge(ctx context.Context, a *compare.Absence, without, with int64) (int64, error) {
 	for max(with-without, without-with) > 1 {
 		middle := (without + with) / 2
@@ -240,7 +244,7 @@ func (f *filters) findEdge(ctx context.Context, a *compare.Absence, without, wit
 	return with, nil
 }
 
-// lackingAt returns the absences of the series that their server has throughout a moment, and the storage does not.
+// lackingAt returns the absences whose series exists on its server throughout moment, but is not in the storage.
 func (f *filters) lackingAt(ctx context.Context, absences []*compare.Absence, moment compare.Period) ([]*compare.Absence, error) {
 	v, err := f.reader.ReadSparse(ctx, seriesOf(absences), moment.Widen(f.edgeBlur()), 0)
 	if err != nil {

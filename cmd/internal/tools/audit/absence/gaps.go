@@ -11,28 +11,28 @@ import (
 // Gaps is what the cluster knows of a group's gaps at the destination.
 type Gaps struct {
 	Listed []compare.Period // all of them, also those that are closed
-	// Skipped has what an operator has skipped or acknowledged, and has not asked for now.
+	// Skipped holds the periods that an operator has skipped or acknowledged, unless this run asks for them.
 	Skipped []compare.Period
-	// NeedsSide says that the run is about a gap, which gets nothing without a side to look at. Any other run may be moving
-	// history into a storage that has nothing of that time.
+	// NeedsSide is set if the run is about a specific gap. Nothing is then sent for a gap without a side (stored data
+	// next to it). Other runs may be importing history into a storage that has no data for that time.
 	NeedsSide bool
-	// Asked is the period of a refill, and Named the gap that it is about. Each may be zero.
+	// Asked is the requested period of a refill, and Named is the gap that it was started for. Either may be zero.
 	Asked, Named compare.Period
 	IsUnattended bool
 }
 
-// raggedEdge is how far from each other the series of a group may stop and resume at the edges of a gap.
+// raggedEdge returns how far apart the series of a group may stop or resume at the edges of a gap.
 func raggedEdge(interval int64) int64 { return compare.ShardsApart + interval }
 
-// lookLength is how far from a gap its sides end.
+// lookLength returns how far the sides of a gap extend from it.
 func lookLength(interval int64) int64 {
 	return raggedEdge(interval) + max(2*minute, 4*interval) + interval
 }
 
 func delayOf(a *compare.Absence) compare.Delay { return a.Series.Delay }
 
-// decideUnrelated keeps a refill to the period that was asked for. Before it, a series gets only what was scraped within
-// it, and the beginning of a hole that lasts into the named gap.
+// decideUnrelated limits a refill to the requested period. Of the earlier timestamps, it allows only samples that were
+// scraped within the period, and the start of a hole that continues into the named gap.
 func (j *Judge) decideUnrelated(
 	ctx context.Context, absences []*compare.Absence, judged compare.Period, interval int64, out verdicts,
 ) error {
@@ -51,7 +51,7 @@ func (j *Judge) decideUnrelated(
 	return nil
 }
 
-// findLossStarts returns from when to refill the series whose hole lasts into the named gap.
+// findLossStarts returns the time from which to refill each series whose hole continues into the named gap.
 func (j *Judge) findLossStarts(
 	ctx context.Context, absences []*compare.Absence, interval int64,
 ) (map[*compare.Absence]int64, error) {
@@ -95,8 +95,8 @@ func (j *Judge) decideSkipped(absences []*compare.Absence, interval int64, out v
 	}
 }
 
-// decideRespelled marks the buckets that are stored beside their gap only in another spelling. That is no filter, so the
-// verdict holds whatever the operator says about the rules.
+// decideRespelled marks the buckets that are stored next to their gap only with another spelling of the bound. A filter
+// is not the cause, so the verdict applies even if the operator states that the rules are unchanged.
 func (j *Judge) decideRespelled(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
 	buckets := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return !hasBound(a.Series) })
 	for _, gap := range j.gaps.Listed {
@@ -112,8 +112,8 @@ func (j *Judge) decideRespelled(ctx context.Context, absences []*compare.Absence
 	return nil
 }
 
-// decideInGaps gives the verdicts for each gap that absences reach. A delayed series is judged first where its loss should
-// be, and then like any other.
+// decideInGaps adds the verdicts for each gap that the absences overlap. A delayed series is judged first against the
+// gap shifted by its delay, and then like any other series.
 func (j *Judge) decideInGaps(ctx context.Context, absences []*compare.Absence, interval int64, out verdicts) error {
 	for _, alike := range compare.GroupBy(absences, delayOf) {
 		if delay := delayOf(alike[0]); delay.Max > 0 {
@@ -125,8 +125,8 @@ func (j *Judge) decideInGaps(ctx context.Context, absences []*compare.Absence, i
 	return j.decideLosses(ctx, absences, interval, compare.Delay{}, out)
 }
 
-// decideLosses judges absences with one delay. Where two gaps are near each other, a verdict that withholds a series takes
-// precedence over one that sends it.
+// decideLosses judges absences that have the same delay. Where two gaps are near each other, a verdict that withholds a
+// series takes precedence over one that sends it.
 func (j *Judge) decideLosses(
 	ctx context.Context, absences []*compare.Absence, interval int64, delay compare.Delay, out verdicts,
 ) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// metricSet has names of metrics, as the storage has them.
+// metricSet is a set of metric names, as they appear in the storage.
 type metricSet map[string]bool
 
 func (m metricSet) has(series *compare.Series) bool {
@@ -29,7 +29,7 @@ type jobMoment struct {
 	moment compare.Period
 }
 
-// jobIndex says which metrics of a job the storage and the servers have at a time, and remembers the responses.
+// jobIndex looks up and caches which metrics of a job the storage and the servers have at a given time.
 type jobIndex struct {
 	reader       Reader
 	facts        *Facts
@@ -37,8 +37,8 @@ type jobIndex struct {
 	stored, sent map[jobMoment]metricSet
 	groupStored  map[compare.Period]bool
 	beginnings   map[compare.JobMetric]compare.Period // the metric's first stored sample is known to lie in this period
-	// refilled has what this run has sent, which says nothing about the filters of the past. Its metrics have their
-	// names in the storage.
+	// refilled holds the periods that this run has sent, by the metric's name in the storage. They are not evidence
+	// about past filters.
 	refilled map[compare.JobMetric][]compare.Period
 }
 
@@ -50,7 +50,7 @@ func newJobIndex(reader Reader, facts *Facts) *jobIndex {
 	}
 }
 
-// momentsMax bounds the responses that are remembered.
+// momentsMax limits the number of cached responses.
 const momentsMax = 2000
 
 // recordRefill must be called before the fills are sent.
@@ -67,13 +67,13 @@ func (j *jobIndex) recordRefill(fills []compare.Fill) {
 	}
 }
 
-// labelsOfJob returns the labels that all series of an absent one's job have in the storage.
+// labelsOfJob returns the labels shared by all stored series of the job of a.
 func (j *jobIndex) labelsOfJob(a *compare.Absence) labels.Labels {
 	names := slices.Collect(maps.Keys(j.facts.Common[a.Server].Map()))
 	return a.Series.Labels.MatchLabels(true, append(names, model.JobLabel)...)
 }
 
-// storedAt returns the metrics that the storage has of an absent series' job.
+// storedAt returns the metrics of the job of a that are stored at moment.
 func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment compare.Period) (metricSet, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -106,7 +106,7 @@ func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment comp
 	return metrics, nil
 }
 
-// isGroupStored says whether the storage had anything of the group at a time, before this run.
+// isGroupStored reports whether the storage had any series of the group at moment, before this run.
 func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment compare.Period) (bool, error) {
 	isStored, isKnown := j.groupStored[moment]
 	if isKnown || slices.ContainsFunc(j.refilled[compare.JobMetric{Metric: anyOfGroup}], moment.Overlaps) {
@@ -127,7 +127,8 @@ func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment
 	return isStored, nil
 }
 
-// queryMetrics returns the stored metrics of the series that have these labels of a job, and lack some others.
+// queryMetrics returns the stored metrics of the job's series that have the labels in set and none of the
+// labels in without.
 func (j *jobIndex) queryMetrics(
 	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
 ) (metricSet, error) {
@@ -160,11 +161,11 @@ func (j *jobIndex) queryMetrics(
 	return metrics, err
 }
 
-// anyOfGroup stands among the metrics of a job for those of all other jobs. So a job that is lacking as a whole, or rules
-// that aggregate the job away, are judged like a metric that is lacking.
+// anyOfGroup is a placeholder in a job's metricSet for the metrics of all other jobs. With it, a job that is missing
+// entirely, or rules that aggregate away the job label, are judged like a missing metric.
 const anyOfGroup = ""
 
-// hasAny says whether the storage has any series with these labels. It asks for `up` first, which costs little.
+// hasAny reports whether the storage has any series with these labels. It queries `up` first, which is cheap.
 func (j *jobIndex) hasAny(ctx context.Context, set labels.Labels, p compare.Period, without []string) (bool, error) {
 	for _, wanted := range []labels.Labels{withName(set, "up"), set} {
 		found, err := j.reader.Query(ctx, fetch.Query{Form: fetch.Metrics, Period: p, Series: []labels.Labels{wanted}, Without: without})
@@ -182,8 +183,8 @@ func withName(set labels.Labels, metric string) labels.Labels {
 	return labels.NewBuilder(set).Set(model.MetricNameLabel, metric).Labels()
 }
 
-// sentAt returns the metrics of a job that the current server has, whichever that was: those that all servers with the
-// job have.
+// sentAt returns the metrics of a job that all servers with that job have at moment. The current server has these,
+// whichever server it was.
 func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period) (metricSet, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -210,7 +211,7 @@ func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period
 	return common, nil
 }
 
-// wasStoredBefore says whether the storage has any series of an absent one's job and metric before the absence.
+// wasStoredBefore reports whether any series with the job and metric of a is stored before the absence.
 func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (bool, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

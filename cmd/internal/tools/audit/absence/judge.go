@@ -19,9 +19,9 @@ const minute = 60_000
 type Reader interface {
 	// Query returns all stored series that a query selects.
 	Query(ctx context.Context, q fetch.Query) ([]compare.Series, error)
-	// QueryStored returns what the storage has of some series, which may have any value of the labels in unknown.
+	// QueryStored returns the stored samples of the series in list. The labels named in unknown may have any value.
 	QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error)
-	// ReadSparse reads some series from all servers and from the storage. A weightMax of 0 is no bound.
+	// ReadSparse reads the series in list from all servers and from the storage. A weightMax of 0 means no limit.
 	ReadSparse(ctx context.Context, list []compare.Series, p compare.Period, weightMax int) (*compare.View, error)
 	// List visits the matching series that each server sends, without their samples.
 	List(ctx context.Context, p compare.Period, matchers []*labels.Matcher, visit func(server int, s *compare.Series)) error
@@ -31,7 +31,7 @@ type Reader interface {
 	LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error)
 }
 
-// queryLast returns the last sample that the storage has of some series in a period, by the hash of their labels.
+// queryLast returns the last stored sample in p of each series in list, keyed by label hash.
 func queryLast(ctx context.Context, reader Reader, p compare.Period, list []compare.Series) (map[uint64][]compare.Sample, error) {
 	stored, err := reader.QueryStored(ctx, fetch.Query{Form: fetch.Last, Period: p, IsNarrow: true}, list)
 	return compare.ByLabels(stored), err
@@ -39,15 +39,15 @@ func queryLast(ctx context.Context, reader Reader, p compare.Period, list []comp
 
 // Facts are what is known of a group before its first comparison.
 type Facts struct {
-	Common   []labels.Labels // by server, the labels that all its series get on their way
+	Common   []labels.Labels // by server, the labels that are added to all its series before they are stored
 	Oldest   int64           // no server has an older sample
 	StoredIn compare.Period  // a few minutes in which the group is stored, as recent as possible
 	Now      func() time.Time
-	// AreRulesUnchanged is the operator's word that no filter explains an absence.
+	// AreRulesUnchanged is set if the operator has stated that no filter explains an absence.
 	AreRulesUnchanged bool
 }
 
-// Judge gives the verdicts for one group, and remembers what it has read for them. Several calls may run at once.
+// Judge decides the verdicts for one group, and caches what it reads. Several comparisons may run concurrently.
 type Judge struct {
 	reader Reader
 	facts  *Facts
@@ -68,33 +68,34 @@ func NewJudge(reader Reader, facts Facts) *Judge {
 	return j
 }
 
-// SetGaps must not be called while a comparison runs. A side that a gap lacked is looked for again afterwards.
+// SetGaps sets the known gaps. Sides that were not found before are searched for again. It must not be called while a
+// comparison is running.
 func (j *Judge) SetGaps(gaps Gaps) {
 	j.gaps = gaps
 	j.survey.forgetMissingSides()
 }
 
-// GapsWithoutSide returns the gaps for which there was nothing to look at since SetGaps.
+// GapsWithoutSide returns the gaps for which no side was found since the last call of SetGaps.
 func (j *Judge) GapsWithoutSide() []compare.Period { return j.survey.gapsWithoutSide() }
 
-// EarliestLoss returns the earliest beginning of the named gap's loss that comparisons have shown, or 0.
+// EarliestLoss returns the earliest time at which comparisons have shown the loss of the named gap to start, or 0.
 func (j *Judge) EarliestLoss() int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.earliestLoss
 }
 
-// StoredInstead returns an example of a substitute, or an empty text if none was found.
+// StoredInstead returns an example of a substitute, or "" if none was found.
 func (j *Judge) StoredInstead() string {
 	j.search.mu.Lock()
 	defer j.search.mu.Unlock()
 	return j.search.storedInstead
 }
 
-// RecordRefill must be called before fills are sent: they say nothing about the filters of the past.
+// RecordRefill must be called before fills are sent, so that they are not taken as evidence about past filters.
 func (j *Judge) RecordRefill(fills []compare.Fill) { j.jobs.recordRefill(fills) }
 
-// Compare compares a view, and again each time that its absences lead to more substitutes.
+// Compare compares a view, and repeats the comparison as long as its absences lead to new substitutes.
 func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
 	v.WantsPushed = j.facts.AreRulesUnchanged
 	for {
@@ -113,7 +114,8 @@ func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compa
 	}
 }
 
-// Decide returns the result of a view again, with only those fills that are sure to be wanted.
+// Decide applies the verdicts to the result of a view. The returned result contains only the fills that certainly
+// belong in the storage.
 func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site, result compare.Result) (compare.Result, error) {
 	out, relabelled := verdicts{}, j.search.known()
 	var absences []*compare.Absence
@@ -151,7 +153,7 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 	return result, reviseBucketsOfUnread(ctx, j.reader, result.Findings)
 }
 
-// verdicts are those of a view. The first one for a time counts.
+// verdicts holds the verdicts of a view by label hash. If several cover the same time, the first one applies.
 type verdicts map[uint64][]compare.Verdict
 
 // add records a verdict for the part of an absence that lies in the verdict's period.

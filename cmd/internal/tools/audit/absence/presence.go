@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// witnessesMax is the number of series of a job's metric that are asked whether the group is stored.
+// witnessesMax is the number of series per job and metric that are queried as "witnesses" of what is stored.
 const witnessesMax = 5
 
 // presence says when a group is stored within a period, and from which servers.
@@ -18,16 +18,17 @@ type presence struct {
 	times     []compare.Sample // of some stored series, in order
 	current   []int            // the servers whose scrapes those are; all of them if that cannot be told
 	instances []string         // of the series that were asked for
-	scraped   compare.Period   // encloses what the servers have of those
+	scraped   compare.Period   // encloses the servers' samples of those series
 }
 
-// findPresence asks for some of the group's own series. Labels alone would also match other groups.
+// findPresence checks whether the group is stored in p. It queries some of the group's own series, because its common
+// labels alone would also match other groups.
 func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
 	found, err := askWitnesses(ctx, reader, servers, p, fetch.IsUp)
 	if err != nil || len(found.times) > 0 {
 		return found, err
 	}
-	// An allow-list drops `up`, or did so then. The other metrics of a few targets will do.
+	// An allow-list may drop `up`, or may have dropped it at that time. Use the other metrics of a few targets.
 	others := fetch.HasName
 	if len(found.instances) > 0 {
 		others = fetch.OneOf(model.InstanceLabel, found.instances...)
@@ -35,14 +36,14 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 	return askWitnesses(ctx, reader, servers, p, others)
 }
 
-// askWitnesses asks for a few matching series of each metric of each job.
+// askWitnesses queries the storage for a few matching series of each job and metric.
 func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {
 		var witnesses []compare.Series
 		counts := map[compare.JobMetric]int{}
 		err := reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
-			if counts[series.JobMetric()] < witnessesMax && series.Delay.Max == 0 { // a delayed one tells of another time
+			if counts[series.JobMetric()] < witnessesMax && series.Delay.Max == 0 { // a delayed one shows another time
 				counts[series.JobMetric()]++
 				witnesses = append(witnesses, series)
 				found.scraped = found.scraped.Union(compare.SpanOf(series.Samples))
@@ -80,8 +81,8 @@ func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Per
 	return found, nil
 }
 
-// longestRun returns the longest period in which stored samples follow each other without a hole. It keeps to the time that
-// the servers still have: only beside their series does the storage show what a rule has dropped.
+// longestRun returns the longest period of stored samples without a hole. It considers only the time that the servers
+// still retain, because only a comparison with their series shows what a rule has dropped.
 func (p presence) longestRun(interval int64) (longest compare.Period) {
 	times, first := compare.Within(p.times, p.scraped), 0
 	for i := range times {

@@ -6,8 +6,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// loss is a gap as it affects the series with one delay. With a delay of ten minutes, a gap from 10:00 to 10:15 loses the
-// timestamps from 09:50 to 10:05.
+// loss is a gap as it affects the series with one delay. With a delay of ten minutes, a gap from 10:00 to 10:15 loses
+// the timestamps from 09:50 to 10:05.
 type loss struct {
 	gap      compare.Period
 	delay    compare.Delay
@@ -30,8 +30,8 @@ func (l loss) withSides() compare.Period {
 	return l.timestamps().Union(l.gap).Widen(lookLength(l.step))
 }
 
-// withRestart extends the loss to the end of the gap. Prometheus sends no sample whose timestamp is older than the start of
-// its queue, so after a restart at 10:15 the timestamps from 10:05 to 10:15 are lost too.
+// withRestart extends the loss to the end of the gap. Prometheus sends no sample whose timestamp is older than the
+// start of its queue, so after a restart at 10:15 the timestamps from 10:05 to 10:15 are lost too.
 func (l loss) withRestart() compare.Period {
 	return l.timestamps().Union(l.gap).Widen(raggedEdge(l.step))
 }
@@ -40,7 +40,8 @@ func (l loss) hourBefore() compare.Period {
 	return compare.Period{From: l.timestamps().From - compare.DelayMax, To: l.timestamps().From}
 }
 
-// firstScrapes returns the period in which a series resumes: after its loss or, if its server has restarted, after the gap.
+// firstScrapes returns the period in which a series should resume: after its loss or, if its server has restarted,
+// after the gap.
 func (l loss) firstScrapes() compare.Period {
 	return compare.Period{From: l.timestamps().To, To: l.firstScrapesAfterRestart().To}
 }
@@ -49,31 +50,34 @@ func (l loss) firstScrapesAfterRestart() compare.Period {
 	return compare.Period{From: l.gap.To, To: l.gap.To + raggedEdge(l.step) + l.step}
 }
 
-// gapRecord is what is known of a loss as a whole, and of the run that judges it.
+// gapRecord holds what is known about a loss as a whole, and about the run that judges it.
 type gapRecord struct {
 	loss
 	isUnattended bool
 	isDismissed  bool // an operator has skipped or acknowledged the beginning of the gap
 
 	hasSideBefore bool
-	// hasLackEnded is set if some series is missing before the gap and stored after it. Then a shard was stuck or a rule has
-	// changed, and what the earlier side lacks does not show that the filter of the later side applied there too.
+	// hasLackEnded is set if some series is missing before the gap and stored after it. In that case a shard was stuck
+	// or a rule has changed, so series that are missing on the earlier side do not show that the later side's filter
+	// already applied.
 	hasLackEnded bool
 	// mayStillResume is set while the first timestamps after the gap have not been scraped yet.
 	mayStillResume bool
 }
 
-// record is what the storage has of an absent series around one loss.
+// record describes what is stored of an absent series around one loss.
 type record struct {
 	*compare.Absence
 	// isDoubtful is set if the absence reaches the loss or its sides, and the series is not stored at both edges.
 	isDoubtful bool
-	// isJudgedBySides is set if a series of its family is doubtful, and sides then has an entry for each side, in order.
+	// isJudgedBySides is set if a series of the same family is doubtful. In that case, sides has one
+	// entry per side, in time order.
 	isJudgedBySides bool
 	sides           []sideRecord
 
-	// isResumed is set if the series is stored both in the hour before the loss and in the first scrapes after it, and
-	// isBucketResumed if the same bucket of any target of its job is. They are read only for a series that seems filtered.
+	// isResumed is set if the series is stored both in the hour before the loss and in the first scrapes
+	// after it, and isBucketResumed if the same bucket of any target of its job is. They are read only
+	// for a series that seems filtered.
 	isResumed, isBucketResumed bool
 
 	// These two are read only for a series that a restart may have affected, and only if the gap has both sides.
@@ -95,7 +99,7 @@ func (r *record) isStoredOnAllSides() bool {
 	return !slices.ContainsFunc(r.sides, func(s sideRecord) bool { return !s.isStored })
 }
 
-// family has the records of all series of a classic histogram or summary, or those of one series that is part of none.
+// family holds the records of all series of a classic histogram or summary, or the record of a single other series.
 type family []*record
 
 func (f family) has(is func(*record) bool) bool { return slices.ContainsFunc(f, is) }

@@ -15,16 +15,16 @@ type relabelling struct {
 	job       string
 	period    compare.Period
 	change    change
-	isOfGroup bool // it is of a label that all series get today, so it holds for every job
-	// isOfAlert says that the period may be too long: an alert can go on firing on the standby, and so stay absent, long
-	// after the change.
+	isOfGroup bool // it changes a label common to all series, so it applies to every job
+	// isOfAlert is set if the series is an alert, whose period may be too long: the alert can keep firing on the
+	// standby, and so stay absent, long after the change.
 	isOfAlert bool
 }
 
 // relabellings is what the searches for substitutes have found. It only grows.
 type relabellings []relabelling
 
-// with returns the list with one more relabelling, unless it has that already.
+// with returns the list with found appended, unless an entry already covers it.
 func (list relabellings) with(found relabelling) relabellings {
 	for _, r := range list {
 		isAlike := r.job == found.job && r.isOfAlert == found.isOfAlert
@@ -35,13 +35,13 @@ func (list relabellings) with(found relabelling) relabellings {
 	return append(list, found)
 }
 
-// has says whether a change is known for some job in a period.
+// has reports whether change c is known for any job in p.
 func (list relabellings) has(c change, p compare.Period) bool {
 	return slices.ContainsFunc(list, func(r relabelling) bool { return slices.Equal(r.change, c) && r.period.Overlaps(p) })
 }
 
-// encloses says whether an absence is part of a period with other labels. A pod that lived only within a hole of that
-// period has no substitute of its own, and follows its job.
+// encloses reports whether an absence is part of a period that is stored under other labels. A pod that existed only
+// during a hole in that period has no substitute of its own, and is treated like the rest of its job.
 func (list relabellings) encloses(a *compare.Absence) bool {
 	if a.HasSubstitute {
 		return true
@@ -86,7 +86,7 @@ func (s *search) querySubstitutes(ctx context.Context, v *compare.View, known re
 	return all, nil
 }
 
-// queryEarlier returns the substitutes of one change, under today's labels.
+// queryEarlier returns the substitutes for one label change, renamed to the current labels.
 func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p compare.Period) ([]compare.Series, error) {
 	storedToday := compare.ByLabels(v.Stored)
 	absences := map[uint64]*compare.Absence{} // by today's labels
@@ -123,8 +123,8 @@ func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p 
 	return substitutes, nil
 }
 
-// mostAlike returns the samples of the candidate that is most likely an absent series, or nil if none can be. There are
-// several only if a label was rewritten.
+// mostAlike returns the samples of the candidate that is most likely to be the absent series, or nil if none can be.
+// There are several candidates only if a label was rewritten.
 func mostAlike(a *compare.Absence, candidates []compare.Series) (samples []compare.Sample) {
 	var life compare.Period
 	for _, v := range a.Versions {

@@ -6,9 +6,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// The rules for a listed gap. They read nothing, and depend only on the records.
+// This file contains the rules for a listed gap. They do no I/O, and depend only on the records.
 
-// judgeFamily returns a verdict for each record. It is zero where the gap says nothing about an absence.
+// judgeFamily returns one verdict per record. A verdict is zero if the gap says nothing about that absence.
 func (g *gapRecord) judgeFamily(f family) []compare.Verdict {
 	whole := g.summarize(f)
 	verdicts := make([]compare.Verdict, len(f))
@@ -30,8 +30,8 @@ func (g *gapRecord) judge(r *record, bySides compare.Reason, whole *summary) com
 		return compare.Verdict{}
 	}
 
-	// A shard is stuck from 09:55, and the others send until 10:00, where the gap begins. A rule that dropped the same series
-	// from 09:55 until some time within the gap would look the same, so only an operator may send them.
+	// Suppose one shard is stuck from 09:55, and the others send until the gap starts at 10:00. A rule that dropped the
+	// same series from 09:55 until some time within the gap would look the same, so only a manual refill may send them.
 	hasStoppedEarly := g.hasStoppedEarly(r, bySides, whole)
 	if hasStoppedEarly && g.isDismissed {
 		return g.withhold(compare.Skipped, compare.DismissedGap)
@@ -56,11 +56,12 @@ func (g *gapRecord) judge(r *record, bySides compare.Reason, whole *summary) com
 	if !g.isUnattended {
 		return g.send(bySides)
 	}
-	// Both servers come back with empty disks, and perhaps with other rules. Nothing shows what was left out before.
+	// Both servers may have come back with empty disks, and perhaps with different rules. There is then no evidence of
+	// what was filtered before the gap.
 	if !g.hasSideBefore {
 		return g.withhold(compare.Absent, compare.NoSideBefore)
 	}
-	// The sides have only a part of such a histogram, and cannot show which series make it complete.
+	// The sides contain only part of such a histogram, so they cannot show which series would make it complete.
 	if whole.hasOtherBuckets || whole.hasStoppedEarly && g.beginsBeforeEnd(r) {
 		return g.withhold(compare.Absent, compare.PartialHistogram)
 	}
@@ -71,7 +72,8 @@ func (g *gapRecord) send(reason compare.Reason) compare.Verdict {
 	return compare.Verdict{Period: g.withEdges(), Kind: compare.Missing, Reason: reason}
 }
 
-// withhold covers the sides too. If a refill wrote there, the next one would find the series stored beside the gap.
+// withhold returns a verdict that keeps a series from being sent. It also covers the sides: if a refill wrote there,
+// the next refill would find the series stored next to the gap.
 func (g *gapRecord) withhold(kind compare.Kind, reason compare.Reason) compare.Verdict {
 	return compare.Verdict{Period: g.withSides(), Kind: kind, Reason: reason}
 }
@@ -82,7 +84,7 @@ type summary struct {
 
 	hasOtherBuckets    bool // the sides have the histogram with different buckets
 	wouldSendSome      bool // by the sides alone, some of its series would be sent
-	hasStoppedEarly    bool // some of its series have
+	hasStoppedEarly    bool // some of its series stopped early
 	isSkippedByRestart bool // all series that a restart may have affected are stored before the loss and after the gap
 }
 
@@ -138,8 +140,9 @@ func isFilter(reason compare.Reason) bool {
 	return reason == compare.Filtered || reason == compare.PartlyFiltered
 }
 
-// mayBeFiltered is for a side on which a filter lets only some namespaces through. Nothing shows whether a pod that begins
-// within the gap would pass. A pod that ends there is known to pass only if the filter also applied before the gap.
+// mayBeFiltered reports whether r may be dropped by a filter that keeps only some series of its metric on a side, such
+// as those of some namespaces. There is no evidence whether a pod that starts within the gap would pass the filter. A
+// pod that ends within the gap is known to pass only if the filter also applied before the gap.
 func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool {
 	if r.sides[side].isStored || !r.sides[side].isPartlyStored {
 		return false
@@ -148,15 +151,17 @@ func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool
 	return !isKnownToPass
 }
 
-// hasStoppedEarly reports whether a series that seems filtered resumes with the end of the gap. A pod that ends within the
-// gap cannot resume, so the same bucket of the job's other pods counts, if its histogram would otherwise be sent without it.
+// hasStoppedEarly reports whether a series that seems filtered resumes at the end of the gap. A pod that ends within
+// the gap cannot resume. If its histogram would otherwise be sent without this bucket, the same bucket of the job's
+// other pods counts instead.
 func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *summary) bool {
 	return isFilter(bySides) && g.beginsBeforeEnd(r) && (r.isResumed || r.isBucketResumed && whole.wouldSendSome)
 }
 
 func (g *gapRecord) beginsBeforeEnd(r *record) bool { return r.Lacking.From < g.gap.To }
 
-// mayBeSkippedByRestart reports whether a delayed series is in doubt, or lacks timestamps between its loss and the gap's end.
+// mayBeSkippedByRestart reports whether a delayed series is judged by the sides, or is missing timestamps between the
+// end of its loss and the end of the gap.
 func (g *gapRecord) mayBeSkippedByRestart(r *record) bool {
 	afterLoss := compare.Period{From: g.timestamps().To, To: g.gap.To}
 	return g.isDelayed() && (r.isJudgedBySides || r.Lacking.Overlaps(afterLoss))

@@ -17,8 +17,8 @@ import (
 // triesMax is the number of a job's series that the wider searches try.
 const triesMax = 3
 
-// search looks for substitutes: stored series that stand in for absent ones, under other labels. It remembers its results
-// for the whole run, so that each metric of a job is tried once for a period.
+// search looks for substitutes: stored series that stand in for absent ones, under other labels. It remembers its
+// results for the whole run, so that each metric of a job is tried once for a period.
 type search struct {
 	reader Reader
 	facts  *Facts
@@ -70,7 +70,8 @@ func (s *search) run(ctx context.Context, absences []compare.Absence, seen compa
 
 func jobOfAbsence(a *compare.Absence) string { return a.Series.Job() }
 
-// chooseAbsences returns enough absences to cover those of each metric, the longest and most telling first.
+// chooseAbsences returns enough untried absences to cover those of each metric. It prefers long absences and series
+// whose values identify a substitute well.
 func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.Absence) {
 	var untried []*compare.Absence
 	for i := range absences {
@@ -93,10 +94,10 @@ func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.A
 	return chosen
 }
 
-// lookBeyond follows a job's absences out of the view.
+// lookBeyond follows a job's absences outside the view to search for substitutes there.
 //
-// The labels changed at noon, and there was a gap from 9:00 to 10:00. With --since 9:10 --until 9:50 the view has neither
-// today's series nor their substitutes, and the verdict must be the same as for the whole day.
+// Suppose the labels changed at noon, and there was a gap from 9:00 to 10:00. With --since 9:10 --until 9:50, the view
+// contains neither the current series nor their substitutes, but the verdict must be the same as for the whole day.
 func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, seen compare.Period) error {
 	job := absences[0].Series.Job()
 	var before, after []*compare.Absence
@@ -126,7 +127,8 @@ func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, se
 // lookLengthMax is how much of each step beyond a view is read.
 const lookLengthMax = 20 * minute
 
-// follow goes through steps of time until the absences end or show substitutes. It returns how far they have lasted.
+// follow reads the steps in order until the absences end or substitutes are found. It returns the period over which the
+// absences extend.
 func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps []compare.Period) (compare.Period, error) {
 	whole := spanOfAbsences(absences)
 	for _, look := range steps {
@@ -163,7 +165,8 @@ func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps 
 	return whole, nil
 }
 
-// continuationOf returns the part of an absence that lies in an earlier or later view, or nil if no server has any.
+// continuationOf returns the part of an absence that lies in an earlier or later view, or nil if no
+// server has samples there.
 func continuationOf(a *compare.Absence, v *compare.View, isBackward bool) *compare.Absence {
 	next := &compare.Absence{Stored: compare.ByLabels(v.Stored)[a.Series.Labels.Hash()]}
 	stretch := v.Seen
@@ -231,8 +234,8 @@ func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absen
 	return found, nil
 }
 
-// substitutesAmong returns those candidates of one change that are substitutes. One change must explain most of the
-// series for which there is any evidence.
+// substitutesAmong returns the candidates that are substitutes. All candidates must have the same change, which is
+// accepted only if it explains most of the series for which there is evidence.
 func (s *search) substitutesAmong(ctx context.Context, candidates []*candidate) ([]*candidate, error) {
 	count := map[compare.Likeness]int{}
 	for _, c := range candidates {
@@ -258,8 +261,9 @@ func (s *search) substitutesAmong(ctx context.Context, candidates []*candidate) 
 	return substitutes, nil
 }
 
-// isSubstituteWithoutValues is for alerts, and for gauges of a server whose disk was emptied. Sending them twice cannot be
-// undone, so a candidate counts unless something else explains it.
+// isSubstituteWithoutValues reports whether a candidate is a substitute when its values give no evidence, as with
+// alerts, or gauges from a server whose disk was emptied. Sending samples twice cannot be undone, so the candidate is
+// accepted unless something else explains it.
 func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (bool, error) {
 	if s.found.has(c.change, c.absence.Period) {
 		return true, nil
@@ -271,7 +275,7 @@ func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (b
 	if c.change.touches(series.Own) && !c.change.touches(s.facts.Common[c.absence.Server]) {
 		return true, nil
 	}
-	// A job that is still written with these labels is another site's.
+	// If the job is still being written with these labels, it belongs to another site.
 	site := labels.NewBuilder(c.stored)
 	series.Own.Range(func(l labels.Label) {
 		if l.Name != model.JobLabel {

@@ -13,7 +13,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// side is a few minutes before or after a gap in which the group is stored. It remembers what the storage lacks there.
+// side is a period of a few minutes before or after a gap in which the group is stored. It caches what is missing from
+// the storage in that period.
 type side struct {
 	compare.Period
 	reader   Reader
@@ -27,7 +28,7 @@ type side struct {
 	delayed   map[compare.Delay]*side
 }
 
-// at returns a side like this one, at a period of which nothing is known yet.
+// at returns a side with the same settings for period p, with empty caches.
 func (s *side) at(p compare.Period) *side {
 	return &side{
 		Period: p, reader: s.reader, jobs: s.jobs, current: s.current, interval: s.interval,
@@ -36,7 +37,8 @@ func (s *side) at(p compare.Period) *side {
 	}
 }
 
-// withDelay returns the side for series with a delay. It keeps clear of the gap's loss, and has room for two samples.
+// withDelay returns the side to use for series with delay d. It does not overlap the timestamps lost in the gap, and is
+// long enough for two samples.
 func (s *side) withDelay(d compare.Delay, gap compare.Period) *side {
 	if d.Max == 0 {
 		return s
@@ -54,12 +56,12 @@ func (s *side) withDelay(d compare.Delay, gap compare.Period) *side {
 // metricBeside is what a side shows of a job's metric.
 type metricBeside struct {
 	scraped   compare.Period // encloses the current server's samples
-	isStored  bool           // any of its series is
-	lackedFor int64          // the sum of the times for which its other series were scraped
+	isStored  bool           // at least one of its series is stored
+	lackedFor int64          // the total time for which its unstored series were scraped
 }
 
-// isLasting says whether something was scraped for so long that its absence is no accident: for a minute, or throughout
-// a shorter side.
+// isLasting reports whether something that was scraped for length cannot be absent by chance. That takes a minute, or
+// the whole side if the side is shorter.
 func (s *side) isLasting(length int64) bool {
 	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
 }
@@ -74,7 +76,8 @@ func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map
 	return isStored, err
 }
 
-// compareMetrics learns what the side has of the metrics of some absences, and of their jobs where the metrics say nothing.
+// compareMetrics records what the side contains of the absences' metrics. If a metric gives no evidence,
+// it checks the whole job.
 func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) error {
 	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
 	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
@@ -95,8 +98,8 @@ func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) 
 
 func (s *side) metricOf(a *compare.Absence) *metricBeside { return s.metrics[a.Series.JobMetric()] }
 
-// surveyJob is for a metric that appears only within the gap. It is not wanted if its job is dropped, or is behind an
-// allow-list: if the storage lacks most of the job's other metrics.
+// surveyJob records whether most metrics of the job of a are missing from the storage. If so, the job is dropped or
+// behind an allow-list, and a metric that appears only within the gap is not wanted either.
 func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	job := a.Series.Job()
 	if _, isKnown := s.lacksJob[job]; isKnown {
@@ -122,7 +125,8 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 // surveyBatch is the number of series that a survey holds at once.
 const surveyBatch = 5000
 
-// surveyMetrics compares all series of the metrics of one job's absences.
+// surveyMetrics compares servers and storage for all series of the absences' metrics. The absences must
+// belong to one job.
 func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
 	job, found := absences[0].Series.Job(), map[string]*metricBeside{}
 	for _, a := range absences {
@@ -179,7 +183,8 @@ func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ..
 	return nil
 }
 
-// leavesOut says whether the side shows that a surveyed series is not wanted: by itself, with its metric or with its job.
+// leavesOut reports whether the data on this side of the gap shows that the series, its metric or its job is filtered
+// out on purpose. The metric must have been surveyed.
 func (s *side) leavesOut(a *compare.Absence) bool {
 	metric := s.metricOf(a)
 	if metric.isStored {
@@ -188,7 +193,7 @@ func (s *side) leavesOut(a *compare.Absence) bool {
 	return s.isLasting(metric.scraped.Length()) || s.lacksJob[a.Series.Job()]
 }
 
-// filters says whether the side has some series of a surveyed metric, and leaves out others.
+// filters reports whether some series of a surveyed metric are stored on this side, and others are filtered out.
 func (s *side) filters(a *compare.Absence) bool {
 	return s.metricOf(a).isStored && s.isLasting(s.metricOf(a).lackedFor)
 }

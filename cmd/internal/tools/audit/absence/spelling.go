@@ -16,10 +16,11 @@ import (
 // exporter's spelling of their values, and Prometheus 3 writes le="1.0" for le="1".
 var boundLabels = []string{model.BucketLabel, model.QuantileLabel}
 
-// reviseBucketsOfUnread makes a fault of each hole in a stored histogram that no other spelling explains.
+// reviseBucketsOfUnread turns each hole in a stored histogram into a fault, unless another spelling of
+// the bound explains it.
 //
-// A shard of a is stuck and loses some buckets, and then the disk of a is emptied. Those of b are of other scrapes, and
-// cannot complete the histogram. The hole stays, like that of a bucket which is spelled anew.
+// Suppose a shard of server a is stuck and loses some buckets, and then the disk of a is emptied. The buckets on server
+// b come from other scrapes, and cannot complete the histogram. The hole remains, as it does for a respelled bucket.
 func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compare.Finding) error {
 	var buckets []compare.Series
 	var span compare.Period
@@ -47,7 +48,7 @@ func hasBound(s *compare.Series) bool { return slices.ContainsFunc(boundLabels, 
 // spellings has the hashes of stored buckets, by hashInAnySpelling.
 type spellings map[uint64][]uint64
 
-// querySpellings returns what the storage has of the histograms of some buckets, in any of some periods.
+// querySpellings returns the stored buckets, in any of the periods, of the histograms that buckets belong to.
 func querySpellings(
 	ctx context.Context, reader Reader, buckets []compare.Series, periods ...compare.Period,
 ) (spellings, error) {
@@ -80,7 +81,7 @@ func (s spellings) hasOther(bucket *compare.Series) bool {
 	return slices.ContainsFunc(s[hashInAnySpelling(bucket.Labels)], isOther)
 }
 
-// hashInAnySpelling is the same for series that differ only in how their bound is written.
+// hashInAnySpelling returns the same hash for series that differ only in how their bound is written.
 func hashInAnySpelling(set labels.Labels) uint64 { return spellAsPrometheus3(set).Hash() }
 
 func spellAsPrometheus3(set labels.Labels) labels.Labels {

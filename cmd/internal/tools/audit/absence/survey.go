@@ -17,7 +17,8 @@ type survey struct {
 	jobs   *jobIndex
 	gaps   *Gaps
 
-	// mu guards the caches, also those within the sides. It is held while they are filled, so that each is read once.
+	// mu guards the caches, including those in the sides. It is held while a cache is filled, so that the
+	// data is read only once.
 	mu             sync.Mutex
 	sides          map[compare.Period][]*side // by gap, the earlier side first
 	endedLacks     map[compare.Period]bool    // by gap
@@ -52,7 +53,8 @@ func (s *survey) examine(ctx context.Context, l loss, absences []*compare.Absenc
 	return g, families, s.readRestart(ctx, g, families)
 }
 
-// newFamilies returns those with a doubtful series, and with a delay also all others that reach the loss.
+// newFamilies returns the families that contain a doubtful series. For a delayed loss, it also returns all other
+// families that overlap the loss.
 func newFamilies(l loss, absences, doubtful []*compare.Absence) (families []family) {
 	isDoubtful := make(map[*compare.Absence]bool, len(doubtful))
 	for _, a := range doubtful {
@@ -115,8 +117,8 @@ func (s *survey) readSides(ctx context.Context, g *gapRecord, families []family)
 	return s.readFilters(ctx, g, sides, slices.DeleteFunc(records, (*record).isStoredOnAllSides))
 }
 
-// readFilters records what the sides leave out of some series' metrics and jobs. It has to read the servers, so it gets only
-// the series that a side lacks. The caller holds mu.
+// readFilters records what the sides filter out of the records' metrics and jobs. It has to read the servers, so pass
+// only series that are missing on a side. The caller must hold mu.
 func (s *survey) readFilters(ctx context.Context, g *gapRecord, sides []*side, records []*record) (err error) {
 	for i, side := range sides {
 		side = side.withDelay(g.delay, g.gap)

@@ -11,7 +11,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// doubtfulInView returns the absences that reach a loss or its sides, unless the view shows their series at both edges.
+// doubtfulInView returns the absences that overlap a loss or its sides, unless the view shows their series stored at
+// both edges of the loss.
 func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Absence) {
 	reach, looked := l.withEdges(), l.timestamps().Widen(lookLength(l.step))
 	for _, a := range absences {
@@ -22,16 +23,18 @@ func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Ab
 	return doubtful
 }
 
-// isEnclosed reports whether an absence lies in a period, and so do its stored neighbours, give or take a scrape.
+// isEnclosed reports whether an absence lies within p, and the stored samples before and after it do too,
+// give or take one scrape.
 //
-// A rule drops a series from 09:50, and both disks are emptied in a gap from 10:00. The servers then have nothing to send
-// before the gap, although the series is not stored at its edge.
+// The stored samples matter if a rule drops a series from 09:50, and both disks are emptied in a gap that starts at
+// 10:00. The servers then have nothing to send before the gap, although the series is not stored at its edge.
 func isEnclosed(a *compare.Absence, p compare.Period, interval int64) bool {
 	near := compare.SpanOf(compare.Within(a.Stored, p.Widen(interval)))
 	return p.Contains(a.Lacking) && near.Contains(a.Lacking)
 }
 
-// findDoubtful is doubtfulInView, but also queries the edges that the view may not reach, as when a full hour cuts the gap.
+// findDoubtful is like doubtfulInView, but also queries edges that may lie outside the view, as when the
+// gap crosses a full hour.
 func (s *survey) findDoubtful(ctx context.Context, l loss, absences []*compare.Absence) ([]*compare.Absence, error) {
 	doubtful, lost, reach := doubtfulInView(l, absences), l.timestamps(), l.withEdges()
 	isBeyond := func(a *compare.Absence) bool { return !a.Lacking.Overlaps(lost) || !reach.Contains(a.Lacking) }
@@ -51,8 +54,8 @@ func (s *survey) findDoubtful(ctx context.Context, l loss, absences []*compare.A
 	}), nil
 }
 
-// findResumed returns the absences whose series is stored in the hour before a loss and in the first scrapes after it, each
-// with the time of its last sample before the loss.
+// findResumed returns the absences whose series is stored in the hour before a loss and in the first scrapes after it,
+// each with the time of its last sample before the loss.
 func (s *survey) findResumed(ctx context.Context, l loss, absences []*compare.Absence) (map[*compare.Absence]int64, error) {
 	after, err := queryLast(ctx, s.reader, l.firstScrapes(), seriesOf(absences))
 	if err != nil {
@@ -74,8 +77,8 @@ type bucketOfLoss struct {
 	loss   loss
 }
 
-// isBucketResumed is findResumed for the same bucket of any target of the job. It also accepts the spelling of Prometheus 3,
-// in case the server was upgraded within the gap.
+// isBucketResumed is like findResumed, but checks the same bucket of any target of the job. It also accepts the
+// spelling of Prometheus 3, in case the server was upgraded during the gap.
 func (s *survey) isBucketResumed(ctx context.Context, l loss, a *compare.Absence) (bool, error) {
 	b := labels.NewBuilder(s.jobs.labelsOfJob(a))
 	for _, name := range append([]string{model.MetricNameLabel}, boundLabels...) {

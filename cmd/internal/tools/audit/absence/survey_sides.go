@@ -37,8 +37,8 @@ func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64
 	return sides, nil
 }
 
-// findSide returns the stored part of the first look that has one, or nil. It goes on only past looks that other gaps have
-// cut short.
+// findSide returns the stored part of the first period in looks that has one, or nil. It moves on to the next period
+// only if another gap has cut the current one short.
 func (s *survey) findSide(ctx context.Context, looks []compare.Period, interval int64) (*side, error) {
 	for _, look := range looks {
 		found, err := findPresence(ctx, s.reader, len(s.facts.Common), look)
@@ -57,7 +57,8 @@ func (s *survey) findSide(ctx context.Context, looks []compare.Period, interval 
 	return nil, nil
 }
 
-// withoutRaggedEdges returns the part of a period that is well away from all gaps, or all of it if too little is.
+// withoutRaggedEdges returns the part of p that is clear of the ragged edges of all gaps, or all of p if
+// that part is too short.
 func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Period {
 	var ragged []compare.Period
 	for _, gap := range s.gaps.Listed {
@@ -69,8 +70,9 @@ func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Pe
 	return p
 }
 
-// hasLackEnded reports whether a series is missing at the end of the side before a gap, and stored on the side after it. It
-// asks for a few series of each metric, because those of one metric may all end within the gap. The caller holds mu.
+// hasLackEnded reports whether a series is missing at the end of the side before a gap, and stored on the side after
+// it. It queries a few series of each metric, because the series of a single metric may all end within the gap. The
+// caller holds mu.
 func (s *survey) hasLackEnded(ctx context.Context, gap compare.Period) (bool, error) {
 	if hasEnded, isKnown := s.endedLacks[gap]; isKnown {
 		return hasEnded, nil
