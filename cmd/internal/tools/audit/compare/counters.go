@@ -13,8 +13,8 @@ const precision = 1e-11
 
 func isLower(a, b float64) bool { return a < b-precision*math.Abs(b) }
 
-// isCounter says whether a series has the name of a counter, and no server shows that it is a gauge: a reset leaves
-// much less than the value before.
+// isCounter reports whether a series is named like a counter, and no server's samples show it to be a gauge. After a
+// real reset, the value is much lower than before.
 func (x *series) isCounter() bool {
 	if !x.traits.Has(holes.Counter) {
 		return false
@@ -29,7 +29,7 @@ func (x *series) isCounter() bool {
 	return true
 }
 
-// showsFall says whether a server's own samples fall between two times, or at their edges.
+// showsFall reports whether the server's own samples decrease between from and to, or right next to them.
 func (v *version) showsFall(from, to int64) bool {
 	first, _ := search(v.Samples, from)
 	last, _ := search(v.Samples, to)
@@ -41,9 +41,11 @@ func (v *version) showsFall(from, to int64) bool {
 	return false
 }
 
-// withholdFalls is for servers whose clocks differ: a later sample of b can be lower than one of a, which rate() takes
-// for a reset. It withholds each scrape with a sample that would make a counter fall. That gives other samples new
-// neighbours, so it goes on until nothing changes. Each round withholds at least one scrape.
+// withholdFalls withholds every scrape with a sample that would make a counter decrease. If the servers' clocks differ,
+// a later sample of b can be lower than a sample of a, and rate() treats that as a reset.
+//
+// Withholding a scrape gives other samples new neighbours, so this repeats until nothing changes. It terminates because
+// each repeated round has withheld at least one scrape.
 func (c *comparison) withholdFalls() {
 	counters := slices.DeleteFunc(slices.Clone(c.series), func(x *series) bool {
 		return len(x.fills) == 0 || !x.isCounter() || x.hasOwnValues()
@@ -76,7 +78,7 @@ func (c *comparison) withholdFalls() {
 
 func (f fill) isStored() bool { return f.version == nil }
 
-// keepRising appends a sample to those before it. If the counter would fall, it withholds the fills that are to blame.
+// keepRising appends next to kept. If the counter would decrease, it withholds the fills that cause the decrease.
 func (c *comparison) keepRising(kept []fill, next fill) (_ []fill, hasWithheld bool) {
 	for len(kept) > 0 {
 		last := kept[len(kept)-1]
@@ -105,7 +107,7 @@ func (c *comparison) keepRising(kept []fill, next fill) (_ []fill, hasWithheld b
 	return append(kept, next), hasWithheld
 }
 
-// findFalseResets reports where a counter falls in the storage, and in no server.
+// findFalseResets adds a finding wherever a counter decreases in the storage, but on no server.
 func (c *comparison) findFalseResets(x *series) {
 	isCounter := false
 	for i := 1; i < len(x.stored); i++ {
@@ -123,7 +125,7 @@ func (c *comparison) findFalseResets(x *series) {
 	}
 }
 
-// judgeFall says what a fall between two stored samples is. It returns no kind for a reset that is or may be true.
+// judgeFall classifies a decrease between two stored samples. It returns "" if the reset is or may be real.
 func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 	isWatched := false
 	for _, v := range x.versions {
@@ -141,11 +143,12 @@ func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 	if !isOfServer(before) || !isOfServer(now) {
 		return FalseReset
 	}
-	// Where each server scrapes itself, every switchover changes the counter that the series shows.
+	// If each server scrapes itself, the series shows a different counter after every switchover.
 	if x.hasOwnValues() || p != nil && p.target.IsLocal() {
 		return OtherValues
 	}
-	// The same holds if a server was further from the other one's value than any order of their scrapes explains.
+	// The counters are also different if the servers' values are further apart than any order of their
+	// scrapes explains.
 	for _, v := range x.versions {
 		if compareWithCounter(v.Samples, before, 1) == outside || compareWithCounter(v.Samples, now, 1) == outside {
 			return OtherValues
@@ -159,8 +162,8 @@ func (x *series) hasOwnValues() bool {
 	return p != nil && p.hasOwnValues
 }
 
-// countersDiffer says whether two servers have values of one of the target's counters that are more than two scrapes
-// apart. Neither slow scrapes nor ordinary clocks explain that.
+// countersDiffer reports whether two servers' values of any counter of the target are more than two scrapes apart.
+// Neither slow scrapes nor normal clock skew explain such a difference.
 func (c *comparison) countersDiffer(p *plan) bool {
 	for _, x := range slices.Concat(p.series...) {
 		if !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {
@@ -179,7 +182,8 @@ func (c *comparison) countersDiffer(p *plan) bool {
 	return false
 }
 
-// areFarApart tries a few samples of another server against a counter.
+// areFarApart checks a few samples of another server against a counter, and reports whether at least two lie outside
+// its nearby values.
 func areFarApart(counter, other []Sample) bool {
 	const tries, slack = 8, 2
 	other = Within(other, SpanOf(counter))

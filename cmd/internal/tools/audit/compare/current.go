@@ -8,14 +8,16 @@ import (
 
 const (
 	step = 5 * second // of a timeline
-	// silenceMax is how long a server that does not scrape is still taken for the current one. Until a switchover, a
-	// standby's scrapes are stored, and its rules are not.
+	// silenceMax is how long a server that has stopped scraping still counts as the current one. Until a switchover, a
+	// standby's scrapes are stored, but its rule results are not.
 	silenceMax = minute
-	// switchoverBlur is how far, beside one scrape interval, a switchover may be from where the timeline has it.
+	// switchoverBlur is how far, in addition to one scrape interval, a real switchover may be from its
+	// time in the timeline.
 	switchoverBlur = 15 * second
 )
 
-// Timeline has the state of a group in steps of time.
+// Timeline records, for each step of time, which server of a group was current, which servers were scraping, and
+// whether a scrape is stored.
 type Timeline struct {
 	from     int64
 	current  []int
@@ -27,15 +29,15 @@ func (l *Timeline) stepOf(t int64) int {
 	return int(min(max((t-l.from)/step, 0), int64(len(l.current)-1)))
 }
 
-// isInGap says whether the storage has no scrape of any target within an interval of a time.
+// isInGap reports whether the storage has no scrape of any target within an interval of a time.
 func (l *Timeline) isInGap(t, interval int64) bool {
 	return !slices.Contains(l.isStored[l.stepOf(t-interval):l.stepOf(t+interval)+1], true)
 }
 
 func (l *Timeline) timeOf(i int) int64 { return l.from + int64(i)*step }
 
-// newTimeline finds the current server of each step. It goes on from an earlier timeline, if there is one, so that a long gap
-// is refilled from one server.
+// newTimeline finds the current server of each step. It continues from an earlier timeline, if there is one, so that a
+// long gap is refilled from one server.
 func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	steps := int(p.Length()/step) + 1
 	l := &Timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
@@ -52,7 +54,7 @@ func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 			current = next
 		}
 		l.current[i] = s.serverInCharge(l, i, current)
-		// Within a gap there was no switchover, so another server only stands in until the current one is back.
+		// No switchover happens within a gap, so another server only stands in until the current one is back.
 		if l.isStored[i] {
 			current = l.current[i]
 		}
@@ -60,16 +62,18 @@ func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	return l
 }
 
-// keepGapsOf is for a gap across a full hour. A refill has sent the scrapes up to that hour when it reads the next one, and
-// must not take them for the end of the gap.
+// keepGapsOf copies the gaps of the earlier timeline into the overlapping steps. If a gap crosses a full
+// hour, a refill has already sent the scrapes up to that hour when it reads the next hour, and must not
+// mistake them for the end of the gap.
 func (l *Timeline) keepGapsOf(earlier *Timeline, interval int64) {
 	for i := range l.stepOf(l.from+MarginMax) + 1 {
 		l.isStored[i] = l.isStored[i] && !earlier.isInGap(l.timeOf(i), interval)
 	}
 }
 
-// switchAtRestart is for a switchover at step i, at the end of a gap in which the former server has just restarted. The next
-// one supplies the scrapes of that pause, and so stays current: the former one's alerts would lie among its scrapes.
+// switchAtRestart moves a switchover at step i back to the restart of the former server, if that restart falls at the
+// end of a gap. The next server supplies the scrapes missed during the restart, so it has to be current from then on.
+// Otherwise the former server's alerts would be mixed with the next server's scrapes.
 func (l *Timeline) switchAtRestart(i, former, next int, interval int64) {
 	end, blur := l.timeOf(i), switchoverBlur+interval
 	for k := l.stepOf(end - 2*blur); k < i; k++ {
@@ -83,11 +87,11 @@ func (l *Timeline) switchAtRestart(i, former, next int, interval int64) {
 	}
 }
 
-// countVotes marks the steps that have scrapes. It returns the votes for each server in each step, and the number of each
-// server's stored scrapes.
+// countVotes marks the steps that have scrapes. It returns the votes for each server in each step, and the number of
+// each server's stored scrapes.
 //
-// Where a and b have both reached a target, the storage has the scrape of the current one, and that is a vote. A scrape
-// that only b has may be a fill, and does not make b current.
+// If servers a and b have both reached a target, the storage has the scrape of the current server, which counts as a
+// vote for it. A scrape that only b has may be a fill, and does not make b current.
 func (s *Site) countVotes(l *Timeline) (votes [][]int, stored []int) {
 	votes = make([][]int, len(l.current))
 	for i := range votes {
@@ -113,8 +117,9 @@ func (s *Site) countVotes(l *Timeline) (votes [][]int, stored []int) {
 	return votes, stored
 }
 
-// sumNearby adds to each step the votes of so many steps on both sides, so that all targets have a say. One target may be
-// stored from the standby for long, as a self-scrape is after a refill, and must not make that server current.
+// sumNearby adds to each step the votes within reach steps on both sides, so that all targets contribute. A single
+// target may be stored from the standby for a long time, as a self-scrape is after a refill, and must not make the
+// standby current.
 func sumNearby(votes [][]int, reach int) [][]int {
 	sums := make([][]int, len(votes))
 	for i := range votes {
@@ -132,7 +137,7 @@ func sumNearby(votes [][]int, reach int) [][]int {
 func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
-	// Of the unread server only the stored scrapes are known, so it has nothing for a gap.
+	// Only the stored scrapes of the unread server are known, so it has no samples for a gap.
 	hasNothing := current == s.unread && l.isInGap(l.timeOf(i), s.interval)
 	if isRunning(l.scraping[current]) && !hasNothing {
 		return current
@@ -143,7 +148,7 @@ func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	return current
 }
 
-// wasScrapedByOther says whether another server has reached the instance of a target just before and just after t.
+// wasScrapedByOther reports whether another server has reached the instance of a target just before and just after t.
 func (s *Site) wasScrapedByOther(g *target, server int, t int64) bool {
 	for other := range s.servers {
 		if other == server {
@@ -164,7 +169,8 @@ func (s *Site) wasScrapedByOther(g *target, server int, t int64) bool {
 	return false
 }
 
-// betweenGoodScrapes returns the index of the first scrape from a time on, and whether it and the one before are good.
+// betweenGoodScrapes returns the index of the first scrape at or after t, and whether both that scrape and the previous
+// one succeeded.
 func betweenGoodScrapes(scrapes []Sample, t int64) (next int, isBetween bool) {
 	next, _ = search(scrapes, t)
 	if next == 0 || next == len(scrapes) {
@@ -173,7 +179,7 @@ func betweenGoodScrapes(scrapes []Sample, t int64) (next int, isBetween bool) {
 	return next, isGood(scrapes[next-1]) && isGood(scrapes[next])
 }
 
-// winner returns the server with the most votes. A tie changes nothing.
+// winner returns the server with the most votes. On a tie with the current server, it returns current.
 func winner(votes []int, current int) int {
 	if most := slices.Max(votes); most > votes[current] {
 		return slices.Index(votes, most)
@@ -190,7 +196,7 @@ func firstWinner(votes [][]int, otherwise int) int {
 	return otherwise
 }
 
-// Timeline returns what the site of the next period needs of this one.
+// Timeline returns the site's timeline, to be passed as Ups.Earlier for the next period.
 func (s *Site) Timeline() *Timeline { return s.timeline }
 
 // CurrentAt returns the server that was current at a time.
@@ -214,8 +220,8 @@ func (s *Site) Scraped() (periods []Period) {
 	return periods
 }
 
-// isAuthoritative says whether all that a server had at a time belongs in the storage, its alerts and rules too. That
-// holds unless one of its replicas was current then, or may have been.
+// isAuthoritative reports whether everything that a server had at t belongs in the storage, including its alerts and
+// rule results. That is true unless one of its replicas was, or may have been, current at t.
 func (s *Site) isAuthoritative(server int, t int64) bool {
 	isReplica := s.areReplica[server]
 	if current := s.CurrentAt(t); isReplica[current] {
@@ -223,11 +229,11 @@ func (s *Site) isAuthoritative(server int, t int64) bool {
 	}
 	blur := switchoverBlur + s.interval
 	isNearSwitchover := isReplica[s.CurrentAt(t-blur)] || isReplica[s.CurrentAt(t+blur)]
-	// In a gap any one server will do, because no other server's scrapes are stored beside its alerts.
+	// In a gap, any single server can be used, because no other server's scrapes are stored next to its alerts.
 	return !isNearSwitchover || s.timeline.isInGap(t, s.interval)
 }
 
-// hasPause says whether a server has scraped no target at all for an interval within a period, as when it restarts.
+// hasPause reports whether a server has scraped no target at all for an interval within a period, as when it restarts.
 func (l *Timeline) hasPause(server int, p Period, interval int64) bool {
 	silence := int64(0)
 	for _, isScraping := range l.scraping[server][l.stepOf(p.From):l.stepOf(p.To)] {

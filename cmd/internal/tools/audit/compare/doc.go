@@ -1,11 +1,13 @@
-// Package compare says how a storage differs from the servers of a group. It is pure: samples go in, and findings and
-// the samples that mend them come out. `verify` reports the findings, and `refill` sends the samples.
+// Package compare finds the differences between a storage and the servers of a group. It does no I/O: it
+// takes samples, and returns findings and the samples that fix them (fills). `verify` reports the
+// findings, and `refill` sends the fills.
 //
-// Servers scrape at different moments, so it compares holes and not timestamps. Among replicas the current server
-// decides what exists and what it is called, and another one supplies only what the current one failed to get. Nobody
-// tells this package which server was current: a stored sample has the timestamp of the server that it came from.
+// Servers scrape at different moments, so the package compares holes rather than timestamps. Among replicas the current
+// server determines which series exist and how they are labelled, and another server supplies only what the current one
+// failed to get. The package infers which server was current, because a stored sample has the timestamp of the server
+// that it came from.
 //
-// The files, in the order of the work:
+// The files, in processing order:
 //
 //	site.go     the targets and their scrapes, from `up`
 //	current.go  which server was current, and when
@@ -13,7 +15,7 @@
 //	holes.go    what a hole is
 //	scrapes.go  which scrapes of a target the storage should have
 //	missing.go  which samples of a series it should have
-//	counters.go falls that a refill would cause, and those that are stored
+//	counters.go counter decreases that a refill would cause, or that are already stored
 //	fills.go    what becomes of those samples: findings, fills and absences
 //	delay.go    series whose timestamps are older than their scrapes
 //	pushed.go   samples that applications push to the servers
@@ -22,8 +24,8 @@
 //	twice.go    intervals that are stored twice
 //
 // One view cannot show whether an absent series had other labels, or was filtered. The caller finds that out, with the
-// rules in substitute.go, and compares again with its substitutes and verdicts. What a counter, a hole and a replica are
-// is decided in package holes.
+// rules in substitute.go, and compares again with its substitutes and verdicts. Package holes defines what counts as a
+// counter, a hole and a replica.
 //
 // # Invariants
 //

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 )
 
-// judgeFills decides which fills of a series are due, and reports the others.
+// judgeFills decides which fills of a series are to be sent, and adds findings for the others.
 func (c *comparison) judgeFills(x *series) {
 	verdicts := c.view.Verdicts[x.labels.Hash()]
 	for i := range x.fills {
@@ -55,7 +55,7 @@ func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) (Kind, Reaso
 	return Missing, ""
 }
 
-// samplesToSend returns the fills of one server, with the NaNs that are values of its chosen scrapes.
+// samplesToSend returns the fills from one server, plus the NaN values (not stale markers) of its chosen scrapes.
 func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 	for i, f := range x.fills {
 		if f.version == v && c.view.Period.Has(f.T) {
@@ -78,8 +78,8 @@ func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 // ShardsApart is how far the shards of a source may be from each other in sample time, in milliseconds.
 const ShardsApart = 30 * second
 
-// mayBeOnItsWay says whether a sample that the storage lacks may be in a backlog. Each series is sent in order, so no
-// shard is late with a sample whose successor is stored.
+// mayBeOnItsWay reports whether a missing sample may still be in a backlog. Each series is sent in order, so a late
+// shard cannot explain a missing sample if a later one is stored.
 func (c *comparison) mayBeOnItsWay(x *series, f *fill) bool {
 	hasSuccessor := SpanOf(x.stored).To > f.T
 	for _, p := range c.view.Backlog {
@@ -95,11 +95,11 @@ func (c *comparison) mayBeOnItsWay(x *series, f *fill) bool {
 	return false
 }
 
-// isDeduplicated says whether the storage would drop a sample again.
+// isDeduplicated reports whether the storage's deduplication would drop the sample if it were sent again.
 //
-// VictoriaMetrics with -dedup.minScrapeInterval=15s keeps the last sample of each quarter of a minute. cAdvisor sets its
-// own timestamps, and often has two in one. If the setting is not known, the advised one is presumed for such a series,
-// where only a single sample is lacking.
+// VictoriaMetrics with -dedup.minScrapeInterval=15s keeps the last sample of every 15 seconds. cAdvisor sets its own
+// timestamps, and often has two samples in one such interval. If the setting is unknown and only a single sample of
+// such a series is missing, the recommended setting (the scrape interval) is assumed.
 func (c *comparison) isDeduplicated(x *series, f *fill) bool {
 	if c.yieldsToMarker(x, f.T) {
 		return true
@@ -115,8 +115,9 @@ func (c *comparison) isDeduplicated(x *series, f *fill) bool {
 	return shareInterval(f.T, x.stored[next].T, interval)
 }
 
-// yieldsToMarker is for a pod that is scraped at 10:00:05, and gone at 10:00:20. A storage that keeps the last sample of
-// each half minute has only the stale marker then, which is not compared.
+// yieldsToMarker reports whether deduplication drops the sample at t in favour of a stale marker. Suppose a pod is
+// scraped at 10:00:05 and is gone at 10:00:20. A storage that keeps the last sample of every 30 seconds then has only
+// the stale marker, and markers are not compared.
 func (c *comparison) yieldsToMarker(x *series, t int64) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool {
 		i, _ := search(v.NaNs, t)
@@ -124,7 +125,8 @@ func (c *comparison) yieldsToMarker(x *series, t int64) bool {
 	})
 }
 
-// shareInterval accepts both ends of an interval, because the versions of VictoriaMetrics differ in which belongs to it.
+// shareInterval reports whether a and b fall into the same deduplication interval. It accepts both ends of an interval,
+// because VictoriaMetrics versions differ in which end is included.
 func shareInterval(a, b, interval int64) bool {
 	return interval > 0 && (a/interval == b/interval || (a-1)/interval == (b-1)/interval)
 }
@@ -141,7 +143,7 @@ func (c *comparison) presumedDedupInterval(x *series, f *fill, next int) int64 {
 	return (c.intervalAt(v.plan.target, f.T) + second/2) / second * second
 }
 
-// reportAbsences lists the stretches without a stored sample in which a series has fills.
+// reportAbsences adds an Absence for each stretch in which a series has fills and no stored sample.
 func (c *comparison) reportAbsences(x *series) {
 	for fills := x.fills; len(fills) > 0; {
 		first := fills[0]

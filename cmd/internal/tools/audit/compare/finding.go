@@ -2,39 +2,39 @@ package compare
 
 import "slices"
 
-// Kind says in what the storage differs from a server.
+// Kind classifies a difference between the storage and a server.
 type Kind string
 
-// The faults of a storage.
+// The kinds that are faults of the storage.
 const (
 	Missing Kind = "missing" // a server has samples where the storage has a hole
 	Waiting Kind = "waiting" // the same, in a period that is still in a backlog
-	// Absent are series that the storage lacks from their start, although it has their job. Either the rules were
-	// others then, or it has refused them.
+	// Absent means that a series is missing from its very start, although its job is stored. Either the rules were
+	// different at the time, or the storage refused the series.
 	Absent Kind = "absent"
-	// MissingUnderOtherLabels is a hole in or beside a period that is stored under other labels. It is not known which
-	// labels its samples had, so it stays.
+	// MissingUnderOtherLabels is a hole in or next to a period that is stored under other labels. It is not refilled,
+	// because the labels that its samples had are unknown.
 	MissingUnderOtherLabels Kind = "missing_under_other_labels"
 	Twice                   Kind = "twice"       // an interval has samples of two senders
-	FalseReset              Kind = "false_reset" // a counter falls, and no server saw that
+	FalseReset              Kind = "false_reset" // a counter falls, but on no server
 	// Skipped is a hole in a gap that an operator has skipped or acknowledged.
 	Skipped Kind = "skipped"
-	// Pushed are samples that an application has pushed to a standby, and not to the current server.
+	// Pushed marks samples that an application pushed to a standby, but not to the current server.
 	Pushed Kind = "pushed_to_standby"
 )
 
-// The differences that are no fault.
+// The kinds that are not faults.
 const (
-	StandbyRules  Kind = "standby_rules"  // alerts, rule results and other series of no target, of a standby
+	StandbyRules  Kind = "standby_rules"  // alerts, rule results and other series without a target, from a standby
 	StandbySeries Kind = "standby_series" // series of a shared target that the current server did not have
 	Renamed       Kind = "renamed"        // a target that the current server had under other labels
 	Buckets       Kind = "buckets"        // buckets of a target whose buckets the current server names differently
-	FailedScrape  Kind = "failed_scrape"  // up = 0 and its like, of a server that alone failed
+	FailedScrape  Kind = "failed_scrape"  // up = 0 and related series, if only one server failed to scrape
 	TargetEdge    Kind = "target_edge"    // a standby's scrapes just as a target begins, ends or fails
 	OtherValues   Kind = "other_values"   // the servers have different values of a counter
 	OtherLabels   Kind = "other_labels"   // the storage has the samples under the labels that they had then
 	Deduplicated  Kind = "deduplicated"   // the storage keeps one sample of each interval, and has kept another one
-	LeftOut       Kind = "left_out"       // series of a gap that the storage lacks beside that gap too
+	LeftOut       Kind = "left_out"       // series of a gap that are also missing next to the gap
 	JustScraped   Kind = "just_scraped"   // the newest samples of a series with old timestamps
 	Unrelated     Kind = "unrelated"      // holes that a refill sees only because it looks back for the beginning of a loss
 	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once
@@ -43,7 +43,7 @@ const (
 // Faults lists the kinds that are faults.
 var Faults = []Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset, Skipped, Pushed}
 
-// IsFault says whether a storage with such a finding is incomplete or wrong.
+// IsFault reports whether a storage with such a finding is incomplete or wrong.
 func (k Kind) IsFault() bool { return slices.Contains(Faults, k) }
 
 // Finding is a run of samples of one series, all of one kind.
@@ -53,11 +53,12 @@ type Finding struct {
 	Series *Series // of a server
 	Period Period
 	Count  int
-	// IsDoubtful says that missing samples are a standby's, or of a histogram that a stored scrape lacks. The other
-	// series of their scrapes may forbid them.
+	// IsDoubtful is set if the missing samples come from a standby, or belong to a histogram that is missing from a
+	// stored scrape. Other series of the same scrapes may then rule out sending them.
 	IsDoubtful bool
-	// IsOfUnread says that the stored scrapes which lack a standby's Buckets are those of a server that is not read. No
-	// view shows whether that server named them differently, or whether they were lost.
+	// IsOfUnread is set on a Buckets finding if the stored scrapes without the standby's buckets came
+	// from a server that is not read. A view cannot show whether that server named the buckets
+	// differently, or whether they were lost.
 	IsOfUnread bool
 }
 
@@ -75,20 +76,20 @@ type Result struct {
 	Absences []Absence // in which the fills lie
 	Ends     []End
 	Checked  []Checked
-	// Withheld has the scrapes that would mend a hole, and must not.
+	// Withheld holds the scrapes that would fill a hole, but must not be sent.
 	Withheld map[Scrape]Kind
 }
 
-// Absence is a stretch in which the storage has no sample of a series under today's labels, and a server has some that
-// would mend it.
+// Absence is a stretch of time in which the storage has no sample of a series under its current labels, and a server
+// has samples that would fill it.
 type Absence struct {
 	Series   *Series // of Server
 	Server   int
 	Versions []*Series // of all servers
 	Stored   []Sample  // all that are in view, under today's labels
 	Period   Period    // from the first to the last sample that a server has in the stretch
-	Lacking  Period    // from the first to the last one that would mend it
-	// IsStoredBefore and IsStoredAfter say whether the view shows the ends of the stretch.
+	Lacking  Period    // from the first to the last sample that would fill it
+	// IsStoredBefore and IsStoredAfter are set if the view has a stored sample before or after the stretch.
 	IsStoredBefore, IsStoredAfter bool
 	HasSubstitute                 bool // a part of it is stored under other labels
 }
@@ -101,7 +102,7 @@ type End struct {
 	Until  int64 // the time of the next sample, or one far ahead
 }
 
-// Scrape names one scrape of a site.
+// Scrape identifies one scrape of a target by one server.
 type Scrape struct {
 	target *target
 	server int
@@ -116,10 +117,11 @@ type Checked struct {
 	Stored   int     // the timestamps that the storage has in the period
 }
 
-// runBreak is the pause after which a finding of a series is a new one.
+// runBreak is the longest pause between two samples of the same finding.
 const runBreak = minute
 
-// addFinding adds that of one sample to the findings.
+// addFinding records a finding for one sample. If it continues the previous finding of the same kind, reason and
+// series, it extends that finding.
 func (r *Result) addFinding(f Finding) {
 	if n := len(r.Findings); n > 0 {
 		last := &r.Findings[n-1]

@@ -38,13 +38,13 @@ func (s *Series) Histogram() uint64 {
 	return ofLabels ^ xxh3.HashString(FamilyOf(s.Metric()))
 }
 
-// sampleOf names a server's sample of a series.
+// sampleOf identifies a sample within a series by its server and time.
 type sampleOf struct {
 	server int
 	time   int64
 }
 
-// withhold reports a sample that lies in a hole, and is not sent.
+// withhold records a finding for a sample that lies in a hole, but is not sent.
 func (c *comparison) withhold(x *series, v *version, t int64, kind Kind, reason Reason) {
 	c.reportWithReason(kind, reason, v, t)
 	if kind == Deduplicated || !v.isOfHistogram() { // with deduplication, the interval has a sample
@@ -56,13 +56,13 @@ func (c *comparison) withhold(x *series, v *version, t int64, kind Kind, reason 
 	x.withheld[sampleOf{v.server, t}] = kind
 }
 
-// histogram has the series of one, of all servers.
+// histogram holds the series of one histogram, from all servers.
 type histogram []*series
 
 // keepHistogramsWhole withholds the rest of each histogram of which another rule has withheld a part.
 //
-// Within a gap, a comes back as Prometheus 3, and writes le="1.0" for le="1". The storage never had that series. With only
-// the buckets whose names have stayed, the 99th percentile would be 2.41 in place of 0.99.
+// Suppose that during a gap, server a comes back as Prometheus 3, and writes le="1.0" for le="1". The storage never had
+// that series. With only the buckets whose labels are unchanged, the 99th percentile would be 2.41 instead of 0.99.
 func (c *comparison) keepHistogramsWhole() {
 	if !slices.ContainsFunc(c.series, func(x *series) bool { return len(x.fills) > 0 }) {
 		return
@@ -99,7 +99,7 @@ func (c *comparison) keepWhole(h histogram) {
 	}
 }
 
-// whyWithholdHistogram returns the reason why a histogram would not be whole at a scrape, or an empty one.
+// whyWithholdHistogram returns why a histogram would be incomplete at a scrape, or "" if it can be sent.
 func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	var reason Kind
 	for _, x := range h {
@@ -115,7 +115,8 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 		return ""
 	}
 	before, after := h.keptIn(Period{-never, at.time}), h.keptIn(Period{at.time + 1, never})
-	// A part of a scrape must be just the part that is kept beside it. If it has more, a stuck shard has cut that one short.
+	// A partial histogram must consist of exactly the series that are stored next to it. If it has more, the stored
+	// neighbour was cut short by a stuck shard.
 	fits := func(kept histogram) bool { return kept.isWholeAt(at) && (isWhole || len(kept) == h.countSupplied(at)) }
 	if fits(before) || fits(after) {
 		return ""
@@ -126,7 +127,7 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	if len(before) > 0 && len(after) > 0 {
 		return reason
 	}
-	// Where a gap reaches beyond the view, only the verdicts show which series are kept beside it.
+	// If a gap extends beyond the view, only the verdicts show which series are stored next to it.
 	kept := slices.DeleteFunc(slices.Clone(h), func(x *series) bool { return x.withheld[at] == LeftOut })
 	if kept.isWholeAt(at) {
 		return ""
@@ -134,8 +135,8 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	return reason
 }
 
-// keptIn returns the series that are stored in a period. Scrapes of a server that is not read do not count, because they may
-// have more series than are in view.
+// keptIn returns the series that are stored in a period. Scrapes of a server that is not read do not count, because
+// they may have more series than are in view.
 func (h histogram) keptIn(p Period) (kept histogram) {
 	var span Period
 	for _, x := range h {
@@ -154,7 +155,7 @@ func (x *series) hasSample(at sampleOf) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool { return v.server == at.server && hasTime(v.Samples, at.time) })
 }
 
-// isWholeAt says whether there are series, and all of them are stored or about to be sent at a scrape.
+// isWholeAt reports whether h is not empty, and all its series are stored or about to be sent at a scrape.
 func (h histogram) isWholeAt(at sampleOf) bool {
 	return len(h) > 0 && !slices.ContainsFunc(h, func(x *series) bool { return !x.isSupplied(at) })
 }

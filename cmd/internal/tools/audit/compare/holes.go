@@ -2,17 +2,18 @@ package compare
 
 import "github.com/highlander-io/highlander/ingest/holes"
 
-// place is where a server's sample would lie among the times that the storage has.
+// place describes where a server's sample would lie among the stored timestamps.
 type place struct {
 	before, after int64 // the distances to its neighbours; never if there is none
 	filled        int64 // how much of the hole before it has just been filled
-	// isAmongOwn says that the neighbours are samples of the same server, so that this one was left out between them.
-	// That proves a hole only for the current server: federated samples have the same times in all.
+	// isAmongOwn is set if both neighbours are samples of the same server, so that this sample was
+	// skipped between them. That proves a hole only for the current server, because federated samples
+	// have the same timestamps on all servers.
 	isAmongOwn bool
 }
 
-// isHole says whether a whole interval is missing at this place. A change of the server stretches a distance to an
-// interval and a half, which is no hole.
+// isHole reports whether a whole interval is missing at this place. A change of server can stretch the distance between
+// two samples to 1.5 intervals, which is not a hole.
 func (p place) isHole(interval int64) bool {
 	if p.isAmongOwn {
 		return true
@@ -27,8 +28,8 @@ func (p place) isHole(interval int64) bool {
 	return holes.HasRoom(before, after, interval) && holes.IsClearHole(p.filled+before+after, interval)
 }
 
-// addSamples offers each sample of a server whose time is not in have to accept, and returns have with the times of
-// those that were accepted. An accepted sample is a neighbour of the next one.
+// addSamples calls accept for each sample in own whose time is not in have. It returns have merged with the times of
+// the accepted samples. An accepted sample counts as a neighbour of the next one.
 func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) []int64 {
 	all := make([]int64, 0, max(len(have), len(own)))
 	next := 0 // the index in have of the neighbour after the sample

@@ -11,7 +11,7 @@ func ByLabels(list []Series) map[uint64][]Sample {
 	return samples
 }
 
-// GroupBy divides a list by a key, and keeps the order.
+// GroupBy splits a list into groups with the same key, preserving the order.
 func GroupBy[T any, K comparable](list []T, keyOf func(T) K) (parts [][]T) {
 	index := map[K]int{}
 	for _, element := range list {
@@ -25,7 +25,7 @@ func GroupBy[T any, K comparable](list []T, keyOf func(T) K) (parts [][]T) {
 	return parts
 }
 
-// SurplusOf returns the labels that a set has beside a part, and whether it has all of that part.
+// SurplusOf returns the labels of set whose names are not in part, and whether set contains all labels of part.
 func SurplusOf(set, part labels.Labels) (surplus map[string]string, isPart bool) {
 	surplus, isPart = set.Map(), true
 	part.Range(func(l labels.Label) {

@@ -11,10 +11,11 @@ import (
 // lookback is how long a query shows a series after its last sample, unless a stale marker ends it.
 const lookback = 5 * minute
 
-// findMarkers returns the stale markers that follow fills, and reports those that follow stored samples as Ends.
+// findMarkers returns the stale markers that follow fills. It adds markers that follow stored samples to Result.Ends.
 //
-// If 20 pods are replaced within a gap, a query shows 40 for five minutes unless the old ones are ended. The marker may
-// come from another server than the last sample: a server that restarts meanwhile writes none.
+// If 20 pods are replaced during a gap, a query shows 40 for five minutes unless the old series get stale
+// markers. The marker may come from a different server than the last sample, because a server that
+// restarts at that time writes none.
 func (c *comparison) findMarkers(x *series) map[*version][]Sample {
 	if !slices.ContainsFunc(x.versions, func(v *version) bool { return len(v.NaNs) > 0 }) {
 		return nil
@@ -45,8 +46,8 @@ func (c *comparison) findMarkers(x *series) map[*version][]Sample {
 	return markers
 }
 
-// endsSeries says whether a server's NaN is a stale marker that belongs among all samples of a series. It also returns
-// the times of the samples before and after it.
+// endsSeries reports whether a server's NaN is a stale marker that ends the series, given all its stored and filled
+// samples. It also returns the times of the samples before and after the marker.
 func (c *comparison) endsSeries(x *series, v *version, all []Sample, marker Sample) (last, next int64, ends bool) {
 	i, _ := search(all, marker.T)
 	own, _ := search(v.Samples, marker.T)
@@ -63,8 +64,8 @@ func (c *comparison) endsSeries(x *series, v *version, all []Sample, marker Samp
 	if v.plan == nil { // an alert ends when it does so on the server that supplies it, whatever the standby says
 		return last, next, c.isAuthoritative(v.server, marker.T)
 	}
-	// A scrape that fails for one server ends the series only there. A replica that is merely later to learn of the end
-	// has at most edgeScrapes more.
+	// If a scrape fails on one server, the series ends only on that server. A replica that merely learns of a real end
+	// later has at most edgeScrapes more samples.
 	interval := c.intervalOf(v, own-1)
 	later := Period{marker.T, marker.T + (edgeScrapes+1)*interval}
 	for _, other := range x.versions {

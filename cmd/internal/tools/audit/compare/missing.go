@@ -11,12 +11,12 @@ import (
 type fill struct {
 	Sample
 	version *version
-	isDue   bool    // nothing speaks against sending it
-	scrape  *choice // a sample of no target has one of its own
+	isDue   bool    // no rule withholds it
+	scrape  *choice // a sample without a target has its own choice
 }
 
-// scrapeOf returns the choice about the scrape that brought a sample, or nil. A sample with a timestamp of the exporter
-// came with the next scrape.
+// scrapeOf returns the choice for the scrape that returned the sample at t, or nil. isExact is set if the scrape is at
+// exactly t. A sample with an exporter's timestamp is attributed to the next scrape.
 func (v *version) scrapeOf(t int64) (f *choice, isExact bool) {
 	if v.plan == nil {
 		return nil, false
@@ -28,7 +28,7 @@ func (v *version) scrapeOf(t int64) (f *choice, isExact bool) {
 	return &v.plan.choices[v.server][i], isExact
 }
 
-// findFills finds the samples that mend the holes of a series.
+// findFills finds the samples that fill the holes of a series.
 func (c *comparison) findFills(x *series) {
 	have := timesOf(x.stored)
 	for _, v := range x.versions {
@@ -62,7 +62,8 @@ func (c *comparison) findFills(x *series) {
 	}
 }
 
-// isInHole says whether the storage lacks the interval of a server's sample. scrape and isExact are those of scrapeOf.
+// isInHole reports whether the interval of a server's sample is missing from the storage. scrape and isExact are the
+// results of scrapeOf.
 func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExact bool) bool {
 	if v.isPushed {
 		return min(at.before, at.after) > samePush
@@ -74,17 +75,18 @@ func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExa
 	if at.isAmongOwn && c.isAuthoritative(v.server, v.Samples[i].T) {
 		return true
 	}
-	// The hole of a whole scrape was measured for its target already.
+	// chooseScrapes has already found a hole for this whole scrape.
 	if isExact && scrape.isChosen && min(at.before, at.after) >= scrape.interval {
 		return true
 	}
 	return c.isHoleByDistance(v, i, at)
 }
 
-// isHoleByDistance is for a sample whose stored neighbours are another server's.
+// isHoleByDistance reports whether a sample lies in a hole, judging only by the distance to its stored neighbours,
+// which come from another server.
 //
 // An exporter that collects up to 20 s apart, and is scraped every 15 s, leaves up to 35 s between two samples of a
-// healthy server. The other server may have caught a sample in between, which is no loss.
+// healthy server. The other server may have caught a sample in between, which is not a loss.
 func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 	interval := c.intervalOf(v, i)
 	hasExportersTimes := v.plan != nil && !hasTime(v.plan.scrapes[v.server], v.Samples[i].T)
@@ -100,17 +102,18 @@ func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 	return at.isHole(interval)
 }
 
-// isCovered says whether another server's scrape stands for this one. That server then supplies all series.
+// isCovered reports whether another server's scrape takes the place of this one. That server then supplies all series.
 func (c *choice) isCovered() bool { return !c.isStored && !c.isChosen && c.withheld == "" }
 
-// isCoveredAt says the same of the scrape that brought a sample. If such a sample lies in a hole, it replacesUnread.
+// isCoveredAt reports whether the scrape that returned the sample at t is covered. Such a sample can lie in a hole only
+// through replacesUnread.
 func (v *version) isCoveredAt(t int64) bool {
 	scrape, _ := v.scrapeOf(t)
 	return scrape != nil && scrape.isCovered()
 }
 
-// replacesUnread is for a metric that was lost from the scrapes of a server whose disk has since been emptied. Only the
-// standby can supply it then.
+// replacesUnread reports whether a standby's sample replaces one that was lost from a stored scrape of a server whose
+// disk has since been emptied. Only the standby can supply the metric in that case.
 func (c *comparison) replacesUnread(v *version, i int, at place) bool {
 	if len(v.plan.scrapes[c.unread]) == 0 {
 		return false
@@ -125,14 +128,14 @@ func (c *comparison) replacesUnread(v *version, i int, at place) bool {
 	return hasEarlier && hasLater && c.isHoleByDistance(v, i, at)
 }
 
-// whyWithholdSample returns the reason why a sample must not mend a hole, or an empty one.
+// whyWithholdSample returns why a sample must not fill a hole, or "" if it may.
 func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *choice) Kind {
 	isAuthoritative := c.isAuthoritative(v.server, v.Samples[i].T)
 	if v.isPushed && !isAuthoritative {
 		return c.whyWithholdPushed()
 	}
 	if scrape == nil {
-		// A standby that cannot reach half of the targets fires alerts, and computes half of each sum.
+		// A standby that cannot reach half of the targets fires false alerts, and its sums are half of the real values.
 		if !isAuthoritative {
 			return StandbyRules
 		}
@@ -161,8 +164,9 @@ func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *cho
 	return ""
 }
 
-// hasFailedForOneServer says whether one server failed to scrape a target that another one reached, near the time of a sample.
-// There a fill replaces the failure's `up`, and the other series that report on the scrape may be of either server.
+// hasFailedForOneServer reports whether, near the time of a sample, one server failed to scrape a target that another
+// server reached. A fill then replaces the `up` of the failed scrape, and the other series that describe the scrape may
+// come from either server.
 func (c *comparison) hasFailedForOneServer(v *version, i int) bool {
 	t, reach := v.Samples[i].T, 2*c.intervalOf(v, i)
 	for server, scrapes := range v.plan.scrapes {
@@ -179,9 +183,9 @@ func (c *comparison) hasFailedForOneServer(v *version, i int) bool {
 	return false
 }
 
-// scrapesWithout is for a standby that has missed a reload, and still keeps a metric that the current server drops. It
-// says whether another server reached the target and did not have the series: at the time of a sample, or,
-// if it never has the series, at that of any sample.
+// scrapesWithout reports whether the other server reached the target but did not have the series, as when a standby has
+// missed a reload and still keeps a metric that the current server drops. It checks the time of sample i or, if the
+// other server never has the series, the times of all samples.
 func (c *comparison) scrapesWithout(x *series, v *version, i, other int) bool {
 	interval := c.intervalOf(v, i)
 	isReached := func(s Sample) bool { return v.plan.target.isReached(other, s.T, interval) }

@@ -12,7 +12,7 @@ func Clip(p, to Period) Period {
 	return Period{From: max(p.From, to.From), To: min(p.To, to.To)}
 }
 
-// AnyContains says whether one of the periods contains all of p.
+// AnyContains reports whether one of the periods contains all of p.
 func AnyContains(periods []Period, p Period) bool {
 	return slices.ContainsFunc(periods, func(other Period) bool { return other.Contains(p) })
 }
@@ -24,7 +24,7 @@ func convert[To, From Period | fsm.Period](periods []From) (converted []To) {
 	return converted
 }
 
-// Join returns periods in order, and makes one of those that are at most a distance apart.
+// Join sorts periods, and merges those that are at most distance apart.
 func Join(periods []Period, distance int64) []Period {
 	return convert[Period](holes.Join(convert[fsm.Period](periods), distance))
 }
@@ -34,7 +34,7 @@ func Subtract(periods, others []Period) []Period {
 	return convert[Period](holes.Closed(convert[fsm.Period](periods), convert[fsm.Period](others)))
 }
 
-// StepsAway divides the time between an edge and a limit, which may be earlier, into periods of doubling length.
+// StepsAway divides the time from edge to limit into periods of doubling length. limit may be before edge.
 func StepsAway(edge, limit int64) (steps []Period) {
 	for length := int64(20 * minute); edge != limit; length *= 2 {
 		next := min(max(limit, edge-length), edge+length)

@@ -6,13 +6,13 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// samePush is how far apart the timestamps may be with which an application pushes one reading to two servers.
+// samePush is the largest difference between the timestamps of one reading that an application pushes to two servers.
 //
-// Behind a balancer, a may get the pushes of 10:00 and 10:02, and b those of 10:01 and 10:03. Neither has a hole by its
-// own interval, so each push counts by itself.
+// Behind a load balancer, server a may get the pushes of 10:00 and 10:02, and server b those of 10:01 and 10:03. Judged
+// by its own interval, neither has a hole, so each push is checked individually.
 const samePush = second / 2
 
-// isPushed says whether an application has pushed a series for which no target was found.
+// isPushed reports whether an application has pushed a series for which no target was found.
 func (s *Site) isPushed(series *Series) bool {
 	if !series.MayBePushed || series.traits().Has(holes.Rule|holes.Alert) {
 		return false
@@ -21,8 +21,8 @@ func (s *Site) isPushed(series *Series) bool {
 	return !slices.ContainsFunc(s.byInstance[series.Instance()], func(g *target) bool { return g.Job == series.Job() })
 }
 
-// whyWithholdPushed is for a standby's sample. A server lists only today's rules, so it may be the result of one that has
-// been removed since.
+// whyWithholdPushed returns why a standby's pushed sample is not sent, or "" if pushed samples are wanted. A server
+// lists only its current rules, so the sample may really be the result of a rule that has since been removed.
 func (c *comparison) whyWithholdPushed() Kind {
 	if c.view.WantsPushed {
 		return ""

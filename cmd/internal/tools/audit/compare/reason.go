@@ -1,6 +1,6 @@
 package compare
 
-// Reason says which rule has given an absence its Kind. The values are part of the JSON reports.
+// Reason identifies the rule that gave an absence its Kind. The values are part of the JSON reports.
 type Reason string
 
 // The reasons for sending a series within a gap.

@@ -15,15 +15,16 @@ type plan struct {
 	series   [][]*series
 	names    []map[string]bool // by server, the metrics that the target itself exposes
 	spelling map[[2]int]bool   // of two servers, whether they name buckets differently
-	// hasOwnValues says that the servers read different counters under one name, as when each scrapes itself.
+	// hasOwnValues is set if the servers read different counters under the same name, as when each server
+	// scrapes itself.
 	hasOwnValues bool
 }
 
-// choice is what a plan says about one scrape. The zero value is a scrape that another one covers.
+// choice is a plan's decision about one scrape. The zero value means that another server's scrape covers it.
 type choice struct {
-	isStored bool // at least a part of it is
-	isChosen bool // it mends a hole
-	withheld Kind // why it must not mend one
+	isStored bool // at least a part of the scrape is stored
+	isChosen bool // it fills a hole
+	withheld Kind // why it must not fill a hole
 	interval int64
 }
 
@@ -49,8 +50,8 @@ func (p *plan) add(x *series, server int) {
 	}
 }
 
-// chooseScrapes mends the holes of a target: with the good scrapes of the current server, then with those of the
-// others, and last with the failures that no server contradicts.
+// chooseScrapes picks the scrapes that fill the holes of a target: first the current server's successful scrapes, then
+// those of the other servers, and last the failed scrapes that no server contradicts.
 func (c *comparison) chooseScrapes(p *plan) {
 	p.markStored()
 	have := p.storedTimes(isGood)
@@ -84,7 +85,8 @@ func (p *plan) storedTimes(is func(Sample) bool) (times []int64) {
 	return slices.Compact(times)
 }
 
-// offer puts scrapes into the holes among the times in have, and returns the times with theirs.
+// offer chooses offered scrapes for the holes between the times in have. It returns have merged with the times of the
+// chosen scrapes.
 func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scrape Sample) bool) []int64 {
 	for server, scrapes := range p.scrapes[:c.unread] {
 		have = addSamples(have, scrapes, func(i int, at place) bool {
@@ -105,13 +107,14 @@ func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scr
 	return have
 }
 
-// whyWithholdScrape returns the reason why a scrape must not mend a hole, or an empty one.
+// whyWithholdScrape returns why a scrape must not fill a hole, or "" if it may.
 func (c *comparison) whyWithholdScrape(p *plan, server, i int, at place) Kind {
 	scrape, interval := p.scrapes[server][i], p.choices[server][i].interval
 	if !isGood(scrape) {
 		return c.whyWithholdFailure(p, server, scrape.T, interval)
 	}
-	// Each server scrapes itself, and a restarts within a gap. A scrape of b between two of a would be a reset and a jump.
+	// Suppose each server scrapes itself, and server a restarts during a gap. A scrape of b between two scrapes of a
+	// would look like a counter reset and a jump.
 	if p.hasOwnValues && !continuesOwn(p.scrapes[server], scrape.T, at) {
 		return OtherValues
 	}
@@ -132,8 +135,9 @@ func (c *comparison) whyWithholdScrape(p *plan, server, i int, at place) Kind {
 	return ""
 }
 
-// whyWithholdFailure is for a server that alone cannot reach a target. Its up = 0 would claim an outage that there never
-// was. So a failure is taken only from the current server, and only if no replica has reached the target.
+// whyWithholdFailure returns why a failed scrape must not fill a hole, or "" if it may. If only one server cannot reach
+// a target, its up = 0 would show an outage that never happened. So a failed scrape is taken only from the current
+// server, and only if no replica reached the target.
 func (c *comparison) whyWithholdFailure(p *plan, server int, t, interval int64) Kind {
 	if !c.isAuthoritative(server, t) {
 		return FailedScrape
@@ -146,7 +150,7 @@ func (c *comparison) whyWithholdFailure(p *plan, server int, t, interval int64) 
 	return ""
 }
 
-// continuesOwn says whether a hole has a scrape of this server at one of its edges, or has no edge in view.
+// continuesOwn reports whether a hole has a scrape of this server at one of its edges, or has no edge in view.
 func continuesOwn(scrapes []Sample, t int64, at place) bool {
 	if at.before == never && at.after == never {
 		return true
@@ -154,7 +158,8 @@ func continuesOwn(scrapes []Sample, t int64, at place) bool {
 	return hasTime(scrapes, t-at.before) || hasTime(scrapes, t+at.after)
 }
 
-// shareWithheld is for a target that is too large for one view. What one part of a scrape forbids holds for all parts.
+// shareWithheld applies the withheld scrapes of View.Withheld, and collects all of them in Result.Withheld. If a target
+// is too large for one view, a scrape that is withheld in one part must be withheld in all parts.
 func (c *comparison) shareWithheld() {
 	c.result.Withheld = map[Scrape]Kind{}
 	for _, p := range c.plans {
@@ -174,15 +179,17 @@ func areAllGood(scrapes []Sample) bool {
 	return len(scrapes) > 0 && !slices.ContainsFunc(scrapes, func(s Sample) bool { return !isGood(s) })
 }
 
-// isRenamed is for a change of relabelling that has reached only one server. Storing both versions would double every
-// sum. It says whether the other server had the target under other labels at a time: it lacks this one, and reaches
-// one with the same instance and mostly the same metrics, which this server lacks.
+// isRenamed reports whether the other server had the target under different labels at t, as after a relabelling change
+// that has reached only one server. Storing both versions would double every sum.
+//
+// That is the case if the other server does not reach this target, but reaches one with the same instance and mostly
+// the same metrics, which this server does not have.
 func (c *comparison) isRenamed(p *plan, server, other int, t, interval int64) bool {
 	if p.target.isReached(other, t, interval) {
 		return false
 	}
 	for _, candidate := range c.byInstance[p.target.Instance] {
-		// A reload moves the moment of a scrape, so the candidate's nearest may be up to two intervals away.
+		// A reload shifts the scrape times, so the candidate's nearest scrape may be up to two intervals away.
 		if candidate == p.target || !candidate.isReached(other, t, 2*interval) {
 			continue
 		}
@@ -197,14 +204,15 @@ func (c *comparison) isRenamed(p *plan, server, other int, t, interval int64) bo
 	return false
 }
 
-// isShared says whether a server scrapes the target both before and after t.
+// isShared reports whether a server scrapes the target both before and after t.
 func (g *target) isShared(server int, t, interval int64) bool {
 	reach := 2 * max(interval, intervalNear(g.scrapes[server], len(g.scrapes[server])/2))
 	before, after := Period{t - reach, t}, Period{t, t + reach}
 	return len(Within(g.scrapes[server], before)) > 0 && len(Within(g.scrapes[server], after)) > 0
 }
 
-// areMostlySame is true for empty sets too: a view of `up` alone cannot tell, and then withholds.
+// areMostlySame reports whether two sets of metric names mostly match. Empty sets match too: a view with only `up`
+// cannot tell targets apart, so the scrape is withheld.
 func areMostlySame(a, b map[string]bool) bool {
 	common := 0
 	for name := range a {
@@ -218,14 +226,15 @@ func areMostlySame(a, b map[string]bool) bool {
 // edgeScrapes is the number of scrapes by which servers may differ in learning that a target has come or gone.
 const edgeScrapes = 2
 
-// isAtEdge says whether only the servers' timing makes the other one lack a good scrape.
+// isAtEdge reports whether the other server lacks a successful scrape only because of a difference in timing.
 //
 // Servers see a pod's deletion at different times. If a scraped it last at 10:00:00 and b at 10:00:22, a has not missed
 // that scrape. The same holds where a target begins, fails or recovers.
 func (s *Site) isAtEdge(g *target, server, other int, t, interval int64) bool {
 	own := g.scrapes[server]
 	reach := (edgeScrapes + 1) * interval
-	// If a restarts, and then b, the scrapes of b end although the target goes on: a has it before and after.
+	// If a restarts and then b does, the scrapes of b stop although the target still exists: a has
+	// scrapes before and after.
 	_, goesOn := betweenGoodScrapes(g.scrapes[other], t)
 	if goesOn && areAllGood(around(own, t, reach)) && s.timeline.hasPause(server, Period{t, t}.Widen(2*reach), interval) {
 		return false
@@ -241,7 +250,7 @@ func (s *Site) isAtEdge(g *target, server, other int, t, interval int64) bool {
 	return len(around(g.scrapes[other], t, reach)) > 0
 }
 
-// countGoodInRow counts the good scrapes that follow an index in one direction without a break, up to edgeScrapes.
+// countGoodInRow counts the consecutive successful scrapes next to index i in one direction, up to edgeScrapes.
 func countGoodInRow(scrapes []Sample, i, direction int, interval int64) int {
 	for n := range edgeScrapes {
 		next := i + direction
@@ -257,13 +266,14 @@ func countGoodInRow(scrapes []Sample, i, direction int, interval int64) int {
 	return edgeScrapes
 }
 
-// isReport says whether the server itself writes the series, for each scrape.
+// isReport reports whether the server itself generates the series for each scrape, as it does `up`.
 func (x *series) isReport() bool { return x.traits.Has(holes.Up | holes.Report) }
 
 func (x *series) isBucket() bool { return x.traits.Has(holes.Bucket) }
 
-// spellsDifferently is for a pair in which Prometheus 2 writes le="1" and Prometheus 3 le="1.0". A histogram with both
-// has false quantiles. It says whether each of two servers has buckets of the target that the other one lacks.
+// spellsDifferently reports whether each of two servers has buckets of the target that the other does not. This happens
+// in a pair where Prometheus 2 writes le="1" and Prometheus 3 writes le="1.0". A histogram with both spellings gives
+// wrong quantiles.
 func (p *plan) spellsDifferently(server, other int) bool {
 	differs, isKnown := p.spelling[[2]int{server, other}]
 	if !isKnown {

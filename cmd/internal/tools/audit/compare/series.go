@@ -18,19 +18,20 @@ type Sample struct {
 	V float64
 }
 
-// Series is what one server, or the storage, has of a series.
+// Series is one series as a server or the storage has it.
 type Series struct {
 	Own    labels.Labels // in the server's database
 	Sent   labels.Labels // as highlander logs it
 	Labels labels.Labels // in the storage; empty if a rule drops the series
-	// Samples are in the order of time. Only a storage may have a time twice.
+	// Samples are sorted by time. Only a storage may have duplicate timestamps.
 	Samples []Sample
 	// NaNs are the stale markers and the other samples without a value. Storages differ in which of them they show, so
 	// they are not compared.
 	NaNs []Sample
-	// Histograms has the encoded prompb.Histogram of each sample that is one, by time. It is nil for a series of floats.
+	// Histograms holds the encoded prompb.Histogram of each native histogram sample, by time. It is nil
+	// for a series of floats.
 	Histograms map[int64][]byte
-	// MayBePushed says that the server accepts pushed samples, and has no rule that records this metric.
+	// MayBePushed is set if the server accepts pushed samples, and has no rule that records this metric.
 	MayBePushed bool
 	Delay       Delay
 
@@ -43,10 +44,10 @@ func (s *Series) Job() string { return s.Own.Get(model.JobLabel) }
 // Instance returns the instance of a server's series.
 func (s *Series) Instance() string { return s.Own.Get(model.InstanceLabel) }
 
-// Metric returns the name of a server's series.
+// Metric returns the metric name of a server's series.
 func (s *Series) Metric() string { return s.Own.Get(model.MetricNameLabel) }
 
-// IsUp says whether a server's series is an `up`.
+// IsUp reports whether a server's series is an `up`.
 func (s *Series) IsUp() bool { return s.Metric() == "up" }
 
 // JobMetric is a metric of a job.
@@ -55,7 +56,7 @@ type JobMetric struct{ Job, Metric string }
 // JobMetric returns the job and the name of a server's series.
 func (s *Series) JobMetric() JobMetric { return JobMetric{s.Job(), s.Metric()} }
 
-// Interval returns the usual distance of the samples.
+// Interval returns the usual time between two samples.
 func (s *Series) Interval() int64 {
 	return cmp.Or(intervalNear(s.Samples, len(s.Samples)/2), usualInterval)
 }
@@ -76,19 +77,19 @@ func (s *Series) traits() holes.Traits {
 // Period is the time from From up to but not including To, in milliseconds.
 type Period struct{ From, To int64 }
 
-// Has says whether a time is in the period.
+// Has reports whether a time is in the period.
 func (p Period) Has(t int64) bool { return p.From <= t && t < p.To }
 
-// Overlaps says whether two periods have a time in common.
+// Overlaps reports whether two periods have a time in common.
 func (p Period) Overlaps(other Period) bool { return p.From < other.To && other.From < p.To }
 
-// Contains says whether all of another period is in this one.
+// Contains reports whether all of another period is in this one.
 func (p Period) Contains(other Period) bool { return p.From <= other.From && other.To <= p.To }
 
-// Length returns the milliseconds of the period.
+// Length returns the length of the period in milliseconds.
 func (p Period) Length() int64 { return p.To - p.From }
 
-// Union returns the shortest period that contains both. The zero value stands for none.
+// Union returns the shortest period that contains both. A zero period is ignored.
 func (p Period) Union(other Period) Period {
 	if p == (Period{}) || other == (Period{}) {
 		return cmp.Or(p, other)
@@ -117,7 +118,8 @@ const (
 
 // search returns the index of the first sample at or after t, and whether that is at t.
 func search(samples []Sample, t int64) (int, bool) {
-	// This runs several times for each sample, and the calls of slices.BinarySearchFunc cost more than the search.
+	// This runs several times per sample, and the callbacks of slices.BinarySearchFunc would cost more
+	// than the search itself.
 	low, high := 0, len(samples)
 	for low < high {
 		if middle := (low + high) / 2; samples[middle].T < t {
@@ -155,9 +157,9 @@ func around(samples []Sample, t, reach int64) []Sample {
 	return Within(samples, Period{t - reach, t + reach + 1})
 }
 
-// intervalNear returns the usual distance of the samples near an index, or 0 if there is only one sample. It is local
-// because an interval can be changed. It takes the second longest distance: one may be a missed scrape, but several
-// long ones are the rhythm of federated timestamps.
+// intervalNear returns the usual time between the samples near index i, or 0 if there is only one sample. It looks only
+// nearby, because the interval can change. It uses the second longest distance: a single long one may be a missed
+// scrape, but several long ones are normal for federated timestamps.
 func intervalNear(samples []Sample, i int) int64 {
 	var room [6]int64
 	distances := room[:0]
@@ -204,7 +206,7 @@ func SortByTime(samples []Sample) {
 	}
 }
 
-// shortestDistance returns the least distance of two samples, or limit if that is less.
+// shortestDistance returns the shortest time between two samples, but at most limit.
 func shortestDistance(samples []Sample, limit int64) int64 {
 	for i := 1; i < len(samples); i++ {
 		limit = min(limit, samples[i].T-samples[i-1].T)

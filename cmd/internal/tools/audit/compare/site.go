@@ -11,23 +11,24 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Ups has all series `up` of a period.
+// Ups holds all `up` series of a period.
 type Ups struct {
 	Period  Period
 	Servers [][]Series // by server; also those that a rule drops
-	// Others has some more series of each server, or is nil. They show the stored scrapes where `up` is not stored.
+	// Others holds additional series of each server, or is nil. They show which scrapes are stored where `up` is not.
 	Others [][]Series
-	Stored []Series // of both, with their substitutes
+	Stored []Series // of Servers and Others, with their substitutes
 	// Earlier is the timeline of the period before, which overlaps this one by its margins. It may be nil.
 	Earlier *Timeline
 }
 
-// Site knows the targets of a group over a period, their scrapes, and which server was current. It does not change,
-// so several comparisons may use it at once.
+// Site holds the targets of a group over a period, their scrapes, and which server was current. It is immutable, so
+// several comparisons may use it concurrently.
 type Site struct {
-	servers int // with the unread one
-	// unread is the index of one more server, which has the stored scrapes that none of the others has. It stands for a
-	// server whose disk was emptied, or that was not named. Without it, its standby would seem to have been current.
+	servers int // including the unread one
+	// unread is the index of an extra, virtual server that owns the stored scrapes which no real server has. It
+	// represents a server whose disk was emptied, or that was not named. Without it, that server's standby would seem
+	// to have been current.
 	unread     int
 	targets    []*target
 	byInstance map[string][]*target
@@ -36,7 +37,8 @@ type Site struct {
 	longest    int64
 	timeline   *Timeline
 	sendsUp    map[string]bool // by job
-	// scrapedAt returns, by server and time, the target that was scraped then; nil if there are several.
+	// scrapedAt returns the target that was scraped, by server and time. An entry is nil if several targets were
+	// scraped at that time.
 	scrapedAt func() []map[int64]*target
 }
 
@@ -74,15 +76,15 @@ func NewSite(ups Ups) *Site {
 	return s
 }
 
-// addStored records scrapes that the storage has. Of two at one time, the one that was added first counts.
+// addStored records stored scrapes. If two have the same time, the one that was added first is kept.
 func (g *target) addStored(scrapes []Sample) {
 	g.stored = append(g.stored, scrapes...)
 	SortByTime(g.stored)
 	g.stored = slices.CompactFunc(g.stored, func(a, b Sample) bool { return a.T == b.T })
 }
 
-// addStoredByOthers is for a site whose allow-list drops `up`. Any other series with the times of its target's scrapes
-// shows just as well whose scrapes are stored.
+// addStoredByOthers infers the stored scrapes from series other than `up`, for sites whose allow-list drops `up`. Any
+// series with the timestamps of its target's scrapes shows equally well whose scrapes are stored.
 func (s *Site) addStoredByOthers(ups Ups) {
 	targets := map[uint64]*target{}
 	for server, list := range ups.Others {
@@ -107,7 +109,7 @@ func (s *Site) addStoredByOthers(ups Ups) {
 	}
 }
 
-// hasTimesOf says whether a series has the times of the target's scrapes, and not timestamps of the exporter.
+// hasTimesOf reports whether a series has the times of the target's scrapes, and not timestamps of the exporter.
 func (g *target) hasTimesOf(server int, series *Series) bool {
 	span := SpanOf(series.Samples)
 	return hasTime(g.scrapes[server], span.From) && hasTime(g.scrapes[server], span.To-1)
@@ -148,7 +150,7 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 	SortByTime(g.scrapes[server])
 }
 
-// evidenceMin is the number of scrapes from which a coincidence is ruled out.
+// evidenceMin is the number of scrapes needed to rule out a coincidence.
 const evidenceMin = 3
 
 func (s *Site) findIntervals() {
@@ -168,9 +170,9 @@ func (s *Site) findIntervals() {
 	s.longest = intervals[len(intervals)-1]
 }
 
-// findReplicas takes servers for replicas if they have a job and instance in common. Whole label sets would not do,
-// because a new external label changes all of them. If a site's only job was renamed on one server, its metrics show
-// that it is the same job.
+// findReplicas treats servers as replicas if they have a job and instance in common. It cannot compare whole label
+// sets, because a new external label changes all of them. If a site's only job was renamed on one server, the job is
+// recognized by its metrics.
 func (s *Site) findReplicas(others [][]Series) {
 	metrics := map[string]map[string]bool{} // by job
 	for _, series := range slices.Concat(others...) {
@@ -206,7 +208,7 @@ func (s *Site) haveCommonTarget(a, b int, isSameJob func(a, b string) bool) bool
 	return false
 }
 
-// SendsUp says whether the rules let an `up` of a job through.
+// SendsUp reports whether the rules let an `up` of a job through.
 func (s *Site) SendsUp(job string) bool { return s.sendsUp[job] }
 
 // Interval returns the longest scrape interval.
@@ -215,7 +217,7 @@ func (s *Site) Interval() int64 { return s.longest }
 // MarginMax is the largest Margin.
 const MarginMax = 5 * minute
 
-// Margin returns how much a comparison must see on each side of its period, to know the edges of holes.
+// Margin returns how much extra time a comparison must read on each side of its period to find the edges of holes.
 func (s *Site) Margin() int64 { return min(max(5*s.longest, minute), MarginMax) }
 
 // intervalAt returns the scrape interval of a target at a time. If the servers differ, the longest counts.
@@ -232,7 +234,7 @@ func (s *Site) intervalAt(g *target, t int64) (interval int64) {
 
 func isGood(scrape Sample) bool { return scrape.V != 0 }
 
-// isReached says whether a server has a good scrape of the target at most reach away from t.
+// isReached reports whether a server has a successful scrape of the target within reach of t.
 func (g *target) isReached(server int, t, reach int64) bool {
 	return slices.ContainsFunc(around(g.scrapes[server], t, reach), isGood)
 }

@@ -6,24 +6,24 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// Likeness says whether a stored series with other labels is the one that a server has. The constants are in the order
-// of their evidence for that.
+// Likeness rates whether a stored series with other labels is the same series that a server has. The constants are in
+// order of increasing evidence.
 type Likeness int
 
 // The degrees of likeness.
 const (
 	NotThere   Likeness = iota // it has no sample in the absence
 	Different                  // it has other values, or is stored beside the series itself
-	Possible                   // nothing speaks for or against it
+	Possible                   // there is no evidence either way
 	SameTimes                  // it has the times of a server's scrapes, and a value that never changes
 	SameValues                 // it has a server's changing values, or lies between them
 )
 
 // LikenessOf compares a stored series with an absent one.
 //
-// An external label is added at noon. The servers now show the whole morning with that label, and the storage has the
-// morning without it. But another site with the same host names differs in one label too, and only values tell the two
-// apart.
+// Suppose an external label is added at noon. The servers now show the whole morning with that label, and the storage
+// has the morning without it. But another site with the same host names differs in one label too, and only values tell
+// the two apart.
 func (a *Absence) LikenessOf(candidate []Sample) Likeness {
 	samples := Within(candidate, a.Period)
 	if len(samples) == 0 {
@@ -54,8 +54,8 @@ func (a *Absence) LikenessOf(candidate []Sample) Likeness {
 	return SameTimes
 }
 
-// likenessAsCounter is for samples of a server whose disk has since been emptied. Its counters lie between those of its
-// replica. Its gauges prove nothing, and neither does what it has scraped of itself.
+// likenessAsCounter rates samples that may come from a server whose disk has since been emptied. That server's counter
+// values lie between those of its replica. Its gauges and its self-scrapes give no evidence.
 func (a *Absence) likenessAsCounter(samples []Sample) Likeness {
 	if !a.Series.traits().Has(holes.Counter) {
 		return Possible
@@ -95,12 +95,13 @@ func (s *Series) Evidence() int {
 	return 1
 }
 
-// isChanging says whether samples have more than one value.
+// isChanging reports whether samples have more than one value.
 func isChanging(samples []Sample) bool {
 	return slices.ContainsFunc(samples, func(s Sample) bool { return s.V != samples[0].V })
 }
 
-// AreSideBySide says whether two stored series were written at the same time, and for longer than a reload overlaps them.
+// AreSideBySide reports whether two stored series were written at the same time, for longer than the overlap that a
+// reload causes.
 func AreSideBySide(a, b []Sample) bool {
 	count := 0
 	for k, s := range a {
@@ -112,7 +113,7 @@ func AreSideBySide(a, b []Sample) bool {
 	return count >= evidenceMin
 }
 
-// addSubstitute takes the samples of a substitute for stored ones.
+// addSubstitute treats the samples of a substitute as stored samples of the series.
 func (x *series) addSubstitute(samples []Sample) {
 	all := slices.Clone(x.stored)
 	for _, s := range samples {
@@ -124,8 +125,8 @@ func (x *series) addSubstitute(samples []Sample) {
 	x.stored = all
 }
 
-// reportSubstitutes reports the samples under other labels, and then leaves them out: to a query they are another
-// series, so they cause neither doubles nor resets in this one.
+// reportSubstitutes adds findings for the samples stored under other labels, and then removes them from x.stored. A
+// query sees them as another series, so they cause neither duplicates nor resets in this one.
 func (c *comparison) reportSubstitutes(x *series) {
 	if len(x.stored) == len(x.storedToday) {
 		return

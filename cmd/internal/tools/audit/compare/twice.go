@@ -2,8 +2,8 @@ package compare
 
 import "slices"
 
-// findTwice reports the stored samples that lie between two stored scrapes of one server, which follow each other.
-// Two samples that are merely close are what every change of the server leaves.
+// findTwice adds findings for stored samples that lie between two consecutive stored scrapes of one server. Samples
+// that are merely close together do not count, because every change of server causes that.
 func (c *comparison) findTwice(x *series) {
 	if x.versions[0].isPushed { // each server may have had every other push
 		return
@@ -55,10 +55,12 @@ func (c *comparison) findBetween(x *series, v *version) (times []int64) {
 	return times
 }
 
-// isOfTwoSenders says whether a stretch of stored samples, which begins and ends with one of v, cannot be one server's.
+// isOfTwoSenders reports whether a stretch of stored samples, which starts and ends with a sample of v, must come from
+// more than one server.
 //
-// An alert that flaps, or an exporter that sets timestamps, gives a the times 0, 8 and 16, and b only 0 and 16. All three
-// are then a's. If no server has the one in the middle, they may all be of a server whose disk was emptied.
+// With a flapping alert, or an exporter that sets timestamps, server a may have the times 0, 8 and 16, and b only 0 and
+// 16. All three samples then come from a. If no server has the middle sample, all three may come from a server whose
+// disk was emptied.
 func (x *series) isOfTwoSenders(v *version, stretch []Sample) bool {
 	if x.isAllOfOneServer(stretch...) {
 		return false
@@ -72,7 +74,7 @@ func (x *series) isAllOfOneServer(stored ...Sample) bool {
 	})
 }
 
-// areConsecutive says whether a sample and the one before it leave nothing to fill.
+// areConsecutive reports whether no sample can be missing between sample i and the previous one.
 func (c *comparison) areConsecutive(v *version, i int) bool {
 	from, to := v.Samples[i-1].T, v.Samples[i].T
 	if len(Within(v.NaNs, Period{from, to})) > 0 { // the series had ended in between
@@ -80,7 +82,8 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 	}
 	interval := c.intervalOf(v, i)
 	if v.plan != nil {
-		// Also with timestamps of the exporter, the scrapes that brought the two must be good, and none missed.
+		// Even with the exporter's timestamps, the scrapes that returned the two samples must have succeeded, with none
+		// missed in between.
 		if !areAllGood(Within(v.plan.scrapes[v.server], Period{from, to + 1})) {
 			return false
 		}
@@ -91,8 +94,9 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 
 func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
-// makesTwice is for servers that scrape half an interval apart, so that b has room on both sides of a scrape of a. It
-// says whether a scrape at its place would put another server's between two consecutive ones of its own.
+// makesTwice reports whether adding scrape i would leave another server's scrape between two consecutive
+// scrapes of this server. That can happen if servers scrape half an interval apart, so that b has room on
+// both sides of a scrape of a.
 func (p *plan) makesTwice(have []int64, server, i int, at place) bool {
 	scrapes, choices := p.scrapes[server], p.choices[server]
 	encloses := func(k int, toNeighbour int64) bool {

@@ -9,39 +9,40 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// View has some series of the servers and of the storage. A scrape is judged by those of its series that are in view.
+// View holds a subset of the series of the servers and of the storage. A scrape is judged only by its
+// series in the view.
 type View struct {
 	Period  Period     // what is judged
 	Seen    Period     // what was read: Period with the site's Margin
 	Servers [][]Series // by server
 	Stored  []Series
 	Now     int64 // when the delays of the series were measured
-	// IsSparse says that the view has a few series of many metrics, so that a query must name all their labels.
+	// IsSparse is set if the view has a few series each of many metrics, so that a query must specify all their labels.
 	IsSparse bool
-	// Substitutes are stored under other labels, and have the labels of today here.
+	// Substitutes are series that are stored under other labels. Here they carry the current labels.
 	Substitutes []Series
-	// Backlog has the periods whose samples may still be on their way. Each begins ShardsApart early, for the shards that
-	// are late.
+	// Backlog holds the periods whose samples may still be in transit. Each starts ShardsApart early, to
+	// allow for late shards.
 	Backlog []Period
-	// DedupInterval is the time of which the storage keeps one sample, or 0 if none is known.
+	// DedupInterval is the storage's deduplication interval, or 0 if none is known.
 	DedupInterval int64
-	// Withheld has the scrapes that other series of the same targets forbid.
+	// Withheld holds the scrapes that must not be sent because of other series of the same targets.
 	Withheld map[Scrape]Kind
-	// Verdicts say what absences are, by the hash of their series' Labels. The first one for a time counts, and without
-	// any a sample is Missing.
+	// Verdicts classify the absences, by the hash of their series' Labels. The first verdict that covers a time
+	// applies. A sample without a verdict is Missing.
 	Verdicts map[uint64][]Verdict
-	// WantsPushed makes the samples that were pushed to a standby Missing.
+	// WantsPushed classifies samples that were pushed to a standby as Missing.
 	WantsPushed bool
 }
 
-// Verdict says what a part of an Absence is.
+// Verdict classifies a part of an Absence.
 type Verdict struct {
 	Period Period
 	Kind   Kind
 	Reason Reason
 }
 
-// comparison is the work on one view.
+// comparison holds the state of comparing one view.
 type comparison struct {
 	*Site
 	view   View
@@ -50,14 +51,14 @@ type comparison struct {
 	result Result
 }
 
-// series is one label set of the storage.
+// series combines what the servers and the storage have for one label set in the storage.
 type series struct {
 	labels      labels.Labels
 	name        string
 	traits      holes.Traits
 	versions    []*version // the current server's first
 	stored      []Sample   // under any labels
-	storedToday []Sample   // under the labels of today
+	storedToday []Sample   // under the current labels
 	fills       []fill     // by time
 	// withheld says why samples of a histogram's series are not sent. It is nil for other series.
 	withheld map[sampleOf]Kind
@@ -100,7 +101,7 @@ func (s *Site) Compare(view View) Result {
 	return c.result
 }
 
-// collect brings the versions of each series together.
+// collect groups the servers' versions and the stored samples by series.
 func (c *comparison) collect() {
 	byLabels := map[uint64]*series{}
 	current := c.CurrentAt((c.view.Period.From + c.view.Period.To) / 2)
@@ -191,7 +192,7 @@ func (c *comparison) intervalOf(v *version, i int) int64 {
 		return c.intervalAt(v.plan.target, t)
 	case v.plan != nil: // the exporter sets the timestamps
 		return max(own, c.intervalAt(v.plan.target, t))
-	case own > 0 && v.traits().Has(holes.Alert): // the pauses of an alert that flaps are no interval
+	case own > 0 && v.traits().Has(holes.Alert): // the pauses of a flapping alert are not its interval
 		return shortestDistance(around(v.Samples, t, MarginMax), own)
 	case own > 0:
 		return own
