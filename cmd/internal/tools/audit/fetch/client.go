@@ -28,35 +28,38 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// Endpoint says where a server or a storage is.
+// Endpoint is the address and HTTP configuration of a server or a storage.
 type Endpoint struct {
 	URL string
-	// ConfigFile has Prometheus' HTTP client configuration, such as basic_auth, sigv4 and tls_config. It may be empty.
+	// ConfigFile is the path of a file with a Prometheus HTTP client configuration, such as basic_auth, sigv4 and
+	// tls_config. It may be empty.
 	ConfigFile string
-	// URLFlag and ConfigFlag are the flags that set the two, for messages.
+	// URLFlag and ConfigFlag name the flags that set URL and ConfigFile, for use in messages.
 	URLFlag, ConfigFlag string
-	// Patience is for how long it is tried if it has never responded. Its address may be wrong, or it may be restarting.
+	// Patience is how long to retry an endpoint that has never responded. Its address may be wrong, or it
+	// may be restarting.
 	Patience time.Duration
 }
 
 const (
-	// requestTimeout is longer than the usual limit of a query, so that the storage's own error comes first.
+	// requestTimeout is longer than the usual query timeout of a storage, so that the storage's own error
+	// arrives first.
 	requestTimeout = 5 * time.Minute
 	errorBytesMax  = 4 << 10
 )
 
-// client sends requests below one URL.
+// client sends requests to paths under one base URL.
 type client struct {
 	Endpoint
 	base *url.URL
 	name string // the URL without secrets
 	http *http.Client
-	// ownHeaders are those that the file sets.
+	// ownHeaders holds the names of the headers that ConfigFile sets.
 	ownHeaders   map[string]bool
 	hasResponded atomic.Bool
 }
 
-// Parse returns the URL below which the API is.
+// Parse returns the base URL of the API.
 func (e Endpoint) Parse() (*url.URL, error) {
 	address := e.URL
 	if !strings.Contains(address, "://") {
@@ -107,8 +110,8 @@ func (c *client) configure(ctx context.Context) (err error) {
 	return nil
 }
 
-// loadHTTPConfig reads a file whose relative paths start at its own directory. As in an entry of remote_write, sigv4
-// stands beside the keys of the HTTP client.
+// loadHTTPConfig reads an HTTP client configuration. Relative paths in it are resolved against the file's directory. As
+// in a remote_write entry, sigv4 is at the same level as the HTTP client's keys.
 func loadHTTPConfig(file string) (*promconfig.HTTPClientConfig, *sigv4.SigV4Config, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
@@ -145,7 +148,7 @@ type request struct {
 	body   string
 }
 
-// statusError is a response with another status than 200.
+// statusError is a response with a status other than 200.
 type statusError struct {
 	status     int
 	text       string
@@ -156,7 +159,7 @@ func (e *statusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text), ": ")
 }
 
-// do returns a response with the status 200. It repeats a request whose failure may pass.
+// do sends a request and returns the response if its status is 200. It retries failures that may be temporary.
 func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
 	var waited time.Duration
 	for backoff := 250 * time.Millisecond; ; backoff = min(2*backoff, 10*time.Second) {
@@ -176,7 +179,7 @@ func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
-// patienceWith returns for how long a request is repeated after an error.
+// patienceWith returns how long to keep retrying a request that failed with err.
 func (c *client) patienceWith(err error) time.Duration {
 	var failed *url.Error
 	var refused *net.OpError
@@ -191,7 +194,7 @@ func (c *client) patienceWith(err error) time.Duration {
 		return time.Second
 	case errors.As(err, &failed) && !failed.Timeout() && c.hasResponded.Load():
 		return time.Minute
-	case errors.As(err, &refused) && refused.Op != "remote error", errors.Is(err, io.EOF): // but no failure of TLS
+	case errors.As(err, &refused) && refused.Op != "remote error", errors.Is(err, io.EOF): // but not a TLS failure
 		return c.Patience
 	}
 	return 0
@@ -222,9 +225,9 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	defer response.Body.Close()
 	var text []byte
 	if body, err := decompress(response); err == nil {
-		text, _ = io.ReadAll(io.LimitReader(body, errorBytesMax)) // the status alone will do
+		text, _ = io.ReadAll(io.LimitReader(body, errorBytesMax)) // on an error, the status is enough
 	}
-	retryAfter, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date counts as no advice
+	retryAfter, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date is ignored
 	return nil, &statusError{response.StatusCode, errorText(text), time.Duration(retryAfter) * time.Second}
 }
 
@@ -235,7 +238,8 @@ func decompress(response *http.Response) (io.Reader, error) {
 	return gzip.NewReader(response.Body)
 }
 
-// errorText returns what the body of an error says, in one line. Its middle may be a long query, and is left out.
+// errorText returns the message of an error response as one line. It cuts out the middle of a long message, which may
+// quote a long query.
 func errorText(body []byte) string {
 	var parsed struct{ Error string }
 	text := string(body)
@@ -243,7 +247,7 @@ func errorText(body []byte) string {
 		text = parsed.Error
 	}
 	if text = strings.Join(strings.Fields(text), " "); strings.HasPrefix(text, "<") {
-		return "" // a page of a proxy
+		return "" // a proxy's HTML error page
 	}
 	const endLength = 250
 	if len(text) > 2*endLength {
@@ -259,7 +263,7 @@ func errorText(body []byte) string {
 
 var errUnreachable = errors.New("unreachable")
 
-// IsUnavailable says whether an error is that of a server or a storage that is away or overloaded.
+// IsUnavailable reports whether err means that a server or a storage is unreachable or overloaded.
 func IsUnavailable(err error) bool {
 	isBusy := hasStatus(err, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
 	return errors.Is(err, errUnreachable) || isBusy && !IsLimit(err)
@@ -295,7 +299,7 @@ func hasStatus(err error, statuses ...int) bool {
 
 func seconds(ms int64) string { return strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64) }
 
-// Pause waits for a time, or until the context ends.
+// Pause waits for d, or until ctx is done.
 func Pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

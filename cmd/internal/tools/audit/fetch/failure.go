@@ -11,13 +11,13 @@ import (
 // Failure is an error of a server or a storage.
 type Failure struct {
 	error
-	// Summary has the host and the kind of error. Unlike the error, it quotes neither a file nor a response.
+	// Summary contains the host and the kind of error. Unlike the error, it never quotes a file or a response.
 	Summary string
 }
 
 func (f *Failure) Unwrap() error { return f.error }
 
-// fail returns the error that a person reads, with a summary of its cause.
+// fail returns a Failure with the message of explained and a summary of cause.
 func (c *client) fail(cause, explained error) error { return c.failAs(kindOf(cause), explained) }
 
 func (c *client) failAs(kind string, err error) error { return &Failure{err, c.base.Host + " " + kind} }

@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 )
 
-// The errors of storages for a query that is too large, and for one that has taken too long.
+// These match the errors with which storages refuse a query that is too large, or that took too long.
 var (
 	limitText   = regexp.MustCompile(`(?i)limit|too many|too long|too large|exceed|-search\.max`)
 	timeoutText = regexp.MustCompile(`(?i)timed out|timeout|deadline`)
 )
 
-// IsLimit says whether a storage has refused a query that it might answer in parts.
+// IsLimit reports whether a storage has refused a query that it might answer in parts.
 func IsLimit(err error) bool {
 	var refused *statusError
 	if !errors.As(err, &refused) {
@@ -34,9 +34,9 @@ func IsLimit(err error) bool {
 	return limitText.MatchString(refused.text) || timeoutText.MatchString(refused.text)
 }
 
-// bound is the size of a query that a storage is expected to accept. A limit may be one of samples or of memory, which
-// the next series do not reach. So the bound grows again while queries succeed.
-type bound struct{ size atomic.Int64 } // zero: none
+// bound is the largest query size that a storage is expected to accept. The storage's limit may be on samples or
+// memory, which the next series may not reach, so the bound grows again while queries succeed.
+type bound struct{ size atomic.Int64 } // zero means no bound
 
 func (b *bound) isExceededBy(size int64) bool {
 	limit := b.size.Load()
@@ -54,7 +54,7 @@ func (b *bound) recordSuccess(size int64) {
 // lengthMin is the period, in milliseconds, below which a query is not divided.
 const lengthMin = 5 * 60 * 1000
 
-// divide adds the result of a query to found, in as many parts as the storage needs.
+// divide runs a query, split into as many parts as the storage's limits require, and adds the results to found.
 func (s *Storage) divide(ctx context.Context, q Query, found *collection) error {
 	count, length := int64(len(q.Series)), q.Period.Length()
 	switch {
@@ -67,7 +67,7 @@ func (s *Storage) divide(ctx context.Context, q Query, found *collection) error 
 	}
 	part, err := s.queryOnce(ctx, q)
 	isTimeout := IsLimit(err) && timeoutText.MatchString(err.Error())
-	if isTimeout || errors.Is(err, errCutOff) { // once, either shows a bad moment and no limit
+	if isTimeout || errors.Is(err, errCutOff) { // a single failure may be transient rather than a limit
 		part, err = s.queryOnce(ctx, q)
 	}
 	if err == nil {

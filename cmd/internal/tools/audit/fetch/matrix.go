@@ -15,7 +15,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// matrix reads the response to a query, one series at a time: it may hold many that are not wanted.
+// matrix decodes a query response one series at a time, because it may contain many series that are not wanted.
 type matrix struct {
 	*json.Decoder
 	query Query
@@ -141,7 +141,8 @@ func (m *matrix) readSeries() error {
 	return err
 }
 
-// parseValues reads [[1700000000.5,"1"],…], which is valid JSON already. Reflection would take most of a run's time.
+// parseValues parses [[1700000000.5,"1"],…], which is already known to be valid JSON. Decoding it by reflection would
+// take most of a run's time.
 func parseValues(text []byte, p compare.Period) ([]compare.Sample, error) {
 	samples := make([]compare.Sample, 0, bytes.Count(text, []byte(`"`))/2)
 	for {

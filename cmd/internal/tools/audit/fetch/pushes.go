@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// ReadRules learns which metrics may have been pushed to the server. A proxy may deny the pages that tell, and then none
-// count as pushed.
+// ReadRules finds out which metrics may have been pushed to the server. If a proxy denies access to the endpoints
+// needed for that, no metric counts as pushed.
 func (s *Server) ReadRules(ctx context.Context) error {
 	err := s.readRules(ctx)
 	refused, isRefused := errors.AsType[*statusError](err)
@@ -50,5 +50,6 @@ func hasReceiver(flags map[string]string) bool {
 	return flags["web.enable-otlp-receiver"] == "true" || flags["web.enable-remote-write-receiver"] == "true"
 }
 
-// MayBePushed says, after ReadRules, whether the server accepts pushed samples, and has no rule for a metric.
+// MayBePushed reports whether the server accepts pushed samples and has no recording rule for metric.
+// Call ReadRules first.
 func (s *Server) MayBePushed(metric string) bool { return s.recorded != nil && !s.recorded[metric] }

@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// Form says what a query returns. All forms but Raw give one sample of a series, at the end of the period.
+// Form selects what a query returns. All forms except Raw return one sample per series, at the end of the period.
 type Form int
 
 // The forms of a query.
@@ -30,14 +30,15 @@ func (f Form) resultType() string {
 type Query struct {
 	Form   Form
 	Period compare.Period
-	// Series are the label sets that are looked for. A query selects them as MatchersOf does, and so may bring others.
+	// Series are the label sets to look for. They are selected with MatchersOf, so the response may
+	// contain other series too.
 	Series   []labels.Labels
 	IsNarrow bool
 	// Without names labels that the series must not have.
 	Without []string
 	// Name returns the labels under which to keep a series of the response, or false to skip it. It may be nil.
 	Name func(labels.Labels) (labels.Labels, bool)
-	// Keep gets each series with its samples, and returns false to leave it out of the result. It may be nil.
+	// Keep is called for each series with its samples, and returns false to omit it from the result. It may be nil.
 	Keep func(compare.Series) bool
 }
 

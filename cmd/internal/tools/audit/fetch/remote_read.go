@@ -26,30 +26,32 @@ import (
 // Read says which samples to read from a server.
 type Read struct {
 	Period compare.Period
-	// Matchers see the labels in the server's database. An external label must not be among them.
+	// Matchers apply to the labels in the server's database. They must not name an external label.
 	Matchers []*labels.Matcher
-	// Name gets the labels of each series, with the external ones, and returns it without samples; or false to skip it.
+	// Name is called with the labels of each series, including the external labels. It returns the series without
+	// samples, or false to skip it.
 	Name func(labels.Labels) (compare.Series, bool)
-	// Keep gets each series once it is read, and returns false to leave it out of the result. It may be nil.
+	// Keep is called for each series after it is read, and returns false to omit it from the result. It may be nil.
 	Keep func(compare.Series) bool
-	// Histograms and CustomBuckets say whether native histograms are wanted, and those with custom buckets too.
+	// Histograms includes native histograms in the result. CustomBuckets also includes those with custom buckets.
 	Histograms, CustomBuckets bool
-	// OnCustomBuckets gets the series of each sample that is skipped for its custom buckets. It may be nil.
+	// OnCustomBuckets is called with the series of each sample that is skipped because it has custom
+	// buckets. It may be nil.
 	OnCustomBuckets func(*compare.Series)
-	// WeightMax bounds the Weight of the result; 0 is no bound.
+	// WeightMax limits the Weight of the result. 0 means no limit.
 	WeightMax int
 }
 
-// ErrTooMuch is the error of a read that exceeds its WeightMax. It comes with the series that were read until then.
+// ErrTooMuch is returned, along with the series read so far, by a read that exceeds its WeightMax.
 var ErrTooMuch = errors.New("too many samples for one read")
 
-// The memory that a series needs, and a native histogram, in floats.
+// The memory needed for a series and for a native histogram sample, in units of one float sample.
 const (
 	SeriesWeight    = 40
 	histogramWeight = 12
 )
 
-// Weight measures the memory of series, in floats.
+// Weight estimates the memory used by series, in units of one float sample.
 func Weight(list []compare.Series) (weight int) {
 	for i := range list {
 		weight += SeriesWeight + len(list[i].Samples) + len(list[i].NaNs) + histogramWeight*len(list[i].Histograms)
@@ -64,8 +66,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var errDamaged = errors.New("cut off or damaged")
 
-// Read returns samples of the server. A server that restarts cuts its response off, so such a read begins once more. Name
-// and Keep then see some series twice.
+// Read reads samples from the server. A server that restarts truncates its response, so a damaged response is retried
+// once. Name and Keep then see some series twice.
 func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 	list, err := s.readOnce(ctx, r)
 	if errors.Is(err, errDamaged) {
@@ -116,7 +118,7 @@ func (r *Read) encode() ([]byte, error) {
 	return snappy.Encode(nil, body), err
 }
 
-// decode reads frames to the end of the stream. A series may go on in the next frame.
+// decode reads frames to the end of the stream. A series may continue in the next frame.
 func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 	var (
 		list     []compare.Series
@@ -170,7 +172,8 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 	}
 }
 
-// readFrame returns io.EOF only between frames. The text of a late error, which older servers append, is no frame.
+// readFrame reads one frame. It returns io.EOF only between frames. Older servers append the text of a late error to
+// the stream, which is rejected as an invalid frame.
 func readFrame(stream *bufio.Reader, buffer []byte) ([]byte, error) {
 	if _, err := stream.Peek(1); err != nil {
 		return nil, err
@@ -189,14 +192,15 @@ func readFrame(stream *bufio.Reader, buffer []byte) ([]byte, error) {
 	return append(buffer[:0], buffer[crc32.Size:]...), nil
 }
 
-// finish orders the samples of a series, whose chunks may overlap, and says whether it belongs in the result.
+// finish sorts and deduplicates the samples of a series, whose chunks may overlap. It reports whether the series
+// belongs in the result.
 func (r *Read) finish(s *compare.Series) bool {
 	compare.SortByTime(s.Samples)
 	s.Samples = slices.CompactFunc(s.Samples, func(a, b compare.Sample) bool { return a.T == b.T })
 	return len(s.Samples)+len(s.NaNs) > 0 && (r.Keep == nil || r.Keep(*s))
 }
 
-// chunkReader keeps its iterator from one chunk to the next.
+// chunkReader reuses its iterator from one chunk to the next.
 type chunkReader struct{ iterator chunkenc.Iterator }
 
 func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chunk) error {
@@ -260,7 +264,8 @@ func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunken
 	if isConverted || !r.Histograms {
 		return nil
 	}
-	// The chunk's hint is about the server's previous sample, and in the storage another one may come before.
+	// The reset hint refers to the server's previous sample, but in the storage the previous sample may
+	// be a different one.
 	if h.ResetHint != prompb.Histogram_GAUGE {
 		h.ResetHint = prompb.Histogram_UNKNOWN
 	}

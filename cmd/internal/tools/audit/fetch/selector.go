@@ -14,11 +14,11 @@ import (
 // quoting doubles each backslash.
 const alternativesBytesMax = 10 << 10
 
-// mainLabels tell the series of most queries from all others.
+// mainLabels are enough to distinguish the series of most queries from all others.
 var mainLabels = []string{model.MetricNameLabel, model.JobLabel, model.InstanceLabel}
 
-// MatchersOf returns matchers for these series, and for few others: the labels that they have in common, and the values
-// of their names, jobs and instances. With isNarrow, it lists the values of all their labels.
+// MatchersOf returns matchers that select the series in list, and few others. They match the labels that the series
+// have in common, and list their metric names, jobs and instances. With isNarrow, they list the values of all labels.
 func MatchersOf(list []labels.Labels, isNarrow bool) (matchers []*labels.Matcher) {
 	values := ValuesOf(list)
 	var listed []string
@@ -41,7 +41,7 @@ func MatchersOf(list []labels.Labels, isNarrow bool) (matchers []*labels.Matcher
 	return matchers
 }
 
-// ValuesOf returns the sorted values of each label, with the empty one if a series lacks the label.
+// ValuesOf returns the sorted values of each label, including "" if a series lacks the label.
 func ValuesOf(list []labels.Labels) map[string][]string {
 	values := map[string][]string{}
 	for _, set := range list {
@@ -57,7 +57,8 @@ func ValuesOf(list []labels.Labels) map[string][]string {
 	return values
 }
 
-// patternOf returns a regular expression for sorted values. If they do not fit, it lists their beginnings.
+// patternOf returns a regular expression that matches the sorted values. If it would exceed bytesMax, it matches their
+// prefixes instead.
 func patternOf(values []string, bytesMax int) string {
 	pattern := anyOf(values)
 	const prefixMax = 48
@@ -83,7 +84,7 @@ func OneOf(name string, values ...string) *labels.Matcher {
 	return labels.MustNewMatcher(labels.MatchRegexp, name, anyOf(values))
 }
 
-// Matches says whether a series satisfies all matchers.
+// Matches reports whether a series satisfies all matchers.
 func Matches(set labels.Labels, matchers []*labels.Matcher) bool {
 	return !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(set.Get(m.Name)) })
 }
@@ -94,7 +95,8 @@ var IsUp = OneOf(model.MetricNameLabel, "up")
 // HasName matches every series.
 var HasName = labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")
 
-// SelectorOf writes matchers in PromQL, which demands one that the empty text fails.
+// SelectorOf formats matchers as a PromQL selector. PromQL requires a matcher that does not match the empty string, so
+// it adds one if needed.
 func SelectorOf(matchers []*labels.Matcher) string {
 	var parts []string
 	for _, m := range matchers {

@@ -23,7 +23,8 @@ import (
 type Server struct {
 	*client
 	Config ServerConfig
-	// recorded has the metrics of the recording rules. It is nil unless pushed series can be told from all others.
+	// recorded holds the metric names of the recording rules. It is nil unless pushed series can be
+	// distinguished from all others.
 	recorded map[string]bool
 }
 
@@ -58,10 +59,10 @@ type Headers struct {
 	Listed map[string]struct{ Values, Secrets, Files []string } `yaml:"http_headers"`
 }
 
-// Hidden stands for a value that a program does not show.
+// Hidden is the placeholder that a program shows instead of a secret.
 const Hidden = "<secret>"
 
-// Header returns the value of a header, however its name is spelled.
+// Header returns the value of a header. The name is case-insensitive.
 func (h *Headers) Header(name string) string {
 	for key, value := range h.Plain {
 		if strings.EqualFold(key, name) {
@@ -83,8 +84,8 @@ func (h *Headers) Header(name string) string {
 // Rules are relabelling rules as a running program shows them.
 type Rules []*relabel.Config
 
-// UnmarshalYAML restores the empty texts. A program writes out every default, but Prometheus before 3.14 leaves out an
-// empty replacement or separator, and writes null for an empty expression.
+// UnmarshalYAML decodes the rules and restores their empty strings. A running program shows every default value, but
+// Prometheus before 3.14 omits an empty replacement or separator, and shows an empty regex as null.
 func (r *Rules) UnmarshalYAML(list *yaml.Node) error {
 	for _, node := range list.Content {
 		rule := new(relabel.Config)
@@ -173,7 +174,8 @@ func getData[T any](ctx context.Context, c *client, path string, query url.Value
 	if err := json.NewDecoder(response.Body).Decode(&body); err != nil || body.Status != "success" {
 		return body.Data, errNoAPI
 	}
-	// A server with remote_read warns that it cannot ask there for label values. Its own are complete.
+	// A server with remote_read warns that it cannot get label values from the remote endpoint. Its local values are
+	// still complete.
 	isAboutRemoteRead := func(warning string) bool { return strings.HasSuffix(warning, "not implemented") }
 	return body.Data, errPartial(slices.DeleteFunc(body.Warnings, isAboutRemoteRead))
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Most storages do not have the pages that this file reads, and a proxy may hide them. So a failure only means that
-// nothing is known.
+// Most storages do not have the endpoints that this file reads, and a proxy may hide them. A failure therefore only
+// means that the setting is unknown.
 
-// HasSidecars says whether the storage is a Thanos Querier that is known to read Prometheus servers.
+// HasSidecars reports whether the storage is a Thanos Querier that is known to read Prometheus servers.
 func (s *Storage) HasSidecars(ctx context.Context) bool {
 	var stores struct{ Data struct{ Sidecar []struct{} } }
 	return json.Unmarshal(s.readPage(ctx, "/api/v1/stores"), &stores) == nil && len(stores.Data.Sidecar) > 0
@@ -20,7 +20,7 @@ func (s *Storage) HasSidecars(ctx context.Context) bool {
 
 var dedupFlag = regexp.MustCompile(`(?m)^-dedup\.minScrapeInterval="(.*)"`)
 
-// DedupInterval returns the milliseconds of which VictoriaMetrics keeps only one sample, or 0 if none are known.
+// DedupInterval returns the deduplication interval of VictoriaMetrics in milliseconds, or 0 if none is known.
 func (s *Storage) DedupInterval(ctx context.Context) int64 {
 	path := "/flags"
 	if _, below, isCluster := strings.Cut(s.base.Path, "/select/"); isCluster {

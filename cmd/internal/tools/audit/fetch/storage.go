@@ -22,24 +22,26 @@ import (
 type Storage struct {
 	*client
 	tenant Tenant
-	// Only restricts every query. It must not change while one runs.
+	// Only holds matchers that are added to every query. It must not change while a query is running.
 	Only []*labels.Matcher
-	// IsReplicated says that the storage shows each of its own copies of a series, so that equal samples count once.
+	// IsReplicated is set if the storage returns each of its internal copies of a series. Equal samples
+	// then count once.
 	IsReplicated bool
-	// seriesMax and lengthMax are the series and the milliseconds of one query, once the storage has refused more.
+	// seriesMax and lengthMax limit the number of series and the milliseconds per query, once the storage
+	// has refused a larger one.
 	seriesMax, lengthMax bound
 }
 
 // Tenant says whose samples a query reads. The zero value is the storage's default.
 type Tenant struct {
 	Name   string
-	Header string // in which writes name it; it may be empty
+	Header string // the header that carries the tenant in writes; may be empty
 }
 
 // account matches a tenant of a VictoriaMetrics cluster.
 var account = regexp.MustCompile(`^(\d+)(?::(\d+))?$`)
 
-// headers names the tenant in the way of every storage.
+// headers returns the tenant headers for all known kinds of storage.
 func (t Tenant) headers() http.Header {
 	if t.Name == "" {
 		return nil
@@ -101,7 +103,7 @@ func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, err
 		"time":  {seconds(q.Period.To - 1)},
 		// These are for Thanos and VictoriaMetrics. Other storages ignore them.
 		"partial_response": {"false"}, "deny_partial_response": {"1"}, "nocache": {"1"}, "latency_offset": {"1ms"},
-		// The deduplication of Thanos skips scrapes wherever it changes the replica.
+		// Thanos' deduplication skips scrapes wherever it switches between replicas.
 		"dedup": {"false"},
 	}
 	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept-Encoding": {"gzip"}}
@@ -149,8 +151,8 @@ type collection struct {
 	index map[uint64]int
 }
 
-// add takes the series of one response. Two of them with one name are both kept, as they were both stored. What an
-// earlier response has brought is not taken again.
+// add merges in the series of one response. If two of them have the same labels, the samples of both are kept, because
+// both are stored. Samples that an earlier response already returned are skipped.
 func (c *collection) add(part []compare.Series) {
 	earlier := map[int]int64{} // by series, the newest time before this response
 	for _, series := range part {
