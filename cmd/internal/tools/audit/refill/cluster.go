@@ -20,10 +20,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 )
 
-// cluster has what a refill asks of the cluster, for one destination.
+// cluster makes a refill's requests to the cluster, for one destination.
 type cluster struct {
 	*Options
-	run          string // makes a request that is sent again harmless, and names the lease
+	run          string // the run's ID: makes retries idempotent, and identifies the lease
 	isLeased     bool
 	isUnattended bool
 
@@ -78,7 +78,8 @@ func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, err
 	return status.Destinations[i], nil
 }
 
-// awaitDelivery waits until the destination has all late samples. Until then a comparison would miss them again.
+// awaitDelivery waits until all late samples are delivered to the destination. Until then, a comparison would report
+// them as missing again.
 func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 	began := c.Now()
 	wait := c.newWait(c.Tick / 8)
@@ -114,7 +115,7 @@ func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 	}
 }
 
-// checkWindow returns an error unless the destination takes a tenant's samples of that time.
+// checkWindow returns an error unless the destination accepts samples of the tenant that are as old as oldest.
 func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Time) error {
 	d, err := c.readDestination(ctx)
 	if err != nil {
@@ -157,7 +158,7 @@ func (c *cluster) send(ctx context.Context, tenant, group string, body []byte) e
 	return err
 }
 
-// errRejected returns an error if the cluster has left out samples of bad series.
+// errRejected returns an error if the cluster has rejected samples of invalid series.
 func (c *cluster) errRejected() error {
 	if c.rejected.Rejected == 0 {
 		return nil
@@ -190,7 +191,8 @@ func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
 	return list.Gaps, err
 }
 
-// closeGap tells the cluster that the destination has a period of a group, and returns how many gaps that has changed.
+// closeGap tells the cluster that the destination has the samples of a group for period p. It returns the number of
+// gaps that changed.
 func (c *cluster) closeGap(ctx context.Context, tenant, group string, p compare.Period) (int, error) {
 	var effect api.GapEffect
 	err := post(ctx, c, api.GapPath, api.GapChange{

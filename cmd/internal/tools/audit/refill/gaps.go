@@ -13,7 +13,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// missingIn returns what is missing of the gaps that no operator has dismissed, and of the named one.
+// missingIn returns the missing periods of the named gap, and of all gaps that no operator has dismissed.
 func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
 	for i := range gaps {
 		if gaps[i].IsDismissed() && gaps[i].ID != named {
@@ -26,8 +26,9 @@ func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
 	return periods
 }
 
-// closablePart returns the part of a refilled period that the cluster may be told of, which may be empty, and whether a
-// gap reaches beyond the compared period. Such a gap must keep a rest so long that the cluster does not forget it.
+// closablePart returns the part of a refilled period that may be reported to the cluster as closed, which may be empty.
+// cutsGap is set if a gap extends beyond the compared period. The remainder of such a gap must stay long enough for the
+// cluster to keep listing it.
 func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
 	closable = refilled
 	for i := range gaps {
@@ -57,8 +58,8 @@ func describePartlyRead(plan *verify.Plan, sources []string) string {
 		text.Name(plan.Group), text.Names(sources), text.Count(plan.Servers, "server"))
 }
 
-// closeGaps closes the gaps of the periods that the servers have, and that the storage now shows. A server that was not
-// read may have other targets, so the gaps of its group stay open.
+// closeGaps closes the gaps in the periods that the servers have and that the storage now returns. If a server of a
+// group was not read, the group's gaps stay open, because that server may have other targets.
 func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
@@ -93,7 +94,7 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 	return r.findPassedOn(ctx, gaps)
 }
 
-// findPassedOn records the gaps that closing has added for other destinations.
+// findPassedOn records the gaps that other destinations have inherited from the gaps just closed.
 func (r *Run) findPassedOn(ctx context.Context, before []api.Gap) error {
 	if r.Outcome.ClosedGaps == 0 {
 		return nil
@@ -108,7 +109,8 @@ func (r *Run) findPassedOn(ctx context.Context, before []api.Gap) error {
 	return err
 }
 
-// shortestRest returns the length, in milliseconds, that the rest of each gap needs to stay in the cluster's list.
+// shortestRest returns the minimum length, in milliseconds, that the remainder of any of these gaps needs to stay in
+// the cluster's list.
 func shortestRest(gaps ...api.Gap) (rest int64) {
 	for i := range gaps {
 		rest = max(rest, fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000))+1)
@@ -116,8 +118,8 @@ func shortestRest(gaps ...api.Gap) (rest int64) {
 	return rest
 }
 
-// withWholeGaps extends a period to the edges of gaps that it misses by less than a second. The list of gaps prints
-// their times without the milliseconds.
+// withWholeGaps extends p to the end of any gap that it falls short of by at most a second, because the list of gaps
+// prints times without milliseconds.
 func withWholeGaps(p compare.Period, gaps []compare.Period) compare.Period {
 	const second = 1000
 	for _, missing := range gaps {
@@ -137,7 +139,7 @@ func PeriodAround(gap *api.Gap, now time.Time) compare.Period {
 	if len(gap.Missing) == 0 { // it is closed, and is checked once more
 		p = verify.PeriodOf(api.Period{From: gap.From, To: gap.To})
 	}
-	// The newest samples may still be on their way, and are no part of the gap.
+	// The newest samples may still be in transit, and are not part of the gap.
 	settled := now.UnixMilli() - 2*verify.RefillMargin
 	return compare.Period{From: max(p.From-verify.RefillMargin, 0), To: max(p.To, min(p.To+verify.RefillMargin, settled))}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// holdLease waits until this run alone may write old samples to the plans' groups, and keeps it so until release is called.
-// Below feature level 7 it does nothing, and isLeased stays false.
+// holdLease waits until this run alone may write old samples to the plans' groups, and keeps it so until release is
+// called. Below feature level 7 it does nothing, and isLeased stays false.
 func (c *cluster) holdLease(ctx context.Context, plans []*verify.Plan) (release func(), err error) {
 	var status api.LateStatus
 	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil || !status.HasLeases {

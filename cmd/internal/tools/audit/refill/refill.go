@@ -1,5 +1,5 @@
-// Package refill has the work of the command of that name: it hands what a storage lacks to the cluster, verifies the
-// result, and closes the cluster's gaps. Package verify says what is lacking.
+// Package refill implements the refill command. It sends the samples that are missing from a storage to the cluster,
+// verifies the result, and closes the cluster's gaps. Package verify determines what is missing.
 package refill
 
 import (
@@ -28,22 +28,22 @@ type Options struct {
 	Now func() time.Time
 	// Tick sets the pace at which the cluster is polled.
 	Tick time.Duration
-	// ShowingTime is how long a storage may need until a query shows what it has confirmed.
+	// ShowingTime is how long a storage may need before queries return the samples that it has acknowledged.
 	ShowingTime time.Duration
-	// Waiting is told why nothing happens, often and from several goroutines.
+	// Waiting is called with the reason why the run is waiting. It is called often, and from several goroutines.
 	Waiting func(reason string)
-	// Progress returns the function that is told how far an activity has got.
+	// Progress returns the callback that receives the progress of an activity.
 	Progress func(activity string) func(done float64)
 }
 
-// Outcome is what a run has done so far. Its JSON is the output of refill for programs.
+// Outcome is what a run has done so far. Its JSON encoding is the machine-readable output of refill.
 type Outcome struct {
 	Result string `json:"result"`
 	verify.Refilled
 	Before     *verify.Report `json:"before"`
 	After      *verify.Report `json:"after,omitempty"` // of the refilled periods
 	ClosedGaps int            `json:"closed_gaps"`     // also those that were narrowed
-	// WithoutLease says that the cluster is below feature level 7, and so could not keep other writers away.
+	// WithoutLease is set if the cluster is below feature level 7, and so could not lock out other writers.
 	WithoutLease bool `json:"without_lease,omitempty"`
 
 	CutsGap bool `json:"-"` // a refilled gap reaches beyond the period
@@ -59,9 +59,9 @@ type Run struct {
 	Outcome Outcome
 	cluster *cluster
 	backlog verify.Backlog
-	read    compare.Period // Period, from where the losses of its gaps begin
+	read    compare.Period // Period, extended back to where the losses of its gaps begin
 
-	hasSentAll bool // and the storage is not known to show all of it, so that no later run may send
+	hasSentAll bool // all is sent but not yet known to be queryable, so no later run may send
 }
 
 // New returns a run that has not begun.
@@ -96,7 +96,7 @@ func (r *Run) Compare(ctx context.Context) error {
 	return r.compareOnce(ctx)
 }
 
-// askedAmong returns a function for the missing parts of a group's gaps that lie in the period.
+// askedAmong returns a function that lists the missing parts of a group's gaps that overlap the period.
 func (r *Run) askedAmong(gaps []api.Gap) func(tenant, group string) []compare.Period {
 	return func(tenant, group string) []compare.Period {
 		missing := missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
@@ -118,9 +118,9 @@ func (r *Run) compareOnce(ctx context.Context) error {
 	return nil
 }
 
-// Plan returns the periods to read: those in which the comparison misses something, and those that the cluster knows as
-// gaps. A gap is read even if the comparison misses nothing there, because that may have checked only some series. Plan
-// fails unless the storage accepts samples of that age.
+// Plan returns the periods to read: those in which the comparison found missing samples, and those that the cluster
+// lists as gaps. A gap is read even if nothing was found missing in it, because the comparison may have checked only
+// some series. Plan fails unless the storage accepts samples of that age.
 func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
@@ -150,8 +150,8 @@ func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity strin
 	return scope, r.backlog.Update(ctx, period)
 }
 
-// awaitBacklog returns a scope in which nothing of the plans' periods is on its way. A hole among samples that may still
-// arrive cannot be filled, and late samples would wait for those anyway.
+// awaitBacklog waits until no samples of the plans' periods are in transit, and returns the scope at that point. A hole
+// cannot be filled while its samples may still arrive, and late samples would have to wait for those anyway.
 func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Scope, error) {
 	wait := r.newWait(r.Tick / 2)
 	for {
@@ -173,8 +173,9 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 	}
 }
 
-// Send carries out the plans, verifies their periods, and closes the gaps that the storage no longer has. A plan has only
-// periods: what is sent comes from a comparison under the lease, after all earlier late samples have arrived.
+// Send carries out the plans, verifies their periods, and closes the gaps that are now filled. A plan
+// contains only periods. The samples to send come from a new comparison, made under the lease after all
+// earlier late samples have arrived.
 func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	release, err := r.cluster.holdLease(ctx, plans)
 	if err != nil {
@@ -219,8 +220,9 @@ func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Se
 	return r.closeGaps(ctx, plans)
 }
 
-// verifyAgain gives the storage some time to show the samples. If the destination has lost any meanwhile, they may be of
-// this run or of some live series, and only a comparison of all series can tell.
+// verifyAgain verifies the refilled span, retrying to give the storage time to make the samples queryable. hasLost
+// means that the destination has lost samples in the meantime. They may belong to this run or to live series, and only
+// a comparison of all series can tell which.
 func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool) error {
 	check := r.Checker.Verify
 	if hasLost {

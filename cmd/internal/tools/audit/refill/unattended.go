@@ -13,7 +13,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 )
 
-// stop is an error that tells an unattended run why it has ended.
+// stop is an error that carries the reason why an unattended run has ended.
 type stop struct {
 	reason api.RefillReason
 	error
@@ -21,8 +21,8 @@ type stop struct {
 
 var errOldLabels = stop{api.RefillOldLabels, errors.New("samples of this period are stored under other labels")}
 
-// Unattended does all steps for the named gap, and stops wherever a person should have a look. Unless it may send, it only
-// closes what the storage shows by now. The attempt is valid also with an error.
+// Unattended runs all steps for the named gap, and stops whenever an operator should take a look. If maySend is false,
+// it only closes the periods that the storage already has. The returned attempt is valid even if there is an error.
 func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error) {
 	r.cluster.isUnattended = true
 	err := r.attempt(ctx, maySend)
@@ -76,7 +76,7 @@ func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	return r.checkClosed(ctx, plans)
 }
 
-// checkReadiness has the checks that cost little, because a run that waits is repeated.
+// checkReadiness runs the cheap checks. They come first because a run that has to wait is repeated.
 func (r *Run) checkReadiness(ctx context.Context) error {
 	gap, err := r.readGap(ctx)
 	if err != nil {
@@ -106,8 +106,8 @@ func (r *Run) checkBeforeBatch(ctx context.Context, maySend bool) error {
 	return err
 }
 
-// checkClosed returns why a gap stays open, if one does. If the storage shows all that was sent, the next attempt cannot
-// repeat any of it, and may send what this one has left.
+// checkClosed returns an error that says why the gap is still open, or nil if it is not. If the storage returns
+// everything that was sent, the next attempt cannot duplicate any of it, and may send the rest.
 func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
 	if isOpen, err := r.isStillOpen(ctx); err != nil || !isOpen {
 		return err
@@ -129,8 +129,8 @@ func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
 	return stop{api.RefillIncomplete, errors.New("a part of the gap stays open")}
 }
 
-// isStillOpen reports whether the destination still lacks a part of the named gap. While this run waited for the lease,
-// a refill at another destination may have closed that gap, and left a new one to this destination.
+// isStillOpen reports whether the destination is still missing a part of the named gap. While this run waited for the
+// lease, a refill at another destination may have closed that gap, and left a new one for this destination.
 func (r *Run) isStillOpen(ctx context.Context) (bool, error) {
 	named, err := r.readGap(ctx)
 	if err != nil || named.State != api.GapClosed {
@@ -142,7 +142,8 @@ func (r *Run) isStillOpen(ctx context.Context) (bool, error) {
 	}), err
 }
 
-// explainRest returns the main reason why a run has left its gap open. It names no series, because the text is replicated.
+// explainRest returns the main reason why a run has left its gap open. It names no series, because the
+// text is replicated.
 func (r *Run) explainRest() string {
 	if reason := r.Outcome.MainLack(); reason != "" {
 		return reason.Explain()
@@ -153,7 +154,8 @@ func (r *Run) explainRest() string {
 	return ""
 }
 
-// readGap returns the named gap, or an error if it is left to an operator. So `gap acknowledge` also stops a run.
+// readGap returns the named gap, or an error if the gap is not listed or an operator has dismissed it. This is how `gap
+// acknowledge` stops a run.
 func (r *Run) readGap(ctx context.Context) (*api.Gap, error) {
 	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {

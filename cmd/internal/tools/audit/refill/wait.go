@@ -13,8 +13,8 @@ import (
 const (
 	// waitMax is how long a run waits for something that makes no progress.
 	waitMax = 30 * time.Minute
-	// failingMax is how long an unattended run waits for a destination that is failing. It may hold the lease that the refill
-	// of another destination needs.
+	// failingMax is how long an unattended run waits for a destination that is failing. It may hold the lease that the
+	// refill of another destination needs.
 	failingMax = time.Minute
 )
 
@@ -33,7 +33,7 @@ func (w *wait) recordProgress() { w.since = w.options.Now() }
 
 func (w *wait) lasted() time.Duration { return w.options.Now().Sub(w.since) }
 
-// pause says why nothing happens, and sleeps for a step. It returns an error once the deadline has passed.
+// pause reports why the run is waiting, and sleeps for one step. It returns an error once the deadline has passed.
 func (w *wait) pause(ctx context.Context, reason string) error {
 	if w.lasted() >= waitMax {
 		return stop{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
