@@ -28,8 +28,8 @@ const (
 	thanosHeader        = "THANOS-TENANT"
 )
 
-// looksAt returns the times at which a group is looked for. The present comes first, because a label that older samples
-// have besides may be one of older rules.
+// looksAt returns the periods in which to look for the group in the storage. The present comes first, because an extra
+// label on older samples may come from older rules.
 func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
 	for _, end := range []int64{g.present(), p.To, p.From} {
 		looks = append(looks, compare.Period{From: end - lookLength, To: end})
@@ -37,7 +37,7 @@ func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
 	return looks
 }
 
-// storedCopy is a series that a query shows for one of a server's.
+// storedCopy is a series that the storage returns for a server's series.
 type storedCopy struct {
 	samples    []compare.Sample
 	added      map[string]string
@@ -82,7 +82,7 @@ func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (co
 		name := g.nameOfStored(stored[k].Labels)
 		for i := range own {
 			added, isPart := compare.SurplusOf(name, own[i].Labels)
-			// Another site may have the same series with one more label, but not with the same times.
+			// Another site may have the same series with one more label, but not with the same timestamps.
 			isOnlyLongerName := len(added) > 0 && added[thanosTenant] == "" && !haveCommonTime(&own[i], &stored[k])
 			if isPart && !isOnlyLongerName {
 				copies = append(copies, storedCopy{stored[k].Samples, added, name.Len() < stored[k].Labels.Len()})
@@ -92,10 +92,10 @@ func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (co
 	return copies, err
 }
 
-// ownCopies returns the copies that were written to the storage, and matchers that leave out the others.
+// ownCopies returns the copies that were written to the storage, and matchers that exclude the others.
 //
-// A Thanos Querier shows all tenants, and through sidecars also the servers' own databases. Comparing the servers with
-// those would find every gap complete.
+// A Thanos Querier returns all tenants and, through sidecars, the servers' own databases. A comparison of the servers
+// with their own databases would show no gaps.
 func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
 	keep := func(is func(storedCopy) bool) []storedCopy {
 		return slices.DeleteFunc(slices.Clone(copies), func(c storedCopy) bool { return !is(c) })
@@ -148,7 +148,8 @@ func (g *Group) thanosTenantAmong(copies []storedCopy) string {
 	}
 }
 
-// learnFrom takes the copies with the fewest added labels for the group's. The others have come by another path.
+// learnFrom treats the copies with the fewest added labels as the group's own, and records their added labels and
+// period. The other copies have arrived by another path.
 func (g *Group) learnFrom(copies []storedCopy) {
 	fewest := slices.MinFunc(copies, func(a, b storedCopy) int { return len(a.added) - len(b.added) })
 	g.IsInStorage = true
@@ -165,7 +166,7 @@ func (g *Group) learnFrom(copies []storedCopy) {
 	g.StoredIn.From += g.StoredIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
 }
 
-// someSeries returns a few series that the server sends: `up` if it can.
+// someSeries returns a few series that the server sends, preferably `up`.
 func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Series, error) {
 	list, err := s.Read(ctx, s.NewRead(p, fetch.IsUp))
 	if err == nil && len(list) == 0 {

@@ -11,8 +11,8 @@ import (
 // convertedMax bounds the number of metrics that a report names.
 const convertedMax = 1000
 
-// convertedMetrics collects the native histograms that a server sends as classic ones, with convert_nhcb_to_classic. The
-// storage has them under series that no server has, so they are neither checked nor refilled.
+// convertedMetrics collects the native histograms that a server sends as classic ones, with convert_nhcb_to_classic.
+// They are stored as series that no server has, so they are neither checked nor refilled.
 type convertedMetrics struct {
 	mu    sync.Mutex
 	names map[string]bool

@@ -13,8 +13,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// MeasureDelays finds the metrics whose timestamps are steadily older than their scrapes. A database does not say when a
-// sample was scraped, so only the newest ones show that.
+// MeasureDelays finds the metrics whose timestamps consistently lag behind their scrapes. A database does not record
+// when a sample was scraped, so only the newest samples reveal the lag.
 func (g *Group) MeasureDelays(ctx context.Context) error {
 	least := map[compare.JobMetric]compare.Delay{}
 	for server := range g.Servers {
@@ -31,7 +31,7 @@ func (g *Group) MeasureDelays(ctx context.Context) error {
 	return nil
 }
 
-// delayMeter measures at one server.
+// delayMeter measures the delays on one server.
 type delayMeter struct {
 	group  *Group
 	server int
@@ -59,7 +59,8 @@ func (m *delayMeter) since(t int64) compare.Period {
 	return compare.Period{From: t, To: m.group.LocatedAt + 1}
 }
 
-// measureJob reads ever more, for ever fewer metrics: the last scrape of one target, that of all, and the last hour.
+// measureJob measures the delays of a job's metrics. It reads the last scrape of one target, then the last scrape of
+// all targets, then the last hour, each time only for the metrics not found yet.
 func (m *delayMeter) measureJob(ctx context.Context, job string) error {
 	s, ofJob := m.group.Servers[m.server], fetch.OneOf(model.JobLabel, job)
 	last, hasUp := s.lastScrapes[job]
@@ -98,7 +99,7 @@ func (m *delayMeter) measureJob(ctx context.Context, job string) error {
 	return nil
 }
 
-// readNewest returns, for each of some metrics, the series that has its newest sample.
+// readNewest returns the series with the newest sample for each of the metrics.
 func (m *delayMeter) readNewest(
 	ctx context.Context, p compare.Period, metrics []string, matchers ...*labels.Matcher,
 ) (map[string]*compare.Series, error) {
@@ -124,10 +125,11 @@ func delayOf(s *compare.Series, scrapedAt int64, hasUp bool) compare.Delay {
 		return compare.Delay{}
 	case compare.SpanOf(s.NaNs).To > newest: // it has ended, or has no value at present
 		return compare.Delay{}
-	case !hasUp && age <= s.Interval()+compare.ShardsApart: // it may just be written seldom
+	case !hasUp && age <= s.Interval()+compare.ShardsApart: // it may just be written rarely
 		return compare.Delay{}
 	}
-	// The newest sample may have come up to an interval ago. Rounding lets the metrics of an exporter share their queries.
+	// The newest sample may have arrived up to an interval ago. Rounding lets the metrics of an exporter
+	// share their queries.
 	const step = 5000
 	return compare.Delay{Min: max(age-s.Interval(), 0) / step * step, Max: (age/step + 1) * step}
 }

@@ -1,5 +1,5 @@
-// Package replicas says what is compared with what: which servers form a group, where the storage has that group, and
-// under which labels. A Group then reads both sides under the same names.
+// Package replicas determines what is compared with what: which servers form a group, where the storage keeps that
+// group, and under which labels. A Group then reads the servers and the storage with the same labels.
 //
 //	node.go    what a node's configuration does to samples
 //	open.go    which servers form a group

@@ -51,8 +51,8 @@ func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 		"part of its URL:%s", s.Name(), list.String())
 }
 
-// arePaths says whether two entries send the same samples to two nodes: they differ only in their names, their hosts and
-// the parameter highlander_path.
+// arePaths reports whether two entries send the same samples to two nodes, that is, whether they differ only in name,
+// host and the highlander_path parameter.
 func arePaths(a, b fetch.RemoteWrite) bool {
 	const parameter = "highlander_path"
 	for _, entry := range []*fetch.RemoteWrite{&a, &b} {
@@ -86,7 +86,7 @@ func hostOf(address string) string {
 	return address
 }
 
-// nameIn returns the group, the source or the path that an entry names in its URL or its headers.
+// nameIn returns the value that an entry sets in its URL or headers for what, which is "group", "source" or "path".
 func nameIn(entry *fetch.RemoteWrite, what string) string {
 	inURL := ""
 	if parsed, err := url.Parse(entry.URL); err == nil {

@@ -18,7 +18,8 @@ const (
 	hour   = 60 * minute
 )
 
-// Group has the servers that are replicas of each other, or are taken for that. Other packages only read its fields.
+// Group holds servers that are, or are assumed to be, replicas of each other. Other packages must not
+// modify its fields.
 type Group struct {
 	route
 	Servers []*Server
@@ -30,7 +31,7 @@ type Group struct {
 	LocatedAt     int64
 	added         addedLabels
 	IsInStorage   bool           // the storage has shown one of its series
-	StoredIn      compare.Period // when it has; a few minutes, as recent as possible
+	StoredIn      compare.Period // when it is stored: a few minutes, as recent as possible
 	KeepsReplicas bool           // it stores each server, and deduplicates in queries
 	DedupInterval int64
 	Oldest        int64    // no server has an older sample
@@ -41,8 +42,8 @@ type Group struct {
 	Delay  int64 // the longest one
 }
 
-// Locate learns how the storage shows the group, and must come before any read. It returns the group, or several in its
-// place if the servers turn out to be of different sites.
+// Locate finds out how the group appears in the storage, and must be called before any read. It returns the group, or
+// several groups that replace it if the servers turn out to belong to different sites.
 func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) {
 	g.LocatedAt = g.options.Now().UnixMilli()
 	if err := g.findOldest(ctx); err != nil {
@@ -64,7 +65,7 @@ func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) 
 // AddedLabels returns the names of the labels that the storage adds.
 func (g *Group) AddedLabels() []string { return slices.Sorted(maps.Keys(g.added)) }
 
-// CommonLabels returns, by server, the labels that all its series get on their way.
+// CommonLabels returns, for each server, the labels that are added to all its series on the way to the storage.
 func (g *Group) CommonLabels() (common []labels.Labels) {
 	for _, s := range g.Servers {
 		common = append(common, s.commonLabels())

@@ -16,7 +16,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// Server is a Prometheus server with the way of its samples to the storage.
+// Server is a Prometheus server, together with the path that its samples take to the storage.
 type Server struct {
 	*fetch.Server
 	group       *Group
@@ -27,8 +27,8 @@ type Server struct {
 	converted   convertedMetrics
 }
 
-// SeriesOf follows a series, which has the external labels already, through the server's rules, the removal of the replica
-// label, and the destination's rules.
+// SeriesOf computes the labels of a series on its way to the storage. It applies the server's rules, removes the
+// replica label, and applies the destination's rules. read must already include the external labels.
 func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	b := labels.NewBuilder(read)
 	for name, value := range s.Config.Global.ExternalLabels {
@@ -62,12 +62,12 @@ func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	return series
 }
 
-// externalUp returns the labels of an `up` of no target.
+// externalUp returns the labels of an `up` series that has only the external labels.
 func (s *Server) externalUp() labels.Labels {
 	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
 }
 
-// commonLabels returns the labels that all series of the server get on their way.
+// commonLabels returns the labels that are added to all series of the server on the way to the storage.
 func (s *Server) commonLabels() labels.Labels {
 	b := labels.NewBuilder(s.externalUp())
 	for _, rules := range []fetch.Rules{s.entry.Rules, s.destination.Rules} {
@@ -79,7 +79,7 @@ func (s *Server) commonLabels() labels.Labels {
 	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
 }
 
-// groupName returns the group in which a node has this server.
+// groupName returns the group to which a node assigns this server.
 func (s *Server) groupName(of *sources) string {
 	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
 		return cmp.Or(name, of.DefaultGroup)
@@ -170,8 +170,8 @@ func (s *Server) list(ctx context.Context, p compare.Period, matchers []*labels.
 	return err
 }
 
-// DropsAll says whether a rule drops every series of a job's metric. Behind an allow-list, most of a server's database is
-// of such metrics, and need not be searched.
+// DropsAll reports whether a rule drops every series of a job's metric. With an allow-list, such metrics make up most
+// of a server's database, and need not be searched.
 func (s *Server) DropsAll(job, metric string) bool {
 	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
 	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)

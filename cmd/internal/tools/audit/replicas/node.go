@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Node is the configuration of a node, as far as it changes what a storage gets.
+// Node is the part of a node's configuration that affects what a storage receives.
 type Node struct {
 	Sources     sources
 	Destination Destination
@@ -49,7 +49,8 @@ type Destination struct {
 	SendNativeHistograms *bool       `yaml:"send_native_histograms"`
 }
 
-// DefaultNode returns a node with the default configuration. Its replica labels are also the usual ones of storages.
+// DefaultNode returns a node with the default configuration. Its replica labels are also those that
+// storages commonly use.
 func DefaultNode(destination string) *Node {
 	defaults := config.Default().Sources
 	n := &Node{

@@ -18,16 +18,17 @@ import (
 type Options struct {
 	Servers []fetch.Endpoint
 	Storage fetch.Endpoint
-	// RemoteWrite chooses each server's entry, by its name, its position or a part of its URL.
+	// RemoteWrite selects each server's remote_write entry by its name, its position or a part of its URL.
 	RemoteWrite   string
 	Tenant        string // for queries; empty: the one that the samples are written with
 	ReplicaLabels []string
 	Node          *Node // nil if none is named
-	// Group leaves out the servers of all other groups, unless it is nil.
+	// Group, if not nil, excludes the servers of all other groups.
 	Group *fsm.GroupID
-	// GroupSize is the number of servers that the cluster knows of Group, or 0.
+	// GroupSize is the number of servers that the cluster knows in Group, or 0.
 	GroupSize int
-	// Ignored selects series that count as dropped by a rule. It sees the labels of a server, with the external ones.
+	// Ignored selects series that are treated as dropped by a rule. It matches a server's labels, including the
+	// external labels.
 	Ignored [][]*labels.Matcher
 	Now     func() time.Time
 }
@@ -44,7 +45,8 @@ func Open(ctx context.Context, o Options) ([]*Group, error) {
 		pending = op.addResponding(ctx)
 	}
 	for _, endpoint := range pending {
-		// Only a server itself can say of which group it is. But if the group is complete without it, it is of another one.
+		// Only a server itself can say which group it belongs to. But if the group is already complete, the remaining
+		// servers belong to other groups.
 		if o.GroupSize > 0 && len(op.groups) > 0 && len(op.groups[0].Servers) >= o.GroupSize {
 			break
 		}
@@ -66,7 +68,7 @@ type opener struct {
 	groups  []*Group
 }
 
-// addResponding adds the servers that can be read at once, and returns the others.
+// addResponding adds the servers that can be read immediately, and returns the others.
 func (op *opener) addResponding(ctx context.Context) (others []fetch.Endpoint) {
 	const timeout = 10 * time.Second
 	for _, endpoint := range op.options.Servers {
@@ -81,7 +83,7 @@ func (op *opener) addResponding(ctx context.Context) (others []fetch.Endpoint) {
 	return others
 }
 
-// add puts a server into its group, unless that is not wanted.
+// add adds a server to its group, unless Options.Group excludes that group.
 func (op *opener) add(ctx context.Context, endpoint fetch.Endpoint) error {
 	o := op.options
 	remote, err := fetch.OpenServer(ctx, endpoint)

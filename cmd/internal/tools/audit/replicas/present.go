@@ -9,7 +9,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// lastScrape is the newest good scrape of a job. It is zero if all have failed.
+// lastScrape is the newest successful scrape of a job. It is zero if all scrapes have failed.
 type lastScrape struct {
 	at       int64
 	instance string
@@ -38,7 +38,8 @@ func (s *Server) findLastScrapes(ctx context.Context) error {
 	return nil
 }
 
-// present returns the time of the servers' last scrape if they have stopped scraping, and otherwise that of the run.
+// present returns the time of the servers' last scrape if they have stopped scraping, and otherwise the
+// time of the run.
 func (g *Group) present() int64 {
 	var last int64
 	for _, s := range g.Servers {

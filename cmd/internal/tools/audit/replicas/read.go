@@ -12,7 +12,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// ReadSparse reads single series from all servers and from the storage. weightMax bounds those of a server, unless it is 0.
+// ReadSparse reads the series in list from all servers and from the storage. weightMax limits the weight read from each
+// server; 0 means no limit.
 func (g *Group) ReadSparse(ctx context.Context, list []compare.Series, p compare.Period, weightMax int) (*compare.View, error) {
 	v := &compare.View{Period: p, Seen: p, Servers: make([][]compare.Series, len(g.Servers)), IsSparse: true}
 	for _, ofJob := range compare.GroupBy(list, jobOfSeries) {
@@ -32,12 +33,12 @@ func (g *Group) ReadSparse(ctx context.Context, list []compare.Series, p compare
 	return v, err
 }
 
-// QueryStored returns what the storage has of some series, which may have any value of the labels in unknown.
+// QueryStored returns the stored samples of the series in list. The labels named in unknown may have any value.
 func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error) {
 	parts := [][]compare.Series{list}
 	if q.IsNarrow {
-		// A selector matches each combination of its values. One for all `up` and a series of each other metric would bring
-		// all those metrics of all targets.
+		// A selector matches every combination of its values. A single selector for all `up` series and one series of
+		// each other metric would return all those metrics for all targets.
 		parts = compare.GroupBy(list, func(s compare.Series) string {
 			if s.IsUp() {
 				return "\xff"

@@ -12,8 +12,9 @@ import (
 
 // splitSites returns a group for each site among the servers.
 //
-// Two sites may differ in an external label that names no group, and have the same host names. They look like a pair in
-// which a new label has reached only one server. But of such a pair, only one version is stored at a time.
+// Two sites may have the same host names, and differ only in an external label that is not a group label. They look
+// like a pair in which a new label has reached only one server. The difference is that such a pair has only one version
+// stored at a time.
 func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, error) {
 	kinds := compare.GroupBy(g.Servers, func(s *Server) string { return s.commonLabels().String() })
 	if len(kinds) == 1 {
@@ -48,7 +49,8 @@ func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, err
 	return groups, nil
 }
 
-// storedSideBySide returns the kinds of servers of which most series are stored in a period, beside those of another kind.
+// storedSideBySide returns the kinds of servers that have most of their series stored in p, alongside those of another
+// kind. A kind is a set of servers with the same common labels.
 func (g *Group) storedSideBySide(ctx context.Context, kinds [][]*Server, p compare.Period) (sites [][]*Server, err error) {
 	samples := make([][]compare.Sample, len(kinds))
 	for i, servers := range kinds {

@@ -26,8 +26,9 @@ func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) 
 	return lacking
 }
 
-// querySplit returns those native histograms that the storage has in parts, each with its counts. A classic histogram
-// of the same name has a count too, so a count above 0 is taken only with a bucket that has a range.
+// querySplit returns the native histograms that the storage has split into several series, with their counts as
+// samples. A classic histogram of the same name also has a _count series, so a count above 0 is accepted only if a
+// bucket with a vmrange label exists at that time.
 func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
 	ofCount, counts := renamed(histograms, "_count")
 	split, err := g.Storage.Query(ctx, fetch.Query{
@@ -58,7 +59,7 @@ func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labe
 // splitBatch is the number of histograms whose buckets are in memory at once.
 const splitBatch = 50
 
-// moment is a time of a series, which the hash of its labels names.
+// moment identifies a time in a series, which is given by its label hash.
 type moment struct {
 	series uint64
 	time   int64
@@ -89,7 +90,8 @@ func (g *Group) queryBuckets(ctx context.Context, q fetch.Query, histograms []la
 	return hasBucket, err
 }
 
-// renamed returns label sets with a suffix on their metric's name, and the original ones by the hashes of those.
+// renamed appends suffix to the metric name of each label set. It also returns the original sets, keyed by the hash of
+// the renamed ones.
 func renamed(sets []labels.Labels, suffix string) (originals map[uint64]labels.Labels, withSuffix []labels.Labels) {
 	originals = map[uint64]labels.Labels{}
 	for _, set := range sets {

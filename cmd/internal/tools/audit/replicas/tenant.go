@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// tenantIn returns the tenant that headers name, in the first of these that they have.
+// tenantIn returns the tenant from the first header in names that is set.
 func tenantIn(headers *fetch.Headers, names []string) fetch.Tenant {
 	for _, name := range names {
 		tenant, project := headers.Header(name), headers.Header("ProjectID")
@@ -27,7 +27,7 @@ func tenantIn(headers *fetch.Headers, names []string) fetch.Tenant {
 	return fetch.Tenant{}
 }
 
-// tenantOf returns the tenant that the node takes from an entry of a server.
+// tenantOf returns the tenant that the node derives from a server's remote_write entry.
 func (n *Node) tenantOf(entry *fetch.RemoteWrite) fetch.Tenant {
 	if n.Sources.Tenant == config.TenantIgnore {
 		return fetch.Tenant{}
@@ -45,7 +45,8 @@ func (n *Node) ownTenant() fetch.Tenant {
 type route struct {
 	Tenant, Name string // of the group in the cluster
 	QueryTenant  fetch.Tenant
-	// Refusal says why a refill might write to another tenant than the one that it reads. It is empty if that cannot happen.
+	// Refusal explains why a refill might write to a different tenant than it reads from. It is empty if
+	// that cannot happen.
 	Refusal string
 }
 
@@ -63,7 +64,8 @@ func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	if strings.Contains(own.Name, fetch.Hidden) {
 		own.Name = flag
 	}
-	// A gateway between the servers and the nodes may add the tenant, so the cluster's own groups count.
+	// A gateway between the servers and the nodes may add the tenant, so prefer the tenants under which the cluster
+	// knows the group.
 	var known []string
 	for _, id := range n.Groups {
 		if id.Name == r.Name {
