@@ -10,22 +10,24 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// Backlog follows what a destination and the sources still have to send.
+// Backlog tracks what a destination and the sources still have to send.
 //
-// One live series with old timestamps makes every backlog look hours old. But once all that was in the log at some moment is
-// delivered, the backlog has nothing of the time that the sources had passed by then.
+// A single live series with old timestamps makes every backlog look hours old. But once everything that
+// was in the log at some moment has been delivered, the backlog contains nothing from the time that the
+// sources had already sent by then.
 type Backlog struct {
 	Destination string
 	ReadStatus  func(context.Context) (*api.Document, error)
 	Now         func() time.Time
 	Tick        time.Duration // sets the pace of polling
 
-	// delivered is a status whose backlog has gone since, and awaited is the one that is watched for that.
+	// delivered is a status whose backlog has since been delivered. awaited is the status whose backlog is being
+	// watched for delivery.
 	latest, awaited, delivered *api.Document
 	latestAt, awaitedAt        time.Time
 }
 
-// Update reads the status. If the backlog seems to reach into a period, it gives the destination a few seconds to move on.
+// Update reads the status. If the backlog seems to overlap p, it gives the destination a few seconds to make progress.
 func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
 	const polls = 8
 	for range polls {
@@ -76,7 +78,7 @@ func since(t time.Time) compare.Period {
 	return compare.Period{From: t.UnixMilli() - compare.ShardsApart, To: math.MaxInt64}
 }
 
-// PeriodsOf returns the periods of a group whose samples were on their way at the last Update.
+// PeriodsOf returns the periods of a group whose samples were in transit at the last Update.
 func (b *Backlog) PeriodsOf(tenant, group string) (periods []compare.Period) {
 	d := DestinationIn(b.latest, b.Destination)
 	if d.Backlog.Samples > 0 {
@@ -87,7 +89,8 @@ func (b *Backlog) PeriodsOf(tenant, group string) (periods []compare.Period) {
 		periods = append(periods, waiting)
 	}
 	if o := d.Overtaken; o != nil {
-		// All its series have later samples in the storage, so the margin must lie beyond the one for late shards.
+		// All series of an overtaken period have later samples in the storage, so the margin must be larger than the
+		// one for late shards.
 		periods = append(periods, compare.Period{From: o.From.UnixMilli(), To: o.To.UnixMilli()}.Widen(2*compare.ShardsApart))
 	}
 	if g := GroupIn(b.latest, tenant, group); len(g.SendingSources(b.latestAt)) > 0 && !g.NewestSampleAt.IsZero() {

@@ -10,14 +10,15 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// body builds a prompb.WriteRequest. It writes the bytes itself, because structs would need several times their memory.
+// body builds a prompb.WriteRequest. It encodes the bytes directly, because the prompb structs would need several times
+// as much memory.
 type body struct {
 	request []byte
 	series  []byte // room for the series that is being written
 	samples int
 }
 
-// The numbers of the fields of prompb.
+// The field numbers of the prompb messages.
 const (
 	requestSeries                                 = 1
 	seriesLabels, seriesSamples, seriesHistograms = 1, 2, 4
@@ -25,7 +26,8 @@ const (
 	sampleValue, sampleTime                       = 1, 2
 )
 
-// add writes the first samples as one series, and returns the rest. A series has floats or histograms, but not both.
+// add encodes the leading samples as one time series, and returns the rest. A time series contains floats or
+// histograms, but not both.
 func (b *body) add(series *compare.Series, samples []compare.Sample) (rest []compare.Sample) {
 	out := b.series[:0]
 	series.Sent.Range(func(l labels.Label) {

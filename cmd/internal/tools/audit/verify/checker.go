@@ -24,23 +24,24 @@ type Options struct {
 	replicas.Options
 	Selectors [][]*labels.Matcher // empty: every `up`, and every metric of every job
 	Reads     int                 // how many reads may run at once
-	// SliceWeight is about how many samples of a server are compared at once; 0 is the default. It changes no verdict.
+	// SliceWeight is about how many samples of a server are compared at once; 0 is the default. It does
+	// not affect the verdicts.
 	SliceWeight int
 
 	AreRulesUnchanged bool
-	SendsOnlyMatching bool // a refill keeps to the Selectors
+	SendsOnlyMatching bool // a refill sends only series that match Selectors
 }
 
-// Scope is the period of a run, and what is known to be on its way.
+// Scope is the period of a run, and what is known to be in transit.
 type Scope struct {
 	Period compare.Period
-	// Backlog returns the periods of a group whose samples may still arrive by themselves. It may be nil.
+	// Backlog returns the periods of a group whose samples may still arrive without a refill. It may be nil.
 	Backlog func(tenant, group string) []compare.Period
-	// SentTo returns how far the sources of a group have sent, or 0. It may be nil.
+	// SentTo returns the time up to which the sources of a group have sent, or 0. It may be nil.
 	SentTo func(tenant, group string) int64
-	// Gaps returns what the cluster lists for a group. It may be nil.
+	// Gaps returns the gaps that the cluster lists for a group. It may be nil.
 	Gaps func(tenant, group string) absence.Gaps
-	// Progress is told which part of the work is done, from 0 to 1. It may be nil.
+	// Progress is called with the fraction of the work that is done, from 0 to 1. It may be nil.
 	Progress func(done float64)
 }
 
@@ -60,7 +61,7 @@ func Open(ctx context.Context, o Options) (*Checker, error) {
 	return &Checker{options: o, groups: groups}, nil
 }
 
-// CheckTenants returns an error if a refill might write to another tenant than the one that it reads.
+// CheckTenants returns an error if a refill might write to a different tenant than it reads from.
 func (c *Checker) CheckTenants() error {
 	for _, g := range c.groups {
 		if g.Refusal != "" {
@@ -70,7 +71,7 @@ func (c *Checker) CheckTenants() error {
 	return nil
 }
 
-// prepare learns, once, how the storage shows each group.
+// prepare finds out how each group appears in the storage. Calls after the first successful one do nothing.
 func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
 	if c.judges != nil {
 		return nil
@@ -120,7 +121,7 @@ func (c *Checker) CountServers(id fsm.GroupID) (count int) {
 	return count
 }
 
-// HasOldLabels says whether any comparison so far has found samples under other labels.
+// HasOldLabels reports whether any comparison so far has found samples under other labels.
 func (c *Checker) HasOldLabels() bool {
 	for _, judge := range c.judges {
 		if judge.StoredInstead() != "" {

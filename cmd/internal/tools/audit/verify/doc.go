@@ -1,16 +1,17 @@
-// Package verify finds out what a storage lacks of what its servers have. Package replicas says what is compared with
-// what, walk reads it, and compare and absence judge it. This package connects them, and has the results:
+// Package verify finds the samples that the servers have and a storage does not. Package replicas
+// determines what is compared with what, walk reads the data, and compare and absence judge it. This
+// package connects them and collects the results:
 //
 //	checker.go  the options, and the parts of a run
-//	backlog.go  what is still on its way
+//	backlog.go  what is still in transit
 //	gaps.go     what the cluster knows to be missing
 //	verify.go   which series are checked
 //	tally.go    findings, merged into periods
 //	reasons.go  why samples are not sent
 //	report.go   the report
-//	record.go   what the cluster is told of it
+//	record.go   the part of the report that is sent to the cluster
 //	plan.go     the periods that a refill reads
-//	refill.go   their fills
+//	refill.go   sending the fills for those periods
 //	markers.go  the stale markers that were lost
 //	shown.go    whether the storage returns all that was sent
 //	body.go     fills as remote-write bodies

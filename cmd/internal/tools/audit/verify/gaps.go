@@ -20,7 +20,7 @@ func PeriodOf(p api.Period) compare.Period {
 	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
 }
 
-// DescribeGaps returns what the verdicts need of a group's gaps. named is the ID of the one that a run is about, or 0.
+// DescribeGaps converts a group's gaps for package absence. named is the ID of the gap that the run is about, or 0.
 func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 	described := absence.Gaps{NeedsSide: named != 0}
 	var askedFor []compare.Period

@@ -15,20 +15,21 @@ type storedReader interface {
 }
 
 const (
-	// sharedCheck is the distance between the times at which ended series are checked together.
+	// sharedCheck is the interval at which ended series are checked, so that they can share a query.
 	sharedCheck = 10 * second
-	// pauseChecksMax bounds, for one slice, the checks of series that resume before the next shared time.
+	// pauseChecksMax limits the queries per slice for series that resume before the next shared check.
 	pauseChecksMax = 16
 )
 
-// checkTime returns when a series must have ended, whichever server's marker the storage has.
+// checkTime returns the time by which a series must have ended, whichever server's stale marker is stored.
 func checkTime(e compare.End) int64 { return min(e.Latest-e.Latest%sharedCheck+sharedCheck, e.Until) }
 
-// findLostMarkers returns the stale markers after which a query still shows their series.
+// findLostMarkers returns the stale markers that are missing from the storage: a query after the marker
+// still returns the series.
 //
 // A series that pauses for one scrape has a check time of its own, just before it resumes. Nearly all such markers are
-// stored, and a few shared queries within the pauses show that. Beyond the bound, the remaining markers are not sent, and
-// queries show the last value during the pause.
+// stored, and a few shared queries within the pauses show that. Beyond pauseChecksMax, the remaining markers are not
+// sent, and queries show the last value during the pause.
 func findLostMarkers(ctx context.Context, storage storedReader, ends []compare.End) (lost []compare.Fill, err error) {
 	isPause := func(e compare.End) bool { return checkTime(e) == e.Until }
 	pauses := slices.DeleteFunc(slices.Clone(ends), func(e compare.End) bool { return !isPause(e) })

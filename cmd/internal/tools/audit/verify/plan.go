@@ -11,8 +11,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
 )
 
-// RefillMargin is how far a refill looks beyond what was found missing. The series that were not checked may lack a
-// scrape or an evaluation more.
+// RefillMargin is how far a refill looks beyond what was found missing. Series that were not checked may be missing one
+// more scrape or rule evaluation.
 const RefillMargin = minute
 
 // Plan says which periods of a group a refill reads.
@@ -30,7 +30,7 @@ type Plan struct {
 	expectedStored int64
 }
 
-// FindLossStart returns, after a comparison of a period, how far back the losses of its gaps may reach.
+// FindLossStart returns how far back the losses of the gaps in p may extend. Call it after comparing p.
 func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group string) []compare.Period) int64 {
 	start := p.From
 	for _, g := range c.groups {
@@ -42,8 +42,8 @@ func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group stri
 	return max(start, 0)
 }
 
-// Plan returns a plan for each group that has missing samples in a report of this checker, or gaps. Those must overlap
-// the scope.
+// Plan returns a plan for each group that has missing samples in report, or gaps. The report must come from this
+// checker, and the gaps must overlap scope.
 func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
 	var plans []*Plan
 	for i, g := range c.groups {
@@ -70,7 +70,7 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 	return plans
 }
 
-// Awaits says whether samples of the plan's periods may still arrive by themselves.
+// Awaits reports whether samples of the plan's periods may still arrive without a refill.
 func (p *Plan) Awaits(scope Scope) bool {
 	if scope.Backlog == nil {
 		return false
@@ -93,8 +93,8 @@ func SpanOf(plans []*Plan) compare.Period {
 	return span
 }
 
-// Closed returns, after Refill, the periods that are no longer missing by a later report. They keep a distance from
-// whatever still is.
+// Closed returns the periods that are no longer missing according to after, a report made after Refill. They stay at
+// least distance away from anything that is still missing.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	var lacking []compare.Period
 	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
@@ -103,7 +103,8 @@ func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	return compare.Subtract(p.scraped, lacking)
 }
 
-// EstimateAll returns about how many samples of all series the plans send. Their Estimate has only those that match.
+// EstimateAll estimates how many samples the plans send across all series. Plan.Estimate counts only the series that
+// match the selectors.
 func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
 	for _, plan := range plans {
 		checker := &Checker{options: c.options, groups: []*replicas.Group{plan.group}, judges: c.judges}

@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Record adds what the report has seen to the run that the cluster is told of.
+// Record adds the report's observations to the run that is sent to the cluster.
 func (r *Report) Record(run *proof.Run) {
 	findings, _ := r.Span(compare.Faults...)
 	run.Result = r.Result
@@ -22,7 +22,7 @@ func (r *Report) Record(run *proof.Run) {
 	}
 }
 
-// LeavesOut says whether some series count as left out of a gap on purpose.
+// LeavesOut reports whether some series count as left out of a gap on purpose.
 func (r *Report) LeavesOut() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
 		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == compare.LeftOut })
@@ -34,7 +34,7 @@ func (r *Report) SkipsHistograms() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return len(g.ConvertedHistograms) > 0 })
 }
 
-// seen must be called before periods are merged for display.
+// seen returns the group's observations for the cluster. It must be called before periods are merged for display.
 func (t *tally) seen(scope Scope) proof.Group {
 	g := t.group
 	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.LocatedAt - g.Delay}
@@ -70,8 +70,8 @@ func (t *tally) seen(scope Scope) proof.Group {
 	return seen
 }
 
-// splitAt returns the part that the sources must have sent by a time, and the part that they may not have. Each may be
-// empty. A time of 0 is not known.
+// splitAt splits the period into the part that the sources must have sent, given that they have sent up to sentTo, and
+// the part that they may not have. Either may be empty. A sentTo of 0 means unknown.
 func (p *period) splitAt(sentTo int64) (sent, unsent []fsm.Period) {
 	cut := sentTo - p.delay - RefillMargin
 	switch {

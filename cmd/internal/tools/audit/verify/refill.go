@@ -12,8 +12,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
 )
 
-// Send hands a body of remote write 1.0 to the cluster, and returns once that has it for good. Several calls may run at
-// once.
+// Send passes a remote write 1.0 body to the cluster, and returns once the cluster has stored it durably. It may be
+// called concurrently.
 type Send func(ctx context.Context, tenant, group string, body []byte) error
 
 // Refilled is the outcome of Refill.
@@ -22,9 +22,9 @@ type Refilled struct {
 	// Absent counts the samples that were not sent because the rules seem to have changed.
 	Absent        int64  `json:"absent"`
 	AbsentExample string `json:"absent_example,omitempty"`
-	// UnderOtherLabels counts those that were not sent because their period is stored under other labels.
+	// UnderOtherLabels counts the samples that were not sent because their period is stored under other labels.
 	UnderOtherLabels int64 `json:"under_other_labels"`
-	// LeftOut counts those that were not sent because the storage lacks their series beside their gap too.
+	// LeftOut counts the samples that were not sent because their series is also missing next to the gap.
 	LeftOut        int64  `json:"left_out"`
 	LeftOutExample string `json:"left_out_example,omitempty"`
 	// NotSent says why samples in holes were not sent.
@@ -33,7 +33,8 @@ type Refilled struct {
 	lacks Reasons // the part of NotSent that keeps a gap open
 }
 
-// MainLack returns the most frequent reason for not sending samples that keep a gap open. It is empty if there are none.
+// MainLack returns the most frequent reason for not sending samples that keep a gap open. It is empty if
+// there are none.
 func (r *Refilled) MainLack() compare.Reason {
 	if len(r.lacks) == 0 {
 		return ""
@@ -41,8 +42,8 @@ func (r *Refilled) MainLack() compare.Reason {
 	return r.lacks[0].Reason
 }
 
-// Refill compares all series of the plans' periods, and sends what fills their holes. It also returns what it has done
-// before an error.
+// Refill compares all series in the plans' periods, and sends the samples that fill their holes. On an error, it also
+// returns what it has done so far.
 func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send Send) (Refilled, error) {
 	total := int64(0)
 	for _, plan := range plans {
@@ -81,8 +82,8 @@ type filler struct {
 	ups  []compare.Fill // of the window
 }
 
-// fillWindow sends `up` after all else. So a scrape that an interruption leaves incomplete is still missing for the next
-// run.
+// fillWindow sends the fills of a window. It sends `up` last, so that a scrape left incomplete by an interruption still
+// counts as missing in the next run.
 func (f *filler) fillWindow(ctx context.Context, w *walk.Window, progress func(float64)) error {
 	f.ups = nil
 	s := walk.Sweep{Use: f.use, Progress: progress}

@@ -13,8 +13,8 @@ import (
 // The results of a Report.
 const (
 	Complete = fsm.VerifyComplete
-	Findings = fsm.VerifyFindings // the storage lacks something, or has something false
-	Waiting  = fsm.VerifyWaiting  // all that it lacks is still on its way
+	Findings = fsm.VerifyFindings // the storage has missing or wrong data
+	Waiting  = fsm.VerifyWaiting  // everything that is missing is still in transit
 	Failed   = fsm.VerifyFailed   // the comparison could not be made
 )
 
@@ -35,10 +35,10 @@ type GroupReport struct {
 	Name    string   `json:"name"`
 	Servers []string `json:"servers"`
 	Checked Checked  `json:"checked"`
-	// Findings are the faults by time, and Differences what is no fault, one for each kind.
+	// Findings are the faults, sorted by time. Differences are the kinds that are not faults, with one entry per kind.
 	Findings    []Finding `json:"findings"`
 	Differences []Finding `json:"differences"`
-	// MissingEstimate is the number of missing samples, with those of the series that were not checked.
+	// MissingEstimate is the estimated number of missing samples, including those of series that were not checked.
 	MissingEstimate int `json:"missing_estimate"`
 
 	AddedLabels     []string `json:"added_labels,omitempty"`     // by the storage; they are ignored
@@ -99,7 +99,7 @@ func (r *Report) judge() string {
 // ID returns the group as the cluster knows it. Several sites may share it.
 func (g *GroupReport) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
 
-// IsOfEverySeries says whether no group was checked by a selection of its series.
+// IsOfEverySeries reports whether all series of every group were checked, rather than a sample.
 func (r *Report) IsOfEverySeries() bool {
 	return !slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return !g.Checked.IsEverySeries })
 }
@@ -112,12 +112,13 @@ func ResultOf(kind compare.Kind) string {
 	return Findings
 }
 
-// isLack says whether a finding of this kind keeps a gap open.
+// isLack reports whether a finding of this kind keeps a gap open.
 func isLack(kind compare.Kind) bool {
 	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }
 
-// untilScraped extends the period of delayed samples to their scrapes, whose gap they keep open.
+// untilScraped extends the period of delayed samples to the time at which they were scraped, so that they keep the gap
+// at that time open.
 func untilScraped(p compare.Period, delay int64) compare.Period {
 	return compare.Period{From: p.From, To: p.To + delay}
 }

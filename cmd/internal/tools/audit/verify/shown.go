@@ -8,9 +8,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/walk"
 )
 
-// ShowsAllSent reports, after Refill, whether the storage returns every sample that was sent. It reads all series of the
-// plans again, and compares their number of stored samples with the number before plus the samples sent. So nothing else may
-// have written to those periods since.
+// ShowsAllSent reports whether the storage returns every sample that Refill has sent. It reads all series of the plans
+// again, and compares the number of stored samples with the earlier number plus the samples sent. This works only if
+// nothing else has written to those periods in the meantime.
 func (c *Checker) ShowsAllSent(ctx context.Context, scope Scope, plans []*Plan) (bool, error) {
 	for _, plan := range plans {
 		var stored atomic.Int64

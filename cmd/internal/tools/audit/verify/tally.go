@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// periodsMax bounds the periods of one kind while a run lasts, and shownMax those in its report. Beyond that, the two
-	// that are nearest to each other become one.
+	// periodsMax limits the periods of one kind during a run, and shownMax limits them in the report. Above the limit,
+	// the two nearest periods are merged.
 	periodsMax = 200
 	shownMax   = 5
 )
@@ -25,7 +25,7 @@ const (
 type tally struct {
 	group     *replicas.Group
 	walk      *walk.Walk
-	countsUps bool // apart from the other series
+	countsUps bool // `up` is counted separately from the other series
 
 	mu          sync.Mutex
 	periods     map[compare.Kind][]*period // by time
@@ -78,7 +78,7 @@ func (t *tally) recordServers(w *walk.Window) {
 	}
 }
 
-// use takes the result of a slice.
+// use adds the result of a slice to the tally.
 func (t *tally) use(_ context.Context, result compare.Result) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,7 +104,7 @@ func (t *tally) use(_ context.Context, result compare.Result) error {
 	return nil
 }
 
-// estimateMissing returns the number of missing samples, with those of the series that were not checked.
+// estimateMissing estimates the number of missing samples, including those of series that were not checked.
 func (t *tally) estimateMissing() (total int) {
 	for job, found := range t.missing {
 		others := found.others
@@ -194,7 +194,7 @@ func mergeNearest(list []*period, limit int) []*period {
 	return list
 }
 
-// report ends the tally.
+// report returns the group's report. The tally must not be used afterwards.
 func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	g := t.group
 	r := &GroupReport{
@@ -242,7 +242,7 @@ func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
 	return findings
 }
 
-// isAllWaiting says whether the storage lacks something, and all of that is on its way.
+// isAllWaiting reports whether samples are missing, and all of them are still in transit.
 func (t *tally) isAllWaiting() bool {
 	for kind := range t.periods {
 		if kind.IsFault() && kind != compare.Waiting {

@@ -63,7 +63,8 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 
 var errNothing = errors.New("nothing to compare")
 
-// DescribeFailure says which server or step has failed, and how. It quotes nothing of the error, which may have a secret.
+// DescribeFailure says which server or step has failed, and how. It does not quote the error, which may
+// contain a secret.
 func DescribeFailure(step string, err error) string {
 	if failure, isOfEndpoint := errors.AsType[*fetch.Failure](err); isOfEndpoint {
 		return failure.Summary + " while " + step
@@ -77,7 +78,7 @@ func DescribeFailure(step string, err error) string {
 	return "it stopped while " + step
 }
 
-// explainEmpty returns an error if the comparison had nothing on one side.
+// explainEmpty returns an error if the servers or the storage had nothing to compare.
 func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 	switch {
 	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
@@ -105,7 +106,7 @@ func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 		"nor now; %s", errNothing, tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
 }
 
-// meter turns the periods that are done into a part of the whole work.
+// meter converts finished periods into a fraction of the total work.
 type meter struct {
 	report      func(done float64)
 	done, total int64
