@@ -1,4 +1,4 @@
-// Package walk reads a group in pieces that bound the memory, and has each piece compared and judged.
+// Package walk reads a group in pieces, to limit memory use, and passes each piece on to be compared and judged.
 //
 //	walk.go      time in windows of an hour at most
 //	window.go    one window, with all its series `up`

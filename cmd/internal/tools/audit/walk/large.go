@@ -13,10 +13,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// compareLargeInstance compares an instance such as kube-state-metrics, some of its series at a time.
+// compareLargeInstance compares an instance that is too large for a slice, such as kube-state-metrics, in parts.
 //
-// One counter that would fall forbids a standby's whole scrape. So where a standby's scrapes are wanted, all parts are
-// compared once before any result is used.
+// A single counter that would decrease rules out a standby's whole scrape. So if a standby's scrapes are needed, all
+// parts are compared once before any result is used.
 func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResult) error {
 	parts, err := w.divide(ctx, s, model.MetricNameLabel)
 	if err != nil {
@@ -41,8 +41,8 @@ func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResul
 	return nil
 }
 
-// divide returns the matchers of parts that fit into a slice, each with some values of a label. A value that alone has too
-// many series is divided by another label.
+// divide splits s by the values of label into parts that each fit into a slice, and returns the matchers of each part.
+// A single value with too many series is split further by another label.
 func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*labels.Matcher, err error) {
 	counts, err := w.countSeries(ctx, s, label)
 	if err != nil {

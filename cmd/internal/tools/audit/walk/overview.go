@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	// A run checks all series if they have no more samples than so many slices.
+	// slicesForAll is the number of slices that a site's samples must fit into for a run to check all series.
 	slicesForAll = 10
-	// doubtsMax is the number of instances for which a window looks at all series, before it calls a standby's scrapes
-	// missing. If there are more, the hole is not one that the values of a few targets explain.
+	// doubtsMax is the maximum number of instances for which a window checks all series before it reports a standby's
+	// scrapes as missing. With more instances, the values of a few targets cannot explain the hole.
 	doubtsMax = 10
-	// behindFilterMax is about how many more series a window checks in place of those that were never stored.
+	// behindFilterMax is roughly how many extra series a window checks in place of sampled series that
+	// were never stored.
 	behindFilterMax = 5000
 )
 
-// IsSmall says whether the site is so small that a run over a period can check all its series.
+// IsSmall reports whether the site is so small that a run over a period can check all its series.
 func (w *Window) IsSmall(p compare.Period) bool {
 	series := 0
 	for _, size := range w.sample.sizes {
@@ -29,7 +30,7 @@ func (w *Window) IsSmall(p compare.Period) bool {
 	return int64(series)*length/interval <= int64(slicesForAll*w.size.weight)
 }
 
-// CheckOverview checks every `up` of the window, and the sample of the other series.
+// CheckOverview checks every `up` series of the window, and a sample of the other series.
 func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	result, err := w.judge.Decide(ctx, w.overview, w.Site, w.result)
 	if err != nil {
@@ -40,7 +41,7 @@ func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 		clear(doubts)
 	}
 	maps.Copy(doubts, w.instancesBehindFilter(result))
-	// The verdict on all series of such an instance replaces that on a few.
+	// For these instances, the result for all series replaces the result for the sample.
 	spans := map[string]compare.Period{}
 	for _, f := range result.Findings {
 		if instance := f.Series.Instance(); doubts[instance] {
@@ -59,7 +60,7 @@ func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	return use(ctx, result)
 }
 
-// doubtsOf returns the instances whose other series may forbid what seems to be missing.
+// doubtsOf returns the instances whose other series may rule out sending the samples that seem to be missing.
 func doubtsOf(result compare.Result) map[string]bool {
 	instances := map[string]bool{}
 	for _, f := range result.Findings {
@@ -70,9 +71,10 @@ func doubtsOf(result compare.Result) map[string]bool {
 	return instances
 }
 
-// instancesBehindFilter returns some instances of which a checked series was never stored.
+// instancesBehindFilter returns some instances for which a checked series was never stored.
 //
-// A filter used to drop mode="idle", and that series was chosen for its metric. It cannot show whether mode="user" is lost.
+// Suppose a filter used to drop mode="idle", and that series was chosen to represent its metric. It cannot show whether
+// mode="user" was lost.
 func (w *Window) instancesBehindFilter(result compare.Result) map[string]bool {
 	instances, room := map[string]bool{}, behindFilterMax
 	for _, f := range result.Findings {

@@ -13,13 +13,13 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
 )
 
-// sample has the series that stand for all others: enough of each job's metrics to cover a window.
+// sample holds the series that represent all others: enough series of each job and metric to cover a window.
 type sample struct {
 	series map[string][]compare.Series // by job, without samples
 	sizes  map[string]jobSize
 }
 
-// jobSize is what the choice of a sample has seen of a job. It serves only for estimates.
+// jobSize is the size of a job as seen while choosing the sample. It is used only for estimates.
 type jobSize struct {
 	targets, metrics int
 	perTarget        int // the series of one target
@@ -28,8 +28,8 @@ type jobSize struct {
 
 func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
 
-// chooseSample returns the sample of a window. It keeps the series of the last window while they live, so that a steady
-// site is searched only once.
+// chooseSample returns the sample for a window. It reuses the series of the previous window as long as they exist, so
+// that a stable site is searched only once.
 func (w *Window) chooseSample(ctx context.Context) ([]compare.Series, error) {
 	jobs, err := w.group.LabelValues(ctx, model.JobLabel, w.Period)
 	if err != nil {
@@ -58,8 +58,8 @@ type cover struct {
 	uncovered map[string][]compare.Period // by metric, on the server that is being read
 }
 
-// coverJob reads ever more of a server's job, until each metric has a series at all times or there are no more: the series
-// that are chosen already, then one target, then all.
+// coverJob chooses series of a job on one server until each metric is covered at all times, or no series are left. It
+// reads the series already chosen, then one target, then all targets.
 func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
 	s, ofJob := w.group.Servers[server], fetch.OneOf(model.JobLabel, c.job)
 	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.Period, ofJob)
@@ -91,7 +91,8 @@ func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
 	return err
 }
 
-// steadiestTarget returns the instance of a job that a server has reached most often, and the number of the job's targets.
+// steadiestTarget returns the instance of a job that a server has reached most often, and the number of
+// the job's targets.
 func (w *Window) steadiestTarget(server int, job string) (instance string, targets int) {
 	most := -1.0
 	for _, up := range w.Ups[server] {
@@ -111,7 +112,7 @@ func (w *Window) steadiestTarget(server int, job string) (instance string, targe
 	return instance, targets
 }
 
-// readUncovered reads the metrics that lack a series somewhere, and returns how many series it has seen.
+// readUncovered reads the metrics that are not yet fully covered, and returns how many series it has seen.
 func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers ...*labels.Matcher) (int, error) {
 	if len(c.uncovered) == 0 {
 		return 0, nil
@@ -124,7 +125,8 @@ func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers 
 	return c.read(ctx, s, s.NewRead(span, append(matchers, ofMetrics)...))
 }
 
-// read holds one series at a time, and decodes only those of uncovered metrics.
+// read offers each series of a read to the cover. It holds one series at a time, and decodes only the series of
+// uncovered metrics.
 func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (seen int, err error) {
 	name := read.Name
 	read.Name = func(set labels.Labels) (compare.Series, bool) {
@@ -142,7 +144,7 @@ func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (
 	return seen, err
 }
 
-// offer chooses a series if it has a sample where its metric has none yet.
+// offer chooses a series if it has a sample at a time for which its metric is not yet covered.
 func (c *cover) offer(series *compare.Series) {
 	metric := series.Metric()
 	hasSample := func(p compare.Period) bool { return len(compare.Within(series.Samples, p)) > 0 }
@@ -159,7 +161,7 @@ func (c *cover) offer(series *compare.Series) {
 	}
 }
 
-// runsOf returns the periods in which samples follow each other, with an interval more on each side.
+// runsOf returns the periods of consecutive samples, each widened by interval on both sides.
 func runsOf(samples []compare.Sample, interval int64) (runs []compare.Period) {
 	for _, s := range samples {
 		if last := len(runs) - 1; last >= 0 && s.T-interval <= runs[last].To {

@@ -14,13 +14,14 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// A slice has all series of some instances if they fit, so that a scrape is judged whole. Weights are those of one server.
+// A slice contains all series of some instances, if they fit, so that each scrape is judged as a whole.
+// Weights are per server.
 const (
 	sliceWeight       = 200_000
 	sliceInstancesMax = 200
 )
 
-// sliceSize learns how many instances make a slice.
+// sliceSize adapts the number of instances per slice to the weights seen so far.
 type sliceSize struct {
 	weight    int // to aim at
 	mu        sync.Mutex
@@ -56,7 +57,7 @@ func (s *slice) matchers() []*labels.Matcher {
 	return append(slices.Clone(s.part), fetch.OneOf(model.InstanceLabel, s.instances...))
 }
 
-// compareSlice returns fetch.ErrTooMuch if the slice is too large.
+// compareSlice reads, compares and judges a slice. It returns fetch.ErrTooMuch if the slice is too large.
 func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
 	seen := w.withMargin(s.period, w.Site.Margin())
 	servers, weight, err := w.readSlice(ctx, s, seen)
@@ -140,8 +141,9 @@ type Sweep struct {
 	Progress  func(done float64) // of the window
 }
 
-// Sweep compares the series of all instances. One more slice than reads is at work, so that the servers do not wait
-// for the storage. Instances without `up` are of other sizes than targets, and get slices of their own.
+// Sweep compares the series of all instances. It runs one more worker than there may be concurrent reads, so that the
+// servers are not idle while the storage is queried. Instances without `up` differ in size from targets, so they get
+// their own slices.
 func (w *Window) Sweep(ctx context.Context, s Sweep) error {
 	others, ofTargets, err := w.instances(ctx)
 	if err != nil {

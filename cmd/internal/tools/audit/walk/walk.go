@@ -21,14 +21,14 @@ const (
 
 // Options say how a group is read.
 type Options struct {
-	Backlog     []compare.Period // whose samples may still arrive by themselves
+	Backlog     []compare.Period // whose samples may still arrive without a refill
 	NeedsSample bool             // each window reads its sample, also where `up` is complete
 	Reads       int              // how many reads may run at once
 	SliceWeight int              // about how many samples of a server are compared at once; 0 is the default
 	Now         func() time.Time
 }
 
-// Walk goes through the periods of one group, and keeps what one window learns for the next.
+// Walk iterates over the periods of one group, and carries what it learns from one window to the next.
 type Walk struct {
 	group   *replicas.Group
 	judge   *absence.Judge
@@ -47,7 +47,8 @@ func New(g *replicas.Group, judge *absence.Judge, o Options) *Walk {
 	}
 }
 
-// Windows visits a period window by window. They begin at full hours.
+// Windows calls visit for each window of p. Windows are aligned to full hours, or to fractions of an hour if an hour
+// has too many samples.
 func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window) error) error {
 	var earlier *compare.Timeline
 	for from := p.From; from < p.To; {
@@ -76,7 +77,7 @@ func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window
 	return nil
 }
 
-// weightMax returns the bound on the series of a window, or 0 if it cannot be divided.
+// weightMax returns the weight limit for a window, or 0 (no limit) if the window cannot be divided further.
 func (w *Walk) weightMax() int {
 	if w.length > windowMin {
 		return upWeightMax
@@ -84,7 +85,8 @@ func (w *Walk) weightMax() int {
 	return 0
 }
 
-// Extrapolate returns about how many samples of a job are missing beside `up`, if so many of `up` and of the sample are.
+// Extrapolate estimates how many samples of a job, other than `up`, are missing. ups and others are the missing samples
+// found in `up` and in the sampled series.
 func (w *Walk) Extrapolate(job string, ups, others int) int {
 	size := w.sample.sizes[job]
 	if ups > 0 { // whole scrapes are missing

@@ -16,11 +16,11 @@ import (
 
 const (
 	windowMin = hour / 16
-	// upWeightMax bounds the series `up` of one server in a window, and also its sample.
+	// upWeightMax limits the weight of one server's `up` series in a window, and also the weight of its sampled series.
 	upWeightMax = 800_000
 )
 
-// Window is a period for which the site is known.
+// Window is a period for which the targets and the current servers (the Site) are known.
 type Window struct {
 	Period compare.Period
 	Ups    [][]compare.Series // by server
@@ -54,7 +54,7 @@ func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 		w.Site = compare.NewSite(ups)
 		return w.Site
 	}
-	// Where `up` is not stored, only other series show whose scrapes are, and under which labels.
+	// Where `up` is not stored, only other series show whose scrapes are stored, and under which labels.
 	if w.options.NeedsSample || len(v.Stored) == 0 || len(newSite().Compare(*v).Absences) > 0 {
 		chosen, err := w.chooseSample(ctx)
 		if err != nil {
@@ -99,7 +99,8 @@ func (w *Window) readUps(ctx context.Context) error {
 	return err
 }
 
-// instances returns the values of the label instance: those that have no `up`, with the empty one, and the others.
+// instances returns the values of the instance label: first those without an `up` series, including "",
+// then those with one.
 func (w *Window) instances(ctx context.Context) (others, ofTargets []string, err error) {
 	hasUp := map[string]bool{}
 	for _, list := range w.Ups {
