@@ -43,7 +43,7 @@ type Client struct {
 	http      http.Client
 }
 
-// ForSocket returns a client of an admin socket. elsewhere is the advice for a machine on which no node runs.
+// ForSocket returns a client for an admin socket. elsewhere is the advice to print if no node runs on this machine.
 func ForSocket(path, elsewhere string) *Client {
 	transport := &http.Transport{DisableKeepAlives: true}
 	transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -52,7 +52,7 @@ func ForSocket(path, elsewhere string) *Client {
 	return &Client{where: path, base: "http://node", elsewhere: elsewhere, http: http.Client{Transport: transport}}
 }
 
-// ForWebPort returns a client of a web port. The address may lack its scheme.
+// ForWebPort returns a client for a web port. The scheme of the address is optional.
 func ForWebPort(address string) *Client {
 	base := strings.TrimRight(address, "/")
 	if !strings.Contains(base, "://") {
@@ -62,7 +62,7 @@ func ForWebPort(address string) *Client {
 	return &Client{where: config.RedactURL(base), base: base, isWeb: true, http: http.Client{Transport: transport}}
 }
 
-// IsWeb says whether the client talks to a web port, which only shows the status.
+// IsWeb reports whether the client talks to a web port, which only shows the status.
 func (c *Client) IsWeb() bool { return c.isWeb }
 
 // Request is a GET, or a POST if it has a body.
@@ -73,14 +73,14 @@ type Request struct {
 	Timeout     time.Duration // zero: Timeout
 }
 
-// ErrBadURL is the error of every request to a web port whose address is no URL.
+// ErrBadURL is returned by every request to a web port whose address is not a valid URL.
 var ErrBadURL = errors.New("expected a URL such as http://n1:6745")
 
 // Error is the failure of a request that was sent.
 type Error struct {
 	error
 	Status         int  // 0 if there was no response
-	IsUnknownRoute bool // the node is of a release that does not have the path
+	IsUnknownRoute bool // the node's release does not have this endpoint
 }
 
 func (e *Error) Unwrap() error { return e.error }
@@ -123,11 +123,11 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 	return nil
 }
 
-// attemptsMax bounds the attempts to reach a node that does not respond, as while it restarts.
+// attemptsMax limits the attempts to reach a node that is not responding, for example during a restart.
 const attemptsMax = 60
 
-// DoPatiently sends a request until the cluster can take it. A cluster without room or without a leader is waited for.
-// wait is called between two attempts, and ends them if it returns an error.
+// DoPatiently retries a request until the cluster can accept it, for example while the cluster is full or has no
+// leader. wait is called between attempts, and stops the retries by returning an error.
 func (c *Client) DoPatiently(ctx context.Context, r Request, result any, wait func(reason error) error) error {
 	for unanswered := 0; ; {
 		err := c.Do(ctx, r, result)
