@@ -34,7 +34,8 @@ func (d *doctor) checkConfig() {
 	}
 }
 
-// addFlagsOfNode adds what the running node has from its flags, and what a file often lacks: its own address, and some destinations.
+// addFlagsOfNode adds the settings that the running node gets from flags, and that a file often omits: its own address
+// and some destinations.
 func (d *doctor) addFlagsOfNode(running *config.Config) {
 	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
 	for _, r := range running.RemoteWrite {

@@ -15,8 +15,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// checkDestinations checks each destination. It must not be highlander itself, its clock must be right, and it must take a new and an old
-// sample.
+// checkDestinations checks each destination. It must not be highlander itself, its clock must be right, and it must
+// accept a new and an old sample.
 func (d *doctor) checkDestinations(tenant string) {
 	if len(d.config.RemoteWrite) == 0 {
 		d.addFinding(api.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")
@@ -52,11 +52,12 @@ func (d *doctor) checkDestinations(tenant string) {
 // oldSample is the age of the old test sample. A storage that takes only recent samples refuses it.
 const oldSample = 2 * time.Hour
 
-// oldBacklog is the age of a backlog from which the doctor sends no sample with the present time. After that sample, a storage may
-// refuse the backlog as too old.
+// oldBacklog is the backlog age from which the doctor no longer sends a sample with the current time. After such a
+// sample, a storage may refuse the backlog as too old.
 const oldBacklog = 10 * time.Minute
 
-// probeWithoutSamples tests the URL and the credentials of a destination. success is the finding, without the name.
+// probeWithoutSamples tests the URL and the credentials of a destination. success is the finding to add if they work,
+// without the destination's name.
 func (d *doctor) probeWithoutSamples(r *config.RemoteWrite, tenant string, success Finding) {
 	if _, err := d.send(r, tenant, time.Time{}); err != nil {
 		d.reportFailedProbe(r, err)
@@ -81,7 +82,8 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	}
 }
 
-// probeDestination sends a destination a new sample, and then an old one. An empty storage would accept a first sample of any age.
+// probeDestination sends a destination a new sample, and then an old one. An empty storage would accept a
+// first sample of any age.
 func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	if _, err := d.sendSample(r, tenant, 0); err != nil {
 		d.reportFailedProbe(r, err)

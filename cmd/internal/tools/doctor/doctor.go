@@ -1,8 +1,8 @@
-// Package doctor has the checks of `highlander doctor`: of a configuration, the other nodes, the clocks and the
-// destinations.
+// Package doctor implements the checks of `highlander doctor` for the configuration, the other nodes, the clocks and
+// the destinations.
 //
-// It sends real samples, of the series highlander_doctor. Some storages accept an empty request, but refuse each sample.
-// Only an old sample shows whether a storage accepts a backlog after an outage.
+// It sends real samples of the series highlander_doctor, because some storages accept an empty request but refuse every
+// sample. Only an old sample shows whether a storage will accept a backlog after an outage.
 package doctor
 
 import (
@@ -23,8 +23,8 @@ type Input struct {
 	NoNode error        // why there is no Status; nil if there is one
 	Now    time.Time    // the time at which certificates must be valid
 
-	Tenant       string // whose samples the destinations are sent
-	WriteSamples bool   // send samples even if no node says which ones wait
+	Tenant       string // the tenant of the test samples
+	WriteSamples bool   // send samples even if no node reports the age of the backlog
 
 	// Probe sends a destination one sample; see egress.Probe.
 	Probe func(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error)
@@ -69,7 +69,7 @@ func (d *doctor) hasCriticalFinding() bool {
 	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Severity == api.Critical })
 }
 
-// Run makes all checks, and returns what they find. isWrong says that a finding is critical.
+// Run runs all checks and returns their findings. isWrong is set if any finding is critical.
 func Run(ctx context.Context, in *Input) (found []Finding, isWrong bool) {
 	age, isKnown := ageOfPendingSamples(&in.Status, time.Now())
 	d := &doctor{

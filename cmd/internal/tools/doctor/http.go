@@ -15,7 +15,7 @@ import (
 // answerBytesMax bounds how much of a status document is read.
 const answerBytesMax = 64 << 20
 
-// isOwnCluster says whether the highlander at a URL belongs to the cluster of the running node.
+// isOwnCluster reports whether the highlander at a URL belongs to the cluster of the running node.
 func (d *doctor) isOwnCluster(base string) bool {
 	response, err := doctorClient().Get(base + "/api/v1/status")
 	if err != nil {
@@ -46,8 +46,8 @@ func (d *doctor) askHealth(base string) (date time.Time, isHighlander bool) {
 // clockMax is the largest difference between two clocks that the doctor accepts. HTTP tells the time in whole seconds.
 const clockMax = 3 * time.Second
 
-// checkClock reports a clock that differs from this machine's clock. date is the time in an HTTP server's answer; it is zero if there was
-// none.
+// checkClock adds a warning if another machine's clock differs from this machine's. date is the time in that machine's
+// HTTP response, or zero if there was none.
 func (d *doctor) checkClock(who string, date time.Time) {
 	if off := time.Until(date).Abs(); !date.IsZero() && off > clockMax {
 		d.addFinding(api.Warning, fmt.Sprintf("the clock of %s and that of this machine are %s apart", who, text.Duration(off)),

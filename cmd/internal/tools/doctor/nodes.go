@@ -18,7 +18,7 @@ import (
 // doctorTimeout bounds each network request of the doctor. A test sample may take twice as long.
 const doctorTimeout = 5 * time.Second
 
-// checkNodes reports nodes of cluster.join that do not answer. It also reports a list that does not name this node exactly once.
+// checkNodes checks that the nodes in cluster.join respond, and that the list names this node exactly once.
 func (d *doctor) checkNodes() {
 	var own []string
 	for _, address := range d.config.Cluster.Join {
@@ -54,8 +54,9 @@ func (d *doctor) checkNodes() {
 	}
 }
 
-// isNoMember says whether an address of cluster.join that does not respond is known to be of no node of the running cluster.
-// The list may have another name for a member than the cluster has, so every member that is down must be found in it.
+// isNoMember reports whether an unreachable address in cluster.join is known not to belong to a member of the running
+// cluster. The list may use a different name for a member than the cluster does, so this is known only if every member
+// that is down appears in the list.
 func (d *doctor) isNoMember(address string) bool {
 	members := d.in.Status.Cluster.Nodes
 	if len(members) == 0 || len(members) >= len(d.config.Cluster.Join) {
@@ -67,8 +68,8 @@ func (d *doctor) isNoMember(address string) bool {
 	})
 }
 
-// isThisMachine says whether an address of cluster.join belongs to this node. It looks up a host name and compares its IP addresses with
-// those of this machine.
+// isThisMachine reports whether an address of cluster.join belongs to this node. It looks up a host name and compares
+// its IP addresses with those of this machine.
 func (d *doctor) isThisMachine(address string) bool {
 	own := d.config.Cluster
 	if address == own.AdvertiseAddress || address == own.BindAddress {
@@ -96,11 +97,12 @@ var (
 	errHandshake   = errors.New("the TLS handshake fails")
 )
 
-// refusalWithin is how long the doctor waits for a node to refuse its certificate, which in TLS 1.3 follows the handshake.
+// refusalWithin is how long the doctor waits for a node to refuse its certificate. In TLS 1.3, the refusal arrives
+// after the handshake.
 const refusalWithin = 300 * time.Millisecond
 
-// dialNode connects to the cluster port of another node. With TLS, this node's CA must have signed the certificate of the other node.
-// Host names are not compared: the nodes do not compare them either.
+// dialNode connects to the cluster port of another node. With TLS, this node's CA must have signed the certificate of
+// the other node. Host names are not compared: the nodes do not compare them either.
 func (d *doctor) dialNode(address string) error {
 	ctx, cancel := context.WithTimeout(d.ctx, doctorTimeout)
 	defer cancel()

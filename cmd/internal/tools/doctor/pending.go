@@ -9,8 +9,9 @@ import (
 // sourcesKeep is how long a silent source may still have samples that it has not sent.
 const sourcesKeep = 3 * time.Hour
 
-// ageOfPendingSamples returns the age of the oldest samples that are still to come: from a backlog, or from a group that
-// is behind. Their timestamps count, not when they were accepted. isKnown is false if the status does not tell.
+// ageOfPendingSamples returns the age of the oldest samples that are still to be delivered, from a backlog or from a
+// group that is behind. The age is based on their timestamps, not on when they were accepted. isKnown is false if the
+// status does not contain this information.
 func ageOfPendingSamples(doc *api.Document, now time.Time) (age time.Duration, isKnown bool) {
 	isKnown = !doc.Stale
 	for i := range doc.Destinations {

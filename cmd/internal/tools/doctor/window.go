@@ -25,7 +25,8 @@ func configuredWindow(r *config.RemoteWrite) time.Duration {
 	return time.Duration(*r.OutOfOrderTimeWindow)
 }
 
-// exactly writes a duration to the minute, as in the configuration. Rounded to hours, an age would claim more than was tested.
+// exactly formats a duration as in the configuration, at least to the minute. An age rounded to hours would claim more
+// than was tested.
 func exactly(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d > 10*time.Minute {
@@ -37,9 +38,9 @@ func exactly(d time.Duration) string {
 	return model.Duration(d.Round(time.Second)).String()
 }
 
-// probeWindow tests the part of the configured window that delivery relies on: nine tenths. The series has a sample of
-// now already, so an older one is out of order, and does not move the storage's clock. After a refusal it halves the age,
-// and so at most one old sample is stored.
+// probeWindow tests the nine tenths of the configured window that delivery relies on. The series already has a current
+// sample, so an older sample is out of order and does not advance the storage's clock. After each refusal it halves the
+// age, so at most one old sample is stored.
 func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.Duration) {
 	age := window - window/10
 	ctx, cancel := context.WithTimeout(d.ctx, 4*doctorTimeout) // two samples
