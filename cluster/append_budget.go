@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft bounds an AppendEntries RPC only by the number of its entries, which allows 16 MiB. On a thin link that takes a
-// minute, and one cut connection loses all of it. So each follower has a budget of bytes, which follows the time that
+// Raft limits an AppendEntries RPC only by its number of entries, which allows 16 MiB. On a slow link that takes a
+// minute, and one broken connection loses the whole RPC. So each follower has a byte budget, which adapts to how long
 // its RPCs take.
 const (
 	appendTimeAim   = 2 * time.Second
@@ -56,19 +56,20 @@ func (t *raftTransport) AppendEntries(
 	switch took := time.Since(began); {
 	case err != nil:
 		t.budgets.set(id, appendBytesMin)
-	case isShortened || took > appendTimeAim: // a small and quick RPC says nothing about the link
+	case isShortened || took > appendTimeAim: // a small, fast RPC says nothing about the link
 		t.budgets.set(id, int(min(float64(bytes)*appendTimeAim.Seconds()/took.Seconds(), float64(budget*appendGrowthMax))))
 	}
 	return err
 }
 
-// shortenAppend removes the entries beyond a budget from a request, but never the first. It returns the bytes that stay.
+// shortenAppend removes the entries that exceed the budget from a request, but always keeps the first entry. It returns
+// the size of the remaining entries.
 func shortenAppend(request *raft.AppendEntriesRequest, budget int) (bytes int, isShortened bool) {
 	for i, entry := range request.Entries {
 		if i > 0 && bytes+len(entry.Data) > budget {
 			request.Entries = request.Entries[:i]
-			// A follower commits up to this index or the end of its own log, which may still have entries of an old
-			// leader behind those of this request.
+			// A follower commits up to this index or to the end of its own log. After the entries of this request, that
+			// log may still contain entries of an old leader, which must not be committed.
 			request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.Entries[i-1].Index)
 			return bytes, true
 		}

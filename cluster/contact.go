@@ -14,8 +14,8 @@ import (
 type Contact struct {
 	Address   string
 	Responded bool
-	// Failure is why the attempt has failed. It is empty if nothing is known but that nobody accepts connections there,
-	// and only then may the node be down.
+	// Failure is why the attempt failed. It is empty if all that is known is that the address accepts no connections.
+	// Only in that case may the node be down.
 	Failure string
 }
 
@@ -33,7 +33,7 @@ func nameFailure(dialer *transport.Dialer, address string, err error) string {
 	return ""
 }
 
-// noteContacts remembers how the nodes outside of the cluster have responded.
+// noteContacts records how the nodes outside the cluster responded.
 func (n *Node) noteContacts(answers []answer) {
 	var list []Contact
 	for _, a := range answers {
@@ -44,8 +44,8 @@ func (n *Node) noteContacts(answers []answer) {
 	n.contacts.Store(&list)
 }
 
-// Contacts says how the addresses of cluster.join have responded while this node looked for a cluster, or for its
-// missing nodes as the leader.
+// Contacts returns how the addresses in cluster.join responded while this node was looking for a cluster or, as the
+// leader, for the cluster's missing nodes.
 func (n *Node) Contacts() []Contact {
 	if list := n.contacts.Load(); list != nil {
 		return *list

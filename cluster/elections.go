@@ -10,8 +10,8 @@ import (
 // electionsKept bounds the elections that a node remembers.
 const electionsKept = 100
 
-// elections has the times at which this node has asked for votes, or was asked, because a leader was silent. A node that is
-// cut off gets no further than the pre-vote, and a transfer of the leadership does not count.
+// elections records when this node requested votes, or received a vote request, because a leader was silent. Leadership
+// transfers do not count. Neither do the attempts of a node that is cut off, which never gets past the pre-vote.
 type elections struct {
 	mu    sync.Mutex
 	term  uint64
@@ -27,7 +27,7 @@ func (e *elections) record(request *raft.RequestVoteRequest) {
 	e.term = max(e.term, request.Term)
 }
 
-// observer records the requests of other nodes.
+// observer returns a Raft observer that records the vote requests of other nodes.
 func (e *elections) observer() *raft.Observer {
 	return raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if request, is := o.Data.(raft.RequestVoteRequest); is {
@@ -45,7 +45,8 @@ func (t *raftTransport) RequestVote(
 	return t.NetworkTransport.RequestVote(id, address, request, response)
 }
 
-// Elections returns in how many unplanned elections this node has lately taken part.
+// Elections returns the number of recent unplanned elections that this node took part in. within is how far to look
+// back.
 func (n *Node) Elections(within time.Duration) (count int) {
 	n.elections.mu.Lock()
 	defer n.elections.mu.Unlock()

@@ -15,13 +15,14 @@ type confirmations struct {
 	latest map[raft.ServerID]confirmation
 }
 
-// confirmation shows that a follower followed this node in a term, at the time sent or later.
+// confirmation is evidence that a follower accepted this node as the leader of term, at or after the time sent.
 type confirmation struct {
 	term uint64
 	sent time.Time
 }
 
-// record ignores an older confirmation, because heartbeats and entries travel on different connections.
+// record stores a follower's confirmation unless a newer one is known. Confirmations can arrive out of order, because
+// heartbeats and entries use different connections.
 func (c *confirmations) record(id raft.ServerID, next confirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,8 +69,9 @@ func (t *raftTransport) sendAppend(
 	return err
 }
 
-// Lease returns nil if a majority has confirmed this leadership recently. Then no other leader has been elected, unless this one has just
-// handed its leadership over. After a process with peers was suspended for a while, Lease returns an error.
+// Lease returns nil if a majority has confirmed this leadership recently. In that case no other leader has been
+// elected, unless this node has just transferred its leadership. If the node has peers and its process was suspended
+// for a while, Lease returns an error.
 func (l *Leadership) Lease() error {
 	if l == nil {
 		return ErrNotLeader

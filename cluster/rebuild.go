@@ -13,9 +13,10 @@ import (
 	"github.com/highlander-io/highlander/cluster/transport"
 )
 
-// This file has what is needed to read a damaged data directory, and to build a new one from it.
+// This file contains helpers for reading a damaged data directory and building a new one from it.
 
-// LockDir keeps nodes out of a data directory until the result is closed. Unlike OpenDir, it reads nothing.
+// LockDir locks a data directory so that no node can open it until the result is closed. Unlike OpenDir, it reads
+// nothing.
 func LockDir(path string) (io.Closer, error) { return lockDir(path) }
 
 // PeekIdentity returns the identity in a data directory. It writes nothing.
@@ -27,13 +28,13 @@ func PeekIdentity(dir string) (Identity, error) {
 	return decodeIdentity(text)
 }
 
-// PeekSnapshotMeta is PeekSnapshot with all metadata of the snapshot.
+// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata.
 func PeekSnapshotMeta(dir string) (meta raft.SnapshotMeta, state []byte, err error) {
 	return raftstore.PeekSnapshotMeta(dir)
 }
 
-// CheckVote returns an error unless the file of term and vote is whole, and fits the identity and the term of the log's
-// last entry.
+// CheckVote returns an error unless the file that holds the term and vote is intact, and is consistent with the
+// identity and the term of the log's last entry.
 func CheckVote(dir string, id Identity, lastTerm uint64) error {
 	return raftstore.CheckTerm(dir, id.Cluster, lastTerm)
 }
@@ -46,8 +47,9 @@ func NodesOf(c raft.Configuration) (list []NodeStatus) {
 	return list
 }
 
-// FoundAlone makes an empty directory that of a new cluster of one. The caller must store the returned entry as the
-// first of the log. It may append others of the same term, which count as committed.
+// FoundAlone initializes an empty directory as the data directory of a new single-node cluster. The caller must store
+// the returned entry as the first entry of the log. It may append more entries of the same term, which count as
+// committed.
 func FoundAlone(path, name, address string) (first *raft.Log, err error) {
 	if err := transport.CheckAddress("cluster.advertise_address", address); err != nil {
 		return nil, err

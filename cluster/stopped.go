@@ -11,7 +11,7 @@ import (
 	"github.com/highlander-io/highlander/cluster/raftstore"
 )
 
-// This file has what the check of a data directory's format, and its conversion, need before a node starts.
+// This file contains helpers for checking and converting the format of a data directory before a node starts.
 
 // ErrVersion means that a file in the data directory has a format that this build does not know.
 var ErrVersion = raftstore.ErrVersion
@@ -31,7 +31,7 @@ func CheckIdentityVersion(dir string) error {
 	return nil
 }
 
-// isDamagedIdentity reports whether the file is of today's format but for a changed version number.
+// isDamagedIdentity reports whether the file is in the current format, and only its version number is corrupted.
 func isDamagedIdentity(text []byte) bool {
 	var record identityRecord
 	err := json.Unmarshal(text, &record)
@@ -39,13 +39,13 @@ func isDamagedIdentity(text []byte) bool {
 	return err == nil && record.Checksum == record.checksum()
 }
 
-// PeekSnapshot returns the index and the state of the newest whole snapshot in a data directory, or the index 0 if
-// there is none. It writes nothing. The error wraps ErrVersion.
+// PeekSnapshot returns the index and the state of the newest intact snapshot in a data directory, or index 0 if there
+// is none. It writes nothing. Any error wraps ErrVersion.
 func PeekSnapshot(dir string) (index uint64, state []byte, err error) {
 	return raftstore.PeekSnapshot(dir)
 }
 
-// WriteVote makes or replaces the file of term and vote in a directory that no node has open.
+// WriteVote creates or replaces the file that holds the term and vote, in a directory that no node has open.
 func WriteVote(dir string, vote Vote) error { return raftstore.WriteVote(dir, vote) }
 
 // WriteSnapshot adds a durable snapshot to a directory that no node has open.

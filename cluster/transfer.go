@@ -64,8 +64,9 @@ func (i *instance) startTransfer(to *member) raft.Future {
 	return i.raft.LeadershipTransferToServer(serverID(to.Peer), to.RaftAddress())
 }
 
-// chooseSuccessor prefers a warm voter in the first attempt. Later attempts go through the voters that have caught up,
-// because Raft would choose one that refuses or hangs every time. It returns nil to leave the choice to Raft.
+// chooseSuccessor returns the voter to transfer the leadership to, or nil to let Raft choose. The first attempt prefers
+// a warm voter. Later attempts rotate through the voters that have caught up, because Raft would pick the same voter
+// every time, even if it refuses or hangs.
 func (i *instance) chooseSuccessor(attempt int) *member {
 	if attempt == 0 {
 		return i.warmVoter()
@@ -77,7 +78,8 @@ func (i *instance) chooseSuccessor(attempt int) *member {
 	return &voters[attempt%len(voters)]
 }
 
-// warmVoter returns another voter that has caught up and is warm, if some other is not. Otherwise it returns nil.
+// warmVoter returns another voter that has caught up and is warm (see Info.IsWarm). It returns nil if there is none, or
+// if all other voters qualify, so that the choice does not matter.
 func (i *instance) warmVoter() (warm *member) {
 	statuses := i.node.poller.last.Load().statuses
 	hasCold := false
