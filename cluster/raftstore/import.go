@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrVersion means that a file is whole, and has a format that this build does not know.
+// ErrVersion means that a file is intact, but has a format that this build does not know.
 var ErrVersion = errors.New("unknown format")
 
 // Vote is what a node remembers of the elections in its cluster.
@@ -23,7 +23,7 @@ type Vote struct {
 	Candidate []byte // the node that got this vote
 }
 
-// WriteVote makes or replaces the file of term and vote in the data directory of a stopped node.
+// WriteVote creates or replaces the file that holds the term and vote, in the data directory of a stopped node.
 func WriteVote(dir string, vote Vote) error {
 	store, err := createTermStore(filepath.Join(dir, TermFile), vote.Cluster, vote.Term)
 	if err != nil {
@@ -48,14 +48,14 @@ func WriteSnapshot(dir string, meta raft.SnapshotMeta, state raft.FSMSnapshot) e
 	return state.Persist(sink)
 }
 
-// PeekSnapshot returns the index and the state of the newest whole snapshot in a data directory, or the index 0 if
-// there is none. Unlike Raft's store, it writes nothing. The error wraps ErrVersion.
+// PeekSnapshot returns the index and the state of the newest intact snapshot in a data directory, or index 0 if there
+// is none. Unlike Raft's store, it writes nothing. Any error wraps ErrVersion.
 func PeekSnapshot(dir string) (index uint64, state []byte, err error) {
 	meta, state, err := PeekSnapshotMeta(dir)
 	return meta.Index, state, err
 }
 
-// PeekSnapshotMeta is PeekSnapshot with all metadata of the snapshot.
+// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata.
 func PeekSnapshotMeta(dir string) (_ raft.SnapshotMeta, state []byte, err error) {
 	files := &snapshotDir{path: filepath.Join(dir, SnapshotsDir)}
 	all := files.listSnapshots()
@@ -84,7 +84,8 @@ func PeekSnapshotMeta(dir string) (_ raft.SnapshotMeta, state []byte, err error)
 	return raft.SnapshotMeta{}, nil, nil
 }
 
-// CheckTerm returns an error unless the file of term and vote is whole, and fits a cluster and the last term of its log.
+// CheckTerm returns an error unless the file that holds the term and vote is intact, and is consistent with the cluster
+// UUID and the last term of the log.
 func CheckTerm(dir, cluster string, lastTerm uint64) error {
 	store, err := openOrCreateTermStore(filepath.Join(dir, TermFile), cluster, true, lastTerm)
 	if err != nil {
