@@ -8,8 +8,9 @@ import (
 	"io"
 )
 
-// Release 0.1.0 has another handshake, so its nodes cannot be in a cluster with later ones. This file only recognizes
-// them. Their messages are oldMagic, the version 1, a length of 4 bytes in big endian, and that much JSON.
+// Release 0.1.0 uses a different handshake, so its nodes cannot share a cluster with newer nodes. This file only
+// recognizes them. Their messages consist of oldMagic, the version 1, a 4-byte big-endian length, and that many bytes
+// of JSON.
 const oldMagic = "HLDR"
 
 // ErrOldPeer means that the other end of a connection is a node of release 0.1.0.
@@ -34,8 +35,8 @@ func refuseOldPeer(w io.Writer) error {
 		`stop all nodes, then start the new version on all of them"}`)
 }
 
-// isOldPeer reports whether a node of 0.1.0 listens at the address. Such a node closes the connection after today's
-// greeting, and responds to its own.
+// isOldPeer reports whether a 0.1.0 node listens at the address. Such a node closes the connection when it receives the
+// current greeting, but responds to the old one.
 func (d *Dialer) isOldPeer(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -52,8 +53,8 @@ func (d *Dialer) isOldPeer(ctx context.Context, address string) bool {
 		}
 		conn = tls.Client(raw, config)
 	}
-	// A later release refuses this greeting in the old format too. But it would not have closed the first connection
-	// without a word, unless it was just stopping; its refusal tells it apart.
+	// A newer node also responds to this greeting in the old format, but with a refusal. It would have closed the first
+	// connection silently only if it was stopping. So only an acceptance identifies a 0.1.0 node.
 	const accepted = `{"accepted":true`
 	response := make([]byte, len(oldMagic)+5+len(accepted))
 	if writeOldFrame(conn, `{"stream":"hello"}`) != nil {
