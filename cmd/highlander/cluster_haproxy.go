@@ -15,7 +15,7 @@ import (
 
 const (
 	haproxyFile = "haproxy.cfg"
-	// haproxyDir is where highlander-haproxy.service reads that file.
+	// haproxyDir is the directory from which highlander-haproxy.service reads haproxyFile.
 	haproxyDir         = "/etc/highlander-haproxy"
 	defaultHAProxyPort = 6747
 )
@@ -60,7 +60,8 @@ func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
 // haproxyServer returns the node's line in a backend.
 func (n plannedNode) haproxyServer() string { return "server " + n.name + " " + n.web }
 
-// findUnusedPort returns the first port from the given one on that no node uses. HAProxy may share a machine with any node.
+// findUnusedPort returns the lowest port, starting at port, that no node uses. HAProxy may share a machine with any
+// node.
 func findUnusedPort(nodes []plannedNode, port int) int {
 	isUsedBy := func(n plannedNode) bool {
 		suffix := ":" + strconv.Itoa(port)

@@ -40,7 +40,7 @@ type newFile struct {
 	content []byte
 }
 
-// initCluster checks everything before it writes anything.
+// initCluster runs `cluster init`. It checks everything before it writes anything.
 func initCluster(c *invocation) error {
 	plan, err := readPlan(c.String("dir"))
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
 	return files, nil
 }
 
-// findOrMakeCA returns the CA of the directory. A new one comes with the files that must be written for it.
+// findOrMakeCA returns the CA in the plan's directory, or creates one. For a new CA it also returns the files to write.
 func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
 	file := filepath.Join(plan.dir, "ca")
 	certificate, errCertificate := os.ReadFile(file + ".crt")
@@ -130,8 +130,8 @@ func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls
 	return certificate, ca, files, nil
 }
 
-// writeNewFiles writes files that only their owner may read. It replaces none. After an error it removes what it has
-// written, so that the command can be repeated.
+// writeNewFiles writes files that only their owner may read, and never overwrites a file. After an error it removes
+// what it has written, so that the command can be repeated.
 func writeNewFiles(files []newFile) error {
 	for i, f := range files {
 		if err := createFile(f); err != nil {
@@ -162,7 +162,7 @@ func createFile(f newFile) error {
 	return err
 }
 
-// warnOfPlan prints what `config check` says about the first new file.
+// warnOfPlan prints the warnings that `config check` would give for the first new configuration file.
 func (c *invocation) warnOfPlan(plan *clusterPlan) {
 	cfg, _, err := config.Load(filepath.Join(plan.dir, plan.added[0].name, nodeFile))
 	if err != nil {

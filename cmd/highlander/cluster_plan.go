@@ -27,12 +27,12 @@ const (
 	packagedData = "/var/lib/highlander"
 )
 
-// clusterPlan has the nodes whose folders a directory has, and those that `cluster init` adds.
+// clusterPlan describes the nodes that already have a folder in dir, and the nodes that `cluster init` adds.
 type clusterPlan struct {
 	dir             string
 	existing, added []plannedNode
 	joined          []string  // the addresses in cluster.join of the existing nodes
-	template        yaml.Node // the file of an existing node; new nodes get all its settings that are not about itself
+	template        yaml.Node // an existing node's file; new nodes copy all but its node-specific keys
 	destinations    []config.RemoteWrite
 }
 
@@ -47,7 +47,7 @@ func (n plannedNode) host() string {
 	return host
 }
 
-// isLocal says whether the node runs on this machine, beside the others.
+// isLocal reports whether the node has a loopback address, which means that all nodes run on this machine.
 func (n plannedNode) isLocal() bool {
 	ip, err := netip.ParseAddr(n.host())
 	return n.host() == "localhost" || err == nil && ip.IsLoopback()
@@ -89,7 +89,7 @@ func readPlan(dir string) (*clusterPlan, error) {
 	return plan, nil
 }
 
-// hostName matches what DNS can resolve, and nothing that a shell or scp would take for more.
+// hostName matches DNS names. It excludes characters that are special to a shell or scp.
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
 // parseNode reads NAME=HOST or NAME=HOST:PORT.
@@ -119,8 +119,8 @@ func parseNode(argument string) (plannedNode, error) {
 	return n, nil
 }
 
-// addNodes adds the nodes of the arguments. One that exists with the same address is passed over, so that the first
-// command can be repeated with one more node.
+// addNodes adds the nodes named by the arguments. It skips a node that already exists with the same address, so that
+// the original command can be repeated with an additional node.
 func (p *clusterPlan) addNodes(arguments []string) error {
 	for _, argument := range arguments {
 		n, err := parseNode(argument)
@@ -159,8 +159,8 @@ func describeConflict(n, other plannedNode) string {
 	return ""
 }
 
-// findWebAddress returns the first port from the default on that no node has on the host of n. A local node with a
-// cluster port of its own begins just below that port.
+// findWebAddress returns the web address for n: its host, with the first port that no node uses there. The search
+// counts down from the default web port or, for a local node, from the port just below its cluster port.
 func (p *clusterPlan) findWebAddress(n plannedNode) string {
 	port := defaultWebPort
 	if _, own, _ := net.SplitHostPort(n.address); n.isLocal() {
@@ -176,7 +176,8 @@ func (p *clusterPlan) findWebAddress(n plannedNode) string {
 	}
 }
 
-// setDestinations takes the URLs of a new cluster. For an existing one they must be those that its nodes have.
+// setDestinations sets the destination URLs of a new cluster. For an existing cluster, urls must be empty or match the
+// URLs that its nodes already have.
 func (p *clusterPlan) setDestinations(urls []string) error {
 	cfg := config.Default()
 	if len(urls) > config.DestinationsMax {

@@ -32,8 +32,9 @@ func removeNode(c *invocation) error {
 	return nil
 }
 
-// describePathRemoval returns the steps for the servers that have a path to a node which is gone, or nothing if none has.
-// Prometheus waits for the dead queue under a lock, so reloading both servers at once would blind the pair meanwhile.
+// describePathRemoval returns instructions for the servers that have a path to a removed node, or an empty string if
+// there are none. On a reload, Prometheus waits for the dead queue while holding a lock. Reloading both servers of a
+// pair at the same time would therefore interrupt monitoring.
 func describePathRemoval(groups []api.GroupStatus, node string) string {
 	hasPath := func(s api.SourceStatus) bool {
 		return slices.ContainsFunc(s.Paths, func(p api.PathStatus) bool { return p.Name == node })
@@ -57,7 +58,7 @@ because that reload stops a server's scrapes or alerts for up to two minutes:
 `, text.List(names), printable(node), text.ShellWord(printable(node)))
 }
 
-// advise prints text behind the result of a command, but never into its JSON.
+// advise prints advice after the result of a command. With JSON output it prints to standard error instead.
 func (c *invocation) advise(advice string) {
 	if c.out.json {
 		fmt.Fprint(c.errOut, advice)

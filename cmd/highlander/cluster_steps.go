@@ -97,7 +97,7 @@ func (s nextSteps) printPaths() {
 	}
 }
 
-// printChanges says what a running site must change for the added nodes.
+// printChanges prints what the operator of a running cluster must change for the added nodes.
 func (s nextSteps) printChanges() {
 	var join []string
 	for _, address := range s.plan.addresses() {

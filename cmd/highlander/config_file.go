@@ -26,7 +26,7 @@ func configFileFlags() []cli.Flag {
 	}
 }
 
-// variablesOfFile returns the function that gives the values of variables in a configuration file. It is nil without
+// variablesOfFile returns the function that looks up variables in a configuration file, or nil without
 // --config.expand-env.
 func (c *invocation) variablesOfFile() (func(string) string, error) {
 	if on, err := c.flagIsOn(config.ExpandEnvFlag); err != nil || !on {
@@ -35,8 +35,8 @@ func (c *invocation) variablesOfFile() (func(string) string, error) {
 	return c.getenv, nil
 }
 
-// dataDirOfFile returns the data directory of the node that runs with --config.file. It returns an empty text if there
-// is no such file, or if only a variable names a file that does not tell.
+// dataDirOfFile returns the data directory of the node that runs with --config.file. It returns an empty string if no
+// file is given, or if the file is named only by an environment variable and does not lead to a node's data directory.
 func (c *invocation) dataDirOfFile() (string, error) {
 	file := c.flagValue("config.file")
 	if file == "" {
@@ -47,7 +47,8 @@ func (c *invocation) dataDirOfFile() (string, error) {
 		return "", err
 	}
 	dir, err := config.LoadStoragePath(file, getenv)
-	// The variable is meant for `run`, whose flags may name another directory. So it counts only if it leads to a node.
+	// The environment variable is meant for `run`, whose flags may name a different directory. So use it only if it
+	// leads to a directory that a node uses.
 	if !c.IsSet("config.file") && (err != nil || dir != "" && !isUsedByNode(dir)) {
 		return "", nil
 	}
@@ -61,7 +62,7 @@ func (c *invocation) dataDirOfFile() (string, error) {
 }
 
 // packagedDataDir returns the data directory that the systemd unit gives to the node with this file: /var/lib/NAME for
-// /etc/highlander/NAME.yml. It returns an empty text for other files.
+// /etc/highlander/NAME.yml. It returns an empty string for other files.
 func packagedDataDir(file string) string {
 	file, _ = filepath.Abs(file) // Abs fails only if there is no working directory
 	name, isYAML := strings.CutSuffix(filepath.Base(file), ".yml")
@@ -75,8 +76,8 @@ func packagedDataDir(file string) string {
 	return ""
 }
 
-// asksNode matches the beginning of a proposed command that goes to the admin socket, and that any node answers alike. Advice to run
-// `status`, `doctor` or `config show` is often about another node.
+// asksNode matches the start of a suggested command that uses the admin socket and gives the same result on every node.
+// It excludes `status`, `doctor` and `config show`, because advice to run those is often about another node.
 var asksNode = regexp.MustCompile(
 	"^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove|transfer-leadership)|refill|verify)")
 

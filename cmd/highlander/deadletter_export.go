@@ -43,7 +43,7 @@ func exportDeadLetters(c *invocation) error {
 			return fmt.Errorf("dead letter %s: %w", printable(l.ID), err)
 		}
 	}
-	// OpenMetrics has no escapes for these characters, so a file must get them as they are.
+	// OpenMetrics cannot escape unprintable characters, so they are written unchanged unless the output is a terminal.
 	unprintable := export.countUnprintable()
 	if unprintable > 0 && c.isTerminal {
 		export.escapeLabels()
@@ -70,8 +70,8 @@ func exportDeadLetters(c *invocation) error {
 	return nil
 }
 
-// selectForExport returns the dead letters that the argument and the flags select. They belong to one tenant, because
-// the text cannot say whose a sample is.
+// selectForExport returns the dead letters that the argument and the flags select. They must all belong to one tenant,
+// because OpenMetrics text cannot record the tenant of a sample.
 func selectForExport(c *invocation) ([]api.DeadLetter, error) {
 	selected := api.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
 	letters, err := readDeadLetters(c)

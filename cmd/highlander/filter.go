@@ -8,9 +8,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 )
 
-// A filter with a typo matches nothing, which would read as "all is well". So a command checks the names in its filter.
+// A filter with a typo matches nothing, which would look like "all is well". So commands check the names in their
+// filters.
 
-// checkGroupFilter returns an error if the cluster has no such group. A nil tenant or name stands for any.
+// checkGroupFilter returns an error if the cluster has no such group. A nil tenant or name matches any.
 func checkGroupFilter(doc *api.Document, tenant, name *string) error {
 	if doc.GroupsLeftOut > 0 { // the group may be one of these
 		return nil
@@ -52,7 +53,8 @@ func (c *invocation) checkGroupFlags() error {
 	return checkGroupFilter(&doc, valueOf("tenant"), valueOf("group"))
 }
 
-// checkGapFilter returns an error for a name that neither the cluster nor a gap has. Gaps outlast what they are about.
+// checkGapFilter returns an error if the filter names a group or destination that appears neither in the cluster nor in
+// a gap. A gap can outlive its group or destination.
 func (c *invocation) checkGapFilter(filter api.GapChange, gaps []api.Gap) error {
 	if filter.Group == "" && filter.Destination == "" {
 		return nil

@@ -103,7 +103,7 @@ func printGaps(out *printer, gaps []api.Gap) {
 	fmt.Fprintf(out, "\n%s\n", strings.Join(slices.Compact(causes), "\n"))
 }
 
-// printRefills says what each gap waits for, or why the cluster has given it up.
+// printRefills prints what the automatic refill of each gap is waiting for, or why the cluster has given up on it.
 func (c *invocation) printRefills(gaps []api.Gap) {
 	for i := range gaps {
 		if sentence := gaps[i].RefillText(); sentence != "" {

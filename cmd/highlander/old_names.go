@@ -9,8 +9,8 @@ import (
 
 // The flags, variables and commands of release 0.1.0 still work. The help does not show them.
 
-// currentFlag returns today's name of a flag, and notes a warning if that is another one. ignored says that the flag
-// takes a value, and has no effect.
+// currentFlag returns the current name of a flag, and records a warning if name is deprecated. ignored is true for an
+// old flag that takes a value but no longer has any effect.
 func (l *commandLine) currentFlag(name string) (current string, ignored bool) {
 	for _, old := range config.OldNames() {
 		if name == old.Flag {
@@ -21,7 +21,7 @@ func (l *commandLine) currentFlag(name string) (current string, ignored bool) {
 	return name, false
 }
 
-// currentCommand is currentFlag for the name of a subcommand.
+// currentCommand is like currentFlag, but for the name of a subcommand.
 func (l *commandLine) currentCommand(name string) string {
 	if l.name == "highlander dead-letter" && name == "replay" {
 		l.warnOnce("dead-letter replay is deprecated, use dead-letter retry")
@@ -36,7 +36,8 @@ func (l *commandLine) warnOnce(text string) {
 	}
 }
 
-// oldVariable returns the old environment variable of a flag, and its value. The value is empty if there is none.
+// oldVariable returns the value and the name of a flag's deprecated environment variable, or empty strings if it is not
+// set.
 func (p *program) oldVariable(flag string) (value, name string) {
 	for _, old := range config.OldNames() {
 		if name := config.EnvName(old.Flag); flag == old.NewFlag && p.getenv(name) != "" {
@@ -46,7 +47,8 @@ func (p *program) oldVariable(flag string) (value, name string) {
 	return "", ""
 }
 
-// warnOfOldNames prints the warnings of the command line. A command that logs gets them, in the format of its log.
+// warnOfOldNames prints the warnings about deprecated names on the command line. For a command that logs, it stores
+// them instead, so that they appear in the log's format.
 func (p *program) warnOfOldNames(line *commandLine) {
 	if _, logs := collectFlags(line.command)["log.format"]; logs && !line.help {
 		p.oldNames = line.warnings

@@ -35,7 +35,8 @@ type openMetrics struct {
 	leftOut map[string]int // samples, by reason
 }
 
-// seriesText is the metric name of a series, and the whole series as a line of the text begins with it.
+// seriesText is a series in OpenMetrics text: name is the metric name, and whole is the series as it appears at the
+// start of a line.
 type seriesText struct{ name, whole string }
 
 func newOpenMetrics() *openMetrics {
@@ -100,7 +101,8 @@ func (m *openMetrics) addSeries(labels []prompb.Label, samples []prompb.Sample, 
 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// formatSeries writes up{job="a"}. Names with other characters than the classic ones are quoted, as in Prometheus 3.
+// formatSeries formats a series, for example up{job="a"}. Names outside the legacy character set are quoted, as in
+// Prometheus 3.
 func formatSeries(labels []prompb.Label) (series seriesText, isValid bool) {
 	quote := func(s string) string { return `"` + labelEscapes.Replace(s) + `"` }
 	slices.SortFunc(labels, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
@@ -138,7 +140,8 @@ func (m *openMetrics) countUnprintable() (count int) {
 	return count
 }
 
-// escapeLabels makes the series fit for a terminal, and unfit for an import.
+// escapeLabels escapes unprintable characters. The output is then safe for a terminal, but no longer suitable for an
+// import.
 func (m *openMetrics) escapeLabels() {
 	escaped := make(map[seriesText][]prompb.Sample, len(m.series))
 	for series, samples := range m.series {
@@ -168,8 +171,8 @@ func (m *openMetrics) write(out *bufio.Writer) (written int) {
 	return written
 }
 
-// formatSeconds writes milliseconds as seconds. Prometheus reads them as a float, multiplies by 1000 and cuts off the
-// rest. Where that would lose a millisecond, a tenth of one is added.
+// formatSeconds formats milliseconds as seconds. Prometheus parses the seconds as a float, multiplies by 1000 and
+// truncates. Where that would lose a millisecond, formatSeconds adds a tenth of a millisecond.
 func formatSeconds(ms int64) string {
 	seconds := strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64)
 	if read, err := strconv.ParseFloat(seconds, 64); err == nil && int64(read*1000) != ms {

@@ -35,7 +35,7 @@ func refillCommand(p *program) *cli.Command {
 	}
 }
 
-// refilling is a run of that command.
+// refilling is one run of the refill command.
 type refilling struct {
 	*comparison
 	gap    uint64 // 0 without --gap
@@ -79,7 +79,8 @@ func (r *refilling) readFlags() (err error) {
 	return nil
 }
 
-// aimAtGap takes the period, the group and the destination from the gap of --gap. --since and --until replace its edges.
+// aimAtGap takes the period, the group and the destination from the gap that --gap names. --since and --until override
+// the start and end of the period.
 func (r *refilling) aimAtGap() error {
 	var list api.GapList
 	if err := r.nodeClient().get(api.GapsPath, &list); err != nil {
@@ -149,7 +150,7 @@ func (r *refilling) run() (err error) {
 	return err
 }
 
-// recordMended lets the last comparison end the findings that it no longer shows.
+// recordMended reports the last comparison to the cluster, which resolves the findings that it no longer shows.
 func (r *refilling) recordMended(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
 		r.recorded.OnlyMends = true
@@ -164,7 +165,7 @@ func (r *refilling) newRun() *refill.Run {
 	})
 }
 
-// confirmPlans says what would be sent, and asks.
+// confirmPlans describes what would be sent and asks for confirmation, unless --yes is set.
 func (r *refilling) confirmPlans(plans []*verify.Plan) error {
 	if yes, err := r.flagIsOn("yes"); yes || err != nil {
 		return err
@@ -249,7 +250,7 @@ func (r *refilling) printResult() {
 	}
 }
 
-// waitingPrinter returns a function that prints why nothing happens, now and then.
+// waitingPrinter returns a function that prints the reason for a wait, at most once per progressEvery watch intervals.
 func (c *invocation) waitingPrinter() func(reason string) {
 	var mu sync.Mutex
 	last := c.now()

@@ -9,9 +9,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 )
 
-// ownBinary returns the path under which a node starts commands, or an empty one.
+// ownBinary returns the path of this executable, which a node uses to start commands. It is empty if the path is
+// unknown.
 func ownBinary() string {
-	const running = "/proc/self/exe" // it stays this version when an upgrade replaces the file
+	const running = "/proc/self/exe" // refers to the running version even after an upgrade replaces the file
 	if _, err := os.Stat(running); err == nil {
 		return running
 	}
@@ -19,13 +20,15 @@ func ownBinary() string {
 	return path
 }
 
-// exitWithParent ends a command that a node has started when its input ends, as it does with that node's process.
+// exitWithParent exits when standard input is closed. For a command started by a node, that happens when the node
+// exits.
 func (c *invocation) exitWithParent() {
-	_, _ = io.Copy(io.Discard, os.Stdin) // an error is an end too
+	_, _ = io.Copy(io.Discard, os.Stdin) // treat an error like EOF
 	c.exit(exitFailed)
 }
 
-// runUnattended prints an api.Attempt for the leader. The error is only for somebody who runs this by hand.
+// runUnattended runs an automatic refill and prints an api.Attempt for the leader. The returned error matters only to
+// someone who runs the command manually.
 func (r *refilling) runUnattended() error {
 	attempt, err := r.attempt()
 	return errors.Join(err, r.out.print(attempt, func() { r.say("%s", attempt.Reason) }))

@@ -60,7 +60,8 @@ func replayDestination(c *invocation) error {
 	return c.followReplay(command.Name, started.ID)
 }
 
-// startReplay says how much the replay sends, asks, and starts it. With --yes the leader reads the log only once.
+// startReplay shows how much the replay would send, asks for confirmation, and starts the replay. With --yes it skips
+// the plan, so that the leader reads the log only once.
 func (c *invocation) startReplay(command api.ReplayChange) (effect api.ReplayEffect, err error) {
 	yes, err := c.flagIsOn("yes")
 	if err != nil {
@@ -116,7 +117,7 @@ func findDestination(doc *api.Document, name string) api.DestinationStatus {
 	return api.DestinationStatus{}
 }
 
-// followReplay prints the progress of a replay until it ends. The replay does not depend on this command.
+// followReplay prints the progress of a replay until it finishes. The replay continues if this command exits.
 func (c *invocation) followReplay(name string, id uint64) error {
 	ctx, restore := contextUntilSignal(c.ctx)
 	defer restore()
@@ -147,7 +148,7 @@ func (c *invocation) followReplay(name string, id uint64) error {
 	}
 }
 
-// describeProgress says how far the running replay of a destination has got, and why it waits.
+// describeProgress describes the progress of a destination's running replay, and why it is waiting, if it is.
 func describeProgress(d *api.DestinationStatus) string {
 	r := d.Replay
 	done := r.Samples - r.Remaining
@@ -165,7 +166,8 @@ func describeProgress(d *api.DestinationStatus) string {
 	return line
 }
 
-// printReplayResult returns an error if the storage has not confirmed all samples that relabelling has left.
+// printReplayResult prints the result of a replay. It returns an error unless the storage has confirmed all samples
+// that relabelling did not drop.
 func (c *invocation) printReplayResult(name string, r *api.ReplayStatus) error {
 	err := c.out.printDone(r, "The replay to %s has ended: %s of %s delivered, %s in dead letters, dropped %s.", name,
 		text.Number(r.Delivered), text.Count(r.Samples, "sample"), text.Number(r.DeadLetter), reasonsText(r.Dropped))

@@ -7,8 +7,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// printSaving prints what came in and what was kept for delivery. With --wide it says what has become of the standbys' samples. A node
-// of an earlier release, or at an earlier feature level, counts none of that.
+// printSaving prints how many samples came in and how many were kept for delivery. With --wide it also shows what
+// happened to the standbys' samples. Nodes of older releases, or at lower feature levels, do not count these samples.
 func printSaving(out *printer, groups []api.GroupStatus) {
 	titles, cells := groupCells(groups)
 	t := newTable(append(titles, "SENT BY STANDBYS", "STORED", "COVERED", "WITHHELD", "UNEXAMINED", "PENDING", "SAVED")...)

@@ -21,23 +21,23 @@ func newTable(titles ...string) *table { return &table{titles: titles} }
 func (t *table) addRow(cells ...string) { t.rows = append(t.rows, cells) }
 
 var (
-	// nameTitles are the columns with names, which lose their middle if the table is too wide.
+	// nameTitles are the columns that contain names. If the table is too wide, names are shortened in the middle.
 	nameTitles = []string{
 		"TENANT", "GROUP", "SOURCE", "CURRENT", "OTHER SOURCES", "FROM", "TO", "NODE", "VERSION", "ADDRESS", "DESTINATION",
 		"JOB", "METRIC",
 	}
-	// proseTitles are the last columns whose cells lose their end instead.
+	// proseTitles are the columns whose cells are cut at the end instead, if the column is the last one.
 	proseTitles = []string{"ANSWER", "CAUSE", "NOTE", "SERIES", "DROPPED"}
 )
 
 const (
-	// nameWidthMin and proseWidthMin are the widths below which a column is rather left out.
+	// nameWidthMin and proseWidthMin are the minimum column widths. A column is omitted rather than made narrower.
 	nameWidthMin  = 10
 	proseWidthMin = 12
 	columnGap     = 2
 )
 
-// column has the title of a column, and then its cells.
+// column is the title of a column, followed by its cells.
 type column []string
 
 func (c column) width() (width int) {
@@ -94,8 +94,8 @@ func (t *table) columns(isWide bool) (columns []column) {
 	return columns
 }
 
-// fitColumns shortens names no more than the width needs. If that is not enough, it leaves out columns from the right,
-// where the least useful ones stand.
+// fitColumns fits the columns into width by shortening names as little as possible. If that is not enough, it omits
+// columns from the right, where the least useful ones are.
 func fitColumns(columns []column, width int) []column {
 	for count := len(columns); count > 1; count-- {
 		if leastWidth(columns[:count]) <= width {
@@ -110,7 +110,7 @@ func fitColumns(columns []column, width int) []column {
 	return columns[:1]
 }
 
-// leastWidth returns the length of the longest line, if prose at its end is cut as far as it may be.
+// leastWidth returns the width that the columns need if a final prose column is cut to proseWidthMin.
 func leastWidth(columns []column) int {
 	width := columnGap * (len(columns) - 1)
 	for i, c := range columns {
@@ -122,7 +122,8 @@ func leastWidth(columns []column) int {
 	return width
 }
 
-// shortenNames returns the columns with names of at most this width. Names that would look the same stay whole.
+// shortenNames returns the columns with names shortened to width. Names that would become indistinguishable are not
+// shortened.
 func shortenNames(columns []column, width int) []column {
 	meanings := map[string]string{}
 	isAmbiguous := map[string]bool{}
@@ -142,7 +143,7 @@ func shortenNames(columns []column, width int) []column {
 	})
 }
 
-// changeNames returns a copy of the columns, with each word in a column of names changed.
+// changeNames returns a copy of the columns, with change applied to each word in the nameTitles columns.
 func changeNames(columns []column, change func(name string) string) []column {
 	changed := slices.Clone(columns)
 	for i, c := range columns {
@@ -161,7 +162,7 @@ func changeNames(columns []column, change func(name string) string) []column {
 	return changed
 }
 
-// cutMiddle keeps both ends of a name: they have the namespace of a server, and the number of its replica.
+// cutMiddle shortens a name to width. It keeps both ends, which contain a server's namespace and its replica number.
 func cutMiddle(name string, width int) string {
 	if utf8.RuneCountInString(name) <= width {
 		return name

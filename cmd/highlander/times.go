@@ -54,8 +54,8 @@ func parseTime(input string, now time.Time) (time.Time, bool) {
 	return parseRecentTime(input, now.UTC())
 }
 
-// parseRecentTime reads a time without a year or without a date, such as "Mar 01 08:00:00", "Monday 08:00" or "08:00". It
-// means the last such moment.
+// parseRecentTime reads a time without a year or without a date, such as "Mar 01 08:00:00", "Monday 08:00" or "08:00".
+// It returns the most recent time that matches.
 func parseRecentTime(input string, now time.Time) (time.Time, bool) {
 	const day = 24 * time.Hour
 	for midnight := now.Truncate(day); now.Sub(midnight) <= 367*day; midnight = midnight.Add(-day) {

@@ -69,7 +69,7 @@ func showTop(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	if len(top.Groups) == 0 && !c.out.json { // for a program, an empty result says it
+	if len(top.Groups) == 0 && !c.out.json { // in JSON, an empty result is clear enough
 		if err := c.checkGroupFlags(); err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func showTop(c *invocation) error {
 	})
 }
 
-// awaitTop asks until the node has read its log. The node holds each request for a second meanwhile.
+// awaitTop polls the node until it has finished reading its log. Until then, the node holds each request for a second.
 func awaitTop(c *invocation, query url.Values) (api.Top, error) {
 	const requestsMax = 600
 	query.Set(api.TopProgressKey, "1")

@@ -13,12 +13,13 @@ import (
 var (
 	// serviceVariable matches what Kubernetes sets in each pod for a Service whose name begins with highlander.
 	serviceVariable = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
-	// balancerVariables are those of the configurations for HAProxy in scripts, which may share a node's environment.
+	// balancerVariables are used by the HAProxy configurations in scripts/. HAProxy may share its environment with a
+	// node.
 	balancerVariables = []string{"HIGHLANDER_BIND", "HIGHLANDER_GROUP", "HIGHLANDER_TENANT"}
 )
 
-// variableWarnings returns a warning for each variable that is deprecated, or that begins like ours and has no effect.
-// file is the configuration file, which may name variables of its own.
+// variableWarnings returns a warning for each environment variable that is deprecated, or that starts with HIGHLANDER_
+// and has no effect. file is the configuration file, which may refer to additional variables.
 func (p *program) variableWarnings(file string) []string {
 	var known []string
 	for flag := range collectFlags(rootCommand(p.app())) {

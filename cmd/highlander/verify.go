@@ -75,7 +75,8 @@ func verifyStorage(c *invocation) error {
 	return errPrinted
 }
 
-// printFailure tells a program that reads the JSON why the exit status is 1, and returns the error.
+// printFailure prints err as JSON if JSON output is on, so that a program can tell why the exit status is 1. It returns
+// err.
 func (r *comparison) printFailure(err error) error {
 	failure := struct {
 		Result  string `json:"result"`
@@ -97,11 +98,11 @@ type comparison struct {
 	recorded    *proof.Run // what the cluster is told; nil if it keeps nothing of this run
 }
 
-// showingTime is how long a storage may need until a query shows what it has confirmed.
+// showingTime returns how long a storage may take until confirmed samples are visible to queries.
 func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 2 }
 
-// firstPatience is how long a server that has not responded yet is tried: long enough for a restart, and not too long for
-// a mistyped address.
+// firstPatience returns how long to retry a server that has not responded yet: long enough for a restart, but short
+// enough to report a mistyped address soon.
 func (r *comparison) firstPatience() time.Duration {
 	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again, and other gaps are waiting
 		return 0
@@ -155,7 +156,8 @@ func newComparison(c *invocation) (*comparison, error) {
 	return r, err
 }
 
-// namesEndpoints says whether the flags alone say what to compare. Otherwise the node's configuration has to.
+// namesEndpoints reports whether the flags name both the servers and the storage. If not, the node's configuration
+// must.
 func (c *invocation) namesEndpoints() bool { return c.IsSet("prometheus") && c.IsSet("query-url") }
 
 // open reads the configurations of the node and of the servers.
@@ -239,10 +241,10 @@ func (r *comparison) checkEndpoints() error {
 	return nil
 }
 
-// progressEvery is the time between two lines of progress, in watch intervals.
+// progressEvery is the time between two progress lines, in watch intervals.
 const progressEvery = 3
 
-// progressPrinter returns a function that says now and then how far a long piece of work has got.
+// progressPrinter returns a function that periodically prints the progress of a long task. done ranges from 0 to 1.
 func (c *invocation) progressPrinter(activity string) func(done float64) {
 	began := c.now()
 	last := began

@@ -34,8 +34,8 @@ func parseVerifySettings(shown string) (*config.Config, error) {
 	return c, nil
 }
 
-// chooseDestination sets the destination unless a flag or a gap has, and returns the settings for its storage. known has the
-// destinations of the cluster.
+// chooseDestination sets the destination, unless a flag or a gap has already set it, and returns the settings for its
+// storage. known lists the cluster's destinations.
 func (r *comparison) chooseDestination(known []string, c *config.Config) (config.Verify, error) {
 	if !r.IsSet("query-url") && c.Verify.QueryURL == "" && len(api.QueryableDestinations(c)) == 0 {
 		return c.Verify, nil // checkEndpoints names the missing flags
@@ -53,19 +53,22 @@ func (r *comparison) chooseDestination(known []string, c *config.Config) (config
 		return own, nil
 	}
 	if len(known) > 1 && !r.IsSet("query-url") {
-		// Another destination's storage would show the samples, and this one's gaps would be closed.
+		// Do not fall back to another destination's storage: it would show the samples, and this destination's gaps
+		// would be closed by mistake.
 		return config.Verify{}, errors.New(api.QueryURLAdvice(r.destination))
 	}
 	return c.Verify, nil // its credentials still apply if --query-url repeats its URL
 }
 
-// defaultDestination returns an empty name if the flags and the configuration leave a choice.
+// defaultDestination returns the destination to use when none is given, or an empty string if the flags and the
+// configuration are ambiguous.
 func (r *comparison) defaultDestination(known []string, c *config.Config) string {
 	candidates := api.QueryableDestinations(c)
 	if r.IsSet("query-url") {
 		candidates = slices.DeleteFunc(candidates, func(name string) bool { return c.VerifyOf(name).QueryURL != r.String("query-url") })
 	}
-	// Every destination lacks the gap of a group. A refill at one of them leaves a gap of their own to the others.
+	// A group's gap is missing from every destination, so any of them will do. Refilling it at one destination leaves a
+	// separate gap for each of the others.
 	mayTakeFirst := r.IsSet("gap") && !r.IsSet("query-url")
 	switch {
 	case len(known) == 1:

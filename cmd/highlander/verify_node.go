@@ -17,15 +17,16 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// namesNode says whether a flag or its variable names a node. A node that merely runs on this machine may have nothing to
-// do with the route that is to be judged.
+// namesNode reports whether a flag or its environment variable names a node. A node that merely runs on this machine
+// may be unrelated to the route that is being verified.
 func (c *invocation) namesNode() bool {
 	return slices.ContainsFunc([]string{"url", "admin.socket", "storage.path", "config.file", "destination"}, func(flag string) bool {
 		return c.flagValue(flag) != ""
 	})
 }
 
-// readNode learns what the node does to samples on their way to the storage, and what its configuration says to compare.
+// readNode reads from the node how it changes samples on their way to the storage, and which servers and storage its
+// configuration says to compare.
 func (r *comparison) readNode() error {
 	doc, err := r.readReplicatedState()
 	if err != nil && !r.namesNode() {
@@ -76,8 +77,8 @@ func (r *comparison) readNode() error {
 	return nil
 }
 
-// scopeOf asks the node, if there is one, what is on its way. That must come before the storage is read: what is
-// delivered in between is then in the backlog or in the storage.
+// scopeOf returns the scope of a comparison, including the backlog of the node, if there is one. The backlog must be
+// read before the storage is queried. A sample that is delivered in between then shows up in at least one of them.
 func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Scope, error) {
 	scope := verify.Scope{Period: period, Progress: r.progressPrinter(activity)}
 	if r.destination == "" {
@@ -112,7 +113,8 @@ func (r *comparison) request() proof.Request {
 	return asked
 }
 
-// record tells the cluster the report of a run on a node, or why there is none.
+// record sends the report of a run, or the reason why the run failed, to the cluster. It does nothing if r.recorded is
+// nil.
 func (r *comparison) record(report *verify.Report, failure error) {
 	run := r.recorded
 	if run == nil {

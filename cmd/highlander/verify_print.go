@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// kindTexts has the words for each kind: the name of a fault, or what the samples of a difference are.
+// kindTexts has the text for each kind: the name of a fault, or a description of the samples in a harmless difference.
 var kindTexts = map[compare.Kind]string{
 	compare.Missing:    "missing",
 	compare.Waiting:    "in the backlog",
@@ -39,7 +39,8 @@ var kindTexts = map[compare.Kind]string{
 	compare.Repeated:      "that the storage shows more than once, with one time and value",
 }
 
-// say prints a paragraph, in which names from the network may stand.
+// say prints a wrapped paragraph. It escapes unprintable characters, because the text may contain names from the
+// network.
 func (c *invocation) say(format string, args ...any) {
 	c.out.printWrapped("", "", escapeUnprintable(fmt.Sprintf(format, args...)))
 }
@@ -240,7 +241,7 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	}
 }
 
-// describeReach says how far "complete" goes.
+// describeReach returns a sentence that says which series a "complete" result covers.
 func (r *comparison) describeReach(report *verify.Report) string {
 	if r.IsSet("match") {
 		return "That covers the series that match."
@@ -273,7 +274,7 @@ func (r *comparison) explainAbsent() string {
 	return sentences
 }
 
-// refillCommandFor returns the command that sends what a report has as missing, or an empty text.
+// refillCommandFor returns the command that sends the samples that a report lists as missing, or an empty string.
 func (c *invocation) refillCommandFor(report *verify.Report) string {
 	span, isMissing := report.Span(compare.Missing)
 	if !isMissing {

@@ -70,7 +70,7 @@ func repairWAL(c *invocation) error {
 	return c.out.print(result, func() { printRepair(c.out, &result) })
 }
 
-// configOfRepair returns the node's configuration, as far as the flags and variables tell it.
+// configOfRepair returns the node's configuration, as far as it is known from the flags and environment variables.
 func (c *invocation) configOfRepair() (cfg config.Config, err error) {
 	cfg = config.Default()
 	override, err := c.readOverrides()
