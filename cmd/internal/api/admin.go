@@ -58,7 +58,7 @@ type LetterSelection struct {
 	Reason      string `json:"reason,omitempty"` // a part of the destination's answer; upper and lower case do not matter
 }
 
-// Matches says whether the selection includes a dead letter.
+// Matches reports whether the selection includes a dead letter.
 func (l LetterSelection) Matches(id, destination, answer string) bool {
 	return (l.ID == "" || l.ID == id) && (l.Destination == "" || l.Destination == destination) &&
 		strings.Contains(strings.ToLower(answer), strings.ToLower(l.Reason))
@@ -76,10 +76,10 @@ type LetterBody struct {
 	Body     []byte        `json:"body"` // a remote-write body, as a snappy block
 }
 
-// LetterDecodedMax bounds the decoded size of a dead letter. All real ones are much smaller.
+// LetterDecodedMax limits the decoded size of a dead letter. Real dead letters are much smaller.
 const LetterDecodedMax = 64 << 20
 
-// Effect has the numbers of samples and dead letters that an admin command has dropped, or sends again.
+// Effect counts the samples and dead letters that an admin command has dropped or is sending again.
 type Effect struct {
 	Samples uint64 `json:"samples"`
 	Letters int    `json:"dead_letters,omitempty"`

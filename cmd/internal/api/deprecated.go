@@ -2,8 +2,8 @@ package api
 
 import "time"
 
-// The JSON fields of release 0.1.0 that have other names today. Each type is embedded as a pointer, which is nil unless
-// package deprecated has filled it. A comment names today's field.
+// This file has the JSON fields of release 0.1.0 that have since been renamed. Each type is embedded as a pointer,
+// which is nil unless package deprecated has set it. The comment on each field gives its current name.
 
 // DeprecatedDocument is part of a Document.
 type DeprecatedDocument struct {

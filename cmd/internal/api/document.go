@@ -26,16 +26,17 @@ type Document struct {
 	Gaps         *GapSummary         `json:"gaps,omitempty"` // absent below feature level 5
 	// Verifications has the destinations for which verify has run, or is scheduled.
 	Verifications []Verification `json:"verifications,omitempty"`
-	// GroupsLeftOut counts the groups that Groups lacks, because there are too many.
+	// GroupsLeftOut counts the groups that are omitted from Groups because there are too many.
 	GroupsLeftOut int `json:"groups_left_out,omitempty"`
-	// Stale is true if this node could not ask the leader, or if the leader is not sure that it still leads. Then nobody knows which
-	// sources are silent, and in which state the destinations are. The counters are those of this node, and may be old.
+	// Stale is true if this node could not reach the leader, or if the leader cannot confirm that it still leads. In
+	// that case it is unknown which sources are silent and what state the destinations are in. The counters are this
+	// node's own, and may be out of date.
 	Stale bool `json:"stale"`
 	*DeprecatedDocument
 }
 
-// HasReplicatedState says whether the node knows the groups and destinations. A node that has started, but has found no leader, does not
-// know them yet.
+// HasReplicatedState reports whether the node knows the groups and destinations. A node that has started, but has found
+// no leader, does not know them yet.
 func (d *Document) HasReplicatedState() bool {
 	return !d.Stale || len(d.Groups)+len(d.Destinations) > 0
 }
@@ -76,7 +77,8 @@ func (d *Document) Summary() string {
 	return fmt.Sprintf("%s. %s, %s.", count, writes, data)
 }
 
-// Notes returns what may be a mistake, but is not a problem: a destination may be meant for a rare metric.
+// Notes describes what may be a mistake but is not reported as a problem: a destination whose rules drop all samples.
+// Such a destination may be meant for a rare metric.
 func (d *Document) Notes(now time.Time) (notes []string) {
 	for i := range d.Destinations {
 		if to := &d.Destinations[i]; !to.AllFilteredSince.IsZero() {
@@ -87,7 +89,8 @@ func (d *Document) Notes(now time.Time) (notes []string) {
 	return notes
 }
 
-// describeDeadLetters returns the end of a headline while refused samples wait for an operator. They are no gap.
+// describeDeadLetters returns the clause that ends the summary while refused samples wait for an operator. Dead letters
+// do not count as a gap.
 func (d *Document) describeDeadLetters() string {
 	var letters uint64
 	for i := range d.Destinations {
@@ -103,8 +106,8 @@ func (d *Document) describeDeadLetters() string {
 	return fmt.Sprintf(", %s %s %s refused", conjunction, text.Count(letters, "sample"), text.VerbForm(int(min(letters, 2)), "was", "were"))
 }
 
-// describeMissing says which samples have not reached a storage and do not wait for it, or returns an empty text. It
-// stands in for the list of gaps below feature level 5.
+// describeMissing describes the samples that have not reached a storage and are not in a backlog, or returns an empty
+// string. Below feature level 5 it substitutes for the list of gaps.
 func (d *Document) describeMissing() string {
 	var letters, dropped, rejected uint64
 	for i := range d.Destinations {
@@ -134,11 +137,11 @@ func (d *Document) describeMissing() string {
 	return fmt.Sprintf("but %s %s %s", text.Count(all, "sample"), text.VerbForm(int(min(all, 2)), "was", "were"), strings.Join(fates, " or "))
 }
 
-// IsFiltered says whether the configuration keeps the samples that are dropped for this reason from a destination. They
-// are no loss.
+// IsFiltered reports whether a drop reason means that the configuration excludes the samples from a destination. Such
+// samples do not count as lost.
 func IsFiltered(reason string) bool { return reason == "relabel" || reason == "disabled" }
 
-// losesSamples says whether samples are lost with this kind of problem, even if it is only a warning.
+// losesSamples reports whether samples are lost with this kind of problem, even if it is only a warning.
 func losesSamples(p Problem) bool {
 	return p.Kind == KindRejected || p.Kind == KindDropped || p.Kind == KindTooOld
 }
@@ -161,10 +164,12 @@ type ClusterStatus struct {
 	Nodes        []MemberStatus `json:"nodes"`
 }
 
-// lagEntries is how far a node may be behind without lagging. The nodes are not asked at the same moment.
+// lagEntries is how many entries a node may be behind before it counts as lagging. The margin is needed because the
+// nodes are not polled at the same moment.
 const lagEntries = 1000
 
-// HasLaggingNode says whether a node that responds is far behind another in the log. Only then do the indexes interest people.
+// HasLaggingNode reports whether a reachable node is far behind another node in the log. Log indexes are worth showing
+// only in that case.
 func (c ClusterStatus) HasLaggingNode() bool {
 	newest := uint64(0)
 	for _, n := range c.Nodes {
@@ -242,10 +247,11 @@ type SourceStatus struct {
 // LackedTargets are targets that another source of the group scrapes, and this one does not.
 type LackedTargets struct {
 	Targets int      `json:"targets"`
-	Jobs    []string `json:"jobs"` // the first of their jobs by name
+	Jobs    []string `json:"jobs"` // the first few of their jobs, sorted by name
 }
 
-// GroupSamples balance: received = accepted + deduplicated + duplicate + the sum of rejected.
+// GroupSamples are the sample counters of a group. They add up: received = accepted + deduplicated + duplicate + the
+// sum of rejected.
 type GroupSamples struct {
 	Received     uint64            `json:"received"`
 	Accepted     uint64            `json:"accepted"`
@@ -255,7 +261,7 @@ type GroupSamples struct {
 	*DeprecatedGroupSamples
 }
 
-// Balanced says whether Received is the sum of all other counters.
+// Balanced reports whether Received is the sum of all other counters.
 func (s GroupSamples) Balanced() bool {
 	sum := s.Accepted + s.Deduplicated + s.Duplicate
 	for _, n := range s.Rejected {
@@ -264,7 +270,8 @@ func (s GroupSamples) Balanced() bool {
 	return s.Received == sum
 }
 
-// StandbyRequests balance in requests: requests = buffered + discarded + backfilled.
+// StandbyRequests counts the requests of a group's standbys. The counters add up: requests = buffered + discarded +
+// backfilled.
 type StandbyRequests struct {
 	Requests      uint64 `json:"requests"`
 	Buffered      int64  `json:"buffered"`
@@ -287,14 +294,15 @@ type Switchover struct {
 	Backfilled        uint64    `json:"backfilled"`           // samples of the standby buffer that were written to the log
 	Deduplicated      uint64    `json:"deduplicated"`         // samples that were left out, because the old source had delivered them
 	LargestGapSeconds float64   `json:"largest_gap_seconds"`
-	// MissingSeconds is the longest period that is still missing of a group's gap next to the switchover. LargestGapSeconds
-	// misses such a gap if the standby buffer had samples from before it. GapID is absent until the gap is listed.
+	// MissingSeconds is the longest period that is still missing in a group's gap next to the switchover.
+	// LargestGapSeconds does not include such a gap if the standby buffer had samples from before it. GapID is absent
+	// until the gap is listed.
 	GapID          uint64  `json:"gap_id,omitzero"`
 	MissingSeconds float64 `json:"missing_seconds,omitzero"`
 	*DeprecatedSwitchover
 }
 
-// GapText returns the suffix that names the gap of MissingSeconds.
+// GapText returns a suffix that names the gap which MissingSeconds refers to.
 func (s *Switchover) GapText() string {
 	if s.GapID == 0 {
 		return " (so far)"
@@ -323,29 +331,30 @@ type DestinationStatus struct {
 	Replay  *ReplayStatus      `json:"replay,omitempty"`
 	// Overtaken is absent unless new samples have overtaken a part of the backlog.
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
-	// InOrderBecause says why newest_first has no effect at present.
+	// InOrderBecause is the reason why newest_first currently has no effect.
 	InOrderBecause string `json:"in_order_because,omitempty"`
-	// NotTried says that the leader has not had the outcome of any request yet. State is up, because nothing has failed.
+	// NotTried is true until the leader has seen the outcome of a request. State is then up only because nothing has
+	// failed.
 	NotTried bool `json:"not_tried,omitempty"`
 	// AllFilteredSince is set if write_relabel_configs have dropped every sample since then, for two minutes or more.
 	AllFilteredSince time.Time `json:"all_filtered_since,omitzero"`
-	// LastDrops has, by reason, the last response of the storage for which samples were dropped.
+	// LastDrops has, for each drop reason, the storage's last response that caused samples to be dropped.
 	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
 }
 
-// MissedAfterRename returns how many samples of a destination's backlog are older than another destination, given the
-// counters of that other one.
+// MissedAfterRename returns how many samples in a destination's backlog were accepted before a second destination was
+// added, so that the second one does not receive them. accepted and replayed are the second destination's counters.
 func MissedAfterRename(backlog, accepted, replayed uint64) uint64 {
 	return backlog - min(backlog, accepted-replayed)
 }
 
-// LastDrop is a response of a storage for which samples were dropped.
+// LastDrop is a storage's response that caused samples to be dropped.
 type LastDrop struct {
 	Answer string    `json:"answer"`
 	At     time.Time `json:"at"`
 }
 
-// StateText returns the state of a destination for people. It says up only if a leader has seen that.
+// StateText returns the state of a destination for display. It returns "up" only if a leader has confirmed that.
 func (d *Document) StateText(to DestinationStatus) string {
 	switch {
 	case to.State != "up":
@@ -366,11 +375,13 @@ type Backlog struct {
 	Samples       uint64  `json:"samples"`
 	Bytes         uint64  `json:"bytes"`
 	OldestSeconds float64 `json:"oldest_seconds"`
-	// OldestSampleAt is the timestamp of the oldest sample in the batch that is next. It is absent if none waits.
+	// OldestSampleAt is the timestamp of the oldest sample in the next batch to send. It is absent if no batch is
+	// waiting.
 	OldestSampleAt time.Time `json:"oldest_sample_at,omitzero"`
 }
 
-// DestinationSamples always add up: accepted = delivered + backlog.samples + dead_letter + the sum of dropped.
+// DestinationSamples are the sample counters of a destination. They always add up: accepted = delivered +
+// backlog.samples + dead_letter + the sum of dropped.
 type DestinationSamples struct {
 	Accepted   uint64            `json:"accepted"`
 	Delivered  uint64            `json:"delivered"`
@@ -431,11 +442,11 @@ type LetterSeries struct {
 	NewestMS   int64             `json:"newest_ms"`
 }
 
-// SilentAfter is how long a source must have sent nothing to be silent. For a source that usually sends less often,
-// this time is longer.
+// SilentAfter is how long a source must send nothing to count as silent. For a source that sends infrequently, twice
+// its usual interval applies if that is longer.
 const SilentAfter = time.Minute
 
-// IsSilent says whether a source has sent nothing for much longer than usual.
+// IsSilent reports whether a source has sent nothing for much longer than usual.
 func (s *SourceStatus) IsSilent(now time.Time) bool {
 	return now.Sub(s.LastRequestAt) >= max(SilentAfter, time.Duration(2*s.IntervalSeconds*float64(time.Second)))
 }
@@ -453,7 +464,7 @@ func (g *GroupStatus) SendingSources(now time.Time) (names []string) {
 // ID returns the tenant and the name of the group.
 func (g *GroupStatus) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
 
-// FiniteOrNil returns nil for infinity, which JSON does not have.
+// FiniteOrNil returns a pointer to seconds, or nil for infinity, which JSON cannot represent.
 func FiniteOrNil(seconds float64) *float64 {
 	if math.IsInf(seconds, 0) {
 		return nil

@@ -19,8 +19,8 @@ const (
 	GapAcknowledged = "acknowledged"
 )
 
-// Gap is a period that a whole group or a destination lacks. With a Destination, Group says whose samples it lacks, and
-// is empty for several groups.
+// Gap is a period that is missing for a whole group or at a destination. If Destination is set, Group is the group
+// whose samples are missing there, or empty if there are several.
 type Gap struct {
 	ID          uint64    `json:"id,omitempty"` // absent while the group is still silent
 	Tenant      string    `json:"tenant,omitempty"`
@@ -37,11 +37,11 @@ type Gap struct {
 	IntervalSeconds float64  `json:"interval_seconds,omitzero"`
 	LateSource      string   `json:"late_source,omitempty"` // the source from which late batches were taken
 	LateSamples     uint64   `json:"late_samples,omitempty"`
-	// Refills has an entry for each destination at which verify.refill_gaps concerns the gap. Refill is the first that is given
-	// up, or else the first.
+	// Refills has an entry for each destination at which verify.refill_gaps applies to the gap. Refill is the first
+	// entry that was given up, or else the first entry.
 	Refill  *GapRefill  `json:"refill,omitempty"`
 	Refills []GapRefill `json:"refills,omitempty"`
-	// LacksQueryURL says that the node's configuration has no query URL for Destination.
+	// LacksQueryURL is true if the node's configuration has no query URL for Destination.
 	LacksQueryURL bool `json:"lacks_query_url,omitempty"`
 }
 
@@ -51,7 +51,7 @@ type Period struct {
 	To   time.Time `json:"to"`
 }
 
-// NewPeriod converts a period of the state.
+// NewPeriod converts a period from the replicated state.
 func NewPeriod(p fsm.Period) Period { return Period{timeOf(p.From), timeOf(p.To)} }
 
 // GapList has gaps, in the order in which they were found.
@@ -61,8 +61,8 @@ type GapList struct {
 	Gaps  []Gap     `json:"gaps"`
 }
 
-// NewGapList describes the gaps of the state. Of the provisional ones it has only the silences: the others usually
-// vanish within seconds.
+// NewGapList converts the gaps in the replicated state. It includes a provisional gap only if it is an ongoing silence,
+// because other provisional gaps usually disappear within seconds.
 func NewGapList(records []fsm.GapRecord, since int64) GapList {
 	list := GapList{Since: timeOf(since), Gaps: []Gap{}}
 	for i := range records {
@@ -73,7 +73,7 @@ func NewGapList(records []fsm.GapRecord, since int64) GapList {
 	return list
 }
 
-// NewGap describes one gap of the state.
+// NewGap converts one gap from the replicated state.
 func NewGap(r *fsm.GapRecord) Gap {
 	g := Gap{
 		ID: r.ID, Destination: r.Destination, From: timeOf(r.From), To: timeOf(r.To), Cause: r.Cause, State: GapOpen,
@@ -113,13 +113,13 @@ type GapChange struct {
 	Tenant      string `json:"tenant,omitempty"` // of Group
 	Group       string `json:"group,omitempty"`
 	Destination string `json:"destination,omitempty"`
-	// From and To are for close: the period of which the storage was seen to have everything.
+	// From and To apply only to close. They are the period for which the storage was found to be complete.
 	From time.Time `json:"from,omitzero"`
 	To   time.Time `json:"to,omitzero"`
 }
 
-// Concerns says whether a gap may be one of the group and destination of a selection. A gap without a group or
-// destination concerns all.
+// Concerns reports whether the gap may affect the group and destination that s selects. A gap without a group affects
+// all groups, and a gap without a destination affects all destinations.
 func (g *Gap) Concerns(s GapChange) bool {
 	isOfGroup := s.Group == "" || g.Group == "" || g.Tenant == s.Tenant && g.Group == s.Group
 	return isOfGroup && (s.Destination == "" || g.Destination == "" || g.Destination == s.Destination)

@@ -10,11 +10,11 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// RefillReason says what the unattended refill of a gap is doing, waits for, or has ended with. The state and the log have
-// only our own words, because the text of an error may quote a secret.
+// RefillReason says what the automatic refill of a gap is doing, what it is waiting for, or how it ended. The state and
+// the log record only these fixed values, because the text of an error may contain a secret.
 type RefillReason string
 
-// The reasons.
+// Values of RefillReason.
 const (
 	RefillDue     RefillReason = "due"
 	RefillRunning RefillReason = "running"
@@ -59,7 +59,7 @@ type Attempt struct {
 	Failure    string       `json:"failure,omitempty"`      // which server or step has failed, and how
 }
 
-// GapRefill says how far the unattended refill of a gap has got.
+// GapRefill is the progress of the automatic refill of a gap.
 type GapRefill struct {
 	Destination string       `json:"destination,omitempty"`
 	Reason      RefillReason `json:"reason"`
@@ -68,8 +68,8 @@ type GapRefill struct {
 	Failure     string       `json:"failure,omitempty"`
 }
 
-// IsOwnFault reports whether highlander has caused the gap of a group, or the one from which a destination has inherited it. Any
-// other gap may be an operator's decision.
+// IsOwnFault reports whether highlander caused the gap by being unavailable or rejecting writes. This applies to a
+// group's gap, and to a destination's gap inherited from it. Any other gap may result from an operator's decision.
 func (g *Gap) IsOwnFault() bool {
 	return g.ID != 0 && g.Group != "" && (g.Cause == fsm.CauseAway || g.Cause == fsm.CauseRejected)
 }
@@ -88,10 +88,10 @@ func (g *Gap) SetRefills(refills []GapRefill) {
 	}
 }
 
-// IsGivenUp says whether the gap is open, and the cluster has stopped trying to refill it at some destination.
+// IsGivenUp reports whether the gap is open, and the cluster has stopped trying to refill it at some destination.
 func (g *Gap) IsGivenUp() bool { return g.Refill != nil && g.Refill.IsGivenUp }
 
-// RefillText returns a sentence on each unattended refill of an open gap, or an empty text.
+// RefillText returns one sentence for each automatic refill of an open gap, or an empty string.
 func (g *Gap) RefillText() string {
 	if g.Refill == nil || g.State != GapOpen {
 		return ""
@@ -127,7 +127,8 @@ func (r *GapRefill) describe(gap string) string {
 	return fmt.Sprintf("%s waits%s: %s.", text.Capitalize(gap), after, reason)
 }
 
-// QueryURLText returns a sentence on the key that a refill of an open gap needs, or an empty text.
+// QueryURLText returns advice to configure a query URL if the gap is open and its destination has none. Otherwise it
+// returns an empty string.
 func (g *Gap) QueryURLText() string {
 	if !g.LacksQueryURL || g.State != GapOpen {
 		return ""

@@ -16,27 +16,27 @@ const GapProblemFor = 24 * time.Hour
 // SourcesKeep says what becomes of the samples that highlander does not accept.
 const SourcesKeep = "the sources keep their samples for about two hours, unless they are restarted or their remote_write is changed"
 
-// Lasts says whether the gap is that of a group which is still silent.
+// Lasts reports whether the gap is ongoing, because its group is still silent.
 func (g *Gap) Lasts() bool { return g.To.IsZero() }
 
-// IsNews says whether the gap is open, and was found within the last day.
+// IsNews reports whether the gap is open, and was found within the last day.
 func (g *Gap) IsNews(now time.Time) bool {
 	return g.State == GapOpen && now.Sub(g.FoundAt) < GapProblemFor
 }
 
-// IsProblem says whether the gap is news, and highlander's doing. Sources that have stopped are a problem only while
-// that lasts, and an operator who skips a backlog knows of it.
+// IsProblem reports whether the gap is recent and open (see IsNews), and was caused by highlander. Silent sources are a
+// problem only while they are silent, and an operator who skips a backlog already knows about the gap.
 func (g *Gap) IsProblem(now time.Time) bool {
 	return g.IsNews(now) && !g.Lasts() && g.Cause != fsm.CauseSilent && g.Cause != "skipped"
 }
 
-// IsDismissed says whether an operator has decided to do without the gap's samples.
+// IsDismissed reports whether an operator has accepted the loss of the gap's samples.
 func (g *Gap) IsDismissed() bool { return g.State == GapAcknowledged || g.Cause == "skipped" }
 
 // GroupText returns the name of the gap's group, with its tenant; it is empty if there is none.
 func (g *Gap) GroupText() string { return strings.TrimPrefix(g.Tenant+"/"+g.Group, "/") }
 
-// RefillCommand returns the command that closes the gap. It is empty if the gap is closed, or still lasts.
+// RefillCommand returns the command that closes the gap. It is empty if the gap is closed, or still ongoing.
 func (g *Gap) RefillCommand() string {
 	if g.ID == 0 || g.State == GapClosed {
 		return ""
@@ -96,16 +96,16 @@ func (g *Gap) CauseText() string {
 	return "dropped as " + g.Cause
 }
 
-// GapSummary is what the list of gaps says about the recent past.
+// GapSummary summarizes the recent gaps.
 type GapSummary struct {
 	At time.Time `json:"at"`
 	// NoneSince is the end of the newest gap that is not closed, or else the beginning of the recording.
 	NoneSince time.Time `json:"none_since"`
-	// Recent counts the open gaps that were found within the last day, without those that still last.
+	// Recent counts the open gaps that were found within the last day, excluding ongoing ones.
 	Recent int `json:"recent"`
-	// SilentGroups counts the groups whose gap still lasts.
+	// SilentGroups counts the groups with an ongoing gap.
 	SilentGroups int `json:"silent_groups"`
-	// Provisional counts the periods that sources which catch up may still send.
+	// Provisional counts the missing periods that sources may still send while they catch up.
 	Provisional int `json:"provisional"`
 }
 
@@ -131,7 +131,7 @@ func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSumm
 	return s
 }
 
-// clause is the end of the headline.
+// clause returns the last clause of Document.Summary.
 func (s *GapSummary) clause() string {
 	switch {
 	case s.Recent > 0:
@@ -150,7 +150,7 @@ func (s *GapSummary) clause() string {
 	return "no gaps since " + s.NoneSince.Format(layout)
 }
 
-// Filtered returns how many of the dropped samples the configuration keeps from the destination.
+// Filtered returns the number of samples that were dropped on purpose by the configuration. See IsFiltered.
 func (s DestinationSamples) Filtered() (samples uint64) {
 	for reason, n := range s.Dropped {
 		if IsFiltered(reason) {
@@ -160,7 +160,7 @@ func (s DestinationSamples) Filtered() (samples uint64) {
 	return samples
 }
 
-// Lost returns how many samples were dropped for other reasons.
+// Lost returns the number of dropped samples that Filtered does not count.
 func (s DestinationSamples) Lost() (samples uint64) {
 	for _, n := range s.Unfiltered() {
 		samples += n
@@ -168,7 +168,7 @@ func (s DestinationSamples) Lost() (samples uint64) {
 	return samples
 }
 
-// Unfiltered returns those samples by reason.
+// Unfiltered returns the samples that Lost counts, by reason.
 func (s DestinationSamples) Unfiltered() map[string]uint64 {
 	others := map[string]uint64{}
 	for reason, n := range s.Dropped {

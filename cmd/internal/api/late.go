@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// Routes for late batches: samples that are older than those which the storage has of their group.
+// Routes for late batches, whose samples are older than the samples that the storage already has for their group.
 const (
 	// LatePath returns a LateStatus for GET. POST takes a remote-write body with the parameters destination, tenant, group
 	// and run, and returns a LateResult. The same body is stored once for each run.
@@ -14,17 +14,17 @@ const (
 // LateBodyMax bounds the compressed body of a request to LatePath.
 const LateBodyMax = 8 << 20
 
-// LateStatus has what a client must know before it hands over late samples, and while they wait.
+// LateStatus is what a client needs to know before it sends late samples, and while they wait for delivery.
 type LateStatus struct {
 	Unavailable  string            `json:"unavailable,omitempty"` // why the cluster accepts no late batches
 	HasLeases    bool              `json:"has_leases,omitempty"`  // false below feature level 7
 	Destinations []LateDestination `json:"destinations"`
 }
 
-// LateDestination is one destination in a LateStatus. Its settings are those of the leader.
+// LateDestination is one destination in a LateStatus. Its settings come from the leader's configuration.
 type LateDestination struct {
 	Name           string `json:"name"`
-	WaitingSamples uint64 `json:"waiting_samples"` // late samples that the destination has still to get
+	WaitingSamples uint64 `json:"waiting_samples"` // late samples that are not delivered yet
 	HeldSamples    uint64 `json:"held_samples"`    // refused samples that wait for a replay, late or not
 	Paused         bool   `json:"paused"`
 	Error          string `json:"error,omitempty"` // why delivery makes no progress
@@ -35,14 +35,14 @@ type LateDestination struct {
 	WriteRelabelConfigs string   `json:"write_relabel_configs,omitempty"` // a list in YAML
 }
 
-// LateResult says what the log has taken of a body.
+// LateResult says how many samples of a request body were written to the log.
 type LateResult struct {
 	Samples  uint64 `json:"samples"`
 	Rejected uint64 `json:"rejected,omitempty"` // samples of bad series
 	Reason   string `json:"reason,omitempty"`   // why they are bad
 }
 
-// LateCheck asks whether a destination takes a tenant's samples of a time, behind newer ones.
+// LateCheck asks whether a destination accepts a tenant's samples as old as OldestAt after it has received newer ones.
 type LateCheck struct {
 	Destination string    `json:"destination"`
 	Tenant      string    `json:"tenant"`

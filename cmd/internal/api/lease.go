@@ -19,7 +19,8 @@ const (
 	LeaseRelease = "release"
 )
 
-// LeaseChange is about the lease of one run of refill. Its requests to LatePath then have the parameter leased=true.
+// LeaseChange takes, renews or releases the lease of one refill run. A run that holds a lease adds the parameter
+// leased=true to its requests to LatePath.
 type LeaseChange struct {
 	Op     string        `json:"op"`
 	Run    string        `json:"run"`

@@ -6,21 +6,21 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// Link is what the leader has measured on the way to a destination. Each field is absent if it is zero or not known.
+// Link has the leader's measurements of the connection to a destination. Each field is absent if it is zero or unknown.
 type Link struct {
 	SamplesPerSecond int64 `json:"samples_per_second,omitzero"`
 	// RequestsCut counts the requests of the last five minutes whose connection broke or fell silent.
 	RequestsCut int `json:"requests_cut,omitzero"`
-	// AcceptsRepeats says whether the storage accepts a request twice. Only then is a backlog regrouped by series.
+	// AcceptsRepeats is true if the storage accepts the same request twice. Only then is a backlog regrouped by series.
 	AcceptsRepeats *bool `json:"accepts_repeats,omitzero"`
 }
 
-// WindowAdvice says what an out-of-order window gains for a destination that refuses repeats.
+// WindowAdvice explains the benefit of an out-of-order window for a destination that refuses repeated requests.
 const WindowAdvice = "With an out-of-order window of an hour or more, the storage would get a backlog regrouped by " +
 	"series: about a tenth of the bytes, and many scrapes in each round trip."
 
-// LinkText describes the way to a destination, for example "240KiB/s, 12 requests interrupted in 5 min". It names a speed only
-// while the destination is up, and is empty if there is nothing to say.
+// LinkText describes the connection to a destination, for example "240KiB/s, 12 requests interrupted in 5 min". It
+// includes the speed only while the destination is up, and is empty if there is nothing to say.
 func (d DestinationStatus) LinkText() string {
 	var facts []string
 	if d.State == "up" && d.BytesPerSecond > 0 {

@@ -10,17 +10,17 @@ import (
 // Overtaken is the part of a backlog that new samples have overtaken, with newest_first.
 type Overtaken struct {
 	Samples uint64 `json:"samples"`
-	// From and To enclose the period that the storage lacks, or has only parts of.
+	// From and To enclose the period that is entirely or partly missing from the storage.
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
 	// FreshSeconds is how far the storage is behind with the samples that came after that period.
 	FreshSeconds float64 `json:"fresh_seconds"`
-	// DoneInSeconds is how long the part takes at the measured speed; absent if that is not known.
+	// DoneInSeconds is how long sending these samples will take at the measured speed. It is absent if that is unknown.
 	DoneInSeconds float64 `json:"done_in_seconds,omitzero"`
 }
 
-// NewestFirstText says how fresh the storage is and which period it lacks, and why new samples do not go first. It is
-// empty if there is nothing to say.
+// NewestFirstText describes the effect of newest_first: how fresh the storage is and which period is missing, or why
+// new samples are not sent first. It is empty if there is nothing to report.
 func (d DestinationStatus) NewestFirstText() (sentences string) {
 	if o := d.Overtaken; o != nil {
 		const layout = "Jan 2 15:04"

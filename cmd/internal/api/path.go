@@ -12,7 +12,7 @@ const (
 	PathSilent = "silent"
 )
 
-// PathStatus is one remote_write entry of a server that has one for each node.
+// PathStatus describes a path: one remote_write entry of a server that has an entry for each node.
 type PathStatus struct {
 	Name            string    `json:"name"` // empty for an entry without highlander_path
 	State           string    `json:"state"`
@@ -22,10 +22,10 @@ type PathStatus struct {
 	NewestSampleAt  time.Time `json:"newest_sample_at,omitzero"`
 }
 
-// NameText names a path below its server.
+// NameText returns the label under which the path is listed below its server.
 func (p PathStatus) NameText() string { return "via " + cmp.Or(p.Name, "no path") }
 
-// StateText returns the state for people.
+// StateText returns the state for display.
 func (p PathStatus) StateText() string {
 	if p.State == PathInUse {
 		return "in use"

@@ -37,7 +37,7 @@ const (
 	DataAtRisk     = "data_at_risk" // data will soon be lost
 )
 
-// Other code treats these kinds of problems as special cases, so their names are constants.
+// These problem kinds have constants because other code treats them specially.
 const (
 	KindDiskShort      = "disk_short"
 	KindUnconfigured   = "destination_unconfigured"

@@ -6,8 +6,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// silenceShownAfter is how long a silence is at least in the state before it is shown. The leader writes it there after
-// 20 s, which a restart of Prometheus may take.
+// silenceShownAfter is the minimum time that a silence must be in the state before it is shown. The leader records a
+// silence after 20 s, but a restart of Prometheus can take that long.
 const silenceShownAfter = 40 * time.Second
 
 // ShownGaps returns the gaps of the state, without the silences that are still too short to be a gap.

@@ -11,7 +11,7 @@ type StandbySamples struct {
 	Sent       uint64            `json:"sent"`
 	Stored     uint64            `json:"stored"`
 	Covered    uint64            `json:"covered"`    // the log has their series, with no hole at that time
-	Withheld   map[string]uint64 `json:"withheld"`   // the log lacks them, but to store them could be false; by reason
+	Withheld   map[string]uint64 `json:"withheld"`   // by reason; not in the log, but storing them could be wrong
 	Unexamined map[string]uint64 `json:"unexamined"` // by reason; these may be estimates
 	Pending    uint64            `json:"pending"`    // in the standby buffer
 }
@@ -30,8 +30,8 @@ type OwnTarget struct {
 	OfStandby string `json:"of_standby"`
 }
 
-// SumThroughput adds up the throughput of groups, for people. It counts pending samples as having come in: nearly all of
-// them will be covered, and without them a new pair would seem to save nothing.
+// SumThroughput adds up the throughput of groups for display. It counts pending samples as incoming, because nearly all
+// of them will turn out to be covered. Without them, a new pair would appear to save nothing.
 func SumThroughput(groups ...GroupStatus) (sum Throughput) {
 	for i := range groups {
 		sum.In += groups[i].Throughput.In + groups[i].StandbySamples.Pending
@@ -40,7 +40,7 @@ func SumThroughput(groups ...GroupStatus) (sum Throughput) {
 	return sum
 }
 
-// Saved returns the share of the samples that the destinations are spared, such as "49 %".
+// Saved returns the share of the samples that did not have to be sent to the destinations, such as "49 %".
 func (t Throughput) Saved() string {
 	return fmt.Sprintf("%.0f %%", 100*float64(t.In-t.Out)/float64(max(1, t.In)))
 }

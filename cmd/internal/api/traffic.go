@@ -9,13 +9,14 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// Paths of two documents on the admin socket. The web port has /api before them.
+// Paths of two documents on the admin socket. On the web port they have the prefix /api.
 const (
 	TopPath                = "/v1/top"
 	DestinationHistoryPath = "/v1/destination/history"
 )
 
-// TopProgressKey in a query asks for fresh counts, and for Top.Progress instead of a wait.
+// TopProgressKey is the query parameter that requests fresh counts. Until they are ready, the response has only
+// Top.Progress instead of waiting for them.
 const TopProgressKey = "progress"
 
 // TopLinesMax bounds each list of a Top.
@@ -58,7 +59,7 @@ const (
 	SortByNewSeries = "new"
 )
 
-// CheckTopSort returns an error unless the lists of a Top can be sorted so.
+// CheckTopSort returns an error unless by is one of the SortBy constants.
 func CheckTopSort(by string) error {
 	if by != SortByBytes && by != SortBySeries && by != SortByNewSeries {
 		return fmt.Errorf("expected %s, %s or %s, got %q", SortByBytes, SortBySeries, SortByNewSeries, by)
@@ -66,7 +67,8 @@ func CheckTopSort(by string) error {
 	return nil
 }
 
-// SeriesText returns the number of a line's series. A node of an earlier release counts none.
+// SeriesText formats the number of series of a line. It returns "unknown" for a node of an older release, which does
+// not count series.
 func (t *Top) SeriesText(of Traffic) string {
 	if t.Total.Series == 0 {
 		return "unknown"
@@ -102,7 +104,8 @@ type Traffic struct {
 	BytesPerSecond   float64 `json:"bytes_per_second"` // compressed, as the log stores them
 	BytesShare       float64 `json:"bytes_share"`      // of all traffic, from 0 to 1
 	Series           int     `json:"series"`           // distinct ones
-	// NewSeries counts those that the minute before did not have. It is absent if the log lacks that minute, or has too much of it to read.
+	// NewSeries counts the series that did not appear in the previous minute. It is absent if that minute is not in the
+	// log, or has too much data to read.
 	NewSeries *int `json:"new_series,omitempty"`
 }
 

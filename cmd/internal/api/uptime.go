@@ -18,7 +18,7 @@ type DestinationHistory struct {
 	Longest     *Outage       `json:"longest_outage,omitempty"`
 	Days        []DeliveryDay `json:"days"`    // the oldest first
 	Outages     []Outage      `json:"outages"` // the latest ones, the oldest first
-	// NotTried says that no request and no outage is recorded yet. Then the uptimes mean nothing.
+	// NotTried is true if no request and no outage has been recorded yet. The uptimes are meaningless in that case.
 	NotTried bool `json:"not_tried,omitempty"`
 }
 
@@ -63,8 +63,8 @@ func (h *DestinationHistory) Summary() string {
 		h.Since.Format(minute), text.Count(h.OutageCount, "outage"), h.Longest.From.Format(minute), h.Longest.LengthText())
 }
 
-// OutageCover says how long an outage of the destinations may last. It is empty if that is not known, and during an
-// outage, whose problem says when the log is full.
+// OutageCover describes how long an outage of the destinations the log can buffer. It is empty if that is unknown. It
+// is also empty during an outage, because the problem for the outage already says when the log will be full.
 func (d *Document) OutageCover() string {
 	isDown := slices.ContainsFunc(d.Destinations, func(to DestinationStatus) bool { return to.State != "up" })
 	if d.Stale || d.Storage.Full || isDown || d.Storage.OutageCoveredSeconds == nil {

@@ -27,10 +27,10 @@ type FindingsEffect struct {
 // Finding is a period in which a storage differs from the servers.
 type Finding struct {
 	Period
-	Flags []string `json:"flags,omitempty"` // with which verify shows it
+	Flags []string `json:"flags,omitempty"` // flags that make verify show this finding
 }
 
-// Verification is what the runs of verify have shown of a destination.
+// Verification summarizes the results of verify for a destination.
 type Verification struct {
 	Destination string    `json:"destination"`
 	LastResult  string    `json:"last_result,omitempty"`
@@ -47,7 +47,7 @@ type Verification struct {
 	IsOverdue    bool    `json:"overdue"`                 // no run has finished for twice that time
 }
 
-// NewVerification describes what the state has of a destination.
+// NewVerification converts a destination's verification record from the replicated state.
 func NewVerification(destination string, v *fsm.Verification) Verification {
 	described := Verification{
 		Destination: destination, LastResult: v.Last.Result, LastAt: timeOf(v.Last.Time),
@@ -61,7 +61,7 @@ func NewVerification(destination string, v *fsm.Verification) Verification {
 	return described
 }
 
-// HasFindings says whether findings still count.
+// HasFindings reports whether any findings are still open.
 func (v *Verification) HasFindings() bool { return !v.Findings.To.IsZero() }
 
 var resultTexts = map[string]string{
@@ -83,7 +83,7 @@ func (v *Verification) LastText() string {
 	return fmt.Sprintf("The last verify, at %s UTC, %s.", v.LastAt.Format(minuteLayout), result)
 }
 
-// Proofs says, for each destination that is verified, which period is verified.
+// Proofs returns a text for each entry of Verifications, with the verified time range and the result of the last run.
 func (d *Document) Proofs() (texts []string) {
 	for i := range d.Verifications {
 		v := &d.Verifications[i]
