@@ -168,8 +168,8 @@ func commandHandler[T, R any](h *adminHandler, run func(ctx context.Context, arg
 	}
 }
 
-// withTimeout makes a function for commandHandler from a command without a result. It bounds the time of the command, and answers an empty
-// object.
+// withTimeout adapts a command without a result for commandHandler. It limits the command's duration, and responds with
+// an empty object.
 func withTimeout[T any](limit time.Duration, run func(ctx context.Context, arguments T) error) func(context.Context, T) (struct{}, error) {
 	return func(ctx context.Context, arguments T) (struct{}, error) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
@@ -237,7 +237,7 @@ func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) err
 	return nil
 }
 
-// checkPath returns an error if a command names a path that it cannot be about.
+// checkPath returns an error if a command names a path but does not support paths, or if the path is unknown or in use.
 func (h *adminHandler) checkPath(id fsm.GroupID, a api.SourceChange) error {
 	g, _ := h.deps.State.Group(id)
 	switch source := fsm.JoinPath(a.Source, a.Path); {

@@ -13,9 +13,9 @@ import (
 // catchUpTimeout bounds how long the response to a command waits for a follower that is behind.
 const catchUpTimeout = 2 * time.Second
 
-// catchUpWith waits until this follower has applied what is in the leader's log now. It lists gaps and dead letters from
-// its own state, and would otherwise still show what a command has just changed. The command has succeeded, so a failure
-// here only ends the wait.
+// catchUpWith waits until this follower has applied everything that is now in the leader's log. A follower lists gaps
+// and dead letters from its own state, so it would otherwise show the state from before the command. The command has
+// already succeeded, so a failure here only ends the wait.
 func (h *adminHandler) catchUpWith(ctx context.Context, leader string, transport http.RoundTripper) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()

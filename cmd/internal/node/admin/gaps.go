@@ -30,7 +30,7 @@ func (h *adminHandler) changeGaps(ctx context.Context, a api.GapChange) (api.Gap
 	return effect, err
 }
 
-// selectGaps checks the arguments of a command, and returns them as the state takes them.
+// selectGaps validates the arguments of a command, and converts them to the record that fsm.GapOp uses to select gaps.
 func (h *adminHandler) selectGaps(a api.GapChange, listed []api.Gap) (fsm.GapRecord, error) {
 	selection := fsm.GapRecord{ID: a.ID, Destination: a.Destination}
 	if a.Group != "" {
@@ -53,7 +53,8 @@ func (h *adminHandler) selectGaps(a api.GapChange, listed []api.Gap) (fsm.GapRec
 	return selection, h.checkGapNames(a, listed)
 }
 
-// checkGapNames returns an error for a name that neither the state nor a gap has. Gaps outlast what they are about.
+// checkGapNames returns an error for an unknown gap ID, or for a group or destination that appears neither in the state
+// nor in a gap. A gap can outlive its group or destination.
 func (h *adminHandler) checkGapNames(a api.GapChange, listed []api.Gap) error {
 	if a.ID != 0 && !slices.ContainsFunc(listed, func(g api.Gap) bool { return g.ID == a.ID }) {
 		return fmt.Errorf("%w gap %d: `highlander gap list` shows the gaps", fsm.ErrUnknown, a.ID)

@@ -116,7 +116,8 @@ func (h *adminHandler) writeLate(w http.ResponseWriter, r *http.Request) (result
 		Group:       fsm.GroupID{Tenant: query.Get("tenant"), Name: query.Get("group")},
 		Destination: query.Get("destination"), Run: query.Get("run"), Header: r.Header,
 	}
-	// The body comes first: a client that is still sending it would get a broken connection instead of the response.
+	// Read the body before any other check. Otherwise a client that is still sending would see a broken connection
+	// instead of the response.
 	if late.Body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, api.LateBodyMax)); err != nil {
 		return result, fmt.Errorf("%w: expected a body of at most %d bytes: %w", api.ErrBadInput, api.LateBodyMax, err)
 	}

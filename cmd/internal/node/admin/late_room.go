@@ -6,15 +6,15 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Late samples can wait at their client, and live ones cannot. So they get only a part of the room. Their backlog stays
-// short too, because the log keeps all live samples behind it.
+// Late samples can wait at their client, but live samples cannot, so late samples may use only part of the log. Their
+// backlog is also kept short, because the log must retain all live samples that were written after them.
 const (
 	lateLogShare     = 2 // the backlogs may fill the log, or max_backlog_bytes, divided by this number
-	lateBacklogShare = 8 // the late samples of one destination may fill the log divided by this number,
+	lateBacklogShare = 8 // the late samples of one destination may fill the log divided by this number
 	lateBacklogMax   = 64 << 20
 )
 
-// lateRoom has what decides whether late samples for a destination are accepted now. All sizes are bytes.
+// lateRoom has the figures that decide whether late samples for a destination are accepted now. All sizes are in bytes.
 type lateRoom struct {
 	destination  string
 	logLimit     uint64
@@ -41,7 +41,7 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 	return room
 }
 
-// whyNone returns an empty text if there is room.
+// whyNone returns why there is no room for late samples, or an empty string if there is room.
 func (r lateRoom) whyNone() string {
 	switch {
 	case r.logNeeded >= r.logLimit/lateLogShare:
@@ -51,7 +51,7 @@ func (r lateRoom) whyNone() string {
 			r.destination)
 	case r.lateBacklog >= min(r.logLimit/lateBacklogShare, lateBacklogMax):
 		return fmt.Sprintf("earlier late samples still wait for %s", r.destination)
-	case r.isGroupApart: // they would wait for these, and hold up the late samples of all other groups
+	case r.isGroupApart: // late samples would wait for that lane and block those of all other groups
 		return fmt.Sprintf("%s is behind with the live samples of this group", r.destination)
 	}
 	return ""

@@ -15,7 +15,7 @@ import (
 // sinceMax bounds the age in a replay command, so that it fits into a time.Duration.
 const sinceMax = 100 * 365 * 24 * time.Hour
 
-// explainEarlyReplay says why the cluster is below the feature level of replays.
+// explainEarlyReplay returns the error for a replay that is requested while the feature level is too low.
 func (h *adminHandler) explainEarlyReplay() error {
 	const needs = "a replay needs feature level 2"
 	if p, isHeld := h.deps.Reporter.HeldLevel(); isHeld && h.deps.State.FeatureLevel() < fsm.Level2 {

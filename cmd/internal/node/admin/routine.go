@@ -10,11 +10,11 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/proof"
 )
 
-// routineBodyMax has room for the findings of hundreds of groups.
+// routineBodyMax is large enough for the findings of hundreds of groups.
 const routineBodyMax = 4 << 20
 
-// routineHandler is commandHandler for what verify and refill tell the leader by themselves. That is no operator's command,
-// and is not logged as one.
+// routineHandler is like commandHandler, but for the requests that verify and refill send to the leader automatically.
+// They are not operator commands, so they are not logged as such.
 func routineHandler[T api.LeaseChange | proof.Run](run func(context.Context, T) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var arguments T
