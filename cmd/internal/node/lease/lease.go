@@ -1,5 +1,6 @@
-// Package lease is the leader's part in letting one refill at a time write to a group. The replicated state says who holds
-// a lease. This package admits only the holder's batches, and ends a lease whose holder has fallen silent.
+// Package lease ensures, on the leader, that only one refill at a time writes to a group. The replicated state records
+// who holds each lease. This package admits only the holder's batches, and releases a lease whose holder has stopped
+// renewing it.
 package lease
 
 import (
@@ -15,16 +16,17 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// ErrNotHeld is the error of a run that has no lease, or has lost it. What it has compared may be out of date.
+// ErrNotHeld means that a run has no lease, or has lost it. The result of its comparison may be out of date.
 var ErrNotHeld = errors.New("this refill does not hold the lease on its groups, and another one may have written to them: run it again")
 
-// Keeper keeps the leases while its node leads.
+// Keeper manages the leases while its node is the leader.
 type Keeper struct {
 	Holders func() map[fsm.GroupID]string
 	Commit  func(context.Context, *fsm.LeaseOp) error
 	Now     func() time.Time
 
-	// order puts each batch that was admitted under a lease into the log before the command that changes that lease.
+	// order ensures that a batch admitted under a lease is written to the log before any command that changes the
+	// lease.
 	order sync.RWMutex
 
 	mu    sync.Mutex
@@ -35,7 +37,7 @@ type Keeper struct {
 func (k *Keeper) Take(ctx context.Context, run string, groups []fsm.GroupID) error {
 	holders := k.Holders()
 	for _, id := range groups {
-		if holders[id] != "" && holders[id] != run { // so that a run which waits neither fills the log nor delays the holder
+		if holders[id] != "" && holders[id] != run { // a waiting run must not fill the log or delay the holder
 			return fmt.Errorf("group %q is %w by another refill", id.Name, fsm.ErrInUse)
 		}
 	}
@@ -54,8 +56,8 @@ func (k *Keeper) Renew(run string) {
 	delete(k.heard, run)
 }
 
-// Admit calls write if a run may write to a group. One that claims no lease, as that of an older client, may do so while
-// nobody holds it.
+// Admit calls write if the run may write to the group, and returns ErrNotHeld otherwise. A run that claims no lease,
+// such as that of an older client, may write while nobody holds the group's lease.
 func (k *Keeper) Admit(group fsm.GroupID, run string, claimsLease bool, write func() error) error {
 	k.order.RLock()
 	defer k.order.RUnlock()
@@ -66,7 +68,7 @@ func (k *Keeper) Admit(group fsm.GroupID, run string, claimsLease bool, write fu
 	return write()
 }
 
-// RunOnLeader ends expired leases until ctx ends. A new leader gives each holder a whole term.
+// RunOnLeader releases expired leases until ctx is done. A new leader gives each holder a full api.LeaseTerm.
 func (k *Keeper) RunOnLeader(ctx context.Context) error {
 	k.mu.Lock()
 	clear(k.heard)
