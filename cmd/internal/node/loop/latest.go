@@ -2,7 +2,8 @@ package loop
 
 import "sync/atomic"
 
-// Latest is a value that one part replaces while others read it. Before the first Store it is zero.
+// Latest holds a value that one goroutine replaces while others read it. Before the first Store it holds the zero
+// value.
 type Latest[T any] struct{ value atomic.Pointer[T] }
 
 // Load returns the last stored value.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Ticks yields the time at each interval until ctx ends. If the loop body takes longer than the interval, it gets only one of the times
-// that it has missed.
+// Ticks yields the time at each interval until ctx is done. If the loop body takes longer than the interval, it gets
+// only one of the times that it has missed.
 func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
 		ticker := time.NewTicker(interval)
@@ -26,12 +26,12 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	}
 }
 
-// longerPauseMax bounds the pause that a slow pass earns. A pass is also slow if it has only waited, for a lock or for
-// another node, and what the loop watches must not go unseen for that.
+// longerPauseMax limits the longer pause after a slow iteration. An iteration can also be slow just because it waited
+// for a lock or another node, and that must not make the loop miss changes for long.
 const longerPauseMax = 3 * time.Second
 
-// PacedTicks yields at once, and then at each interval. If the loop body takes more than a twentieth of the time, as with very many groups,
-// it yields less often, but pauses for no more than longerPauseMax.
+// PacedTicks yields immediately, and then after each interval. If the loop body takes more than a twentieth of the
+// interval, for example with very many groups, it pauses longer, up to longerPauseMax.
 func PacedTicks(ctx context.Context, interval time.Duration) iter.Seq[struct{}] {
 	return func(yield func(struct{}) bool) {
 		for {
