@@ -9,15 +9,15 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// listForecasts returns a sentence for each limit that will be reached soon, so that one destination's own limit does not hide
-// that of the disk. The action is empty if the disk is among them.
+// listForecasts returns a sentence for each limit that will be reached soon, so that a destination's own limit does not
+// hide the disk's limit. action is empty if the disk's limit is among them.
 func (l *Observation) listForecasts() (sentences []string, action string) {
 	if l.Disk.FillsSince.IsZero() || l.Now.Sub(l.Disk.FillsSince) < disk.GrowthWindow {
 		return nil, ""
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Disk.TimeToLimit)) {
 		seconds := l.Disk.TimeToLimit[name]
-		isReached := seconds == 0 // that has a problem of its own
+		isReached := seconds == 0 // a limit that is already reached has its own problem
 		if !isReached && seconds < min(disk.FullSoon.Seconds(), l.Disk.TimeToFull) {
 			sentences = append(sentences, fmt.Sprintf("The backlog of %s will reach its max_backlog_bytes in %s.", name, text.Seconds(seconds)))
 			action = fmt.Sprintf("Fix the destination %s, or raise its max_backlog_bytes and reload.", name)

@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// foundAfter has the kinds of problems that a leader finds by watching requests, and how long a new leader needs for
-// that with the default settings. Until then, their absence proves nothing.
+// foundAfter lists the problem kinds that a leader detects by watching requests, and how long a new leader needs to
+// detect each with the default settings. Until then, not finding such a problem does not mean that it is resolved.
 var foundAfter = map[string]time.Duration{
 	"fills_limited":         2 * time.Minute,
 	"sender_option_ignored": 2 * time.Minute,
@@ -30,14 +30,16 @@ var foundAfter = map[string]time.Duration{
 
 const inheritedNote = "(Found by an earlier leader, and not confirmed yet.)"
 
-// Inherit is called when this node begins to lead. The problems of the last leader stay until this one could have found them.
+// Inherit is called when this node becomes the leader. It keeps the previous leader's problems until this node has had
+// time to detect them itself.
 func (p *List) Inherit(now time.Time) {
 	for _, k := range p.known {
 		k.inherited = now
 	}
 }
 
-// WithInherited adds the inherited problems to those that the leader has found. One that it finds is its own from then on.
+// WithInherited returns found plus the inherited problems. A problem that this leader has found itself no longer counts
+// as inherited.
 func (p *List) WithInherited(found []api.Problem, now time.Time) []api.Problem {
 	for i := range found {
 		if k := p.known[idOf(&found[i])]; k != nil {

@@ -7,12 +7,12 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 )
 
-// This file decides whether a silent source leaves its group with fewer sources than usual. It does not if it was the
-// only server, and has been replaced by a pod with another name.
+// This file decides whether a silent source leaves its group with fewer sources than usual. That is not the case if the
+// source was the only server, and was replaced by a pod with a different name.
 
 const (
-	// A silent source is reported for as long as it had sent beside another source, and for missedMin at least. After
-	// regularAfter together it is reported for missedMax.
+	// A silent source is reported for as long as it had been sending alongside another source, but for at least
+	// missedMin. If they had been sending together for regularAfter or longer, it is reported for missedMax.
 	regularAfter = 24 * time.Hour
 	missedMax    = 7 * 24 * time.Hour
 	missedMin    = 10 * time.Minute
@@ -20,7 +20,8 @@ const (
 	handoverMax = 5 * time.Minute
 )
 
-// pairing says how long a source has sent beside another one, and how long the group had only one source before that.
+// pairing says how long a source was sending alongside another source, and how long the group had only one source
+// before that.
 type pairing struct{ together, alone time.Duration }
 
 // isUsual reports whether the group usually has both sources.
@@ -91,7 +92,7 @@ func observedPairing(g *api.GroupStatus, s *api.SourceStatus) (longest pairing) 
 }
 
 // countedPairing estimates a pairing from the replicated counters, which survive a restart, and from the group's
-// present rate. That is not possible below feature level 5, or before the rate is known.
+// current rate. isKnown is false below feature level 5, or before the rate is known.
 func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.SourceStatus) (p pairing, isKnown bool) {
 	if g.AcceptedPerSecond <= 0 || g.Standby.Requests > 0 && g.StandbySamples.Sent == 0 {
 		return p, false
@@ -102,7 +103,7 @@ func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.S
 	samplesPerRequest := float64(g.StandbySamples.Sent) / float64(max(g.Standby.Requests, 1))
 	for _, s := range []*api.SourceStatus{silent, survivor} {
 		asStandby := timeFor(float64(s.StandbyRequests) * samplesPerRequest)
-		if s.Received > s.Filled { // before it took over, it was a standby beside a source that had already stopped
+		if s.Received > s.Filled { // before it took over, it was the standby of a stopped source
 			asStandby -= time.Duration(l.Config.Sources.FailoverTimeout)
 		}
 		p.together = max(p.together, asStandby)

@@ -17,13 +17,13 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// kind is one kind of problems. To add one, write its function find, and add it to one of the lists below. find leaves Kind and Severity of
-// a problem empty. It sets Since only if the problem is older than its first appearance in the list.
+// kind is one kind of problem. To add a kind, write its find function and add it to one of the lists below. find leaves
+// a problem's Kind and Severity empty. It sets Since only if the problem began before it first appears in the list.
 type kind struct {
 	name string
 	find func(l *Observation, report func(api.Problem))
-	// ended is the log line for the end of a problem, if its node or destination works again. Otherwise the log repeats the text of the
-	// problem, for example when the node was removed.
+	// ended is the format of the log message for a problem that ends because its node or destination works again. If it
+	// ends for another reason, such as the removal of the node, the log repeats the problem's text.
 	ended string
 }
 
@@ -85,10 +85,9 @@ var (
 	}
 )
 
-// allProblems are all kinds of problems.
 var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
 
-// Observation holds the facts of one moment. Problems are found in them.
+// Observation is a snapshot of the facts from which problems are detected.
 type Observation struct {
 	Now     time.Time
 	Started time.Time // when this node started
@@ -149,13 +148,14 @@ type Observation struct {
 	PathDifferences    []ingest.PathDifference
 	Crowded            []fsm.GroupID
 
-	// NodeClockAhead is how far this node's clock is ahead of what all sources agree on; 0 unless they contradict it.
+	// NodeClockAhead is how far this node's clock is ahead of the time that all sources agree on. It is 0 unless they
+	// contradict the node's clock.
 	NodeClockAhead time.Duration
 
-	// Elections counts the unplanned ones within ElectionsWindow.
+	// Elections counts the unplanned elections within ElectionsWindow.
 	Elections int
 
-	// ReachableSince has, for each node that the leader reaches, since when it does.
+	// ReachableSince has, for each node that the leader can reach, the time since which it has been reachable.
 	ReachableSince map[string]time.Time
 }
 
@@ -188,10 +188,9 @@ func Kinds() []string {
 	return names
 }
 
-// IsNoMajority says whether p is the problem of a node that knows no leader.
+// IsNoMajority reports whether p is the problem of a node that knows no leader.
 func IsNoMajority(p api.Problem) bool { return p.Kind == api.KindNoMajority }
 
-// findProblems looks for problems of these kinds.
 func (l *Observation) findProblems(kinds []kind) (found []api.Problem) {
 	for _, k := range kinds {
 		k.find(l, func(p api.Problem) {
@@ -206,7 +205,7 @@ func (l *Observation) findProblems(kinds []kind) (found []api.Problem) {
 	return found
 }
 
-// NodeReport is the report of a node about itself. The other nodes get it with cluster.Info.
+// NodeReport is what a node reports about itself. The other nodes receive it in cluster.Info.
 type NodeReport struct {
 	Problems []api.Problem     `json:"problems"`
 	Hashes   map[string]string `json:"hashes"` // hashes of the node's configuration, by key

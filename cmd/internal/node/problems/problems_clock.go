@@ -48,7 +48,8 @@ func reportNodesAgainstLeader(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// reportNodesAgainstSources is for a leader that all sources contradict. Their time is then the measure for all nodes.
+// reportNodesAgainstSources is used when all sources contradict the leader's clock. It compares every node's clock with
+// the time of the sources.
 func reportNodesAgainstSources(l *Observation, report func(api.Problem)) {
 	const sources = "those of the sources"
 	p := describeClock(l.Self, sources, l.NodeClockAhead)
@@ -87,7 +88,7 @@ func reportSourcesAhead(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// isAhead says whether the clock of a source is so far ahead that this is a problem.
+// isAhead reports whether the clock of a source is so far ahead that this is a problem.
 func isAhead(s *api.SourceStatus) bool { return s.ClockAheadSeconds > sourceClockErrorMax.Seconds() }
 
 // reportDisorderedTargets reports the groups in which a fill would make a counter decrease.

@@ -102,8 +102,8 @@ func findLevelHeld(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// DescribeHeldLevel returns the problem of a cluster whose nodes all run this version, and stay at a lower feature
-// level because of their configuration. During a rolling upgrade there is none.
+// DescribeHeldLevel returns a problem if all reachable nodes run this version, but their configuration holds the
+// cluster at a lower feature level. During a rolling upgrade isHeld is false.
 func DescribeHeldLevel(level uint64, members []cluster.NodeStatus, version string) (p api.Problem, isHeld bool) {
 	var holders []string
 	for _, m := range members {
@@ -174,7 +174,7 @@ func (l *Observation) differingKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-// findCountersDiffer checks the two equations that the replicated state fulfils after every entry.
+// findCountersDiffer checks that the counters of each group and destination add up, as they must after every log entry.
 func findCountersDiffer(l *Observation, report func(api.Problem)) {
 	add := func(subject, sentence string) {
 		report(api.Problem{

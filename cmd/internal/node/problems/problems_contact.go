@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// This file is about nodes whose connection fails for a known cause. To start such a node, or to recover the cluster
-// without it, is the wrong advice: it runs, or may run.
+// This file handles nodes that cannot be reached for a known reason, such as a TLS error. Such a node may be running,
+// so it would be wrong to advise starting it, or recovering the cluster without it.
 
 func hasKnownFailure(m cluster.NodeStatus) bool { return !m.Reachable && m.Failure != "" }
 
@@ -41,7 +41,7 @@ func splitContacts(contacts []cluster.Contact) (failures, absent []string) {
 	return failures, absent
 }
 
-// failureAdvice has what to do about a failure that has one of some words.
+// failureAdvice gives the action for a failure whose text contains one of the words.
 var failureAdvice = []struct {
 	words  []string
 	action string

@@ -22,8 +22,8 @@ const failingAfter = 3 * time.Second
 // configuration.
 const UnconfiguredMax = 24 * time.Hour
 
-// findFailingDestinations returns a function that finds configured destinations that have been in a state for failingAfter. sentence is a
-// format for the name and the error of the destination.
+// findFailingDestinations returns a function that finds configured destinations that have been in state for at least
+// failingAfter. sentence is a format string that takes the destination's name and error.
 func findFailingDestinations(state, sentence, action string) func(*Observation, func(api.Problem)) {
 	return func(l *Observation, report func(api.Problem)) {
 		for _, d := range l.Destinations {
@@ -38,11 +38,11 @@ func findFailingDestinations(state, sentence, action string) func(*Observation, 
 	}
 }
 
-// findDestinationDown finds destinations that do not answer, or say that they take nothing now.
+// findDestinationDown finds destinations that are not responding, or that temporarily refuse all writes.
 var findDestinationDown = findFailingDestinations(egress.Retrying, "%s is unreachable or failing: %s",
 	"Check that the storage is running and that the nodes can reach it. Delivery resumes automatically.")
 
-// findDestinationBlocked finds destinations that take nothing until an operator changes something.
+// findDestinationBlocked finds destinations that refuse all writes until an operator changes something.
 var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s",
 	"Fix the cause in the response: url and credentials are under remote_write, quotas and limits in the storage. Delivery resumes automatically.")
 
@@ -97,8 +97,8 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 	return p
 }
 
-// findDestinationBehind finds destinations that are paused, or take samples more slowly than they arrive. It also finds backlogs that
-// have reached their max_backlog_bytes, because of which all writes are rejected.
+// findDestinationBehind finds destinations that are paused, or accept samples more slowly than they arrive. It also
+// finds backlogs that have reached their max_backlog_bytes and so cause all writes to be rejected.
 func findDestinationBehind(l *Observation, report func(api.Problem)) {
 	full := map[string]bool{}
 	for _, over := range l.OversizedBacklogs {
@@ -169,7 +169,7 @@ func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
 		p.Text = fmt.Sprintf("%s receives no samples: the configuration of %s, the leader, does not name it; that of %s does", d.Name, l.Self, text.List(nodes))
 		p.Detail = l.backlogText(d.Name)
 	} else if i := slices.IndexFunc(l.Destinations, hasSameURL); i >= 0 {
-		// With both names in the file, the storage would get each sample twice.
+		// Do not advise adding the old name back: with both names in the file, the storage would get each sample twice.
 		renamed := l.Registered[l.Destinations[i].Name]
 		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
 		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
@@ -212,7 +212,7 @@ func findSeriesRefused(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findTenantRefused finds tenants whose samples wait while a destination takes the samples of others.
+// findTenantRefused finds tenants whose samples are waiting while the destination accepts the samples of other tenants.
 func findTenantRefused(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		for _, refused := range d.Tenants {

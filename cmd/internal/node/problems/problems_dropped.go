@@ -15,10 +15,11 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// lossMemory is how long a problem stays after the last dropped sample: an operator who was woken must still see it.
+// lossMemory is how long a problem remains after the last dropped sample, so that an operator who was paged can still
+// see it.
 const lossMemory = 30 * time.Minute
 
-// dropMemory returns the time without drops for a reason after which their problem is resolved.
+// dropMemory returns how long no samples must be dropped for a reason before its problem is resolved.
 func dropMemory(reason string) time.Duration {
 	if reason == egress.DroppedOutOfOrder {
 		return 2 * time.Minute
@@ -26,14 +27,14 @@ func dropMemory(reason string) time.Duration {
 	return lossMemory
 }
 
-// isIntended says whether an operator has asked for the drops with this reason. All others are a problem, also those
-// that dropProblems does not explain.
+// isIntended reports whether an operator has asked for the drops with this reason. All other drops are a problem, even
+// if dropProblems has no entry for them.
 func isIntended(reason string) bool {
 	return api.IsFiltered(reason) || reason == egress.DroppedSkipped || reason == fsm.DroppedPurged
 }
 
-// DropCounts has the samples that were dropped lately. Every node counts them, so a new leader knows since when. After the time in
-// dropMemory the count begins anew.
+// DropCounts counts recently dropped samples. Every node counts them, so that a new leader knows when the drops began.
+// A count restarts after dropMemory without drops.
 type DropCounts map[dropID]dropCount
 
 type dropID struct{ destination, reason string }
@@ -67,7 +68,8 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 	return next
 }
 
-// describeDrops begins a problem about the samples that were lately dropped for a reason. It returns false if there are none.
+// describeDrops returns a partly filled problem about the samples that were recently dropped for a reason. It returns
+// false if there are none.
 func (l *Observation) describeDrops(destination, reason string) (api.Problem, bool) {
 	count := l.Drops[dropID{destination, reason}]
 	age := max(l.Now.Sub(count.last), time.Second)
@@ -76,7 +78,8 @@ func (l *Observation) describeDrops(destination, reason string) (api.Problem, bo
 		age < dropMemory(reason)
 }
 
-// quoteStorage returns a sentence with the last response for which samples were dropped with a reason, if that is known.
+// quoteStorage returns a sentence that quotes the storage's last response that caused drops with this reason, or an
+// empty string if none is known.
 func (l *Observation) quoteStorage(destination, reason string) string {
 	last, isKnown := l.Deliveries[destination].LastDrops[reason]
 	if !isKnown {
@@ -85,8 +88,8 @@ func (l *Observation) quoteStorage(destination, reason string) string {
 	return fmt.Sprintf(" The storage's last response: %s", last.Answer)
 }
 
-// outOfOrderAfter is how long a few samples must be refused as out of order to be a problem. After a change of leader,
-// that is normal for a moment.
+// outOfOrderAfter is how long small numbers of samples must keep being refused as out of order before that is a
+// problem. Such refusals are normal for a moment after a change of leader.
 const outOfOrderAfter = 10 * time.Minute
 
 const outOfOrderAdvice = "The storage's log names the series. Usually two groups or two targets send the same labels."
@@ -103,7 +106,7 @@ type dropProblem struct {
 	text, action   string        // text is a format for the name of the destination
 }
 
-// dropProblems has the worst reason first.
+// dropProblems is sorted by severity, the worst reason first.
 var dropProblems = []dropProblem{
 	{
 		reason: egress.DroppedFull, effect: api.DataLost, text: "The oldest samples for %s were dropped to make room: they are lost",
@@ -176,7 +179,8 @@ func (l *Observation) isSetToV2(destination string) bool {
 	})
 }
 
-// describeLargeLoss does not wait for outOfOrderAfter: egress has ruled out repeats.
+// describeLargeLoss returns the problem for a large out-of-order loss. It is reported without waiting for
+// outOfOrderAfter, because egress has ruled out repeated requests as the cause.
 func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLoss) api.Problem {
 	age := max(l.Now.Sub(loss.Time), time.Second)
 	return api.Problem{
@@ -188,7 +192,8 @@ func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLos
 	}
 }
 
-// unexplainedDrops describes the reasons for a destination's drops that no other problem is about.
+// unexplainedDrops returns a generic dropProblem for each unintended drop reason of a destination that no other problem
+// covers.
 func (l *Observation) unexplainedDrops(destination string) (list []dropProblem) {
 	for id := range l.Drops {
 		isExplained := id.reason == egress.DroppedTooOld || id.reason == unheld ||

@@ -11,7 +11,8 @@ import (
 // ElectionsWindow is the time over which elections are counted.
 const ElectionsWindow = 15 * time.Minute
 
-// frequentElections is more than a start and a failed machine cause, even with a split vote each.
+// frequentElections is the number of elections that counts as a problem. A cluster start and a failed machine together
+// cause fewer, even with a split vote each.
 const frequentElections = 6
 
 func findElectionsFrequent(l *Observation, report func(api.Problem)) {

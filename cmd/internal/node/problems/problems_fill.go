@@ -12,8 +12,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// reportLackingSources reports each source that lacks targets of another one. It returns the groups for which that, or
-// sources_differ, says what is wrong.
+// reportLackingSources reports each source that is missing targets which another source scrapes. It returns the groups
+// that these reports, or the problem sources_differ, already explain.
 func reportLackingSources(l *Observation, report func(api.Problem)) (explained map[fsm.GroupID]bool) {
 	explained = map[fsm.GroupID]bool{}
 	for group := range l.DiscardedStrangers {

@@ -11,13 +11,13 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// subjectWithGaps is the subject of the problem that stands for the gaps of many groups.
+// subjectWithGaps is the subject of the single problem that covers the gaps of many groups.
 const subjectWithGaps = "groups with gaps"
 
 const gapAdvice = "Bring that period back from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
 	"Otherwise this problem ends after a day, or with: `highlander gap acknowledge%s`"
 
-// problemGaps returns the gaps that are a problem, by the subject that subjectOf gives them. An empty one leaves a gap out.
+// problemGaps returns the gaps that are a problem, keyed by subjectOf. A gap is omitted if its subject is empty.
 func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
 	found := map[string][]api.Gap{}
 	for i := range l.Gaps.Gaps {
@@ -29,7 +29,7 @@ func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]
 	return found
 }
 
-// describeGaps returns the problem about some gaps. who has them, with its verb.
+// describeGaps returns one problem for the given gaps. who starts the sentence, for example "Group prod has".
 func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags string) api.Problem {
 	last := &gaps[len(gaps)-1]
 	p := api.Problem{
@@ -78,7 +78,8 @@ func findGroupGap(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findDestinationGap leaves out the samples that are held for a replay, which have a problem of their own.
+// findDestinationGap finds destinations with gaps. It skips samples that are held for a replay, which have their own
+// problem.
 func findDestinationGap(l *Observation, report func(api.Problem)) {
 	found := l.problemGaps(func(g *api.Gap) string {
 		isRefused := g.Cause == fsm.DroppedTooOld || g.Cause == egress.DroppedOutOfOrder
@@ -92,8 +93,9 @@ func findDestinationGap(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// silentGroups returns the problems of the groups that have stopped sending. found has those that the arrivals of their
-// requests show. Where the list of gaps knows of a silence, it decides: unlike the arrivals, it outlasts the leader.
+// silentGroups returns the problems of the groups that have stopped sending. found has the problems derived from the
+// arrival times of requests. If the list of gaps records a silence, the list takes precedence, because it survives a
+// change of leader and the arrival times do not.
 func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 	if l.Gaps.Since.IsZero() {
 		return found
@@ -123,7 +125,8 @@ func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 	return silent
 }
 
-// hasKeptSending says whether a group is more than a job that has pushed once: it has a standby, or has sent for a while.
+// hasKeptSending reports whether a group has a standby or has been sending for a while, unlike a job that pushed only
+// once.
 func hasKeptSending(g *api.GroupStatus) bool {
 	return g.Standby.Requests > 0 || slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool {
 		return s.LastRequestAt.Sub(s.FirstRequestAt) >= api.SilentAfter
@@ -148,7 +151,7 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	return p
 }
 
-// isLossSettled says whether the entry of a repair's loss in the list of gaps is acknowledged or closed.
+// isLossSettled reports whether the gap that records the last repair's loss is acknowledged or closed.
 func (l *Observation) isLossSettled() bool {
 	return slices.ContainsFunc(l.Gaps.Gaps, func(g api.Gap) bool {
 		return g.Cause == fsm.CauseRepair && g.FoundAt.UnixMilli() == l.Loss.Repaired.UnixMilli() && g.State != api.GapOpen

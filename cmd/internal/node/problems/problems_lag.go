@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// behindMin is how old the newest sample of a source must be, at least, for the source to be behind.
+	// behindMin is the minimum age of a source's newest sample at which the source counts as behind.
 	behindMin = 5 * time.Minute
 	// trendPeriod is the time over which the leader judges whether a source is catching up.
 	trendPeriod = 5 * time.Minute
-	// gainMin is by how much its lag must shrink in that time. The lag also varies with the scrape interval.
+	// gainMin is how much the lag must shrink within trendPeriod to count as catching up. The lag also varies with the
+	// scrape interval.
 	gainMin = 30 * time.Second
 )
 
-// Lags has what one leader has seen of the sources whose newest known sample is old, by subject.
+// Lags tracks, by problem subject, the sources whose newest known sample is old. Each leader starts with an empty Lags.
 type Lags map[string]lagTrend
 
 type lagTrend struct {
@@ -25,7 +26,7 @@ type lagTrend struct {
 	// A new leader first knows only a standby's newest stored sample, which dates from when that source was last
 	// current. The lag is confirmed once the source has sent a newer sample that is still old, or none for a whole period.
 	isConfirmed bool
-	isLasting   bool // the source has not gained during the last complete period
+	isLasting   bool // the lag shrank by less than gainMin in the last complete period
 
 	periodStart time.Time
 	lagAtStart  time.Duration
@@ -94,7 +95,8 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// lagAdvice suggests a change of queue_config only for a lag that lasts, because that change discards the unsent samples.
+// lagAdvice returns the action for a source that is behind. It suggests changing queue_config only if the lag persists,
+// because that change discards the unsent samples.
 func (l *Observation) lagAdvice(source string, isStandby, isLasting bool) string {
 	action := fmt.Sprintf("Wait: it may be catching up. Do not restart Prometheus %s or change its remote_write now, "+
 		"because it would skip what it has not sent.", text.Name(source))

@@ -9,16 +9,17 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// groupsApartMax is how many groups with the same trouble get a problem each. More usually have one cause.
+// groupsApartMax is the most groups that each get their own problem for the same symptom. If more groups are affected,
+// they usually share one cause.
 const groupsApartMax = 3
 
-// Subjects of the problems that stand for many groups.
+// Subjects of the problems that cover many groups.
 const (
 	subjectSilent = "silent groups"
 	subjectAlone  = "groups without a standby"
 )
 
-// StandsFor says whether p is a problem of many groups, and describes this one too.
+// StandsFor reports whether p is a combined problem of many groups that also applies to g.
 func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 	if p.Kind != api.KindWithoutStandby {
 		return false
@@ -27,7 +28,7 @@ func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 	return p.Subject == subjectSilent && heard == 0 || p.Subject == subjectAlone && heard == 1 && len(g.Sources) > 1
 }
 
-// reportTogether reports the problems of some groups one by one, and those of many as one.
+// reportTogether reports up to groupsApartMax problems individually. It combines more than that into one problem.
 func reportTogether(found []api.Problem, subject string, report func(api.Problem)) {
 	if len(found) <= groupsApartMax {
 		for _, p := range found {

@@ -18,7 +18,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// replaceCA has the steps that keep all nodes connected. A node checks the others against its ca_file at each handshake.
+// replaceCA lists the steps to replace the CA while all nodes stay connected. A node checks its peers against its
+// ca_file at each handshake.
 const replaceCA = "Do not just replace the file, which cuts the nodes off from each other. " +
 	"Make a new CA: `highlander tls ca --dir new`. On every node, append new/ca.crt to the CA file. " +
 	"Only then give each node a certificate from it: `highlander tls node NAME --dir new`. " +
@@ -42,7 +43,7 @@ func findCertificateUnusable(l *Observation, report func(api.Problem)) {
 
 const bundleAdvice = "While the CA is being replaced, the CA file of every node must have both the old and the new one."
 
-// syncSlow is the usual duration of a sync from which a disk is a problem. A spinning disk needs a tenth of it.
+// syncSlow is the typical sync duration at which a disk is reported as slow. A spinning disk needs a tenth of that.
 const syncSlow = 500 * time.Millisecond
 
 // stalledAfter is how long a single write must wait for its disk to be a problem.
@@ -100,8 +101,8 @@ func findRestartNeeded(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// amendAction returns the action of a problem. If that names a key which the operator has changed already, it first
-// says what is still missing.
+// amendAction returns the action of a problem. If the action names a key that the operator has already changed and that
+// needs a restart, the result first advises that restart.
 func (l *Observation) amendAction(p *api.Problem) string {
 	i := slices.IndexFunc(l.AwaitingRestart, func(key string) bool { return strings.Contains(p.Action, key) })
 	if i < 0 {
@@ -170,7 +171,8 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 	report(p)
 }
 
-// blameOtherFiles rewrites the problem disk_short for a disk that no destination can relieve.
+// blameOtherFiles rewrites a disk_short problem for a disk that is filled by other files, so that delivering the
+// backlog would not help.
 func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
 	p.Text = fmt.Sprintf("The disk of %s is running out of space", l.Self)
 	if l.Disk.Full != "" {
@@ -197,9 +199,10 @@ func diskShortText(effect string, nodes ...string) string {
 	return fmt.Sprintf("The log of %s %s", text.List(nodes), state)
 }
 
-// mergeDiskShort makes one problem of the problems disk_short of several nodes, because all nodes hold the same log.
+// mergeDiskShort merges the disk_short problems of several nodes that have the same effect, because all nodes hold the
+// same log.
 func mergeDiskShort(found []api.Problem) []api.Problem {
-	// Other files on a disk are the matter of one node.
+	// A disk that is filled by other files affects only one node, so that problem is not merged.
 	isAboutLog := func(p api.Problem) bool {
 		return p.Kind == api.KindDiskShort && p.Text == diskShortText(p.Effect, p.Subject)
 	}
@@ -264,7 +267,7 @@ func findReloadFailed(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// Rejected requests are a problem if at least rejectedMin have come, for rejectedAfter or longer.
+// Rejected requests are a problem once there have been at least rejectedMin of them, over at least rejectedAfter.
 const (
 	rejectedAfter = time.Minute
 	rejectedMin   = 5

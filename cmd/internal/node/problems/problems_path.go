@@ -37,7 +37,8 @@ func (l *Observation) silentPaths(server *api.SourceStatus) (names []string) {
 		return nil
 	}
 	for _, path := range server.Paths {
-		// Only the time counts in which the server has sent through other paths, and could have reached this node.
+		// Count only the time during which the server was sending through other paths and could have reached this
+		// path's node.
 		s := path.AsSource(server)
 		s.LastRequestAt = slices.MaxFunc([]time.Time{s.LastRequestAt, server.FirstRequestAt, l.nodeUpSince(path.Name)}, time.Time.Compare)
 		if path.Name != "" && s.IsSilent(server.LastRequestAt) {
@@ -47,8 +48,8 @@ func (l *Observation) silentPaths(server *api.SourceStatus) (names []string) {
 	return names
 }
 
-// nodeUpSince returns since when the node of a path has been reachable, or the present if it is not. A path that is not
-// named after a node may lead to any of them.
+// nodeUpSince returns the time since which the node of a path has been reachable, or the current time if it is
+// unreachable. A path that is not named after a node may lead to any node, so the latest time of all nodes applies.
 func (l *Observation) nodeUpSince(path string) (since time.Time) {
 	isOfNode := l.isNode(path)
 	for i := range l.Members {
@@ -64,7 +65,8 @@ func (l *Observation) isNode(name string) bool {
 	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == name })
 }
 
-// describeSilentPaths names the paths to running nodes first, because these are faults. The others may be left over.
+// describeSilentPaths returns the problem for a server's silent paths. If some lead to running nodes, it names only
+// those, because they are faults. The other paths may just be leftovers.
 func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceStatus, paths []string) api.Problem {
 	toNodes := slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return !l.isNode(path) })
 	fact := "although all nodes are up"
@@ -98,8 +100,9 @@ func reportPathNotInForce(l *Observation, item ingest.Ignored, report func(api.P
 	})
 }
 
-// doubleSendingAdvice is the action for scrapes that arrive several times under one name. One server does that if it has a
-// queue for each node: while the queues are in step their requests are equal, and stored once, but not after a node was down.
+// doubleSendingAdvice returns the action for scrapes that arrive several times under one source name. A single server
+// causes this if it has a queue for each node. While its queues are in step, their requests are identical and are
+// stored once. That no longer holds after a node was down.
 func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) string {
 	const ofServers = "If they are different servers, they need different names. " + namingAdvice
 	if len(l.Members) < 2 {
@@ -115,7 +118,7 @@ func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) stri
 		strings.Join(entries, ", ") + ". Upgrade all nodes first, and give every entry the same write_relabel_configs. " + ofServers
 }
 
-// pathURL returns the URL of a server's entry for a node. It assumes that all nodes have the web port of this one.
+// pathURL returns the URL of a server's entry for a node. It assumes that all nodes use the same web port as this node.
 func (l *Observation) pathURL(node *cluster.NodeStatus, group, source string) string {
 	host, _, _ := net.SplitHostPort(node.Address)
 	_, port, _ := net.SplitHostPort(l.Config.Web.ListenAddress)

@@ -8,7 +8,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// findRegroupingLimited finds destinations whose samples are not regrouped by series, because these do not fit into memory.
+// findRegroupingLimited finds destinations whose samples are not regrouped by series, because the series do not fit in
+// memory.
 func findRegroupingLimited(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		needsFewBytes := d.Deadline > 0 || d.Oldest >= time.Minute // a link that has caught up can do without

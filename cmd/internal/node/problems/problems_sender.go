@@ -10,7 +10,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// findSenderOptionIgnored finds headers and URL parameters that a storage would have obeyed.
+// findSenderOptionIgnored finds headers and URL parameters of senders that highlander ignores, but a storage would have
+// honored.
 func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 	for _, item := range l.Ignored {
 		if item.Reason == ingest.IgnoredBelowLevel && strings.Contains(item.Name, ":") { // a pair of headers
@@ -60,8 +61,8 @@ func reportRejectedPair(l *Observation, item ingest.Ignored, report func(api.Pro
 	})
 }
 
-// explainByLabel adds to a problem of a group that some label tells its servers apart, if one does. That is the likely
-// cause then, so the action changes too.
+// explainByLabel extends a group's problem if some label differs between the group's servers. That label is the likely
+// cause, so the action is replaced too.
 func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Problem {
 	label, isFound := l.DifferingLabels[group]
 	if !isFound {
@@ -82,7 +83,7 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 	return p
 }
 
-// groupLabelBeside returns a label that can name the group if another one names the replica.
+// groupLabelBeside returns a group label to suggest that differs from the given replica label.
 func groupLabelBeside(replica string) string {
 	if replica == "cluster" {
 		return "group"

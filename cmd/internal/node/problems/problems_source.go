@@ -34,8 +34,8 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	reportTogether(alone, subjectAlone, report)
 }
 
-// blamingMissingNodes returns report for problems of silent sources. A source that writes to a node which the leader
-// cannot reach looks just like one that has stopped, so the advice begins with these nodes.
+// blamingMissingNodes wraps report for problems about silent sources, so that their advice starts with the nodes that
+// the leader cannot reach. A source that writes to such a node looks exactly like a source that has stopped.
 func (l *Observation) blamingMissingNodes(report func(api.Problem)) func(api.Problem) {
 	members := CountMembers(l.Members)
 	missing := members.missing()
@@ -147,7 +147,7 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other." +
 	queueWarning
 
-// queueWarning follows each advice that changes the remote_write of a server.
+// queueWarning is appended to all advice that changes a server's remote_write.
 const queueWarning = " Change a server's remote_write only while it has caught up: Prometheus skips what it has not sent."
 
 // findSourceTwice finds several servers that send under the name of one source.
@@ -175,8 +175,8 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		if !c.Unnamed {
 			continue
 		}
-		// A server whose requests take any of two proxies sends a random part of its scrapes from each address. Their
-		// distances may alternate by chance, as those of two servers do.
+		// A single server that sends through either of two proxies sends a random part of its scrapes from each
+		// address. The intervals between those scrapes may alternate by chance, which makes it look like two servers.
 		if c.Source != "" && len(l.fillsOf(c.Group).Addresses) > 0 {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/egress"
 )
 
-// unheld stands among the reasons of DropCounts for fsm.Destination.Unheld.
+// unheld is the pseudo-reason under which DropCounts tracks fsm.Destination.Unheld.
 const unheld = "unheld"
 
 // findSamplesTooOld finds destinations that refuse samples as too old. The log holds such samples for a replay, and
@@ -62,8 +62,8 @@ func (l *Observation) ageLimit(name string) time.Duration {
 	return 0
 }
 
-// heldAdvice says what must change before held samples can be sent again. Like the window, sample_age_limit must leave
-// an hour for that.
+// heldAdvice says what must change before held samples can be sent again. Like the out-of-order window,
+// sample_age_limit must leave the operator an hour to do so.
 func (l *Observation) heldAdvice(name string, held *api.HeldSamples) string {
 	advice := windowAdvice(l.Now, held.OldestAt)
 	if limit := l.ageLimit(name); limit > 0 && l.Now.Sub(held.OldestAt)+time.Hour > limit {
@@ -78,7 +78,8 @@ func describeLost(p api.Problem) api.Problem {
 	return p
 }
 
-// windowAdvice says what to set at the storage. The window that it names leaves one to two hours for doing so.
+// windowAdvice says which out-of-order window to set in the storage. The suggested window leaves the operator one to
+// two hours to apply it.
 func windowAdvice(now, oldest time.Time) string {
 	window := "raise out_of_order_time_window"
 	if !oldest.IsZero() {

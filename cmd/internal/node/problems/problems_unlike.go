@@ -11,13 +11,14 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// This file reports sources that are not alike. A group gets one such problem, for the first cause that it has.
+// This file reports groups whose sources differ from each other. A group gets one such problem, for the first cause
+// that applies.
 
-// findSourcesDiffer finds groups whose sources are no replicas of each other, or have different configurations.
+// findSourcesDiffer finds groups whose sources are not replicas of each other, or have different configurations.
 func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 	for i := range l.Fills {
 		switch f := &l.Fills[i]; {
-		case (len(f.Strangers) > 0 || f.SharesFewSeries) && l.hasUnnamedSenders(f.Group): // source_unnamed says it
+		case (len(f.Strangers) > 0 || f.SharesFewSeries) && l.hasUnnamedSenders(f.Group): // reported as source_unnamed
 		case f.Differ:
 			report(l.explainByLabel(l.describeNoReplicas(f), f.Group))
 		case len(f.Configurations) > 0:
@@ -40,12 +41,12 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 const strangersAdvice = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, " +
 	"name the label that tells them apart as replica in sources.labels." + queueWarning
 
-// hasUnnamedSenders says whether several senders without names write to a group.
+// hasUnnamedSenders reports whether several senders without names write to a group.
 func (l *Observation) hasUnnamedSenders(group fsm.GroupID) bool {
 	return slices.ContainsFunc(l.NameConflicts, func(c ingest.NameConflict) bool { return c.Group == group && c.Source == "" })
 }
 
-// fillsOf returns what the table says about a group. It is empty if there is none.
+// fillsOf returns the fill status of a group, or an empty status if there is none.
 func (l *Observation) fillsOf(group fsm.GroupID) *ingest.FillStatus {
 	if i := slices.IndexFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == group }); i >= 0 {
 		return &l.Fills[i]
@@ -63,7 +64,7 @@ func someNames(names []string) string {
 	return text.List(names)
 }
 
-// hasUnexamined says whether samples of a group's standbys were ever discarded without a look at the log.
+// hasUnexamined reports whether samples of a group's standbys were ever discarded without being compared with the log.
 func (l *Observation) hasUnexamined(group fsm.GroupID) bool {
 	return l.CutOff[group].Samples > 0 || slices.ContainsFunc(l.Groups, func(g api.GroupStatus) bool {
 		return g.ID() == group && len(g.StandbySamples.Unexamined) > 0
@@ -101,7 +102,8 @@ func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
 	return p
 }
 
-// describeConfigurations says how the first such standby differs from the current source.
+// describeConfigurations returns the problem for standbys whose configuration differs from the current source's. It
+// lists the differences of the first such standby.
 func describeConfigurations(f *ingest.FillStatus) api.Problem {
 	var standbys, differences []string
 	for i := range f.Configurations {
@@ -148,8 +150,8 @@ var withheldAdvice = map[string]string{
 	"too_late":        "The current source has holes, and the standby's samples come too late. Look at the standby's remote-write queue.",
 }
 
-// findStandbyWithheld finds groups in which samples of standbys have been withheld for minutes, and no other problem says why.
-// It also finds those in which old samples were left out although their sender may not be a replica.
+// findStandbyWithheld finds groups whose standbys' samples have been withheld for minutes, if no other problem explains
+// why. It also finds groups in which old samples were discarded although their sender may not be a replica.
 func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 	for group, cut := range l.CutOff {
 		report(api.Problem{
@@ -181,7 +183,8 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// describeUnnamedSenders returns what it means that senders without names are the sources of a group, and what to do.
+// describeUnnamedSenders returns the effect of treating unnamed senders as the sources of a group, and what to do about
+// it.
 func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
 	const ownGroups = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
 		queueWarning

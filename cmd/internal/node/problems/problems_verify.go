@@ -23,7 +23,8 @@ func (l *Observation) verifyCommand(destination string) string {
 	return "highlander verify" + l.destinationFlag(destination)
 }
 
-// findVerifyFindings is for scheduled runs. A person has seen the report, and a timer's unit fails.
+// findVerifyFindings reports open findings only if verify is scheduled with verify.every. Otherwise an operator has
+// already seen the report, or the unit of a timer has failed.
 func findVerifyFindings(l *Observation, report func(api.Problem)) {
 	for _, v := range l.Verifications {
 		if v.EverySeconds == 0 || len(v.OpenFindings) == 0 {

@@ -11,11 +11,12 @@ import (
 // flagName matches the names of the destinations that --remote-write.url makes.
 var flagName = regexp.MustCompile(`^remote-\d+$`)
 
-// Replacement returns the destination that has taken over from one of --remote-write.url, as when that flag is replaced
-// by a configuration file. The old destination can then be forgotten without a loss: no node names it, and its whole
-// backlog goes to the same URL under the new name.
+// Replacement returns the destination that has taken over from old, if old was created by --remote-write.url. This
+// happens when the flag is replaced by a configuration file. old can then be forgotten without loss: no node names it,
+// and its whole backlog goes to the same URL under the new name.
 //
-// A name that an operator has chosen is never replaced, because two destinations may share a URL and differ in their tenant.
+// A destination that an operator has named is never replaced, because two destinations may share a URL but have
+// different tenants.
 func Replacement(old *fsm.Destination, all []fsm.Destination, members []cluster.NodeStatus, reports map[string]NodeReport) (string, bool) {
 	if !flagName.MatchString(old.Name) || old.DeadLetter > 0 || len(old.Holds) > 0 {
 		return "", false
