@@ -11,13 +11,14 @@ import (
 	"slices"
 )
 
-// knownFile lists the destinations that a repair has found, if a lost entry may have registered another one. A repair
-// usually runs without the node's configuration, so only the node's next start can tell.
+// knownFile lists the destinations that a repair found. It is written if a lost entry may have registered another
+// destination. A repair usually runs without the node's configuration, so a missing destination can be detected only at
+// the node's next start.
 const knownFile = "repaired-destinations.json"
 
-// Complete is called before a node opens its data directory. If the last repair has missed a destination that the node
-// is configured with, it writes the log once more, with a backlog for that destination, and returns its name.
-// Otherwise the node would register it as a new one, which gets only what follows.
+// Complete is called before a node opens its data directory. If the last repair missed configured destinations,
+// Complete rewrites the log with a backlog for them, and returns their names. Otherwise the node would register them as
+// new destinations, which receive only later samples.
 func Complete(ctx context.Context, o Options) (added []string, err error) {
 	dir := o.Config.Storage.Path
 	file := filepath.Join(dir, knownFile)

@@ -6,7 +6,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// cursor moves the cursor of a destination through the new log, as far as the old state knew it to have got.
+// cursor advances a destination's cursor through the new log, up to the position that the old state recorded.
 type cursor struct {
 	old     fsm.Destination // with the indexes of the old log
 	next    fsm.CursorMove  // passes the batches since the last command
@@ -26,19 +26,19 @@ func newCursor(old *fsm.Destination, registered uint64) *cursor {
 	return c
 }
 
-// hasPassed says whether the destination was done with a batch of the old log.
+// hasPassed reports whether the destination had finished with a batch of the old log.
 func (c *cursor) hasPassed(group fsm.GroupID, index uint64) bool {
 	key, _ := c.old.LaneOf(group)
 	return index <= min(c.old.Cursor, c.old.CursorOf(key))
 }
 
-// isHeld says whether a batch is within a hold.
+// isHeld reports whether a batch is within a hold.
 func (c *cursor) isHeld(index uint64) bool {
 	return slices.ContainsFunc(c.old.Holds, func(h fsm.Hold) bool { return span{h.From, h.To}.has(index) })
 }
 
-// takeHeld returns how many of a batch's samples count as refused for their age, and takes them out of their hold.
-// Which samples these were is not known, so the first batches of a hold get them.
+// takeHeld returns how many of a batch's samples count as refused for their age, and subtracts them from their hold. It
+// is unknown which samples were refused, so they are attributed to the first batches of the hold.
 func (c *cursor) takeHeld(index, samples uint64) uint64 {
 	for i := range c.old.Holds {
 		if h := &c.old.Holds[i]; (span{h.From, h.To}).has(index) && h.Samples > 0 {

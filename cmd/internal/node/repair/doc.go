@@ -1,23 +1,23 @@
 // Package repair builds a new data directory from what is left of a damaged one, for a node without a cluster.
 //
-//	read the newest whole snapshot and the whole entries ─▶ what was accepted, and who still waits for it   survey.go
+//	read the newest intact snapshot and the intact entries ─▶ what was accepted, and who still needs it     survey.go
 //	write a new log: destinations, dead letters, the accepted batches, cursors, pins and weights            rebuild.go, cursors.go
 //	note which samples are missing, for the status                                                          loss.go
 //	move the old files aside, and the new ones in                                                           repair.go
 //	at the next start, add a configured destination that only a lost entry had named                        complete.go
 //
-// The log is written anew, not patched. Its commands depend on each other: after a lost batch no later cursor would add
-// up, and after a lost switchover the state would reject every later batch of the group. So the counters begin again,
-// with the batches that the new log has. So does the history of switchovers; a running replay ends, and buffered
-// requests of standbys are discarded.
+// The log is rebuilt, not patched. Its commands depend on each other: after a lost batch no later cursor would add
+// up, and after a lost switchover the state would reject every later batch of the group. As a result, the counters
+// and the history of switchovers start over with the batches in the new log. A running replay is cancelled, and
+// buffered requests of standbys are discarded.
 //
 // If the entries that name the destinations are lost, the command asks for the node's --config.file or
-// --remote-write.url. If only one of several is lost, the next start writes the log once more, with a backlog for it.
+// --remote-write.url. If only one of several is lost, the next start rewrites the log with a backlog for it.
 //
 // # Invariants
 //
-//	REP-1  Every whole batch that was accepted is in the new log.
-//	REP-2  A destination passes a batch only if the state says so, as it was before the first lost entry. All that
-//	       was delivered after that is sent twice.
+//	REP-1  Every intact batch that was accepted is in the new log.
+//	REP-2  A destination passes a batch only if it had passed it before the first lost entry. Everything that
+//	       was delivered after that entry is sent again.
 //	REP-3  The old files are only moved, and only after the new ones are durable. No node starts on a mixture of both.
 package repair

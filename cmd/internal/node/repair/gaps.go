@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// writeGaps restores the list of gaps and the rhythms of the groups, and lists what the repair of a node has lost.
+// writeGaps restores the list of gaps and the interval of each group, and adds a gap for what the repair has lost.
 func (b *builder) writeGaps(loss datadir.Loss, node string) {
 	if b.old.level < fsm.Level5 {
 		return

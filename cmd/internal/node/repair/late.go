@@ -6,10 +6,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Late batches have no order to keep, so those that still wait go to the end of the new log: once for each destination
-// that has not had them.
+// Late batches need no particular order, so undelivered ones are appended to the end of the new log, once for each
+// destination that has not received them.
 
-// keepLate notes an entry of the old log if it is a late batch.
+// keepLate saves an entry of the old log for writeLate if it is an undelivered late batch.
 func (b *builder) keepLate(index uint64, entry []byte) {
 	if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindLateBatch {
 		return
@@ -19,7 +19,7 @@ func (b *builder) keepLate(index uint64, entry []byte) {
 		known = b.old.state.Applied()
 	}
 	for _, c := range b.cursors {
-		passed := known // without a lane, the destination had had all of them
+		passed := known // without a lane, the destination had received all late batches
 		if lane, waits := c.old.Tenants[fsm.LateLane]; waits {
 			passed = lane.Cursor
 		}
@@ -29,17 +29,17 @@ func (b *builder) keepLate(index uint64, entry []byte) {
 		_, command, err := fsm.Decode(slices.Clone(entry))
 		if late, isLate := command.(*fsm.LateBatch); err == nil && isLate && late.IsFor(c.old.Name) {
 			late.Destination = c.old.Name
-			late.RequestID = fsm.RequestID{} // the copy for another destination is no duplicate
-			late.Closes = nil                // writeGaps restores its gap, which has taken it already
+			late.RequestID = fsm.RequestID{} // the copy for another destination must not count as a duplicate
+			late.Closes = nil                // writeGaps restores the gap, which already accounts for this batch
 			b.late = append(b.late, late)
 		}
 	}
 }
 
-// writeLate appends the late batches that keepLate has noted.
+// writeLate appends the late batches that keepLate has saved.
 func (b *builder) writeLate() {
 	for i, late := range b.late {
-		if _, exists := b.state.Group(late.Group); !exists { // counters without counts make it known
+		if _, exists := b.state.Group(late.Group); !exists { // an empty Counters command creates the group
 			b.require(&fsm.Counters{Origin: reasonRepair, Seq: uint64(i + 1), Groups: []fsm.GroupCounters{{Group: late.Group}}, Time: b.now})
 		}
 		b.require(late)

@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// This file says what to tell the operator about lost entries. Nothing in it decides what is sent.
+// This file works out what to tell the operator about lost entries. It does not affect what is sent.
 
 // samplePeriod has the oldest and the newest timestamp of a batch. It is zero if there is no such batch.
 type samplePeriod struct{ oldest, newest time.Time }
@@ -32,7 +32,7 @@ func (s *survey) recordBatch(b *fsm.Batch) {
 	}
 }
 
-// reach is what the readable commands after a lost entry show of a destination.
+// reach is a destination's progress according to the readable commands after a lost entry.
 type reach struct {
 	cursor   uint64
 	hasLanes bool
@@ -50,7 +50,8 @@ func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 
 func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = reach{hasLanes: true} }
 
-// deliveredTo returns the index up to which a lost entry is no loss for a destination.
+// deliveredTo returns the index up to which a destination had received the log. Lost entries up to that index cost it
+// no samples.
 func (s *survey) deliveredTo(d *fsm.Destination) uint64 {
 	lowest, _, _ := d.LowestCursor()
 	if r := s.reached[d.Name]; !r.hasLanes && len(d.Tenants) == 0 {
@@ -77,7 +78,7 @@ func (s *survey) describeLoss(now time.Time) (all uint64, loss datadir.Loss) {
 	return all, loss
 }
 
-// joinLosses returns a loss whose period encloses both. A side that is open in one of them stays open.
+// joinLosses returns a loss whose period encloses both. If either has an unknown start or end, so does the result.
 func joinLosses(earlier, later datadir.Loss) datadir.Loss {
 	if earlier.Entries == 0 {
 		return later

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// reasonRepair is the reason of the switchovers that give each batch its source again.
+	// reasonRepair is the reason of the switchovers that a repair inserts to make each batch's source current.
 	reasonRepair = "repair"
-	// commitBytes is about the size of a group commit of the new log.
+	// commitBytes is the approximate size of a group commit in the new log.
 	commitBytes = 4 << 20
 )
 
@@ -79,7 +79,7 @@ func (b *builder) write(command any) any {
 	return b.state.Apply(entry)
 }
 
-// require writes a command that the state must not decline.
+// require writes a command, and fails the repair if the state declines it.
 func (b *builder) require(command any) {
 	if err, isDeclined := b.write(command).(error); isDeclined {
 		b.err = cmp.Or(b.err, fmt.Errorf("entry %d of the new log: %w", b.last, err))
@@ -102,7 +102,7 @@ func (b *builder) writeSettings() {
 	}
 }
 
-// writeTenants writes the headers of the tenants that have other ones than the usual.
+// writeTenants writes the headers of the tenants that do not use just fsm.UsualTenantHeader.
 func (b *builder) writeTenants() {
 	tenants := maps.Clone(b.old.tenants)
 	for _, g := range b.old.state.Groups() {
@@ -117,8 +117,8 @@ func (b *builder) writeTenants() {
 	}
 }
 
-// registeredAt returns the time for the entry that registers a destination again. From feature level 9 on, the state keeps it,
-// and the destination inherits no gap from before then.
+// registeredAt returns the time for the entry that registers a destination again. From feature level 9 on, the state
+// records this time, and the destination inherits no gap from before it.
 func (b *builder) registeredAt(d *fsm.Destination) int64 {
 	if b.old.level < fsm.Level9 {
 		return b.now
@@ -144,8 +144,8 @@ func (b *builder) writeDestinations() {
 	}
 }
 
-// writeLetters stores the dead letters of a destination as those of an entry that its cursor is about to pass. Those of
-// batches that are sent again are left out.
+// writeLetters restores the dead letters of a destination, and attaches them to the entry at index, which its cursor is
+// about to pass. It omits the dead letters of batches that will be sent again.
 func (b *builder) writeLetters(c *cursor, index uint64) {
 	for _, l := range b.old.state.DeadLetters() {
 		if l.Destination == c.old.Name && c.hasPassed(l.Group, l.Index) {
@@ -156,7 +156,7 @@ func (b *builder) writeLetters(c *cursor, index uint64) {
 	}
 }
 
-// writeBatch appends the batch that had an index in the old log.
+// writeBatch appends a batch to the new log. index is its index in the old log.
 func (b *builder) writeBatch(index uint64, batch *fsm.Batch) {
 	current, _, hasSource := b.state.Current(batch.Group)
 	switch isFill := batch.Flags&fsm.FlagFill != 0; {
@@ -188,7 +188,8 @@ func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
 	b.require(&fsm.Switchover{Group: group, FromEpoch: epoch, To: to, Reason: reason, Time: at})
 }
 
-// passBatch adds the last entry to the next command of a cursor, if the destination had passed that batch.
+// passBatch adds the batch that was just written to the cursor's pending move, if the destination had passed that batch
+// in the old log.
 func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	if index > c.old.Cursor {
 		return
@@ -216,7 +217,7 @@ func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	move.DeadLetter, move.Delivered = move.DeadLetter+letters, move.Delivered+samples-held-letters
 }
 
-// moveCursor writes the next command of a cursor, unless it would not move.
+// moveCursor writes the cursor's pending move, unless it is empty.
 func (b *builder) moveCursor(c *cursor) {
 	if c.next.To > c.next.From {
 		c.next.Time = b.now
@@ -231,8 +232,8 @@ func newMove(destination string, at uint64) fsm.CursorMove {
 	}
 }
 
-// writeSources restores the current sources, weights and pins. Only a switchover makes a source known, so each source
-// with a weight or a pin that has no batch in the log is current for a moment.
+// writeSources restores the current sources, weights and pins. Only a switchover makes a source known to the state, so
+// a source that has a weight or a pin, but no batch in the log, is made current briefly.
 func (b *builder) writeSources() {
 	for _, old := range b.old.state.Groups() {
 		current, _, _ := b.state.Current(old.ID)

@@ -24,32 +24,33 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// Names in a data directory. Renaming the first directory to the second makes the new files count.
+// Names of subdirectories in a data directory. Renaming buildingDir to builtDir commits the repair.
 const (
 	buildingDir = "repairing"
 	builtDir    = "repaired"
-	asideDir    = "damaged" // within builtDir; at last it moves up, with the time in its name
+	asideDir    = "damaged" // within builtDir; finally moved to the data directory, with a timestamp
 )
 
 var (
-	// newFiles are what a repair writes; the last two only if they have something to say.
+	// newFiles are the files that a repair writes. The last two are written only if needed.
 	newFiles = []string{"wal", "raft.db", "node.json", datadir.LossFile, knownFile}
-	// obsoleteFiles belong to the old state, and have no successor.
+	// obsoleteFiles belong to the old state, and are not replaced.
 	obsoleteFiles = []string{"snapshots", "standby-buffer", "standby-buffer.saved"}
 )
 
 // Options are the settings of a repair.
 type Options struct {
-	// Config names the data directory. Its node and destinations stand in for those that the directory has lost.
+	// Config names the data directory. Its node settings and destinations are used if the directory has lost them.
 	Config       *config.Config
 	SegmentBytes int64
-	Force        bool // repair also a node of a cluster, or a directory that seems whole
+	Force        bool // repair even a node of a cluster, or a directory that seems intact
 	Now          time.Time
 
 	isSecondPass bool // see Complete
 }
 
-// IsInterrupted says whether a repair has stopped while it replaced the files of a directory. No node may start on it.
+// IsInterrupted reports whether a repair stopped while it was replacing the files in dir. No node may start on such a
+// directory.
 func IsInterrupted(dir string) bool { return exists(dir, builtDir) }
 
 func exists(path ...string) bool {
@@ -78,7 +79,7 @@ func Run(ctx context.Context, o Options) (result api.Repair, err error) {
 	return result, swap(dir, result.Aside)
 }
 
-// build writes the new files, and makes them count.
+// build writes the new files to buildingDir, and commits them by renaming it to builtDir.
 func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	dir := o.Config.Storage.Path
 	old, err := readDir(ctx, dir)
@@ -115,15 +116,15 @@ func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	return result, err
 }
 
-// isWhole says whether a node would find no damage in a directory.
+// isWhole reports whether a node would find no damage in a directory.
 func isWhole(dir string, id cluster.Identity, old *survey) bool {
 	report, err := wal.Verify(old.logDir)
 	return err == nil && len(report.Problems) == 0 && len(old.lost) == 0 && old.last > 0 && old.last >= old.snapshot &&
 		cluster.CheckVote(dir, id, old.lastTerm) == nil
 }
 
-// completeSettings stands in for a lost feature level and retention. Without them the new log would release the batches
-// that the old one kept for a replay.
+// completeSettings supplies a feature level and a retention if they were lost. Without them, the new log would release
+// the batches that the old log kept for a replay.
 func (o *Options) completeSettings(old *survey) {
 	if !old.isExact && old.level == 0 && o.Config.Cluster.MaxFeatureLevel != 1 {
 		old.level = fsm.Level2
@@ -133,7 +134,7 @@ func (o *Options) completeSettings(old *survey) {
 	}
 }
 
-// completeDestinations takes from the configuration what the lost entries may have said about destinations.
+// completeDestinations adds the destinations and URLs from the configuration that lost entries may have registered.
 func (o *Options) completeDestinations(old *survey) error {
 	for _, r := range o.Config.RemoteWrite {
 		if !old.isExact || o.isSecondPass {
@@ -143,7 +144,8 @@ func (o *Options) completeDestinations(old *survey) error {
 	}
 	isKnown := old.isExact || len(old.destinations) > 0
 	for name, d := range old.destinations {
-		// A destination of the file gets its URL at the start. One of a flag would be blocked, as if its URL had changed.
+		// A destination from the configuration file gets its URL when the node starts. A destination from a flag would
+		// be blocked without its URL, as if the URL had changed.
 		isKnown = isKnown && (d.URL != "" || !strings.HasPrefix(name, "remote-"))
 	}
 	if !isKnown {
@@ -181,7 +183,7 @@ func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStat
 	return result, errors.Join(err, os.Mkdir(filepath.Join(dir, asideDir), 0o750), syncDir(dir))
 }
 
-// writeNotes writes what the node must know of the repair, and the new log cannot tell.
+// writeNotes writes knownFile and the loss file, which tell the node what the new log cannot record about the repair.
 func (o *Options) writeNotes(dir string, old *survey, loss datadir.Loss) error {
 	if !old.isExact {
 		if err := writeJSON(filepath.Join(dir, knownFile), slices.Sorted(maps.Keys(old.destinations))); err != nil {
@@ -206,7 +208,8 @@ func writeJSON[T datadir.Loss | []string](path string, value T) error {
 	return errors.Join(json.NewEncoder(file).Encode(value), file.Sync(), file.Close())
 }
 
-// swap moves the old files aside, and the new ones in. It can be repeated from any point.
+// swap moves the old files aside and the new files into place. It is safe to run again after an interruption at any
+// point.
 func swap(dir, aside string) error {
 	built := filepath.Join(dir, builtDir)
 	if exists(built, asideDir) {

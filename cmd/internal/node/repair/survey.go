@@ -16,21 +16,21 @@ import (
 	"github.com/highlander-io/highlander/wal"
 )
 
-// span has the indexes above from, up to to.
+// span is the range of log indexes (from, to].
 type span struct{ from, to uint64 }
 
 func (s span) has(index uint64) bool { return s.from < index && index <= s.to }
 
-// survey is what a damaged directory still tells.
+// survey is what can still be read from a damaged directory.
 type survey struct {
 	logDir   string
 	nodes    []cluster.NodeStatus // of the last configuration that is whole
 	snapshot uint64               // index of the snapshot that state began with; 0 without one
 	state    *fsm.FSM             // with the entries above snapshot applied
 	failure  error                // why state has not applied an entry
-	isExact  bool                 // no entry above the snapshot is lost so far, so state is what the node's was
-	exactTo  uint64               // the index up to which it was, once isExact is false
-	// destinations have the cursors of the last moment at which state was exact.
+	isExact  bool                 // no entry after the snapshot is lost so far, so state equals the node's
+	exactTo  uint64               // the last index at which state was exact, once isExact is false
+	// destinations have their cursors as of the last moment at which state was exact.
 	destinations map[string]*fsm.Destination
 	reached      map[string]reach // by destination, from the cursor commands after that moment
 	notAccepted  map[uint64]bool  // indexes of batches
@@ -88,7 +88,8 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	if first == 0 || first > s.snapshot {
 		first = s.snapshot + 1 // an older log was needed to rebuild the state
 	}
-	// The state also proves entries that the files no longer know of: those that wait, and those up to its snapshot.
+	// The state also shows that entries existed which left no trace in the files: undelivered entries, and entries up
+	// to its snapshot.
 	for _, d := range s.destinations {
 		if d.Backlog.Entries > 0 {
 			first = min(first, s.deliveredTo(d)+1)
@@ -110,8 +111,9 @@ func (s *survey) destinationsInState() map[string]*fsm.Destination {
 	return all
 }
 
-// leaveState notes that an entry is lost. The cursors stay where they are now: the lost entry may have left batches to
-// a lane, so a later cursor does not prove that all before it was delivered.
+// leaveState records that an entry is lost, so that the state is no longer exact. The cursors stay where they are now.
+// The lost entry may have deferred batches to a lane, so a later cursor does not prove that everything before it was
+// delivered.
 func (s *survey) leaveState() {
 	if s.isExact {
 		s.isExact = false
@@ -171,7 +173,7 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	}
 }
 
-// wasAccepted says whether the node had accepted a batch. verdict is what the state says to it now.
+// wasAccepted reports whether the node had accepted a batch. verdict is the rebuilt state's response to the batch.
 func (s *survey) wasAccepted(index uint64, b *fsm.Batch, verdict any) bool {
 	switch {
 	case b.Flags&fsm.FlagPostponed != 0:
@@ -181,13 +183,14 @@ func (s *survey) wasAccepted(index uint64, b *fsm.Batch, verdict any) bool {
 	case s.isExact || verdict == fsm.Accepted || verdict == fsm.Duplicate:
 		return verdict == fsm.Accepted
 	}
-	// The state may lack a destination, a switchover or the feature level. Only an epoch that it has passed is certain.
+	// The state may be missing a destination, a switchover or the feature level, so its rejection is unreliable. It is
+	// certain only if the batch's epoch is older than the state's.
 	_, epoch, _ := s.state.Current(b.Group)
 	return b.Epoch >= epoch
 }
 
-// destination returns a destination. One that the exact state does not have may have been registered by the first lost
-// entry, so it waits for all that follows.
+// destination returns the named destination, and creates it if needed. A destination that is missing from the exact
+// state may have been registered by the first lost entry, so its backlog starts there.
 func (s *survey) destination(name string) *fsm.Destination {
 	if s.destinations[name] == nil {
 		s.destinations[name] = &fsm.Destination{Name: name, Cursor: s.exactTo}
