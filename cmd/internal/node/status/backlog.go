@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// sampleSearchMax bounds the entries that are read to find the first samples of a backlog.
+// sampleSearchMax limits how many entries are read to find the first samples of a backlog.
 const sampleSearchMax = 4096
 
 // oldestWaitingSample returns the oldest timestamp in the first batch with samples that a destination waits for. It

@@ -10,8 +10,8 @@ import (
 // allFilteredAfter is how long a destination's rules must drop every sample until the status says so.
 const allFilteredAfter = 2 * time.Minute
 
-// filterStreaks has, by destination, the time for which write_relabel_configs have dropped every sample. Each node
-// follows the replicated counters itself, so a new leader knows it.
+// filterStreaks tracks, by destination, how long write_relabel_configs have been dropping every sample. Every node
+// derives this from the replicated counters, so that a new leader already knows it.
 type filterStreaks map[string]filterStreak
 
 type filterStreak struct {

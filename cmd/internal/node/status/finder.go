@@ -60,11 +60,11 @@ const (
 	problemInterval = time.Second
 	// certificateInterval is how often the files of certificates are read.
 	certificateInterval = time.Minute
-	// faultInterval is how often the node checks that it can use them.
+	// faultInterval is how often the node checks that it can use its certificates.
 	faultInterval = 3 * time.Second
 )
 
-// Run looks for problems until ctx ends.
+// Run looks for problems until ctx is done.
 func (f *Finder) Run(ctx context.Context) error {
 	for range loop.PacedTicks(ctx, problemInterval) {
 		f.Update()
@@ -84,7 +84,7 @@ func (f *Finder) Update() {
 	destinations := f.deps.State.Destinations()
 	f.reporter.history.AddPoints(destinations, now)
 	f.recordUnconfigured(destinations, now)
-	if l.Leaderless == nil { // a node that is not ready may still read old drops from its log, which are no news
+	if l.Leaderless == nil { // a node that is not ready may still be replaying old drops from its log
 		f.drops = f.drops.Update(destinations, now)
 		f.recordFeatureLevel(l.FeatureLevel, now)
 		groups, _ := f.deps.State.LargestGroups(shownBytesMax)
@@ -117,8 +117,8 @@ func (f *Finder) Update() {
 	p.LogChanges(f.deps.Logger, now, f.isHealthy, logs)
 }
 
-// UnconfiguredSince returns the registered destinations that this node's configuration does not name, each with the
-// time since which that is so. Every node keeps these times, so a new leader knows them.
+// UnconfiguredSince returns the registered destinations that are missing from this node's configuration, and since
+// when. Every node keeps these times, so that a new leader knows them.
 func (f *Finder) UnconfiguredSince() map[string]time.Time { return f.unconfigured.Load() }
 
 func (f *Finder) recordUnconfigured(destinations []fsm.Destination, now time.Time) {
@@ -131,7 +131,8 @@ func (f *Finder) recordUnconfigured(destinations []fsm.Destination, now time.Tim
 	f.unconfigured.Store(next)
 }
 
-// recordFeatureLevel reports a rise of the level, which cannot be undone. The first level of a new cluster is none.
+// recordFeatureLevel logs an increase of the feature level, which cannot be undone. The initial level of a new cluster
+// does not count as an increase.
 func (f *Finder) recordFeatureLevel(level uint64, now time.Time) {
 	before := f.level
 	f.level = &level
@@ -143,7 +144,7 @@ func (f *Finder) recordFeatureLevel(level uint64, now time.Time) {
 	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: no rollback to a release without it", *before, level))
 }
 
-// isHealthy says whether subject is a node that answers, or a destination that takes samples.
+// isHealthy reports whether subject is a reachable node, or a destination that accepts samples.
 func (f *Finder) isHealthy(subject string) bool {
 	return f.reporter.view.Load().destinations[subject].State == egress.Up ||
 		slices.ContainsFunc(f.deps.Node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })
@@ -157,7 +158,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 	if time.Since(f.faultsAt) >= faultInterval {
 		f.faults, f.faultsAt = f.deps.Config().CertificateFaults(now), time.Now()
 	}
-	if f.loss.IsShown(now) { // only a repair writes the file, so it is read again only to see it go
+	if f.loss.IsShown(now) { // only a repair writes the file, so reread it only to notice its removal
 		f.readLoss()
 	}
 	return &problems.Observation{
@@ -172,7 +173,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 	}
 }
 
-// observeCluster adds the facts that only the leader knows. It returns them as the view for followers too.
+// observeCluster adds to l the facts that only the leader knows. It also returns them as the view that followers copy.
 func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 	l.Fills = f.deps.Ingest.Fills()

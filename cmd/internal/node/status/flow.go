@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// The rate of a group must span several scrapes. That of a destination must soon show a change of its link.
+	// A group's rate must span several scrapes. A destination's rate must quickly reflect a change in its link.
 	acceptedPeriod  = 5 * time.Minute
 	deliveredPeriod = time.Minute
-	// coverAfter is how long a node counts samples before it says how long an outage may last.
+	// coverAfter is how long a node counts samples before it estimates how long an outage the log can buffer.
 	coverAfter = 30 * time.Second
 	// sampleSizeInterval is how often the size of a sample is measured.
 	sampleSizeInterval = time.Minute
@@ -30,7 +30,6 @@ type flow struct {
 	filtered   filterStreaks
 }
 
-// flowMeter measures the flow.
 type flowMeter struct {
 	accepted  traffic.Rates[fsm.GroupID]
 	delivered traffic.Rates[string]
@@ -50,7 +49,7 @@ func newFlowMeter() flowMeter {
 	}
 }
 
-// measure reads the counters of the replicated state.
+// measure computes the rates from the counters in the replicated state.
 func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.Destination, now time.Time) (f flow) {
 	accepted, delivered, inflow := make(map[fsm.GroupID]uint64, len(groups)), map[string]uint64{}, map[string]uint64{}
 	for i := range groups {
@@ -82,8 +81,8 @@ func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.
 	return f
 }
 
-// coveredOutage returns for how many seconds the backlog of every destination can grow by growth bytes per second, and the
-// destination's limit that ends this time. That is nil if the disk is full first.
+// coveredOutage returns for how many seconds the backlog of every destination can grow by growth bytes per second, and
+// the destination limit that is reached first. The limit is nil if the disk fills up first.
 func coveredOutage(logLimit int64, growth float64, destinations []fsm.Destination, c *config.Config) (*float64, *api.OutageLimit) {
 	secondsUntil := func(bytes int64, d *fsm.Destination) float64 {
 		return math.Round(float64(max(0, bytes-int64(d.WithoutReplay().Backlog.Bytes))) / growth)

@@ -10,8 +10,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// Ingest and egress begin anew with each leadership. This file continues what they say from what the cluster knew
-// before: the replicated history, and the view of the last leader.
+// Ingest and egress start from scratch with each leadership. This file combines their status with what the cluster knew
+// before: the replicated history, and the previous leader's view.
 
 // deliveryStatus returns the status of egress, with the states and times that began before this leadership.
 func (r *Reporter) deliveryStatus() []egress.Status {
@@ -26,8 +26,9 @@ func (r *Reporter) deliveryStatus() []egress.Status {
 	return list
 }
 
-// continueOutage keeps a destination in the outage that the replicated history has as open. A new leader has sent nothing yet,
-// so its egress would call the destination up, and would later count the outage from its own first failure.
+// continueOutage keeps a destination in its outage if the replicated history shows that the outage is ongoing. A new
+// leader has sent nothing yet, so its egress would report the destination as up, and would later date the outage from
+// its own first failure.
 func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState string) {
 	outage, isOpen := uptime.OpenOutage(history)
 	if !isOpen {
@@ -45,14 +46,14 @@ func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState str
 	}
 }
 
-// continueState keeps the beginning of a state that has not changed. last is empty after a restart of all nodes.
+// continueState keeps the start time of a state that has not changed. last is empty after a restart of all nodes.
 func continueState(s *egress.Status, last *api.DestinationStatus) {
 	isSame := last.State == s.State && last.URL == s.URL
 	if isSame && !last.Since.IsZero() && (s.Since.IsZero() || last.Since.Before(s.Since)) {
 		s.Since = last.Since
 		return
 	}
-	// A pause outlasts a restart, and its beginning does not.
+	// A pause survives a restart, but its start time does not.
 	if s.State == egress.Paused && (last.State == "" || isSame && last.Since.IsZero()) {
 		s.Since = time.Time{}
 	}
@@ -65,7 +66,7 @@ type missedScrapes struct {
 	own   uint64 // the part of total that the present table of this node has counted
 }
 
-// with returns the count after a look at the group's table.
+// with returns the count updated from the group's fill status.
 func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	if table.MissedScrapes < m.own { // it is a new table
 		m.own = 0
@@ -78,7 +79,7 @@ func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	return m
 }
 
-// recordCounted records that the view's totals include what these tables have counted.
+// recordCounted records that the view's totals already include the missed scrapes in these tables.
 func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 	for i := range tables {
 		if m, isKnown := v.missed[tables[i].Group]; isKnown {
@@ -88,8 +89,9 @@ func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 	}
 }
 
-// newestSampleOf returns the time of a source's newest sample. Until this leader has decoded a standby's samples, ingest
-// knows only the newest one that was stored. The time that the last leader saw is then more recent.
+// newestSampleOf returns the time of a source's newest sample. Until this leader has decoded a standby's samples,
+// ingest knows only its newest stored sample. In that case the time inherited from the previous leader is used if it is
+// more recent.
 func newestSampleOf(group *fsm.Group, source string, seen int64, inherited time.Time) time.Time {
 	newest, stored := timeOf(seen), group.FindSource(source)
 	isDecoded := source == group.Current || stored == nil || seen > stored.Newest

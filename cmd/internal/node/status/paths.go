@@ -11,9 +11,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// The state and the leader know each path of a server as a source. An operator sees the server, with its paths below it.
+// The state and the leader treat each path of a server as a separate source. Operators see one server with its paths
+// listed below it.
 
-// foldPaths makes one entry of all sources of a server.
+// foldPaths merges the sources that are paths of the same server into one entry.
 func foldPaths(sources []api.SourceStatus) []api.SourceStatus {
 	byServer := map[string][]api.SourceStatus{}
 	var order []string
@@ -31,7 +32,8 @@ func foldPaths(sources []api.SourceStatus) []api.SourceStatus {
 	return servers
 }
 
-// describeServer takes the figures of the best path, so that one which is silent or catches up says nothing about the server.
+// describeServer returns the status of a server, based on its best path. A path that is silent or catching up therefore
+// does not make the server look unhealthy.
 func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
 	if len(paths) == 1 && paths[0].Name == name {
 		return paths[0]
@@ -56,8 +58,8 @@ func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
 	return server
 }
 
-// hasLeftPaths says whether a server has gone back to one entry without a path: that has sent last, and all paths are silent.
-// The sources are sorted by name.
+// hasLeftPaths reports whether a server has gone back to a single remote_write entry without a path: that entry has
+// sent most recently, and all paths are silent. sources must be sorted by name.
 func hasLeftPaths(name string, sources []api.SourceStatus) bool {
 	plain := &sources[0]
 	return plain.Name == name && !slices.ContainsFunc(sources[1:], func(path api.SourceStatus) bool {
@@ -66,8 +68,8 @@ func hasLeftPaths(name string, sources []api.SourceStatus) bool {
 	})
 }
 
-// markSilentPaths lets the state of a path follow its last request. The path of a dead server stays current in the replicated
-// state, and a new leader gives each path time before it counts as silent.
+// markSilentPaths marks a path as silent if its last request is too old. Otherwise the path of a dead server would stay
+// current, as in the replicated state, and a new leader would wait before it counts a path as silent.
 func markSilentPaths(servers []api.SourceStatus, now time.Time) []api.SourceStatus {
 	for i := range servers {
 		for k, path := range servers[i].Paths {
@@ -102,7 +104,7 @@ func addPath(server, path *api.SourceStatus) {
 	})
 }
 
-// addServer is the reverse of foldPaths, for what a node remembers of the leader's observations.
+// addServer stores a server in the view as one source for each path. It is the reverse of foldPaths.
 func (v *leaderView) addServer(group fsm.GroupID, server *api.SourceStatus) {
 	if len(server.Paths) == 0 {
 		v.sources[sourceID{group, server.Name}] = *server
@@ -112,7 +114,7 @@ func (v *leaderView) addServer(group fsm.GroupID, server *api.SourceStatus) {
 	}
 }
 
-// serverSince returns since when the current server is current, through whichever paths.
+// serverSince returns when the current server became current, ignoring switchovers between its own paths.
 func serverSince(g *fsm.Group) time.Time {
 	if takeover := g.Takeover(); takeover.Epoch != g.Epoch && takeover.At > 0 {
 		return timeOf(min(takeover.At, g.Since))
@@ -134,7 +136,8 @@ func countsByServer(g *fsm.Group) map[string]fsm.Source {
 	return sums
 }
 
-// reachableSince returns since when each reachable node has been so, given the last result.
+// reachableSince returns, for each reachable node, the time since which it has been reachable. known is the previous
+// result.
 func reachableSince(members []cluster.NodeStatus, known map[string]time.Time, now time.Time) map[string]time.Time {
 	next := make(map[string]time.Time, len(members))
 	for i := range members {

@@ -1,5 +1,5 @@
-// Package status collects what a node observes, and alone owns the result. Reporter makes the status document, Finder
-// keeps its problems and history up to date, and the collector shows the same facts as metrics.
+// Package status collects what a node observes, and is the only owner of the result. Reporter builds the status
+// document, Finder keeps its problems and history up to date, and the collector exposes the same facts as metrics.
 package status
 
 import (
@@ -62,9 +62,9 @@ type Log interface {
 	Reader(from uint64) *wal.Reader
 }
 
-// Reporter makes the status document. It joins the replicated state with what this node observes, and with the leader's
-// view of sources and destinations. Followers copy that view. They need it for their metrics and problems, and to begin
-// with when they become the leader.
+// Reporter builds the status document. It combines the replicated state with what this node observes, and with the
+// leader's view of sources and destinations. Followers copy that view. They need it for their metrics and problems, and
+// as a starting point when they become the leader.
 type Reporter struct {
 	Meter *traffic.Meter // says where the recent traffic comes from
 
@@ -131,8 +131,8 @@ func (r *Reporter) ServeStatus(w http.ResponseWriter, request *http.Request) {
 	api.Respond(w, http.StatusOK, document)
 }
 
-// readLocal returns the status document as this node knows it. The document is stale unless this node leads, and a majority has confirmed
-// that afterwards.
+// readLocal returns the status document as this node knows it. The document is stale unless this node is the leader,
+// and a majority confirms that after the document was built.
 func (r *Reporter) readLocal(ctx context.Context) api.Document {
 	leadership, stats := r.deps.Node.Leadership(), r.deps.Node.Stats()
 	room, log, rates := r.deps.Storage.State(), r.deps.Log.Info(), r.flow.Load()
@@ -169,7 +169,8 @@ const (
 	// statusTimeout bounds how long a node waits for the leader's status. It also bounds how long a leader waits until a majority confirms
 	// that it leads.
 	statusTimeout = 2 * time.Second
-	// LocalPath is where another node gets this node's document. This node does not ask the leader for it.
+	// LocalPath is the route from which other nodes get this node's own document. Serving it does not involve the
+	// leader.
 	LocalPath = "/v1/status/local"
 	// HistoryPath is where another node gets this node's history.
 	HistoryPath = "/v1/history"
@@ -266,7 +267,8 @@ func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
 	return list
 }
 
-// groupStatus describes the groups. It leaves out groups without samples: metadata that names no group makes the default group exist.
+// groupStatus describes the groups. It omits groups without samples, because metadata that names no group creates the
+// default group.
 func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) []api.GroupStatus {
 	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
 	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
@@ -399,7 +401,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	return list
 }
 
-// withNewDrops adds what this leader has seen to what earlier ones saw.
+// withNewDrops merges the drops that this leader has seen into those that earlier leaders saw.
 func withNewDrops(known map[string]api.LastDrop, drops []egress.Drop) map[string]api.LastDrop {
 	all := map[string]api.LastDrop{}
 	maps.Copy(all, known)
@@ -423,7 +425,7 @@ func (r *Reporter) featureLevel() uint64 {
 	return fsm.FeatureLevel
 }
 
-// HeldLevel returns the problem of a feature level that the configuration of some nodes holds.
+// HeldLevel returns a problem if the configuration of some nodes holds the cluster at a lower feature level.
 func (r *Reporter) HeldLevel() (p api.Problem, isHeld bool) {
 	return problems.DescribeHeldLevel(r.deps.State.FeatureLevel(), r.deps.Node.Nodes(), r.deps.Version)
 }

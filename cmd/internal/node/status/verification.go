@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/node/unattended"
 )
 
-// Unattended returns the facts by which verify and refill run without a person.
+// Unattended returns the facts that automatic verify and refill runs are based on.
 func (r *Reporter) Unattended() *unattended.Facts { return r.unattendedWith(r.destinationStatus()) }
 
 func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *unattended.Facts {
